@@ -37,6 +37,11 @@ use std::process::ExitCode;
 
 use contest::Contest;
 use servers::Kind;
+use tikv_jemallocator::Jemalloc;
+
+/// The allocator of the program, for all three servers in Rust.
+#[global_allocator]
+static ALLOCATOR: Jemalloc = Jemalloc;
 
 fn number(variable: &str, default: u32) -> u32 {
     env::var(variable).map_or(default, |text| text.parse().expect("a number"))

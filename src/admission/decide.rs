@@ -61,9 +61,7 @@ fn subject<'a>(
     }
     // On a create, the object may omit the namespace of the request.
     if let (Some(namespace), Some(Json::Object(metadata))) = (&request.namespace, object.get_mut("metadata")) {
-        metadata
-            .entry("namespace".into())
-            .or_insert_with(|| Json::String(namespace.clone()));
+        metadata.insert_if_absent("namespace", Json::String(namespace.clone()));
     }
     Ok(Some((object, old)))
 }

@@ -15,6 +15,9 @@ use crate::crd::default_peer_port;
 use crate::labels;
 use crate::util::json::Json;
 
+/// Room for the path of any addition, in bytes.
+const LONGEST_PATH: usize = 48;
+
 /// The additions to an object, and the warnings for its author.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Mutation {
@@ -161,11 +164,11 @@ impl Mutation {
         ));
     }
 
-    fn add<const N: usize>(&mut self, path: [&str; N], value: Value) {
-        self.patch.0.push(PatchOperation::Add(AddOperation {
-            path: PointerBuf::from_tokens(path),
-            value,
-        }));
+    fn add<const N: usize>(&mut self, tokens: [&str; N], value: Value) {
+        // `from_tokens` would grow its text several times.
+        let mut path = PointerBuf::parse(String::with_capacity(LONGEST_PATH)).unwrap_or_default();
+        tokens.into_iter().for_each(|token| path.push_back(token));
+        self.patch.0.push(PatchOperation::Add(AddOperation { path, value }));
     }
 
     /// Adds an annotation. The API server refuses an existing one that is not a text.

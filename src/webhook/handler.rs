@@ -11,7 +11,6 @@ use axum::Router;
 use axum::body::{Body, Bytes};
 use axum::extract::{Request, State};
 use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
-use axum::middleware::{self, Next};
 use axum::response::{IntoResponse, Response};
 use axum::routing::post;
 use tokio::sync::Semaphore;
@@ -23,14 +22,14 @@ use super::reviewer::{Answer, Reviewer};
 use crate::metrics::{Metrics, Outcome};
 use crate::util::http::Permit;
 
-#[derive(Clone)]
 struct App {
     reviewer: Arc<dyn Reviewer>,
     metrics: Arc<Metrics>,
-    limits: Arc<Limits>,
+    limits: Limits,
     budget: MemoryBudget,
     small_permits: Arc<Semaphore>,
     permits: Arc<Semaphore>,
+    draining: Arc<AtomicBool>,
 }
 
 /// The routes of the webhook. While `draining`, every answer asks its client to close the connection.
@@ -46,42 +45,38 @@ pub fn router(
         budget: MemoryBudget::new(limits.small_budget, limits.large_budget),
         small_permits: Arc::new(Semaphore::new(limits.small_reviews)),
         permits: Arc::new(Semaphore::new(limits.large_reviews)),
-        limits: Arc::new(limits.clone()),
+        limits: limits.clone(),
+        draining,
     };
     Router::new()
         .route("/mutate", post(mutate))
         .route("/validate", post(validate))
-        .method_not_allowed_fallback(|| async {
-            Refusal::new(StatusCode::METHOD_NOT_ALLOWED, "send a review with POST")
-        })
-        .fallback(|| async { Refusal::new(StatusCode::NOT_FOUND, "only /mutate and /validate exist") })
-        .with_state(app)
-        .layer(middleware::from_fn_with_state(draining, close_while_draining))
+        .method_not_allowed_fallback(wrong_method)
+        .fallback(wrong_path)
+        .with_state(Arc::new(app))
 }
 
-async fn close_while_draining(State(draining): State<Arc<AtomicBool>>, request: Request, next: Next) -> Response {
-    let mut response = next.run(request).await;
-    if draining.load(Ordering::Relaxed) {
-        response
-            .headers_mut()
-            .insert(header::CONNECTION, HeaderValue::from_static("close"));
-    }
-    response
+async fn wrong_method(State(app): State<Arc<App>>) -> Response {
+    app.finish(Refusal::new(StatusCode::METHOD_NOT_ALLOWED, "send a review with POST"))
 }
 
-async fn mutate(State(app): State<App>, request: Request) -> Response {
+async fn wrong_path(State(app): State<Arc<App>>) -> Response {
+    app.finish(Refusal::new(StatusCode::NOT_FOUND, "only /mutate and /validate exist"))
+}
+
+async fn mutate(State(app): State<Arc<App>>, request: Request) -> Response {
     app.answer("mutate", request, Reviewer::mutate).await
 }
 
-async fn validate(State(app): State<App>, request: Request) -> Response {
+async fn validate(State(app): State<Arc<App>>, request: Request) -> Response {
     app.answer("validate", request, Reviewer::validate).await
 }
 
 impl App {
-    async fn answer(self, path: &'static str, request: Request, ask: fn(&dyn Reviewer, &[u8]) -> Answer) -> Response {
+    async fn answer(&self, path: &'static str, request: Request, ask: fn(&dyn Reviewer, &[u8]) -> Answer) -> Response {
         let begin = Instant::now();
-        let metrics = Arc::clone(&self.metrics);
-        match self.review(path, request, ask).await {
+        let metrics = &self.metrics;
+        self.finish(match self.review(path, request, ask).await {
             Ok((answer, share)) => {
                 metrics.reviewed(path, outcome_of(&answer), begin.elapsed());
                 log(path, &answer);
@@ -92,11 +87,21 @@ impl App {
                 info!(path, status = refusal.status.as_u16(), "refused: {}", refusal.sentence);
                 refusal.into_response()
             }
+        })
+    }
+
+    /// Every answer passes here. A middleware of axum would clone and box its route for each request.
+    fn finish(&self, answer: impl IntoResponse) -> Response {
+        let mut response = answer.into_response();
+        if self.draining.load(Ordering::Relaxed) {
+            let close = HeaderValue::from_static("close");
+            response.headers_mut().insert(header::CONNECTION, close);
         }
+        response
     }
 
     async fn review(
-        self,
+        &self,
         path: &'static str,
         request: Request,
         ask: fn(&dyn Reviewer, &[u8]) -> Answer,
@@ -104,20 +109,20 @@ impl App {
         let (mut parts, body) = request.into_parts();
         let length = check_headers(&parts.headers, &self.limits)?;
         let (size, permits) = match length {
-            Some(length) if length <= self.limits.small as u64 => (Size::Small, self.small_permits),
-            _ => (Size::Large, self.permits),
+            Some(length) if length <= self.limits.small as u64 => (Size::Small, &self.small_permits),
+            _ => (Size::Large, &self.permits),
         };
         let reservation = self.budget.reserve(parts.extensions.remove::<Permit>(), size);
         let body = read_body(body, &self.limits, &reservation).await?;
         reservation.mark_complete();
-        let reviewer = self.reviewer;
+        let reviewer = Arc::clone(&self.reviewer);
         if reviewer.is_quick(&body) {
             // A panic fails only this review, as on a thread of its own.
             let decided = catch_unwind(AssertUnwindSafe(|| ask(&*reviewer, &body)));
             let answer = decided.map_err(|_| undecided(path, &"it panicked"))?;
             return answered(answer, reservation);
         }
-        let permit = tokio::time::timeout(self.limits.queue, permits.acquire_owned()).await;
+        let permit = tokio::time::timeout(self.limits.queue, Arc::clone(permits).acquire_owned()).await;
         let Ok(Ok(permit)) = permit else {
             return Err(Refusal::new(
                 StatusCode::SERVICE_UNAVAILABLE,
@@ -221,7 +226,12 @@ fn respond(answer: Answer, reservation: Reservation) -> Response {
         _reservation: reservation,
     };
     let body = Body::from(Bytes::from_owner(held));
-    (status, [(header::CONTENT_TYPE, media_type)], body).into_response()
+    (
+        status,
+        [(header::CONTENT_TYPE, HeaderValue::from_static(media_type))],
+        body,
+    )
+        .into_response()
 }
 
 impl IntoResponse for Refusal {

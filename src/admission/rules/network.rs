@@ -59,8 +59,8 @@ fn of_map(fields: &Fields<'_>, spec: &Json<'_>) -> String {
     // { testnet: {} }
     let known = || {
         fields
-            .keys()
-            .map(AsRef::as_ref)
+            .iter()
+            .map(|(name, _)| &**name)
             .find(|name| !Network::parse(name).is_private())
     };
     let any = || maps.iter().flat_map(|map| map.values()).find_map(Json::as_str);

@@ -148,7 +148,7 @@ fn check_blocks(spec: &Json<'_>, verdict: &mut Verdict) {
 }
 
 fn check_resources(resources: &Json<'_>, field: &str, verdict: &mut Verdict) {
-    let empty = Fields::new();
+    let empty = Fields::default();
     let part = |name: &str| resources[name].as_object().unwrap_or(&empty);
     let (requests, limits) = (part("requests"), part("limits"));
     for (part, amounts) in [("requests", requests), ("limits", limits)] {

@@ -72,7 +72,8 @@ impl Response {
         if !patch.0.is_empty() {
             let mut json = Vec::with_capacity(PATCH);
             serde_json::to_writer(&mut json, patch)?;
-            let mut quoted = String::with_capacity(2 * json.len());
+            // The exact size: a `RawValue` would reallocate a longer one.
+            let mut quoted = String::with_capacity(json.len().div_ceil(3) * 4 + 2);
             quoted.push('"');
             STANDARD.encode_string(json, &mut quoted);
             quoted.push('"');

@@ -1,22 +1,22 @@
 //! Parses JSON without duplicate keys and with a limit on the number of values.
 //!
 //! Of two values for one key, `serde_json` keeps the last and another reader might keep the first, so neither can be
-//! checked. The limit bounds memory: a few bytes of text become hundreds in memory, since `{"":0}` is a map of its own.
+//! checked. The limit bounds memory: a few bytes of text become dozens in memory, since `{"":0}` is a map of its own.
 
 use std::borrow::Cow;
-use std::cell::Cell;
-use std::collections::btree_map::Entry;
 use std::fmt;
 
 use serde::Deserialize;
 use serde::de::{DeserializeSeed, Deserializer, Error, IgnoredAny, MapAccess, SeqAccess, Visitor};
 use serde_json::Number;
 
-use crate::util::json::{Fields, Json};
+use crate::util::json::{Field, Fields, Json};
 
 /// Most values of one object: list elements and map fields. Real objects have a few hundred. Each value takes at most
-/// 640 bytes, those of a map with one field.
+/// some 200 bytes beside its texts.
 pub(crate) const MOST_VALUES: usize = 20_000;
+/// Room for the fields of all unfinished maps in most objects.
+const USUALLY_OPEN: usize = 32;
 
 /// JSON without duplicate keys.
 pub(crate) struct Strict<'a>(pub(crate) Json<'a>);
@@ -43,8 +43,11 @@ impl<'de: 'a, 'a> Deserialize<'de> for StrictObject<'a> {
 struct Key<'a>(#[serde(borrow)] Cow<'a, str>);
 
 fn read<'de, D: Deserializer<'de>>(what: What, deserializer: D) -> Result<Json<'de>, D::Error> {
-    let left = Cell::new(MOST_VALUES);
-    Place { what, left: &left }.deserialize(deserializer)
+    let reader = &mut Reader {
+        left: MOST_VALUES,
+        open: Vec::with_capacity(USUALLY_OPEN),
+    };
+    Place { what, reader }.deserialize(deserializer)
 }
 
 /// Kind of the value that is parsed.
@@ -55,27 +58,31 @@ enum What {
     Inside,
 }
 
-/// Kind of the value, and the number of values still allowed.
-#[derive(Clone, Copy)]
-struct Place<'a> {
-    what: What,
-    left: &'a Cell<usize>,
+/// The state of one parse.
+struct Reader<'de> {
+    /// The number of values still allowed.
+    left: usize,
+    /// The fields of all unfinished maps, the innermost last. A finished map then needs one allocation of its own size.
+    open: Vec<Field<'de>>,
 }
 
-impl Place<'_> {
+/// The value that is parsed next.
+struct Place<'a, 'de> {
+    what: What,
+    reader: &'a mut Reader<'de>,
+}
+
+impl<'de> Place<'_, 'de> {
     /// The seed of a nested value.
-    fn inside<E: Error>(self, what: What) -> Result<Self, E> {
-        match self.left.get().checked_sub(1) {
-            Some(left) => {
-                self.left.set(left);
-                Ok(Self { what, ..self })
-            }
-            None => Err(E::custom(format_args!("it holds more than {MOST_VALUES} values"))),
-        }
+    fn inside<E: Error>(&mut self, what: What) -> Result<Place<'_, 'de>, E> {
+        let reader = &mut *self.reader;
+        let too_many = || E::custom(format_args!("it holds more than {MOST_VALUES} values"));
+        reader.left = reader.left.checked_sub(1).ok_or_else(too_many)?;
+        Ok(Place { what, reader })
     }
 }
 
-impl<'de> DeserializeSeed<'de> for Place<'_> {
+impl<'de> DeserializeSeed<'de> for Place<'_, 'de> {
     type Value = Json<'de>;
 
     fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<Json<'de>, D::Error> {
@@ -83,7 +90,7 @@ impl<'de> DeserializeSeed<'de> for Place<'_> {
     }
 }
 
-impl<'de> Visitor<'de> for Place<'_> {
+impl<'de> Visitor<'de> for Place<'_, 'de> {
     type Value = Json<'de>;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -118,7 +125,7 @@ impl<'de> Visitor<'de> for Place<'_> {
         Ok(Json::Null)
     }
 
-    fn visit_seq<A: SeqAccess<'de>>(self, mut items: A) -> Result<Json<'de>, A::Error> {
+    fn visit_seq<A: SeqAccess<'de>>(mut self, mut items: A) -> Result<Json<'de>, A::Error> {
         let mut list = Vec::new();
         while let Some(item) = items.next_element_seed(self.inside(What::Inside)?)? {
             list.push(item);
@@ -126,8 +133,8 @@ impl<'de> Visitor<'de> for Place<'_> {
         Ok(Json::Array(list))
     }
 
-    fn visit_map<A: MapAccess<'de>>(self, mut fields: A) -> Result<Json<'de>, A::Error> {
-        let mut map = Fields::new();
+    fn visit_map<A: MapAccess<'de>>(mut self, mut fields: A) -> Result<Json<'de>, A::Error> {
+        let first = self.reader.open.len();
         let mut left_out = false;
         while let Some(Key(key)) = fields.next_key()? {
             let what = match (self.what, &*key) {
@@ -142,14 +149,11 @@ impl<'de> Visitor<'de> for Place<'_> {
                 }
                 _ => What::Inside,
             };
-            match map.entry(key) {
-                Entry::Vacant(entry) => {
-                    entry.insert(fields.next_value_seed(self.inside(what)?)?);
-                }
-                Entry::Occupied(entry) => return Err(twice(entry.key())),
-            }
+            let value = fields.next_value_seed(self.inside(what)?)?;
+            self.reader.open.push((key, value));
         }
-        Ok(Json::Object(map))
+        let read = self.reader.open.split_off(first);
+        Fields::new(read).map(Json::Object).map_err(|key| twice(&key))
     }
 }
 
