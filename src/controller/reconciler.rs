@@ -63,9 +63,6 @@ pub(crate) async fn reconcile(node: Arc<GuardedNode>, context: Arc<Context>) -> 
 }
 
 async fn reconcile_one(node: &StellarNode, context: &Context) -> Result<Action, ApplyError> {
-    let mut node = node.clone();
-    node.fill_made_quorum();
-    let node = &node;
     let id = NodeId::new(node.namespace().unwrap_or_default(), node.name_any());
     let built = Built::of(node, &context.build);
     for round in 1.. {
@@ -94,9 +91,8 @@ async fn write_status(node: &StellarNode, report: &NodeReport, context: &Context
     let Some(part) = status::node_part(&known, report, clock::now()) else {
         return Ok(());
     };
-    if let Some(answer) = context.patcher.controllers_part(&node.metadata, &part).await? {
-        context.statuses.wrote(answer);
-    }
+    let answer = context.patcher.controllers_part(&node.metadata, &part).await?;
+    context.statuses.wrote(answer);
     context.events.warn_of(&known, &report.conditions);
     Ok(())
 }

@@ -1,19 +1,18 @@
 //! Starts discovery and the StellarNode controller: the watches that trigger a reconcile, and the clients of each part.
 
-use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::sync::Arc;
 
 use futures::stream::FuturesUnordered;
-use futures::{StreamExt as _, future};
-use k8s_openapi::api::apps::v1::{Deployment, StatefulSet};
+use futures::{StreamExt as _, future, stream};
+use k8s_openapi::api::apps::v1::Deployment;
 use k8s_openapi::api::core::v1::{ConfigMap, PersistentVolumeClaim, Service};
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use kube::core::PartialObjectMeta;
+use kube::runtime::WatchStreamExt as _;
 use kube::runtime::controller::{self, Controller};
-use kube::runtime::reflector::{ObjectRef, store};
+use kube::runtime::reflector::{ObjectRef, Store};
 use kube::runtime::watcher::watcher;
-use kube::runtime::{Predicate as _, WatchStreamExt as _, predicates};
-use kube::{Client, Resource as _, ResourceExt as _};
+use kube::{Client, ResourceExt as _};
 use tokio::task::JoinSet;
 
 use super::apply::{StatusPatcher, recorder};
@@ -26,6 +25,7 @@ use super::node::decide::Settings;
 use super::node::read::Reader;
 use super::observe::api_of;
 use super::observe::caches::Caches;
+use super::observe::catch_up::catch_up;
 use super::resources::BuildSettings;
 use super::status::cache::StatusCache;
 use super::status::events::Events;
@@ -56,9 +56,8 @@ pub async fn run_controller(client: Client, config: ControllerConfig, caches: Ar
             tracing::info!("StellarNodes are left to another operator");
             future::pending::<()>().await;
         } else {
-            let all = parts
-                .iter()
-                .map(|part| reconcile_nodes(&client, part, &caches, &settings, &options));
+            let all = parts.iter().zip(caches.node_stores());
+            let all = all.map(|(part, nodes)| reconcile_nodes(&client, part, nodes, &caches, &settings, &options));
             all.collect::<FuturesUnordered<_>>().next().await;
         }
     };
@@ -86,24 +85,16 @@ fn node_of(object: &PartialObjectMeta<PersistentVolumeClaim>) -> Option<ObjectRe
     Some(ObjectRef::new(node).within(&object.namespace()?))
 }
 
-/// A digest of the quorum set that the operator made.
-fn made_quorum(node: &GuardedNode) -> Option<u64> {
-    let mut hasher = DefaultHasher::new();
-    node.0.as_ref().ok()?.made_quorum().hash(&mut hasher);
-    Some(hasher.finish())
-}
-
 /// The StellarNode controller of the whole cluster, or of one namespace.
 async fn reconcile_nodes(
     client: &Client,
     part: &ScopePart,
+    nodes: &Store<GuardedNode>,
     caches: &Arc<Caches>,
     settings: &BuildSettings,
     options: &Options,
 ) {
-    // A watch of its own beside that of the caches: the caches exist on every replica and trim what they keep, and a
-    // reconcile needs each StellarNode whole, but for its managedFields, on the leader only.
-    let (reader, writer) = store();
+    catch_up(client, part, nodes).await;
     let (events, reporting) = Events::new(recorder(client.clone()), Arc::clone(caches));
     let _reporting = task(reporting.run());
     let context = Arc::new(reconciler::Context {
@@ -112,27 +103,14 @@ async fn reconcile_nodes(
             operator_image: settings.operator_image.clone(),
             look_again: options.look_again,
         },
-        reader: Reader::new(client.clone(), reader.clone()),
+        reader: Reader::new(client.clone(), nodes.clone()),
         writer: Writer::new(client.clone(), events.clone()),
         patcher: StatusPatcher::new(client.clone()),
         events,
         claims: Claims::default(),
-        statuses: StatusCache::default(),
+        statuses: StatusCache::new(vec![nodes.clone()]),
     });
-    let all = watched();
-    let owned = all.clone().labels(labels::OURS);
-    // Our own status writes trigger no reconcile, unless they bring a new quorum set.
-    let changes = watcher(api_of::<GuardedNode>(part, client), all)
-        .default_backoff()
-        .modify(|node| node.meta_mut().managed_fields = None)
-        .reflect(writer)
-        .applied_objects()
-        .predicate_filter(
-            predicates::generation
-                .combine(predicates::annotations)
-                .combine(made_quorum),
-            Default::default(),
-        );
+    let owned = watched().labels(labels::OURS);
     let claims = watcher(
         api_of::<PartialObjectMeta<PersistentVolumeClaim>>(part, client),
         owned.clone(),
@@ -142,10 +120,10 @@ async fn reconcile_nodes(
     let together = controller::Config::default()
         .debounce(options.settle)
         .concurrency(RECONCILES_AT_ONCE);
-    // Metadata alone is watched of all of these.
-    let controller = Controller::for_stream(changes, reader)
+    // The caches watch StellarNodes and StatefulSets. The other kinds are watched here, by their metadata alone.
+    let controller = Controller::for_stream(stream::pending(), nodes.clone())
         .with_config(together)
-        .owns(api_of::<StatefulSet>(part, client), owned.clone())
+        .reconcile_on(caches.triggers(nodes.clone()))
         .owns(api_of::<Deployment>(part, client), owned.clone())
         .owns(api_of::<Service>(part, client), owned.clone())
         .owns(api_of::<ConfigMap>(part, client), owned.clone())

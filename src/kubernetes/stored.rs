@@ -74,3 +74,8 @@ pub fn runs(stored: &StatefulSet) -> bool {
     let present = stored.status.as_ref().map_or(0, |status| status.replicas);
     wanted > 0 || present > 0
 }
+
+/// The versions of one object are ordered numbers (Kubernetes docs, "API Concepts", "Resource versions").
+pub fn version(metadata: &ObjectMeta) -> Option<u64> {
+    metadata.resource_version.as_ref()?.parse().ok()
+}

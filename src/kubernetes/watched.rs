@@ -141,12 +141,17 @@ pub struct ClaimName {
     pub name: Option<String>,
 }
 
-/// How far the controller of StatefulSets is.
-#[derive(Clone, Debug, Default, Deserialize)]
+/// How far the controller of StatefulSets is. A change of any field triggers a reconcile, so each field that a
+/// reconcile reads must be here.
+#[derive(Clone, Debug, Default, Deserialize, Hash)]
 #[cfg_attr(test, derive(serde::Serialize))]
 #[serde(default, rename_all = "camelCase")]
 pub struct StatefulSetStatus {
     pub observed_generation: Option<i64>,
+    pub replicas: Option<i32>,
+    pub ready_replicas: Option<i32>,
+    pub updated_replicas: Option<i32>,
+    pub current_revision: Option<String>,
     pub update_revision: Option<String>,
 }
 
@@ -160,7 +165,7 @@ where
 }
 
 /// Reads who an object is, whose it is, its times, labels and annotations. Most of the rest are `managedFields`.
-fn metadata<'de, D: Deserializer<'de>>(from: D) -> Result<ObjectMeta, D::Error> {
+pub(crate) fn metadata<'de, D: Deserializer<'de>>(from: D) -> Result<ObjectMeta, D::Error> {
     #[derive(Default, Deserialize)]
     #[serde(default, rename_all = "camelCase")]
     struct Read {

@@ -10,7 +10,7 @@ use super::resources::{BuildError, Obstacle};
 use crate::kubernetes::api::ApiError;
 
 pub(super) use objects::{apply_object, apply_object_with, ensure};
-pub use status::{StatusPatcher, recorder};
+pub use status::{StatusPatcher, WrittenStatus, recorder};
 
 /// Why something was not written.
 #[derive(Debug, thiserror::Error)]

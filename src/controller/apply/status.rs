@@ -6,13 +6,24 @@ use std::fmt;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::api::Patch;
 use kube::runtime::events::{Recorder, Reporter};
-use kube::{Api, Client};
+use kube::{Api, Client, Resource};
+use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::ApplyError;
-use crate::crd::{GuardedNode, StellarNode};
+use crate::crd::{StellarNode, StellarNodeStatus};
 use crate::kubernetes::api::{deadline, server_side};
+use crate::kubernetes::watched;
 use crate::labels;
+
+/// The answer to a status write. It omits the spec, which may not parse.
+#[derive(Clone, Debug, Deserialize, Resource)]
+#[resource(inherit = "StellarNode")]
+pub struct WrittenStatus {
+    #[serde(deserialize_with = "watched::metadata")]
+    pub metadata: ObjectMeta,
+    pub status: Option<StellarNodeStatus>,
+}
 
 #[derive(Clone)]
 pub struct StatusPatcher(Client);
@@ -28,19 +39,19 @@ impl StatusPatcher {
         Self(client)
     }
 
-    /// Writes the part of the StellarNode controller. Returns the node as it is now, if it can be parsed.
-    pub async fn controllers_part(&self, node: &ObjectMeta, part: &Value) -> Result<Option<StellarNode>, ApplyError> {
+    /// Writes the part of the StellarNode controller.
+    pub async fn controllers_part(&self, node: &ObjectMeta, part: &Value) -> Result<WrittenStatus, ApplyError> {
         self.patch(node, labels::MANAGER_NODE_STATUS, part, None).await
     }
 
-    /// Writes the part of peer discovery. Returns the node as it is now, if it can be parsed. With `seen` it fails with
-    /// a conflict if the node has another resourceVersion by now.
+    /// Writes the part of peer discovery. With `seen` it fails with a conflict if the node has another resourceVersion
+    /// by now.
     pub async fn discoverys_part(
         &self,
         node: &ObjectMeta,
         part: &Value,
         seen: Option<&str>,
-    ) -> Result<Option<StellarNode>, ApplyError> {
+    ) -> Result<WrittenStatus, ApplyError> {
         self.patch(node, labels::MANAGER_PEERS_STATUS, part, seen).await
     }
 
@@ -50,11 +61,10 @@ impl StatusPatcher {
         manager: &str,
         part: &Value,
         seen: Option<&str>,
-    ) -> Result<Option<StellarNode>, ApplyError> {
+    ) -> Result<WrittenStatus, ApplyError> {
         let name = node.name.as_deref().unwrap_or_default();
         let namespace = node.namespace.as_deref().unwrap_or_default();
-        // The answer may be an object that cannot be parsed.
-        let api: Api<GuardedNode> = Api::namespaced(self.0.clone(), namespace);
+        let api: Api<WrittenStatus> = Api::namespaced(self.0.clone(), namespace);
         let mut body = json!({
             "apiVersion": labels::API_VERSION,
             "kind": labels::KIND,
@@ -65,7 +75,7 @@ impl StatusPatcher {
             body["metadata"]["resourceVersion"] = json!(seen);
         }
         let answer = deadline(api.patch_status(name, &server_side(manager), &Patch::Apply(&body))).await?;
-        Ok(answer.0.ok())
+        Ok(answer)
     }
 }
 

@@ -8,7 +8,7 @@ use std::future::pending;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use futures::FutureExt as _;
+use futures::{FutureExt as _, Stream};
 use jiff::Timestamp;
 use k8s_openapi::api::coordination::v1::Lease;
 use k8s_openapi::api::core::v1::{ConfigMap, Event};
@@ -18,8 +18,6 @@ use kube::core::PartialObjectMeta;
 use kube::runtime::reflector::{ObjectRef, Store};
 use kube::runtime::watcher::watcher;
 use kube::{Api, Client, Resource};
-use tokio::sync::Notify;
-use tokio::task::JoinSet;
 
 use super::assemble::Objects;
 use super::conversions::Conversions;
@@ -49,7 +47,7 @@ const REFUSALS: &str = "involvedObject.kind=StatefulSet,reason=FailedCreate";
 const FAILED_MOUNTS: &str = "involvedObject.kind=Pod,reason=FailedMount";
 
 /// How often [`wait_for_stores`] checks a cache that is still filling.
-const POLL_INTERVAL: Duration = Duration::from_millis(200);
+pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Kinds that the command `peers` skips if its user may not list them. The operator needs all of them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -83,10 +81,8 @@ pub struct Caches {
     namespaces: Namespaces,
     known: Arc<Conversions>,
     witness: Witness,
-    changed: Arc<Notify>,
-    broken: Arc<Notify>,
     // Dropping the caches ends the watches.
-    _watches: JoinSet<()>,
+    watches: Watches,
 }
 
 impl Caches {
@@ -97,11 +93,7 @@ impl Caches {
 
     /// Like [`start`](Self::start), but skips these kinds; their caches stay empty.
     pub fn start_without(client: &Client, scope: &Scope, own_namespace: &str, without: &[OptionalKind]) -> Self {
-        let mut watches = Watches {
-            changed: Arc::default(),
-            broken: Arc::default(),
-            tasks: JoinSet::new(),
-        };
+        let mut watches = Watches::default();
         let all = watched();
         let of_nodes = all.clone().labels(labels::INSTANCE);
         let ours = all.clone().labels(labels::LISTS_AND_SLOTS).page_size(LISTS_PAGE);
@@ -135,7 +127,6 @@ impl Caches {
             Scope::All => Namespaces::Watched(watches.start(&nodes, watcher(Api::all(client.clone()), all))),
             Scope::Namespaces(names) => Namespaces::Followed(watches.follow_namespaces(client, names)),
         };
-        let Watches { changed, broken, tasks } = watches;
         Self {
             parts,
             nodes,
@@ -150,9 +141,7 @@ impl Caches {
             namespaces,
             known: Arc::default(),
             witness: Witness::default(),
-            changed,
-            broken,
-            _watches: tasks,
+            watches,
         }
     }
 
@@ -197,17 +186,27 @@ impl Caches {
 
     /// Waits until a watch ends for good, which only a bug can cause. The caches are useless from then on.
     pub async fn broken(&self) {
-        self.broken.notified().await;
+        self.watches.broken.notified().await;
     }
 
     /// Waits for the next change that may affect a decision.
     pub async fn changed(&self) {
-        self.changed.notified().await;
+        self.watches.changed.notified().await;
     }
 
     /// Completes [`changed`](Self::changed), for a change that no watch brings.
     pub fn decide_again(&self) {
-        self.changed.notify_one();
+        self.watches.changed.notify_one();
+    }
+
+    /// The cache of StellarNodes for each part of the scope, in the order of [`Scope::parts`].
+    pub(crate) fn node_stores(&self) -> &[Store<GuardedNode>] {
+        &self.nodes
+    }
+
+    /// The nodes of one cache to reconcile: first all, then each that changed or whose StatefulSet did.
+    pub(crate) fn triggers(&self, nodes: Store<GuardedNode>) -> impl Stream<Item = ObjectRef<GuardedNode>> + use<> {
+        self.watches.triggers.subscribe(nodes)
     }
 
     /// The StellarNode of that name, if it exists and parses.

@@ -3,7 +3,9 @@
 //! | module | what it is for |
 //! |---|---|
 //! | [`caches`], `watches` | the reflector caches, and the events that trigger a decision |
-//! | `trim`, `trim_template` | the fields that a cache keeps |
+//! | `triggers` | the events that trigger a reconcile |
+//! | `catch_up` | the wait of a new leader for its cache of StellarNodes |
+//! | `trim` | the fields that a cache keeps |
 //! | `namespaces` | the namespaces whose restarts are paused |
 //! | [`assemble`], [`convert`] | Kubernetes objects → a snapshot |
 //! | `conversions` | what earlier snapshots converted |
@@ -18,13 +20,14 @@ use super::model::scope::ScopePart;
 pub mod assemble;
 pub(crate) mod blocked;
 pub mod caches;
+pub(crate) mod catch_up;
 mod conversions;
 pub mod convert;
 #[cfg(test)]
 mod memory_tests;
 pub(crate) mod namespaces;
+mod triggers;
 pub(crate) mod trim;
-pub(crate) mod trim_template;
 pub(crate) mod watches;
 pub(crate) mod witness;
 

@@ -1,14 +1,12 @@
 //! The watches that fill the caches. Each triggers a decision when an event can change it, and logs an outage once.
 
-use std::collections::hash_map::DefaultHasher;
 use std::collections::{BTreeSet, HashMap};
 use std::fmt::Debug;
-use std::future::ready;
-use std::hash::{Hash as _, Hasher as _};
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use futures::{FutureExt as _, Stream, StreamExt as _};
+use futures::{Stream, StreamExt as _};
 use kube::core::NamespaceResourceScope;
 use kube::runtime::WatchStreamExt as _;
 use kube::runtime::reflector::{Store, store};
@@ -21,14 +19,17 @@ use tokio::task::JoinSet;
 use super::api_of;
 use super::caches::wait_for_stores;
 use super::namespaces::follow_namespaces;
+use super::triggers::{Digests, Triggers, digest_of};
 use super::trim::Cached;
 use crate::controller::model::scope::ScopePart;
 use crate::crd::GuardedNode;
 use crate::labels;
 use crate::util::survive::survive;
 
-/// Collects the watches while they are started.
+/// The running watches, and the signals that they send.
+#[derive(Debug, Default)]
 pub(crate) struct Watches {
+    pub(super) triggers: Triggers,
     pub(crate) changed: Arc<Notify>,
     pub(crate) broken: Arc<Notify>,
     pub(crate) tasks: JoinSet<()>,
@@ -74,30 +75,29 @@ impl Watches {
     where
         K: Cached + Clone + Debug + DeserializeOwned + Send + Sync + 'static,
     {
-        let (reader, writer) = store::<K>();
-        let changed = Arc::clone(&self.changed);
+        let (reader, mut writer) = store::<K>();
+        let (changed, triggers) = (Arc::clone(&self.changed), self.triggers.clone());
         let nodes = nodes.to_vec();
-        let kind = K::kind(&()).into_owned();
-        let (mut seen, mut outage) = (Seen::default(), Outage::default());
-        let known = nodes.clone();
-        let events = async move {
+        let (mut seen, mut digests, mut outage) = (Seen::default(), Digests::default(), Outage::default());
+        let follow = async move {
             if K::AFTER_NODES {
-                wait_for_stores(&known).await;
+                wait_for_stores(&nodes).await;
             }
-            let trimmed = move |event: watcher::Result<Event<K>>| event.map(|event| trimmed(event, &known));
-            events.default_backoff().map(trimmed)
+            let mut events = pin!(events.default_backoff());
+            while let Some(event) = events.next().await {
+                let Ok(event) = event.inspect_err(|error| outage.log(&K::kind(&()), error)) else {
+                    continue;
+                };
+                let due = digests.update(&event, K::trigger);
+                let event = trimmed(event, &nodes);
+                writer.apply_watcher_event(&event);
+                triggers.send(due);
+                if seen.is_news(&event, &nodes) {
+                    changed.notify_one();
+                }
+            }
         };
-        let events = events.flatten_stream().reflect(writer);
-        let watched_kind = kind.clone();
-        let events = events.for_each(move |event| {
-            match event {
-                Ok(event) if seen.is_news(&event, &nodes) => changed.notify_one(),
-                Ok(_) => {}
-                Err(error) => outage.log(&watched_kind, &error),
-            }
-            ready(())
-        });
-        self.spawn(&kind, events);
+        self.spawn(&K::kind(&()), Box::pin(follow));
         reader
     }
 
@@ -141,17 +141,14 @@ impl Seen {
             return object.concerns(nodes);
         }
         let metadata = object.meta();
-        let mut hasher = DefaultHasher::new();
-        (
+        let digest = digest_of((
             metadata.generation,
             &metadata.labels,
             &metadata.annotations,
             metadata.deletion_timestamp.is_some(),
             object.verdict(),
             object.made_quorum(),
-        )
-            .hash(&mut hasher);
-        let digest = hasher.finish();
+        ));
         self.0.insert(metadata.uid.clone().unwrap_or_default(), digest) != Some(digest)
     }
 }
@@ -184,20 +181,13 @@ impl Outage {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use futures::future::ready;
     use futures::stream;
     use k8s_openapi::api::core::v1::ConfigMap;
 
-    fn watches() -> Watches {
-        Watches {
-            changed: Arc::default(),
-            broken: Arc::default(),
-            tasks: JoinSet::new(),
-        }
-    }
-
     #[tokio::test]
     async fn a_watch_that_panics_breaks_the_caches() {
-        let mut watches = watches();
+        let mut watches = Watches::default();
         let panics = stream::once(ready(())).map(|()| -> watcher::Result<Event<ConfigMap>> { panic!("a defect") });
         watches.start(&[], panics);
         watches.broken.notified().await;
@@ -205,7 +195,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_watch_that_goes_on_keeps_the_caches() {
-        let mut watches = watches();
+        let mut watches = Watches::default();
         let events = stream::iter([Ok(Event::<ConfigMap>::Init), Ok(Event::InitDone)]).chain(stream::pending());
         let store = watches.start(&[], events);
         watches.changed.notified().await;

@@ -5,76 +5,89 @@
 
 use std::borrow::Cow;
 use std::collections::HashMap;
-use std::sync::{Mutex, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError};
 
-use kube::ResourceExt as _;
+use kube::Resource as _;
+use kube::core::ObjectMeta;
+use kube::runtime::reflector::{ObjectRef, Store};
 
-use crate::crd::{StellarNode, StellarNodeStatus};
+use crate::controller::apply::WrittenStatus;
+use crate::crd::{GuardedNode, StellarNode};
+use crate::kubernetes::stored::version;
 
-/// More nodes than this never have an outstanding write at once; at this size the entries are leftovers of deleted
-/// nodes.
-const MAX_ENTRIES: usize = 10_000;
-
-/// What the API server answered to our writes, by uid.
-#[derive(Debug, Default)]
-pub struct StatusCache(Mutex<HashMap<String, Written>>);
-
-/// The part of an answer that counts. A whole one takes several times the memory, and may stay for long.
+/// The statuses that are newer than the watch cache.
 #[derive(Debug)]
-struct Written {
-    resource_version: Option<String>,
-    status: Option<StellarNodeStatus>,
+pub struct StatusCache {
+    nodes: Vec<Store<GuardedNode>>,
+    /// What the API server answered to our writes, by uid.
+    written: Mutex<HashMap<String, WrittenStatus>>,
 }
 
 impl StatusCache {
-    /// The node with the newest known status: the watch cache's, or that of our last write.
-    pub fn freshest<'a>(&self, cached: &'a StellarNode) -> Cow<'a, StellarNode> {
-        let mut written = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let uid = cached.uid().unwrap_or_default();
-        let Some(ours) = written.get(&uid) else {
-            return Cow::Borrowed(cached);
-        };
-        if version(ours.resource_version.as_ref()) <= version(cached.metadata.resource_version.as_ref()) {
-            written.remove(&uid);
-            return Cow::Borrowed(cached);
-        }
-        let mut node = cached.clone();
-        node.status.clone_from(&ours.status);
-        node.metadata.resource_version.clone_from(&ours.resource_version);
-        Cow::Owned(node)
+    /// A cache in front of these watch caches.
+    pub fn new(nodes: Vec<Store<GuardedNode>>) -> Self {
+        let written = Mutex::default();
+        Self { nodes, written }
     }
 
-    /// Records the answer to a write.
-    pub fn wrote(&self, answer: StellarNode) {
-        let mut written = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        if written.len() >= MAX_ENTRIES {
-            written.clear();
+    /// The node with the newest known status: its own, the watch cache's, or that of our last write.
+    pub fn freshest<'a>(&self, node: &'a StellarNode) -> Cow<'a, StellarNode> {
+        let written = self.written.lock().unwrap_or_else(PoisonError::into_inner);
+        let ours = node.metadata.uid.as_ref().and_then(|uid| written.get(uid));
+        let watched = self.watched(&node.metadata);
+        let watched = watched.as_ref().and_then(|watched| watched.0.as_ref().ok());
+        let known = [
+            ours.map(|ours| (&ours.metadata, &ours.status)),
+            watched.map(|watched| (&watched.metadata, &watched.status)),
+        ];
+        let mut node = Cow::Borrowed(node);
+        for (metadata, status) in known.into_iter().flatten() {
+            if version(metadata) > version(&node.metadata) {
+                let node = node.to_mut();
+                node.status.clone_from(status);
+                node.metadata.resource_version.clone_from(&metadata.resource_version);
+            }
         }
-        let uid = answer.uid().unwrap_or_default();
-        let answer = Written {
-            resource_version: answer.metadata.resource_version,
-            status: answer.status,
-        };
-        written.insert(uid, answer);
+        node
     }
-}
 
-/// The versions of one object are ordered numbers (Kubernetes docs, "API Concepts", "Resource versions").
-fn version(text: Option<&String>) -> Option<u64> {
-    text?.parse().ok()
+    /// Records the answer to a write. Forgets the answers that the watch cache has by now, and those of deleted nodes.
+    pub fn wrote(&self, mut answer: WrittenStatus) {
+        // A tenant decides their size.
+        (answer.metadata.annotations, answer.metadata.labels) = (None, None);
+        answer.metadata.owner_references = None;
+        let mut written = self.written.lock().unwrap_or_else(PoisonError::into_inner);
+        // Only a full map is searched. While a watch hangs, a search at each write would cost n × n.
+        if written.len() == written.capacity() {
+            written.retain(|_, ours| {
+                let watched = self.watched(&ours.metadata);
+                watched.is_some_and(|watched| version(watched.meta()) < version(&ours.metadata))
+            });
+        }
+        written.insert(answer.metadata.uid.clone().unwrap_or_default(), answer);
+    }
+
+    /// The same node in the watch cache.
+    fn watched(&self, node: &ObjectMeta) -> Option<Arc<GuardedNode>> {
+        let reference = ObjectRef::new(node.name.as_ref()?).within(node.namespace.as_ref()?);
+        let found = self.nodes.iter().find_map(|store| store.get(&reference));
+        found.filter(|found| found.meta().uid == node.uid)
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::labels;
+    use kube::runtime::{reflector::store, watcher::Event};
+    use serde::de::DeserializeOwned;
     use serde_json::json;
 
-    fn node(version: u32, ready: i32) -> StellarNode {
+    fn node<K: DeserializeOwned>(uid: u32, version: u32, ready: i32) -> K {
         serde_json::from_value(json!({
             "apiVersion": labels::API_VERSION,
             "kind": labels::KIND,
-            "metadata": { "name": "v", "namespace": "n", "uid": "1", "resourceVersion": version.to_string() },
+            "metadata": { "name": "v", "namespace": "n", "uid": uid.to_string(), "resourceVersion": version.to_string() },
             "spec": {
                 "nodeType": "Validator", "network": "testnet", "version": "1",
                 "validatorConfig": { "seedSecretRef": "seed" },
@@ -86,13 +99,21 @@ mod tests {
 
     #[test]
     fn our_last_write_counts_until_the_cache_has_it() {
-        let cache = StatusCache::default();
-        let ready = |cached: &StellarNode| cache.freshest(cached).status.clone().unwrap().ready_replicas;
-        assert_eq!(ready(&node(9, 1)), Some(1), "nothing written");
-        cache.wrote(node(10, 0));
-        assert_eq!(ready(&node(9, 1)), Some(0), "the cache is behind");
-        assert_eq!(ready(&node(9, 1)), Some(0), "and still is");
-        assert_eq!(ready(&node(11, 1)), Some(1), "the cache has more");
-        assert_eq!(ready(&node(9, 1)), Some(1), "and the entry is gone");
+        let (nodes, mut watch) = store();
+        let cache = StatusCache::new(vec![nodes]);
+        let ready = || cache.freshest(&node(1, 9, 1)).status.clone().unwrap().ready_replicas;
+        let write_deleted_nodes = || (100..200).for_each(|uid| cache.wrote(node(uid, 20, 0)));
+        watch.apply_watcher_event(&Event::Apply(node(1, 9, 1)));
+        assert_eq!(ready(), Some(1), "nothing written");
+        cache.wrote(node(1, 10, 0));
+        write_deleted_nodes();
+        assert_eq!(ready(), Some(0), "the cache is behind");
+        watch.apply_watcher_event(&Event::Apply(node(1, 11, 2)));
+        assert_eq!(ready(), Some(2), "the cache has more");
+        write_deleted_nodes();
+        assert_eq!(ready(), Some(2), "a reconcile may still hold the old node");
+        watch.apply_watcher_event(&Event::Apply(node(2, 12, 3)));
+        assert_eq!(ready(), Some(1), "the entry is gone, and another node has the name");
+        assert!(cache.written.lock().unwrap().len() < 10);
     }
 }

@@ -74,9 +74,9 @@ impl StatusWriter {
     pub fn new(patcher: StatusPatcher, caches: Arc<Caches>, events: Events) -> Self {
         Self {
             patcher,
+            writes: StatusCache::new(caches.node_stores().to_vec()),
             caches,
             events,
-            writes: StatusCache::default(),
         }
     }
 
@@ -173,7 +173,7 @@ impl StatusWriter {
         let has_made_set = config.is_some_and(|config| config.quorum.is_some());
         let seen = node.metadata.resource_version.as_deref().filter(|_| has_made_set);
         match self.patcher.discoverys_part(&node.metadata, &part, seen).await {
-            Ok(answer) => answer.into_iter().for_each(|answer| self.writes.wrote(answer)),
+            Ok(answer) => self.writes.wrote(answer),
             Err(error) => {
                 log_failure(&error, id);
                 return Outcome::Failed;

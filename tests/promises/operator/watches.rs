@@ -1,4 +1,4 @@
-//! A watch that ends continues, and watches that hang are replaced.
+//! A watch that ends continues, watches that hang are replaced, and a new leader trusts no old cache.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -59,4 +59,49 @@ async fn a_watch_that_hangs_is_replaced() {
         (peers != before && Some(peers) == env.addresses(&TWO)).then_some(())
     })
     .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_new_leader_does_not_stop_a_validator_for_an_old_spec() {
+    let env = TestEnv::installed("watches-old").await;
+    let options = Options::default().with("--restart", "never");
+    let leader = env.ready_replica(&options).await;
+    env.apply(&Validators::new(2).manifests([1]));
+    wait_for("its StatefulSet", SOON, async || env.get("statefulset/validator-1")).await;
+    let set = || env.get("statefulset/validator-1").expect("a StatefulSet");
+    let scale = async |replicas: i32| {
+        let patch = format!(r#"{{"spec":{{"suspended":{}}}}}"#, replicas == 0);
+        env.kubectl(&["patch", "stellarnode/validator-1", "--type=merge", "-p", &patch])
+            .ok("the spec");
+        wait_for("the StatefulSet to follow", SOON, async || {
+            (set()["spec"]["replicas"] == replicas).then_some(())
+        })
+        .await;
+    };
+    scale(0).await;
+
+    // The standby replica lists the suspended validator, and does not learn that it was resumed.
+    let proxy = Proxy::start(env.cluster()).await;
+    proxy.judge(
+        |call| match call.path.contains("/stellarnodes?") && call.path.contains("watch=true") {
+            true => Fate::Refused(403),
+            false => Fate::Pass,
+        },
+    );
+    let mut standby = env.second_behind(&options, &proxy);
+    wait_for("its caches", SOON, async || standby.is_ready().await.then_some(())).await;
+    scale(1).await;
+    drop(leader);
+    let generation = set()["metadata"]["generation"].clone();
+
+    // A reconcile would scale to 0 before it makes the Service.
+    let service = "service/validator-1-headless";
+    env.kubectl(&["delete", service]).ok("the Service");
+    wait_for("the new leader to wait or to reconcile", SOON, async || {
+        (env.log().contains("lags; reconciles begin") || env.get(service).is_some()).then_some(())
+    })
+    .await;
+    proxy.judge(|_| Fate::Pass);
+    wait_for("the new leader to reconcile", SOON, async || env.get(service)).await;
+    assert_eq!(set()["metadata"]["generation"], generation);
 }

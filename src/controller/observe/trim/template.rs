@@ -1,0 +1,146 @@
+//! The fields that the caches keep of a pod or a pod template: its containers, the source of its seed, and what keeps
+//! the pod from running.
+
+use std::collections::BTreeMap;
+
+use k8s_openapi::api::core::v1::{ContainerState, PodCondition};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
+
+use super::{LONGEST_ANNOTATION, MAX_ENTRIES};
+use crate::controller::exclusivity::{self, seeds};
+use crate::controller::observe::blocked::may_block;
+use crate::kubernetes::watched::{Container, ContainerStatus, PodSpec, PodTemplateSpec};
+use crate::labels;
+
+/// Longest message of the API server, the scheduler, a kubelet or a container to keep.
+const LONGEST_MESSAGE: usize = 1024;
+
+pub(crate) fn trimmed_template(template: PodTemplateSpec) -> PodTemplateSpec {
+    let metadata = template.metadata.unwrap_or_default();
+    let only = |all: Option<BTreeMap<String, String>>, names: &[&str]| {
+        let mut all = all.unwrap_or_default();
+        all.retain(|name, text| names.contains(&name.as_str()) && text.len() <= LONGEST_ANNOTATION);
+        Some(all)
+    };
+    PodTemplateSpec {
+        metadata: Some(ObjectMeta {
+            annotations: only(metadata.annotations, &[labels::SPEC_HASH, labels::RESTART]),
+            labels: only(metadata.labels, &[labels::NETWORK]),
+            ..ObjectMeta::default()
+        }),
+        spec: template.spec.map(only_containers),
+    }
+}
+
+/// Keeps the container names, which show whether a pod reports its peers and which container is stellar-core. Also
+/// keeps the ports, and the environment, arguments and CSI volumes that name the seed.
+///
+/// Of the init containers, only those stay that are read: a validator has up to five.
+pub(crate) fn only_containers(spec: PodSpec) -> PodSpec {
+    let trimmed = |all: Vec<Container>| all.into_iter().map(trimmed_container).collect();
+    PodSpec {
+        init_containers: spec.init_containers.map(|mut all| {
+            all.retain(is_read_of_init);
+            all.truncate(MAX_ENTRIES);
+            trimmed(all)
+        }),
+        containers: trimmed(keep_bounded(spec.containers, is_well_known)),
+        volumes: spec.volumes.map(|mut volumes| {
+            volumes.retain(|volume| volume.csi.is_some());
+            volumes.shrink_to_fit();
+            volumes
+        }),
+    }
+}
+
+/// Whether a container has a usual name of stellar-core, or a seed.
+fn is_well_known(container: &Container) -> bool {
+    labels::CORE_CONTAINERS.contains(&container.name.as_str()) || has_secret(container)
+}
+
+/// Whether an init container reports what a pod loaded, serves an archive, or has a seed.
+fn is_read_of_init(container: &Container) -> bool {
+    [labels::RENDER_CONTAINER, labels::HISTORY_CONTAINER].contains(&container.name.as_str()) || has_secret(container)
+}
+
+fn has_secret(container: &Container) -> bool {
+    let mut variables = container.env.iter().flatten();
+    variables.any(|variable| exclusivity::secret_of(variable).is_some())
+}
+
+/// Keeps up to [`MAX_ENTRIES`] matching items and as many others, in their order.
+pub(crate) fn keep_bounded<T>(all: Vec<T>, matches: fn(&T) -> bool) -> Vec<T> {
+    let (mut matching, mut others) = (0, 0);
+    let mut kept = all;
+    kept.retain(|one| {
+        let count = if matches(one) { &mut matching } else { &mut others };
+        *count += 1;
+        *count <= MAX_ENTRIES
+    });
+    kept.shrink_to_fit();
+    kept
+}
+
+fn trimmed_container(container: Container) -> Container {
+    let env = container.env.map(|mut env| {
+        env.retain(|variable| exclusivity::secret_of(variable).is_some());
+        env.truncate(MAX_ENTRIES);
+        env.shrink_to_fit();
+        env
+    });
+    let ports = container.ports.map(|mut ports| {
+        ports.truncate(MAX_ENTRIES);
+        ports.shrink_to_fit();
+        ports
+    });
+    Container {
+        name: container.name,
+        ports,
+        env: env.filter(|env| !env.is_empty()),
+        args: seeds::seed_file_of(container.args.as_deref()),
+    }
+}
+
+/// Keeps whether the pod is Ready, and why no node takes it.
+pub(crate) fn trimmed_conditions(all: Vec<PodCondition>) -> Vec<PodCondition> {
+    let is_read = |one: &PodCondition| one.type_ == "Ready" || one.type_ == "PodScheduled" && one.status == "False";
+    let kept = all.into_iter().filter(is_read);
+    kept.map(|mut one| {
+        one.message = one.message.filter(|_| one.type_ != "Ready").as_deref().map(shortened);
+        one
+    })
+    .collect()
+}
+
+/// Keeps the start time, the report of `render-config`, and why the container does not run.
+pub(crate) fn trimmed_status(status: ContainerStatus) -> ContainerStatus {
+    let blocks = may_block(&status);
+    let is_report = status.name == labels::RENDER_CONTAINER && !blocks;
+    let mut state = status.state.unwrap_or_default();
+    if !blocks {
+        state.waiting = None;
+        state.terminated = state.terminated.filter(|_| is_report);
+    }
+    ContainerStatus {
+        name: status.name,
+        ready: status.ready,
+        restart_count: status.restart_count,
+        state: Some(if is_report { state } else { with_short_messages(state) }),
+        last_state: status.last_state.filter(|_| blocks).map(with_short_messages),
+    }
+}
+
+fn with_short_messages(mut state: ContainerState) -> ContainerState {
+    if let Some(waiting) = &mut state.waiting {
+        waiting.message = waiting.message.as_deref().map(shortened);
+    }
+    if let Some(ended) = &mut state.terminated {
+        ended.message = ended.message.as_deref().map(shortened);
+        ended.container_id = None;
+    }
+    state
+}
+
+pub(crate) fn shortened(message: &str) -> String {
+    message.chars().take(LONGEST_MESSAGE).collect()
+}
