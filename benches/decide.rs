@@ -1,11 +1,12 @@
-//! The cost of one discovery cycle without its writes: caches → snapshot → plan, for groups at rest.
+//! The cost of one discovery cycle without its writes: caches → snapshot → plan, for groups at rest and after one
+//! change.
 
 #![allow(clippy::unwrap_used, missing_docs)]
 
 mod groups;
 
 use divan::Bencher;
-use groups::{now, objects, options};
+use groups::{move_one, now, objects, options};
 use stellar_k8s::controller::discovery::decide::decide;
 use tikv_jemallocator::Jemalloc;
 
@@ -19,17 +20,32 @@ fn main() {
     divan::main();
 }
 
-#[divan::bench(args = SIZES, sample_count = 10)]
+/// A snapshot after one pod changed.
+#[divan::bench(args = SIZES, sample_count = 30)]
 fn observe(bencher: Bencher<'_, '_>, count: usize) {
-    let objects = objects(count);
-    bencher.bench_local(|| objects.snapshot(now()));
+    let mut objects = objects(count);
+    objects.snapshot(now());
+    bencher.bench_local(|| {
+        move_one(&mut objects);
+        objects.snapshot(now())
+    });
 }
 
-#[divan::bench(args = SIZES, sample_count = 10)]
+#[divan::bench(args = SIZES, sample_count = 30)]
 fn plan(bencher: Bencher<'_, '_>, count: usize) {
     let snapshot = objects(count).snapshot(now());
     let options = options();
     let plan = decide(&snapshot, &options);
     assert!(plan.lists.is_empty() && plan.records.is_empty(), "the group is at rest");
+    bencher.bench_local(|| decide(&snapshot, &options));
+}
+
+/// A decision that makes a new list.
+#[divan::bench(args = SIZES, sample_count = 30)]
+fn plan_change(bencher: Bencher<'_, '_>, count: usize) {
+    let mut objects = objects(count);
+    move_one(&mut objects);
+    let (snapshot, options) = (objects.snapshot(now()), options());
+    assert_eq!(decide(&snapshot, &options).lists.len(), 1);
     bencher.bench_local(|| decide(&snapshot, &options));
 }

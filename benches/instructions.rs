@@ -1,6 +1,6 @@
 //! Counts with valgrind what a review costs, from its bytes to the bytes of its answer, and what a cycle of discovery
-//! costs for a group of validators at rest, the first one and the next: instructions, allocations, and for reviews the
-//! allocated bytes.
+//! costs for a group of validators (the first one, one at rest, one after a change): instructions, allocations, and for
+//! reviews the allocated bytes.
 //!
 //! A count does not depend on the load of the machine, so it can have a budget: `benches/budget` has the recorded
 //! counts, and more than 10 % above fails. Each path runs before it is counted, which excludes all that happens once.
@@ -39,8 +39,8 @@ const TOLERANCE: f64 = 0.10;
 /// The sizes of the groups whose cycles are compared. The larger one has a budget.
 const FEW: u64 = 100;
 const MANY: u64 = 1000;
-/// The most growth for ten times the size: n log n.
-const MOST_GROWTH_OF_TEN: f64 = 15.0;
+/// The most growth for ten times the size.
+const MOST_GROWTH_OF_TEN: f64 = 12.0;
 /// The most growth for twice the size: n log n plus a tolerance.
 const MOST_GROWTH: f64 = 2.3;
 
@@ -137,31 +137,41 @@ fn run_worst(name: &str, size: &str) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// The counted cycles: objects → snapshot → plan, twice. Making the objects has run both before.
+/// The counted cycles: objects → snapshot → plan, three times. Making the objects has run both before.
 fn run_cycles(size: &str) -> anyhow::Result<()> {
-    let objects = groups::objects(size.parse()?);
+    let mut objects = groups::objects(size.parse()?);
     let options = groups::options();
-    for _ in 0..2 {
+    for changed in [false, false, true] {
+        if changed {
+            groups::move_one(&mut objects);
+        }
         mark();
         let snapshot = black_box(objects.snapshot(groups::now()));
         mark();
         let plan = black_box(decide(&snapshot, &options));
         ensure!(
-            plan.lists.is_empty() && plan.records.is_empty(),
-            "the group is not at rest"
+            [plan.lists.len(), plan.records.len()] == [usize::from(changed); 2],
+            "a change costs one list and one record, and rest costs none"
         );
     }
     mark();
     Ok(())
 }
 
-/// The parts of two cycles. In the second one nothing has changed.
-const CYCLES: [&str; 4] = ["observe", "plan", "observe-again", "plan-again"];
+/// The parts of three cycles. Before the second nothing has changed, before the third one address.
+const CYCLES: [&str; 6] = [
+    "observe",
+    "plan",
+    "observe-again",
+    "plan-again",
+    "observe-change",
+    "plan-change",
+];
 
 /// The cost of each part.
-fn cycles(size: u64) -> anyhow::Result<[Cost; 4]> {
+fn cycles(size: u64) -> anyhow::Result<[Cost; 6]> {
     let parts = parts(&["cycles", &size.to_string()])?;
-    parts.try_into().ok().context("two cycles have four parts")
+    parts.try_into().ok().context("three cycles have six parts")
 }
 
 /// The counts of one review by their names.
@@ -180,7 +190,7 @@ fn review(path: &Path) -> anyhow::Result<[(String, u64); 3]> {
 }
 
 /// All counts that have a budget.
-fn counts(cycles: &[Cost; 4]) -> anyhow::Result<Vec<(String, u64)>> {
+fn counts(cycles: &[Cost; 6]) -> anyhow::Result<Vec<(String, u64)>> {
     let mut counts = Vec::new();
     for path in &PATHS {
         counts.extend(review(path)?);
@@ -225,6 +235,8 @@ fn check() -> anyhow::Result<()> {
         "the first decision",
         "a snapshot without changes",
         "a decision without changes",
+        "a snapshot after one change",
+        "a decision after one change",
     ];
     let mut growth: Vec<Row> = what
         .into_iter()

@@ -138,7 +138,15 @@ pub(crate) fn objects(count: usize) -> Objects {
             of_kind::<Pod>(pod(&sets[number], number, &report))
         })
         .collect();
+    objects.known = Arc::default();
     objects
+}
+
+/// Gives the pod of one validator a new address.
+pub(crate) fn move_one(objects: &mut Objects) {
+    let mut pod = Pod::clone(&objects.pods[0]);
+    pod.status.as_mut().unwrap().pod_ip = Some(address(objects.pods.len()));
+    objects.pods[0] = Arc::new(pod);
 }
 
 pub(crate) fn options() -> Options {

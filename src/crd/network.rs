@@ -42,6 +42,11 @@ impl Network {
         known.cloned().unwrap_or_else(|| Self::new(passphrase))
     }
 
+    /// Whether a clone of this value exists.
+    pub(crate) fn is_shared(&self) -> bool {
+        Arc::strong_count(&self.0) > 1
+    }
+
     fn new(passphrase: &str) -> Self {
         Self(Arc::new(Known {
             passphrase: passphrase.to_owned(),

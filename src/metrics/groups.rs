@@ -11,7 +11,7 @@ use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::registry::Registry;
 
-use super::NodeCondition;
+use super::nodes::LazyCounts;
 use crate::util::text::plain;
 
 /// One group in numbers.
@@ -99,7 +99,7 @@ pub(super) struct Groups {
 struct Decision {
     groups: Vec<GroupMetrics>,
     slots: usize,
-    nodes: BTreeMap<NodeCondition, usize>,
+    nodes: Option<LazyCounts>,
 }
 
 impl Groups {
@@ -133,9 +133,9 @@ impl Groups {
     }
 
     /// Exports these counts instead of the last ones, if this replica leads.
-    pub(super) fn counted(&self, nodes: BTreeMap<NodeCondition, usize>) {
+    pub(super) fn counted(&self, nodes: LazyCounts) {
         if let Some(last) = &mut *self.last() {
-            last.nodes = nodes;
+            last.nodes = Some(nodes);
         }
     }
 
@@ -188,7 +188,10 @@ impl Collector for Groups {
             &mut encoder,
             "nodes",
             help,
-            nodes.iter().map(|(labels, count)| (labels.clone(), *count)),
+            nodes
+                .iter()
+                .flat_map(|counts| counts.iter())
+                .map(|(labels, count)| (labels.clone(), *count)),
         )?;
         let help = "Slots held now: validators that the operator may have down.";
         let mut gauge = encoder.encode_descriptor("turns", help, None, MetricType::Gauge)?;

@@ -9,7 +9,6 @@ mod nodes;
 pub mod probes;
 mod process;
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -28,7 +27,8 @@ pub use calls::CountCalls;
 pub use exposition::Format;
 pub use groups::GroupMetrics;
 use groups::Groups;
-pub use nodes::NodeCondition;
+use nodes::LazyCounts;
+pub use nodes::{NodeCondition, NodeCounts};
 
 /// How a review ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, strum::IntoStaticStr, strum::VariantArray)]
@@ -169,9 +169,10 @@ impl Metrics {
         self.groups.decided(groups, slots);
     }
 
-    /// Sets the conditions of all StellarNodes, while this replica [leads](Self::leading).
-    pub fn nodes(&self, nodes: BTreeMap<NodeCondition, usize>) {
-        self.groups.counted(nodes);
+    /// Sets the conditions of all StellarNodes, while this replica [leads](Self::leading). The next scrape calls
+    /// `count`.
+    pub fn nodes(&self, count: impl FnOnce() -> NodeCounts + Send + 'static) {
+        self.groups.counted(LazyCounts::new(Box::new(count)));
     }
 
     /// Counts a cycle of discovery. `done`: nothing was left unwritten.
@@ -228,7 +229,7 @@ impl Metrics {
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeSet;
+    use std::collections::{BTreeMap, BTreeSet};
     use std::fs;
     use std::path::Path;
 
@@ -273,7 +274,7 @@ mod tests {
             status: "True",
             reason: "Refused",
         };
-        metrics.nodes(BTreeMap::from([(degraded, 1)]));
+        metrics.nodes(|| NodeCounts::from([(degraded, 1)]));
         metrics
     }
 

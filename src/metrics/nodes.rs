@@ -1,5 +1,8 @@
 //! The conditions of StellarNodes, counted.
 
+use std::collections::BTreeMap;
+use std::sync::LazyLock;
+
 use prometheus_client::encoding::EncodeLabelSet;
 
 /// What the counted StellarNodes have in common. All but the namespace come from fixed sets.
@@ -11,3 +14,9 @@ pub struct NodeCondition {
     pub status: &'static str,
     pub reason: &'static str,
 }
+
+/// The number of StellarNodes with each condition.
+pub type NodeCounts = BTreeMap<NodeCondition, usize>;
+
+/// Counts that the first scrape computes. Most decisions are replaced before any scrape.
+pub(super) type LazyCounts = LazyLock<NodeCounts, Box<dyn FnOnce() -> NodeCounts + Send>>;

@@ -11,7 +11,7 @@ use crate::labels;
 pub fn port_of_address(node: &NodeId, address: &str) -> Option<u16> {
     let (host, digits) = address.rsplit_once(':')?;
     let port: u16 = digits.parse().ok().filter(|port| *port != 0)?;
-    let is_written_so = digits == port.to_string();
+    let is_written_so = !digits.starts_with(['+', '0']);
     let is_host = host.parse::<Ipv4Addr>().is_ok() || is_name_of(node, host);
     (is_written_so && is_host).then_some(port)
 }

@@ -6,10 +6,10 @@
 
 #![warn(missing_docs)]
 
-use std::collections::BTreeMap;
 use std::fmt;
 use std::str::FromStr;
 
+use ahash::AHashMap;
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -20,11 +20,10 @@ mod view;
 
 pub use address::port_of_address;
 pub use report::{REPORT_LIMIT, Report, peer_hash, reported_public_key};
-use view::Sum;
 pub use view::View;
 
 /// The view of each member of a list.
-pub type Views = BTreeMap<NodeId, View>;
+pub type Views = AHashMap<NodeId, View>;
 
 /// Version of the `peers.json` format.
 const LIST_FORMAT: u32 = 1;
@@ -92,7 +91,7 @@ impl TryFrom<String> for NodeId {
 
 impl From<NodeId> for String {
     fn from(node: NodeId) -> Self {
-        node.to_string()
+        [&node.namespace, "/", &node.name].concat()
     }
 }
 
@@ -123,9 +122,9 @@ impl PeerRecord {
     }
 
     /// Drops the fields that the operator cannot have written. The member stays in the list without them.
-    fn believed(self) -> Self {
+    fn believed(mut self) -> Self {
         Self {
-            address: self.address.clone().filter(|address| self.is_at(address)),
+            address: self.address.take().filter(|address| self.is_at(address)),
             history: self.history.filter(|port| *port != 0),
             ..self
         }
@@ -237,13 +236,19 @@ impl PeerList {
         View::of(self.others(node).map(|member| (&member.node, member.port)))
     }
 
+    /// Whether both lists give each member the same view.
+    pub fn has_views_of(&self, other: &Self) -> bool {
+        self.identities().eq(other.identities())
+    }
+
     /// The view of every member, by node. Cheaper than [`Self::view_of`] for each.
     pub fn views(&self) -> Views {
-        let all = Sum::of(self.members.iter().map(|member| (&member.node, member.port)));
-        self.members
-            .iter()
-            .map(|member| (member.node.clone(), all.without(&member.node, member.port)))
-            .collect()
+        let nodes = self.members.iter().map(|member| member.node.clone());
+        nodes.zip(View::of_each(self.identities())).collect()
+    }
+
+    fn identities(&self) -> impl Iterator<Item = (&NodeId, u16)> {
+        self.members.iter().map(|member| (&member.node, member.port))
     }
 }
 

@@ -87,9 +87,8 @@ impl Report {
     /// Parses a termination message. `None` for a truncated message or an unknown format; such a report causes no
     /// restart.
     pub fn parse(message: &str) -> Option<Self> {
-        let [view, version, peers, ..] = words(message)?[..] else {
-            return None;
-        };
+        let mut words = words(message)?;
+        let (view, version, peers) = (words.next()?, words.next()?, words.next()?);
         if view == "-" {
             return Some(Self::Unreadable);
         }
@@ -122,7 +121,7 @@ impl Report {
 /// The public key in a termination message; `None` if the message is truncated or comes from a program that reported no
 /// key.
 pub fn reported_public_key(message: &str) -> Option<&str> {
-    let key = words(message)?.get(3).copied()?;
+    let key = words(message)?.nth(3)?;
     let is_key = key.len() == KEY_LENGTH
         && key
             .bytes()
@@ -136,13 +135,13 @@ fn is_hex(text: &str) -> bool {
 }
 
 /// The words after format and length of a message that is not truncated. Later programs may append words.
-fn words(message: &str) -> Option<Vec<&str>> {
+fn words(message: &str) -> Option<impl Iterator<Item = &str>> {
     if message.len() > MESSAGE_LIMIT {
         return None;
     }
     let mut words = message.split(' ');
     let whole = words.next() == Some(REPORT_FORMAT) && words.next()?.parse() == Ok(message.len());
-    whole.then(|| words.collect())
+    whole.then_some(words)
 }
 
 /// Prepends format and total length, so that a reader detects a truncated message.

@@ -21,7 +21,14 @@ pub struct View(pub(super) String);
 impl View {
     /// The view of these members, in any order.
     pub fn of<'a>(members: impl Iterator<Item = (&'a NodeId, u16)>) -> Self {
-        Sum::of(members).view()
+        Sum::of(members.map(|(node, port)| hash(node, port))).view()
+    }
+
+    /// The view that each of these members has of the others, in their order.
+    pub(super) fn of_each<'a>(members: impl Iterator<Item = (&'a NodeId, u16)>) -> impl Iterator<Item = Self> {
+        let hashes: Vec<_> = members.map(|(node, port)| hash(node, port)).collect();
+        let all = Sum::of(hashes.iter().copied());
+        hashes.into_iter().map(move |hash| all.without(hash))
     }
 
     /// The view of a validator without other members.
@@ -38,20 +45,20 @@ impl View {
 /// The number of members, and the sum of their hashes modulo 2²⁵⁶. The order does not matter, and a member can be
 /// subtracted.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Sum {
+struct Sum {
     count: usize,
     /// Least significant limb first.
     limbs: [u64; 4],
 }
 
 impl Sum {
-    pub(super) fn of<'a>(members: impl Iterator<Item = (&'a NodeId, u16)>) -> Self {
-        members.fold(Self::default(), |sum, (node, port)| sum.with(hash(node, port), 1))
+    fn of(hashes: impl Iterator<Item = [u64; 4]>) -> Self {
+        hashes.fold(Self::default(), |sum, hash| sum.with(hash, 1))
     }
 
-    /// The view of a member that is part of the sum.
-    pub(super) fn without(self, node: &NodeId, port: u16) -> View {
-        let negated = hash(node, port).map(|limb| !limb);
+    /// The view of a member whose hash is part of the sum.
+    fn without(self, hash: [u64; 4]) -> View {
+        let negated = hash.map(|limb| !limb);
         let mut rest = self.with(negated, 1).with([1, 0, 0, 0], 0);
         rest.count = self.count.saturating_sub(1);
         rest.view()
@@ -114,9 +121,9 @@ mod tests {
         fn taking_a_member_out_is_never_having_put_it_in(members in members(), name in "[a-z]", port in any::<u16>()) {
             let one = NodeId::new("n", name);
             let mut all = members.clone();
-            all.push((one.clone(), port));
-            let sum = Sum::of(all.iter().map(|(node, port)| (node, *port)));
-            prop_assert_eq!(sum.without(&one, port), view(&members));
+            all.push((one, port));
+            let views = View::of_each(all.iter().map(|(node, port)| (node, *port)));
+            prop_assert_eq!(views.last(), Some(view(&members)));
         }
     }
 }

@@ -14,10 +14,9 @@ pub fn sha256(bytes: &[u8]) -> [u8; 32] {
 
 /// Lower-case hexadecimal SHA-256 of `bytes`: 64 characters.
 pub fn sha256_hex(bytes: &[u8]) -> String {
-    let digits = sha256(bytes).into_iter().flat_map(|byte| [byte >> 4, byte & 15]);
-    digits
-        .map(|digit| char::from(if digit < 10 { b'0' + digit } else { b'a' + digit - 10 }))
-        .collect()
+    let digit = |value: u8| b"0123456789abcdef"[usize::from(value)];
+    let digits = sha256(bytes).map(|byte| [digit(byte >> 4), digit(byte & 15)]);
+    str::from_utf8(digits.as_flattened()).unwrap_or_default().to_owned()
 }
 
 /// The first `length` characters of [`sha256_hex`], for names and labels.

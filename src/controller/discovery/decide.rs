@@ -120,9 +120,10 @@ pub fn decide(snapshot: &Snapshot, options: &Options) -> Plan {
         let slots = slots::plan(snapshot, options, network, lease, &groups, &needs, &guard);
         plan.slots.insert(network.to_owned(), slots);
     }
+    let mut reports = Vec::with_capacity(snapshot.validators.len());
     for group in &groups {
         let metrics = group_metrics::of_group(snapshot, group, &needs, &plan.slots, &guard);
-        plan.reports.extend(peers::of_group(
+        reports.extend(peers::of_group(
             snapshot,
             options,
             group,
@@ -131,6 +132,10 @@ pub fn decide(snapshot: &Snapshot, options: &Options) -> Plan {
             metrics.connected,
         ));
         plan.group_metrics.push(metrics);
+    }
+    // All at once: they are nearly sorted, and each insert would search the map.
+    plan.reports = reports.into_iter().collect();
+    for group in &groups {
         let made = quorum::next(snapshot, options, &owners, group);
         report_quorum(group, made.as_ref(), &mut plan.reports);
     }
@@ -174,8 +179,8 @@ pub(super) fn unpublished<'a>(
 /// Adds the quorum set that the operator makes for a group to the reports of its validators, or why there is none yet.
 fn report_quorum(group: &Group<'_>, made: Option<&Result<Made, String>>, reports: &mut BTreeMap<NodeId, PeersReport>) {
     for validator in group.validators.iter().chain(&group.other_network) {
-        let wish = validator.made_quorum.as_ref();
-        let Some((wish, report)) = wish.zip(reports.get_mut(&validator.id)) else {
+        let Some(wish) = &validator.made_quorum else { continue };
+        let Some(report) = reports.get_mut(&validator.id) else {
             continue;
         };
         report.peers.quorum.clone_from(&wish.present);

@@ -127,7 +127,10 @@ async fn run_cycle(executor: &Executor, now: Timestamp, logged: &mut Logged, out
     let slots = snapshot.slots.values().map(|lease| lease.slots.len()).sum();
     let metrics = std::mem::take(&mut plan.group_metrics);
     executor.config.metrics.groups(metrics, slots);
-    executor.config.metrics.nodes(node_metrics::by_condition(&nodes));
+    executor
+        .config
+        .metrics
+        .nodes(move || node_metrics::by_condition(&nodes));
     logged.failures.next();
     let execution = Execution {
         executor,

@@ -24,6 +24,13 @@ pub(super) fn report(
     pods: &[Arc<Pod>],
     events: &[Arc<Event>],
 ) -> BTreeMap<NodeId, PeersReport> {
+    let servers = nodes.iter().filter_map(|node| node.0.as_ref().ok());
+    let mut servers = servers
+        .filter(|node| node.spec.node_type != NodeType::Validator)
+        .peekable();
+    if servers.peek().is_none() {
+        return BTreeMap::new();
+    }
     let events = last_events(events);
     // Sorted by name behind the node, so that the message stays the same.
     let mut found: BTreeMap<(NodeId, String), Blocked> = BTreeMap::new();
@@ -35,8 +42,6 @@ pub(super) fn report(
         let why = why.or_else(|| unmounted(pod, &events));
         found.extend(why.map(|why| ((id, pod.name_any()), why)));
     }
-    let servers = nodes.iter().filter_map(|node| node.0.as_ref().ok());
-    let servers = servers.filter(|node| node.spec.node_type != NodeType::Validator);
     let report = |id: &NodeId, generation: Option<i64>| {
         let first = found.range((id.clone(), String::new())..).next();
         let first = first.filter(|((node, _), _)| node == id);

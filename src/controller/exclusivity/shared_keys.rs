@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
+use ahash::AHashMap;
 use kube::ResourceExt as _;
 use stellar_strkey::ed25519::PublicKey;
 
@@ -34,13 +35,16 @@ pub fn find(
     stateful_sets: &[Arc<StatefulSet>],
     pods: &[Arc<Pod>],
 ) -> BTreeMap<NodeId, SharedKey> {
-    let mut by_key: HashMap<&str, Vec<&Arc<Pod>>> = HashMap::with_capacity(pods.len());
+    let mut seen = AHashMap::with_capacity(pods.len());
+    let mut by_key: BTreeMap<&str, Vec<&Arc<Pod>>> = BTreeMap::new();
     for pod in pods {
-        if let Some(key) = text_of_running(pod).or_else(|| text_of_announcing(pod)) {
-            by_key.entry(key).or_default().push(pod);
+        if let Some(key) = text_of_running(pod).or_else(|| text_of_announcing(pod))
+            && let Some(earlier) = seen.insert(key, pod)
+        {
+            by_key.entry(key).or_insert_with(|| vec![earlier]).push(pod);
         }
     }
-    by_key.retain(|key, pods| pods.len() > 1 && is_valid(key));
+    by_key.retain(|key, _| is_valid(key));
     let mut found = BTreeMap::new();
     if by_key.is_empty() {
         return found;
@@ -50,7 +54,7 @@ pub fn find(
     let ids: HashMap<String, NodeId> = readable
         .filter_map(|node| Some((node.uid()?, NodeId::new(node.namespace()?, node.name_any()))))
         .collect();
-    for (key, mut pods) in by_key.into_iter().collect::<BTreeMap<_, _>>() {
+    for (key, mut pods) in by_key {
         pods.sort_by_key(|pod| name_of(pod));
         let owner = |pod: &Pod| seeds::controller(&pod.metadata).and_then(|set| owners.get(set));
         let networks: Vec<_> = pods

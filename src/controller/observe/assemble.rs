@@ -6,6 +6,7 @@ use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
+use ahash::AHashSet;
 use jiff::Timestamp;
 use k8s_openapi::api::coordination::v1::Lease;
 use k8s_openapi::api::core::v1::{ConfigMap, Event};
@@ -15,16 +16,16 @@ use kube::core::PartialObjectMeta;
 use kube::{Resource as _, ResourceExt};
 
 use super::blocked::{LastEvents, last_events, unmounted};
-use super::conversions::{Conversions, Known, Sources};
+use super::conversions::{Conversions, Converted, Known, Sources};
 use super::convert;
+use super::instances::Instance;
 use crate::controller::exclusivity::Exclusive;
 use crate::controller::exclusivity::seeds::{self, Present};
 use crate::controller::exclusivity::shared_keys::reported_key;
 use crate::controller::model::snapshot::{ListId, PublishedList, SharedList, Snapshot, Validator};
-use crate::crd::{GuardedNode, SeedSource, StellarNode};
+use crate::crd::{GuardedNode, SeedSource};
 use crate::kubernetes::watched::{Pod, StatefulSet};
 use crate::labels;
-use crate::peers::NodeId;
 use crate::util::shared::Shared;
 
 /// The input of a snapshot.
@@ -51,47 +52,36 @@ pub struct Objects {
 
 impl Objects {
     pub fn snapshot(&self, now: Timestamp) -> Snapshot {
-        let workloads = by_instance(&self.stateful_sets);
-        let mut pods = by_instance(&self.pods);
         let seeds = LazyCell::new(|| seeds::by_seed(&self.stateful_sets, &self.pods));
         let events = last_events(&self.refusals);
-        let mut known = self.known.lock();
-        let mut validators = Vec::new();
-        let mut unreadable = BTreeSet::new();
-        for guarded in &self.nodes {
-            let Some(key) = name_of(guarded) else { continue };
-            let pods = pods.remove(&key).unwrap_or_default();
-            let Ok(node) = &guarded.0 else {
-                unreadable.insert(NodeId::new(key.0, key.1));
-                continue;
-            };
-            let workload = workloads.get(&key).and_then(|found| best_workload(found, key.1));
-            let pod = best_pod(&pods, workload.as_deref(), key.1);
-            let from = Sources {
-                node: Arc::clone(guarded),
-                workload,
-                pod,
-            };
-            if let Some(found) = known.validator(node, from.clone()) {
-                let mut validator = found.validator;
-                explain(&mut validator, &from, &events);
-                let source = found.awaited_seed;
-                if let Some(holder) = source.and_then(|source| self.seed_holder(node, source, &from, &seeds)) {
-                    validator.seed_held_by = Some(holder);
+        let known = &mut *self.known.lock();
+        known
+            .instances
+            .update(&self.nodes, &self.stateful_sets, &self.pods, |instance| {
+                Converted::new(sources(instance)?, instance.derived.as_deref(), &mut known.interned).map(Box::new)
+            });
+        let mut validators = Vec::with_capacity(self.nodes.len());
+        let (mut unreadable, mut keys_without_node) = (BTreeSet::new(), BTreeSet::new());
+        for (id, instance) in known.instances.iter() {
+            match (&instance.derived, &instance.node) {
+                (Some(converted), _) => {
+                    let mut validator = converted.validator.clone();
+                    explain(&mut validator, &converted.from, &events);
+                    let source = converted.awaited_seed.clone();
+                    if let Some(holder) = source.and_then(|source| self.seed_holder(source, &converted.from, &seeds)) {
+                        validator.seed_held_by = Some(holder);
+                    }
+                    validators.push(validator);
                 }
-                validators.push(validator);
+                (None, Some(node)) => unreadable.extend(node.0.is_err().then(|| id.clone())),
+                (None, None) => {
+                    let keys = instance.pods.iter().filter_map(|pod| reported_key(pod));
+                    keys_without_node.extend(keys.map(|key| (id.namespace.clone(), key.to_owned())));
+                }
             }
         }
-        // Only pods without a StellarNode are left.
-        let keys_without_node = pods.iter().flat_map(|((namespace, _), pods)| {
-            let keys = pods.iter().filter_map(|pod| reported_key(pod));
-            keys.map(|key| ((*namespace).to_owned(), key.to_owned()))
-        });
-        let lists = self.published(
-            &validators.iter().map(|validator| &validator.list).collect(),
-            &mut known,
-        );
-        known.retain(&validators, &self.lists);
+        let lists = self.published(&validators, known);
+        known.retain(&self.lists);
         let slots = self
             .leases
             .iter()
@@ -100,7 +90,7 @@ impl Objects {
             now,
             slots: slots.collect(),
             unreadable,
-            keys_without_node: keys_without_node.collect(),
+            keys_without_node,
             lists,
             budgets: self
                 .budgets
@@ -115,11 +105,11 @@ impl Objects {
     /// The object that may run with the seed in this validator's spec, which its own pod does not have yet.
     fn seed_holder(
         &self,
-        node: &StellarNode,
         source: SeedSource,
         from: &Sources,
         seeds: &HashMap<(String, SeedSource), Present>,
     ) -> Option<String> {
+        let node = from.node.0.as_ref().ok()?;
         let present = seeds.get(&(node.namespace()?, source))?;
         let holder = present.holder(
             node,
@@ -134,20 +124,23 @@ impl Objects {
     /// over by the label alone; their data is unknown until we have written them.
     ///
     /// The config ConfigMap of a StellarNode never counts as a list, whatever its labels.
-    fn published(&self, referred: &BTreeSet<&ListId>, known: &mut Known) -> BTreeMap<ListId, SharedList> {
+    fn published(&self, validators: &[Shared<Validator>], known: &mut Known) -> BTreeMap<ListId, SharedList> {
         let is_config = |id: &ListId| {
             let node = id.name.strip_suffix(labels::CONFIG_SUFFIX);
             node.is_some_and(|node| self.nodes.iter().any(|guarded| is_called(guarded, &id.namespace, node)))
         };
+        let mut referred = AHashSet::new();
+        for validator in validators {
+            referred.insert((validator.list.namespace.as_str(), validator.list.name.as_str()));
+        }
         let foreign = self.foreign.iter().filter_map(|object| {
-            let id = list_id(&**object)?;
+            let metadata = &object.metadata;
+            referred.get(&(metadata.namespace.as_deref()?, metadata.name.as_deref()?))?;
             let nothing = ConfigMap {
-                metadata: object.metadata.clone(),
+                metadata: metadata.clone(),
                 ..ConfigMap::default()
             };
-            referred
-                .contains(&id)
-                .then(|| (id, SharedList::from(convert::published_list(&nothing))))
+            Some((list_id(&nothing)?, SharedList::from(convert::published_list(&nothing))))
         });
         let ours = self
             .lists
@@ -168,6 +161,9 @@ impl Objects {
 
 /// Adds what the Events say about the pod of a validator, or why there is none.
 fn explain(validator: &mut Shared<Validator>, from: &Sources, events: &LastEvents<'_>) {
+    if events.is_empty() {
+        return;
+    }
     let uid = from.workload.as_ref().and_then(|object| object.metadata.uid.as_deref());
     if let Some(refused) = events.get(uid.unwrap_or_default())
         && let Some(workload) = &mut validator.workload
@@ -181,23 +177,13 @@ fn explain(validator: &mut Shared<Validator>, from: &Sources, events: &LastEvent
     }
 }
 
-/// Objects by namespace and instance label.
-type ByInstance<'a, K> = HashMap<(&'a str, &'a str), Vec<Arc<K>>>;
-
-fn by_instance<K: ResourceExt>(objects: &[Arc<K>]) -> ByInstance<'_, K> {
-    let mut found: ByInstance<'_, K> = HashMap::with_capacity(objects.len());
-    for object in objects {
-        let instance = object.labels().get(labels::INSTANCE);
-        if let Some((namespace, instance)) = object.meta().namespace.as_deref().zip(instance) {
-            found.entry((namespace, instance)).or_default().push(Arc::clone(object));
-        }
-    }
-    found
-}
-
-fn name_of(node: &GuardedNode) -> Option<(&str, &str)> {
-    let metadata = node.meta();
-    metadata.namespace.as_deref().zip(metadata.name.as_deref())
+/// The StellarNode of an instance, with its own StatefulSet and pod.
+fn sources<T>(instance: &Instance<T>) -> Option<Sources> {
+    let node = instance.node.clone()?;
+    let name = node.meta().name.as_deref()?;
+    let workload = best_workload(&instance.stateful_sets, name);
+    let pod = best_pod(&instance.pods, workload.as_deref(), name);
+    Some(Sources { node, workload, pod })
 }
 
 fn is_called(node: &GuardedNode, namespace: &str, name: &str) -> bool {

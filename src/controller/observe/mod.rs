@@ -8,6 +8,7 @@
 //! | `trim` | the fields that a cache keeps |
 //! | `namespaces` | the namespaces whose restarts are paused |
 //! | [`assemble`], [`convert`] | Kubernetes objects → a snapshot |
+//! | `instances` | the objects of each StellarNode, and which of them changed |
 //! | `conversions` | what earlier snapshots converted |
 //! | `blocked` | why the containers of a pod do not run |
 //! | `witness` | how long this process has seen each pod vote |
@@ -23,6 +24,7 @@ pub mod caches;
 pub(crate) mod catch_up;
 mod conversions;
 pub mod convert;
+mod instances;
 #[cfg(test)]
 mod memory_tests;
 pub(crate) mod namespaces;

@@ -4,15 +4,17 @@
 //! Where one of the two is wrong by hours, a pod that became Ready a moment ago seems to have been Ready for long. No
 //! clock error can lengthen what this process observed itself. This module decides nothing.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::HashSet;
 use std::sync::{Mutex, PoisonError};
 use std::time::Instant;
+
+use ahash::AHashMap;
 
 use crate::controller::model::snapshot::Snapshot;
 
 /// The time since which each pod has voted without a break, by uid.
 #[derive(Debug, Default)]
-pub(crate) struct Witness(Mutex<HashMap<String, Instant>>);
+pub(crate) struct Witness(Mutex<AHashMap<String, Instant>>);
 
 impl Witness {
     /// Records which pods vote now, and sets `voted_for` of those whose validator has a slot. Pods that do not vote, or
@@ -21,12 +23,12 @@ impl Witness {
         let slots = snapshot.slots.values().flat_map(|lease| &lease.slots);
         let holders: HashSet<&str> = slots.map(|slot| slot.uid.as_str()).collect();
         let mut since = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let mut seen = HashMap::with_capacity(since.len());
+        let mut seen = AHashMap::with_capacity(since.len());
         for validator in snapshot.validators.iter_mut().filter(|validator| validator.is_voting()) {
-            let Some(uid) = validator.pod.as_ref().map(|pod| pod.uid.clone()) else {
+            let Some(uid) = validator.pod.as_ref().map(|pod| &pod.uid) else {
                 continue;
             };
-            let first = since.get(&uid).copied().unwrap_or(now);
+            let (uid, first) = since.remove_entry(uid).unwrap_or_else(|| (uid.clone(), now));
             seen.insert(uid, first);
             if holders.contains(validator.uid.as_str())
                 && let Some(pod) = &mut validator.pod

@@ -3,10 +3,11 @@
 //! Pure. An object that cannot be read never removes a member (rule R5).
 
 use std::borrow::Cow;
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use ahash::AHashMap;
 use jiff::Timestamp;
 
 use super::agreement::Agreement;
@@ -36,7 +37,7 @@ pub struct Group<'a> {
     /// Its members, those of joined lists included, sorted by name.
     pub members: Vec<Member<'a>>,
     /// The index of each member, by the uid of its StellarNode.
-    by_uid: HashMap<&'a str, usize>,
+    by_uid: AHashMap<&'a str, usize>,
     pub list: Cow<'a, PeerList>,
     /// The view of the list that each member should have loaded.
     pub views: Arc<Views>,
@@ -121,7 +122,9 @@ pub fn form<'a>(snapshot: &'a Snapshot, options: &Options) -> Vec<Group<'a>> {
 
 /// Our lists that no StellarNode refers to any more.
 pub fn abandoned(snapshot: &Snapshot) -> Vec<(&ListId, &PublishedList)> {
-    let wanted: BTreeSet<&ListId> = snapshot.validators.iter().map(|validator| &validator.list).collect();
+    let mut wanted = BTreeSet::new();
+    // `collect` would first sort one entry for each validator.
+    wanted.extend(snapshot.validators.iter().map(|validator| &validator.list));
     let held_by_unreadable = |published: &PublishedList| {
         published.list.as_ref().is_none_or(|list| {
             list.members
@@ -230,7 +233,11 @@ fn form_one<'a>(snapshot: &'a Snapshot, options: &Options, local: &Local<'a>, jo
     members.sort_by(|a, b| a.validator.id.cmp(&b.validator.id));
     drop_reused_addresses(&mut members);
     let list = lists::next(snapshot, &local.network, &members, published);
-    let (action, views) = lists::consequences(&list, &local.network, snapshot.lists.get(local.id));
+    let shared = snapshot.lists.get(local.id);
+    let (action, views) = (
+        lists::action(&list, &local.network, shared),
+        lists::views(&list, shared),
+    );
     let uids = members.iter().map(|member| member.validator.uid.as_str());
     let by_uid = uids.zip(0..).collect();
     let mut group = Group {
@@ -350,13 +357,16 @@ fn published_address(record: &MemberRecord, now: Timestamp, grace: Duration) -> 
 
 /// Removes the address of a lost pod if a running pod has it now: Kubernetes may reuse an IP.
 fn drop_reused_addresses(members: &mut [Member<'_>]) {
-    if members.iter().all(|member| member.record.lost.is_none()) {
-        return;
-    }
-    let held: BTreeSet<String> = members
-        .iter()
-        .filter(|member| member.record.lost.is_none())
-        .filter_map(|member| member.address.clone())
+    let addresses = |lost: bool| {
+        let those = members
+            .iter()
+            .filter(move |member| member.record.lost.is_some() == lost);
+        those.filter_map(|member| member.address.as_ref())
+    };
+    let lost: BTreeSet<&String> = addresses(true).collect();
+    let held: BTreeSet<String> = addresses(false)
+        .filter(|address| lost.contains(address))
+        .cloned()
         .collect();
     for member in members.iter_mut().filter(|member| member.record.lost.is_some()) {
         if member.address.as_ref().is_some_and(|address| held.contains(address)) {

@@ -7,6 +7,7 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use ahash::AHashMap;
 use jiff::{SignedDuration, Timestamp};
 use serde_json::{Value, json};
 
@@ -48,7 +49,7 @@ pub(crate) fn next<'a>(
     if let Some(before) = before.filter(|before| !contradicted && is_of(before, network, members, snapshot.now)) {
         return Cow::Borrowed(before);
     }
-    let published_records: BTreeMap<&NodeId, &PeerRecord> = before
+    let published_records: AHashMap<&NodeId, &PeerRecord> = before
         .iter()
         .flat_map(|list| &list.members)
         .map(|record| (&record.node, record))
@@ -57,14 +58,13 @@ pub(crate) fn next<'a>(
         .iter()
         .map(|member| {
             let node = &member.validator.id;
+            let published = published_records.get(node).copied();
             let history = match &member.validator.workload {
                 Some(workload) => workload.history,
                 // Without its StatefulSet, the published port stays.
-                None => published_records.get(node).and_then(|record| record.history),
+                None => published.and_then(|record| record.history),
             };
-            let unchanged = published_records
-                .get(node)
-                .copied()
+            let unchanged = published
                 .filter(|record| record.port == member.record.port && record.address == member.address)
                 .filter(|record| record.history == history)
                 .filter(|record| is_credible(record.since, snapshot.now));
@@ -130,22 +130,13 @@ fn contradicts_itself(published: &PublishedList) -> bool {
     written.is_some() && version.as_deref() != written
 }
 
-/// The write that the ConfigMap needs to hold this list, and the view of each member. Both are known from earlier
-/// decisions if the list is the published one.
-pub(crate) fn consequences(
-    list: &PeerList,
-    network: &Network,
-    published: Option<&SharedList>,
-) -> (ListAction, Arc<Views>) {
-    let is_this = |published: &&SharedList| published.list.as_ref().is_some_and(|own| std::ptr::eq(own, list));
-    let derived = published.filter(is_this).map(|published| published.derived(derive));
-    let is_kept = derived.is_some_and(|derived| derived.intact) && published.is_some_and(|published| published.ours);
-    let action = match is_kept {
-        true => ListAction::Keep,
-        false => action(list, network, published.map(|published| &**published)),
-    };
-    let views = derived.map(|derived| Arc::clone(&derived.views));
-    (action, views.unwrap_or_else(|| Arc::new(list.views())))
+/// The view of each member. A new address changes no view, so those of the published list mostly serve.
+pub(crate) fn views(list: &PeerList, published: Option<&SharedList>) -> Arc<Views> {
+    let has_them = |before: &PeerList| std::ptr::eq(before, list) || before.has_views_of(list);
+    match published.filter(|published| published.list.as_ref().is_some_and(has_them)) {
+        Some(published) => Arc::clone(&published.derived(derive).views),
+        None => Arc::new(list.views()),
+    }
 }
 
 /// What follows from a published list.
@@ -162,7 +153,7 @@ fn derive(published: &PublishedList) -> FromList {
 }
 
 /// The write that the ConfigMap needs to hold this list.
-pub(crate) fn action(list: &PeerList, network: &Network, published: Option<&PublishedList>) -> ListAction {
+pub(crate) fn action(list: &PeerList, network: &Network, published: Option<&SharedList>) -> ListAction {
     let Some(published) = published else {
         return match list.members.is_empty() {
             true => ListAction::Keep,
@@ -175,6 +166,10 @@ pub(crate) fn action(list: &PeerList, network: &Network, published: Option<&Publ
     if !published.ours {
         return ListAction::NotOurs;
     }
+    let intact = published.derived(derive).intact;
+    if intact && published.list.as_ref().is_some_and(|before| std::ptr::eq(before, list)) {
+        return ListAction::Keep;
+    }
     let data = data_of(list, network);
     let of_network = published.network.as_deref() == Some(network.short_hash());
     if of_network && data == published.data {
@@ -182,7 +177,7 @@ pub(crate) fn action(list: &PeerList, network: &Network, published: Option<&Publ
     }
     // Earlier versions wrote no network: that is no damage.
     let damaged = |before: &PeerList| {
-        before.other_network(network.passphrase()).is_some() || data_of(before, network) != published.data
+        before.other_network(network.passphrase()).is_some() || (!intact && data_of(before, network) != published.data)
     };
     let repair = published
         .list

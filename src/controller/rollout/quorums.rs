@@ -9,6 +9,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use ahash::AHashMap;
+
 use super::unavailable::absence;
 use crate::controller::model::options::Options;
 use crate::controller::model::snapshot::{Slot, Snapshot, Validator};
@@ -140,7 +142,8 @@ impl<'a> Quorums<'a> {
         validators: impl Iterator<Item = (&'a Validator, &'a Group<'a>)>,
         others: &[&Slot],
     ) -> Option<Self> {
-        let mut present: BTreeMap<&str, (Presence, &Validator, &Group<'_>)> = BTreeMap::new();
+        let mut present: AHashMap<&str, (Presence, &Validator, &Group<'_>)> =
+            AHashMap::with_capacity(validators.size_hint().0);
         let mut owners: BTreeMap<*const QuorumSet, (&QuorumSet, Vec<&Validator>)> = BTreeMap::new();
         // A validator on its way whose pod has not reported its key yet: any key that no other one has may be its own.
         let mut without_key = None;

@@ -188,7 +188,7 @@ fn conditions(
         })
     };
     // Each decision compares the status of each node, and nearly all are the same.
-    let is_kept = |condition: &Condition| !owned.has(&condition.r#type) || is_reported(condition);
+    let is_kept = |condition: &Condition| is_reported(condition) || !owned.has(&condition.r#type);
     if before.conditions.iter().all(is_kept) && findings.iter().all(is_same) {
         return None;
     }

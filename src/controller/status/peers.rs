@@ -43,7 +43,7 @@ pub fn of_group(
     needs: &BTreeMap<NodeId, Vec<Need>>,
     plans: &BTreeMap<String, SlotPlan>,
     connected: bool,
-) -> BTreeMap<NodeId, PeersReport> {
+) -> Vec<(NodeId, PeersReport)> {
     let linking_action = linking_action(options, group, needs, plans);
     let all = group.validators.iter().chain(&group.other_network);
     let reports = all.map(|validator| {
@@ -296,11 +296,7 @@ impl Subject<'_> {
             return Finding::new(PeersReady::NotOurs, false, message).warning();
         }
         if member.is_none() {
-            return Finding::new(
-                PeersReady::NotJoined,
-                false,
-                "it is not a member of its group".to_owned(),
-            );
+            return Finding::new(PeersReady::NotJoined, false, "it is not a member of its group");
         }
         let pending = self.needs.iter().find(|need| need.cause != Cause::SpecChanged);
         if let Some(need) = pending {
@@ -323,11 +319,9 @@ impl Subject<'_> {
             return Finding::new(PeersReady::NotConnected, false, message);
         }
         match loaded {
-            Some(view) if Some(view) == self.group.views.get(&self.validator.id) => Finding::new(
-                PeersReady::Loaded,
-                true,
-                "its pod loaded all members of its group".to_owned(),
-            ),
+            Some(view) if Some(view) == self.group.views.get(&self.validator.id) => {
+                Finding::new(PeersReady::Loaded, true, "its pod loaded all members of its group")
+            }
             Some(_) => Finding::new(PeersReady::Linked, true, self.linked()),
             None if self
                 .validator
