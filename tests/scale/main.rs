@@ -22,7 +22,7 @@ mod usage;
 use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
-use test_kit::{Audit, Options, TestEnv, wait_for};
+use test_kit::{Audit, Operator, Options, TestEnv, free_port, wait_for};
 
 use changes::Changes;
 use results::Figures;
@@ -64,6 +64,40 @@ fn nodes(env: &TestEnv, validators: usize) {
     env.apply(&json!({ "apiVersion": "v1", "kind": "List", "items": items }).to_string());
 }
 
+/// Waits until the lists have these lengths. Prints the progress, so that a size that is too large shows where it ends.
+async fn wait_until_listed(env: &TestEnv, operator: &Operator, lengths: &[usize], start: Instant) {
+    let mut printed = 0;
+    wait_for("all validators to be in a list", PATIENCE, async || {
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        let (listed, minutes) = (lists::listed(env).await, start.elapsed().as_secs() / 60);
+        if std::mem::replace(&mut printed, minutes) < minutes {
+            let (count, usage) = (listed.iter().sum::<usize>(), Usage::of(operator));
+            println!(
+                "| after {minutes} min | {count} listed, {:.0} s of CPU, {} |",
+                usage.cpu,
+                usage.memory()
+            );
+        }
+        (listed == lengths).then_some(())
+    })
+    .await;
+}
+
+/// Starts a second replica, and prints what its caches cost.
+async fn standby(env: &TestEnv, options: &Options) {
+    let mut second = env.replica(options, free_port());
+    wait_for("the second replica to be ready", PATIENCE, async || {
+        second.is_ready().await.then_some(())
+    })
+    .await;
+    let usage = Usage::of(&second);
+    println!(
+        "| a standby replica once it is ready | {:.2} s of CPU, {} |",
+        usage.cpu,
+        usage.memory()
+    );
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn figures() {
     let (groups, each) = size(&std::env::var("SCALE_VALIDATORS").unwrap_or("10".to_owned()));
@@ -79,11 +113,7 @@ async fn figures() {
     let start = Instant::now();
     create::validators(&env, count, groups).await;
     println!("| creating them | {:.1} s |", start.elapsed().as_secs_f64());
-    wait_for("all validators to be in a list", PATIENCE, async || {
-        tokio::time::sleep(Duration::from_secs(1)).await;
-        (lists::listed(&env).await == [each].repeat(groups)).then_some(())
-    })
-    .await;
+    wait_until_listed(&env, &operator, &[each].repeat(groups), start).await;
     println!(
         "| from the first one to all in a list | {:.1} s |",
         start.elapsed().as_secs_f64()
@@ -109,6 +139,7 @@ async fn figures() {
     let idle_cpu = Usage::of(&operator).cpu - usage.cpu;
     println!("| API calls in {} s of rest | {rest} |", REST.as_secs());
     println!("| CPU in {} s of rest | {idle_cpu:.2} s |", REST.as_secs());
+    println!("| memory after that rest | {} |", Usage::of(&operator).memory());
     // The API server keeps no cache of Events: their watch begins with a list again after some minutes.
     let lists = rest.count("list") - rest.of("list events");
     assert_eq!(lists, 0, "nothing is listed at rest: {rest}");
@@ -145,4 +176,5 @@ async fn figures() {
         cpu_of_1000_changes: cpu * 1000.0 / wanted as f64,
     };
     figures.record();
+    standby(&env, &options).await;
 }

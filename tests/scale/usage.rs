@@ -12,6 +12,8 @@ pub(crate) struct Usage {
     pub(crate) cpu: f64,
     /// Resident memory now, in MiB.
     pub(crate) resident: u32,
+    /// The part of it that is pages of the program and its libraries, in MiB.
+    program: u32,
     /// The most resident memory so far, in MiB.
     pub(crate) most: u32,
 }
@@ -42,12 +44,16 @@ impl Usage {
         Self {
             cpu: f64::from(ticks) / TICKS,
             resident: field("VmRSS:"),
+            program: field("RssFile:"),
             most: field("VmHWM:"),
         }
     }
 
     /// Resident now, and the most so far.
     pub(crate) fn memory(&self) -> String {
-        format!("{} MiB, {} MiB", self.resident, self.most)
+        format!(
+            "{} MiB ({} of the program), {} MiB",
+            self.resident, self.program, self.most
+        )
     }
 }
