@@ -50,7 +50,7 @@ pub struct PodSettings {
     pub env: Vec<EnvVar>,
     /// Probes of the main container, each in place of the operator's own.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub probes: Option<Probes>,
+    pub probes: Option<Box<Probes>>,
     /// Further containers of the pods, as in a pod's spec; they may mount the volumes data and tmp. The pod is Ready only while each of them is.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(schema_with = "containers")]

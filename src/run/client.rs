@@ -14,7 +14,7 @@ use futures::StreamExt as _;
 use http_body_util::BodyExt as _;
 use hyper_util::client::legacy;
 use hyper_util::client::legacy::connect::HttpConnector;
-use hyper_util::rt::TokioExecutor;
+use hyper_util::rt::{TokioExecutor, TokioTimer};
 use kube::Config;
 use kube::client::retry::RetryPolicy;
 use kube::client::{ClientBuilder, ConfigExt as _};
@@ -32,6 +32,9 @@ const KEEPALIVE_RETRIES: u32 = 3;
 /// Longest time for a connection, and for an answer that is no watch. It is longer than any deadline of a call: it is
 /// for the lists that begin a watch.
 const ANSWER_TIME: Duration = Duration::from_secs(75);
+/// How long an unused connection stays open. A burst of reconciles opens dozens, and each keeps its buffers. The leader
+/// renews its Lease more often, so one connection stays.
+const IDLE_TIME: Duration = Duration::from_secs(8);
 
 type BoxError = Box<dyn Error + Send + Sync>;
 
@@ -64,6 +67,11 @@ pub(super) fn client(config: Config, watches: &Watches) -> kube::Result<ClientBu
     connector.set_keepalive_interval(Some(KEEPALIVE));
     connector.set_keepalive_retries(Some(KEEPALIVE_RETRIES));
     let connector = config.rustls_https_connector_with_connector(connector)?;
+    // Without a timer, the pool never closes the connections that no call needs.
+    let pool = legacy::Client::builder(TokioExecutor::new())
+        .pool_timer(TokioTimer::new())
+        .pool_idle_timeout(IDLE_TIME)
+        .build(connector);
     let service = ServiceBuilder::new()
         .layer(watches)
         .layer(config.base_uri_layer())
@@ -71,7 +79,7 @@ pub(super) fn client(config: Config, watches: &Watches) -> kube::Result<ClientBu
         .option_layer(config.auth_layer()?)
         .layer(config.extra_headers_layer()?)
         .map_err(BoxError::from)
-        .service(legacy::Client::builder(TokioExecutor::new()).build(connector));
+        .service(pool);
     Ok(ClientBuilder::new(service, config.default_namespace))
 }
 

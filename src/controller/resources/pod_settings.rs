@@ -24,7 +24,7 @@ pub(super) fn merge_into(template: &mut Value, pod: &PodSettings) {
     };
     if let Some(main) = containers.first_mut() {
         merge_environment(main, pod);
-        merge_probes(main, pod.probes.as_ref());
+        merge_probes(main, pod.probes.as_deref());
     }
     containers.extend(pod.sidecars.iter().cloned());
 }
