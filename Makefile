@@ -16,6 +16,8 @@ demo: ## Show the whole product on a control plane of its own (about 2 minutes, 
 test: check ## Everything that CI runs: rules, simulation, and every promise on a control plane of its own
 	cargo test --workspace --lib --bins --test https --test render_config --test image --test health --test history --test documentation --test fuzz
 	cargo test --workspace --doc
+	# Runs each of these benchmarks once: a new rule may refuse its input.
+	cargo test --workspace --bench reviews --bench render_config
 	@$(MAKE) --no-print-directory image
 	@$(MAKE) --no-print-directory instructions
 	# In the profile of the instructions, which is built already: it takes 24 s there, and some 4 minutes otherwise.

@@ -21,6 +21,7 @@ fn base() -> String {
         "nodeType": "Validator", "network": "Private ; 2026", "version": "26.0.1",
         "validatorConfig": {
             "seedSecretRef": "seed",
+            "enableHistoryArchive": true, "historyArchiveUrls": ["https://history.example"],
             "quorumSet": format!("[QUORUM_SET]\nTHRESHOLD_PERCENT=67\nVALIDATORS={members:?}"),
         },
     });
