@@ -153,6 +153,9 @@ fn run_cycles(size: &str) -> anyhow::Result<()> {
             [plan.lists.len(), plan.records.len()] == [usize::from(changed); 2],
             "a change costs one list and one record, and rest costs none"
         );
+        // The C library sorts freed memory at the next large allocation. That work belongs to the part that freed it.
+        drop((plan, snapshot));
+        black_box(Vec::<u8>::with_capacity(1 << 16));
     }
     mark();
     Ok(())
