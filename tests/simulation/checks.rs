@@ -31,7 +31,7 @@ pub(crate) fn check(snapshot: &Snapshot, plan: &Plan, options: &Options) {
 
 /// R1, R6: the same state gives the same plan.
 pub(crate) fn check_determinism(snapshot: &Snapshot, plan: &Plan, options: &Options) {
-    assert_eq!(format!("{plan:?}"), format!("{:?}", decide(snapshot, options)));
+    assert_eq!(*plan, decide(snapshot, options));
 }
 
 /// R5: a running pod with an IP keeps its place however long it is not ready, and no list loses its last address.

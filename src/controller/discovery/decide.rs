@@ -29,7 +29,7 @@ use crate::metrics::GroupMetrics;
 use crate::peers::{NodeId, View, Views};
 
 /// Everything that one cycle writes, in order.
-#[derive(Debug, Default)]
+#[derive(Debug, Default, PartialEq)]
 pub struct Plan {
     pub records: Vec<RecordWrite>,
     pub lists: Vec<ListWrite>,

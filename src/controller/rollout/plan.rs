@@ -18,7 +18,7 @@ pub struct PlannedSlots {
 }
 
 /// The plan for the slots of one network.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub struct SlotPlan {
     /// The new content of the Lease, if it changes.
     pub write: Option<PlannedSlots>,
