@@ -156,7 +156,7 @@ soak: ## Five minutes left alone, twenty nodes at rest, power cuts with late kub
 
 # A cluster for each size, so that none inherits what another left.
 SCALE_VALIDATORS ?= 10 100 1000 100x10
-scale: ## Figures with 10, 100 and 1,000 validators and 100 groups of 10, or SCALE_VALIDATORS="10 5000 20x10", and plots (about 28 minutes)
+scale: ## Figures with 10, 100 and 1,000 validators and 100 groups of 10, or SCALE_VALIDATORS="10 5000 20x10", and plots (about 40 minutes, once everything is built)
 	@cargo build --workspace
 	@cargo build --workspace --release --bins --test scale
 	@cargo test --workspace --release --test scale -- plot:: results::
