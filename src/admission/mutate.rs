@@ -81,7 +81,7 @@ fn stateful_set(object: &Json<'_>, old: Option<&Json<'_>>, set: ValidatorSet<'_>
     let set = set.expecting(config.as_ref());
     let core = set.core();
     // An invalid peer port is not copied elsewhere: validation refuses it at the author's own field.
-    let port = set.port().filter(|port| {
+    let port = set.port(core).filter(|port| {
         let taken = core.is_some_and(|core| set.others_with(core, *port).next().is_some());
         *port != labels::HTTP_PORT && !taken
     });

@@ -79,7 +79,7 @@ fn facts_of(review: &Review<'_>) -> Facts {
     Facts {
         uid: request.uid.to_string(),
         kind: request.kind.kind.to_string(),
-        operation: request.operation.to_string(),
+        operation: request.operation.into(),
         namespace: request.namespace.as_deref().unwrap_or_default().to_owned(),
         name: request.name.as_deref().unwrap_or_default().to_owned(),
         allowed: None,

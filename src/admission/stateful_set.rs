@@ -49,13 +49,15 @@ impl<'a> ValidatorSet<'a> {
         Self { expected_port, ..self }
     }
 
-    /// The peer port: the object's own, otherwise the expected one. `None` if the object names an invalid port.
-    pub fn port(&self) -> Option<u16> {
-        let names_one = self.port_annotation().is_some() || self.core().is_some_and(|core| core.peer_port().is_some());
-        if names_one {
-            self.own_port()
-        } else {
-            Some(self.expected_port)
+    /// The peer port: the annotation, otherwise the port of the `core` container with one of the usual names, otherwise
+    /// the expected one. `None` if the object names an invalid port.
+    pub fn port(&self, core: Option<Container<'a>>) -> Option<u16> {
+        if let Some(annotation) = self.port_annotation() {
+            return parse_port(annotation);
+        }
+        match core.and_then(|core| core.peer_port()) {
+            Some(port) => u16::try_from(port.number).ok().filter(|port| *port > 0),
+            None => Some(self.expected_port),
         }
     }
 
@@ -131,17 +133,6 @@ impl<'a> ValidatorSet<'a> {
     pub fn core(&self) -> Option<Container<'a>> {
         let dialled = || self.valid_annotation().unwrap_or(self.expected_port);
         core_container::find(&self.containers(), dialled)
-    }
-
-    /// The port that the object itself names: its annotation, otherwise the core container's port with one of the usual
-    /// names. `None` if it names none, or an invalid one.
-    pub fn own_port(&self) -> Option<u16> {
-        if self.port_annotation().is_some() {
-            return self.valid_annotation();
-        }
-        u16::try_from(self.core()?.peer_port()?.number)
-            .ok()
-            .filter(|port| *port > 0)
     }
 
     fn valid_annotation(&self) -> Option<u16> {

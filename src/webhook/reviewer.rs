@@ -25,7 +25,7 @@ pub struct Answer {
 pub struct Facts {
     pub uid: String,
     pub kind: String,
-    pub operation: String,
+    pub operation: &'static str,
     pub namespace: String,
     pub name: String,
     /// Whether the object is allowed; `None` without a decision.

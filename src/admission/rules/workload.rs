@@ -36,7 +36,7 @@ pub(crate) fn check(object: &Json<'_>, set: ValidatorSet<'_>, verdict: &mut Verd
             ));
         }
     }
-    if let (Some(core), Some(wanted)) = (core, set.port()) {
+    if let (Some(core), Some(wanted)) = (core, set.port(core)) {
         let field = if annotated.is_some() {
             annotation_field
         } else {

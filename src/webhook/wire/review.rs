@@ -12,7 +12,7 @@ use serde::{Deserialize, Deserializer};
 use serde_json::value::RawValue;
 
 use super::response::one_line;
-use super::strict_json::StrictObject;
+use super::strict_json::{StrictObject, Text};
 use crate::util::json::Json;
 
 pub(crate) const API_VERSION: &str = "admission.k8s.io/v1";
@@ -103,7 +103,7 @@ pub struct GroupVersionKind<'a> {
     pub kind: Cow<'a, str>,
 }
 
-#[derive(Clone, Copy, Debug, Deserialize, PartialEq, Eq, strum::Display)]
+#[derive(Clone, Copy, Debug, Deserialize, PartialEq, Eq, strum::Display, strum::IntoStaticStr)]
 #[serde(rename_all = "UPPERCASE")]
 #[strum(serialize_all = "UPPERCASE")]
 pub enum Operation {
@@ -134,11 +134,11 @@ struct Wire<'a, O> {
     #[serde(borrow, default)]
     kind: GroupVersionKind<'a>,
     #[serde(borrow, default)]
-    sub_resource: Option<Cow<'a, str>>,
+    sub_resource: Option<Text<'a>>,
     #[serde(borrow, default)]
-    name: Option<Cow<'a, str>>,
+    name: Option<Text<'a>>,
     #[serde(borrow, default)]
-    namespace: Option<Cow<'a, str>>,
+    namespace: Option<Text<'a>>,
     operation: Operation,
     #[serde(default = "Option::default")]
     object: Option<O>,
@@ -220,9 +220,9 @@ impl<'a, O> Wire<'a, O> {
         Request {
             uid: self.uid,
             kind: self.kind,
-            sub_resource: self.sub_resource,
-            name: self.name,
-            namespace: self.namespace,
+            sub_resource: self.sub_resource.map(|Text(text)| text),
+            name: self.name.map(|Text(text)| text),
+            namespace: self.namespace.map(|Text(text)| text),
             operation: self.operation,
             object: self.object.map(object_of),
             old_object: self.old_object.map(object_of),

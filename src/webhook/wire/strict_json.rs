@@ -37,10 +37,11 @@ impl<'de: 'a, 'a> Deserialize<'de> for StrictObject<'a> {
     }
 }
 
-/// The name of a field.
+/// A text that borrows from the body unless it has an escape. A bare `Cow` is always a copy, and so is one in an
+/// `Option`.
 #[derive(Deserialize)]
 #[serde(transparent)]
-struct Key<'a>(#[serde(borrow)] Cow<'a, str>);
+pub(super) struct Text<'a>(#[serde(borrow)] pub(super) Cow<'a, str>);
 
 fn read<'de, D: Deserializer<'de>>(what: What, deserializer: D) -> Result<Json<'de>, D::Error> {
     let reader = &mut Reader {
@@ -136,7 +137,7 @@ impl<'de> Visitor<'de> for Place<'_, 'de> {
     fn visit_map<A: MapAccess<'de>>(mut self, mut fields: A) -> Result<Json<'de>, A::Error> {
         let first = self.reader.open.len();
         let mut left_out = false;
-        while let Some(Key(key)) = fields.next_key()? {
+        while let Some(Text(key)) = fields.next_key()? {
             let what = match (self.what, &*key) {
                 (What::Object, "metadata") => What::Metadata,
                 (What::Metadata, "managedFields") => {
