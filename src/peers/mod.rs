@@ -9,7 +9,7 @@
 use std::fmt;
 use std::str::FromStr;
 
-use ahash::AHashMap;
+use ahash::{AHashMap, AHashSet};
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -224,6 +224,13 @@ impl PeerList {
         addresses.sort_unstable();
         addresses.dedup();
         addresses
+    }
+
+    /// The number of [`addresses`](Self::addresses). It sorts nothing.
+    pub fn peer_count(&self) -> usize {
+        let mut addresses = AHashSet::with_capacity(self.members.len());
+        addresses.extend(self.members.iter().filter_map(|member| member.address.as_deref()));
+        addresses.len()
     }
 
     /// The members other than `node`.

@@ -13,7 +13,11 @@ pub fn plain(text: &str) -> String {
 /// Like [`plain`], and copies no text that is plain already.
 pub fn plain_text<'a>(text: impl Into<Cow<'a, str>>) -> Cow<'a, str> {
     let text = text.into();
-    if text.bytes().all(|byte| matches!(byte, b' '..=b'~')) {
+    // Without an early exit, the processor checks many bytes at once.
+    if text
+        .bytes()
+        .fold(true, |plain, byte| plain & matches!(byte, b' '..=b'~'))
+    {
         return text;
     }
     let mut shown = String::with_capacity(text.len());

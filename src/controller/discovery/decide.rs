@@ -2,6 +2,7 @@
 //!
 //! Pure: no client, no clock, no memory (rule R1). It combines `peering`, `rollout` and `status::peers`.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -94,7 +95,7 @@ pub fn decide(snapshot: &Snapshot, options: &Options) -> Plan {
                 id: group.id.clone(),
                 network: group.network.clone(),
                 data: data.clone(),
-                peers: group.list.addresses().len(),
+                peers: group.list.peer_count(),
                 repair: *repair,
                 members: group.own_members().map(|member| member.validator.id.clone()).collect(),
             });
@@ -210,18 +211,22 @@ fn records(snapshot: &Snapshot, options: &Options, group: &Group<'_>) -> Vec<Rec
 
 fn record(snapshot: &Snapshot, options: &Options, group: &Group<'_>, validator: &Validator) -> Option<RecordWrite> {
     let workload = validator.workload.as_ref().filter(|workload| workload.ours)?;
-    let member = groups::membership(validator, snapshot.now, options);
+    let member = match group.member(validator) {
+        Some(member) => Some(Cow::Borrowed(&member.record)),
+        // A validator of another network is no member of this group, and keeps its record.
+        None => groups::membership(validator, snapshot.now, options).map(Cow::Owned),
+    };
     let assumed = if workload.reports {
         None
     } else {
         assume(snapshot, options, group, validator)
     };
-    let changed = member != workload.member || assumed != workload.assumed;
+    let changed = member.as_deref() != workload.member.as_ref() || assumed != workload.assumed;
     changed.then(|| RecordWrite {
         node: validator.id.clone(),
         workload: workload.name.clone(),
         resource_version: workload.resource_version.clone(),
-        member,
+        member: member.map(Cow::into_owned),
         assumed,
     })
 }

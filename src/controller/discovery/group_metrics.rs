@@ -36,7 +36,7 @@ pub fn of_group(
     GroupMetrics {
         namespace: group.id.namespace.clone(),
         config_map: group.id.name.clone(),
-        peers: group.list.addresses().len(),
+        peers: group.list.peer_count(),
         validators: named.filter(|validator| validator.is_wanted()).count(),
         members: group.own_members().count(),
         voting: group.own_members().filter(|member| votes(member)).count(),

@@ -377,17 +377,11 @@ fn drop_reused_addresses(members: &mut [Member<'_>]) {
 
 /// The networks that have validators or slots. Each has its own queue.
 pub fn networks<'a>(snapshot: &'a Snapshot, groups: &'a [Group<'_>]) -> BTreeSet<&'a str> {
-    let validators = groups
-        .iter()
-        .flat_map(|group| group.validators.iter().chain(&group.other_network));
-    let of_groups = validators.map(|validator| validator.network.short_hash());
-    of_groups
-        .chain(
-            snapshot
-                .slots
-                .iter()
-                .filter(|(_, lease)| !lease.slots.is_empty())
-                .map(|(hash, _)| hash.as_str()),
-        )
-        .collect()
+    // The validators of a group share their network.
+    let firsts = groups.iter().filter_map(|group| group.validators.first());
+    let others = groups.iter().flat_map(|group| &group.other_network);
+    let used = firsts.chain(others).map(|validator| validator.network.short_hash());
+    let with_slots = snapshot.slots.iter().filter(|(_, lease)| !lease.slots.is_empty());
+    let with_slots = with_slots.map(|(hash, _)| hash.as_str());
+    used.chain(with_slots).collect()
 }

@@ -19,6 +19,9 @@ use crate::crd::{LostAddress, PeersStatus};
 use crate::labels;
 use crate::peers::{NodeId, Report};
 
+/// The number of conditions of a member at rest.
+const USUAL_CONDITIONS: usize = 4;
+
 /// The report of discovery and rollout on one validator.
 #[derive(Clone, Debug, PartialEq)]
 pub struct PeersReport {
@@ -43,10 +46,10 @@ pub fn of_group(
     needs: &BTreeMap<NodeId, Vec<Need>>,
     plans: &BTreeMap<String, SlotPlan>,
     connected: bool,
-) -> Vec<(NodeId, PeersReport)> {
+) -> impl Iterator<Item = (NodeId, PeersReport)> {
     let linking_action = linking_action(options, group, needs, plans);
     let all = group.validators.iter().chain(&group.other_network);
-    let reports = all.map(|validator| {
+    all.map(move |validator| {
         // A validator of another network gets its slots in the queue of its own network.
         let network = validator.network.short_hash();
         let slot_plan = plans.get(network);
@@ -92,8 +95,7 @@ pub fn of_group(
             report.observed = validator.verdict.observed;
         }
         (validator.id.clone(), report)
-    });
-    reports.collect()
+    })
 }
 
 /// One validator and the decisions about it.
@@ -127,7 +129,8 @@ impl Subject<'_> {
             self.pause.as_ref(),
             &self.halt(),
         );
-        let mut conditions = vec![self.voting(), self.peers_ready(member), update];
+        let mut conditions = Vec::with_capacity(USUAL_CONDITIONS);
+        conditions.extend([self.voting(), self.peers_ready(member), update]);
         // A validator of another network than its list has no membership to report.
         if !self.is_of_another_network() {
             conditions.push(self.joined(member));
