@@ -175,7 +175,7 @@ impl Metrics {
         self.groups.counted(LazyCounts::new(Box::new(count)));
     }
 
-    /// Counts a cycle of discovery. `done`: nothing was left unwritten.
+    /// Counts a cycle of discovery. `done`: no write failed, and no conflict lasts.
     pub fn discovered(&self, took: Duration, done: bool) {
         self.discovery.observe(took.as_secs_f64());
         if !done {

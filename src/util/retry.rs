@@ -1,13 +1,15 @@
 //! The failures of one cycle. Each outage is logged once, and the wait before the next attempt doubles.
 
-use std::collections::BTreeSet;
-use std::sync::{Mutex, PoisonError};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 /// The first wait after a failure.
 pub(crate) const RETRY: Duration = Duration::from_secs(2);
 /// The longest wait. No event signals that writes succeed again, so recovery is noticed up to this much late.
 const LONGEST: Duration = Duration::from_secs(15);
+/// In how many cycles in a row a conflict is usual. A cache lags behind each write, and other controllers write too.
+const USUAL_CONFLICTS: u32 = 3;
 
 /// The wait after this many consecutive failures.
 pub(crate) fn retry_after(failures: u32) -> Duration {
@@ -19,43 +21,56 @@ pub(crate) fn retry_after(failures: u32) -> Duration {
 #[derive(Debug, Default)]
 pub(crate) struct Failures {
     /// The failures of the previous cycle.
-    before: BTreeSet<String>,
-    now: Mutex<Now>,
+    before: Cycle,
+    now: Mutex<Cycle>,
 }
 
 #[derive(Debug, Default)]
-struct Now {
+struct Cycle {
     failed: BTreeSet<String>,
-    conflict: bool,
+    /// Each write with a conflict, and in how many cycles in a row it had one.
+    conflicts: BTreeMap<String, u32>,
 }
 
 impl Failures {
     pub(crate) fn next(&mut self) {
-        let now = std::mem::take(self.now.get_mut().unwrap_or_else(PoisonError::into_inner));
-        self.before = now.failed;
+        self.before = std::mem::take(self.now.get_mut().unwrap_or_else(PoisonError::into_inner));
     }
 
     /// Records that `what` failed. Returns true if it did not fail in the previous cycle.
     pub(crate) fn is_news(&self, what: impl Into<String>) -> bool {
         let what = what.into();
-        let news = !self.before.contains(&what);
-        let mut now = self.now.lock().unwrap_or_else(PoisonError::into_inner);
-        now.failed.insert(what);
+        let news = !self.before.failed.contains(&what);
+        self.now().failed.insert(what);
         news
     }
 
-    /// Records that a write lost to another writer. This is not a failure; the next cycle decides again.
-    pub(crate) fn conflict(&self) {
-        self.now.lock().unwrap_or_else(PoisonError::into_inner).conflict = true;
+    /// Records that `what` lost to another writer; the next cycle decides again. Returns true if the conflict lasts.
+    pub(crate) fn conflict(&self, what: impl Into<String>) -> bool {
+        let what = what.into();
+        let cycles = self
+            .before
+            .conflicts
+            .get(&what)
+            .map_or(1, |cycles| cycles.saturating_add(1));
+        self.now().conflicts.insert(what, cycles);
+        cycles > USUAL_CONFLICTS
     }
 
     pub(crate) fn any(&self) -> bool {
-        let now = self.now.lock().unwrap_or_else(PoisonError::into_inner);
-        !now.failed.is_empty()
+        !self.now().failed.is_empty()
     }
 
     pub(crate) fn has_conflict(&self) -> bool {
-        self.now.lock().unwrap_or_else(PoisonError::into_inner).conflict
+        !self.now().conflicts.is_empty()
+    }
+
+    pub(crate) fn has_lasting_conflict(&self) -> bool {
+        self.now().conflicts.values().any(|cycles| *cycles > USUAL_CONFLICTS)
+    }
+
+    fn now(&self) -> MutexGuard<'_, Cycle> {
+        self.now.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -75,10 +90,22 @@ mod tests {
         failures.next();
         assert!(failures.is_news("a list"), "it was over in between");
         failures.next();
-        failures.conflict();
+        failures.conflict("a list");
         assert!(failures.has_conflict() && !failures.any());
         failures.next();
         assert!(!failures.has_conflict());
+    }
+
+    #[test]
+    fn a_conflict_lasts_if_one_write_has_it_in_four_cycles_in_a_row() {
+        for (writes, lasts) in [("aaa", false), ("aaaa", true), ("abcd", false), ("aaaaba", false)] {
+            let mut failures = Failures::default();
+            for write in writes.chars() {
+                failures.next();
+                assert_eq!(failures.conflict(write), failures.has_lasting_conflict());
+            }
+            assert_eq!(failures.has_lasting_conflict(), lasts, "{writes}");
+        }
     }
 
     #[test]

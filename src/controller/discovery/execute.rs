@@ -12,12 +12,11 @@ use std::time::Duration;
 use futures::{StreamExt as _, stream};
 use kube::Client;
 use kube::runtime::events::EventType;
-use tracing::Level;
-use tracing::field::display;
 
 use super::apply;
 use super::decide::{ListRemoval, ListWrite, Plan, RecordWrite, decide, unpublished};
 use super::probing::Answers;
+use super::unwritten::{self, Subject, Unwritten, lines};
 use crate::controller::ControllerConfig;
 use crate::controller::apply::{ApplyError, StatusPatcher, recorder};
 use crate::controller::model::published_settings::PublishedSettings;
@@ -29,7 +28,6 @@ use crate::controller::peering::groups;
 use crate::controller::rollout::plan::{SlotPlan, Step};
 use crate::controller::status::events::{EventReason, Events, Reporting};
 use crate::labels;
-use crate::peers::NodeId;
 use crate::util::error_chain;
 use crate::util::retry::Failures;
 
@@ -90,34 +88,6 @@ pub(super) struct Execution<'a> {
     pub(super) snapshot: &'a Snapshot,
 }
 
-/// The object of a write, which is a field of its log lines.
-#[derive(Clone, Copy, Debug)]
-enum Subject<'a> {
-    Validator(&'a NodeId),
-    ConfigMap(&'a str),
-    Budget(&'a str),
-    Lease(&'a str),
-}
-
-/// The log lines of a write that does not succeed: level of the first failure; for a conflict, unless that is a failure
-/// like any other; for the first failure; for the failures of the next cycles.
-struct Lines(Level, Option<&'static str>, &'static str, &'static str);
-
-#[rustfmt::skip]
-mod lines {
-    use super::{Level, Lines};
-
-    pub(super) const RECORD: Lines = Lines(Level::ERROR, Some("membership changed meanwhile; decided again"), "membership not written; tried again", "membership still not written");
-    pub(super) const LIST: Lines = Lines(Level::ERROR, Some("list of peers changed meanwhile; decided again"), "list of peers not written; tried again. No validator is restarted for it until then", "list of peers still not written");
-    pub(super) const SETTINGS: Lines = Lines(Level::WARN, Some("list of peers changed meanwhile; decided again"), "settings not written on a list of peers, so `stellar-operator peers` shows the decisions of others; tried again", "settings still not written");
-    pub(super) const REMOVAL: Lines = Lines(Level::ERROR, None, "list of peers not removed; tried again", "list of peers still not removed");
-    pub(super) const BUDGET: Lines = Lines(Level::WARN, None, "PodDisruptionBudget not written; tried again", "PodDisruptionBudget still not written");
-    pub(super) const SLOTS: Lines = Lines(Level::WARN, Some("slots changed meanwhile; decided again"), "slots not written; tried again", "slots still not written");
-    /// The caches hold only Leases with our label, so another one of this name is a lasting conflict.
-    pub(super) const FIRST_SLOTS: Lines = Lines(Level::WARN, None, "slots not written; tried again. A Lease of this name without our label has to be deleted", "slots still not written");
-    pub(super) const STEP: Lines = Lines(Level::WARN, Some("rolling update: changed meanwhile; decided again"), "rolling update failed; tried again, and discovery goes on", "rolling update still fails");
-}
-
 impl Execution<'_> {
     pub(super) async fn run(&self) {
         let plan = self.plan;
@@ -150,7 +120,7 @@ impl Execution<'_> {
 
     async fn record(&self, record: &RecordWrite) {
         if let Err(error) = apply::record(&self.executor.client, record).await {
-            self.settle(&error, Subject::Validator(&record.node), &lines::RECORD);
+            unwritten::log(self.failures, &error, Subject::Validator(&record.node), &lines::RECORD);
         }
     }
 
@@ -159,10 +129,16 @@ impl Execution<'_> {
         let config_map = format!("{namespace}/{name}");
         let seen = self.snapshot.list(&write.id);
         let result = apply::list(&self.executor.client, write, seen, Some(&self.executor.settings)).await;
-        self.executor.config.metrics.list_written(result.is_ok());
+        let metrics = &self.executor.config.metrics;
         if let Err(error) = result {
-            self.settle(&error, Subject::ConfigMap(&config_map), &lines::LIST);
-        } else if write.repair {
+            let subject = Subject::ConfigMap(&config_map);
+            if unwritten::log(self.failures, &error, subject, &lines::LIST) != Unwritten::Conflict {
+                metrics.list_written(false);
+            }
+            return;
+        }
+        metrics.list_written(true);
+        if write.repair {
             tracing::info!(
                 config_map,
                 peers = write.peers,
@@ -182,7 +158,7 @@ impl Execution<'_> {
     async fn publish(&self, id: &ListId, list: &PublishedList) {
         if let Err(error) = apply::settings(&self.executor.client, id, list, &self.executor.settings).await {
             let config_map = format!("{}/{}", id.namespace, id.name);
-            self.settle(&error, Subject::ConfigMap(&config_map), &lines::SETTINGS);
+            unwritten::log(self.failures, &error, Subject::ConfigMap(&config_map), &lines::SETTINGS);
         }
     }
 
@@ -193,7 +169,7 @@ impl Execution<'_> {
             // Another ConfigMap of this name, or none.
             Err(error) if error.is_conflict() => {}
             Err(error) => {
-                self.settle(&error, Subject::ConfigMap(&config_map), &lines::REMOVAL);
+                unwritten::log(self.failures, &error, Subject::ConfigMap(&config_map), &lines::REMOVAL);
             }
         }
     }
@@ -213,7 +189,7 @@ impl Execution<'_> {
                 );
             }
             Err(error) => {
-                self.settle(&error, Subject::Budget(&budget), &lines::BUDGET);
+                unwritten::log(self.failures, &error, Subject::Budget(&budget), &lines::BUDGET);
             }
         }
     }
@@ -231,7 +207,7 @@ impl Execution<'_> {
             Err(error) => {
                 let lease = labels::slots_lease_name(network);
                 let lines = seen.map_or(&lines::FIRST_SLOTS, |_| &lines::SLOTS);
-                self.settle(&error, Subject::Lease(&lease), lines);
+                unwritten::log(self.failures, &error, Subject::Lease(&lease), lines);
             }
         }
     }
@@ -252,7 +228,7 @@ impl Execution<'_> {
             }
         };
         if let Err(error) = result {
-            if self.settle(&error, Subject::Validator(node), &lines::STEP) {
+            if unwritten::log(self.failures, &error, Subject::Validator(node), &lines::STEP) == Unwritten::NewFailure {
                 let note = format!(
                     "its restart could not be written and is tried again: {}",
                     error_chain::on_one_line(&error)
@@ -335,34 +311,6 @@ impl Execution<'_> {
             }
         };
         Some((EventReason::Restarting, action, note))
-    }
-
-    /// Logs a write that did not succeed and notes it for the next cycle. Returns whether it is a new failure.
-    fn settle(&self, error: &ApplyError, subject: Subject<'_>, lines: &Lines) -> bool {
-        let Lines(level, conflict, failed, fails_still) = *lines;
-        let conflict = conflict.filter(|_| error.is_conflict());
-        let error = error as &dyn Error;
-        let (mut validator, mut config_map, mut budget, mut lease) = (None, None, None, None);
-        match subject {
-            Subject::Validator(node) => validator = Some(display(node)),
-            Subject::ConfigMap(name) => config_map = Some(name),
-            Subject::Budget(name) => budget = Some(name),
-            Subject::Lease(name) => lease = Some(name),
-        }
-        if let Some(line) = conflict {
-            self.failures.conflict();
-            tracing::debug!(validator, config_map, budget, lease, error, "{line}");
-            return false;
-        }
-        let is_news = self.failures.is_news(format!("{subject:?} {fails_still}"));
-        if !is_news {
-            tracing::debug!(validator, config_map, budget, lease, error, "{fails_still}");
-        } else if level == Level::ERROR {
-            tracing::error!(validator, config_map, budget, lease, error, "{failed}");
-        } else {
-            tracing::warn!(validator, config_map, budget, lease, error, "{failed}");
-        }
-        is_news
     }
 }
 

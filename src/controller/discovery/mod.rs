@@ -13,6 +13,7 @@ mod node_metrics;
 mod probing;
 mod server_pods;
 pub(crate) mod shared_seeds;
+mod unwritten;
 
 use std::collections::BTreeSet;
 use std::pin::pin;
@@ -76,7 +77,7 @@ async fn run_cycles(executor: &Executor, outputs: &Outputs) {
             .instrument(span)
             .await;
         let failures = &logged.failures;
-        let done = cycle.is_some() && !failures.any() && !failures.has_conflict();
+        let done = cycle.is_some() && !failures.any() && !failures.has_lasting_conflict();
         executor.config.metrics.discovered(begin.elapsed(), done);
         failed = if cycle.is_none() || failures.any() {
             failed.saturating_add(1)

@@ -2,8 +2,9 @@
 
 use std::io::Write as _;
 use std::process::{Command, Stdio};
+use std::sync::atomic::{AtomicBool, Ordering};
 
-use test_kit::{FOUR, Operator, Options, SOON, TestEnv, Validators, wait_for};
+use test_kit::{Call, FOUR, Fate, Operator, Options, Proxy, SOON, TestEnv, Validators, wait_for};
 
 /// The samples that a running operator exports.
 struct Samples(Vec<(String, f64)>);
@@ -111,6 +112,45 @@ async fn metrics_count_joins_restarts_and_calls() {
     wait_for("the group's metrics to disappear", SOON, async || {
         let (samples, _) = Samples::of(&operator).await;
         samples.sum("members", &[group]).is_none().then_some(())
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_conflict_counts_as_a_failure_only_if_it_lasts() {
+    let env = TestEnv::installed("metrics-conflict").await;
+    let proxy = Proxy::start(env.cluster()).await;
+    let mut operator = env.replica_behind(&Options::default(), &proxy);
+    wait_for("the operator to be ready", SOON, async || {
+        operator.is_ready().await.then_some(())
+    })
+    .await;
+    env.create_at_rest(&Validators::new(2), 2).await;
+    let failures = async || {
+        let (samples, _) = Samples::of(&operator).await;
+        let lists = samples.sum("list_writes_total", &[r#"result="failed""#]);
+        (lists, samples.sum("discovery_failures_total", &[]))
+    };
+    let damage_list = || {
+        let edit = r#"{"data":{"KNOWN_PEERS":"192.0.2.1:11625"}}"#;
+        env.kubectl(&["patch", "configmap/stellar-peers", "--type=merge", "-p", edit])
+            .ok("edit");
+    };
+    let writes_list = |call: &Call| call.is_write() && call.path.contains("/configmaps/stellar-peers");
+    let conflict_if = |conflict: bool| if conflict { Fate::Refused(409) } else { Fate::Pass };
+    let (before, list) = (failures().await, env.peers());
+
+    let is_first = AtomicBool::new(true);
+    proxy.judge(move |call| conflict_if(writes_list(call) && is_first.swap(false, Ordering::Relaxed)));
+    damage_list();
+    wait_for("the repair", SOON, async || (env.peers() == list).then_some(())).await;
+    assert_eq!(failures().await, before, "one conflict is no failure");
+
+    proxy.judge(move |call| conflict_if(writes_list(call)));
+    damage_list();
+    wait_for("both metrics to count the conflicts", SOON, async || {
+        let now = failures().await;
+        (now.0 > before.0 && now.1 > before.1).then_some(())
     })
     .await;
 }
