@@ -6,6 +6,7 @@ pub mod cache;
 pub mod events;
 pub mod horizon_rpc;
 pub mod node;
+mod peer_counts;
 pub mod peers;
 #[cfg(test)]
 mod peers_tests;

@@ -15,6 +15,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::cache::StatusCache;
 use super::events::Events;
+use super::peer_counts::{COUNTS_PAUSE, Quota};
 use super::peers::PeersReport;
 use crate::controller::apply::{ApplyError, StatusPatcher};
 use crate::controller::observe::caches::Caches;
@@ -29,19 +30,6 @@ const CONCURRENCY: usize = 8;
 /// Shortest time between two rounds of writes. While a validator restarts, its conditions change several times a
 /// second; only the last ones of a second are written.
 const PACE: Duration = Duration::from_secs(1);
-/// How many statuses are written in a second that only have an old number of known peers. Otherwise each of a thousand
-/// validators that join would cost a thousand writes.
-const COUNTS_A_SECOND: usize = 8;
-/// The seconds between two rounds that write nothing else: each of them looks at the whole group.
-const COUNTS_PAUSE: usize = 5;
-/// The seconds in which all have their turn: in a very large group, more are written in a second.
-const COUNTS_TURN: usize = 128;
-
-/// How many such statuses a round may write. `since` is the time since the round before.
-fn counts_allowed(since: Duration, validators: usize) -> usize {
-    let seconds = usize::try_from(since.as_secs()).unwrap_or(COUNTS_PAUSE);
-    COUNTS_A_SECOND.max(validators / COUNTS_TURN) * seconds.clamp(1, COUNTS_PAUSE)
-}
 
 /// What became of one report, or the most of several.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -83,13 +71,13 @@ impl StatusWriter {
     /// Writes each new set of reports until the sender is dropped.
     pub async fn run(self, mut newest: watch::Receiver<Reports>) {
         let mut failed: u32 = 0;
-        let (mut first, mut last) = (0_usize, Instant::now());
+        let (mut first, mut quota) = (0_usize, Quota::new(Instant::now()));
         loop {
             let reports = Arc::clone(&newest.borrow_and_update());
             let begin = Instant::now();
-            let counts = counts_allowed(begin - last, reports.len());
+            let counts = quota.next_round(begin, reports.values().map(|report| report.peers.known));
             let outcome = self.write_all(&reports, first, counts, &newest).await;
-            (first, last) = (first.wrapping_add(counts), begin);
+            first = first.wrapping_add(counts);
             failed = if outcome == Outcome::Failed {
                 failed.saturating_add(1)
             } else {
@@ -101,7 +89,7 @@ impl StatusWriter {
             // What failed or was left out is written even without a new decision.
             let again = match outcome {
                 Outcome::Kept | Outcome::Written => None,
-                Outcome::Postponed => Some(Duration::from_secs(COUNTS_PAUSE as u64)),
+                Outcome::Postponed => Some(COUNTS_PAUSE),
                 Outcome::Failed => Some(retry_after(failed)),
             };
             let newer = match again {
@@ -215,6 +203,7 @@ mod tests {
     use super::*;
     use crate::controller::apply::recorder;
     use crate::controller::model::scope::Scope;
+    use crate::controller::status::peer_counts::COUNTS_A_SECOND;
     use crate::crd::PeersStatus;
     use crate::kubernetes::played::{Call, Calls, api_server};
     use crate::labels;
@@ -273,14 +262,5 @@ mod tests {
         let different: BTreeSet<&String> = all.iter().collect();
         assert_eq!((all.len(), different.len()), (30, 30), "each once: {all:?}");
         writing.abort();
-    }
-
-    #[test]
-    fn a_large_group_is_done_in_two_minutes() {
-        let second = Duration::from_secs(1);
-        assert_eq!(counts_allowed(Duration::ZERO, 5), 8);
-        assert_eq!(counts_allowed(second * 3, 1000), 24);
-        assert_eq!(counts_allowed(second * 3600, 1000), 40);
-        assert_eq!(counts_allowed(second, 5000), 39);
     }
 }
