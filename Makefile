@@ -28,7 +28,7 @@ test: check ## Everything that CI runs: rules, simulation, and every promise on 
 
 quick: ## While you write: lints, unit tests, and the named situations of the simulation (about 90 s)
 	cargo clippy --workspace --all-targets -- -D warnings
-	cargo test --workspace --lib --test simulation -- --skip histories --skip tampering --skip restarts_never_halt
+	cargo test --workspace --lib --test simulation -- --test-threads 6 --skip histories --skip every_history --skip tampering --skip restarts_never_halt
 
 one: ## Run just the tests whose name contains T on a control plane of their own: make one T=validator_joins
 	@cargo build --workspace --tests
