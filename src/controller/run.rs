@@ -25,7 +25,7 @@ use super::node::decide::Settings;
 use super::node::read::Reader;
 use super::observe::api_of;
 use super::observe::caches::Caches;
-use super::observe::catch_up::catch_up;
+use super::observe::catch_up::{Cache, IfForbidden};
 use super::resources::BuildSettings;
 use super::status::cache::StatusCache;
 use super::status::events::Events;
@@ -94,7 +94,7 @@ async fn reconcile_nodes(
     settings: &BuildSettings,
     options: &Options,
 ) {
-    catch_up(client, part, nodes).await;
+    Cache::new(nodes, part).catch_up(client, IfForbidden::Wait).await;
     let (events, reporting) = Events::new(recorder(client.clone()), Arc::clone(caches));
     let _reporting = task(reporting.run());
     let context = Arc::new(reconciler::Context {

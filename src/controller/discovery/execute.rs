@@ -39,7 +39,7 @@ const RECORDS_FIRST: Duration = Duration::from_millis(300);
 
 /// Makes the writes of discovery.
 pub struct Executor {
-    client: Client,
+    pub(super) client: Client,
     pub(super) caches: Arc<Caches>,
     pub(super) config: ControllerConfig,
     pub(super) answers: Arc<Answers>,

@@ -66,6 +66,7 @@ pub async fn run(executor: Executor) {
 
 async fn run_cycles(executor: &Executor, outputs: &Outputs) {
     executor.caches.wait_until_complete().await;
+    executor.caches.catch_up(&executor.client).await;
     let interval = Duration::from_secs(executor.config.options.discovery_interval_secs);
     let mut logged = Logged::default();
     let mut failed: u32 = 0;

@@ -20,6 +20,7 @@ use kube::runtime::watcher::watcher;
 use kube::{Api, Client, Resource};
 
 use super::assemble::Objects;
+use super::catch_up::{Cache, IfForbidden};
 use super::conversions::Conversions;
 use super::namespaces::Namespaces;
 use super::trim::Cached as _;
@@ -155,6 +156,15 @@ impl Caches {
         wait_for_stores(&self.budgets).await;
         wait_for_stores(&self.leases).await;
         self.namespaces.wait_until_complete().await;
+    }
+
+    /// Waits until the caches that say who is a member have every change from before this call.
+    pub(crate) async fn catch_up(&self, client: &Client) {
+        for ((part, nodes), sets) in self.parts.iter().zip(&self.nodes).zip(&self.stateful_sets) {
+            Cache::new(nodes, part).catch_up(client, IfForbidden::GoOn).await;
+            let sets = Cache::new(sets, part).labels(labels::INSTANCE);
+            sets.catch_up(client, IfForbidden::GoOn).await;
+        }
     }
 
     /// Waits until the cache that only explains is complete as well. The operator does not wait for it: its roles may

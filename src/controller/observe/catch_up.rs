@@ -1,102 +1,204 @@
-//! Waits until the cache of StellarNodes is as new as the API server.
+//! Waits until a cache is as new as the API server.
 //!
 //! The watch of a standby replica may lag behind what the last leader saw. A reconcile of such an old spec could stop a
-//! validator that was resumed meanwhile. This module must not restart the watch: discovery and the webhook need it.
+//! validator that was resumed meanwhile, and discovery could take a new member off its list. This module must not
+//! restart a watch: the webhook needs it.
 
 use std::collections::HashMap;
-use std::time::Duration;
+use std::fmt::Debug;
 
 use kube::api::ListParams;
-use kube::core::PartialObjectMeta;
+use kube::core::{NamespaceResourceScope, PartialObjectMeta};
 use kube::runtime::reflector::Store;
-use kube::{Api, Client, Resource as _, ResourceExt as _};
+use kube::{Client, Resource, ResourceExt as _};
 use tokio::time::{sleep, timeout};
 
 use super::api_of;
 use super::caches::POLL_INTERVAL;
 use crate::controller::model::scope::ScopePart;
-use crate::crd::{GuardedNode, StellarNode};
 use crate::kubernetes::api::ApiError;
 use crate::kubernetes::list::list_in_parts;
 use crate::kubernetes::stored::version;
 use crate::util::retry::retry_after;
 
-/// How long a healthy watch may lag. A longer wait is logged.
-const USUAL_LAG: Duration = Duration::from_secs(2);
-/// The version of a deleted node: no cached copy is new enough.
-const DELETED: Option<u64> = Some(u64::MAX);
+/// The resource version of each object, by uid.
+type Versions = HashMap<Option<String>, Option<u64>>;
 
-/// Waits until no cached node is older than the stored one was at this call.
-pub(crate) async fn catch_up(client: &Client, part: &ScopePart, nodes: &Store<GuardedNode>) {
-    let api = api_of(part, client);
-    let mut failed: u32 = 0;
-    let stored = loop {
-        match stored_versions(&api, nodes).await {
-            Ok(stored) => break stored,
-            Err(error) if failed == 0 => tracing::warn!(%error, "cannot list the StellarNodes {part}; retrying"),
-            Err(error) => tracing::debug!(%error, "still cannot list the StellarNodes {part}"),
+/// What to do if the operator may not list the objects, as in a watched namespace that was deleted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum IfForbidden {
+    Wait,
+    /// For work that other namespaces need as well.
+    GoOn,
+}
+
+/// A cache, and the objects that it watches.
+pub(crate) struct Cache<'a, K: Resource<DynamicType = ()> + 'static> {
+    store: &'a Store<K>,
+    part: &'a ScopePart,
+    selected: ListParams,
+}
+
+impl<'a, K> Cache<'a, K>
+where
+    K: Resource<DynamicType = (), Scope = NamespaceResourceScope> + Clone + Debug,
+{
+    pub(crate) fn new(store: &'a Store<K>, part: &'a ScopePart) -> Self {
+        let selected = ListParams::default();
+        Self { store, part, selected }
+    }
+
+    /// For a cache that watches only the objects of this label selector.
+    pub(super) fn labels(self, selector: &str) -> Self {
+        let selected = self.selected.labels(selector);
+        Self { selected, ..self }
+    }
+
+    /// Waits until the cache has every change from before this call. Later changes do not prolong the wait.
+    pub(crate) async fn catch_up(&self, client: &Client, if_forbidden: IfForbidden) {
+        let (kind, part) = (K::plural(&()), self.part);
+        let mut missed: Option<Missed> = None;
+        for attempt in 1.. {
+            let cached = self.cached();
+            let problem = match self.stored(client).await {
+                Ok(stored) => {
+                    let missed = missed.get_or_insert_with(|| Missed::new(cached, &stored));
+                    missed.note_deletes(&stored);
+                    if timeout(retry_after(attempt), self.wait_for(missed)).await.is_ok() {
+                        return;
+                    }
+                    format!("the watch of {kind} {part} lags")
+                }
+                Err(error) if error.code() == Some(403) && if_forbidden == IfForbidden::GoOn => return,
+                Err(error) => {
+                    sleep(retry_after(attempt)).await;
+                    format!("cannot list the {kind} {part}: {error}")
+                }
+            };
+            if attempt == 1 {
+                tracing::warn!("{problem}; the new leader waits until its cache has caught up");
+            } else {
+                tracing::debug!("{problem}; the new leader still waits");
+            }
         }
-        failed = failed.saturating_add(1);
-        sleep(retry_after(failed)).await;
-    };
-    let is_old = |node: &GuardedNode| {
-        stored
-            .get(&node.meta().uid)
-            .is_some_and(|stored| version(node.meta()) < *stored)
-    };
-    let caught_up = || async {
-        while nodes.find(is_old).is_some() {
+    }
+
+    async fn wait_for(&self, missed: &mut Missed) {
+        loop {
+            missed.forget_seen(&self.cached());
+            if missed.written.is_empty() && missed.deleted.is_empty() {
+                return;
+            }
             sleep(POLL_INTERVAL).await;
         }
-    };
-    if timeout(USUAL_LAG, caught_up()).await.is_err() {
-        tracing::warn!("the watch of StellarNodes {part} lags; reconciles begin when it has caught up");
-        caught_up().await;
+    }
+
+    fn cached(&self) -> Versions {
+        let objects = self.store.state().into_iter();
+        objects.map(|object| (object.uid(), version(object.meta()))).collect()
+    }
+
+    async fn stored(&self, client: &Client) -> Result<Versions, ApiError> {
+        let mut stored = Versions::new();
+        let api = api_of::<PartialObjectMeta<K>>(self.part, client);
+        list_in_parts(&api, self.selected.clone(), |page| {
+            stored.extend(page.iter().map(|object| (object.uid(), version(object.meta()))));
+        })
+        .await?;
+        Ok(stored)
     }
 }
 
-/// The version of each stored or cached node, by uid.
-async fn stored_versions(
-    api: &Api<PartialObjectMeta<StellarNode>>,
-    nodes: &Store<GuardedNode>,
-) -> Result<HashMap<Option<String>, Option<u64>>, ApiError> {
-    let mut stored: HashMap<_, _> = nodes.state().iter().map(|node| (node.uid(), DELETED)).collect();
-    list_in_parts(api, ListParams::default(), |page| {
-        stored.extend(page.iter().map(|node| (node.uid(), version(node.meta()))));
-    })
-    .await?;
-    Ok(stored)
+/// The changes that a cache has not shown yet.
+struct Missed {
+    /// The objects that it must have, each in at least this version.
+    written: Versions,
+    /// The objects that it must lose.
+    deleted: Versions,
+}
+
+impl Missed {
+    /// `cached` must be read before `stored`: otherwise a new object would count as deleted.
+    fn new(mut cached: Versions, stored: &Versions) -> Self {
+        cached.retain(|uid, _| !stored.contains_key(uid));
+        Self {
+            written: stored.clone(),
+            deleted: cached,
+        }
+    }
+
+    /// An object that was deleted meanwhile may never appear in the cache.
+    fn note_deletes(&mut self, stored: &Versions) {
+        self.deleted
+            .extend(self.written.extract_if(|uid, _| !stored.contains_key(uid)));
+    }
+
+    fn forget_seen(&mut self, cached: &Versions) {
+        self.written
+            .retain(|uid, written| cached.get(uid).is_none_or(|cached| cached < written));
+        self.deleted.retain(|uid, _| cached.contains_key(uid));
+    }
 }
 
 #[cfg(test)]
 mod tests {
+    use std::sync::Arc;
+    use std::sync::atomic::{AtomicUsize, Ordering};
+    use std::time::Duration;
+
     use kube::runtime::reflector::store;
     use kube::runtime::watcher::Event;
     use serde_json::{Value, from_value, json};
 
     use super::*;
+    use crate::crd::GuardedNode;
     use crate::kubernetes::played::api_server;
+
+    const LONG: Duration = Duration::from_secs(600);
 
     fn node(name: &str, version: &str) -> Value {
         json!({ "metadata": { "name": name, "namespace": "n", "uid": name, "resourceVersion": version } })
     }
 
+    async fn catch_up(client: &Client, store: &Store<GuardedNode>) {
+        let part = ScopePart::namespace("n");
+        Cache::new(store, &part).catch_up(client, IfForbidden::Wait).await;
+    }
+
     #[tokio::test(start_paused = true)]
-    async fn it_waits_for_a_missed_change_and_for_a_missed_delete() {
-        let (client, _) = api_server(|_| json!({ "metadata": {}, "items": [node("changed", "10")] }));
-        let (part, hour) = (ScopePart::namespace("n"), Duration::from_secs(3600));
+    async fn it_waits_for_each_kind_of_missed_event() {
+        let (client, _) = api_server(|_| json!({ "metadata": {}, "items": [node("a", "10")] }));
         let cached = |name, version| from_value(node(name, version)).unwrap();
-        for (name, missed) in [
-            ("changed", Event::Apply(cached("changed", "10"))),
-            ("deleted", Event::Delete(cached("deleted", "10"))),
+        for (what, before, missed) in [
+            ("a create", vec![], Event::Apply(cached("a", "10"))),
+            ("a change", vec![cached("a", "9")], Event::Apply(cached("a", "10"))),
+            (
+                "a delete",
+                vec![cached("a", "10"), cached("b", "9")],
+                Event::Delete(cached("b", "11")),
+            ),
         ] {
             let (nodes, mut watch) = store();
-            watch.apply_watcher_event(&Event::Apply(cached(name, "9")));
-            let mut wait = Box::pin(catch_up(&client, &part, &nodes));
-            assert!(timeout(hour, &mut wait).await.is_err(), "{name}");
+            for node in before {
+                watch.apply_watcher_event(&Event::Apply(node));
+            }
+            let mut wait = Box::pin(catch_up(&client, &nodes));
+            assert!(timeout(LONG, &mut wait).await.is_err(), "{what}");
             watch.apply_watcher_event(&missed);
-            watch.apply_watcher_event(&Event::Apply(cached("created", "11")));
-            assert!(timeout(hour, wait).await.is_ok(), "{name}");
+            watch.apply_watcher_event(&Event::Apply(cached("later", "12")));
+            assert!(timeout(LONG, wait).await.is_ok(), "{what}");
         }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn objects_that_come_and_go_do_not_prolong_the_wait() {
+        let lists = Arc::new(AtomicUsize::new(1));
+        let (client, calls) = api_server(move |_| {
+            let number = lists.fetch_add(1, Ordering::Relaxed).to_string();
+            json!({ "metadata": {}, "items": [node(&number, &number)] })
+        });
+        let (nodes, _watch) = store();
+        assert!(timeout(LONG, catch_up(&client, &nodes)).await.is_ok());
+        assert_eq!(calls.all().len(), 2);
     }
 }

@@ -31,6 +31,11 @@ async fn a_deleted_namespace_does_not_affect_another_namespace() {
     );
     env.all_slots_free().await;
     let before = env.recorder().history().lives();
+    let mut standby = env.replica(&options(&env, &second), free_port());
+    wait_for("a standby replica", SOON, async || {
+        standby.is_ready().await.then_some(())
+    })
+    .await;
 
     let namespace = second.namespace();
     env.cluster()
@@ -53,6 +58,16 @@ async fn a_deleted_namespace_does_not_affect_another_namespace() {
     })
     .await;
     env.settled(&THREE).await;
+
+    // So does the next leader.
+    drop(operator);
+    let old = env.peers();
+    env.kubectl(&["delete", "pod/validator-1-0", "--wait=false"])
+        .ok("a pod");
+    wait_for("the list to follow the pod", SOON, async || {
+        env.addresses(&THREE).filter(|new| *new != old && env.peers() == *new)
+    })
+    .await;
 
     // A replica that starts now waits for the deleted namespace, and `/readyz` says so.
     let late = env.replica(&options(&env, &second), free_port());

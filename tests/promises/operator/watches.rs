@@ -4,7 +4,10 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use test_kit::{Fate, Options, Proxy, SOON, TWO, TestEnv, Validators, wait_for};
+use test_kit::{Fate, Operator, Options, Proxy, SOON, TWO, TestEnv, Validators, wait_for};
+
+/// The log line of a new leader whose cache is old.
+const WAITS: &str = "lags; the new leader waits";
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_watch_that_ends_continues_without_a_failure() {
@@ -69,28 +72,11 @@ async fn a_new_leader_does_not_stop_a_validator_for_an_old_spec() {
     env.apply(&Validators::new(2).manifests([1]));
     wait_for("its StatefulSet", SOON, async || env.get("statefulset/validator-1")).await;
     let set = || env.get("statefulset/validator-1").expect("a StatefulSet");
-    let scale = async |replicas: i32| {
-        let patch = format!(r#"{{"spec":{{"suspended":{}}}}}"#, replicas == 0);
-        env.kubectl(&["patch", "stellarnode/validator-1", "--type=merge", "-p", &patch])
-            .ok("the spec");
-        wait_for("the StatefulSet to follow", SOON, async || {
-            (set()["spec"]["replicas"] == replicas).then_some(())
-        })
-        .await;
-    };
-    scale(0).await;
+    scale(&env, 0).await;
 
     // The standby replica lists the suspended validator, and does not learn that it was resumed.
-    let proxy = Proxy::start(env.cluster()).await;
-    proxy.judge(
-        |call| match call.path.contains("/stellarnodes?") && call.path.contains("watch=true") {
-            true => Fate::Refused(403),
-            false => Fate::Pass,
-        },
-    );
-    let mut standby = env.second_behind(&options, &proxy);
-    wait_for("its caches", SOON, async || standby.is_ready().await.then_some(())).await;
-    scale(1).await;
+    let (proxy, _standby) = lagging_standby(&env, &options, "stellarnodes").await;
+    scale(&env, 1).await;
     drop(leader);
     let generation = set()["metadata"]["generation"].clone();
 
@@ -98,10 +84,82 @@ async fn a_new_leader_does_not_stop_a_validator_for_an_old_spec() {
     let service = "service/validator-1-headless";
     env.kubectl(&["delete", service]).ok("the Service");
     wait_for("the new leader to wait or to reconcile", SOON, async || {
-        (env.log().contains("lags; reconciles begin") || env.get(service).is_some()).then_some(())
+        (env.log().contains(WAITS) || env.get(service).is_some()).then_some(())
     })
     .await;
     proxy.judge(|_| Fate::Pass);
     wait_for("the new leader to reconcile", SOON, async || env.get(service)).await;
     assert_eq!(set()["metadata"]["generation"], generation);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_new_leader_keeps_a_member_that_is_not_in_its_cache() {
+    let env = TestEnv::installed("watches-new").await;
+    let options = Options::default().with("--restart", "never");
+    let leader = env.ready_replica(&options).await;
+    let (proxy, _standby) = lagging_standby(&env, &options, "stellarnodes").await;
+    env.apply(&Validators::new(2).manifests([1, 2]));
+    list_survives_failover(&env, leader, &proxy).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_new_leader_keeps_a_member_whose_cached_stateful_set_is_scaled_down() {
+    let env = TestEnv::installed("watches-set").await;
+    let options = Options::default().with("--restart", "never");
+    let leader = env.ready_replica(&options).await;
+    env.apply(&Validators::new(2).manifests([1, 2]));
+    scale(&env, 0).await;
+    let (proxy, _standby) = lagging_standby(&env, &options, "statefulsets").await;
+    scale(&env, 1).await;
+    list_survives_failover(&env, leader, &proxy).await;
+}
+
+/// Stops the leader once both validators are listed. The next leader must keep the list, and work when its watch does.
+async fn list_survives_failover(env: &TestEnv, leader: Operator, proxy: &Proxy) {
+    wait_for("both to be listed", SOON, async || {
+        (Some(env.peers()) == env.addresses(&TWO)).then_some(())
+    })
+    .await;
+    let list = || env.get("configmap/stellar-peers").map(|list| list["data"].clone());
+    let before = list();
+    drop(leader);
+    wait_for("the new leader to wait or to write", SOON, async || {
+        (env.log().contains(WAITS) || list() != before).then_some(())
+    })
+    .await;
+    assert_eq!(list(), before);
+    proxy.judge(|_| Fate::Pass);
+    let old = env.peers();
+    env.kubectl(&["delete", "pod/validator-1-0", "--wait=false"])
+        .ok("a pod");
+    wait_for("the new leader to write the list", SOON, async || {
+        env.addresses(&TWO).filter(|new| *new != old && env.peers() == *new)
+    })
+    .await;
+}
+
+/// A standby replica that has listed this kind, and sees none of its changes.
+async fn lagging_standby(env: &TestEnv, options: &Options, plural: &str) -> (Proxy, Operator) {
+    let proxy = Proxy::start(env.cluster()).await;
+    let path = format!("/{plural}?");
+    proxy.judge(
+        move |call| match call.path.contains(&path) && call.path.contains("watch=true") {
+            true => Fate::Refused(403),
+            false => Fate::Pass,
+        },
+    );
+    let mut standby = env.second_behind(options, &proxy);
+    wait_for("its caches", SOON, async || standby.is_ready().await.then_some(())).await;
+    (proxy, standby)
+}
+
+/// Suspends or resumes the first validator, and waits until its StatefulSet has these replicas.
+async fn scale(env: &TestEnv, replicas: i32) {
+    let patch = format!(r#"{{"spec":{{"suspended":{}}}}}"#, replicas == 0);
+    env.kubectl(&["patch", "stellarnode/validator-1", "--type=merge", "-p", &patch])
+        .ok("the spec");
+    wait_for("the StatefulSet to follow", SOON, async || {
+        (env.get("statefulset/validator-1")?["spec"]["replicas"] == replicas).then_some(())
+    })
+    .await;
 }
