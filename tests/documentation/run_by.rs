@@ -142,6 +142,7 @@ pub(crate) const NOT_RUN: &[(&str, &[&str])] = &[
         "`make test` runs its scenarios beside the other tests",
         &["make real-node"],
     ),
+    ("`make test` runs all its lints and tests", &["make quick"]),
     (
         "it needs an image builder: `make test` builds the image if there is one, and tests/image runs its content",
         &["docker build --build-arg REVISION=$(git rev-parse --short=12 HEAD) --tag stellar-operator:0.1.0 ."],
