@@ -127,8 +127,10 @@ impl Missed {
         }
     }
 
-    /// An object that was deleted meanwhile may never appear in the cache.
+    /// An object that was deleted meanwhile may never appear in the cache. One that is listed again was not deleted: it
+    /// only lacked its label for a moment.
     fn note_deletes(&mut self, stored: &Versions) {
+        self.deleted.retain(|uid, _| !stored.contains_key(uid));
         self.deleted
             .extend(self.written.extract_if(|uid, _| !stored.contains_key(uid)));
     }
@@ -188,6 +190,18 @@ mod tests {
             watch.apply_watcher_event(&Event::Apply(cached("later", "12")));
             assert!(timeout(LONG, wait).await.is_ok(), "{what}");
         }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn an_object_that_only_one_list_lacks_does_not_prolong_the_wait() {
+        let lists = Arc::new(AtomicUsize::new(0));
+        let (client, _) = api_server(move |_| {
+            let is_back = lists.fetch_add(1, Ordering::Relaxed) > 0;
+            json!({ "metadata": {}, "items": Vec::from_iter(is_back.then(|| node("a", "10"))) })
+        });
+        let (nodes, mut watch) = store();
+        watch.apply_watcher_event(&Event::Apply(from_value(node("a", "10")).unwrap()));
+        assert!(timeout(LONG, catch_up(&client, &nodes)).await.is_ok());
     }
 
     #[tokio::test(start_paused = true)]
