@@ -5,7 +5,7 @@
 use std::collections::BTreeSet;
 use std::fs;
 
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use crate::rendering::{path, run};
 
@@ -70,6 +70,7 @@ fn each_dashboard_panel_has_a_description_and_valid_queries() {
         serde_json::from_str(&fs::read_to_string(path("monitoring/dashboard.json")).unwrap()).unwrap();
     let panels = dashboard["panels"].as_array().unwrap();
     assert!(panels.len() > 5);
+    let mut queries = Vec::new();
     for panel in panels.iter().filter(|panel| panel["type"] != "row") {
         let description = panel["description"].as_str().unwrap_or_default();
         assert!(!description.is_empty(), "{} has no description", panel["title"]);
@@ -83,7 +84,12 @@ fn each_dashboard_panel_has_a_description_and_valid_queries() {
             assert!(expression.contains(variable), "{} ignores {variable}", panel["title"]);
             // Replace Grafana's variables, which PromQL does not know.
             let expression = expression.replace("$namespace", ".*").replace("$install", ".*");
-            run("promtool", ["promql", "format", "--experimental", &expression]).ok(&expression);
+            queries.push(json!({ "record": format!("query_{}", queries.len()), "expr": expression }));
         }
     }
+    // As rules: Debian's promtool has no command that parses a single query.
+    let file = tempfile::NamedTempFile::new().unwrap();
+    let rules = json!({ "groups": [{ "name": "dashboard", "rules": queries }] });
+    fs::write(&file, rules.to_string()).unwrap();
+    run("promtool", ["check", "rules", file.path().to_str().unwrap()]).ok(&rules.to_string());
 }

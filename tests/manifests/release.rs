@@ -99,9 +99,8 @@ fn formatted(page: &Path) -> String {
 
 /// A program that `tests/packaging` pins.
 fn tool(name: &str) -> String {
-    let directory = format!("{ROOT}/tests/packaging");
-    let arguments = ["GOTOOLCHAIN=local", "go", "-C", &directory, "tool", "-n", name];
-    run("env", arguments).ok(name).trim().to_owned()
+    let path = run(&format!("{ROOT}/tests/packaging/build"), [name]).ok(name);
+    path.trim().to_owned()
 }
 
 #[test]
