@@ -351,6 +351,7 @@ fn a_port_that_is_taken_is_an_error() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux: it reads /proc")]
 fn clients_that_do_not_read_cost_little_memory() {
     const LARGE: u64 = 64 << 20;
     let program = Program::with_archive();

@@ -307,6 +307,7 @@ mod tests {
     }
 
     #[test]
+    #[cfg_attr(not(target_os = "linux"), ignore = "needs Linux: process metrics come from /proc")]
     fn the_documentation_names_what_is_exported_and_nothing_else() {
         let text = of_everything().text(Format::Prometheus, true);
         let exported = |keyword: &'static str| {

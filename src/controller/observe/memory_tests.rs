@@ -143,6 +143,7 @@ async fn fill() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux: it reads /proc")]
 fn a_tenants_objects_cost_little_however_large_they_are() {
     if std::env::var_os(ALONE).is_some() {
         let runtime = tokio::runtime::Builder::new_current_thread()

@@ -5,8 +5,6 @@
 //! kubelet runs one for it, as kube-proxy would. Everything else is refused, and no name is ever resolved.
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
-use std::os::linux::net::SocketAddrExt as _;
-use std::os::unix::net;
 
 use k8s_openapi::api::core::v1::{Pod, Service};
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
@@ -25,9 +23,8 @@ const REFUSED: &str = "403 the test cluster connects to nothing outside this mac
 /// With a TCP address instead, an API server that uses no TLS for the proxy panics at its start (Kubernetes 1.36.3,
 /// `getTLSConfig` in `egress_selector.go`).
 pub(crate) async fn serve(client: Client, socket: &str) -> anyhow::Result<()> {
-    let listener = net::UnixListener::bind_addr(&net::SocketAddr::from_abstract_name(socket)?)?;
-    listener.set_nonblocking(true)?;
-    let listener = UnixListener::from_std(listener)?;
+    // A leading NUL makes the name abstract, on Linux.
+    let listener = UnixListener::bind(format!("\0{socket}"))?;
     loop {
         let (stream, _) = listener.accept().await?;
         let client = client.clone();
