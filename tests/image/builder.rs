@@ -6,6 +6,9 @@ use std::process::{Command, Output};
 
 use crate::ROOT;
 
+/// The exit code of a test that cannot run, as in Automake and Meson.
+const SKIPPED: i32 = 77;
+
 /// Writes a program called `name` with this script.
 fn program(directory: &Path, name: &str, script: &str) {
     let file = directory.join(name);
@@ -50,12 +53,12 @@ fn a_client_without_an_engine_does_not_count_as_a_builder() {
     );
     let output = build(directory.path());
     let said = String::from_utf8_lossy(&output.stdout).into_owned();
-    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    assert_eq!(output.status.code(), Some(SKIPPED), "{output:?}");
     assert!(said.contains("no builder of images runs here"), "{said}");
 }
 
 #[test]
-fn an_unreachable_base_image_is_reported_without_failing() {
+fn an_unreachable_base_image_counts_as_skipped() {
     let directory = tempfile::tempdir().expect("a directory");
     let script = |pulled: bool| {
         format!(
@@ -66,7 +69,7 @@ fn an_unreachable_base_image_is_reported_without_failing() {
     program(directory.path(), "docker", &script(false));
     let output = build(directory.path());
     let said = String::from_utf8_lossy(&output.stdout).into_owned();
-    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    assert_eq!(output.status.code(), Some(SKIPPED), "{output:?}");
     assert_eq!(said.lines().count(), 1, "{said}");
     assert!(
         said.contains("docker cannot pull docker.io/library/rust") && said.contains("(no route to host)"),
