@@ -25,7 +25,7 @@ fn main() {
     println!("cargo::rerun-if-changed=build.rs");
     println!("cargo::rerun-if-env-changed={REVISION}");
     let given = std::env::var(REVISION).ok().filter(|given| !given.is_empty());
-    // The profile `count` is derived from `release`, and nobody runs its program.
+    // The profile `count` is derived from `release`, and its program is never shipped.
     let counted = std::env::var("OUT_DIR").is_ok_and(|directory| directory.contains("/count/build/"));
     let release = std::env::var("PROFILE").is_ok_and(|profile| profile == "release") && !counted;
     let revision = given.or_else(|| {

@@ -1,4 +1,4 @@
-//! Checks that the documentation is correct: a test runs each command, each reason of the code and no other is
+//! Checks that the documentation is correct: each `make` target exists, each reason of the code and no other is
 //! explained, rights and values equal those of the manifests, what it calls refused is refused, and each link leads
 //! somewhere. This needs no cluster.
 
@@ -20,7 +20,7 @@ mod reasons;
 mod refused;
 mod rights;
 mod rooms;
-mod run_by;
+mod tiers;
 
 use std::path::{Path, PathBuf};
 

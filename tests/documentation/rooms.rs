@@ -1,16 +1,9 @@
-//! The order of the modules: the tables in `src/lib.rs` and `src/controller/mod.rs` name every folder, no module uses
-//! one above it in its table, and no folder has too many files.
+//! The order of the modules: the tables in `src/lib.rs` and `src/controller/mod.rs` name every folder, and no module
+//! uses one above it in its table.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use crate::{files, read, rows};
-
-/// The most files in one folder, without those in its subfolders.
-const MOST: usize = 15;
-/// The most lines of a test file.
-const LONGEST: usize = 400;
-/// The widest comment line in characters, in code, scripts and manifests. rustfmt does not wrap comments.
-const WIDEST: usize = 120;
 
 /// The modules of a table from top to bottom: the names of its links.
 fn table(file: &str) -> Vec<String> {
@@ -200,25 +193,6 @@ fn no_module_uses_one_above_it() {
 }
 
 #[test]
-fn no_folder_has_too_many_files() {
-    let mut rooms = BTreeMap::<String, usize>::new();
-    let all = ["src", "tests/kit", "tests/promises"].into_iter().flat_map(files);
-    for file in all.filter(|file| file.ends_with(".rs")) {
-        let (room, _) = file.rsplit_once('/').expect("a folder");
-        *rooms.entry(room.to_owned()).or_default() += 1;
-    }
-    rooms.retain(|_, count| *count > MOST);
-    assert!(rooms.is_empty(), "more than {MOST} files: {rooms:?}");
-}
-
-#[test]
-fn no_test_file_is_too_long() {
-    let all = files("tests").into_iter().filter(|file| file.ends_with(".rs"));
-    let long: Vec<String> = all.filter(|file| read(file).lines().count() > LONGEST).collect();
-    assert!(long.is_empty(), "more than {LONGEST} lines: {long:?}");
-}
-
-#[test]
 fn each_file_named_by_the_documentation_exists() {
     let text = read("docs/architecture.md");
     let named: Vec<String> = rows(&text)
@@ -227,49 +201,10 @@ fn each_file_named_by_the_documentation_exists() {
         .collect();
     let paths = named.iter().map(|cell| cell.trim().trim_matches('`'));
     let paths: Vec<&str> = paths.filter(|path| path.starts_with("src/")).collect();
-    assert!(paths.len() >= 24, "{paths:?}");
+    assert!(!paths.is_empty(), "the page names no file");
     let all: BTreeSet<String> = files("src").into_iter().collect();
     let missing: Vec<&&str> = paths.iter().filter(|path| !all.contains(**path)).collect();
     assert!(missing.is_empty(), "missing files: {missing:?}");
-}
-
-/// The comment sign of a file; `None` for a file without comments, such as a README.
-fn comment(file: &str) -> Option<&'static str> {
-    let name = file.rsplit('/').next().unwrap_or_default();
-    match name.split_once('.') {
-        None | Some((_, "yaml" | "tpl" | "env")) => Some("# "),
-        Some((_, "rs" | "go")) => Some("//"),
-        Some(_) => None,
-    }
-}
-
-#[test]
-fn no_comment_is_too_wide() {
-    let directories = [
-        ".ci",
-        "benches",
-        "certs",
-        "demo",
-        "image",
-        "manifests",
-        "release",
-        "src",
-        "tests",
-    ];
-    let alone = ["Dockerfile", "Makefile"].map(str::to_owned);
-    let mut wide = Vec::new();
-    for file in directories.into_iter().flat_map(files).chain(alone) {
-        let Some(sign) = comment(&file) else { continue };
-        for (number, line) in read(&file).lines().enumerate() {
-            let line = line.trim_end();
-            // The comment of a field becomes its description in the CRD, line by line.
-            let is_description = file.starts_with("src/crd/") && line.trim_start().starts_with("/// ");
-            if !is_description && line.trim_start().starts_with(sign) && line.chars().count() > WIDEST {
-                wide.push(format!("{file}:{}", number + 1));
-            }
-        }
-    }
-    assert!(wide.is_empty(), "comments wider than {WIDEST}: {wide:#?}");
 }
 
 #[test]

@@ -82,7 +82,7 @@ impl Deployed {
 
     /// Runs a command that does not end by itself, until it prints a line for which `is` holds.
     async fn follows(&self, line: &str, is: impl Fn(&str) -> bool + Send + 'static) {
-        let kubeconfig = std::env::var("STELLAR_TEST_KUBECONFIG").expect("run this with: make test");
+        let kubeconfig = std::env::var("STELLAR_TEST_KUBECONFIG").expect("run this with: make e2e");
         let child = Command::new("kubectl")
             .args(["--kubeconfig", &kubeconfig])
             .args(words(NAMESPACE, line))

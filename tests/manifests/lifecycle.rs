@@ -11,7 +11,7 @@ const MAXIMUM: &str =
 const CONFIGURATION: &str = "mutatingwebhookconfiguration/stellar-operator-stellar";
 
 fn helm(arguments: &[&str]) -> String {
-    let kubeconfig = std::env::var("STELLAR_TEST_KUBECONFIG").expect("run this with: make test");
+    let kubeconfig = std::env::var("STELLAR_TEST_KUBECONFIG").expect("run this with: make e2e");
     let place = ["--kubeconfig", kubeconfig.as_str(), "--namespace", NAMESPACE];
     run("helm", [arguments, &place].concat()).ok(arguments[0])
 }

@@ -27,7 +27,7 @@ pub(crate) fn run<I: AsRef<OsStr>>(program: &str, arguments: impl IntoIterator<I
         command.env(variable, Path::new(env!("CARGO_TARGET_TMPDIR")).join("helm"));
     }
     let output = command.args(arguments).output();
-    let output = output.unwrap_or_else(|error| panic!("{program}: {error}; run this with: make test"));
+    let output = output.unwrap_or_else(|error| panic!("{program}: {error}; run this with: make e2e"));
     Output {
         success: output.status.success(),
         stdout: String::from_utf8_lossy(&output.stdout).into_owned(),

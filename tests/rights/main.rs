@@ -1,7 +1,7 @@
 //! The shipped rights are exactly those that the operator uses.
 //!
 //! This test reads the records that `tests/rights/record` makes of the API servers' audit logs, so it runs after the
-//! other tests (`make cluster-tests`).
+//! other tests (`make e2e`).
 
 #![allow(
     clippy::unwrap_used,
@@ -76,7 +76,7 @@ fn rights_of(rule: &Value) -> Vec<Right> {
 
 /// The records, one file for each cluster.
 fn records() -> Vec<PathBuf> {
-    let directory = std::env::var_os("STELLAR_TEST_CALLS").expect("run it with: make cluster-tests");
+    let directory = std::env::var_os("STELLAR_TEST_CALLS").expect("run it with: make e2e");
     let records = std::fs::read_dir(directory).expect("the records");
     records.map(|entry| entry.expect("a file").path()).collect()
 }

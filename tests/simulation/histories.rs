@@ -201,6 +201,7 @@ proptest! {
     #![proptest_config(config())]
 
     #[test]
+    #[ignore = "long random histories: make simulation"]
     fn random_histories_converge_within_max_unavailable(
         setting in setting(),
         moments in proptest::collection::vec(moment(), 0..14),

@@ -251,6 +251,7 @@ proptest! {
 
     /// Each restart is checked by `assert_that_no_wait_would_help`.
     #[test]
+    #[ignore = "long random histories: make simulation"]
     fn restarts_never_halt_a_network_that_could_go_on_and_never_wait_without_need(
         count in 3..8usize,
         untrusted in 0..2usize,

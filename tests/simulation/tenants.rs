@@ -230,6 +230,7 @@ proptest! {
     })]
 
     #[test]
+    #[ignore = "long random histories: make simulation"]
     fn tampering_by_a_tenant_neither_restarts_nor_delays_validators_of_others(
         deeds in proptest::collection::vec((deed(), 1..80usize), 1..16),
         asks_at in 0..16usize,

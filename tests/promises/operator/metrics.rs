@@ -163,7 +163,7 @@ fn passes_promtool(text: &str) {
         .stdout(Stdio::piped())
         .stderr(Stdio::piped())
         .spawn()
-        .expect("promtool; run this with: make cluster-tests");
+        .expect("promtool; run this with: make e2e");
     let mut stdin = promtool.stdin.take().expect("its input");
     stdin.write_all(text.as_bytes()).expect("it reads");
     drop(stdin);

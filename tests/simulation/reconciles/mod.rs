@@ -63,6 +63,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 64, failure_persistence: None, rng_seed: RngSeed::Fixed(7), ..ProptestConfig::default() })]
 
     #[test]
+    #[ignore = "long random histories: make simulation"]
     fn no_seed_runs_twice_and_every_history_converges(
         moments in proptest::collection::vec(moment(), 1..25),
     ) {

@@ -30,7 +30,7 @@ impl Cluster {
     /// so that no other cluster is ever changed.
     pub fn connect() -> Self {
         let Some(kubeconfig) = std::env::var_os("STELLAR_TEST_KUBECONFIG") else {
-            panic!("run this with: make test");
+            panic!("this test needs a control plane: run it with make one T=NAME");
         };
         Self {
             kubeconfig: kubeconfig.into(),
