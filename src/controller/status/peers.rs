@@ -247,8 +247,8 @@ impl Subject<'_> {
         if self.left_behind && self.others_vote() {
             let message = "its stellar-core serves its peers and has not voted for longer than the next checkpoint takes, while others \
                            of its network do. Either no archive that it reads answers or has the ledgers after its own last one, or \
-                           its quorum set is not met; its log says which. Where that ledger lies before the first checkpoint of every \
-                           archive, wipe its volume: docs/archives.md, \"One that stays behind\"";
+                           its quorum set is not met, or it holds another ledger than they do. Keep its volume until you know which: \
+                           docs/archives.md, \"A validator that stays behind\"";
             return Finding::new(Voting::LeftBehind, false, message).warning();
         }
         let message = match self.validator.pod.as_ref().filter(|pod| pod.ready && !pod.deleting) {

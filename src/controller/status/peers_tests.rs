@@ -225,7 +225,7 @@ fn a_validator_left_behind_reports_causes_and_a_way_out() {
         for cause in [
             "no archive that it reads",
             "quorum set",
-            "wipe its volume",
+            "Keep its volume",
             "docs/archives.md",
         ] {
             assert_eq!(
