@@ -544,3 +544,22 @@ tests:
               summary: "The webhook's certificate (leaf) expires in less than three days."
               description: "It should have been renewed at two thirds of its lifetime."
               runbook_url: docs/operations.md#stellarcertificateexpires
+  - name: one validator fails to publish, and another only needs a second attempt
+    interval: 1m
+    input_series:
+      - { series: 'stellar_core_history_publish_failure_count{namespace="a", pod="v1-0"}', values: "0+1x180" }
+      - { series: 'stellar_core_history_publish_success_count{namespace="a", pod="v1-0"}', values: "7x180" }
+      - { series: 'stellar_core_history_publish_failure_count{namespace="a", pod="v2-0"}', values: "0+1x180" }
+      - { series: 'stellar_core_history_publish_success_count{namespace="a", pod="v2-0"}', values: "0+1x180" }
+    alert_rule_test:
+      - alertname: StellarArchiveNotPublished
+        eval_time: 5m
+        exp_alerts: []
+      - alertname: StellarArchiveNotPublished
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: { severity: warning, namespace: a, pod: v1-0 }
+            exp_annotations:
+              summary: "a/v1-0 fails to publish to its history archives."
+              description: "A validator that was away for long can only return with a published checkpoint."
+              runbook_url: docs/operations.md#stellararchivenotpublished

@@ -32,6 +32,13 @@ const SLOTS: i64 = 120;
 /// The keys of parallel ledger apply, newest name first: a later version may accept and ignore an older name.
 const PARALLEL_APPLY: [&str; 2] = ["PARALLEL_LEDGER_APPLY", "EXPERIMENTAL_PARALLEL_LEDGER_APPLY"];
 
+/// Options of curl that end a download after a minute without progress. A limit on the whole time would fail a large
+/// bucket at every attempt: stellar-core deletes a partial file (`GetRemoteFileWork`).
+const WHILE_IT_PROGRESSES: &str = "--speed-limit 1024 --speed-time 60";
+/// Copies file `$0` to `$1` so that a reader, and a power cut, find all of it or nothing. stellar-core splits a command
+/// at blanks and knows no quotes (`ProcessManagerImpl.cpp`, `split`), so `$IFS` stands for each blank of the script.
+const COPY_ATOMICALLY: &str = r#"sh -c cp$IFS"$0"$IFS"$1.part"&&sync$IFS"$1.part"&&mv$IFS"$1.part"$IFS"$1""#;
+
 /// A validator's part in the archives of its group.
 #[derive(Clone, Copy, Debug)]
 pub struct GroupArchives<'a> {
@@ -62,6 +69,14 @@ pub fn published(config: &ValidatorConfig, network: &Network) -> Vec<String> {
     let texts = texts(config);
     let given = tables(&texts).filter(|(_, archive)| archive.contains_key("put"));
     own.into_iter().chain(given.map(|(name, _)| name.clone())).collect()
+}
+
+/// Identifies the place of an archive that a validator writes, by its name and its commands.
+pub(crate) fn place_of(name: &str, config: &ValidatorConfig, network: &Network) -> String {
+    let (given, own) = (texts(config), of_settings(config, network));
+    let archive = tables(&given).chain(tables(&own)).find(|(other, _)| *other == name);
+    let command = |key: &str| archive.and_then(|(_, archive)| archive.get(key)?.as_str());
+    format!("{name:?} {:?} {:?}", command("get"), command("put"))
 }
 
 /// Whether `coreConfig` uses the name of the archive on the volume for another one.
@@ -271,13 +286,14 @@ fn is_readable_alone(config: &Table) -> bool {
 }
 
 fn fetched_from(url: &str) -> Value {
-    archive(&[("get", format!("curl -sf {}/{{0}} -o {{1}}", url.trim_end_matches('/')))])
+    let url = url.trim_end_matches('/');
+    archive(&[("get", format!("curl -sf {WHILE_IT_PROGRESSES} {url}/{{0}} -o {{1}}"))])
 }
 
 fn on_volume(dir: &str) -> Value {
     archive(&[
         ("get", format!("cp {dir}/{{0}} {{1}}")),
-        ("put", format!("cp {{0}} {dir}/{{1}}")),
+        ("put", format!("{COPY_ATOMICALLY} {{0}} {dir}/{{1}}")),
         ("mkdir", format!("mkdir -p {dir}/{{0}}")),
     ])
 }
@@ -317,7 +333,7 @@ fn of_member(member: &PeerRecord, node: &NodeId, domain: &str) -> Option<(String
         return None;
     }
     let host = format!("{}.svc.{domain}.", labels::pod_host(name, namespace));
-    let get = format!("curl -sf --connect-timeout 3 --max-time 120 http://{host}:{port}/{{0}} -o {{1}}");
+    let get = format!("curl -sf --connect-timeout 3 {WHILE_IT_PROGRESSES} http://{host}:{port}/{{0}} -o {{1}}");
     let called = match *namespace == node.namespace {
         true => format!("peer-{name}"),
         false => format!("peer-{namespace}-{name}"),

@@ -196,7 +196,7 @@ fn a_config_has_its_own_archive_first_and_those_of_the_members_that_serve_one() 
     let url = "http://c-0.c-headless.n.svc.example.org.:11700/{0}";
     assert_eq!(
         get("peer-c"),
-        format!("curl -sf --connect-timeout 3 --max-time 120 {url} -o {{1}}")
+        format!("curl -sf --connect-timeout 3 --speed-limit 1024 --speed-time 60 {url} -o {{1}}")
     );
     assert!(config["HISTORY"]["peer-c"].get("put").is_none());
     assert_eq!(archive_names(&of_group(&node, None, &json!({}))), ["volume"]);
@@ -258,4 +258,31 @@ fn a_pod_that_would_have_no_archive_gets_no_config() {
 
 fn check_keys(text: &str) -> Vec<String> {
     super::super::check::check_document(&text.parse().unwrap(), None, Keys::PerhapsMore).into_vec()
+}
+
+#[test]
+fn a_published_file_replaces_the_old_one_in_one_step() {
+    let directory = tempfile::tempdir().unwrap();
+    let path = |name: &str| directory.path().join(name);
+    let archive = super::on_volume(directory.path().to_str().unwrap());
+    // As stellar-core runs it: split at blanks, without a shell.
+    let put = |from: &str| {
+        let line = archive["put"]
+            .as_str()
+            .unwrap()
+            .replace("{0}", path(from).to_str().unwrap());
+        let line = line.replace("{1}", "state.json");
+        let mut words = line.split_whitespace();
+        let mut command = std::process::Command::new(words.next().unwrap());
+        command.args(words).output().unwrap().status.success()
+    };
+    std::fs::write(path("state.json"), "old").unwrap();
+    std::fs::write(path("local"), "newer").unwrap();
+    let download = std::fs::File::open(path("state.json")).unwrap();
+    assert!(put("local"));
+    assert!(!put("missing"));
+    let downloaded = std::io::read_to_string(download).unwrap();
+    assert_eq!(downloaded, "old", "a download in progress gets the whole old file");
+    assert_eq!(std::fs::read_to_string(path("state.json")).unwrap(), "newer");
+    assert_eq!(std::fs::read_dir(directory.path()).unwrap().count(), 2);
 }

@@ -41,6 +41,7 @@ mod rules_tests;
 mod seed;
 mod version;
 
+pub(crate) use archives::place_of as place_of_archive;
 pub use archives::{
     GroupArchives, NONE_READABLE, VOLUME as VOLUME_ARCHIVE, command_problem, published, publishes, takes_name_of_volume,
 };

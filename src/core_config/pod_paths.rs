@@ -30,6 +30,8 @@ pub const DATA_DIR: &str = "/data";
 pub const DATABASE: &str = "sqlite3:///data/stellar.db";
 /// The file of the database.
 pub const DATABASE_FILE: &str = "/data/stellar.db";
+/// The second database that stellar-core keeps beside it (`Database::getMiscDBName`).
+pub(crate) const MISC_DATABASE_FILE: &str = "/data/stellar-misc.db";
 /// stellar-core's `BUCKET_DIR_PATH` on that volume.
 pub const BUCKET_DIR: &str = "/data/buckets";
 /// File that `new-db` writes after it has created the database.

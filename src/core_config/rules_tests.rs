@@ -164,7 +164,7 @@ fn a_base_config_holds_all_but_seed_and_peers() {
         "DATABASE=\"sqlite3:///data/stellar.db\"\nBUCKET_DIR_PATH=\"/data/buckets\"\nNODE_IS_VALIDATOR=true\n",
         "NODE_HOME_DOMAIN=\"example.org\"\nTARGET_PEER_CONNECTIONS=12\n",
         "\n[HISTORY.mine]\nget=\"x\"\n",
-        "\n[HISTORY.h1]\nget=\"curl -sf https://history.example/{0} -o {1}\"\n",
+        "\n[HISTORY.h1]\nget=\"curl -sf --speed-limit 1024 --speed-time 60 https://history.example/{0} -o {1}\"\n",
         "\n[QUORUM_SET]\nVALIDATORS=[\"G",
     ] {
         assert!(text.contains(line), "{line}\n{text}");

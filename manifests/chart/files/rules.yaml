@@ -81,6 +81,18 @@ groups:
           summary: "The quorum sets of {{ $labels.namespace }}/{{ $labels.configmap }} tolerate no further failure."
           description: The network halts if one more validator fails or restarts.
           runbook_url: docs/operations.md#stellargrouptoleratesnofailure
+      - alert: StellarArchiveNotPublished
+        # A checkpoint is due every 64 ledgers. A failure that the next attempt mends does not count.
+        expr: >-
+          increase(stellar_core_history_publish_failure_count[20m]) > 0
+          and increase(stellar_core_history_publish_success_count[20m]) == 0
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.namespace }}/{{ $labels.pod }} fails to publish to its history archives."
+          description: A validator that was away for long can only return with a published checkpoint.
+          runbook_url: docs/operations.md#stellararchivenotpublished
       - alert: StellarQuorumAtRisk
         # A set that never tolerates a failure stops once one is missing. Where all validators are in the cluster,
         # StellarGroupToleratesNoFailure covers this.

@@ -30,8 +30,8 @@ const LIMITS: PlainLimits = PlainLimits {
     idle: Duration::from_secs(10),
     buffer: 64 * 1024,
     write_timeout: Duration::from_secs(30),
-    // A member's `curl` gives up after two minutes; a person's download may take longer.
-    lifetime: Some(Duration::from_secs(600)),
+    // A large bucket may take any time. The write timeout ends a download that makes no progress.
+    lifetime: None,
 };
 /// Bytes of one read.
 const CHUNK: usize = 32 * 1024;

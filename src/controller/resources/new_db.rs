@@ -35,9 +35,10 @@ fn script(elsewhere: bool) -> String {
     } else {
         // Including SQLite's auxiliary files.
         format!(
-            "test -e {} && rm -f {file} {file}-*\n",
+            "test -e {} && rm -f {file} {file}-* {misc} {misc}-*\n",
             pod_paths::NEW_DB_BEGUN,
-            file = pod_paths::DATABASE_FILE
+            file = pod_paths::DATABASE_FILE,
+            misc = pod_paths::MISC_DATABASE_FILE,
         )
     };
     format!(
@@ -208,15 +209,13 @@ mod tests {
         let volume = Volume::new(None);
         volume.put(".database-begun", "");
         volume.put("stellar.db", "broken");
-        volume.put("stellar.db-wal", "broken");
+        let others = ["stellar.db-wal", "stellar-misc.db", "stellar-misc.db-wal"];
+        for file in others {
+            volume.put(file, "broken");
+        }
         assert!(volume.start(0));
-        assert_eq!(
-            (
-                volume.read("stellar.db").as_str(),
-                volume.read("stellar.db-wal").as_str()
-            ),
-            ("new\n", "")
-        );
+        assert_eq!(volume.read("stellar.db"), "new\n");
+        assert_eq!(others.map(|file| volume.read(file)), ["", "", ""]);
     }
 
     #[test]

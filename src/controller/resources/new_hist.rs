@@ -18,9 +18,8 @@ pub(super) fn build(subject: &Subject<'_>) -> Option<Value> {
     if archives.is_empty() {
         return None;
     }
-    let on_volume = subject.publishes() == Publish::Volume;
     let mut container = core_container(subject, labels::NEW_HIST_CONTAINER);
-    container["command"] = json!(["sh", "-c", script(&archives, on_volume)]);
+    container["command"] = json!(["sh", "-c", script(&archives, subject)]);
     if let Some(credentials) = credentials(subject.config) {
         container["envFrom"] = credentials;
     }
@@ -34,10 +33,14 @@ pub(super) fn credentials(config: &ValidatorConfig) -> Option<Value> {
 }
 
 /// The container's script, for the shell of stellar-core's image.
-fn script(archives: &[String], on_volume: bool) -> String {
+fn script(archives: &[String], subject: &Subject<'_>) -> String {
+    let on_volume = subject.publishes() == Publish::Volume;
     let steps = archives.iter().map(|name| match on_volume && name == VOLUME_ARCHIVE {
         true => script_for_volume(),
-        false => script_for_other(name),
+        false => script_for_other(
+            name,
+            &core_config::place_of_archive(name, subject.config, &subject.network()),
+        ),
     });
     steps.collect::<Vec<_>>().join("\n")
 }
@@ -58,9 +61,9 @@ fn script_for_volume() -> String {
     )
 }
 
-/// An archive elsewhere is initialised once. stellar-core refuses an archive with a state (`initializeHistoryArchive`):
+/// An archive elsewhere is initialised once for each `place`. stellar-core refuses an archive with a state (`initializeHistoryArchive`):
 /// that one was initialised before.
-fn script_for_other(name: &str) -> String {
+fn script_for_other(name: &str, place: &str) -> String {
     format!(
         "if test ! -e {made}; then\n\
          stellar-core new-hist {name} --conf {config} --console >/tmp/new-hist 2>&1\n\
@@ -72,7 +75,7 @@ fn script_for_other(name: &str) -> String {
         made = format_args!(
             "{}/.history-created-{}",
             pod_paths::DATA_DIR,
-            digest::short_hex(name.as_bytes(), 10)
+            digest::short_hex(place.as_bytes(), 10)
         ),
         name = quoted(name),
         config = pod_paths::CONFIG_FILE,

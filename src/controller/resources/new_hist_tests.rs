@@ -36,6 +36,11 @@ impl Volume {
         let program = directory.path().join("bin/stellar-core");
         fs::write(&program, STELLAR_CORE).unwrap();
         fs::set_permissions(program, fs::Permissions::from_mode(0o755)).unwrap();
+        Self::in_directory(directory, config)
+    }
+
+    /// The same volume with a pod of these settings.
+    fn in_directory(directory: TempDir, config: &Value) -> Self {
         let words = container(config).unwrap()["command"].clone();
         let words: Vec<String> = serde_json::from_value(words).unwrap();
         // The scratch file first: the directory itself is below /tmp.
@@ -168,6 +173,26 @@ fn an_archive_elsewhere_is_initialised_once() {
     fs::create_dir_all(refused.path("history/.well-known")).unwrap();
     assert!(!refused.start(1, "access denied") && refused.start(0, ""));
     assert_eq!(refused.calls().len(), 2);
+}
+
+#[test]
+fn an_archive_that_moves_is_initialised_in_its_new_place() {
+    let by_commands = |place: &str| {
+        let commands =
+            json!({ "get": format!("fetch {place}/{{0}} {{1}}"), "put": format!("store {{0}} {place}/{{1}}") });
+        json!({ "history": { "publish": "Commands", "commands": commands } })
+    };
+    let in_core_config = |place: &str| {
+        let text = format!("[HISTORY.far]\nget=\"fetch {place}/{{0}} {{1}}\"\nput=\"store {{0}} {place}/{{1}}\"\n");
+        json!({ "coreConfig": text })
+    };
+    for settings in [by_commands as fn(&str) -> Value, in_core_config] {
+        let before = Volume::new(&settings("one"));
+        assert!(before.start(0, ""));
+        let moved = Volume::in_directory(before.directory, &settings("two"));
+        assert!(moved.start(0, "") && moved.start(0, ""));
+        assert_eq!(moved.calls().len(), 2);
+    }
 }
 
 #[test]

@@ -26,8 +26,8 @@ const (
 )
 
 // curl fetches one URL over plain HTTP, with the options of archives' commands: -s -S -f -L -o FILE --max-time
-// --connect-timeout.
-// --connect-timeout.
+// --connect-timeout --speed-time --speed-limit. The files of a stand-in are tiny, so a download that takes longer than
+// --speed-time counts as one without progress.
 func curl(args []string) int {
 	var file, url string
 	var quiet, fails bool
@@ -46,8 +46,10 @@ func curl(args []string) int {
 			return ""
 		}
 		switch {
-		case arg == "--max-time" || arg == "-m":
+		case arg == "--max-time" || arg == "-m" || arg == "--speed-time":
 			whole = number(value())
+		case arg == "--speed-limit":
+			value()
 		case arg == "--connect-timeout":
 			connect = number(value())
 		case arg == "--output":

@@ -36,6 +36,7 @@ func TestCurlsExitCodes(t *testing.T) {
 		{[]string{"-s", "-f", server.URL + "/none", "-o", file + "2"}, curlHTTP},
 		{[]string{"-s", server.URL + "/none", "-o", file + "3"}, 0},
 		{[]string{"-sf", "--max-time", "0.1", server.URL + "/slow", "-o", file}, curlTimeout},
+		{[]string{"-sf", "--speed-limit", "1024", "--speed-time", "0.1", server.URL + "/slow", "-o", file}, curlTimeout},
 		{[]string{"-sf", closed.URL + "/file", "-o", file}, curlConnect},
 		{[]string{"-sf", "https://127.0.0.1/", "-o", file}, curlScheme},
 		{[]string{"--no-such-option", server.URL}, curlOption},
