@@ -122,17 +122,22 @@ fn pod_labels(subject: &Subject<'_>) -> Value {
     labels
 }
 
+/// Prefers another machine, and another zone, than those of the other validators. The scheduler's own spreading works
+/// only within one StatefulSet, and a zonal volume makes the first placement permanent.
 fn anti_affinity(subject: &Subject<'_>) -> Value {
-    json!({ "podAntiAffinity": { "preferredDuringSchedulingIgnoredDuringExecution": [{
-        "weight": 100,
-        "podAffinityTerm": {
-            "topologyKey": "kubernetes.io/hostname",
-            "labelSelector": { "matchLabels": {
-                labels::NAME: labels::STELLAR_NODE, labels::COMPONENT: labels::VALIDATOR,
-            } },
-            "namespaces": [subject.namespace],
-        },
-    }] } })
+    let terms = ["kubernetes.io/hostname", "topology.kubernetes.io/zone"].map(|topology| {
+        json!({
+            "weight": 100,
+            "podAffinityTerm": {
+                "topologyKey": topology,
+                "labelSelector": { "matchLabels": {
+                    labels::NAME: labels::STELLAR_NODE, labels::COMPONENT: labels::VALIDATOR,
+                } },
+                "namespaces": [subject.namespace],
+            },
+        })
+    });
+    json!({ "podAntiAffinity": { "preferredDuringSchedulingIgnoredDuringExecution": terms } })
 }
 
 fn mount(volume: &str, path: &str) -> Value {

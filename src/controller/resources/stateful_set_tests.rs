@@ -24,15 +24,20 @@ fn pod(spec: &Value) -> Value {
 }
 
 #[test]
-fn validators_avoid_each_others_machines_by_default() {
-    let place = "/affinity/podAntiAffinity/preferredDuringSchedulingIgnoredDuringExecution/0/podAffinityTerm";
+fn validators_avoid_each_others_machines_and_zones_by_default() {
     let pod = pod(&json!({}));
-    let term = pod.pointer(place).unwrap();
-    assert_eq!(term["topologyKey"], "kubernetes.io/hostname");
-    assert_eq!(term["namespaces"], json!(["stellar"]));
-    // All validators of the namespace, not only its own pods.
-    let labels = json!({ "app.kubernetes.io/name": "stellar-node", "app.kubernetes.io/component": "validator" });
-    assert_eq!(term["labelSelector"]["matchLabels"], labels);
+    let terms = &pod["affinity"]["podAntiAffinity"]["preferredDuringSchedulingIgnoredDuringExecution"];
+    for (place, topology) in ["kubernetes.io/hostname", "topology.kubernetes.io/zone"]
+        .iter()
+        .enumerate()
+    {
+        let term = &terms[place]["podAffinityTerm"];
+        assert_eq!(term["topologyKey"], *topology);
+        assert_eq!(term["namespaces"], json!(["stellar"]));
+        // All validators of the namespace, not only its own pods.
+        let labels = json!({ "app.kubernetes.io/name": "stellar-node", "app.kubernetes.io/component": "validator" });
+        assert_eq!(term["labelSelector"]["matchLabels"], labels);
+    }
     assert_eq!(self::pod(&json!({ "affinity": {} }))["affinity"], json!({}));
 }
 
