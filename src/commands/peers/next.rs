@@ -72,7 +72,7 @@ fn budget(step: &BudgetStep) -> String {
         BudgetStep::Write {
             id, max_unavailable, ..
         } => format!(
-            "write PodDisruptionBudget {}/{}: maxUnavailable {max_unavailable}",
+            "write PodDisruptionBudget {}/{}: at most {max_unavailable} unavailable",
             id.namespace, id.name
         ),
         BudgetStep::Remove { id, .. } => format!("remove PodDisruptionBudget {}/{}", id.namespace, id.name),

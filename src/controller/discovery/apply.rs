@@ -133,6 +133,11 @@ pub async fn remove_list(client: &Client, removal: &ListRemoval) -> Result<(), A
 
 /// Writes or removes the PodDisruptionBudget of a group.
 pub async fn budget(client: &Client, step: &BudgetStep) -> Result<(), ApplyError> {
+    budget_of(client, step, 0).await
+}
+
+/// The same for a group that should have `pods` pods.
+pub(super) async fn budget_of(client: &Client, step: &BudgetStep, pods: u32) -> Result<(), ApplyError> {
     match step {
         BudgetStep::Write {
             id,
@@ -140,11 +145,13 @@ pub async fn budget(client: &Client, step: &BudgetStep) -> Result<(), ApplyError
             seen,
         } => {
             let api: Api<PodDisruptionBudget> = Api::namespaced(client.clone(), &id.namespace);
-            let mut body = resources::disruption_budget(&id.name, *max_unavailable);
+            let mut body = resources::disruption_budget_of(&id.name, *max_unavailable, pods);
             if let Some(version) = seen {
                 body["metadata"]["resourceVersion"] = json!(version);
-                // An edit may have set it, and it excludes maxUnavailable.
-                body["spec"]["minAvailable"] = Value::Null;
+                // The two exclude each other: a null removes the one that we do not set.
+                for limit in ["minAvailable", "maxUnavailable"] {
+                    body["spec"][limit] = body["spec"][limit].take();
+                }
                 deadline(api.patch(&id.name, &merge(labels::MANAGER), &Patch::Merge(&body))).await?;
             } else {
                 let object = serde_json::from_value(body)?;

@@ -19,6 +19,7 @@ use super::probing::Answers;
 use super::unwritten::{self, Subject, Unwritten, lines};
 use crate::controller::ControllerConfig;
 use crate::controller::apply::{ApplyError, StatusPatcher, recorder};
+use crate::controller::model::budget::Expected;
 use crate::controller::model::published_settings::PublishedSettings;
 use crate::controller::model::snapshot::{Cause, ListId, PublishedList, Slot, Snapshot};
 use crate::controller::model::template;
@@ -177,7 +178,8 @@ impl Execution<'_> {
     async fn budget(&self, step: &BudgetStep) {
         let (BudgetStep::Write { id, .. } | BudgetStep::Remove { id, .. }) = step;
         let budget = format!("{}/{}", id.namespace, id.name);
-        match apply::budget(&self.executor.client, step).await {
+        let pods = Expected::of(&self.snapshot.validators).pods(id);
+        match apply::budget_of(&self.executor.client, step, pods).await {
             Ok(()) => {}
             // A user's own budget of this name protects the validators as well.
             Err(error) if error.is_conflict() => {

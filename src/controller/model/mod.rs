@@ -3,6 +3,7 @@
 //! [`records`] are the annotations that the operator keeps on StatefulSets.
 //! [`published_settings`] lets `stellar-operator peers` decide as the operator does.
 
+pub(crate) mod budget;
 pub mod conditions;
 pub mod options;
 pub mod published_settings;

@@ -392,6 +392,6 @@ pub struct PublishedBudget {
     pub uid: String,
     /// Version for the precondition of an update.
     pub resource_version: String,
-    /// `spec.maxUnavailable`; `None` if any other field differs from what we write.
+    /// How many of its group's validators it lets go down; `None` if any other field differs from what we write.
     pub max_unavailable: Option<u32>,
 }

@@ -22,7 +22,8 @@ use super::instances::Instance;
 use crate::controller::exclusivity::Exclusive;
 use crate::controller::exclusivity::seeds::{self, Present};
 use crate::controller::exclusivity::shared_keys::reported_key;
-use crate::controller::model::snapshot::{ListId, PublishedList, SharedList, Snapshot, Validator};
+use crate::controller::model::budget::Expected;
+use crate::controller::model::snapshot::{ListId, PublishedBudget, PublishedList, SharedList, Snapshot, Validator};
 use crate::crd::{GuardedNode, SeedSource};
 use crate::kubernetes::watched::{Pod, StatefulSet};
 use crate::labels;
@@ -92,14 +93,20 @@ impl Objects {
             unreadable,
             keys_without_node,
             lists,
-            budgets: self
-                .budgets
-                .iter()
-                .filter_map(|object| Some((list_id(&**object)?, convert::published_budget(object))))
-                .collect(),
+            budgets: self.budgets(&validators),
             paused_namespaces: BTreeSet::new(),
             validators,
         }
+    }
+
+    fn budgets(&self, validators: &[Shared<Validator>]) -> BTreeMap<ListId, PublishedBudget> {
+        let expected = LazyCell::new(|| Expected::of(validators));
+        let published = self.budgets.iter().filter_map(|object| {
+            let id = list_id(&**object)?;
+            let budget = convert::published_budget_of(object, expected.pods(&id));
+            Some((id, budget))
+        });
+        published.collect()
     }
 
     /// The object that may run with the seed in this validator's spec, which its own pod does not have yet.

@@ -346,12 +346,21 @@ pub fn published_list(object: &ConfigMap) -> PublishedList {
 
 /// Converts one of our PodDisruptionBudgets and compares it with the one that we would write.
 pub fn published_budget(object: &PodDisruptionBudget) -> PublishedBudget {
-    let most = object.spec.as_ref().and_then(|spec| match &spec.max_unavailable {
-        Some(IntOrString::Int(most)) => u32::try_from(*most).ok(),
-        _ => None,
-    });
+    published_budget_of(object, 0)
+}
+
+/// The same for a group that should have `pods` pods.
+pub(crate) fn published_budget_of(object: &PodDisruptionBudget, pods: u32) -> PublishedBudget {
+    let most = object
+        .spec
+        .as_ref()
+        .and_then(|spec| match (&spec.max_unavailable, &spec.min_available) {
+            (Some(IntOrString::Int(most)), _) => u32::try_from(*most).ok(),
+            (_, Some(IntOrString::Int(least))) => pods.checked_sub(u32::try_from(*least).ok()?),
+            _ => None,
+        });
     let list = object.name_any();
-    let desired = |most| resources::disruption_budget(&list, most)["spec"].clone();
+    let desired = |most| resources::disruption_budget_of(&list, most, pods)["spec"].take();
     let is_ours = |most: &u32| resources::holds(&serde_json::json!(object.spec), &desired(*most));
     PublishedBudget {
         uid: object.uid().unwrap_or_default(),

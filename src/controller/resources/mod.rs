@@ -179,6 +179,17 @@ pub fn disruption_budget(list: &str, max_unavailable: u32) -> Value {
     })
 }
 
+/// The same for a group that should have `pods` pods. Kubernetes derives `maxUnavailable` from the pods that exist
+/// (`getExpectedScale` of its disruption controller), and so forgets a validator that has none. `minAvailable` does not.
+pub(crate) fn disruption_budget_of(list: &str, max_unavailable: u32, pods: u32) -> Value {
+    let mut budget = disruption_budget(list, max_unavailable);
+    if let Some(spec) = budget["spec"].as_object_mut().filter(|_| pods > max_unavailable) {
+        spec.remove("maxUnavailable");
+        spec.insert("minAvailable".to_owned(), json!(pods - max_unavailable));
+    }
+    budget
+}
+
 /// An apply of a StatefulSet's `replicas` alone, for the field manager that scales.
 pub fn scale(name: &str, namespace: &str, replicas: i32) -> Value {
     json!({

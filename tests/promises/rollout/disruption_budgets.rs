@@ -23,7 +23,7 @@ async fn only_one_validator_of_a_group_can_be_evicted_at_a_time() {
     };
     counts_all().await;
     let budget = env.get(BUDGET).expect("a budget");
-    assert_eq!(budget["spec"]["maxUnavailable"], 1);
+    assert_eq!(budget["spec"]["minAvailable"], 3);
     assert_eq!(budget["spec"]["unhealthyPodEvictionPolicy"], "AlwaysAllow");
 
     // As `kubectl drain` does. A finalizer keeps the first from being back before the second eviction.
@@ -39,11 +39,11 @@ async fn only_one_validator_of_a_group_can_be_evicted_at_a_time() {
     // The operator restores a deleted or changed budget.
     env.kubectl(&["delete", BUDGET]).ok("delete");
     counts_all().await;
-    let loosened = r#"{"spec":{"maxUnavailable":4}}"#;
+    let loosened = r#"{"spec":{"maxUnavailable":4,"minAvailable":null}}"#;
     env.kubectl(&["patch", BUDGET, "--type=merge", "-p", loosened])
         .ok("patch");
     wait_for("the budget to be restored", SOON, async || {
-        (env.get(BUDGET)?["spec"]["maxUnavailable"] == 1).then_some(())
+        (env.get(BUDGET)?["spec"]["minAvailable"] == 3).then_some(())
     })
     .await;
 
@@ -52,4 +52,35 @@ async fn only_one_validator_of_a_group_can_be_evicted_at_a_time() {
         env.get(BUDGET).is_none().then_some(())
     })
     .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_validator_whose_pod_is_refused_still_counts() {
+    let env = TestEnv::start("budget-podless", Options::default().with("--restart", "live")).await;
+    env.apply(&Validators::new(4).manifests(1..=4));
+    let has_healthy = async |count: u32| {
+        wait_for("the budget to count the pods", SOON, async || {
+            let budget = env.get(BUDGET)?;
+            let status = &budget["status"];
+            let is_current = status["observedGeneration"] == budget["metadata"]["generation"];
+            (is_current && status["expectedPods"] == count && status["currentHealthy"] == count).then_some(())
+        })
+        .await;
+    };
+    has_healthy(4).await;
+    env.kubectl(&["create", "quota", "no-more", "--hard=pods=3"])
+        .ok("the quota");
+    wait_for("the quota to be in force", SOON, async || {
+        env.get("resourcequota/no-more")?["status"]["used"]["pods"]
+            .as_str()
+            .map(|_| ())
+    })
+    .await;
+
+    env.kubectl(&["delete", "pod", "validator-1-0"]).ok("delete");
+    has_healthy(3).await;
+    let pods: Api<Pod> = Api::namespaced(env.cluster().client_without_retries().await, env.namespace());
+    let second = pods.evict("validator-2-0", &EvictParams::default()).await;
+    let refusal = second.expect_err("the second stays");
+    assert!(refusal.to_string().contains("disruption budget"), "{refusal}");
 }
