@@ -169,6 +169,7 @@ impl<'a> Planner<'a, '_> {
             || is_done(slot, validator, self.snapshot.now, self.options)
             || is_left_to_a_person(slot, validator, self.snapshot.now, self.options)
             || self.waits_for_links(slot, validator)
+            || self.waits_for_quorum_sets(slot, validator)
         {
             return None;
         }
@@ -212,6 +213,28 @@ impl<'a> Planner<'a, '_> {
             .iter()
             .flat_map(|group| group.validators.iter().chain(&group.remote_members));
         serves_without_voting(slot, validator) && all.any(|other| other.uid != validator.uid && may_be_linked(other))
+    }
+
+    /// Whether the holder's new pod serves and cannot vote until others of its halted group have their new quorum sets:
+    /// a quorum satisfies the set of each of its members. The slot then ends, as it does for links. The holder first
+    /// gets the propagation time, because a network without a validator to spare also halts during an ordinary restart.
+    fn waits_for_quorum_sets(&mut self, slot: &Slot, validator: &Validator) -> bool {
+        let group = self.groups.iter().find(|group| group.id == slot.group);
+        let mut all = group
+            .iter()
+            .flat_map(|group| group.validators.iter().chain(&group.remote_members));
+        let awaits_its_set = |other: &&Validator| {
+            let is_older = other.pod.as_ref().is_some_and(|pod| pod.has_older_quorum_set);
+            is_older && other.uid != validator.uid && self.ready_need(other, Cause::SpecChanged).is_some()
+        };
+        let waits = serves_without_voting(slot, validator)
+            && !all.clone().any(|other| other.is_voting())
+            && all.any(awaits_its_set);
+        let Some(started) = validator.pod.as_ref().and_then(|pod| pod.started).filter(|_| waits) else {
+            return false;
+        };
+        self.wake_at(later(started, self.options.propagation));
+        is_past(started, self.options.propagation, self.snapshot.now)
     }
 
     /// The need of a validator with this cause, if it waits for nothing.

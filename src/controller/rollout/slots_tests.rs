@@ -227,3 +227,43 @@ fn of_those_that_returned_their_slots_the_first_gets_the_next_one() {
     }
     assert_eq!(given(&seen(all, Vec::new())).0, ["b"]);
 }
+
+#[test]
+fn a_slot_does_not_wait_for_a_vote_that_needs_the_new_quorum_set_of_another() {
+    // One of three was deleted. `a` is back with the set of two, and `b` still needs all three.
+    let keeps_its_slot = |change: &dyn Fn(&mut [Validator])| {
+        let mut all = the_fifth_does_not_vote();
+        all.truncate(2);
+        for validator in &mut all {
+            pod(validator).voting_since = None;
+        }
+        let holder = &mut all[0];
+        workload(holder).spec_hash = Some("new".to_owned());
+        workload(holder).update_revision = Some("2".to_owned());
+        pod(holder).revision = Some("2".to_owned());
+        let slot = Slot {
+            since: at(900),
+            ..crate::controller::samples::slot(holder)
+        };
+        pod(&mut all[1]).has_older_quorum_set = true;
+        change(&mut all);
+        given(&seen(all, vec![slot])).0 != ["b"]
+    };
+    assert!(!keeps_its_slot(&|_| {}));
+    assert!(
+        keeps_its_slot(&|all| pod(&mut all[0]).started = Some(at(990))),
+        "it may vote in a moment"
+    );
+    assert!(
+        keeps_its_slot(&|all| pod(&mut all[0]).ready = false),
+        "its new pod is broken"
+    );
+    assert!(
+        keeps_its_slot(&|all| pod(&mut all[1]).voting_since = Some(at(10))),
+        "the network goes on"
+    );
+    assert!(
+        keeps_its_slot(&|all| pod(&mut all[1]).has_older_quorum_set = false),
+        "a version must stop at the first"
+    );
+}
