@@ -58,7 +58,8 @@ pub const LOADED_PEERS: &str = "stellar.org/loaded-peers";
 pub const LAST_RESTART: &str = "stellar.org/last-restart";
 /// Annotation of a StatefulSet (metadata): time of a slot that was given back unused, see `Step::GiveBack`.
 pub const SLOT_GIVEN_BACK: &str = "stellar.org/turn-given-back";
-/// Annotation of a StellarNode: approves the pending restart with this hash (`--restart manual`).
+/// Annotation of a StellarNode: approves the pending change with this hash: a restart with `--restart manual`, or a
+/// generated quorum set that could lose a ledger.
 pub const APPROVE_RESTART: &str = "stellar.org/approve-restart";
 /// Annotation of a StellarNode or a namespace: blocks restarts while it is present.
 pub const PAUSE_RESTARTS: &str = "stellar.org/pause-restarts";
@@ -75,6 +76,8 @@ pub const SLOTS_SERVED: &str = "stellar.org/turns-served";
 pub const JOINED_LISTS: &str = "stellar.org/joined-lists";
 /// Annotation of the known-peers ConfigMap: the settings of the operator that writes it, see `PublishedSettings`.
 pub const SETTINGS: &str = "stellar.org/operator-settings";
+/// Annotation of a validator's volume claim: the network that its ledger belongs to, see `LedgerRecord`.
+pub(crate) const LEDGER: &str = "stellar.org/ledger";
 /// The annotations of the operator that a person may set on a StellarNode or a StatefulSet.
 pub const USER_ANNOTATIONS: [&str; 4] = [PEER_PORT, APPROVE_RESTART, PAUSE_RESTARTS, RESTART];
 
@@ -258,6 +261,11 @@ pub fn pod_host(node: &str, namespace: &str) -> String {
 /// Name of the volume claim that Kubernetes creates for that pod from the template [`DATA_VOLUME`].
 pub fn pod_claim_name(node: &str) -> String {
     format!("{DATA_VOLUME}-{}", pod_name(node))
+}
+
+/// The validator that would use a volume claim of this name; the inverse of [`pod_claim_name`].
+pub(crate) fn node_of_pod_claim(claim: &str) -> Option<&str> {
+    claim.strip_prefix(DATA_VOLUME)?.strip_prefix('-')?.strip_suffix("-0")
 }
 
 /// Name of a SorobanRpc's volume claim.

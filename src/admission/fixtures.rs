@@ -98,9 +98,12 @@ pub(crate) struct Known(pub(crate) Vec<Value>);
 
 impl Known {
     fn nodes(&self) -> impl Iterator<Item = StellarNode> {
-        self.0
-            .iter()
-            .map(|node| serde_json::from_value(node.clone()).expect("a StellarNode"))
+        self.0.iter().map(|node| {
+            let mut node: StellarNode = serde_json::from_value(node.clone()).expect("a StellarNode");
+            // As the caches do.
+            node.fill_made_quorum();
+            node
+        })
     }
 }
 

@@ -22,7 +22,7 @@ fn program(text: &str) -> String {
 }
 
 fn is_test(file: &str) -> bool {
-    file.ends_with("tests.rs") || file.ends_with("/samples.rs") || file.ends_with("/fixtures.rs")
+    file.ends_with("tests.rs") || file.ends_with("samples.rs") || file.ends_with("/fixtures.rs")
 }
 
 /// The path of a file's module as names: `src/tls/plan.rs` is `tls`, `plan`.

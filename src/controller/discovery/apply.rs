@@ -266,6 +266,8 @@ pub async fn template(
     }
     let mut objects = resources::build(node, settings)?;
     resources::keep_what_never_changes(&mut objects.stateful_set, &stored);
+    // A slot never stops a validator: one that is suspended restarts in it only while its quorum set needs it.
+    objects.stateful_set["spec"]["replicas"] = json!(objects.replicas.max(workload.replicas.min(1)));
     let seen = Some(workload.resource_version.as_str());
     let write = async |dry_run: bool| {
         let params = PatchParams {

@@ -9,17 +9,21 @@ use std::sync::Arc;
 use jiff::Timestamp;
 
 use super::group_metrics;
-use crate::controller::model::conditions::PodBlocked;
+use crate::controller::model::conditions::{ConditionType, PodBlocked};
 use crate::controller::model::options::Options;
 use crate::controller::model::published_settings::PublishedSettings;
 use crate::controller::model::snapshot::{
     AssumedLoad, ListId, MemberRecord, PublishedList, SlotLease, Snapshot, Validator,
 };
 use crate::controller::model::times;
+use crate::controller::model::volumes::Volumes;
 use crate::controller::peering::budgets::{self, BudgetStep};
+use crate::controller::peering::first_quorum;
 use crate::controller::peering::groups::{self, Group};
+use crate::controller::peering::leavers::{self, Leavers};
 use crate::controller::peering::lists::ListAction;
-use crate::controller::peering::quorum::{self, Made};
+use crate::controller::peering::quorum::{Generator, Hold, Made};
+use crate::controller::peering::tally::is_in;
 use crate::controller::rollout::guard::Guard;
 use crate::controller::rollout::needs::{self, Need};
 use crate::controller::rollout::plan::SlotPlan;
@@ -82,8 +86,16 @@ pub struct ListRemoval {
     pub uid: String,
 }
 
-/// Makes the plan for a snapshot.
+/// Makes the plan for a snapshot, as if no volume of an earlier network existed. Only the first quorum set of a group
+/// depends on that.
 pub fn decide(snapshot: &Snapshot, options: &Options) -> Plan {
+    decide_with(snapshot, &Volumes::Ignored, options)
+}
+
+/// Makes the plan for a snapshot and the volumes beside it.
+pub(crate) fn decide_with(snapshot: &Snapshot, volumes: &Volumes, options: &Options) -> Plan {
+    let leavers = Leavers::of(snapshot);
+    let snapshot = &*leavers.still_running_in(snapshot);
     let groups = groups::form(snapshot, options);
     let mut plan = Plan::default();
     let mut needs: BTreeMap<NodeId, Vec<Need>> = BTreeMap::new();
@@ -101,6 +113,7 @@ pub fn decide(snapshot: &Snapshot, options: &Options) -> Plan {
             });
         }
     }
+    needs.retain(|node, _| !leavers.has_left_the_set(node));
     let abandoned = groups::abandoned(snapshot).into_iter();
     plan.removals = abandoned
         .map(|(id, list)| ListRemoval {
@@ -115,7 +128,6 @@ pub fn decide(snapshot: &Snapshot, options: &Options) -> Plan {
         ..SlotLease::default()
     };
     let guard = Guard::new(snapshot, options, &groups);
-    let owners = quorum::Owners::of(snapshot);
     for network in groups::networks(snapshot, &groups) {
         let lease = snapshot.slots.get(network).unwrap_or(&unseen);
         let slots = slots::plan(snapshot, options, network, lease, &groups, &needs, &guard);
@@ -136,9 +148,9 @@ pub fn decide(snapshot: &Snapshot, options: &Options) -> Plan {
     }
     // All at once: they are nearly sorted, and each insert would search the map.
     plan.reports = reports.into_iter().collect();
+    let generator = Generator::new(snapshot, volumes, &leavers, options);
     for group in &groups {
-        let made = quorum::next(snapshot, options, &owners, group);
-        report_quorum(group, made.as_ref(), &mut plan.reports);
+        report_quorum(group, generator.next(group).as_ref(), &leavers, &mut plan.reports);
     }
     plan.wake = wake(snapshot, options, &groups, &plan);
     plan.views = groups.into_iter().map(|group| (group.id, group.views)).collect();
@@ -178,7 +190,12 @@ pub(super) fn unpublished<'a>(
 }
 
 /// Adds the quorum set that the operator makes for a group to the reports of its validators, or why there is none yet.
-fn report_quorum(group: &Group<'_>, made: Option<&Result<Made, String>>, reports: &mut BTreeMap<NodeId, PeersReport>) {
+fn report_quorum(
+    group: &Group<'_>,
+    made: Option<&Result<Made, String>>,
+    leavers: &Leavers,
+    reports: &mut BTreeMap<NodeId, PeersReport>,
+) {
     for validator in group.validators.iter().chain(&group.other_network) {
         let Some(wish) = &validator.made_quorum else { continue };
         let Some(report) = reports.get_mut(&validator.id) else {
@@ -187,10 +204,25 @@ fn report_quorum(group: &Group<'_>, made: Option<&Result<Made, String>>, reports
         report.peers.quorum.clone_from(&wish.present);
         match made.filter(|_| validator.network == group.network) {
             Some(Ok(made)) => {
-                report.peers.quorum = Some(made.set.clone());
-                report.peers.quorum_held.clone_from(&made.held);
+                let is_leaver = leavers.contains(&validator.id);
+                // The others need a leaver as it runs now: a set without it would only restart it.
+                if !is_leaver || is_in(validator, &made.set) {
+                    report.peers.quorum = Some(made.set.clone());
+                }
+                report.peers.quorum_held = match is_leaver {
+                    true => Some(leavers::why_it_runs(validator)),
+                    false => made.held.as_ref().map(|held| held.reason().to_owned()),
+                };
+                if let Some(Hold::ForPerson(why)) = &made.held {
+                    let mut conditions = report.conditions.iter_mut();
+                    let voting = conditions.find(|one| one.condition() == ConditionType::Voting && !one.status);
+                    voting
+                        .into_iter()
+                        .for_each(|voting| voting.message = why.clone().into());
+                }
             }
             Some(Err(why)) => {
+                report.peers.quorum_held = Some(why.clone());
                 for one in &mut report.conditions {
                     if one.reason == PodBlocked::AwaitsQuorumSet.into() {
                         one.message = format!("the quorum set of its group is not made yet: {why}").into();
@@ -283,7 +315,7 @@ fn wake(snapshot: &Snapshot, options: &Options, groups: &[Group<'_>], plan: &Pla
         let behind = validator.left_behind_from(snapshot.now, options.catch_up);
         end.into_iter().chain(behind)
     });
-    let first_sets = quorum::wake(snapshot, options);
+    let first_sets = first_quorum::wake(snapshot, options);
     let all = grace_ends
         .chain(slots)
         .chain(votes_at_last)

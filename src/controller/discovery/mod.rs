@@ -26,6 +26,8 @@ use tokio::task::JoinSet;
 use tracing::Instrument as _;
 
 use super::model::snapshot::Snapshot;
+use super::observe::volumes::VolumeReader;
+use super::peering::first_quorum;
 use super::status::events::Events;
 use super::status::writer::{Reports, StatusWriter};
 use crate::labels;
@@ -33,7 +35,7 @@ use crate::peers::NodeId;
 use crate::util::clock;
 use crate::util::retry::{Failures, RETRY, retry_after};
 use crate::util::survive::survive;
-use decide::decide;
+use decide::decide_with;
 use execute::Execution;
 pub use execute::Executor;
 use probing::Target;
@@ -69,12 +71,13 @@ async fn run_cycles(executor: &Executor, outputs: &Outputs) {
     executor.caches.catch_up(&executor.client).await;
     let interval = Duration::from_secs(executor.config.options.discovery_interval_secs);
     let mut logged = Logged::default();
+    let mut volumes = VolumeReader::default();
     let mut failed: u32 = 0;
     loop {
         let now = clock::now();
         let span = tracing::info_span!("discovery");
         let begin = Instant::now();
-        let cycle = survive(run_cycle(executor, now, &mut logged, outputs))
+        let cycle = survive(run_cycle(executor, now, &mut volumes, &mut logged, outputs))
             .instrument(span)
             .await;
         let failures = &logged.failures;
@@ -109,11 +112,18 @@ async fn run_cycles(executor: &Executor, outputs: &Outputs) {
 const WRITES_FIRST: Duration = Duration::from_secs(1);
 
 /// Runs one cycle. Returns when something may change without an event.
-async fn run_cycle(executor: &Executor, now: Timestamp, logged: &mut Logged, outputs: &Outputs) -> Option<Timestamp> {
+async fn run_cycle(
+    executor: &Executor,
+    now: Timestamp,
+    volumes: &mut VolumeReader,
+    logged: &mut Logged,
+    outputs: &Outputs,
+) -> Option<Timestamp> {
     let mut snapshot = executor.caches.snapshot(now);
     executor.answers.mark(&mut snapshot);
     log_observed(&snapshot, logged);
-    let mut plan = decide(&snapshot, &executor.config.options);
+    let volumes = volumes.follow(&first_quorum::namespaces(&snapshot), &executor.client, &executor.caches);
+    let mut plan = decide_with(&snapshot, &volumes, &executor.config.options);
     let shared = executor.caches.shared_keys();
     shared_seeds::report(&shared, &snapshot, &mut plan.reports, &mut plan.group_metrics);
     if executor.config.options.probe_interval().is_some() {

@@ -1,6 +1,7 @@
 //! The input of all decisions: [`snapshot`], [`options`], [`template`], [`times`], [`scope`],
 //! [`verdict`], conditions, and what quorum sets are made from ([`quorum`]). Pure.
-//! [`records`] are the annotations that the operator keeps on StatefulSets.
+//! [`records`] are the annotations that the operator keeps on StatefulSets, `volumes` those on volume claims.
+//! `budget` counts the pods that a disruption budget should find.
 //! [`published_settings`] lets `stellar-operator peers` decide as the operator does.
 
 pub(crate) mod budget;
@@ -14,3 +15,4 @@ pub mod snapshot;
 pub mod template;
 pub mod times;
 pub mod verdict;
+pub(crate) mod volumes;

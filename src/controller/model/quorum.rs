@@ -1,6 +1,10 @@
 //! What the operator makes the quorum set of a validator from.
 
+use super::conditions::ConditionType;
 use crate::crd::{QuorumStatus, StellarNode};
+
+/// Most validators of a generated set. The status of each StellarNode has all their keys.
+pub(crate) const MOST_VALIDATORS: usize = 100;
 
 /// The wish of a spec for a quorum set, and the set that was made for it.
 #[derive(Clone, Debug, PartialEq)]
@@ -21,4 +25,13 @@ impl MadeQuorum {
             present: peers.and_then(|peers| peers.quorum.clone()),
         })
     }
+}
+
+/// Whether a suspended validator must not stop yet, because a generated quorum set may need it. Discovery decides that,
+/// and releases the validator by taking its condition `Joined` back.
+pub(crate) fn awaits_release(node: &StellarNode) -> bool {
+    let mut conditions = node.status.iter().flat_map(|status| &status.conditions);
+    node.spec.suspended
+        && MadeQuorum::of(node).is_some_and(|made| made.present.is_some())
+        && conditions.any(|one| one.r#type == ConditionType::Joined.as_str() && one.status == "True")
 }

@@ -15,8 +15,9 @@ use super::stored::{Orphan, Stored};
 use super::volume::{self, Maker, Retention};
 use super::workload::{Part, Wanted, WorkloadStep, second_pods};
 use super::write::{Write, ensure};
-use super::{drift, horizon_rpc};
+use super::{drift, horizon_rpc, ledger};
 use crate::controller::model::conditions::{ConditionType, Degraded, Finding};
+use crate::controller::model::quorum::awaits_release;
 use crate::controller::model::template;
 use crate::controller::resources::horizon_rpc::HorizonRpcObjects;
 use crate::controller::resources::{self, BuildError, BuildSettings, Obstacle, ValidatorObjects};
@@ -222,7 +223,7 @@ fn write_validator(
             decision.again = true;
             return Ok(());
         }
-        if objects.replicas == 0 {
+        if objects.replicas == 0 && !awaits_release(node) {
             // Before everything that can fail: a person must be able to stop a validator.
             decision.writes.extend(scale(set, 0));
         }
@@ -274,7 +275,9 @@ fn write_validator(
     if let Some(claim) = &objects.claim {
         let owner = node.uid().unwrap_or_default();
         let write = volume::ensure(stored.claim.as_ref(), claim, &owner, Maker::StatefulSet)?;
-        decision.writes.extend(write);
+        // One write at a time: each names the version of the claim that was read.
+        let record = || ledger::record(node, &objects.spec_hash, set, stored.claim.as_ref()?);
+        decision.writes.extend(write.or_else(record));
     }
     Ok(())
 }

@@ -1,8 +1,8 @@
 //! One StellarNode: `read` what is stored → [`decide`] (pure) → `apply` the writes.
 //!
 //! `stored` and `write` are the data between these steps. `horizon_rpc` decides for a Horizon or SorobanRpc, `workload`
-//! for the StatefulSet of a validator, `drift` finds what others changed in it, `volume` for a volume claim, `orphan`
-//! for a pod whose StatefulSet was deleted.
+//! for the StatefulSet of a validator, `drift` finds what others changed in it, `volume` for a volume claim, `ledger`
+//! for what that claim records, `orphan` for a pod whose StatefulSet was deleted.
 
 pub(crate) mod apply;
 pub mod decide;
@@ -14,6 +14,7 @@ mod fixtures;
 mod horizon_rpc;
 #[cfg(test)]
 mod horizon_rpc_tests;
+mod ledger;
 mod orphan;
 pub(crate) mod read;
 pub mod stored;

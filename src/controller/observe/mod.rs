@@ -11,6 +11,7 @@
 //! | `instances` | the objects of each StellarNode, and which of them changed |
 //! | `conversions` | what earlier snapshots converted |
 //! | `blocked` | why the containers of a pod do not run |
+//! | `volumes` | the volume claims of a group that has no quorum set yet |
 //! | `witness` | how long this process has seen each pod vote |
 
 use kube::core::NamespaceResourceScope;
@@ -30,6 +31,7 @@ mod memory_tests;
 pub(crate) mod namespaces;
 mod triggers;
 pub(crate) mod trim;
+pub(crate) mod volumes;
 pub(crate) mod watches;
 pub(crate) mod witness;
 

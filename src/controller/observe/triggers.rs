@@ -13,7 +13,8 @@ use kube::runtime::watcher::Event;
 use kube::{Resource as _, ResourceExt as _};
 use tokio::sync::broadcast::{self, error::RecvError};
 
-use crate::crd::{GuardedNode, StellarNode};
+use crate::controller::model::quorum::awaits_release;
+use crate::crd::GuardedNode;
 use crate::kubernetes::watched::StatefulSet;
 use crate::labels;
 use crate::peers::NodeId;
@@ -96,10 +97,11 @@ impl Digests {
     }
 }
 
-/// The digest of a StellarNode. Of its status only the quorum set counts. Any annotation does: users set one to ask for
-/// a reconcile.
+/// The digest of a StellarNode. Of its status only the quorum set counts, and the release of a suspended validator.
+/// Any annotation does: users set one to ask for a reconcile.
 pub(super) fn of_node(node: &GuardedNode) -> u64 {
-    let made = node.0.as_ref().ok().map(StellarNode::made_quorum);
+    let parsed = node.0.as_ref().ok();
+    let made = parsed.map(|node| (node.made_quorum(), awaits_release(node)));
     digest_of((&node.meta().uid, node.meta().generation, node.annotations(), made))
 }
 

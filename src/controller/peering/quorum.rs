@@ -1,8 +1,9 @@
 //! The quorum set that the operator makes for a group whose specs leave it to the operator. Pure.
 //!
 //! It changes in steps. Any two quorums have a common validator while some run with the set before a step and some with
-//! the set after it, so the network cannot split. The next step follows once all run with the present set. On doubt the
-//! set stays as it is: a public key is missing or is used twice, or a StellarNode cannot be parsed.
+//! the set after it, so the network cannot split. That carries the newest ledger from set to set only if each set closes
+//! one. So the next step follows once all run with the present set and a quorum of it votes. On doubt the set stays as it
+//! is: a public key is missing or is used twice, or a StellarNode cannot be parsed.
 
 #[cfg(test)]
 #[path = "quorum_tests.rs"]
@@ -10,122 +11,206 @@ mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
 use super::groups::Group;
+use super::leavers::Leavers;
+use super::tally::{is_in, is_quorum, newest, runs_with, stays, threshold};
+use super::{approval, first_quorum};
 use crate::controller::model::options::Options;
-use crate::controller::model::quorum::MadeQuorum;
+use crate::controller::model::quorum::MOST_VALIDATORS;
 use crate::controller::model::snapshot::{ListId, Snapshot, Validator};
-use crate::controller::model::times::{is_credible, later};
+use crate::controller::model::volumes::Volumes;
 use crate::core_config::QuorumSet;
 use crate::crd::QuorumStatus;
 use crate::peers::NodeId;
-
-/// Most validators of a made set. The status of each StellarNode has all their keys.
-const MOST: usize = 100;
 
 /// The set that the validators of a group are to have.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Made {
     pub(crate) set: QuorumStatus,
     /// Why it does not follow the validators of the group yet; `None` if it does.
-    pub(crate) held: Option<String>,
+    pub(crate) held: Option<Hold>,
 }
 
-/// The set that the validators of a group are to have, or the reason why there is none yet; `None` if none of them asks
-/// for one.
-pub(crate) fn next(
-    snapshot: &Snapshot,
-    options: &Options,
-    owners: &Owners<'_>,
-    group: &Group<'_>,
-) -> Option<Result<Made, String>> {
-    let wishes = group.validators.iter();
-    let wishes: Vec<(&Validator, &MadeQuorum)> = wishes
-        .filter_map(|one| Some((*one, one.made_quorum.as_ref()?)))
-        .collect();
-    let percent = wishes.iter().map(|(_, wish)| wish.percent).max()?;
-    let made = wishes.iter().filter_map(|(_, wish)| wish.present.as_ref());
-    // After a write that failed, some have the set before the last step.
-    let present = made.max_by_key(|made| (made.since.0, &made.validators));
-    let staying: Vec<&Validator> = group.validators.iter().copied().filter(|one| stays(one)).collect();
-    let doubt = doubt(snapshot, group, &staying);
-    let Some(present) = present.filter(|present| owners.has_any(&group.id, present)) else {
-        let first = match doubt {
-            Some(doubt) => Err(doubt),
-            None => first(snapshot, options, &staying),
+/// Why a set stays as it is.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Hold {
+    /// It waits for something that usually happens by itself.
+    For(String),
+    /// The network is halted until a person acts; the reason says how.
+    ForPerson(String),
+}
+
+impl Hold {
+    pub(crate) fn reason(&self) -> &str {
+        match self {
+            Self::For(reason) | Self::ForPerson(reason) => reason,
+        }
+    }
+}
+
+/// Generates the sets of one decision.
+#[derive(Debug)]
+pub(crate) struct Generator<'a> {
+    snapshot: &'a Snapshot,
+    volumes: &'a Volumes,
+    leavers: &'a Leavers,
+    options: &'a Options,
+    owners: Owners<'a>,
+}
+
+impl<'a> Generator<'a> {
+    pub(crate) fn new(
+        snapshot: &'a Snapshot,
+        volumes: &'a Volumes,
+        leavers: &'a Leavers,
+        options: &'a Options,
+    ) -> Self {
+        Self {
+            snapshot,
+            volumes,
+            leavers,
+            options,
+            owners: Owners::of(snapshot),
+        }
+    }
+
+    /// The set that the validators of a group are to have, or the reason why there is none yet; `None` if none of them
+    /// asks for one.
+    pub(crate) fn next(&self, group: &Group<'a>) -> Option<Result<Made, String>> {
+        let wishes = group.validators.iter().filter_map(|one| one.made_quorum.as_ref());
+        let percent = wishes.map(|wish| wish.percent).max()?;
+        let all = group.validators.iter().copied();
+        let staying: Vec<&Validator> = all
+            .filter(|one| stays(one) && !self.leavers.contains(&one.id))
+            .collect();
+        let doubt = doubt(self.snapshot, group, &staying);
+        let Some(present) = newest(&group.validators) else {
+            let first = match doubt {
+                Some(doubt) => Err(doubt),
+                None => first_quorum::of_group(self.snapshot, self.options, self.volumes, group, &staying, percent),
+            };
+            return Some(first.map(|(keys, percent)| Made {
+                set: self.set(percent, &keys),
+                held: None,
+            }));
         };
-        return Some(first.map(|keys| Made {
-            set: made_of(snapshot, percent, &keys),
-            held: None,
-        }));
+        let doubt = doubt.or_else(|| self.owners.elsewhere(&group.id, present));
+        let next = match (self.change(group, &staying, present, percent), doubt) {
+            (Ok(None), _) => Ok(None),
+            (_, Some(doubt)) => Err(Hold::For(doubt)),
+            (next, None) => next,
+        };
+        let (next, held) = next.map_or_else(|held| (None, Some(held)), |next| (next, None));
+        let set = next.unwrap_or_else(|| present.clone());
+        Some(Ok(Made { set, held }))
+    }
+
+    /// The set after the present one; `None` if the present one is what the group wants.
+    fn change(
+        &self,
+        group: &Group<'_>,
+        staying: &[&Validator],
+        present: &QuorumStatus,
+        percent: u8,
+    ) -> Result<Option<QuorumStatus>, Hold> {
+        let all = &group.validators;
+        if staying.is_empty() {
+            return Ok(None);
+        }
+        if !is_quorum(all, present, stays) && !is_quorum(all, present, Validator::is_voting) {
+            return self.after_lost_quorum(group, staying, present).map(Some);
+        }
+        let before: BTreeSet<&str> = present.validators.iter().map(String::as_str).collect();
+        // One that is away stays in the set. A new one must vote before others count on it.
+        let wanted = keys(staying, |one| is_in(one, present) || one.is_voting());
+        let voting = keys(all, Validator::is_voting);
+        let next = match step(&before, &wanted, &voting, present.threshold_percent) {
+            after if after != before => self.set(present.threshold_percent, &after),
+            _ if percent != present.threshold_percent => self.set(percent, &before),
+            _ => return Ok(None),
+        };
+        obstacle(all, staying, present, &next).map_or(Ok(Some(next)), |reason| Err(Hold::For(reason)))
+    }
+
+    /// The set of those that remain, if a person approves it. The missing validators may hold ledgers that these lack.
+    fn after_lost_quorum(
+        &self,
+        group: &Group<'_>,
+        staying: &[&Validator],
+        present: &QuorumStatus,
+    ) -> Result<QuorumStatus, Hold> {
+        let remaining = keys(staying, |_| true);
+        let mut missing = present
+            .validators
+            .iter()
+            .filter(|key| !remaining.contains(key.as_str()));
+        let key = missing.next().map_or("", String::as_str);
+        let mut all = group.validators.iter();
+        let remedy = match all.find(|one| one.public_key.as_deref() == Some(key)) {
+            Some(one) if !one.deleting => format!("resume {}", one.id.name),
+            Some(_) | None => format!("run the validator {key} again, with its seed and its volume"),
+        };
+        let halted = format!(
+            "the network is halted: its quorum set needs {} of its {} validators, and {} remain. To lose nothing, {remedy}",
+            threshold(present),
+            present.validators.len(),
+            keys(staying, |one| is_in(one, present)).len(),
+        );
+        // Those that still run with the old set could be a quorum of it beside the new one.
+        let still_runs = group.validators.iter().any(|one| !stays(one) && one.pod.is_some());
+        if still_runs || staying.iter().any(|one| one.public_key.is_none()) {
+            return Err(Hold::For(halted));
+        }
+        approval::require(staying, &(present, &remaining)).map_err(|command| {
+            Hold::ForPerson(format!(
+                "{halted}. A set of those that remain loses each ledger that only the others closed, and their volumes must \
+                 never come back (docs/quorum.md, \"When the quorum is lost\"). To make it: {command}"
+            ))
+        })?;
+        Ok(self.set(present.threshold_percent, &remaining))
+    }
+
+    fn set(&self, percent: u8, keys: &BTreeSet<&str>) -> QuorumStatus {
+        QuorumStatus {
+            since: Time(self.snapshot.now),
+            threshold_percent: percent,
+            validators: keys.iter().map(|key| (*key).to_owned()).collect(),
+        }
+    }
+}
+
+/// The public keys of the validators that meet a condition, as many as a set may have.
+fn keys<'a>(validators: &[&'a Validator], counts: impl Fn(&Validator) -> bool) -> BTreeSet<&'a str> {
+    let counted = validators.iter().filter(|one| counts(one));
+    let keys = counted.filter_map(|one| one.public_key.as_deref());
+    keys.take(MOST_VALIDATORS).collect()
+}
+
+/// What a step from the present set to the next has to wait for.
+fn obstacle(all: &[&Validator], staying: &[&Validator], present: &QuorumStatus, next: &QuorumStatus) -> Option<String> {
+    if let Some(late) = all.iter().find(|one| !runs_with(one, present)) {
+        return Some(format!(
+            "{} still runs with an earlier set, or may start with one",
+            late.id
+        ));
+    }
+    for (set, which) in [(present, "present"), (next, "next")] {
+        if !is_quorum(all, set, Validator::is_voting) {
+            let silent = staying.iter().find(|one| is_in(one, set) && !one.is_voting());
+            let silent = silent.map_or_else(String::new, |one| format!(": it waits for {}", one.id));
+            return Some(format!("too few validators of the {which} set vote{silent}"));
+        }
+    }
+    // Its old key would leave the set in one step and its new key join in another, with fewer to spare in between.
+    let has_new_seed = |one: &&&Validator| {
+        let record = one.workload.as_ref().and_then(|workload| workload.member.as_ref());
+        !is_in(one, present) && !one.is_voting() && record.is_some_and(|record| !record.never_voted)
     };
-    let before: BTreeSet<&str> = present.validators.iter().map(String::as_str).collect();
-    // One that is away stays in the set. A new one must vote before others count on it.
-    let wanted = staying.iter().filter_map(|one| {
-        let key = one.public_key.as_deref()?;
-        (before.contains(key) || one.is_voting()).then_some(key)
-    });
-    let after = step(&before, &wanted.take(MOST).collect(), present.threshold_percent);
-    let set = match after == before {
-        true if present.threshold_percent == percent => None,
-        true => Some(made_of(snapshot, percent, &before)),
-        false => Some(made_of(snapshot, present.threshold_percent, &after)),
-    };
-    let held = set.as_ref().and_then(|_| {
-        let late = wishes.iter().find(|(one, wish)| !runs_with(one, wish, present));
-        let late = late.map(|(one, _)| format!("{} still runs with an earlier set, or may start with one", one.id));
-        doubt.or_else(|| owners.elsewhere(&group.id, present)).or(late)
-    });
-    Some(Ok(Made {
-        set: set.filter(|_| held.is_none()).unwrap_or_else(|| present.clone()),
-        held,
-    }))
-}
-
-fn made_of(snapshot: &Snapshot, percent: u8, keys: &BTreeSet<&str>) -> QuorumStatus {
-    QuorumStatus {
-        since: Time(snapshot.now),
-        threshold_percent: percent,
-        validators: keys.iter().map(|key| (*key).to_owned()).collect(),
-    }
-}
-
-/// The first set. Where a network runs already, it has the validators that belong to it. Others join it in steps.
-fn first<'a>(snapshot: &Snapshot, options: &Options, staying: &[&'a Validator]) -> Result<BTreeSet<&'a str>, String> {
-    let has_run =
-        |one: &&&Validator| one.is_voting() || one.workload.as_ref().is_some_and(|workload| workload.member.is_some());
-    let running: Vec<&Validator> = staying.iter().filter(has_run).copied().collect();
-    let members = if running.is_empty() { staying } else { &running };
-    if let Some(unknown) = members.iter().find(|one| one.public_key.is_none()) {
-        return Err(format!("the public key of {} is not known yet", unknown.id));
-    }
-    if running.is_empty() && members.iter().any(|one| is_new(one, snapshot, options)) {
-        return Err("more validators may follow within --quiet".to_owned());
-    }
-    let keys: BTreeSet<&str> = members.iter().filter_map(|one| one.public_key.as_deref()).collect();
-    match keys.len() {
-        0 => Err("all its validators are suspended".to_owned()),
-        count if count > MOST => Err(format!(
-            "it has {count} validators, and the operator makes sets of {MOST}"
-        )),
-        _ => Ok(keys),
-    }
-}
-
-/// Whether a validator was created a short time ago: others may follow.
-fn is_new(validator: &Validator, snapshot: &Snapshot, options: &Options) -> bool {
-    is_credible(validator.created, snapshot.now) && later(validator.created, options.quiet) > snapshot.now
-}
-
-/// When the first set of a group can be made, if it only waits for a time.
-pub(crate) fn wake(snapshot: &Snapshot, options: &Options) -> Option<Timestamp> {
-    let waiting = snapshot.validators.iter().filter(|one| {
-        let wish = one.made_quorum.as_ref();
-        wish.is_some_and(|wish| wish.present.is_none()) && is_new(one, snapshot, options)
-    });
-    waiting.map(|one| later(one.created, options.quiet)).max()
+    let shrinks = next.validators.len() < present.validators.len();
+    let rotated = staying.iter().find(has_new_seed).filter(|_| shrinks)?;
+    Some(format!("{} has a new seed, and does not vote with it yet", rotated.id))
 }
 
 /// Why nothing is certain about the validators of a group.
@@ -142,14 +227,9 @@ fn doubt(snapshot: &Snapshot, group: &Group<'_>, staying: &[&Validator]) -> Opti
     })
 }
 
-/// Whether a validator belongs to its group for good: a suspended one does not come back by itself.
-fn stays(validator: &Validator) -> bool {
-    !validator.suspended && !validator.deleting
-}
-
 /// Who has which public key in each namespace. What other namespaces say is no concern of a group.
 #[derive(Debug, Default)]
-pub(crate) struct Owners<'a> {
+struct Owners<'a> {
     /// By namespace and key, the lists of the owners that stay. Two are enough to tell that there is another one.
     lists: BTreeMap<(&'a str, &'a str), BTreeSet<&'a ListId>>,
     without_node: BTreeSet<(&'a str, &'a str)>,
@@ -157,7 +237,7 @@ pub(crate) struct Owners<'a> {
 
 impl<'a> Owners<'a> {
     /// Empty if no spec asks for a made set.
-    pub(crate) fn of(snapshot: &'a Snapshot) -> Self {
+    fn of(snapshot: &'a Snapshot) -> Self {
         let mut owners = Self::default();
         if snapshot.validators.iter().all(|one| one.made_quorum.is_none()) {
             return owners;
@@ -176,12 +256,6 @@ impl<'a> Owners<'a> {
         owners
     }
 
-    /// Whether anybody of a set is left. Otherwise nobody can vote with it.
-    fn has_any(&self, list: &ListId, set: &QuorumStatus) -> bool {
-        let mut keys = set.validators.iter().map(|key| (list.namespace.as_str(), key.as_str()));
-        keys.any(|key| self.lists.contains_key(&key) || self.without_node.contains(&key))
-    }
-
     /// Who of a set runs outside of the group: in another one, as while validators move to another list, or without a
     /// StellarNode, as on a machine that cannot be reached. They would go on with the set as it is.
     fn elsewhere(&self, list: &ListId, set: &QuorumStatus) -> Option<String> {
@@ -197,24 +271,14 @@ impl<'a> Owners<'a> {
     }
 }
 
-/// Whether nothing of this validator runs, or may start, with an earlier set.
-fn runs_with(validator: &Validator, wish: &MadeQuorum, present: &QuorumStatus) -> bool {
-    let is_current = |validator: &Validator| {
-        let Some(workload) = &validator.workload else {
-            return true;
-        };
-        let pod = validator.pod.as_ref();
-        workload.spec_hash == validator.spec_hash
-            && !pod.is_some_and(|pod| pod.deleting || pod.has_older_quorum_set || workload.is_outdated(pod))
-    };
-    // One without a pod gets the present template before it starts again.
-    let is_stopped = !validator.is_wanted() && validator.pod.is_none();
-    is_stopped || (wish.present.as_ref() == Some(present) && is_current(validator))
-}
-
 /// The next set on the way from one to another. It is the other one if their quorums always meet, and else one
-/// validator more or less, which is always safe with more than half.
-fn step<'a>(before: &BTreeSet<&'a str>, wanted: &BTreeSet<&'a str>, percent: u8) -> BTreeSet<&'a str> {
+/// validator more or less, which is always safe with more than half. Those that vote leave last.
+fn step<'a>(
+    before: &BTreeSet<&'a str>,
+    wanted: &BTreeSet<&'a str>,
+    voting: &BTreeSet<&str>,
+    percent: u8,
+) -> BTreeSet<&'a str> {
     let threshold = |set: &BTreeSet<&str>| QuorumSet::threshold(set.len(), percent.into());
     if wanted.is_empty() || threshold(before) + threshold(wanted) > before.union(wanted).count() {
         return if wanted.is_empty() { before } else { wanted }.clone();
@@ -225,9 +289,8 @@ fn step<'a>(before: &BTreeSet<&'a str>, wanted: &BTreeSet<&'a str>, percent: u8)
             next.insert(key);
         }
         None => {
-            before.difference(wanted).take(1).for_each(|key| {
-                next.remove(key);
-            });
+            let leaving = before.difference(wanted).min_by_key(|key| voting.contains(**key));
+            next.retain(|key| Some(key) != leaving);
         }
     }
     next

@@ -4,8 +4,8 @@ use proptest::collection::btree_set;
 use proptest::prelude::*;
 
 use super::*;
-use crate::controller::peering::groups::form;
-use crate::controller::samples::{at, member, pod, snapshot, workload};
+use crate::controller::peering::quorum_samples::{approve, network, outcome, plan, silence, stop, validator};
+use crate::controller::samples::{pod, snapshot, workload};
 use crate::core_config::quorum::split::split;
 
 const KEYS: [&str; 9] = ["a", "b", "c", "d", "e", "f", "g", "h", "i"];
@@ -24,12 +24,13 @@ proptest! {
     fn no_step_lets_the_network_split(
         before in btree_set(prop::sample::select(&KEYS[..]), 1..=9),
         wanted in btree_set(prop::sample::select(&KEYS[..]), 1..=9),
+        voting in btree_set(prop::sample::select(&KEYS[..]), 0..=9),
         percent in 51_u8..=100,
         choice in any::<u16>(),
     ) {
         let mut present = before;
         for _ in 0..=2 * KEYS.len() {
-            let next = step(&present, &wanted, percent);
+            let next = step(&present, &wanted, &voting, percent);
             let (old, new) = (set(&present, percent), set(&next, percent));
             let all = present.union(&next).enumerate();
             let sets: Vec<(&str, &QuorumSet)> =
@@ -41,121 +42,56 @@ proptest! {
     }
 }
 
-fn validator(name: &str, made: Option<&[&str]>) -> Validator {
-    let mut validator = member(name, "10.0.0.1");
-    validator.public_key = Some(name.to_owned());
-    validator.made_quorum = Some(MadeQuorum {
-        percent: 67,
-        present: made.map(|keys| QuorumStatus {
-            since: Time(at(0)),
-            threshold_percent: 67,
-            validators: keys.iter().map(|key| (*key).to_owned()).collect(),
-        }),
-    });
-    pod(&mut validator).voting_since = Some(at(10));
-    validator
-}
-
-/// The public keys of the next set, or why there is none.
-fn made_in(snapshot: &Snapshot) -> String {
-    let options = Options::default();
-    let groups = form(snapshot, &options);
-    let made = next(snapshot, &options, &Owners::of(snapshot), &groups[0]).unwrap();
-    made.map_or_else(|why| why, |made| made.set.validators.concat())
-}
-
-fn made(validators: Vec<Validator>) -> String {
-    made_in(&snapshot(validators))
-}
-
-/// One whose pod has only reported its key.
-fn newcomer(name: &str) -> Validator {
-    let mut validator = validator(name, None);
-    workload(&mut validator).member = None;
-    pod(&mut validator).voting_since = None;
-    validator
-}
-
-#[test]
-fn the_first_set_waits_for_all_keys() {
-    let four = || ["a", "b", "c", "d"].map(newcomer).to_vec();
-    assert_eq!(made(four()), "abcd");
-    let mut unknown = four();
-    unknown[3].public_key = None;
-    assert_eq!(made(unknown.clone()), "the public key of stellar/d is not known yet");
-    unknown[3].suspended = true;
-    assert_eq!(made(unknown), "abc");
-    let mut twice = four();
-    twice[3].public_key = Some("a".to_owned());
-    assert_eq!(made(twice), "stellar/a and stellar/d have the same seed");
-    let mut new = four();
-    new[3].created = at(995);
-    assert_eq!(made(new), "more validators may follow within --quiet");
-}
-
-#[test]
-fn the_first_set_of_a_network_that_runs_has_its_validators_alone() {
-    let all = [validator("a", None), newcomer("b"), newcomer("c"), newcomer("d")];
-    assert_eq!(made(all.to_vec()), "a", "the others would make a network of their own");
+/// The set after a change to a network of these validators, and what holds it.
+fn after(names: &str, change: impl FnOnce(&mut Vec<Validator>)) -> (String, String) {
+    let mut all = network(names);
+    change(&mut all);
+    outcome(&snapshot(all), &Volumes::Ignored)
 }
 
 #[test]
 fn it_stays_while_somebody_of_it_runs_elsewhere() {
-    let three = ["a", "b", "c"];
-    let all = || three.map(|name| validator(name, Some(&three))).to_vec();
-    let mut moved = all();
-    moved[2].list.name = "z".to_owned();
-    assert_eq!(made(moved), "abc");
-    let mut deleted = snapshot(all()[..2].to_vec());
-    assert_eq!(made_in(&deleted), "ab");
-    let key = |namespace: &str| (namespace.to_owned(), "c".to_owned());
+    assert_eq!(after("abcd", |all| all[3].list.name = "z".to_owned()).0, "abcd");
+    let mut deleted = snapshot(network("abcd")[..3].to_vec());
+    assert_eq!(outcome(&deleted, &Volumes::Ignored).0, "abc");
+    let key = |namespace: &str| (namespace.to_owned(), "d".to_owned());
     deleted.keys_without_node.insert(key("tenant"));
-    assert_eq!(made_in(&deleted), "ab", "another namespace cannot hold it");
+    assert_eq!(
+        outcome(&deleted, &Volumes::Ignored).0,
+        "abc",
+        "another namespace cannot hold it"
+    );
     deleted.keys_without_node.insert(key("stellar"));
-    assert_eq!(made_in(&deleted), "abc", "its pod still runs");
-    let mut new_seeds = all();
-    for validator in &mut new_seeds {
-        validator.public_key = Some(format!("{}2", validator.id.name));
-    }
-    assert_eq!(made(new_seeds), "a2b2c2", "nobody of the old set is left");
+    assert_eq!(outcome(&deleted, &Volumes::Ignored).0, "abcd", "its pod still runs");
 }
 
 #[test]
 fn the_percentage_is_a_step_of_its_own() {
-    let three = ["a", "b", "c"];
-    let mut all = three.map(|name| validator(name, Some(&three))).to_vec();
+    let mut all = network("abc");
     for validator in &mut all {
         validator.made_quorum.as_mut().unwrap().percent = 51;
     }
     let next_set = |all: &[Validator]| {
-        let snapshot = snapshot(all.to_vec());
-        let groups = form(&snapshot, &Options::default());
-        let made = next(&snapshot, &Options::default(), &Owners::of(&snapshot), &groups[0]);
-        let made = made.unwrap().unwrap().set;
+        let reports = plan(&snapshot(all.to_vec()), &Volumes::Ignored).reports;
+        let made = reports[&all[0].id].peers.quorum.clone().unwrap();
         (made.validators.len(), made.threshold_percent)
     };
     assert_eq!(next_set(&all), (3, 51));
-    all.push(validator("d", Some(&three)));
+    all.push(validator('d', Some("abc")));
     assert_eq!(next_set(&all), (4, 67));
 }
 
 #[test]
 fn it_follows_who_joins_and_leaves_and_not_who_is_away() {
-    let four = ["a", "b", "c", "d"];
-    let all = || four.map(|name| validator(name, Some(&four))).to_vec();
-    let with = |change: &dyn Fn(&mut Vec<Validator>)| {
-        let mut all = all();
-        change(&mut all);
-        made(all)
-    };
+    let with = |change: &dyn Fn(&mut Vec<Validator>)| after("abcd", change).0;
     assert_eq!(with(&|_| {}), "abcd");
     assert_eq!(with(&|all| all[1].pod = None), "abcd", "it is away");
     assert_eq!(with(&|all| all[1].suspended = true), "acd");
     assert_eq!(with(&|all| drop(all.remove(0))), "bcd");
-    assert_eq!(with(&|all| all.push(validator("e", Some(&four)))), "abcde");
+    assert_eq!(with(&|all| all.push(validator('e', Some("abcd")))), "abcde");
     let silent = |all: &mut Vec<Validator>| {
-        all.push(validator("e", Some(&four)));
-        pod(&mut all[4]).voting_since = None;
+        all.push(validator('e', Some("abcd")));
+        silence(&mut all[4]);
     };
     assert_eq!(with(&silent), "abcd", "it does not vote yet");
     let older = |all: &mut Vec<Validator>| {
@@ -172,21 +108,108 @@ fn it_follows_who_joins_and_leaves_and_not_who_is_away() {
 
 #[test]
 fn it_says_what_holds_it() {
-    let four = ["a", "b", "c", "d"];
-    let held = |change: &dyn Fn(&mut Vec<Validator>)| {
-        let mut all = four.map(|name| validator(name, Some(&four))).to_vec();
-        change(&mut all);
-        let snapshot = snapshot(all);
-        let groups = form(&snapshot, &Options::default());
-        let made = next(&snapshot, &Options::default(), &Owners::of(&snapshot), &groups[0]);
-        made.unwrap().unwrap().held
-    };
     let older = |all: &mut Vec<Validator>| pod(&mut all[2]).has_older_quorum_set = true;
-    assert_eq!(held(&older), None, "it follows all");
+    assert_eq!(after("abcd", older).1, "", "it follows all");
     let leaves = |all: &mut Vec<Validator>| {
         all[1].suspended = true;
         older(all);
     };
     let expected = "stellar/c still runs with an earlier set, or may start with one";
-    assert_eq!(held(&leaves).as_deref(), Some(expected));
+    assert_eq!(after("abcd", leaves).1, expected);
+}
+
+#[test]
+fn a_set_changes_only_while_it_and_the_next_one_can_close_ledgers() {
+    let halted = after("abcd", |all| {
+        stop(&mut all[3]);
+        silence(&mut all[2]);
+    });
+    let expected = "too few validators of the present set vote: it waits for stellar/c";
+    assert_eq!(halted, ("abcd".to_owned(), expected.to_owned()));
+    let would_halt = after("abcd", |all| {
+        all[3].suspended = true;
+        silence(&mut all[2]);
+    });
+    let expected = "too few validators of the next set vote: it waits for stellar/c";
+    assert_eq!(would_halt, ("abcd".to_owned(), expected.to_owned()));
+}
+
+#[test]
+fn one_that_is_resumed_alone_does_not_become_a_network_of_its_own() {
+    let mut all = network("abcd");
+    all[1..].iter_mut().for_each(stop);
+    silence(&mut all[0]);
+    let (set, held) = outcome(&snapshot(all.clone()), &Volumes::Ignored);
+    assert_eq!(set, "abcd");
+    assert!(
+        held.contains("needs 3 of its 4 validators, and 1 remain. To lose nothing, resume b."),
+        "{held}"
+    );
+    let reports = plan(&snapshot(all.clone()), &Volumes::Ignored).reports;
+    assert!(
+        reports[&all[0].id].conditions.iter().any(|one| one.message == held),
+        "a condition says so"
+    );
+
+    approve(&mut all[0], &held);
+    assert_eq!(
+        outcome(&snapshot(all.clone()), &Volumes::Ignored),
+        ("a".to_owned(), String::new())
+    );
+    let mut created_again = all.clone();
+    created_again[0].uid = "another".to_owned();
+    assert_eq!(outcome(&snapshot(created_again), &Volumes::Ignored).0, "abcd");
+    all[1].pod = all[0].pod.clone();
+    assert_eq!(
+        outcome(&snapshot(all), &Volumes::Ignored).0,
+        "abcd",
+        "the pod of b has not ended"
+    );
+}
+
+#[test]
+fn one_that_left_first_and_is_resumed_first_says_whom_it_waits_for() {
+    let (set, held) = after("abc", |all| {
+        all.iter_mut().for_each(stop);
+        all.push(validator('d', Some("abc")));
+        silence(&mut all[3]);
+    });
+    assert_eq!(set, "abc");
+    assert!(held.contains("and 0 remain. To lose nothing, resume a."), "{held}");
+}
+
+#[test]
+fn after_the_deletion_of_one_of_three_the_set_stays_so_that_it_can_come_back() {
+    // The pods of the other two are Ready for some seconds more.
+    let (set, held) = after("abc", |all| drop(all.pop()));
+    assert_eq!(set, "abc");
+    assert!(
+        held.contains("run the validator c again, with its seed and its volume"),
+        "{held}"
+    );
+}
+
+#[test]
+fn a_new_seed_replaces_the_old_one_in_one_step() {
+    let rotate = |all: &mut Vec<Validator>| all[3].public_key = Some("x".to_owned());
+    let starting = after("abcd", |all| {
+        rotate(all);
+        silence(&mut all[3]);
+    });
+    let expected = "stellar/d has a new seed, and does not vote with it yet";
+    assert_eq!(starting, ("abcd".to_owned(), expected.to_owned()));
+    assert_eq!(after("abcd", rotate).0, "abcx");
+}
+
+#[test]
+fn new_seeds_for_all_need_an_approval() {
+    let mut all = network("abc");
+    for validator in &mut all {
+        validator.public_key = Some(validator.id.name.to_uppercase());
+        silence(validator);
+    }
+    let (set, held) = outcome(&snapshot(all.clone()), &Volumes::Ignored);
+    assert_eq!(set, "abc");
+    approve(&mut all[1], &held);
+    assert_eq!(outcome(&snapshot(all), &Volumes::Ignored).0, "ABC");
 }

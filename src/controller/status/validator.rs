@@ -8,6 +8,7 @@ use kube::ResourceExt as _;
 
 use super::node::NodeReport;
 use crate::controller::model::conditions::{Degraded, Finding, Progressing, Ready};
+use crate::controller::model::quorum::awaits_release;
 use crate::controller::observe::convert;
 use crate::crd::{Network, Publish, StellarNode};
 use crate::kubernetes::stored::{built_from, runs};
@@ -70,7 +71,10 @@ impl Running<'_> {
 
     fn ready(&self) -> Finding {
         let is_rolled_out = self.progressing().reason == Progressing::RolloutComplete.into();
-        if self.node.spec.suspended {
+        if awaits_release(self.node) {
+            let message = "it is suspended, and stops once the quorum set of its group can spare it";
+            Finding::new(Ready::Suspended, false, message)
+        } else if self.node.spec.suspended {
             // Ready is what its spec asks for: kstatus takes False for a rollout that goes on.
             let message = "it is suspended: its StatefulSet is scaled to 0, Service and storage stay";
             Finding::new(Ready::Suspended, is_rolled_out, message)

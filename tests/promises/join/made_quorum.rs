@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use serde_json::{Value, json};
-use test_kit::{Options, TestEnv, Validators, wait_for};
+use test_kit::{FOUR, Options, TestEnv, Validators, wait_for};
 
 const SOON: Duration = Duration::from_secs(150);
 
@@ -45,9 +45,7 @@ async fn the_quorum_set_of_a_group_follows_its_validators() {
     trust_each_other(&env, &validators, &[1, 2, 3, 4]).await;
     env.apply(&manifests(&validators, [5]));
     trust_each_other(&env, &validators, &[1, 2, 3, 4, 5]).await;
-    let suspend = r#"{"spec":{"suspended":true}}"#;
-    env.kubectl(&["patch", "stellarnode/validator-2", "--type=merge", "-p", suspend])
-        .ok("suspend");
+    suspend(&env, "validator-2");
     trust_each_other(&env, &validators, &[1, 3, 4, 5]).await;
     let made = env.get("stellarnode/validator-1").expect("it is there")["status"]["peers"]["quorum"].clone();
     assert_eq!(made["validators"].as_array().map(Vec::len), Some(4), "{made}");
@@ -57,4 +55,121 @@ async fn the_quorum_set_of_a_group_follows_its_validators() {
         deleted.success && warns("validator-3 is being deleted") && warns("needs 3 of its 4, and 3 remain"),
         "{deleted:?}"
     );
+}
+
+fn suspend(env: &TestEnv, name: &str) {
+    let patch = r#"{"spec":{"suspended":true}}"#;
+    env.kubectl(&["patch", "stellarnode", name, "--type=merge", "-p", patch])
+        .ok("suspend");
+}
+
+/// Waits until the status of validator-1 says that these words hold its set, and returns its `status.peers`.
+async fn is_held(env: &TestEnv, words: &str) -> Value {
+    wait_for(words, SOON, async || {
+        let peers = env.get("stellarnode/validator-1")?["status"]["peers"].take();
+        peers["quorumHeld"].as_str()?.contains(words).then_some(peers)
+    })
+    .await
+}
+
+/// Starts a network, waits until its claims have recorded its set, and deletes its StellarNodes.
+async fn only_volumes_are_left(env: &TestEnv, validators: &Validators) {
+    env.apply(&manifests(validators, 1..=4));
+    trust_each_other(env, validators, &[1, 2, 3, 4]).await;
+    for name in FOUR {
+        wait_for("the claim to record the set", SOON, async || {
+            let claim = env.get(&format!("persistentvolumeclaim/data-{name}-0"))?;
+            claim["metadata"]["annotations"]["stellar.org/ledger"]
+                .is_string()
+                .then_some(())
+        })
+        .await;
+    }
+    // The other three would restart with a set of three if they saw the first one go.
+    env.kubectl(&["annotate", "stellarnodes", "--all", "stellar.org/pause-restarts=true"])
+        .ok("pause");
+    env.kubectl(&["delete", "stellarnodes", "--all", "--cascade=foreground"])
+        .ok("delete");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_validator_that_the_set_cannot_spare_stops_last() {
+    let env = TestEnv::start("stops-last", Options::default().with("--restart", "live")).await;
+    let validators = Validators::new(4);
+    env.apply(&manifests(&validators, 1..=3));
+    trust_each_other(&env, &validators, &[1, 2, 3]).await;
+    env.all_slots_free().await;
+    let pod = || env.get("pod/validator-3-0").map(|pod| pod["metadata"]["uid"].clone());
+    let before = pod();
+
+    // While validator-2 is paused, it runs with the set of three.
+    env.kubectl(&["annotate", "stellarnode/validator-2", "stellar.org/pause-restarts=true"])
+        .ok("pause");
+    suspend(&env, "validator-3");
+    wait_for("validator-1 to vote with the set of two", SOON, async || {
+        let config = env.rendered_config("validator-1-0")?;
+        let is_two = config["QUORUM_SET"]["VALIDATORS"].as_array()?.len() == 2;
+        (is_two && env.recorder().history().voting().contains("validator-1")).then_some(())
+    })
+    .await;
+    env.all_slots_free().await;
+    assert_eq!(pod(), before, "validator-2 still needs validator-3");
+
+    env.kubectl(&["annotate", "stellarnode/validator-2", "stellar.org/pause-restarts-"])
+        .ok("resume");
+    wait_for("validator-3 to stop", SOON, async || pod().is_none().then_some(())).await;
+    trust_each_other(&env, &validators, &[1, 2]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_first_validator_that_comes_back_keeps_the_set_of_its_network() {
+    let env = TestEnv::start("one-first", Options::default().with("--restart", "live")).await;
+    let validators = Validators::new(4);
+    only_volumes_are_left(&env, &validators).await;
+
+    env.apply(&manifests(&validators, [1]));
+    let peers = is_held(&env, "needs 3 of its 4 validators, and 1 remain").await;
+    assert_eq!(
+        peers["quorum"]["validators"].as_array().map(Vec::len),
+        Some(4),
+        "{peers}"
+    );
+
+    env.apply(&manifests(&validators, 2..=4));
+    trust_each_other(&env, &validators, &[1, 2, 3, 4]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn empty_volumes_begin_a_new_ledger_only_when_a_person_says_so() {
+    let env = TestEnv::start("one-volume", Options::default().with("--restart", "live")).await;
+    let validators = Validators::new(4);
+    only_volumes_are_left(&env, &validators).await;
+    for name in &FOUR[..3] {
+        env.kubectl(&["delete", "pvc", &format!("data-{name}-0")]).ok("lose it");
+    }
+
+    env.apply(&manifests(&validators, 1..=4));
+    wait_for("all four to wait", SOON, async || {
+        let is_waiting = |name: &&str| {
+            let node = env.get(&format!("stellarnode/{name}")).unwrap_or_default();
+            let held = node["status"]["peers"]["quorumHeld"].as_str().unwrap_or_default();
+            held.contains("They would begin a new ledger")
+        };
+        FOUR.iter().all(is_waiting).then_some(())
+    })
+    .await;
+    assert_eq!(env.rendered_config("validator-1-0"), None, "no stellar-core starts");
+
+    wait_for("the command of the status to start them", SOON, async || {
+        let peers = env.get("stellarnode/validator-1")?["status"]["peers"].take();
+        if let Some((_, command)) = peers["quorumHeld"]
+            .as_str()
+            .and_then(|held| held.split_once(": kubectl "))
+        {
+            env.kubectl(&command.split(' ').collect::<Vec<_>>()).ok(command);
+        }
+        peers["quorum"].is_object().then_some(())
+    })
+    .await;
+    trust_each_other(&env, &validators, &[1, 2, 3, 4]).await;
 }

@@ -15,12 +15,19 @@ use crate::util::json::Json;
 /// Most different quorum sets to parse for one review. Usually one text serves a whole group.
 const MOST_SETS: usize = 4;
 
+/// How a validator ends.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum End {
+    Suspension,
+    Deletion,
+}
+
 /// Checks an update that suspends a validator.
 pub(crate) fn check(node: &Json<'_>, old: &Json<'_>, context: &dyn Context, verdict: &mut Verdict) {
     if node["spec"]["suspended"] != true {
         return;
     }
-    if let Some(harm) = harm(old, context) {
+    if let Some(harm) = harm(old, End::Suspension, context) {
         verdict.warn(format!("spec.suspended: {harm}"));
     }
 }
@@ -28,12 +35,15 @@ pub(crate) fn check(node: &Json<'_>, old: &Json<'_>, context: &dyn Context, verd
 /// The warning for the deletion of a StellarNode; `None` if the others can spare it.
 pub(crate) fn of_deletion(old: &Json<'_>, context: &dyn Context) -> Option<String> {
     let name = old["metadata"]["name"].as_str().unwrap_or_default();
-    Some(format!("{name} is being deleted: {}", harm(old, context)?))
+    Some(format!(
+        "{name} is being deleted: {}",
+        harm(old, End::Deletion, context)?
+    ))
 }
 
 /// What the end of a running validator does to those that go on in its namespace, by their quorum sets; `None` if they
 /// can spare it.
-fn harm(old: &Json<'_>, context: &dyn Context) -> Option<String> {
+fn harm(old: &Json<'_>, end: End, context: &dyn Context) -> Option<String> {
     let spec = &old["spec"];
     let is_running = spec["suspended"] != true && old["metadata"]["deletionTimestamp"].is_null();
     if spec["nodeType"] != "Validator" || !is_running {
@@ -77,23 +87,27 @@ fn harm(old: &Json<'_>, context: &dyn Context) -> Option<String> {
         if is_harmed && worst.as_ref().is_none_or(|(least, _)| left < *least) {
             let name = other.metadata.name.as_deref().unwrap_or_default();
             let is_made = config.quorum.is_some();
-            worst = Some((left, warning(name, &set, &after, left, is_made)));
+            worst = Some((left, warning(name, &set, &after, left, is_made.then_some(end))));
         }
     });
     worst.map(|(_, warning)| warning)
 }
 
-fn warning(name: &str, set: &QuorumSet, away: &BTreeSet<&str>, left: usize, is_made: bool) -> String {
-    let effect = if left == 0 {
-        "the network halts until one of those that were taken away is back"
-    } else {
-        "none of these can be spared, and the network halts whenever one restarts"
+/// `generated` is how the validator ends if the operator generates the set.
+fn warning(name: &str, set: &QuorumSet, away: &BTreeSet<&str>, left: usize, generated: Option<End>) -> String {
+    let effect = match (left, generated) {
+        (0, Some(End::Suspension)) => "the network halts during each of their restarts",
+        (0, _) => "the network halts until one of those that were taken away is back",
+        _ => "none of these can be spared, and the network halts whenever one restarts",
     };
-    let advice = if is_made {
-        "the operator then takes this validator out of the quorum sets"
-    } else {
-        "to go on without this validator, first replace it in the quorum sets of the others, or remove it if five or more \
-         remain in them"
+    let advice = match (left, generated) {
+        (0, Some(End::Suspension)) => "this validator runs until they vote with a set without it",
+        (0, Some(End::Deletion)) => "create it again, and suspend it before you delete it",
+        (_, Some(_)) => "the operator then takes this validator out of the quorum sets",
+        (_, None) => {
+            "to go on without this validator, first replace it in the quorum sets of the others, or remove it if five or more \
+             remain in them"
+        }
     };
     format!(
         "the quorum set of {name} needs {} of its {}, and {} remain: {effect}; {advice}",

@@ -81,3 +81,25 @@ fn a_suspension_that_the_others_can_spare_is_not_warned_of() {
     let about = |warning: &&String| warning.starts_with("spec.suspended");
     assert_eq!(verdict.warnings.iter().find(about), None, "it was suspended before");
 }
+
+#[test]
+fn a_generated_set_outlives_a_suspension_that_it_cannot_spare_and_not_a_deletion() {
+    let quorum =
+        json!({ "since": "2026-01-01T00:00:00Z", "thresholdPercent": 67, "validators": [key(1), key(2), key(3)] });
+    let mut all = network(3, 3);
+    for node in &mut all {
+        let config = json!({ "quorumSet": null, "quorum": { "from": "Group" } });
+        let generated = json!({ "spec": { "validatorConfig": config }, "status": { "peers": { "quorum": quorum } } });
+        json_patch::merge(node, &generated);
+    }
+    let deleted = of_deletion(&Json::from(&all[2]), &Known(all.clone())).unwrap();
+    assert!(
+        deleted.ends_with("is back; create it again, and suspend it before you delete it"),
+        "{deleted}"
+    );
+    let suspended = warned(all).concat();
+    assert!(
+        suspended.ends_with("this validator runs until they vote with a set without it"),
+        "{suspended}"
+    );
+}

@@ -1,0 +1,149 @@
+//! What the volume claims of validators say about the ledger on them.
+//!
+//! A claim outlives its StellarNode, that node's status and the operator's namespace. So the claim records that a
+//! network has begun.
+
+use std::collections::BTreeMap;
+
+use jiff::Timestamp;
+use kube::core::ObjectMeta;
+use serde::{Deserialize, Serialize};
+
+use super::quorum::MOST_VALIDATORS;
+use crate::crd::QuorumStatus;
+use crate::kubernetes::stored::is_ours;
+use crate::labels;
+
+/// Longest record that the operator writes: some 60 bytes for each public key.
+const LONGEST_RECORD: usize = 8 * 1024;
+
+/// Annotation `stellar.org/ledger`: the generated quorum set with which a validator last voted on this volume.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct LedgerRecord {
+    /// The short hash of the network.
+    pub(crate) network: String,
+    /// The name of the group's ConfigMap.
+    pub(crate) list: String,
+    pub(crate) public_key: String,
+    pub(crate) quorum: QuorumStatus,
+}
+
+impl LedgerRecord {
+    /// The record of a claim; `None` without one, and for one that the operator cannot have written.
+    pub(crate) fn of(claim: &ObjectMeta) -> Option<Self> {
+        let text = claim.annotations.as_ref()?.get(labels::LEDGER)?;
+        let record: Self = serde_json::from_str(Some(text).filter(|text| text.len() <= LONGEST_RECORD)?).ok()?;
+        let QuorumStatus {
+            threshold_percent,
+            validators,
+            ..
+        } = &record.quorum;
+        let is_key = |key: &String| stellar_strkey::ed25519::PublicKey::from_string(key).is_ok();
+        let is_set = (1..=MOST_VALIDATORS).contains(&validators.len())
+            && validators.is_sorted_by(|one, next| one < next)
+            && validators.iter().all(is_key);
+        (is_set && (51..=100).contains(threshold_percent)).then_some(record)
+    }
+}
+
+/// A volume claim that a validator uses, or would use.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct Volume {
+    /// The name of that validator. Its StellarNode need not exist.
+    pub(crate) node: String,
+    pub(crate) created: Timestamp,
+    /// Whether its labels say that it is a validator's. A claim of another program may have the same form of name.
+    pub(crate) is_labelled: bool,
+    pub(crate) record: Option<LedgerRecord>,
+}
+
+impl Volume {
+    /// `None` for a claim that no validator would use, and for one that is being deleted.
+    pub(crate) fn of(claim: &ObjectMeta) -> Option<Self> {
+        let node = labels::node_of_pod_claim(claim.name.as_deref()?)?;
+        claim.deletion_timestamp.is_none().then(|| Self {
+            node: node.to_owned(),
+            created: claim.creation_timestamp.as_ref().map(|time| time.0).unwrap_or_default(),
+            is_labelled: claim.labels.as_ref().is_some_and(is_ours),
+            record: LedgerRecord::of(claim),
+        })
+    }
+}
+
+/// The volumes that a decision knows of.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) enum Volumes {
+    /// The caller reads none. The decision takes every namespace to have no volumes.
+    Ignored,
+    /// By namespace. A namespace that is missing has not been read yet.
+    Read(BTreeMap<String, Vec<Volume>>),
+}
+
+impl Volumes {
+    /// The volumes of a namespace; `None` while they are not known.
+    pub(crate) fn of(&self, namespace: &str) -> Option<&[Volume]> {
+        match self {
+            Self::Ignored => Some(&[]),
+            Self::Read(read) => read.get(namespace).map(Vec::as_slice),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+    use stellar_strkey::ed25519::PublicKey;
+
+    use super::*;
+
+    fn keys(count: u8) -> Vec<String> {
+        let keys = (0..count).map(|number| PublicKey([number; 32]).to_string().as_str().to_owned());
+        let mut keys: Vec<String> = keys.collect();
+        keys.sort();
+        keys
+    }
+
+    fn claim(quorum: &Value) -> ObjectMeta {
+        let mut record = json!({
+            "network": "0123456789abcdef", "list": "l".repeat(253), "publicKey": keys(1)[0],
+            "quorum": { "since": "2026-01-01T00:00:00Z", "thresholdPercent": 67, "validators": keys(4) },
+        });
+        json_patch::merge(&mut record["quorum"], quorum);
+        let claim = json!({ "name": "data-a-1-0", "annotations": { labels::LEDGER: record.to_string() } });
+        serde_json::from_value(claim).unwrap()
+    }
+
+    #[test]
+    fn only_a_record_that_the_operator_can_have_written_is_believed() {
+        for (quorum, is_believed) in [
+            (json!({}), true),
+            (json!({ "validators": keys(100) }), true),
+            (json!({ "validators": keys(101) }), false),
+            (json!({ "validators": [] }), false),
+            (json!({ "validators": [keys(1)[0], keys(1)[0]] }), false),
+            (json!({ "validators": ["\"]\nNODE_SEED=\"S"] }), false),
+            (json!({ "thresholdPercent": 50 }), false),
+            (json!({ "since": null }), false),
+            (json!({ "padding": "x".repeat(LONGEST_RECORD) }), false),
+        ] {
+            let volume = Volume::of(&claim(&quorum)).unwrap();
+            assert_eq!(
+                (volume.node.as_str(), volume.record.is_some()),
+                ("a-1", is_believed),
+                "{quorum}"
+            );
+        }
+    }
+
+    #[test]
+    fn a_claim_of_another_name_or_on_its_way_out_is_no_volume() {
+        for claim in [
+            json!({ "name": "rpc-data" }),
+            json!({ "name": "data-a-1" }),
+            json!({ "name": "data-a-0", "deletionTimestamp": "2026-01-01T00:00:00Z" }),
+        ] {
+            assert_eq!(Volume::of(&serde_json::from_value(claim).unwrap()), None);
+        }
+    }
+}

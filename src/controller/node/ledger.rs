@@ -1,0 +1,134 @@
+//! Records on a validator's volume claim the generated quorum set that it votes with. Pure.
+
+use k8s_openapi::api::apps::v1::StatefulSet;
+use k8s_openapi::api::core::v1::PersistentVolumeClaim;
+use kube::ResourceExt as _;
+use serde_json::json;
+
+use super::write::Write;
+use crate::controller::model::quorum::MadeQuorum;
+use crate::controller::model::volumes::LedgerRecord;
+use crate::crd::{Network, StellarNode};
+use crate::kubernetes::stored::{built_from, is_ours};
+use crate::labels;
+
+/// The write that brings the record up to date; `None` if it is, or while the validator does not vote with its present
+/// spec. A validator that votes with a hand-written set loses its record: the generated set is no longer its last one.
+pub(super) fn record(
+    node: &StellarNode,
+    spec_hash: &str,
+    set: &StatefulSet,
+    claim: &PersistentVolumeClaim,
+) -> Option<Write> {
+    if !is_ours(claim.labels()) || !votes_with(set, spec_hash) {
+        return None;
+    }
+    let record = match MadeQuorum::of(node) {
+        None => None,
+        Some(made) => Some(LedgerRecord {
+            network: Network::parse(&node.spec.network).short_hash().to_owned(),
+            list: node.spec.validator_config.as_ref()?.known_peers_config_map().to_owned(),
+            public_key: node.status.as_ref()?.peers.as_ref()?.public_key.clone()?,
+            quorum: made.present?,
+        }),
+    };
+    let text = record.map(|record| json!(record).to_string());
+    (claim.annotations().get(labels::LEDGER) != text.as_ref()).then(|| {
+        let metadata = json!({ "annotations": { labels::LEDGER: text } });
+        Write::metadata(metadata, labels::MANAGER_ROLLOUT, claim)
+    })
+}
+
+/// Whether the pod of a StatefulSet is Ready, and was built from this spec.
+fn votes_with(set: &StatefulSet, spec_hash: &str) -> bool {
+    let status = set.status.clone().unwrap_or_default();
+    built_from(set) == Some(spec_hash)
+        && status.observed_generation >= set.metadata.generation
+        && status.updated_replicas == Some(status.replicas)
+        && status.ready_replicas.is_some_and(|ready| ready > 0)
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use crate::controller::node::fixtures::{at_rest, changed, decided, node, told};
+    use crate::controller::node::stored::Stored;
+    use crate::controller::node::write::Change;
+    use crate::crd::StellarNode;
+    use crate::labels;
+
+    const KEY: &str = "GDKXE2OZMJIPOSLNA6N6F2BVCI3O777I2OOC4BV7VOYUEHYX7RTRYA7Y";
+
+    fn generated(changes: &Value) -> StellarNode {
+        let quorum = json!({ "since": "2026-01-01T00:00:00Z", "thresholdPercent": 67, "validators": [KEY] });
+        let mut all = json!({
+            "spec": { "network": "Ours ; 2026", "validatorConfig": { "quorum": { "from": "Group" } } },
+            "status": { "peers": { "publicKey": KEY, "quorum": quorum } },
+        });
+        json_patch::merge(&mut all, changes);
+        let mut node = node(&all);
+        node.fill_made_quorum();
+        node
+    }
+
+    fn voting(node: &StellarNode) -> Stored {
+        let mut stored = at_rest(node);
+        changed(&mut stored.stateful_set, &json!({ "status": { "updatedReplicas": 1 } }));
+        stored
+    }
+
+    /// The annotation that a reconcile writes.
+    fn recorded(node: &StellarNode, stored: &Stored) -> Option<Value> {
+        decided(node, stored)
+            .writes
+            .iter()
+            .find_map(|write| match &write.change {
+                Change::Metadata(patch, _) => patch["metadata"]["annotations"].get(labels::LEDGER).cloned(),
+                Change::Apply(..) | Change::Delete(_) => None,
+            })
+    }
+
+    #[test]
+    fn the_set_is_recorded_once_and_removed_when_a_written_set_votes() {
+        let validator = generated(&json!({}));
+        let mut stored = voting(&validator);
+        let record = recorded(&validator, &stored).unwrap();
+        assert!(record.as_str().unwrap().contains(KEY), "{record}");
+        let annotated = json!({ "metadata": { "annotations": { labels::LEDGER: record } } });
+        changed(&mut stored.claim, &annotated);
+        assert_eq!(recorded(&validator, &stored), None);
+
+        let written = node(&json!({}));
+        let mut stored = voting(&written);
+        assert_eq!(recorded(&written, &stored), None);
+        changed(&mut stored.claim, &annotated);
+        assert_eq!(recorded(&written, &stored), Some(Value::Null));
+    }
+
+    #[test]
+    fn a_set_that_has_not_voted_is_not_recorded() {
+        let validator = generated(&json!({}));
+        for change in [
+            json!({ "status": { "readyReplicas": 0 } }),
+            json!({ "status": { "updatedReplicas": 0 } }),
+            json!({ "metadata": { "generation": 2 }, "status": { "observedGeneration": 1 } }),
+            json!({ "spec": { "template": { "metadata": { "annotations": { labels::SPEC_HASH: "older" } } } } }),
+        ] {
+            let mut stored = voting(&validator);
+            changed(&mut stored.stateful_set, &change);
+            assert_eq!(recorded(&validator, &stored), None, "{change}");
+        }
+    }
+
+    #[test]
+    fn a_suspended_validator_stops_when_discovery_releases_it() {
+        let stored = at_rest(&generated(&json!({})));
+        for (joined, writes) in [("True", &[][..]), ("False", &["StatefulSet to 0"])] {
+            let conditions = json!([{ "type": "Joined", "status": joined }]);
+            let suspended =
+                generated(&json!({ "spec": { "suspended": true }, "status": { "conditions": conditions } }));
+            assert_eq!(told(&decided(&suspended, &stored)).0, writes, "Joined is {joined}");
+        }
+    }
+}

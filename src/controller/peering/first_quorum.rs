@@ -1,0 +1,190 @@
+//! The quorum set of a group whose StellarNodes have none. Pure.
+//!
+//! The network may be older than its StellarNodes: a restore, or a deletion that kept the volumes, drops the status. A
+//! new set of whoever came first would continue from an older ledger, or begin another one. So the set on the volumes
+//! goes on, and no first set is made while something of an earlier network is not accounted for.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use jiff::Timestamp;
+
+use super::approval;
+use super::groups::Group;
+use super::tally::{set_of, stays};
+use crate::controller::model::options::Options;
+use crate::controller::model::quorum::MOST_VALIDATORS;
+use crate::controller::model::snapshot::{Snapshot, Validator};
+use crate::controller::model::times::{is_credible, later};
+use crate::controller::model::volumes::{LedgerRecord, Volume, Volumes};
+use crate::core_config::QuorumSet;
+use crate::labels;
+
+/// The public keys of a set, and its percentage.
+pub(super) type First<'a> = (BTreeSet<&'a str>, u8);
+
+/// The namespaces whose volumes a decision needs.
+pub(crate) fn namespaces(snapshot: &Snapshot) -> BTreeSet<&str> {
+    let waiting = snapshot.validators.iter().filter(|one| waits(one) && stays(one));
+    // A pod that has reported its key has a claim.
+    let reported = waiting.filter(|one| one.public_key.is_some());
+    reported.map(|one| one.id.namespace.as_str()).collect()
+}
+
+/// When the first set of a group can be made, if it only waits for a time.
+pub(crate) fn wake(snapshot: &Snapshot, options: &Options) -> Option<Timestamp> {
+    let waiting = snapshot.validators.iter().filter(|one| waits(one));
+    let new = waiting.filter(|one| is_new(one, snapshot, options));
+    new.map(|one| later(one.created, options.quiet)).max()
+}
+
+fn waits(validator: &Validator) -> bool {
+    validator.made_quorum.is_some() && set_of(validator).is_none()
+}
+
+/// Whether a validator was created a short time ago: others may follow.
+fn is_new(validator: &Validator, snapshot: &Snapshot, options: &Options) -> bool {
+    is_credible(validator.created, snapshot.now) && later(validator.created, options.quiet) > snapshot.now
+}
+
+/// The set to begin with, or the reason why there is none yet. `staying` are the validators of the group that should
+/// run, and `percent` is what their specs ask for.
+pub(super) fn of_group<'a>(
+    snapshot: &Snapshot,
+    options: &Options,
+    volumes: &'a Volumes,
+    group: &Group<'a>,
+    staying: &[&'a Validator],
+    percent: u8,
+) -> Result<First<'a>, String> {
+    let members = members(staying);
+    if members.is_empty() {
+        return Err("all its validators are suspended".to_owned());
+    }
+    if let Some(unknown) = members.iter().find(|one| one.public_key.is_none()) {
+        return Err(format!("the public key of {} is not known yet", unknown.id));
+    }
+    if staying.iter().any(|one| is_new(one, snapshot, options)) {
+        return Err("more validators may follow within --quiet".to_owned());
+    }
+    if members.len() > MOST_VALIDATORS {
+        let count = members.len();
+        return Err(format!(
+            "it has {count} validators, and the operator makes sets of {MOST_VALIDATORS}"
+        ));
+    }
+    let volumes = volumes.of(&group.id.namespace);
+    let volumes = volumes.ok_or("the volume claims of its namespace are not read yet")?;
+    let kept = kept(snapshot, group, volumes);
+    let votes = members.iter().any(|one| one.is_voting());
+    let records = kept.iter().filter_map(|volume| volume.record);
+    // Validators that vote know more than any volume.
+    let recorded = records
+        .map(|record| &record.quorum)
+        .max_by_key(|set| set.since.0)
+        .filter(|_| !votes);
+    let (first, risk) = if let Some(set) = recorded {
+        let first = (
+            set.validators.iter().map(String::as_str).collect(),
+            set.threshold_percent,
+        );
+        let risk = new_genesis(&first, &kept);
+        (first, risk)
+    } else {
+        let first = (
+            members.iter().filter_map(|one| one.public_key.as_deref()).collect(),
+            percent,
+        );
+        let risk =
+            unaccounted(snapshot, group, &members, &kept).or_else(|| new_genesis(&first, &kept).filter(|_| !votes));
+        (first, risk)
+    };
+    if let Some(risk) = risk {
+        approval::require(staying, &(&first, &risk))
+            .map_err(|command| format!("{risk}. To start all the same: {command}"))?;
+    }
+    Ok(first)
+}
+
+/// Where a network runs already, the first set has the validators that belong to it. Others join it in steps.
+fn members<'a>(staying: &[&'a Validator]) -> Vec<&'a Validator> {
+    let has_voted = |one: &&Validator| {
+        let record = one.workload.as_ref().and_then(|workload| workload.member.as_ref());
+        one.is_voting() || record.is_some_and(|record| !record.never_voted)
+    };
+    let running: Vec<&Validator> = staying.iter().copied().filter(has_voted).collect();
+    if running.is_empty() { staying.to_vec() } else { running }
+}
+
+/// A volume that may hold the ledger of a group.
+struct Kept<'a> {
+    /// The name of its validator.
+    node: &'a str,
+    /// The key with which it voted, or else that of its validator now.
+    public_key: Option<&'a str>,
+    record: Option<&'a LedgerRecord>,
+}
+
+/// The volumes whose record names this group, and those without a record that Kubernetes did not make for a present
+/// StellarNode. A volume that cannot tell is not an empty one.
+fn kept<'a>(snapshot: &Snapshot, group: &Group<'a>, volumes: &'a [Volume]) -> Vec<Kept<'a>> {
+    let own: BTreeMap<&str, &'a Validator> = group
+        .validators
+        .iter()
+        .map(|one| (one.id.name.as_str(), *one))
+        .collect();
+    let all = snapshot.validators.iter().map(|one| &one.id);
+    let all = all.filter(|id| id.namespace == group.id.namespace);
+    let in_use: BTreeSet<&str> = all.map(|id| id.name.as_str()).collect();
+    let kept = volumes.iter().filter_map(|volume| {
+        let owner = own.get(volume.node.as_str()).copied();
+        let record = volume.record.as_ref();
+        let is_kept = match (record, owner) {
+            (Some(record), _) => {
+                record.network == group.network.short_hash() && (owner.is_some() || record.list == group.id.name)
+            }
+            (None, Some(owner)) => volume.created < owner.created,
+            (None, None) => volume.is_labelled && !in_use.contains(volume.node.as_str()),
+        };
+        is_kept.then(|| Kept {
+            node: &volume.node,
+            public_key: record
+                .map(|record| record.public_key.as_str())
+                .or_else(|| owner?.public_key.as_deref()),
+            record,
+        })
+    });
+    kept.collect()
+}
+
+/// What is left of an earlier network, and would not be in a set of `members`.
+fn unaccounted(snapshot: &Snapshot, group: &Group<'_>, members: &[&Validator], kept: &[Kept<'_>]) -> Option<String> {
+    let mut without_node = snapshot.keys_without_node.iter();
+    if let Some((_, key)) = without_node.find(|(namespace, _)| *namespace == group.id.namespace) {
+        return Some(format!(
+            "the validator {key} runs without a StellarNode, and a set without it could fork the network: create its \
+             StellarNode, or delete its pod"
+        ));
+    }
+    let is_member = |volume: &&Kept<'_>| members.iter().any(|one| one.id.name == volume.node);
+    let node = kept.iter().find(|volume| !is_member(volume))?.node;
+    Some(format!(
+        "the claim {} may hold a ledger of this network, and a set without its validator could fork it: create or resume \
+         the StellarNode {node}",
+        labels::pod_claim_name(node)
+    ))
+}
+
+/// The risk that validators on empty volumes are a quorum, and begin a new ledger beside the kept one.
+fn new_genesis((keys, percent): &First<'_>, kept: &[Kept<'_>]) -> Option<String> {
+    let with_ledger: BTreeSet<&str> = kept.iter().filter_map(|volume| volume.public_key).collect();
+    let empty = keys.difference(&with_ledger).count();
+    let node = kept.first()?.node;
+    (empty >= QuorumSet::threshold(keys.len(), (*percent).into())).then(|| {
+        format!(
+            "the claim {} may hold a ledger of this network, and {empty} of its {} validators have no such volume. They \
+             would begin a new ledger: restore their volumes",
+            labels::pod_claim_name(node),
+            keys.len()
+        )
+    })
+}

@@ -1,0 +1,115 @@
+//! Suspended validators that a generated quorum set cannot spare. They leave the set first, and stop last. Pure.
+//!
+//! The other order halts the network for good. Each stellar-core restores its vote for the open ledger at its start, and
+//! that vote names the old set, so a smaller set does not end a halt.
+
+use std::borrow::Cow;
+use std::collections::BTreeMap;
+
+use super::tally::{is_in, is_quorum, newest, runs_with, set_of, stays};
+use crate::controller::model::snapshot::{Snapshot, Validator};
+use crate::crd::QuorumStatus;
+use crate::peers::NodeId;
+
+/// The suspended validators that must keep running.
+#[derive(Debug, Default)]
+pub(crate) struct Leavers(BTreeMap<NodeId, Stage>);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Stage {
+    /// The present set has it.
+    InTheSet,
+    /// Only the set before has it, with which some still run.
+    Removed,
+}
+
+impl Leavers {
+    pub(crate) fn of(snapshot: &Snapshot) -> Self {
+        let mut groups: BTreeMap<_, Vec<&Validator>> = BTreeMap::new();
+        for one in snapshot.validators.iter().filter(|one| could_leave(one)) {
+            groups.entry((&one.list, &one.network)).or_default();
+        }
+        if groups.is_empty() {
+            return Self::default();
+        }
+        for one in &snapshot.validators {
+            if let Some(group) = groups.get_mut(&(&one.list, &one.network)) {
+                group.push(one);
+            }
+        }
+        Self(groups.values().flat_map(|group| of_group(snapshot, group)).collect())
+    }
+
+    /// The snapshot in which the leavers are not suspended yet: they stay on the list, and count for the slots.
+    pub(crate) fn still_running_in<'a>(&self, snapshot: &'a Snapshot) -> Cow<'a, Snapshot> {
+        if self.0.is_empty() {
+            return Cow::Borrowed(snapshot);
+        }
+        let mut snapshot = snapshot.clone();
+        for leaver in snapshot.validators.iter_mut().filter(|one| self.contains(&one.id)) {
+            leaver.suspended = false;
+        }
+        Cow::Owned(snapshot)
+    }
+
+    pub(crate) fn contains(&self, node: &NodeId) -> bool {
+        self.0.contains_key(node)
+    }
+
+    /// Whether a leaver only waits to be stopped, so that no restart would help it.
+    pub(crate) fn has_left_the_set(&self, node: &NodeId) -> bool {
+        self.0.get(node) == Some(&Stage::Removed)
+    }
+}
+
+/// What the status of a leaver says.
+pub(crate) fn why_it_runs(leaver: &Validator) -> String {
+    let NodeId { namespace, name } = &leaver.id;
+    format!(
+        "it is suspended, and runs until the others vote with a quorum set without it. To stop it now, which can halt the \
+         network: kubectl scale statefulset {name} --namespace {namespace} --replicas=0"
+    )
+}
+
+/// Whether a suspended validator still runs as a member of its own set. A release clears its member record, and so is
+/// final. A pod that cannot run helps nobody.
+fn could_leave(validator: &Validator) -> bool {
+    let is_member = || {
+        let workload = validator.workload.as_ref();
+        workload.is_some_and(|workload| workload.ours && workload.replicas > 0 && workload.member.is_some())
+    };
+    validator.suspended
+        && !validator.deleting
+        && is_member()
+        && set_of(validator).is_some_and(|own| is_in(validator, own))
+        && validator.blocked().is_none_or(|blocked| blocked.passes)
+}
+
+fn of_group(snapshot: &Snapshot, group: &[&Validator]) -> Vec<(NodeId, Stage)> {
+    let Some(set) = newest(group).filter(|_| group.iter().any(|one| stays(one))) else {
+        return Vec::new();
+    };
+    let of_set = || group.iter().filter(|one| is_in(one, set));
+    let is_rolled_out = of_set().all(|one| runs_with(one, set));
+    let votes = is_quorum(group, set, Validator::is_voting);
+    let is_needed_now = votes && !is_quorum(group, set, |one| stays(one) && one.is_voting());
+    // A restart halts a network without a validator to spare, and then nobody is Ready. That halt ends by itself.
+    let restarts = !is_rolled_out || has_slot(snapshot, group, set);
+    let is_needed_again = restarts && !is_quorum(group, set, stays);
+    // The set before may have a higher threshold, and nothing records it.
+    let has_older_set = of_set().any(|one| one.pod.as_ref().is_some_and(|pod| pod.has_older_quorum_set));
+    let stage = |leaver: &Validator| match is_in(leaver, set) {
+        true => (is_needed_now || is_needed_again || (has_older_set && leaver.is_voting())).then_some(Stage::InTheSet),
+        false => (!is_rolled_out || !votes).then_some(Stage::Removed),
+    };
+    let leavers = group.iter().filter(|one| could_leave(one));
+    leavers.filter_map(|one| Some((one.id.clone(), stage(one)?))).collect()
+}
+
+/// Whether a validator of the set holds a slot.
+fn has_slot(snapshot: &Snapshot, group: &[&Validator], set: &QuorumStatus) -> bool {
+    group.iter().filter(|one| is_in(one, set)).any(|one| {
+        let lease = snapshot.slots.get(one.network.short_hash());
+        lease.is_some_and(|lease| lease.slots.iter().any(|slot| slot.uid == one.uid))
+    })
+}
