@@ -24,6 +24,9 @@ use crate::commands::restart::{RestartArgs, RestartError};
 use crate::run::{self, OperatorArgs, OperatorError};
 use crate::util::telemetry::{self, LogFormat};
 
+#[doc(hidden)]
+pub use crate::aliases::cli::*;
+
 /// Connects Stellar validators on Kubernetes.
 #[derive(Debug, Parser)]
 #[command(name = "stellar-operator", version = env!("STELLAR_OPERATOR_VERSION"))]

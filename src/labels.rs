@@ -4,6 +4,9 @@
 
 #![warn(missing_docs)]
 
+#[doc(hidden)]
+pub use crate::aliases::labels::*;
+
 /// Longest DNS label, label value, and label name without its prefix (RFC 1123; "Labels and Selectors").
 pub const LABEL_LIMIT: usize = 63;
 /// API group of the StellarNode resource.

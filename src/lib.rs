@@ -30,6 +30,7 @@
 //! (pure) → *apply* (server-side apply) → *report* (status, Events). Code that decides takes no client.
 
 pub mod admission;
+mod aliases;
 pub mod cli;
 pub mod commands;
 pub mod controller;
@@ -44,6 +45,9 @@ pub mod run;
 pub mod tls;
 pub mod util;
 pub mod webhook;
+
+#[doc(hidden)]
+pub use crate::aliases::root::*;
 
 /// The git revision that this program was built from; empty where it is not known, as in a debug build.
 pub const REVISION: &str = env!("STELLAR_OPERATOR_REVISION");

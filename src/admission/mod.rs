@@ -34,3 +34,6 @@ mod update_tests;
 mod validate_tests;
 #[cfg(test)]
 mod wire_tests;
+
+#[doc(hidden)]
+pub use crate::aliases::admission::*;

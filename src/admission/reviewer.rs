@@ -5,9 +5,12 @@ use std::sync::Arc;
 
 use super::context::Context;
 use super::decide::{decide_mutate, decide_validate, is_known};
-use crate::webhook::reviewer::{Answer, Facts, Reviewer};
 use crate::webhook::wire::response::Response;
 use crate::webhook::wire::review::{self, BadReview, Review};
+
+// These are public under their old paths. They cannot be in `aliases`, because a private import here would hide them.
+#[doc(hidden)]
+pub use crate::webhook::reviewer::{Answer, Facts, Reviewer};
 
 /// Decides reviews by the rules of this program.
 #[derive(Clone)]

@@ -52,6 +52,9 @@ pub use run::run_controller;
 
 use crate::metrics::Metrics;
 
+#[doc(hidden)]
+pub use crate::aliases::controller::*;
+
 /// Image of the init container and the sidecar, unless another is named.
 pub const DEFAULT_OPERATOR_IMAGE: &str = concat!("stellar-operator:", env!("CARGO_PKG_VERSION"));
 

@@ -61,6 +61,9 @@ pub use version::{Keys, release};
 use crate::crd::Network;
 use crate::peers::PeerList;
 
+#[doc(hidden)]
+pub use crate::aliases::core_config::*;
+
 /// The network of a base config, as its passphrase.
 pub(crate) fn network_of(base: &str) -> Option<String> {
     let base = document::parse("the base config", base).ok()?;

@@ -15,6 +15,9 @@ use crate::kubernetes::api::{ApiError, deadline, merge};
 use crate::kubernetes::changes::Changes;
 use crate::labels;
 
+#[doc(hidden)]
+pub use crate::aliases::tls_ca_bundle::*;
+
 /// State of both configurations.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct BundleState {

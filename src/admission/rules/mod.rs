@@ -21,3 +21,6 @@ pub(crate) mod stellar_node;
 pub(crate) mod storage;
 pub(crate) mod url;
 pub(crate) mod workload;
+
+#[doc(hidden)]
+pub use crate::aliases::admission_rules::*;

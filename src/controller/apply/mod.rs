@@ -12,6 +12,9 @@ use crate::kubernetes::api::ApiError;
 pub(super) use objects::{apply_object, apply_object_with, ensure};
 pub use status::{StatusPatcher, WrittenStatus, recorder};
 
+#[doc(hidden)]
+pub use crate::aliases::controller_apply::*;
+
 /// Why something was not written.
 #[derive(Debug, thiserror::Error)]
 pub enum ApplyError {

@@ -40,6 +40,9 @@ use execute::Execution;
 pub use execute::Executor;
 use probing::Target;
 
+#[doc(hidden)]
+pub use crate::aliases::controller_discovery::*;
+
 /// Runs the loop. Returns only after a panic in one of its tasks; the caller then restarts all of them.
 pub async fn run(executor: Executor) {
     let (events, reporting) = executor.events();

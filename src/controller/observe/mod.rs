@@ -35,6 +35,9 @@ pub(crate) mod volumes;
 pub(crate) mod watches;
 pub(crate) mod witness;
 
+#[doc(hidden)]
+pub use crate::aliases::controller_observe::*;
+
 /// The API of one kind in a part of the scope.
 pub fn api_of<K>(part: &ScopePart, client: &Client) -> Api<K>
 where

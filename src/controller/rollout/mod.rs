@@ -22,3 +22,6 @@ pub mod slots;
 mod slots_tests;
 pub(crate) mod unavailable;
 pub(crate) mod wait;
+
+#[doc(hidden)]
+pub use crate::aliases::controller_rollout::*;
