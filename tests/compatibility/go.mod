@@ -1,0 +1,3 @@
+module compatibility
+
+go 1.26.0
