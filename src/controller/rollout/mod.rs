@@ -1,5 +1,5 @@
 //! Restarts: [`needs`] finds the validators that need one, [`slots`] decides which may go down now, and the result is a
-//! [`plan`]. Pure.
+//! [`mod@plan`]. Pure.
 //!
 //! `guard` holds back what the `quorums` of the others cannot spare, `progress` tracks a slot in use, `unavailable`
 //! finds the validators that do not vote or are about to go down, and `wait` names what a restart waits for.
