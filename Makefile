@@ -113,7 +113,7 @@ one: ## Run just the tests whose name contains T on a control plane of their own
 
 compatibility: ## Flags, fields, reasons, metrics and the Rust API, compared with those of each release
 	@$(BUILD)
-	@tests/compatibility/run
+	@tests/compatibility/run || [ $$? = 77 ]
 
 packaging: ## The content of the image, and the files of a release
 	$(TEST) --test image
