@@ -5,7 +5,7 @@ use crate::{files, read};
 #[test]
 fn each_make_target_of_the_documentation_exists() {
     let makefile = read("Makefile");
-    let target = regex::Regex::new(r"(?m)(?:^|`)make ([a-z-]+)").expect("a pattern");
+    let target = regex::Regex::new(r"(?m)(?:^|`)make ([a-z0-9-]+)").expect("a pattern");
     let pages = files("docs").into_iter().filter(|file| file.ends_with(".md"));
     let mut found = 0;
     for page in pages.chain(["README.md", "CONTRIBUTING.md"].map(str::to_owned)) {
