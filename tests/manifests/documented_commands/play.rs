@@ -19,6 +19,8 @@ impl Play {
         for name in ["KUBECONFIG", "KUBECACHEDIR", "CLUSTER_AUDIT", "MAKEFLAGS", "MAKELEVEL"] {
             shell.env_remove(name);
         }
+        // Cargo gives tests what build.rs set. With it, build.rs would run again and the crate would be compiled twice.
+        shell.env_remove("STELLAR_OPERATOR_REVISION");
         // The build script of ring reads these: with them cargo would build it, and everything on top of it, again.
         let of_cargo =
             |name: &String| name == "OUT_DIR" || name.starts_with("CARGO_PKG_") || name.starts_with("CARGO_MANIFEST_");
