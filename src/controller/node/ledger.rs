@@ -20,7 +20,14 @@ pub(super) fn record(
     set: &StatefulSet,
     claim: &PersistentVolumeClaim,
 ) -> Option<Write> {
-    if !is_ours(claim.labels()) || !votes_with(set, spec_hash) {
+    // The reconcile restores what `storage.annotations` sets: the two writes would undo each other without end.
+    let given = node
+        .spec
+        .storage
+        .as_ref()
+        .and_then(|storage| storage.annotations.as_ref());
+    let is_given = given.is_some_and(|given| given.contains_key(labels::LEDGER));
+    if is_given || !is_ours(claim.labels()) || !votes_with(set, spec_hash) {
         return None;
     }
     let record = match MadeQuorum::of(node) {
@@ -104,6 +111,14 @@ mod tests {
         assert_eq!(recorded(&written, &stored), None);
         changed(&mut stored.claim, &annotated);
         assert_eq!(recorded(&written, &stored), Some(Value::Null));
+    }
+
+    #[test]
+    fn an_annotation_that_the_spec_sets_is_not_overwritten() {
+        let storage = json!({ "spec": { "storage": { "annotations": { labels::LEDGER: "mine" } } } });
+        for validator in [generated(&storage), node(&storage)] {
+            assert_eq!(told(&decided(&validator, &voting(&validator))).0, [] as [&str; 0]);
+        }
     }
 
     #[test]
