@@ -1876,6 +1876,7 @@ rules:
   - get
   - list
   - watch
+  - patch
   - delete
 - apiGroups:
   - ""

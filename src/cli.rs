@@ -12,6 +12,7 @@ use std::process::ExitCode;
 use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 use clap_complete::Shell;
 
+use crate::commands::await_ledger::AwaitLedger;
 use crate::commands::check::{CheckArgs, CheckError};
 use crate::commands::config::{ShowConfig, ShowError};
 use crate::commands::crd::{CrdArgs, CrdError};
@@ -19,10 +20,13 @@ use crate::commands::health::{Health, HealthError};
 use crate::commands::history::{History, HistoryError};
 use crate::commands::peers::{PeersArgs, PeersCommandError};
 use crate::commands::probe::ProbeArgs;
+use crate::commands::recover::RecoverArgs;
 use crate::commands::render_config::{RenderConfig, RenderError};
 use crate::commands::restart::{RestartArgs, RestartError};
 use crate::run::{self, OperatorArgs, OperatorError};
+use crate::util::error_chain::on_one_line;
 use crate::util::telemetry::{self, LogFormat};
+use crate::util::text::plain;
 
 #[doc(hidden)]
 pub use crate::aliases::cli::*;
@@ -54,6 +58,13 @@ enum Command {
     ///
     /// It changes the annotation stellar.org/restart of their StellarNodes, and does not wait for the operator.
     Restart(RestartArgs),
+    /// Bring a halted private network back from the newest ledger on its volumes
+    ///
+    /// It serves groups with `quorum: { from: Group }`. The operator stops the validators and reads their volumes; the
+    /// command shows each ledger and the plan, and asks before anything starts.
+    /// It copies and deletes no data, changes nothing while the network votes, and can be repeated.
+    /// Exit code: 0 once the network votes, or else 1.
+    Recover(RecoverArgs),
     /// Ask whether a stellar-core listens at an address, whose, and on which network
     ///
     /// It connects as a peer does, with a fresh key. Exit code: 0 if each address has a stellar-core of the network, or
@@ -89,6 +100,8 @@ enum Command {
     },
     /// Write a validator's stellar-core.cfg from base config, seed and peers; runs in its pod.
     RenderConfig(RenderConfig),
+    /// Hold a validator until the ledger on its volume was compared with those of its network; runs in its pod.
+    AwaitLedger(AwaitLedger),
     /// Report over HTTP whether the stellar-core in the same pod takes part in consensus, and tell it of new peers.
     Health(Health),
     /// Serve a history archive over HTTP, read-only, to the other members of a validator's group.
@@ -137,6 +150,14 @@ const PEERS_PLUGIN: &str = "kubectl-stellar_peers";
 /// What the user of the latter types.
 const PEERS_USAGE: &str = "kubectl stellar-peers";
 
+/// Prints an error for which [`CliError`] has no variant: other programs may match all of them.
+fn printed(result: Result<ExitCode, impl std::error::Error + 'static>) -> ExitCode {
+    result.unwrap_or_else(|error| {
+        eprintln!("stellar-operator: {}", plain(&on_one_line(&error)));
+        ExitCode::FAILURE
+    })
+}
+
 impl Cli {
     /// Parses a command line. Fails if the arguments are invalid, or ask for help. The error prints the message or the
     /// help.
@@ -184,6 +205,8 @@ impl Cli {
                 args.run(&mut std::io::stdout().lock()).await?;
                 Ok(ExitCode::SUCCESS)
             }
+            Command::Recover(args) => Ok(printed(Box::pin(args.run(&mut std::io::stdout())).await)),
+            Command::AwaitLedger(command) => Ok(printed(command.run().await)),
             Command::Probe(args) => Ok(args.run(&mut std::io::stdout().lock()).await?),
             Command::Check(args) => Ok(args.run(&mut std::io::stdout().lock(), &mut std::io::stderr().lock())?),
             Command::Config(command) => {

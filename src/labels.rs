@@ -81,15 +81,31 @@ pub const JOINED_LISTS: &str = "stellar.org/joined-lists";
 pub const SETTINGS: &str = "stellar.org/operator-settings";
 /// Annotation of a validator's volume claim: the network that its ledger belongs to, see `LedgerRecord`.
 pub(crate) const LEDGER: &str = "stellar.org/ledger";
+/// Annotation of a validator's pod template: the name that the marker on its volume must have, see `Marker`.
+pub(crate) const VOLUME: &str = "stellar.org/volume";
+/// Annotation of a validator's pod: lets it start, see `Order`.
+pub(crate) const START: &str = "stellar.org/start";
+/// Annotation of a validator's pod: the validators that start with it, in the format of [`PEERS_JSON`].
+pub(crate) const START_PEERS: &str = "stellar.org/start-peers";
+/// Annotation of a validator's pod: changes until the kubelet has passed [`START`] on.
+pub(crate) const START_REMINDER: &str = "stellar.org/start-reminder";
+/// Annotation of a StellarNode: asks to compare the volumes of its halted network. The value is the uid of the pod to
+/// stop for that, or any new text while it is suspended.
+pub(crate) const RECOVER: &str = "stellar.org/recover";
 /// The annotations of the operator that a person may set on a StellarNode or a StatefulSet.
 pub const USER_ANNOTATIONS: [&str; 4] = [PEER_PORT, APPROVE_RESTART, PAUSE_RESTARTS, RESTART];
 
-/// All annotations of the operator.
+/// The annotations of discovery and restarts.
 #[rustfmt::skip]
 pub const ANNOTATIONS: [&str; 17] = [
     PEER_PORT, APPROVE_RESTART, PAUSE_RESTARTS, RESTARTS, SPEC_HASH, MEMBER, LOADED_PEERS, LAST_RESTART, SLOT_GIVEN_BACK, SLOTS,
     SLOTS_SERVED, JOINED_LISTS, SETTINGS, RESTART, DRIFTED, DIALS_PEERS, QUORUM_SET,
 ];
+
+/// Whether the operator decides by this annotation.
+pub(crate) fn is_annotation(name: &str) -> bool {
+    ANNOTATIONS.contains(&name) || [VOLUME, START, RECOVER].contains(&name)
+}
 
 /// Annotations with which Argo CD ("Sync Options") and Flux ("Kustomization", `prune`) keep an object that is no longer
 /// in the repository, or whose application is deleted.
@@ -143,6 +159,10 @@ pub const CORE_CONTAINER: &str = "stellar-core";
 pub const RENDER_CONTAINER: &str = "render-config";
 /// Name of the init container that creates the database.
 pub const NEW_DB_CONTAINER: &str = "new-db";
+/// Name of the init container that holds a validator until its volume was compared with the others.
+pub(crate) const AWAIT_CONTAINER: &str = "await-ledger";
+/// Name of the volume with the annotations [`START`] and [`START_PEERS`].
+pub(crate) const START_VOLUME: &str = "ledger-order";
 /// Name of the init container that initialises the validator's own history archives.
 pub const NEW_HIST_CONTAINER: &str = "new-hist";
 /// Name of the native sidecar that serves the archive on the validator's volume, and of its port.
@@ -195,6 +215,8 @@ pub const MANAGER_ROLLOUT: &str = "stellar-operator-rollout";
 pub const MANAGER_PEERS_STATUS: &str = "stellar-operator-peers-status";
 /// Field manager of the controller's part of a StellarNode's status.
 pub const MANAGER_NODE_STATUS: &str = "stellar-operator-node-status";
+/// Field manager of the condition `Ledger`.
+pub(crate) const MANAGER_LEDGER_STATUS: &str = "stellar-operator-ledger-status";
 /// Field manager of the leader's Lease.
 pub const MANAGER_LEADER: &str = "stellar-operator-leader";
 /// The leader's Lease, in the operator's namespace.

@@ -20,6 +20,7 @@
 //! | [`overlay`] | what stellar-cores say to each other first: who answers at an address |
 //! | [`core_config`] | `stellar-core.cfg`: stellar-core's rules, and how the file is rendered |
 //! | [`metrics`] | what is counted, for Prometheus; `/healthz` and `/readyz` |
+//! | `ledger` | what a pod and the operator tell each other about the ledger on its volume |
 //! | [`peers`] | the list of known peers, views of it, and what a pod reports to have loaded |
 //! | [`crd`] | the StellarNode API: types and schema |
 //! | [`kubernetes`] | calls, names, quantities, and what stored objects say |
@@ -38,6 +39,7 @@ pub mod core_config;
 pub mod crd;
 pub mod kubernetes;
 pub mod labels;
+mod ledger;
 pub mod metrics;
 pub mod overlay;
 pub mod peers;

@@ -22,10 +22,11 @@ rules:
   - apiGroups: [apps]
     resources: [controllerrevisions]
     verbs: [get]
-  # Deleted only if it is not Ready and Kubernetes does not replace it, in that validator's slot.
+  # Patched with the annotation that lets a waiting validator start. Deleted only if it is not Ready and Kubernetes does
+  # not replace it.
   - apiGroups: [""]
     resources: [pods]
-    verbs: [get, list, watch, delete]
+    verbs: [get, list, watch, patch, delete]
   - apiGroups: [""]
     resources: [services]
     verbs: [get, list, watch, create, patch]

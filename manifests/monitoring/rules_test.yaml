@@ -43,6 +43,7 @@ tests:
       - { alertname: StellarValidatorDoesNotVote, eval_time: 170m, exp_alerts: [] }
       - { alertname: StellarValidatorNotJoined, eval_time: 170m, exp_alerts: [] }
       - { alertname: StellarPodBlocked, eval_time: 170m, exp_alerts: [] }
+      - { alertname: StellarLedgerForked, eval_time: 170m, exp_alerts: [] }
       - { alertname: StellarNodeDegraded, eval_time: 170m, exp_alerts: [] }
       - { alertname: StellarApiNotReady, eval_time: 170m, exp_alerts: [] }
       - { alertname: StellarGroupNotConnected, eval_time: 170m, exp_alerts: [] }
@@ -348,6 +349,19 @@ tests:
               summary: "2 pods of s/p cannot run (ImagePullBackOff)."
               description: "The condition PodBlocked of the validator has the words of the scheduler or the kubelet."
               runbook_url: docs/operations.md#stellarpodblocked
+  - name: two validators hold different ledgers
+    interval: 1m
+    input_series:
+      - { series: 'stellar_operator_nodes{namespace="s", node_type="Validator", condition="Ledger", status="False", reason="Forked", pod="1"}', values: "2x20" }
+    alert_rule_test:
+      - alertname: StellarLedgerForked
+        eval_time: 5m
+        exp_alerts:
+          - exp_labels: { severity: critical, namespace: s }
+            exp_annotations:
+              summary: "Validators in s hold different ledgers."
+              description: "The condition Ledger of each names the other side. Keep all volumes."
+              runbook_url: docs/operations.md#stellarledgerforked
   - name: nodes are degraded, also while the leader changes
     interval: 1m
     input_series:

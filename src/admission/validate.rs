@@ -149,7 +149,7 @@ pub(super) fn unknown_annotations<'a>(
     let is_new = move |name: &str| old.is_none_or(|old| old["metadata"]["annotations"].get(name).is_none());
     let unknown = object["metadata"]["annotations"]
         .names()
-        .filter(move |name| name.starts_with(&prefix) && !labels::ANNOTATIONS.contains(name) && is_new(name));
+        .filter(move |name| name.starts_with(&prefix) && !labels::is_annotation(name) && is_new(name));
     unknown.map(|name| {
         let nearest = labels::USER_ANNOTATIONS
             .iter()

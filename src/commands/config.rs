@@ -11,7 +11,7 @@ use kube::{Api, Client, ResourceExt as _};
 use serde::de::DeserializeOwned;
 use stellar_strkey::ed25519::PublicKey;
 
-use crate::core_config::render::{Database, Sources, preview};
+use crate::core_config::render::{Database, Members, Sources, preview_with};
 use crate::core_config::{ConfigError, GroupArchives, Keys, base_config, foreign, network_of, pod_paths, publishes};
 use crate::crd::{KeySource, Network, Publish, SecretKeyRef, StellarNode, ValidatorConfig};
 use crate::kubernetes::api::{ApiError, deadline};
@@ -78,7 +78,8 @@ impl ShowConfig {
 impl StoredObjects {
     async fn read(client: Client, id: NodeId, cluster_domain: String) -> Result<Self, ShowError> {
         let node: Option<StellarNode> = get(&client, &id, "the StellarNode of", &id.name).await?;
-        let node = node.ok_or_else(|| ShowError::NoNode(id.clone()))?;
+        let mut node = node.ok_or_else(|| ShowError::NoNode(id.clone()))?;
+        node.fill_made_quorum();
         let list = match &node.spec.validator_config {
             Some(config) => get(&client, &id, "the list of peers of", config.known_peers_config_map()).await?,
             None => None,
@@ -122,7 +123,7 @@ impl StoredObjects {
                 },
             ),
         };
-        let file = preview(&sources, public_key).map_err(refused)?;
+        let file = preview_with(&sources, Members::BySidecar, public_key).map_err(refused)?;
         Ok(format!("{}{file}", left_out(&self.id, config, public_key)))
     }
 

@@ -1,5 +1,6 @@
 //! The subcommands other than `run`.
 
+pub(crate) mod await_ledger;
 pub mod check;
 pub mod config;
 pub mod crd;
@@ -7,5 +8,6 @@ pub mod health;
 pub mod history;
 pub mod peers;
 pub mod probe;
+pub(crate) mod recover;
 pub mod render_config;
 pub mod restart;

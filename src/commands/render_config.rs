@@ -12,7 +12,7 @@ use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
-use crate::core_config::render::{Database, Sources, render};
+use crate::core_config::render::{Database, Members, Sources, render_with};
 use crate::core_config::{ConfigError, GroupArchives, Keys, Seed, foreign, network_of, pod_paths, quorum_set_of};
 use crate::crd::PeersAs;
 use crate::peers::{NodeId, PeerList, Report};
@@ -58,6 +58,9 @@ pub struct RenderConfig {
     /// The cluster domain of the other members' archives.
     #[arg(long, env = "CLUSTER_DOMAIN")]
     cluster_domain: Option<String>,
+    /// Read the other members' archives through the pod's `history` sidecar, as one archive.
+    #[arg(long, requires = "history_dir")]
+    peers_archive: bool,
     /// Report the validator's public key and stop with exit code 75: the quorum set of its group is not made yet.
     #[arg(long)]
     only_report_key: bool,
@@ -186,7 +189,11 @@ impl RenderConfig {
             keys: self.core_version.as_deref().map_or(Keys::Listed, Keys::of),
             archives: self.archives(),
         };
-        let config = render(&sources, &seed).map_err(|source| RenderError::Config {
+        let members = match self.peers_archive {
+            true => Members::BySidecar,
+            false => Members::Listed(&self.node, list),
+        };
+        let config = render_with(&sources, members, &seed).map_err(|source| RenderError::Config {
             node: self.node.clone(),
             source,
         })?;
@@ -302,7 +309,7 @@ fn read_database() -> Result<Option<String>, RenderError> {
     }
 }
 
-fn parse_peers_as(text: &str) -> Result<PeersAs, String> {
+pub(super) fn parse_peers_as(text: &str) -> Result<PeersAs, String> {
     match text {
         "Known" => Ok(PeersAs::Known),
         "Preferred" => Ok(PeersAs::Preferred),
@@ -311,7 +318,7 @@ fn parse_peers_as(text: &str) -> Result<PeersAs, String> {
 }
 
 /// Writes a file atomically, readable only by its owner.
-fn write_private(path: &Path, text: &str) -> io::Result<()> {
+pub(super) fn write_private(path: &Path, text: &str) -> io::Result<()> {
     let mut name = path.file_name().ok_or(io::ErrorKind::InvalidInput)?.to_owned();
     name.push(".new");
     let new = path.with_file_name(name);

@@ -12,6 +12,7 @@
 //! | `reconciler`, [`node`] | one StellarNode → its objects: a validator's, and those of Horizon and Stellar RPC |
 //! | [`peer_discovery`] | single questions to peer discovery, for other programs |
 //! | [`status`] | conditions, status and Events of a StellarNode |
+//! | `recovery` | which validator of a private network may start, and from which ledger. Pure |
 //! | [`rollout`] | who needs a restart, and who may go down now. Pure |
 //! | [`peering`] | who belongs together, and what their list says. Pure |
 //! | [`apply`] | writes that any part makes, each with a deadline and a precondition |
@@ -31,6 +32,7 @@ pub mod observe;
 pub mod peer_discovery;
 pub mod peering;
 pub(crate) mod reconciler;
+mod recovery;
 pub mod resources;
 pub mod rollout;
 mod run;

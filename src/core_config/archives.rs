@@ -11,6 +11,7 @@ use std::collections::BTreeSet;
 use toml::{Table, Value};
 
 use super::captive::history_archives;
+use super::pod_paths::PEERS_ARCHIVE_PATH;
 use super::problems::Problems;
 use super::{Keys, document, pod_paths};
 use crate::crd::{HistoryCommands, Network, Publish, ValidatorConfig};
@@ -24,7 +25,10 @@ const HISTORY: &str = "HISTORY";
 pub const VOLUME: &str = "volume";
 /// Name of the archive that `history.commands` writes.
 const COMMANDS: &str = "commands";
-/// Most archives of other members in a config: one that answers is enough, and stellar-core tries them one by one.
+/// Name of the archive that stands for those of all other members.
+const PEERS: &str = "peers";
+
+/// Most archives of single members in a config.
 const MOST_MEMBERS: usize = 16;
 /// `MAX_SLOTS_TO_REMEMBER` of a private network. Peers resend as many ledgers to a validator that was away, at most
 /// 100.
@@ -107,9 +111,19 @@ pub(super) fn of_settings(config: &ValidatorConfig, network: &Network) -> Table 
     }
 }
 
+/// How a validator reads the archives of the other members of its group.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Members<'a> {
+    /// By one archive on loopback, for which its `history` sidecar asks the present members.
+    BySidecar,
+    /// By one archive for each member of this list. stellar-core picks one at random for each attempt
+    /// (`GetRemoteFileWork`), and never learns of later members.
+    Listed(&'a NodeId, Option<&'a PeerList>),
+}
+
 /// Adds the archive on the validator's own volume, and those of other members of its group. An archive of the config
 /// with the same name takes precedence.
-pub(super) fn add_of_group(config: &mut Table, group: GroupArchives<'_>, node: &NodeId, list: Option<&PeerList>) {
+pub(super) fn add_of_group(config: &mut Table, group: GroupArchives<'_>, members: Members<'_>) {
     let taken: Vec<String> = named_by_validators(config).map(str::to_owned).collect();
     let Value::Table(archives) = config
         .entry(HISTORY.to_owned())
@@ -117,14 +131,30 @@ pub(super) fn add_of_group(config: &mut Table, group: GroupArchives<'_>, node: &
     else {
         return;
     };
-    let members = list.map(|list| others(list, node)).unwrap_or_default();
-    let members = members
-        .into_iter()
-        .filter_map(|member| of_member(member, node, group.cluster_domain));
+    let members: Vec<(String, Value)> = match members {
+        Members::BySidecar => {
+            let url = format!("http://127.0.0.1:{}{PEERS_ARCHIVE_PATH}", labels::HISTORY_PORT);
+            vec![(PEERS.to_owned(), in_cluster(&format!("-L {url}")))]
+        }
+        Members::Listed(node, list) => {
+            let others = list.into_iter().flat_map(|list| others(list, node));
+            others
+                .filter_map(|member| of_member(member, node, group.cluster_domain))
+                .collect()
+        }
+    };
     for (name, archive) in std::iter::once((VOLUME.to_owned(), on_volume(group.dir))).chain(members) {
         if !archives.contains_key(&name) && !taken.contains(&name) {
             archives.insert(name, archive);
         }
+    }
+}
+
+/// Replaces the read-only archives, from which stellar-core catches up, by that of one member.
+pub(super) fn read_only_from(config: &mut Table, member: &NodeId, port: u16, domain: &str) {
+    if let (Some(Value::Table(archives)), Some(host)) = (config.get_mut(HISTORY), host_of(member, domain)) {
+        archives.retain(|_, archive| archive.get("put").is_some());
+        archives.insert("newest".to_owned(), in_cluster(&format!("http://{host}:{port}")));
     }
 }
 
@@ -323,22 +353,27 @@ fn others<'a>(list: &'a PeerList, node: &'a NodeId) -> Vec<&'a PeerRecord> {
     after.into_iter().chain(before).take(MOST_MEMBERS).collect()
 }
 
-/// The archive of another member, at the stable name of its pod. The name is absolute, so a resolver tries no search
-/// domains.
+/// The stable name of a member's pod. It is absolute, so a resolver tries no search domains.
+pub(crate) fn host_of(NodeId { namespace, name }: &NodeId, domain: &str) -> Option<String> {
+    // Other accounts may also write the list, so only valid names become part of a command.
+    let is_valid = is_dns_label(namespace) && is_dns_label(name);
+    is_valid.then(|| format!("{}.svc.{domain}.", labels::pod_host(name, namespace)))
+}
+
+fn in_cluster(url: &str) -> Value {
+    let get = format!("curl -sf --connect-timeout 3 {WHILE_IT_PROGRESSES} {url}/{{0}} -o {{1}}");
+    archive(&[("get", get)])
+}
+
+/// The archive of another member.
 fn of_member(member: &PeerRecord, node: &NodeId, domain: &str) -> Option<(String, Value)> {
     let NodeId { namespace, name } = &member.node;
-    let port = member.history?;
-    // Other accounts may also write the list, so only valid names become part of a command.
-    if !is_dns_label(namespace) || !is_dns_label(name) {
-        return None;
-    }
-    let host = format!("{}.svc.{domain}.", labels::pod_host(name, namespace));
-    let get = format!("curl -sf --connect-timeout 3 {WHILE_IT_PROGRESSES} http://{host}:{port}/{{0}} -o {{1}}");
+    let url = format!("http://{}:{}", host_of(&member.node, domain)?, member.history?);
     let called = match *namespace == node.namespace {
         true => format!("peer-{name}"),
         false => format!("peer-{namespace}-{name}"),
     };
-    Some((called, archive(&[("get", get)])))
+    Some((called, in_cluster(&url)))
 }
 
 /// The archive on the volume of a validator's pod, for rules that run outside of the pod.

@@ -175,7 +175,7 @@ fn of_group(node: &NodeId, list: Option<&PeerList>, more: &Json) -> Table {
         dir: "/data/history",
         cluster_domain: "example.org",
     };
-    add_of_group(&mut config, group, node, list);
+    add_of_group(&mut config, group, Members::Listed(node, list));
     config
 }
 

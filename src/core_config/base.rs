@@ -10,7 +10,6 @@ use super::quorum::made;
 use super::{ConfigError, Keys, archives, document, pod_paths};
 use crate::crd::{Network, NodeType, Publish, StellarNodeSpec, ValidatorConfig};
 use crate::labels;
-use crate::peers::NodeId;
 
 /// SDF's three validators of the test network, from stellar-core's `docs/stellar-core_testnet_validator.cfg` (commit
 /// 80f80669). Like that example, it is unsafe by stellar-core's rules: a single failure can stop the node.
@@ -87,7 +86,7 @@ pub fn config_of(config: &ValidatorConfig, network: &str, version: &str) -> Resu
     archives::add_memory(&mut base, &network, keys);
     let mut whole = base.clone();
     if archives::publishes(config, &network) == Publish::Volume {
-        archives::add_of_group(&mut whole, archives::IN_POD, &NodeId::new("", ""), None);
+        archives::add_of_group(&mut whole, archives::IN_POD, archives::Members::BySidecar);
     }
     problems.extend(archives::none_readable(&whole).map(str::to_owned));
     if config.database.is_some() {

@@ -19,9 +19,10 @@
 //! | `base` | StellarNode → base config: everything except seed and peers |
 //! | `captive` | the config of the captive core of Horizon and Stellar RPC |
 //! | `render` | base config, seed and peers → `stellar-core.cfg` |
+//! | `recovery` | that file, changed for one start of a network that recovers |
 //! | [`pod_paths`] | paths inside a validator's pod |
 //!
-//! No function here changes a quorum set (rule R8), and no error contains a seed.
+//! Only `recovery` sets a quorum set aside (rule R8), and no error contains a seed.
 
 mod address;
 mod archives;
@@ -33,6 +34,7 @@ mod keys;
 pub mod pod_paths;
 pub(crate) mod problems;
 pub(crate) mod quorum;
+pub(crate) mod recovery;
 pub(crate) mod render;
 #[cfg(test)]
 mod render_tests;
@@ -41,10 +43,10 @@ mod rules_tests;
 mod seed;
 mod version;
 
-pub(crate) use archives::place_of as place_of_archive;
 pub use archives::{
     GroupArchives, NONE_READABLE, VOLUME as VOLUME_ARCHIVE, command_problem, published, publishes, takes_name_of_volume,
 };
+pub(crate) use archives::{host_of as archive_host, place_of as place_of_archive};
 pub use base::{base_config, config_of};
 pub use captive::{archive_problem, captive_core_config, check_captive_core, history_archives, unlisted_keys};
 pub use check::{

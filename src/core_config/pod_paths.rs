@@ -46,6 +46,28 @@ pub const HISTORY_SUBDIR: &str = "history";
 pub const HISTORY_STATE: &str = "/data/history/.well-known/stellar-history.json";
 /// File that `new-hist` writes before it starts: an archive without a state file may be incomplete.
 pub const NEW_HIST_BEGUN: &str = "/data/.history-begun";
+/// The file that says that the ledger on the volume was compared with those of its network.
+pub(crate) const LEDGER_MARKER: &str = "/data/.ledger-compared";
+/// The output of `stellar-core offline-info`, which `new-db` leaves for `await-ledger`.
+pub(crate) const OFFLINE_INFO: &str = "/tmp/offline-info.json";
+/// File that the core container writes once it has done what `await-ledger` left for it.
+pub(crate) const PREPARED: &str = "/tmp/ledger-prepared";
+/// Mount path of the pod's annotations with its order, and the names of the two files.
+pub(crate) const START_DIR: &str = "/etc/stellar/start";
+pub(crate) const ORDER_FILE: &str = "order.json";
+pub(crate) const ORDER_PEERS_FILE: &str = "peers.json";
+/// Files that `await-ledger` leaves beside the config: the config of a run that replaces the saved vote, and config and
+/// target of `stellar-core catchup`.
+pub(crate) const FORGET_CONFIG: &str = "forget-vote.cfg";
+pub(crate) const CATCHUP_CONFIG: &str = "catchup.cfg";
+pub(crate) const CATCHUP_TARGET: &str = "catchup-target";
+/// Environment variables of `await-ledger`: the annotation [`labels::VOLUME`], and the pod's uid.
+pub(crate) const VOLUME_ENV: &str = "STELLAR_VOLUME";
+pub(crate) const POD_UID_ENV: &str = "POD_UID";
+/// Flag of `render-config` in a pod whose `history` sidecar serves [`PEERS_ARCHIVE_PATH`].
+pub(crate) const PEERS_ARCHIVE_FLAG: &str = "--peers-archive";
+/// Path on the `history` sidecar below which it redirects to a member that has the file.
+pub(crate) const PEERS_ARCHIVE_PATH: &str = "/peers";
 /// Path on the `health` sidecar that returns 200 while the validator votes.
 pub const VOTING_PATH: &str = "/voting";
 /// Path on the `health` sidecar that returns 200 while stellar-core accepts its peers.

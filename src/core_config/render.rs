@@ -9,6 +9,7 @@ use std::net::Ipv4Addr;
 use toml::{Table, Value};
 
 use super::address::{self, absolute, normal_form};
+pub(crate) use super::archives::Members;
 use super::check::{check_document, set_postgres};
 use super::document::substitute;
 use super::quorum::{for_member, listed_members, mentions};
@@ -64,8 +65,13 @@ pub struct Sources<'a> {
 /// entry is dropped, and `$self` becomes an alias of the seed if it is used. Fails if stellar-core would refuse the
 /// result; no error contains the seed.
 pub fn render(sources: &Sources<'_>, seed: &Seed) -> Result<String, ConfigError> {
+    render_with(sources, Members::Listed(sources.node, sources.list), seed)
+}
+
+/// Like [`render`], with a choice of how the archives of the group are read.
+pub(crate) fn render_with(sources: &Sources<'_>, members: Members<'_>, seed: &Seed) -> Result<String, ConfigError> {
     let own = seed.public_key();
-    let mut config = compose(sources, Some(own))?;
+    let mut config = compose(sources, members, Some(own))?;
     let alias = if mentions(&config, "$self") { " self" } else { "" };
     config.insert(
         "NODE_SEED".to_owned(),
@@ -78,7 +84,16 @@ pub fn render(sources: &Sources<'_>, seed: &Seed) -> Result<String, ConfigError>
 /// The same file without `NODE_SEED`, for readers without access to the seed. Without the public key, the validator's
 /// own `[[VALIDATORS]]` entry stays in it.
 pub fn preview(sources: &Sources<'_>, public_key: Option<&str>) -> Result<String, ConfigError> {
-    let mut config = compose(sources, public_key)?;
+    preview_with(sources, Members::Listed(sources.node, sources.list), public_key)
+}
+
+/// Like [`preview`], with a choice of how the archives of the group are read.
+pub(crate) fn preview_with(
+    sources: &Sources<'_>,
+    members: Members<'_>,
+    public_key: Option<&str>,
+) -> Result<String, ConfigError> {
+    let mut config = compose(sources, members, public_key)?;
     let withheld = matches!(sources.database, Database::Withheld);
     if withheld {
         set_postgres(&mut config);
@@ -120,7 +135,7 @@ pub fn problems_as_listed(config: &ValidatorConfig, network: &str, version: &str
 }
 
 /// Builds everything except the seed.
-fn compose(sources: &Sources<'_>, own: Option<&str>) -> Result<Table, ConfigError> {
+fn compose(sources: &Sources<'_>, members: Members<'_>, own: Option<&str>) -> Result<Table, ConfigError> {
     let mut config = document::parse("the base config", sources.base)?;
     if let Some(own) = own {
         config = for_member(&config, own);
@@ -146,7 +161,7 @@ fn compose(sources: &Sources<'_>, own: Option<&str>) -> Result<Table, ConfigErro
         return Err(ConfigError::Refused(problems));
     }
     if let Some(group) = sources.archives {
-        archives::add_of_group(&mut config, group, sources.node, sources.list);
+        archives::add_of_group(&mut config, group, members);
     }
     if !peers.is_empty() {
         let peers = peers.into_iter().map(Value::String).collect();

@@ -44,6 +44,17 @@ impl Seed {
         })
     }
 
+    /// The seed that consists of these bytes.
+    pub(crate) fn of_bytes(bytes: [u8; 32]) -> Result<Self, ConfigError> {
+        Self::parse(PrivateKey(bytes).as_unredacted().to_string().as_str())
+    }
+
+    pub(crate) fn random() -> Result<Self, ConfigError> {
+        let bytes = ring::rand::generate(&ring::rand::SystemRandom::new());
+        let bytes = bytes.map_err(|_| ConfigError::Seed("the system gives no random bytes"))?;
+        Self::of_bytes(bytes.expose())
+    }
+
     pub fn public_key(&self) -> &str {
         &self.public_key
     }

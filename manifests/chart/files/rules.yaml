@@ -143,6 +143,15 @@ groups:
           summary: "{{ $value }} pods of {{ $labels.namespace }}/{{ $labels.configmap }} cannot run ({{ $labels.reason }})."
           description: The condition PodBlocked of the validator has the words of the scheduler or the kubelet.
           runbook_url: docs/operations.md#stellarpodblocked
+      - alert: StellarLedgerForked
+        expr: sum by (namespace) (max without (instance, pod) (stellar_operator_nodes{condition="Ledger", reason="Forked"})) > 0
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "Validators in {{ $labels.namespace }} hold different ledgers."
+          description: The condition Ledger of each names the other side. Keep all volumes.
+          runbook_url: docs/operations.md#stellarledgerforked
       - alert: StellarNodeDegraded
         expr: >-
           sum by (namespace, node_type, condition, reason)

@@ -20,7 +20,7 @@
 # Deleted only if it is not Ready and Kubernetes does not replace it, in that validator's slot.
 - apiGroups: [""]
   resources: [pods]
-  verbs: [get, list, watch, delete]
+  verbs: [get, list, watch, patch, delete]
 - apiGroups: [""]
   resources: [services]
   verbs: [get, list, watch, create, patch]

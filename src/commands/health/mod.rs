@@ -6,6 +6,7 @@
 
 mod connect;
 mod dialling;
+mod ledgers;
 pub(super) mod metrics;
 mod stellar_core;
 mod voting;
@@ -25,10 +26,12 @@ use tokio::time::{Instant, MissedTickBehavior};
 
 use crate::core_config::pod_paths::{LISTENING_PATH, VOTING_PATH};
 use crate::crd::default_peer_port;
+use crate::ledger::live;
 use crate::metrics::Format;
 use crate::util::http::{listen, serve_plain};
 use crate::util::telemetry::LogFormat;
 use connect::{Connections, Connector, Group};
+use ledgers::Ledgers;
 use stellar_core::StellarCore;
 
 pub use voting::{Silence, Verdict, VotingJudge};
@@ -43,7 +46,7 @@ const CONNECTION: Duration = Duration::from_millis(500);
 const DRAIN: Duration = Duration::from_secs(1);
 
 /// Report over HTTP whether the stellar-core in the same pod takes part in consensus, GET /voting (200 or 503), and
-/// whether it accepts its peers, GET /listening; and GET /metrics, GET /alive. Tell it of peers that join or move.
+/// whether it accepts its peers, GET /listening; and GET /ledger, GET /metrics, GET /alive. Tell it of peers that join or move.
 #[derive(Debug, Clone, clap::Args)]
 pub struct Health {
     /// Address to listen on.
@@ -103,6 +106,8 @@ impl Health {
         let (connected, connections) = watch::channel(Connections::default());
         let connector = Connector::new(core.clone(), self.group);
         let (probed, scraped) = (latest.clone(), latest.clone());
+        let ledgers = Arc::new(Ledgers::default());
+        let (seen, asked, followed) = (Arc::clone(&ledgers), latest.clone(), latest.clone());
         let connecting = async {
             match connector {
                 Some(connector) => connector.run(begin, latest, connected).await,
@@ -115,6 +120,13 @@ impl Health {
             .route(
                 VOTING_PATH,
                 get(move || std::future::ready(voting(&probed.borrow().verdict, begin.elapsed()))),
+            )
+            .route(
+                live::PATH,
+                get(move |uri: Uri| {
+                    let info = asked.borrow().info();
+                    std::future::ready(seen.answer(info.as_ref(), uri.query().unwrap_or_default()))
+                }),
             )
             .route(
                 "/metrics",
@@ -133,6 +145,7 @@ impl Health {
             result = serve_plain(listener, app, handle.clone()) => result?,
             () = poll(&core, VotingJudge::new(self.alone), begin, sender) => handle.graceful_shutdown(Some(DRAIN)),
             () = connecting => {}
+            () = ledgers.follow(followed) => {}
             () = follow_history(&core, published) => {}
         }
         Ok(())

@@ -1,18 +1,11 @@
 //! The HTTP commands of the stellar-core in the same pod, with limits on time and size.
 
-use std::time::Duration;
-
-use axum::http::{StatusCode, Uri};
-use http_body_util::{BodyExt as _, Empty, Limited};
-use hyper::body::Bytes;
-use hyper_util::rt::TokioIo;
-use tokio::net::TcpStream;
+use axum::http::{Method, Uri};
 
 use super::voting::Silence;
 use crate::util::error_chain::on_one_line;
+use crate::util::http::client::{RequestError, request};
 
-/// Longest time of a request: connection, headers and body together.
-const PATIENCE: Duration = Duration::from_secs(2);
 /// Largest accepted answer in bytes; `/info` is below 4 KiB, and `/peers` has 600 bytes for each peer.
 const LARGEST: usize = 256 * 1024;
 
@@ -27,20 +20,8 @@ pub(super) struct StellarCore {
 pub(super) enum CommandError {
     #[error("the URL has no host: give one such as http://127.0.0.1:11626/info with --info-url")]
     NoHost,
-    #[error("no connection")]
-    Connect(#[from] std::io::Error),
-    #[error("the exchange broke off")]
-    Http(#[from] hyper::Error),
-    #[error("the request cannot be built")]
-    Request(#[from] axum::http::Error),
-    #[error("its answer was not read")]
-    Body(#[source] Box<dyn std::error::Error + Send + Sync>),
-    #[error("it answered {0}")]
-    Status(StatusCode),
-    #[error("its answer is not UTF-8")]
-    Text(#[from] std::string::FromUtf8Error),
-    #[error("it did not answer within {} s", PATIENCE.as_secs())]
-    Late,
+    #[error(transparent)]
+    Request(#[from] RequestError),
 }
 
 impl StellarCore {
@@ -56,37 +37,9 @@ impl StellarCore {
 
     /// The answer of a command, such as `/peers`. It is one GET.
     pub(super) async fn command(&self, path: &str) -> Result<String, CommandError> {
-        let answer = tokio::time::timeout(PATIENCE, self.fetch(path)).await;
-        answer.unwrap_or(Err(CommandError::Late))
-    }
-
-    async fn fetch(&self, path: &str) -> Result<String, CommandError> {
         let host = self.info_url.host().ok_or(CommandError::NoHost)?;
         let port = self.info_url.port_u16().unwrap_or(80);
-        let stream = TcpStream::connect((host, port)).await?;
-        let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await?;
-        let request = hyper::Request::get(path)
-            .header(hyper::header::HOST, host)
-            .header(hyper::header::CONNECTION, "close")
-            .body(Empty::<Bytes>::new())?;
-        let exchange = async {
-            let response = sender.send_request(request).await?;
-            let status = response.status();
-            let body = Limited::new(response.into_body(), LARGEST)
-                .collect()
-                .await
-                .map_err(CommandError::Body)?;
-            if !status.is_success() {
-                return Err(CommandError::Status(status));
-            }
-            Ok(String::from_utf8(body.to_bytes().into())?)
-        };
-        // The connection drives the exchange. It ends once the exchange is complete or dropped.
-        let mut exchange = std::pin::pin!(exchange);
-        tokio::select! {
-            result = &mut exchange => result,
-            result = connection => { result?; exchange.await }
-        }
+        Ok(request(Method::GET, (host, port), path, LARGEST).await?)
     }
 }
 
@@ -96,8 +49,12 @@ impl CommandError {
     fn silence(&self) -> Silence {
         let reason = format!("stellar-core's /info cannot be read: {}", on_one_line(self));
         match self {
-            Self::Connect(error) if error.kind() == std::io::ErrorKind::ConnectionRefused => Silence::Gone(reason),
-            Self::Connect(_) | Self::Http(_) | Self::Late => Silence::Unanswered(reason),
+            Self::Request(RequestError::Connect(error)) if error.kind() == std::io::ErrorKind::ConnectionRefused => {
+                Silence::Gone(reason)
+            }
+            Self::Request(RequestError::Connect(_) | RequestError::Http(_) | RequestError::Late) => {
+                Silence::Unanswered(reason)
+            }
             _ => Silence::Gone(reason),
         }
     }

@@ -4,6 +4,7 @@
 //! The directory may appear later; until then every file is 404. The sidecar has no rights at the API server.
 
 mod beneath;
+mod members;
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -11,16 +12,18 @@ use std::time::Duration;
 
 use axum::Router;
 use axum::extract::Request;
-use axum::http::{HeaderValue, header};
+use axum::http::{HeaderValue, Uri, header};
 use axum::middleware::{Next, from_fn};
 use axum::response::Response;
 use axum::routing::get;
 use tower_http::services::ServeDir;
 use tracing::{debug, info};
 
+use crate::core_config::pod_paths::PEERS_ARCHIVE_PATH;
 use crate::util::http::{self, PlainLimits, serve_within};
 use crate::util::telemetry::LogFormat;
 use beneath::Beneath;
+use members::Members;
 
 /// Limits for the members of a group, each with a few `curl`s at once: at most 16 MiB of buffers if all are slow.
 const LIMITS: PlainLimits = PlainLimits {
@@ -47,6 +50,8 @@ pub struct History {
     /// Directory of the archive; it need not exist yet.
     #[arg(long, env = "HISTORY_DIR", default_value = "/data/history")]
     dir: PathBuf,
+    #[command(flatten)]
+    members: Members,
     /// Format of the log. RUST_LOG sets the levels; stellar_k8s=debug logs each request
     #[arg(long, env = "LOG_FORMAT", value_enum, default_value_t)]
     pub log_format: LogFormat,
@@ -68,7 +73,9 @@ pub enum HistoryError {
 impl History {
     /// Serves until a termination signal.
     pub async fn run(self) -> Result<(), HistoryError> {
-        let Self { listen, dir, .. } = self;
+        let Self {
+            listen, dir, members, ..
+        } = self;
         let listener = http::listen(listen).map_err(|source| HistoryError::Listen {
             address: listen,
             source,
@@ -77,7 +84,9 @@ impl History {
         let mut terminate = tokio::signal::unix::signal(tokio::signal::unix::SignalKind::terminate())?;
         info!(%address, dir = %dir.display(), "serving the history archive");
         let handle = axum_server::Handle::new();
-        let mut serving = std::pin::pin!(serve_within(listener, router(dir), handle.clone(), LIMITS));
+        let of_members = get(move |uri: Uri| async move { members.answer(uri.path()).await });
+        let app = router(dir).nest_service(PEERS_ARCHIVE_PATH, of_members);
+        let mut serving = std::pin::pin!(serve_within(listener, app, handle.clone(), LIMITS));
         tokio::select! {
             result = &mut serving => return Ok(result?),
             _ = terminate.recv() => {}

@@ -55,6 +55,11 @@ impl StatusPatcher {
         self.patch(node, labels::MANAGER_PEERS_STATUS, part, seen).await
     }
 
+    /// Writes the condition `Ledger`.
+    pub(crate) async fn ledgers_part(&self, node: &ObjectMeta, part: &Value) -> Result<WrittenStatus, ApplyError> {
+        self.patch(node, labels::MANAGER_LEDGER_STATUS, part, None).await
+    }
+
     async fn patch(
         &self,
         node: &ObjectMeta,

@@ -1,4 +1,4 @@
-//! The writes of discovery, each with a deadline and a precondition: records, lists, slots, restarts.
+//! The writes of discovery, each with a deadline and a precondition: records, lists, slots, restarts, orders.
 //!
 //! Nothing is decided here. Annotations, lists and slots are merge patches of our fields with a resourceVersion. A
 //! server-side apply of one annotation would remove the other fields of its manager. A conflict means that the object
@@ -6,6 +6,7 @@
 
 use std::collections::BTreeMap;
 
+use jiff::Timestamp;
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::coordination::v1::Lease;
 use k8s_openapi::api::core::v1::{ConfigMap, Pod};
@@ -18,10 +19,11 @@ use serde_json::{Value, json};
 use super::decide::{ListRemoval, ListWrite, Plan, RecordWrite};
 use crate::controller::apply::{ApplyError, apply_object_with, ensure};
 use crate::controller::model::snapshot::{
-    LastRestart, ListId, PublishedList, Slot, SlotLease, Snapshot, Validator, Workload,
+    self, LastRestart, ListId, PublishedList, Slot, SlotLease, Snapshot, Validator, Workload,
 };
-use crate::controller::model::template::wanted;
+use crate::controller::model::template::{self, wanted};
 use crate::controller::peering::budgets::BudgetStep;
+use crate::controller::recovery::{REMINDER, Release};
 use crate::controller::resources::{self, BuildSettings};
 use crate::controller::rollout::plan::PlannedSlots;
 use crate::crd::StellarNode;
@@ -264,9 +266,26 @@ pub async fn template(
     if slot.spec_hash != Some(wanted(node, &resources::spec_hash(&node.spec), Some(&stored))) {
         return Err(ApplyError::Outdated);
     }
+    apply_template(client, workload, &stored, node, None, settings).await
+}
+
+/// Applies the template of a node's spec, with another name for its volume or the stored one.
+async fn apply_template(
+    client: &Client,
+    workload: &Workload,
+    stored: &StatefulSet,
+    node: &StellarNode,
+    volume: Option<&str>,
+    settings: &BuildSettings,
+) -> Result<(), ApplyError> {
+    let namespace = node.metadata.namespace.as_deref().unwrap_or_default();
+    let api: Api<StatefulSet> = Api::namespaced(client.clone(), namespace);
     let mut objects = resources::build(node, settings)?;
-    resources::keep_what_never_changes(&mut objects.stateful_set, &stored);
-    // A slot never stops a validator: one that is suspended restarts in it only while its quorum set needs it.
+    resources::keep_what_never_changes(&mut objects.stateful_set, stored);
+    if let Some(volume) = volume {
+        resources::name_volume(&mut objects.stateful_set, volume);
+    }
+    // This never stops a validator: one that is suspended restarts here only while its quorum set needs it.
     objects.stateful_set["spec"]["replicas"] = json!(objects.replicas.max(workload.replicas.min(1)));
     let seen = Some(workload.resource_version.as_str());
     let write = async |dry_run: bool| {
@@ -277,9 +296,77 @@ pub async fn template(
         apply_object_with(&api, &objects.stateful_set, &params, seen).await
     };
     write(true).await?;
-    let config_maps = Api::namespaced(client.clone(), &slot.node.namespace);
+    let config_maps = Api::namespaced(client.clone(), namespace);
     ensure(&config_maps, &objects.config_map).await?;
     write(false).await
+}
+
+/// Takes the next step to replace a pod that does not vote: its template, and then the pod itself, which Kubernetes may
+/// keep. Returns whether it wrote the template. Fails with a conflict if the pod changed since the snapshot.
+pub(super) async fn recall(
+    client: &Client,
+    validator: &Validator,
+    node: &StellarNode,
+    volume: &str,
+    settings: &BuildSettings,
+) -> Result<bool, ApplyError> {
+    // Its next pod would not report either.
+    if validator.made_quorum.is_none() {
+        return Ok(false);
+    }
+    let namespace = &validator.id.namespace;
+    let objects = validator.workload.as_ref().zip(validator.pod.as_ref());
+    let (workload, pod) = objects.ok_or(ApplyError::Outdated)?;
+    let pods: Api<Pod> = Api::namespaced(client.clone(), namespace);
+    let present = deadline(pods.get_metadata_opt(&pod.name)).await?;
+    let is_unchanged = present.is_some_and(|one| one.metadata.resource_version.as_ref() == Some(&pod.resource_version));
+    let api: Api<StatefulSet> = Api::namespaced(client.clone(), namespace);
+    let stored = deadline(api.get(&workload.name)).await?;
+    if !is_unchanged || validator.spec_hash != Some(wanted(node, &resources::spec_hash(&node.spec), Some(&stored))) {
+        return Err(ApplyError::Outdated);
+    }
+    let is_applied = resources::volume_of(&stored).unwrap_or_default() == volume
+        && template::of_stored(&stored) == validator.spec_hash;
+    if !is_applied {
+        apply_template(client, workload, &stored, node, Some(volume), settings).await?;
+    } else if stored.metadata.resource_version.as_ref() == Some(&workload.resource_version)
+        && workload.is_outdated(pod)
+        && !workload.waits_for_person
+    {
+        delete_pod(client, namespace, &pod.name, &pod.uid, &pod.resource_version).await?;
+    }
+    Ok(!is_applied)
+}
+
+/// Changes a pod, so that its kubelet looks at its order again. Within one period that is no further change.
+pub(super) async fn remind(
+    client: &Client,
+    namespace: &str,
+    pod: &snapshot::Pod,
+    now: Timestamp,
+) -> Result<(), ApplyError> {
+    let api: Api<Pod> = Api::namespaced(client.clone(), namespace);
+    let period = now.as_second().unsigned_abs() / REMINDER.as_secs();
+    let patch = json!({ "metadata": {
+        "resourceVersion": pod.resource_version,
+        "annotations": { labels::START_REMINDER: period.to_string() },
+    } });
+    deadline(api.patch_metadata(&pod.name, &merge(labels::MANAGER_ROLLOUT), &Patch::Merge(&patch))).await?;
+    Ok(())
+}
+
+/// Writes an order on a waiting pod.
+pub(super) async fn order(client: &Client, pod: &snapshot::Pod, release: &Release) -> Result<(), ApplyError> {
+    let api: Api<Pod> = Api::namespaced(client.clone(), &release.node.namespace);
+    let patch = json!({ "metadata": {
+        "resourceVersion": pod.resource_version,
+        "annotations": {
+            labels::START: annotation(Some(&release.order))?,
+            labels::START_PEERS: annotation(release.peers.as_ref())?,
+        },
+    } });
+    deadline(api.patch_metadata(&pod.name, &merge(labels::MANAGER_ROLLOUT), &Patch::Merge(&patch))).await?;
+    Ok(())
 }
 
 /// Deletes a pod that Kubernetes would not replace, with its normal grace period.

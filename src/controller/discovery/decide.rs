@@ -1,6 +1,6 @@
 //! The decision of one cycle: snapshot → plan.
 //!
-//! Pure: no client, no clock, no memory (rule R1). It combines `peering`, `rollout` and `status::peers`.
+//! Pure: no client, no clock, no memory (rule R1). It combines `peering`, `recovery`, `rollout` and `status::peers`.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -9,12 +9,14 @@ use std::sync::Arc;
 use jiff::Timestamp;
 
 use super::group_metrics;
-use crate::controller::model::conditions::{ConditionType, PodBlocked};
+use crate::controller::model::conditions::{ConditionType, PeersReady, PodBlocked};
+use crate::controller::model::ledger_note::LedgerReason;
 use crate::controller::model::options::Options;
 use crate::controller::model::published_settings::PublishedSettings;
 use crate::controller::model::snapshot::{
     AssumedLoad, ListId, MemberRecord, PublishedList, SlotLease, Snapshot, Validator,
 };
+use crate::controller::model::starts::Starts;
 use crate::controller::model::times;
 use crate::controller::model::volumes::Volumes;
 use crate::controller::peering::budgets::{self, BudgetStep};
@@ -24,9 +26,10 @@ use crate::controller::peering::leavers::{self, Leavers};
 use crate::controller::peering::lists::ListAction;
 use crate::controller::peering::quorum::{Generator, Hold, Made};
 use crate::controller::peering::tally::is_in;
+use crate::controller::recovery::{self, Input, Recovery, restarts};
 use crate::controller::rollout::guard::Guard;
 use crate::controller::rollout::needs::{self, Need};
-use crate::controller::rollout::plan::SlotPlan;
+use crate::controller::rollout::plan::{PlannedSlots, SlotPlan};
 use crate::controller::rollout::slots;
 use crate::controller::status::peers::{self, PeersReport};
 use crate::crd::Network;
@@ -44,6 +47,7 @@ pub struct Plan {
     pub slots: BTreeMap<String, SlotPlan>,
     /// The views of the members of each list.
     views: BTreeMap<ListId, Arc<Views>>,
+    pub(crate) recovery: Recovery,
     pub reports: BTreeMap<NodeId, PeersReport>,
     pub group_metrics: Vec<GroupMetrics>,
     /// When something may change without an event.
@@ -86,14 +90,13 @@ pub struct ListRemoval {
     pub uid: String,
 }
 
-/// Makes the plan for a snapshot, as if no volume of an earlier network existed. Only the first quorum set of a group
-/// depends on that.
+/// Makes the plan for a snapshot, as if no volume of an earlier network existed and no pod waited for an order.
 pub fn decide(snapshot: &Snapshot, options: &Options) -> Plan {
-    decide_with(snapshot, &Volumes::Ignored, options)
+    decide_with(snapshot, &Starts::default(), &Volumes::Ignored, options)
 }
 
-/// Makes the plan for a snapshot and the volumes beside it.
-pub(crate) fn decide_with(snapshot: &Snapshot, volumes: &Volumes, options: &Options) -> Plan {
+/// Makes the plan for a snapshot, and for what pods and claims say about their ledgers.
+pub(crate) fn decide_with(snapshot: &Snapshot, starts: &Starts, volumes: &Volumes, options: &Options) -> Plan {
     let leavers = Leavers::of(snapshot);
     let snapshot = &*leavers.still_running_in(snapshot);
     let groups = groups::form(snapshot, options);
@@ -113,6 +116,14 @@ pub(crate) fn decide_with(snapshot: &Snapshot, volumes: &Volumes, options: &Opti
             });
         }
     }
+    let input = Input {
+        snapshot,
+        starts,
+        volumes,
+        options,
+    };
+    let recovery = recovery::plan(input, &groups);
+    restarts::adjust(input, &groups, &recovery, &mut needs);
     needs.retain(|node, _| !leavers.has_left_the_set(node));
     let abandoned = groups::abandoned(snapshot).into_iter();
     plan.removals = abandoned
@@ -130,7 +141,15 @@ pub(crate) fn decide_with(snapshot: &Snapshot, volumes: &Volumes, options: &Opti
     let guard = Guard::new(snapshot, options, &groups);
     for network in groups::networks(snapshot, &groups) {
         let lease = snapshot.slots.get(network).unwrap_or(&unseen);
-        let slots = slots::plan(snapshot, options, network, lease, &groups, &needs, &guard);
+        let lease = restarts::without_void_slots(lease, &groups, &recovery);
+        let mut slots = slots::plan(snapshot, options, network, &lease, &groups, &needs, &guard);
+        if let Cow::Owned(lease) = lease {
+            slots.write.get_or_insert(PlannedSlots {
+                slots: lease.slots,
+                served: lease.served,
+                joined: lease.joined,
+            });
+        }
         plan.slots.insert(network.to_owned(), slots);
     }
     let mut reports = Vec::with_capacity(snapshot.validators.len());
@@ -148,10 +167,12 @@ pub(crate) fn decide_with(snapshot: &Snapshot, volumes: &Volumes, options: &Opti
     }
     // All at once: they are nearly sorted, and each insert would search the map.
     plan.reports = reports.into_iter().collect();
-    let generator = Generator::new(snapshot, volumes, &leavers, options);
+    let generator = Generator::new(snapshot, volumes, &leavers, &recovery.compared, options);
     for group in &groups {
         report_quorum(group, generator.next(group).as_ref(), &leavers, &mut plan.reports);
     }
+    report_ledgers(&recovery, &mut plan.reports);
+    plan.recovery = recovery;
     plan.wake = wake(snapshot, options, &groups, &plan);
     plan.views = groups.into_iter().map(|group| (group.id, group.views)).collect();
     plan
@@ -230,6 +251,26 @@ fn report_quorum(
                 }
             }
             None => {}
+        }
+    }
+}
+
+/// Lets the other conditions of a validator agree with its condition `Ledger`.
+fn report_ledgers(recovery: &Recovery, reports: &mut BTreeMap<NodeId, PeersReport>) {
+    for (node, note) in &recovery.notes {
+        let conditions = reports
+            .get_mut(node)
+            .into_iter()
+            .flat_map(|report| &mut report.conditions);
+        for finding in conditions {
+            let is_explained = match note.reason {
+                LedgerReason::Following => finding.reason == PeersReady::RestartPending.into(),
+                LedgerReason::Halted | LedgerReason::NewSeed => false,
+                _ => finding.condition() == ConditionType::Voting && !finding.status,
+            };
+            if is_explained {
+                finding.message = note.message.clone().into();
+            }
         }
     }
 }
@@ -320,6 +361,7 @@ fn wake(snapshot: &Snapshot, options: &Options, groups: &[Group<'_>], plan: &Pla
         .chain(slots)
         .chain(votes_at_last)
         .chain(caught_up)
-        .chain(first_sets);
+        .chain(first_sets)
+        .chain(plan.recovery.wake);
     all.filter(|time| *time > snapshot.now).min()
 }

@@ -3,6 +3,8 @@
 //! The writes are independent: one that is slow or fails delays no other. Nothing is decided here. Before a validator
 //! goes down, the same function decides a second time, on pods that were read just before.
 
+mod ledgers;
+
 use std::error::Error;
 use std::future::ready;
 use std::pin::pin;
@@ -14,7 +16,7 @@ use kube::Client;
 use kube::runtime::events::EventType;
 
 use super::apply;
-use super::decide::{ListRemoval, ListWrite, Plan, RecordWrite, decide, unpublished};
+use super::decide::{ListRemoval, ListWrite, Plan, RecordWrite, decide_with, unpublished};
 use super::probing::Answers;
 use super::unwritten::{self, Subject, Unwritten, lines};
 use crate::controller::ControllerConfig;
@@ -22,7 +24,9 @@ use crate::controller::apply::{ApplyError, StatusPatcher, recorder};
 use crate::controller::model::budget::Expected;
 use crate::controller::model::published_settings::PublishedSettings;
 use crate::controller::model::snapshot::{Cause, ListId, PublishedList, Slot, Snapshot};
+use crate::controller::model::starts::Starts;
 use crate::controller::model::template;
+use crate::controller::model::volumes::Volumes;
 use crate::controller::observe::caches::Caches;
 use crate::controller::peering::budgets::BudgetStep;
 use crate::controller::peering::groups;
@@ -87,6 +91,8 @@ pub(super) struct Execution<'a> {
     pub(super) plan: &'a Plan,
     /// The snapshot that the plan was made from.
     pub(super) snapshot: &'a Snapshot,
+    pub(super) starts: &'a Starts,
+    pub(super) volumes: &'a Volumes,
 }
 
 impl Execution<'_> {
@@ -116,6 +122,7 @@ impl Execution<'_> {
             all(removals.collect()),
             all(budgets.collect()),
             all(slots.collect()),
+            self.ledgers(),
         );
     }
 
@@ -277,7 +284,7 @@ impl Execution<'_> {
         let now = self.snapshot.now;
         let mut seen = caches.snapshot_now(client, &namespaces.collect(), now).await?;
         self.executor.answers.mark(&mut seen);
-        let decided = decide(&seen, &config.options);
+        let decided = decide_with(&seen, self.starts, self.volumes, &config.options);
         if !decided.slots.values().any(|slots| slots.steps.contains(step)) {
             return Err(ApplyError::Outdated);
         }
@@ -300,6 +307,10 @@ impl Execution<'_> {
             Step::Restart(slot) if slot.cause == Cause::NotLinked => (
                 "RestartForLinks",
                 "its group is not connected: restarting it to load the present addresses".to_owned(),
+            ),
+            Step::Restart(slot) if self.is_following(&slot.node) => (
+                "RestartForQuorumSet",
+                "it has caught up: restarting it with its own quorum set".to_owned(),
             ),
             Step::Restart(_) => (
                 "RestartForPeers",

@@ -9,6 +9,7 @@ pub mod decide;
 mod decide_tests;
 mod execute;
 pub mod group_metrics;
+mod live;
 mod node_metrics;
 mod probing;
 mod server_pods;
@@ -26,8 +27,11 @@ use tokio::task::JoinSet;
 use tracing::Instrument as _;
 
 use super::model::snapshot::Snapshot;
+use super::model::times::later;
+use super::observe::starts;
 use super::observe::volumes::VolumeReader;
 use super::peering::first_quorum;
+use super::recovery;
 use super::status::events::Events;
 use super::status::writer::{Reports, StatusWriter};
 use crate::labels;
@@ -58,7 +62,13 @@ pub async fn run(executor: Executor) {
         let (answers, caches) = (Arc::clone(&executor.answers), Arc::clone(&executor.caches));
         reporters.spawn(probing::run(answers, targets, interval, move || caches.decide_again()));
     }
+    let (asked, running) = watch::channel(Vec::new());
+    let (answered, live) = watch::channel(live::Reports::new());
+    let caches = Arc::clone(&executor.caches);
+    reporters.spawn(live::run(running, answered, move || caches.decide_again()));
     let outputs = Outputs {
+        asked,
+        live,
         events,
         decided,
         probed,
@@ -125,8 +135,14 @@ async fn run_cycle(
     let mut snapshot = executor.caches.snapshot(now);
     executor.answers.mark(&mut snapshot);
     log_observed(&snapshot, logged);
-    let volumes = volumes.follow(&first_quorum::namespaces(&snapshot), &executor.client, &executor.caches);
-    let mut plan = decide_with(&snapshot, &volumes, &executor.config.options);
+    let (nodes, pods) = (executor.caches.nodes(), executor.caches.all_pods());
+    let mut starts = starts::of(&nodes, &pods);
+    starts.live.clone_from(&outputs.live.borrow());
+    outputs.asked.send_replace(live::targets(&snapshot, &starts));
+    let mut namespaces = first_quorum::namespaces(&snapshot);
+    namespaces.extend(recovery::namespaces(&snapshot, &starts));
+    let volumes = volumes.follow(&namespaces, &executor.client, &executor.caches);
+    let mut plan = decide_with(&snapshot, &starts, &volumes, &executor.config.options);
     let shared = executor.caches.shared_keys();
     shared_seeds::report(&shared, &snapshot, &mut plan.reports, &mut plan.group_metrics);
     if executor.config.options.probe_interval().is_some() {
@@ -135,8 +151,7 @@ async fn run_cycle(
         let (reports, metrics) = (&mut plan.reports, &mut plan.group_metrics);
         executor.answers.report(&snapshot, node, reports, metrics);
     }
-    let nodes = executor.caches.nodes();
-    let servers = server_pods::report(&nodes, &executor.caches.all_pods(), &executor.caches.events());
+    let servers = server_pods::report(&nodes, &pods, &executor.caches.events());
     plan.reports.extend(servers);
     let reports = Arc::new(std::mem::take(&mut plan.reports));
     let slots = snapshot.slots.values().map(|lease| lease.slots.len()).sum();
@@ -153,6 +168,8 @@ async fn run_cycle(
         failures: &logged.failures,
         plan: &plan,
         snapshot: &snapshot,
+        starts: &starts,
+        volumes: &volumes,
     };
     let mut writes = pin!(execution.run());
     let done = tokio::time::timeout(WRITES_FIRST, &mut writes).await.is_ok();
@@ -160,7 +177,10 @@ async fn run_cycle(
     if !done {
         writes.await;
     }
-    plan.wake
+    // No watch tells of our own write to a status, and the next decision compares with it.
+    let has_written = !plan.recovery.changed_notes(&starts).is_empty();
+    let again = has_written.then(|| later(now, RETRY));
+    plan.wake.into_iter().chain(again).min()
 }
 
 /// Where the loop sends Events and what it reports to each validator.
@@ -169,6 +189,9 @@ struct Outputs {
     decided: watch::Sender<Reports>,
     /// The stellar-cores to ask whether they answer.
     probed: watch::Sender<Vec<Target>>,
+    /// The pods to ask for their ledgers, and their answers.
+    asked: watch::Sender<Vec<live::Target>>,
+    live: watch::Receiver<live::Reports>,
 }
 
 fn until(now: Timestamp, time: Timestamp) -> Duration {

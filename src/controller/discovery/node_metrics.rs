@@ -4,8 +4,10 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
 use kube::Resource as _;
+use strum::VariantArray as _;
 
 use crate::controller::model::conditions::{ConditionType, ConfigInvalid, Reason};
+use crate::controller::model::ledger_note::{self, LedgerReason};
 use crate::crd::GuardedNode;
 use crate::metrics::NodeCondition;
 
@@ -18,7 +20,13 @@ fn names(reason: Reason) -> (&'static str, &'static str) {
 pub(super) fn by_condition(nodes: &[Arc<GuardedNode>]) -> BTreeMap<NodeCondition, usize> {
     let known: HashMap<(&str, &str), (&'static str, &'static str)> = Reason::all()
         .into_iter()
-        .map(|reason| (names(reason), names(reason)))
+        .map(names)
+        .chain(
+            LedgerReason::VARIANTS
+                .iter()
+                .map(|reason| (ledger_note::CONDITION, reason.as_str())),
+        )
+        .map(|names| (names, names))
         .collect();
     let mut counts: HashMap<_, usize> = HashMap::new();
     for guarded in nodes {

@@ -115,7 +115,8 @@ pub(crate) fn reported_key(pod: &Pod) -> Option<&str> {
     text_of_running(pod).filter(|key| is_valid(key))
 }
 
-/// The public key that `render-config` reported in a pod that does no more than that; `None` if it is no valid key.
+/// The public key that `render-config` reported in a pod that does no more than that, or waits for its order;
+/// `None` if it is no valid key.
 pub(crate) fn announced_key(pod: &Pod) -> Option<&str> {
     text_of_announcing(pod).filter(|key| is_valid(key))
 }
@@ -136,7 +137,10 @@ fn text_of_announcing(pod: &Pod) -> Option<&str> {
     let render = render_config(pod)?;
     let states = [&render.state, &render.last_state].into_iter().flatten();
     let mut ended = states.filter_map(|state| state.terminated.as_ref());
-    let reported = ended.find(|ended| ended.exit_code == i32::from(KEY_REPORTED))?;
+    let mut all = pod.status.as_ref()?.init_container_statuses.iter().flatten();
+    let awaits = all.any(|one| one.name == labels::AWAIT_CONTAINER);
+    let reported =
+        ended.find(|ended| ended.exit_code == i32::from(KEY_REPORTED) || (awaits && ended.exit_code == 0))?;
     reported_public_key(reported.message.as_deref()?)
 }
 

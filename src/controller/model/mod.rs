@@ -1,17 +1,20 @@
 //! The input of all decisions: [`snapshot`], [`options`], [`template`], [`times`], [`scope`],
 //! [`verdict`], conditions, and what quorum sets are made from ([`quorum`]). Pure.
 //! [`records`] are the annotations that the operator keeps on StatefulSets, `volumes` those on volume claims.
+//! `starts` is what pods say about their ledgers, and `ledger_note` the condition that follows from it.
 //! `budget` counts the pods that a disruption budget should find.
 //! [`published_settings`] lets `stellar-operator peers` decide as the operator does.
 
 pub(crate) mod budget;
 pub mod conditions;
+pub(crate) mod ledger_note;
 pub mod options;
 pub mod published_settings;
 pub mod quorum;
 pub mod records;
 pub mod scope;
 pub mod snapshot;
+pub(crate) mod starts;
 pub mod template;
 pub mod times;
 pub mod verdict;

@@ -17,7 +17,7 @@ use crate::labels;
 /// Longest record that the operator writes: some 60 bytes for each public key.
 const LONGEST_RECORD: usize = 8 * 1024;
 
-/// Annotation `stellar.org/ledger`: the generated quorum set with which a validator last voted on this volume.
+/// Annotation `stellar.org/ledger`: a validator has voted on this volume.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct LedgerRecord {
@@ -26,7 +26,9 @@ pub(crate) struct LedgerRecord {
     /// The name of the group's ConfigMap.
     pub(crate) list: String,
     pub(crate) public_key: String,
-    pub(crate) quorum: QuorumStatus,
+    /// The generated quorum set with which it voted last; absent for a set that a person wrote.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) quorum: Option<QuorumStatus>,
 }
 
 impl LedgerRecord {
@@ -34,16 +36,14 @@ impl LedgerRecord {
     pub(crate) fn of(claim: &ObjectMeta) -> Option<Self> {
         let text = claim.annotations.as_ref()?.get(labels::LEDGER)?;
         let record: Self = serde_json::from_str(Some(text).filter(|text| text.len() <= LONGEST_RECORD)?).ok()?;
-        let QuorumStatus {
-            threshold_percent,
-            validators,
-            ..
-        } = &record.quorum;
         let is_key = |key: &String| stellar_strkey::ed25519::PublicKey::from_string(key).is_ok();
-        let is_set = (1..=MOST_VALIDATORS).contains(&validators.len())
-            && validators.is_sorted_by(|one, next| one < next)
-            && validators.iter().all(is_key);
-        (is_set && (51..=100).contains(threshold_percent)).then_some(record)
+        let is_sound = |set: &QuorumStatus| {
+            (1..=MOST_VALIDATORS).contains(&set.validators.len())
+                && set.validators.is_sorted_by(|one, next| one < next)
+                && set.validators.iter().all(is_key)
+                && (51..=100).contains(&set.threshold_percent)
+        };
+        record.quorum.as_ref().is_none_or(is_sound).then_some(record)
     }
 }
 
@@ -52,6 +52,7 @@ impl LedgerRecord {
 pub(crate) struct Volume {
     /// The name of that validator. Its StellarNode need not exist.
     pub(crate) node: String,
+    pub(crate) uid: String,
     pub(crate) created: Timestamp,
     /// Whether its labels say that it is a validator's. A claim of another program may have the same form of name.
     pub(crate) is_labelled: bool,
@@ -64,6 +65,7 @@ impl Volume {
         let node = labels::node_of_pod_claim(claim.name.as_deref()?)?;
         claim.deletion_timestamp.is_none().then(|| Self {
             node: node.to_owned(),
+            uid: claim.uid.clone().unwrap_or_default(),
             created: claim.creation_timestamp.as_ref().map(|time| time.0).unwrap_or_default(),
             is_labelled: claim.labels.as_ref().is_some_and(is_ours),
             record: LedgerRecord::of(claim),

@@ -24,7 +24,7 @@ use crate::controller::resources::{self, BuildError, BuildSettings, Obstacle, Va
 use crate::controller::status::node::{NodeReport, in_the_way, in_use, invalid, refused};
 use crate::controller::status::validator::{Running, endpoint, ready_replicas};
 use crate::crd::{Network, NodeType, StellarNode};
-use crate::kubernetes::stored::is_ours;
+use crate::kubernetes::stored::{is_ours, runs};
 use crate::labels;
 
 /// How soon a reconcile that failed, or met another start, is repeated.
@@ -259,10 +259,17 @@ fn write_validator(
         let config = ensure(stored.config_map.as_ref(), &objects.config_map)?;
         decision.writes.extend(config);
     }
-    match step.part {
+    // While it was stopped, a person may have replaced its claim.
+    let resumes = objects.replicas > 0 && !runs(set) && resources::awaits_ledger(&objects.stateful_set);
+    let volume = resumes.then(|| ledger::volume(node, stored.claim.as_ref()));
+    let renamed = volume.filter(|volume| resources::volume_of(set) != Some(volume));
+    match if renamed.is_some() { Part::Whole } else { step.part } {
         Part::Whole => {
             let mut desired = objects.stateful_set.clone();
             resources::keep_what_never_changes(&mut desired, set);
+            if let Some(volume) = renamed {
+                resources::name_volume(&mut desired, &volume);
+            }
             decision.writes.push(Write::apply(desired, labels::MANAGER, Some(set)));
         }
         Part::Replicas(replicas) => {
@@ -294,6 +301,7 @@ fn create(
     if stored.claim.is_none() {
         resources::request_defaults(&mut desired, &Network::parse(&node.spec.network));
     }
+    resources::name_volume(&mut desired, &ledger::volume(node, stored.claim.as_ref()));
     let mut log = "StatefulSet created";
     match &stored.orphan {
         Some(Orphan::Template(template)) => {

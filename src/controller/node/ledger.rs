@@ -1,4 +1,4 @@
-//! Records on a validator's volume claim the generated quorum set that it votes with. Pure.
+//! Records on a validator's volume claim that it has voted, and names that volume in its pod template. Pure.
 
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
@@ -7,13 +7,14 @@ use serde_json::json;
 
 use super::write::Write;
 use crate::controller::model::quorum::MadeQuorum;
+use crate::controller::model::starts::volume_name;
 use crate::controller::model::volumes::LedgerRecord;
 use crate::crd::{Network, StellarNode};
 use crate::kubernetes::stored::{built_from, is_ours};
 use crate::labels;
 
 /// The write that brings the record up to date; `None` if it is, or while the validator does not vote with its present
-/// spec. A validator that votes with a hand-written set loses its record: the generated set is no longer its last one.
+/// spec. Only the volumes of private networks are compared, so only they have one.
 pub(super) fn record(
     node: &StellarNode,
     spec_hash: &str,
@@ -30,20 +31,32 @@ pub(super) fn record(
     if is_given || !is_ours(claim.labels()) || !votes_with(set, spec_hash) {
         return None;
     }
-    let record = match MadeQuorum::of(node) {
-        None => None,
-        Some(made) => Some(LedgerRecord {
-            network: Network::parse(&node.spec.network).short_hash().to_owned(),
-            list: node.spec.validator_config.as_ref()?.known_peers_config_map().to_owned(),
-            public_key: node.status.as_ref()?.peers.as_ref()?.public_key.clone()?,
-            quorum: made.present?,
-        }),
+    let network = Some(Network::parse(&node.spec.network)).filter(Network::is_private)?;
+    let record = LedgerRecord {
+        network: network.short_hash().to_owned(),
+        list: node.spec.validator_config.as_ref()?.known_peers_config_map().to_owned(),
+        public_key: node.status.as_ref()?.peers.as_ref()?.public_key.clone()?,
+        quorum: match MadeQuorum::of(node) {
+            Some(made) => Some(made.present?),
+            // A generated set is no longer its last one.
+            None if claim.annotations().contains_key(labels::LEDGER) => None,
+            None => return None,
+        },
     };
-    let text = record.map(|record| json!(record).to_string());
-    (claim.annotations().get(labels::LEDGER) != text.as_ref()).then(|| {
+    let text = json!(record).to_string();
+    (claim.annotations().get(labels::LEDGER) != Some(&text)).then(|| {
         let metadata = json!({ "annotations": { labels::LEDGER: text } });
         Write::metadata(metadata, labels::MANAGER_ROLLOUT, claim)
     })
+}
+
+/// The name of the volume for the next pod of a validator that does not run. A claim that does not exist yet gets the
+/// uid of the node as its name.
+pub(super) fn volume(node: &StellarNode, claim: Option<&PersistentVolumeClaim>) -> String {
+    let claim = claim.filter(|claim| claim.metadata.deletion_timestamp.is_none());
+    let uid = claim.and_then(PersistentVolumeClaim::uid).or_else(|| node.uid());
+    let request = node.annotations().get(labels::RECOVER);
+    volume_name(&uid.unwrap_or_default(), request.map(String::as_str))
 }
 
 /// Whether the pod of a StatefulSet is Ready, and was built from this spec.
@@ -64,6 +77,8 @@ mod tests {
     use crate::controller::node::write::Change;
     use crate::crd::StellarNode;
     use crate::labels;
+
+    use crate::controller::model::starts::volume_name;
 
     const KEY: &str = "GDKXE2OZMJIPOSLNA6N6F2BVCI3O777I2OOC4BV7VOYUEHYX7RTRYA7Y";
 
@@ -97,7 +112,7 @@ mod tests {
     }
 
     #[test]
-    fn the_set_is_recorded_once_and_removed_when_a_written_set_votes() {
+    fn the_set_is_recorded_once_and_dropped_when_a_written_set_votes() {
         let validator = generated(&json!({}));
         let mut stored = voting(&validator);
         let record = recorded(&validator, &stored).unwrap();
@@ -106,11 +121,34 @@ mod tests {
         changed(&mut stored.claim, &annotated);
         assert_eq!(recorded(&validator, &stored), None);
 
-        let written = node(&json!({}));
+        let set = format!("[QUORUM_SET]\nVALIDATORS=[\"{KEY}\"]");
+        let config = json!({ "quorum": null, "quorumSet": set, "coreConfig": "UNSAFE_QUORUM=true" });
+        let written = generated(&json!({ "spec": { "validatorConfig": config } }));
         let mut stored = voting(&written);
-        assert_eq!(recorded(&written, &stored), None);
         changed(&mut stored.claim, &annotated);
-        assert_eq!(recorded(&written, &stored), Some(Value::Null));
+        let record = recorded(&written, &stored).unwrap();
+        assert!(record.as_str().is_some_and(|text| !text.contains("quorum")), "{record}");
+    }
+
+    #[test]
+    fn a_validator_resumes_with_the_name_of_the_claim_that_it_has_now() {
+        let named = |node: &StellarNode| {
+            let mut stored = at_rest(node);
+            let stopped = json!({ "spec": { "replicas": 0 }, "status": { "replicas": 0, "readyReplicas": 0 } });
+            changed(&mut stored.stateful_set, &stopped);
+            changed(&mut stored.claim, &json!({ "metadata": { "uid": "restored" } }));
+            let mut writes = decided(node, &stored).writes.into_iter();
+            writes.find_map(|write| match write.change {
+                Change::Apply(set, ..) => {
+                    let name = set["spec"]["template"]["metadata"]["annotations"][labels::VOLUME].as_str();
+                    name.map(str::to_owned)
+                }
+                Change::Metadata(..) | Change::Delete(_) => None,
+            })
+        };
+        assert_eq!(named(&generated(&json!({}))).as_deref(), Some("restored"));
+        let asked = generated(&json!({ "metadata": { "annotations": { labels::RECOVER: "1" } } }));
+        assert_eq!(named(&asked), Some(volume_name("restored", Some("1"))));
     }
 
     #[test]

@@ -14,6 +14,7 @@ use serde::de::DeserializeOwned;
 
 use super::blocked::blocked;
 use super::namespaces::pauses;
+use super::starts::started;
 use crate::controller::exclusivity::shared_keys::{announced_key, reported_key};
 use crate::controller::model::conditions::ConditionType;
 use crate::controller::model::quorum::MadeQuorum;
@@ -82,7 +83,7 @@ pub fn validator(
         verdict: Verdict::of(node),
         workload,
         pod: pod.map(|pod| Pod {
-            has_older_quorum_set: has_older_quorum_set(node, pod),
+            has_older_quorum_set: has_older_quorum_set(node, pod) || follows(pod),
             ..convert_pod(pod, spec_port)
         }),
         id,
@@ -94,6 +95,13 @@ pub fn validator(
 fn has_older_quorum_set(node: &StellarNode, pod: &KubePod) -> bool {
     let built = pod.annotations().get(labels::QUORUM_SET);
     built.is_some_and(|built| *built != resources::quorum_hash(&node.spec))
+}
+
+/// Whether a pod trusts one validator in place of its quorum set.
+fn follows(pod: &KubePod) -> bool {
+    let statuses = pod.status.iter().flat_map(|status| &status.init_container_statuses);
+    let mut all = statuses.flatten().filter_map(started);
+    all.any(|(started, _)| started.follows.is_some())
 }
 
 /// The public key that a validator's pod reports. While it has no such pod, the one in its status.
@@ -321,12 +329,17 @@ fn peer_port(container: &Container) -> Option<u16> {
 
 /// The report of `render-config`, and its time; `None` without one. It counts only with exit code 0, and if it finished
 /// before the core container started: after a sandbox restart the status can show a new IP next to the old message.
+/// The peers that `await-ledger` got with its order replace it.
 fn loaded(statuses: &[ContainerStatus], core_started: Option<Timestamp>) -> Option<(Option<Report>, Timestamp)> {
     let status = statuses.iter().find(|status| status.name == labels::RENDER_CONTAINER)?;
     let ended = status.state.as_ref()?.terminated.as_ref()?;
     let finished = ended.finished_at.as_ref()?.0;
     if ended.exit_code != 0 || core_started.is_some_and(|started| finished > started) {
         return None;
+    }
+    let ordered = statuses.iter().find_map(started).filter(|(_, at)| *at >= finished);
+    if let Some((message, at)) = ordered.and_then(|(started, at)| Some((started.loaded?, at))) {
+        return Some((Report::parse(&message), at));
     }
     Some((Report::parse(ended.message.as_deref().unwrap_or_default()), finished))
 }

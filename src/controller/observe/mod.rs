@@ -12,6 +12,7 @@
 //! | `conversions` | what earlier snapshots converted |
 //! | `blocked` | why the containers of a pod do not run |
 //! | `volumes` | the volume claims of a group that has no quorum set yet |
+//! | `starts`, `volumes` | what pods and claims say about the ledger on each volume |
 //! | `witness` | how long this process has seen each pod vote |
 
 use kube::core::NamespaceResourceScope;
@@ -29,6 +30,7 @@ mod instances;
 #[cfg(test)]
 mod memory_tests;
 pub(crate) mod namespaces;
+pub(crate) mod starts;
 mod triggers;
 pub(crate) mod trim;
 pub(crate) mod volumes;

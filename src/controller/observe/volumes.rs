@@ -1,4 +1,4 @@
-//! Reads the volume claims of the namespaces in which a group waits for its first quorum set.
+//! Reads the volume claims of the namespaces in which a group waits for its first quorum set, or a pod for its order.
 //!
 //! That is rare, so no watch keeps them. The reading runs beside the discovery loop: a namespace with many claims, or
 //! without the right to list them, delays no other.
@@ -18,7 +18,7 @@ use crate::controller::model::volumes::{Volume, Volumes};
 use crate::kubernetes::list::list_in_parts;
 
 /// Time between two readings of a namespace.
-const INTERVAL: Duration = Duration::from_secs(5);
+const INTERVAL: Duration = Duration::from_secs(2);
 /// Most volumes of one namespace that are kept. With more, the namespace counts as not read.
 const MOST: usize = 1_000;
 

@@ -13,10 +13,10 @@ use super::groups::Group;
 use super::tally::{set_of, stays};
 use crate::controller::model::options::Options;
 use crate::controller::model::quorum::MOST_VALIDATORS;
-use crate::controller::model::snapshot::{Snapshot, Validator};
+use crate::controller::model::snapshot::{ListId, Snapshot, Validator};
 use crate::controller::model::times::{is_credible, later};
-use crate::controller::model::volumes::{LedgerRecord, Volume, Volumes};
-use crate::core_config::QuorumSet;
+use crate::controller::model::volumes::{Volume, Volumes};
+use crate::crd::Network;
 use crate::labels;
 
 /// The public keys of a set, and its percentage.
@@ -74,31 +74,17 @@ pub(super) fn of_group<'a>(
     }
     let volumes = volumes.of(&group.id.namespace);
     let volumes = volumes.ok_or("the volume claims of its namespace are not read yet")?;
-    let kept = kept(snapshot, group, volumes);
-    let votes = members.iter().any(|one| one.is_voting());
-    let records = kept.iter().filter_map(|volume| volume.record);
+    let kept = kept(snapshot, &group.id, &group.network, &group.validators, volumes);
     // Validators that vote know more than any volume.
-    let recorded = records
-        .map(|record| &record.quorum)
-        .max_by_key(|set| set.since.0)
-        .filter(|_| !votes);
-    let (first, risk) = if let Some(set) = recorded {
-        let first = (
-            set.validators.iter().map(String::as_str).collect(),
-            set.threshold_percent,
-        );
-        let risk = new_genesis(&first, &kept);
-        (first, risk)
-    } else {
-        let first = (
-            members.iter().filter_map(|one| one.public_key.as_deref()).collect(),
-            percent,
-        );
-        let risk =
-            unaccounted(snapshot, group, &members, &kept).or_else(|| new_genesis(&first, &kept).filter(|_| !votes));
-        (first, risk)
-    };
-    if let Some(risk) = risk {
+    let votes = members.iter().any(|one| one.is_voting());
+    let recorded = kept.iter().filter_map(|volume| volume.record.as_ref()?.quorum.as_ref());
+    if let Some(set) = recorded.max_by_key(|set| set.since.0).filter(|_| !votes) {
+        let keys = set.validators.iter().map(String::as_str);
+        return Ok((keys.collect(), set.threshold_percent));
+    }
+    let keys = members.iter().filter_map(|one| one.public_key.as_deref());
+    let first = (keys.collect(), percent);
+    if let Some(risk) = unaccounted(snapshot, group, &members, &kept) {
         approval::require(staying, &(&first, &risk))
             .map_err(|command| format!("{risk}. To start all the same: {command}"))?;
     }
@@ -115,49 +101,31 @@ fn members<'a>(staying: &[&'a Validator]) -> Vec<&'a Validator> {
     if running.is_empty() { staying.to_vec() } else { running }
 }
 
-/// A volume that may hold the ledger of a group.
-struct Kept<'a> {
-    /// The name of its validator.
-    node: &'a str,
-    /// The key with which it voted, or else that of its validator now.
-    public_key: Option<&'a str>,
-    record: Option<&'a LedgerRecord>,
-}
-
-/// The volumes whose record names this group, and those without a record that Kubernetes did not make for a present
-/// StellarNode. A volume that cannot tell is not an empty one.
-fn kept<'a>(snapshot: &Snapshot, group: &Group<'a>, volumes: &'a [Volume]) -> Vec<Kept<'a>> {
-    let own: BTreeMap<&str, &'a Validator> = group
-        .validators
-        .iter()
-        .map(|one| (one.id.name.as_str(), *one))
-        .collect();
+/// The volumes that may hold the ledger of a group with these validators: those whose record names it, and those without
+/// a record that Kubernetes did not make for a present StellarNode. A volume that cannot tell is not an empty one.
+pub(crate) fn kept<'a>(
+    snapshot: &Snapshot,
+    list: &ListId,
+    network: &Network,
+    validators: &[&Validator],
+    volumes: &'a [Volume],
+) -> Vec<&'a Volume> {
+    let own: BTreeMap<&str, &Validator> = validators.iter().map(|one| (one.id.name.as_str(), *one)).collect();
     let all = snapshot.validators.iter().map(|one| &one.id);
-    let all = all.filter(|id| id.namespace == group.id.namespace);
+    let all = all.filter(|id| id.namespace == list.namespace);
     let in_use: BTreeSet<&str> = all.map(|id| id.name.as_str()).collect();
-    let kept = volumes.iter().filter_map(|volume| {
-        let owner = own.get(volume.node.as_str()).copied();
-        let record = volume.record.as_ref();
-        let is_kept = match (record, owner) {
-            (Some(record), _) => {
-                record.network == group.network.short_hash() && (owner.is_some() || record.list == group.id.name)
-            }
-            (None, Some(owner)) => volume.created < owner.created,
-            (None, None) => volume.is_labelled && !in_use.contains(volume.node.as_str()),
-        };
-        is_kept.then(|| Kept {
-            node: &volume.node,
-            public_key: record
-                .map(|record| record.public_key.as_str())
-                .or_else(|| owner?.public_key.as_deref()),
-            record,
-        })
-    });
-    kept.collect()
+    let is_kept = |volume: &&Volume| match (&volume.record, own.get(volume.node.as_str())) {
+        (Some(record), owner) => {
+            record.network == network.short_hash() && (owner.is_some() || record.list == list.name)
+        }
+        (None, Some(owner)) => volume.created < owner.created,
+        (None, None) => volume.is_labelled && !in_use.contains(volume.node.as_str()),
+    };
+    volumes.iter().filter(is_kept).collect()
 }
 
 /// What is left of an earlier network, and would not be in a set of `members`.
-fn unaccounted(snapshot: &Snapshot, group: &Group<'_>, members: &[&Validator], kept: &[Kept<'_>]) -> Option<String> {
+fn unaccounted(snapshot: &Snapshot, group: &Group<'_>, members: &[&Validator], kept: &[&Volume]) -> Option<String> {
     let mut without_node = snapshot.keys_without_node.iter();
     if let Some((_, key)) = without_node.find(|(namespace, _)| *namespace == group.id.namespace) {
         return Some(format!(
@@ -165,26 +133,11 @@ fn unaccounted(snapshot: &Snapshot, group: &Group<'_>, members: &[&Validator], k
              StellarNode, or delete its pod"
         ));
     }
-    let is_member = |volume: &&Kept<'_>| members.iter().any(|one| one.id.name == volume.node);
-    let node = kept.iter().find(|volume| !is_member(volume))?.node;
+    let is_member = |volume: &&&Volume| members.iter().any(|one| one.id.name == volume.node);
+    let node = &kept.iter().find(|volume| !is_member(volume))?.node;
     Some(format!(
         "the claim {} may hold a ledger of this network, and a set without its validator could fork it: create or resume \
          the StellarNode {node}",
         labels::pod_claim_name(node)
     ))
-}
-
-/// The risk that validators on empty volumes are a quorum, and begin a new ledger beside the kept one.
-fn new_genesis((keys, percent): &First<'_>, kept: &[Kept<'_>]) -> Option<String> {
-    let with_ledger: BTreeSet<&str> = kept.iter().filter_map(|volume| volume.public_key).collect();
-    let empty = keys.difference(&with_ledger).count();
-    let node = kept.first()?.node;
-    (empty >= QuorumSet::threshold(keys.len(), (*percent).into())).then(|| {
-        format!(
-            "the claim {} may hold a ledger of this network, and {empty} of its {} validators have no such volume. They \
-             would begin a new ledger: restore their volumes",
-            labels::pod_claim_name(node),
-            keys.len()
-        )
-    })
 }

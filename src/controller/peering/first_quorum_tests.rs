@@ -16,13 +16,14 @@ use crate::labels;
 fn kept(names: &str, keys: Option<&str>) -> Vec<Volume> {
     let volume = |name: char| Volume {
         node: name.to_string(),
+        uid: name.to_string(),
         created: at(-100),
         is_labelled: true,
         record: keys.map(|keys| LedgerRecord {
             network: Network::parse("testnet").short_hash().to_owned(),
             list: labels::DEFAULT_PEERS_CONFIG_MAP.to_owned(),
             public_key: name.to_string(),
-            quorum: set(keys),
+            quorum: Some(set(keys)),
         }),
     };
     names.chars().map(volume).collect()
@@ -101,30 +102,19 @@ fn the_volumes_are_read_first_and_only_then() {
 fn the_newest_set_on_the_volumes_goes_on_whoever_comes_first() {
     assert_eq!(first(newcomers("a"), kept("abcd", Some("abcd"))), "abcd");
     let mut volumes = [kept("a", Some("a")), kept("bcd", Some("abcd"))].concat();
-    volumes[2].record.as_mut().unwrap().quorum.since = Time(at(5));
+    volumes[2].record.as_mut().unwrap().quorum.as_mut().unwrap().since = Time(at(5));
     assert_eq!(first(newcomers("a"), volumes), "abcd");
     let one_lost = [kept("abc", Some("abcd")), empty("d")].concat();
     assert_eq!(first(newcomers("abcd"), one_lost), "abcd");
 }
 
 #[test]
-fn empty_volumes_do_not_begin_a_new_ledger_beside_a_restored_one() {
-    for (validators, keys) in [("abcd", Some("abcd")), ("d", Some("abcd")), ("abcd", None)] {
-        let volumes = || [empty(&validators.replace('d', "")), kept("d", keys)].concat();
-        let mut all = newcomers(validators);
-        let held = first(all.clone(), volumes());
-        let expected =
-            "the claim data-d-0 may hold a ledger of this network, and 3 of its 4 validators have no such volume";
-        assert!(held.starts_with(expected), "{held}");
-        approve(&mut all[0], &held);
-        assert_eq!(first(all, volumes()), "abcd");
-    }
-}
-
-#[test]
 fn no_first_set_leaves_out_a_volume_or_a_pod_of_unknown_origin() {
-    let held = first(newcomers("a"), kept("abcd", None));
+    let mut alone = newcomers("a");
+    let held = first(alone.clone(), kept("abcd", None));
     assert!(held.starts_with("the claim data-b-0 may hold a ledger"), "{held}");
+    approve(&mut alone[0], &held);
+    assert_eq!(first(alone, kept("abcd", None)), "a");
     assert_eq!(first(newcomers("abcd"), kept("abcd", None)), "abcd");
 
     let mut orphans = snapshot(vec![validator('a', None)]);

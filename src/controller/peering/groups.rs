@@ -345,7 +345,7 @@ pub fn membership(validator: &Validator, now: Timestamp, options: &Options) -> O
     })
 }
 
-fn dns_address(validator: &Validator, domain: &str, port: u16) -> String {
+pub(crate) fn dns_address(validator: &Validator, domain: &str, port: u16) -> String {
     let NodeId { namespace, name } = &validator.id;
     format!("{}.svc.{domain}:{port}", labels::pod_host(name, namespace))
 }

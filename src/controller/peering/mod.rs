@@ -10,7 +10,7 @@
 pub mod agreement;
 #[cfg(test)]
 mod agreement_tests;
-mod approval;
+pub(crate) mod approval;
 pub mod budgets;
 pub(crate) mod first_quorum;
 #[cfg(test)]

@@ -13,10 +13,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
+use super::first_quorum;
 use super::groups::Group;
 use super::leavers::Leavers;
 use super::tally::{is_in, is_quorum, newest, runs_with, stays, threshold};
-use super::{approval, first_quorum};
+use crate::controller::model::ledger_note;
 use crate::controller::model::options::Options;
 use crate::controller::model::quorum::MOST_VALIDATORS;
 use crate::controller::model::snapshot::{ListId, Snapshot, Validator};
@@ -57,6 +58,8 @@ pub(crate) struct Generator<'a> {
     volumes: &'a Volumes,
     leavers: &'a Leavers,
     options: &'a Options,
+    /// The groups whose volumes were compared, and that go on with those that remain.
+    compared: &'a BTreeSet<ListId>,
     owners: Owners<'a>,
 }
 
@@ -65,6 +68,7 @@ impl<'a> Generator<'a> {
         snapshot: &'a Snapshot,
         volumes: &'a Volumes,
         leavers: &'a Leavers,
+        compared: &'a BTreeSet<ListId>,
         options: &'a Options,
     ) -> Self {
         Self {
@@ -72,6 +76,7 @@ impl<'a> Generator<'a> {
             volumes,
             leavers,
             options,
+            compared,
             owners: Owners::of(snapshot),
         }
     }
@@ -134,7 +139,7 @@ impl<'a> Generator<'a> {
         obstacle(all, staying, present, &next).map_or(Ok(Some(next)), |reason| Err(Hold::For(reason)))
     }
 
-    /// The set of those that remain, if a person approves it. The missing validators may hold ledgers that these lack.
+    /// The set of those that remain, once their volumes were compared. The missing validators may hold ledgers that these lack.
     fn after_lost_quorum(
         &self,
         group: &Group<'_>,
@@ -163,12 +168,12 @@ impl<'a> Generator<'a> {
         if still_runs || staying.iter().any(|one| one.public_key.is_none()) {
             return Err(Hold::For(halted));
         }
-        approval::require(staying, &(present, &remaining)).map_err(|command| {
-            Hold::ForPerson(format!(
-                "{halted}. A set of those that remain loses each ledger that only the others closed, and their volumes must \
-                 never come back (docs/quorum.md, \"When the quorum is lost\"). To make it: {command}"
-            ))
-        })?;
+        if !self.compared.contains(&group.id) {
+            let command = ledger_note::command(&group.id.namespace, &group.id.name);
+            return Err(Hold::ForPerson(format!(
+                "{halted}. To go on with those that remain: {command}"
+            )));
+        }
         Ok(self.set(present.threshold_percent, &remaining))
     }
 

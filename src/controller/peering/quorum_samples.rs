@@ -8,6 +8,7 @@ use crate::controller::discovery::decide::{Plan, decide_with};
 use crate::controller::model::options::Options;
 use crate::controller::model::quorum::MadeQuorum;
 use crate::controller::model::snapshot::{Snapshot, Validator};
+use crate::controller::model::starts::Starts;
 use crate::controller::model::volumes::Volumes;
 use crate::controller::samples::{at, member, pod, workload};
 use crate::crd::{PeersStatus, QuorumStatus};
@@ -60,7 +61,7 @@ pub(super) fn stop(validator: &mut Validator) {
 }
 
 pub(super) fn plan(snapshot: &Snapshot, volumes: &Volumes) -> Plan {
-    decide_with(snapshot, volumes, &Options::default())
+    decide_with(snapshot, &Starts::default(), volumes, &Options::default())
 }
 
 /// The keys of the set of the first validator that stays, and what holds that set.

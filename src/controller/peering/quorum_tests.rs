@@ -4,7 +4,7 @@ use proptest::collection::btree_set;
 use proptest::prelude::*;
 
 use super::*;
-use crate::controller::peering::quorum_samples::{approve, network, outcome, plan, silence, stop, validator};
+use crate::controller::peering::quorum_samples::{network, outcome, plan, silence, stop, validator};
 use crate::controller::samples::{pod, snapshot, workload};
 use crate::core_config::quorum::split::split;
 
@@ -150,21 +150,7 @@ fn one_that_is_resumed_alone_does_not_become_a_network_of_its_own() {
         reports[&all[0].id].conditions.iter().any(|one| one.message == held),
         "a condition says so"
     );
-
-    approve(&mut all[0], &held);
-    assert_eq!(
-        outcome(&snapshot(all.clone()), &Volumes::Ignored),
-        ("a".to_owned(), String::new())
-    );
-    let mut created_again = all.clone();
-    created_again[0].uid = "another".to_owned();
-    assert_eq!(outcome(&snapshot(created_again), &Volumes::Ignored).0, "abcd");
-    all[1].pod = all[0].pod.clone();
-    assert_eq!(
-        outcome(&snapshot(all), &Volumes::Ignored).0,
-        "abcd",
-        "the pod of b has not ended"
-    );
+    assert!(held.ends_with("stellar-operator recover --namespace stellar"), "{held}");
 }
 
 #[test]
@@ -199,17 +185,4 @@ fn a_new_seed_replaces_the_old_one_in_one_step() {
     let expected = "stellar/d has a new seed, and does not vote with it yet";
     assert_eq!(starting, ("abcd".to_owned(), expected.to_owned()));
     assert_eq!(after("abcd", rotate).0, "abcx");
-}
-
-#[test]
-fn new_seeds_for_all_need_an_approval() {
-    let mut all = network("abc");
-    for validator in &mut all {
-        validator.public_key = Some(validator.id.name.to_uppercase());
-        silence(validator);
-    }
-    let (set, held) = outcome(&snapshot(all.clone()), &Volumes::Ignored);
-    assert_eq!(set, "abc");
-    approve(&mut all[1], &held);
-    assert_eq!(outcome(&snapshot(all), &Volumes::Ignored).0, "ABC");
 }

@@ -5,13 +5,13 @@ use crate::core_config::QuorumSet;
 use crate::crd::QuorumStatus;
 
 /// The newest set that any of these validators has. After a write that failed, some have the set before it.
-pub(super) fn newest<'a>(validators: &[&'a Validator]) -> Option<&'a QuorumStatus> {
+pub(crate) fn newest<'a>(validators: &[&'a Validator]) -> Option<&'a QuorumStatus> {
     let sets = validators.iter().filter_map(|one| set_of(one));
     sets.max_by_key(|set| (set.since.0, &set.validators))
 }
 
 /// The generated set in the status of a validator.
-pub(super) fn set_of(validator: &Validator) -> Option<&QuorumStatus> {
+pub(crate) fn set_of(validator: &Validator) -> Option<&QuorumStatus> {
     validator.made_quorum.as_ref()?.present.as_ref()
 }
 
@@ -28,7 +28,7 @@ pub(crate) fn is_in(validator: &Validator, set: &QuorumStatus) -> bool {
 }
 
 /// Whether enough validators of a set meet a condition to be its quorum. Two with one seed count once.
-pub(super) fn is_quorum(validators: &[&Validator], set: &QuorumStatus, counts: impl Fn(&Validator) -> bool) -> bool {
+pub(crate) fn is_quorum(validators: &[&Validator], set: &QuorumStatus, counts: impl Fn(&Validator) -> bool) -> bool {
     let counted = validators.iter().filter(|one| counts(one));
     let keys: std::collections::BTreeSet<&String> = counted.filter_map(|one| one.public_key.as_ref()).collect();
     set.validators.iter().filter(|key| keys.contains(key)).count() >= threshold(set)
@@ -50,6 +50,6 @@ pub(super) fn runs_with(validator: &Validator, set: &QuorumStatus) -> bool {
 }
 
 /// Whether a validator belongs to its group for good: a suspended one does not come back by itself.
-pub(super) fn stays(validator: &Validator) -> bool {
+pub(crate) fn stays(validator: &Validator) -> bool {
     !validator.suspended && !validator.deleting
 }

@@ -3,6 +3,7 @@
 //!
 //! Pure: a spec in, JSON for server-side apply out, with exactly the fields that the operator sets.
 
+mod await_ledger;
 mod claim;
 mod compute;
 mod config_map;
@@ -15,6 +16,7 @@ mod pod_settings;
 mod service;
 mod stateful_set;
 
+pub(crate) use await_ledger::{awaits_ledger, name_volume, volume_of};
 pub use claim::ClaimStep;
 pub use compute::request_defaults;
 pub use hash::{quorum_hash, spec_hash};
@@ -148,10 +150,14 @@ pub fn build(node: &StellarNode, settings: &BuildSettings) -> Result<ValidatorOb
     })
 }
 
-/// Copies the immutable fields of a stored StatefulSet, and its default requests. Its volume claim template stays as
+/// Copies the immutable fields of a stored StatefulSet, its default requests and the name of its volume.
+/// Its volume claim template stays as
 /// stored, even after its claim has grown (Kubernetes docs, "StatefulSets", and `ValidateStatefulSetUpdate`).
 pub fn keep_what_never_changes(desired: &mut Value, stored: &StatefulSet) {
     compute::keep_requests(desired, stored);
+    volume_of(stored)
+        .into_iter()
+        .for_each(|name| name_volume(desired, name));
     let stored = json!(stored.spec);
     for field in ["selector", "serviceName", "podManagementPolicy", "volumeClaimTemplates"] {
         if stored[field].is_null() {

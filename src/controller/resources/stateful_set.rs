@@ -3,8 +3,8 @@
 use serde_json::{Value, json};
 
 use super::{
-    Subject, compute, container_security, new_db, new_hist, pod_security, pod_settings, quorum_hash, selector,
-    spec_hash,
+    Subject, await_ledger, compute, container_security, new_db, new_hist, pod_security, pod_settings, quorum_hash,
+    selector, spec_hash,
 };
 use crate::core_config::{self, GroupArchives, pod_paths};
 use crate::crd::{KeySource, Publish, StellarNodeSpec, StorageConfig, StorageMode};
@@ -58,7 +58,7 @@ pub(super) fn replicas(spec: &StellarNodeSpec) -> i32 {
 fn template(subject: &Subject<'_>) -> Value {
     let mut annotations = subject.spec.pod.pod_annotations.clone().unwrap_or_default();
     // The operator decides by these, and sets them itself.
-    annotations.retain(|name, _| !labels::ANNOTATIONS.contains(&name.as_str()));
+    annotations.retain(|name, _| !labels::is_annotation(name) && name != labels::START_PEERS);
     annotations.insert(labels::SPEC_HASH.to_owned(), spec_hash(subject.spec));
     annotations.insert(labels::QUORUM_SET.to_owned(), quorum_hash(subject.spec));
     annotations.extend(
@@ -100,6 +100,9 @@ fn template(subject: &Subject<'_>) -> Value {
             "volumes": volumes,
         },
     });
+    if subject.config.quorum.is_some() {
+        await_ledger::add_to(&mut template, subject);
+    }
     pod_settings::merge_into(&mut template, &subject.spec.pod);
     template
 }
@@ -155,6 +158,9 @@ fn render_config(subject: &Subject<'_>) -> Value {
             cluster_domain: &subject.settings.cluster_domain,
         }),
     );
+    if subject.publishes() == Publish::Volume {
+        args.push(pod_paths::PEERS_ARCHIVE_FLAG.to_owned());
+    }
     if let Some(quorum) = &subject.config.quorum {
         args.extend(core_config::made_quorum_args(quorum));
     }
@@ -245,19 +251,27 @@ fn health(subject: &Subject<'_>) -> Value {
     })
 }
 
-/// A native sidecar that serves the archive on the validator's volume to the others of its group. It mounts that
-/// directory alone. It has no probe: an unreadable archive says nothing about the validator's vote.
+/// A native sidecar that serves the archive on the validator's volume to the others of its group. It mounts only that
+/// directory of the volume. It has no probe: an unreadable archive says nothing about the validator's vote.
 fn history(subject: &Subject<'_>) -> Value {
+    let node = subject.node().to_string();
+    let members = [
+        ["--node", &node],
+        ["--peers", pod_paths::PEERS_FILE],
+        ["--cluster-domain", &subject.settings.cluster_domain],
+    ];
+    let mut args = pod_paths::history_args();
+    args.extend(members.as_flattened().iter().copied().map(str::to_owned));
     json!({
         "name": labels::HISTORY_CONTAINER,
         "image": subject.settings.operator_image,
         "restartPolicy": "Always",
         "command": ["stellar-operator"],
-        "args": pod_paths::history_args(),
+        "args": args,
         "ports": [{ "name": labels::HISTORY_CONTAINER, "containerPort": labels::HISTORY_PORT, "protocol": "TCP" }],
         "volumeMounts": [{
             "name": DATA_VOLUME, "mountPath": pod_paths::HISTORY_DIR, "subPath": pod_paths::HISTORY_SUBDIR, "readOnly": true,
-        }],
+        }, { "name": PEERS_VOLUME, "mountPath": pod_paths::PEERS_DIR, "readOnly": true }],
         "resources": compute::of_helper(subject.config.helper_resources.as_ref()),
         "securityContext": container_security(),
     })

@@ -91,7 +91,7 @@ impl Events {
         let event = Event {
             type_: kind,
             reason: reason.to_owned(),
-            note: Some(plain(&note.into())),
+            note: Some(fitting(plain(&note.into()))),
             action: action.to_owned(),
             secondary: None,
         };
@@ -100,6 +100,18 @@ impl Events {
             tracing::debug!(validator = %id, reason, "Event dropped: the queue is full");
         }
     }
+}
+
+/// Cuts a note to the 1 kB that the API server accepts.
+fn fitting(mut note: String) -> String {
+    const MOST_BYTES: usize = 1024;
+    let ends = (0..=MOST_BYTES.min(note.len())).rev();
+    note.truncate(
+        ends.into_iter()
+            .find(|end| note.is_char_boundary(*end))
+            .unwrap_or_default(),
+    );
+    note
 }
 
 /// Sends the queued Events.
@@ -126,5 +138,14 @@ impl Reporting {
                 }
             })
             .await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn a_note_has_at_most_a_kilobyte() {
+        assert_eq!(super::fitting("short".to_owned()), "short");
+        assert_eq!(super::fitting("€".repeat(400)).len(), 1023);
     }
 }

@@ -18,11 +18,13 @@ pub mod writer;
 use std::borrow::Cow;
 
 use jiff::Timestamp;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::ResourceExt as _;
 use kube::core::error_boundary::InvalidObject;
 use serde_json::{Value, json};
 
 use super::model::conditions::{ConditionType, ConfigInvalid, Finding, Owner, Ready, Reason};
+use super::model::ledger_note::{self, Note};
 use crate::crd::{Condition, NodeType, StellarNode, StellarNodeStatus, StorageStatus};
 use crate::labels;
 use node::NodeReport;
@@ -66,6 +68,23 @@ pub fn lacks_only_the_count(node: &StellarNode, report: &PeersReport, now: Times
         without.peers.known = stored.known;
         peers_part(node, &without, now).is_none()
     })
+}
+
+/// The part of the status with the condition `Ledger`, or without it.
+pub(crate) fn ledger_part(node: &StellarNode, note: Option<&Note>, now: Timestamp) -> Value {
+    let condition = note.map(|Note { reason, message }| {
+        let before = ledger_note::stored(node).filter(|before| before.status == reason.status());
+        let since = before.and_then(|before| before.last_transition_time.clone());
+        Condition {
+            r#type: ledger_note::CONDITION.to_owned(),
+            status: reason.status().to_owned(),
+            reason: reason.as_str().to_owned(),
+            message: message.clone(),
+            last_transition_time: since.or(Some(Time(now))),
+            observed_generation: None,
+        }
+    });
+    json!({ "conditions": Vec::from_iter(condition) })
 }
 
 /// The controller's part of the status; `None` if it is up to date.

@@ -2,6 +2,7 @@
 //!
 //! The webhook has further limits: [`webhook::limits`](crate::webhook::limits).
 
+pub(crate) mod client;
 mod connection_limit;
 mod timeouts;
 

@@ -27,7 +27,9 @@ use crate::controller::model::verdict::Verdict;
 use crate::crd::GuardedNode;
 use crate::kubernetes::watched::{ClaimTemplate, Pod, PodStatus, StatefulSet, StatefulSetSpec};
 use crate::labels;
-use template::{keep_bounded, only_containers, shortened, trimmed_conditions, trimmed_status, trimmed_template};
+use template::{
+    keep_bounded, only_containers, reports, shortened, trimmed_conditions, trimmed_status, trimmed_template,
+};
 
 /// Longest annotation to keep: the longest that we write on a StatefulSet is a third of it.
 pub(crate) const LONGEST_ANNOTATION: usize = 1024;
@@ -95,7 +97,7 @@ fn trim_annotations(metadata: &mut ObjectMeta) {
     metadata.managed_fields = None;
     metadata.finalizers = None;
     if let Some(all) = &mut metadata.annotations {
-        all.retain(|name, _| is_ours(name));
+        all.retain(|name, _| labels::is_annotation(name));
     }
 }
 
@@ -107,10 +109,6 @@ fn shorten_annotations(metadata: &mut ObjectMeta) {
             *value = value.chars().take(LONGEST_ANNOTATION).collect();
         }
     }
-}
-
-fn is_ours(annotation: &str) -> bool {
-    labels::ANNOTATIONS.contains(&annotation)
 }
 
 /// Whether this object's instance label names an existing StellarNode. A StellarNode that is created later is an event
@@ -229,8 +227,8 @@ impl Cached for Pod {
                 .map(|all| keep_bounded(all, |one| labels::CORE_CONTAINERS.contains(&one.name.as_str())))
                 .map(|all| all.into_iter().map(trimmed_status).collect()),
             init_container_statuses: status.init_container_statuses.map(|all| {
-                let all = keep_bounded(all, |one| one.name == labels::RENDER_CONTAINER).into_iter();
-                let kept = all.filter(|one| one.name == labels::RENDER_CONTAINER || may_block(one));
+                let all = keep_bounded(all, reports).into_iter();
+                let kept = all.filter(|one| reports(one) || may_block(one));
                 kept.map(trimmed_status).collect()
             }),
         });

@@ -9,6 +9,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use super::{LONGEST_ANNOTATION, MAX_ENTRIES};
 use crate::controller::exclusivity::{self, seeds};
 use crate::controller::observe::blocked::may_block;
+use crate::controller::observe::starts::holding;
 use crate::kubernetes::watched::{Container, ContainerStatus, PodSpec, PodTemplateSpec};
 use crate::labels;
 
@@ -112,10 +113,16 @@ pub(crate) fn trimmed_conditions(all: Vec<PodCondition>) -> Vec<PodCondition> {
     .collect()
 }
 
-/// Keeps the start time, the report of `render-config`, and why the container does not run.
+/// Whether a container tells the operator something by its termination message.
+pub(crate) fn reports(status: &ContainerStatus) -> bool {
+    [labels::RENDER_CONTAINER, labels::AWAIT_CONTAINER].contains(&status.name.as_str())
+}
+
+/// Keeps the start time, the reports of a container, and why it does not run.
 pub(crate) fn trimmed_status(status: ContainerStatus) -> ContainerStatus {
     let blocks = may_block(&status);
-    let is_report = status.name == labels::RENDER_CONTAINER && !blocks;
+    let is_report = reports(&status) && !blocks;
+    let is_waiting = holding(&status).is_some();
     let mut state = status.state.unwrap_or_default();
     if !blocks {
         state.waiting = None;
@@ -126,7 +133,10 @@ pub(crate) fn trimmed_status(status: ContainerStatus) -> ContainerStatus {
         ready: status.ready,
         restart_count: status.restart_count,
         state: Some(if is_report { state } else { with_short_messages(state) }),
-        last_state: status.last_state.filter(|_| blocks).map(with_short_messages),
+        last_state: status
+            .last_state
+            .filter(|_| blocks || is_waiting)
+            .map(with_short_messages),
     }
 }
 

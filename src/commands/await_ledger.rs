@@ -1,0 +1,235 @@
+//! The subcommand `await-ledger`: holds a validator of a private network until its volume was compared with the others.
+//!
+//! It runs as an init container after `new-db`. A volume whose marker admits it goes on at once. Any other reports what
+//! it holds by ending once, and then waits for the operator's order. The core container does what needs stellar-core.
+
+use std::fs;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::process::ExitCode;
+use std::time::Duration;
+
+use serde_json::Value;
+use tokio::signal::unix::{SignalKind, signal};
+
+use super::render_config::{parse_peers_as, write_private};
+use crate::core_config::recovery::{Rendered, catchup_target};
+use crate::core_config::{ConfigError, Seed, pod_paths};
+use crate::crd::PeersAs;
+use crate::ledger::marker::Marker;
+use crate::ledger::start::{Order, REPORTED, Role, Started};
+use crate::ledger::{Ledger, from_text, to_text};
+use crate::peers::{NodeId, PeerList, REPORT_LIMIT, Report};
+use crate::util::error_chain::on_one_line;
+
+/// Interval between two looks at the pod's annotations.
+const PERIOD: Duration = Duration::from_millis(100);
+
+/// File beside the config that tells the next run of this container that the report is made.
+const HAS_REPORTED: &str = "ledger-reported";
+
+/// Hold a validator until the ledger on its volume was compared with those of its network.
+#[derive(Debug, clap::Args)]
+pub(crate) struct AwaitLedger {
+    /// The validator, as namespace/name.
+    #[arg(long, env = "STELLAR_NODE")]
+    node: NodeId,
+    /// The uid of this pod.
+    #[arg(long, env = pod_paths::POD_UID_ENV)]
+    pod_uid: String,
+    /// The name that the marker must have for the validator to start without an order.
+    #[arg(long, env = pod_paths::VOLUME_ENV, default_value = "")]
+    volume: String,
+    /// The marker on the validator's volume.
+    #[arg(long)]
+    marker: PathBuf,
+    /// The output of `stellar-core offline-info`; the file may be absent.
+    #[arg(long)]
+    offline_info: PathBuf,
+    /// The directory in which the order appears.
+    #[arg(long)]
+    order_dir: PathBuf,
+    /// The config that `render-config` wrote. An order may change it, and add files beside it.
+    #[arg(long)]
+    config: PathBuf,
+    /// Whether stellar-core's config lists the peers as Known or Preferred.
+    #[arg(long, value_parser = parse_peers_as, default_value = "Known")]
+    peers_as: PeersAs,
+    /// The cluster domain of the other members' archives.
+    #[arg(long, env = "CLUSTER_DOMAIN")]
+    cluster_domain: String,
+    /// The file for the report.
+    #[arg(long, default_value = pod_paths::REPORT_FILE)]
+    report: PathBuf,
+}
+
+/// The validator cannot start. No variant quotes the config, which has the seed.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum AwaitError {
+    #[error("{} cannot be read or written: make room on the volume, or correct its permissions", path.display())]
+    File {
+        path: PathBuf,
+        #[source]
+        source: io::Error,
+    },
+    #[error(transparent)]
+    Config(#[from] ConfigError),
+    #[error("the termination signal cannot be received")]
+    Signal(#[source] io::Error),
+}
+
+impl AwaitLedger {
+    /// Succeeds once the validator may start. An error is the report as well, as for `render-config`.
+    pub(crate) async fn run(&self) -> Result<ExitCode, AwaitError> {
+        let mut terminate = signal(SignalKind::terminate()).map_err(AwaitError::Signal)?;
+        let result = tokio::select! {
+            result = self.pass() => result,
+            // Success would let the kubelet start the next container.
+            _ = terminate.recv() => Ok(ExitCode::FAILURE),
+        };
+        if let Err(error) = &result {
+            let _ = fs::write(&self.report, on_one_line(error));
+        }
+        result
+    }
+
+    async fn pass(&self) -> Result<ExitCode, AwaitError> {
+        let has_reported = remove(&self.beside(HAS_REPORTED))?;
+        for left_over in [pod_paths::FORGET_CONFIG, pod_paths::CATCHUP_TARGET] {
+            remove(&self.beside(left_over))?;
+        }
+        let config = Rendered::parse(&fs::read_to_string(&self.config).map_err(failed(&self.config))?)?;
+        let key = config.seed()?.public_key().to_owned();
+        let (before, ledger) = (self.read_marker()?, self.read_ledger());
+
+        let admitted = before.as_ref().and_then(|one| one.admitting(&self.volume, ledger));
+        let (mut marker, mut started) = match admitted {
+            Some(marker) => (marker, Started::default()),
+            None if !has_reported => {
+                write(&self.beside(HAS_REPORTED), "")?;
+                self.report(&to_text(&Marker::holding(before.as_ref(), ledger, &key)))?;
+                let held = ledger.map_or_else(|| "no ledger that can be read".to_owned(), |one| one.to_string());
+                println!("{}: its volume holds {held}; it reports that, and waits", self.node);
+                return Ok(ExitCode::from(REPORTED));
+            }
+            None => {
+                let order = self.order(ledger).await;
+                let marker = Marker::ordered(before.clone(), &self.volume, &order);
+                (marker, self.obey(&order, config, &key)?)
+            }
+        };
+        started.has_new_seed = marker.runs_with(&key);
+        started.earlier_keys = marker.earlier_keys(&key);
+        if before.as_ref() != Some(&marker) {
+            write(&self.marker, &to_text(&marker))?;
+        }
+        self.report(&to_text(&started))?;
+        Ok(ExitCode::SUCCESS)
+    }
+
+    /// A marker that cannot be parsed counts as absent: the volume is compared again.
+    fn read_marker(&self) -> Result<Option<Marker>, AwaitError> {
+        match fs::read(&self.marker) {
+            Ok(bytes) => Ok(from_text(&String::from_utf8_lossy(&bytes))),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+            Err(error) => Err(failed(&self.marker)(error)),
+        }
+    }
+
+    fn read_ledger(&self) -> Option<Ledger> {
+        let text = fs::read_to_string(&self.offline_info).ok()?;
+        // Lines of the log may stand around the answer.
+        let start = if text.starts_with('{') { 0 } else { text.find("\n{")? };
+        let mut values = serde_json::Deserializer::from_str(&text[start..]).into_iter::<Value>();
+        Ledger::of_info(&values.next()?.ok()?["info"])
+    }
+
+    async fn order(&self, ledger: Option<Ledger>) -> Order {
+        println!("{}: waits for the operator; its condition Ledger says why", self.node);
+        loop {
+            let text = fs::read_to_string(self.order_dir.join(pod_paths::ORDER_FILE)).unwrap_or_default();
+            if let Some(order) = from_text(&text).filter(|order: &Order| order.is_for(&self.pod_uid, ledger)) {
+                return order;
+            }
+            tokio::time::sleep(PERIOD).await;
+        }
+    }
+
+    /// Writes the configs for an order.
+    fn obey(&self, order: &Order, mut config: Rendered, key: &str) -> Result<Started, AwaitError> {
+        let mut started = Started {
+            ledger: order.ledger,
+            ..Started::default()
+        };
+        let peers = fs::read_to_string(self.order_dir.join(pod_paths::ORDER_PEERS_FILE)).unwrap_or_default();
+        if let Ok(list) = PeerList::parse(&peers) {
+            config.add_peers(&list, &self.node, self.peers_as);
+            started.loaded = Some(loaded(&list, &self.node, key));
+        }
+        match &order.role {
+            Role::Start => println!("{}: starts", self.node),
+            Role::Resume => {
+                println!("{}: holds the newest ledger, and votes anew on the next one", self.node);
+                let forgetting = config.forgetting_its_vote(&Seed::random()?, &Seed::random()?);
+                write(&self.beside(pod_paths::FORGET_CONFIG), &forgetting.text())?;
+            }
+            Role::Follow(newest) => {
+                println!("{}: follows {} to ledger {}", self.node, newest.node, newest.ledger);
+                config.trust_only(&newest.key);
+                started.follows = Some(newest.key.clone());
+                if let Some(target) = order.ledger.and_then(|own| catchup_target(own, newest.ledger)) {
+                    let catching_up = config.catching_up_with(newest, &self.cluster_domain);
+                    write(&self.beside(pod_paths::CATCHUP_CONFIG), &catching_up.text())?;
+                    write(&self.beside(pod_paths::CATCHUP_TARGET), &format!("{target}\n"))?;
+                }
+            }
+        }
+        write(&self.config, &config.text())?;
+        Ok(started)
+    }
+
+    fn beside(&self, name: &str) -> PathBuf {
+        self.config.with_file_name(name)
+    }
+
+    /// The kubelet mounts this file alone, so it cannot be replaced.
+    fn report(&self, text: &str) -> Result<(), AwaitError> {
+        fs::write(&self.report, text).map_err(failed(&self.report))
+    }
+}
+
+/// The report of these peers. It leaves room for the rest of the termination message.
+fn loaded(list: &PeerList, node: &NodeId, key: &str) -> String {
+    let whole = Report::of_list(list, node).to_message(key);
+    let without_peers = || Report::Loaded {
+        view: list.view_of(node),
+        version: Some(list.version),
+        peers: None,
+    };
+    match whole.len() <= REPORT_LIMIT * 2 / 3 {
+        true => whole,
+        false => without_peers().to_message(key),
+    }
+}
+
+fn failed(path: &Path) -> impl FnOnce(io::Error) -> AwaitError {
+    let path = path.to_owned();
+    move |source| AwaitError::File { path, source }
+}
+
+fn write(path: &Path, text: &str) -> Result<(), AwaitError> {
+    write_private(path, text).map_err(failed(path))
+}
+
+/// Returns whether the file was there.
+fn remove(path: &Path) -> Result<bool, AwaitError> {
+    match fs::remove_file(path) {
+        Ok(()) => Ok(true),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),
+        Err(error) => Err(failed(path)(error)),
+    }
+}
+
+#[cfg(test)]
+#[path = "await_ledger_tests.rs"]
+mod tests;

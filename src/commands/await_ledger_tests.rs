@@ -1,0 +1,152 @@
+//! Tests: the runs of the container `await-ledger`, on files of their own.
+
+use futures::FutureExt as _;
+use serde_json::json;
+use stellar_strkey::ed25519::PrivateKey;
+use tempfile::TempDir;
+
+use super::*;
+use crate::ledger::start::{Holding, Newest};
+
+struct Pod {
+    dir: TempDir,
+    command: AwaitLedger,
+}
+
+impl Pod {
+    fn new() -> Self {
+        let dir = TempDir::new().unwrap();
+        let command = AwaitLedger {
+            node: NodeId::new("stellar", "a"),
+            pod_uid: "pod".to_owned(),
+            volume: "first".to_owned(),
+            marker: dir.path().join("marker"),
+            offline_info: dir.path().join("info"),
+            order_dir: dir.path().to_owned(),
+            config: dir.path().join("stellar-core.cfg"),
+            peers_as: PeersAs::Known,
+            cluster_domain: "cluster.local".to_owned(),
+            report: dir.path().join("report"),
+        };
+        let pod = Self { dir, command };
+        pod.render(1);
+        pod
+    }
+
+    fn render(&self, seed: u8) {
+        let seed = PrivateKey([seed; 32]).as_unredacted().to_string();
+        let text = format!(
+            "NODE_SEED=\"{}\"\n[QUORUM_SET]\nVALIDATORS=[\"own\"]\n[HISTORY]\n",
+            seed.as_str()
+        );
+        fs::write(&self.command.config, text).unwrap();
+    }
+
+    fn holds(&self, number: u32) -> Option<Ledger> {
+        let info = json!({ "info": { "ledger": { "num": number, "hash": "0".repeat(64) } } });
+        fs::write(
+            &self.command.offline_info,
+            format!("a log {{line}}\n{info:#}\nanother\n"),
+        )
+        .unwrap();
+        Some(Ledger { number, hash: 0 })
+    }
+
+    fn order(&self, pod: &str, ledger: Option<Ledger>, role: Role) {
+        let order = Order {
+            pod: pod.to_owned(),
+            ledger,
+            claim: Some("claim".to_owned()),
+            role,
+        };
+        fs::write(self.dir.path().join(pod_paths::ORDER_FILE), to_text(&order)).unwrap();
+    }
+
+    /// The exit code of one run; `None` if it waits.
+    fn run(&self) -> Option<ExitCode> {
+        self.command.pass().now_or_never().map(Result::unwrap)
+    }
+
+    fn reports(&self) -> Holding {
+        assert_eq!(self.run(), Some(ExitCode::from(REPORTED)));
+        from_text(&self.read("report").unwrap()).unwrap()
+    }
+
+    fn starts(&self) -> Started {
+        assert_eq!(self.run(), Some(ExitCode::SUCCESS));
+        from_text(&self.read("report").unwrap()).unwrap()
+    }
+
+    fn read(&self, name: &str) -> Option<String> {
+        fs::read_to_string(self.dir.path().join(name)).ok()
+    }
+}
+
+#[tokio::test]
+async fn a_volume_waits_once_and_its_copy_waits_again() {
+    let mut pod = Pod::new();
+    let ledger = pod.holds(27);
+    for (addressee, of) in [("a pod from a backup", ledger), ("pod", None)] {
+        pod.order(addressee, of, Role::Start);
+        assert_eq!(pod.reports().ledger, ledger);
+        assert_eq!(pod.run(), None, "{addressee}");
+    }
+    pod.reports();
+    pod.order("pod", ledger, Role::Start);
+    assert_eq!(pod.starts().ledger, ledger);
+
+    pod.command.pod_uid = "after a power cut".to_owned();
+    assert_eq!(pod.starts(), Started::default());
+    pod.command.volume = "a restored claim".to_owned();
+    assert_eq!(pod.reports().claim.as_deref(), Some("claim"));
+}
+
+#[tokio::test]
+async fn a_volume_that_cannot_be_read_is_not_reported_as_empty() {
+    let pod = Pod::new();
+    fs::write(&pod.command.offline_info, "No DB schema version found\n").unwrap();
+    assert_eq!(pod.reports().ledger, None);
+}
+
+#[tokio::test]
+async fn a_follower_has_its_own_set_only_after_a_new_ledger() {
+    let mut pod = Pod::new();
+    let newest = Newest {
+        node: NodeId::new("stellar", "d"),
+        key: "GNEWEST".to_owned(),
+        ledger: 150,
+        history: Some(11629),
+    };
+    pod.order("pod", pod.holds(1), Role::Follow(newest));
+    pod.reports();
+    assert_eq!(pod.starts().follows.as_deref(), Some("GNEWEST"));
+    assert!(
+        pod.read("stellar-core.cfg")
+            .unwrap()
+            .contains("VALIDATORS=[\"GNEWEST\"]")
+    );
+    assert_eq!(pod.read(pod_paths::CATCHUP_TARGET).as_deref(), Some("127\n"));
+
+    pod.command.pod_uid = "the next".to_owned();
+    pod.render(1);
+    pod.holds(150);
+    pod.reports();
+    pod.holds(151);
+    assert_eq!(pod.starts(), Started::default());
+    assert_eq!(pod.read(pod_paths::CATCHUP_TARGET), None);
+}
+
+#[tokio::test]
+async fn a_vote_is_forgotten_once_and_a_new_seed_is_told() {
+    let pod = Pod::new();
+    pod.order("pod", pod.holds(27), Role::Resume);
+    pod.reports();
+    assert!(!pod.starts().has_new_seed);
+    assert!(pod.read(pod_paths::FORGET_CONFIG).is_some());
+
+    pod.render(2);
+    let started = pod.starts();
+    assert!(started.has_new_seed);
+    assert_eq!(started.earlier_keys, [Seed::of_bytes([1; 32]).unwrap().public_key()]);
+    assert_eq!(pod.read(pod_paths::FORGET_CONFIG), None);
+}

@@ -1,0 +1,67 @@
+//! Answers which ledgers the stellar-core in the same pod has closed. It sends no request of its own.
+
+use std::sync::{Mutex, PoisonError};
+
+use axum::http::{StatusCode, header};
+use axum::response::{IntoResponse as _, Response};
+use serde_json::Value;
+use tokio::sync::watch;
+
+use super::Latest;
+use crate::ledger::live::{Report, Seen};
+use crate::ledger::{Ledger, to_text};
+
+#[derive(Debug, Default)]
+pub(super) struct Ledgers(Mutex<Seen>);
+
+impl Ledgers {
+    /// Remembers the ledger of each answer of `/info`, until the sender is dropped.
+    pub(super) async fn follow(&self, mut latest: watch::Receiver<Latest>) {
+        while latest.changed().await.is_ok() {
+            let info = latest.borrow_and_update().info();
+            if let Some(ledger) = info.as_ref().and_then(Ledger::of_info) {
+                self.0.lock().unwrap_or_else(PoisonError::into_inner).note(ledger);
+            }
+        }
+    }
+
+    pub(super) fn answer(&self, info: Option<&Value>, query: &str) -> Response {
+        match info.and_then(|info| self.report(info, query)) {
+            Some(report) => ([(header::CONTENT_TYPE, "application/json")], to_text(&report)).into_response(),
+            None => (StatusCode::SERVICE_UNAVAILABLE, "stellar-core does not answer\n").into_response(),
+        }
+    }
+
+    fn report(&self, info: &Value, query: &str) -> Option<Report> {
+        Some(Report {
+            ledger: Ledger::of_info(info)?,
+            protocol: u32::try_from(info["ledger"]["version"].as_u64()?).ok()?,
+            earlier: self.0.lock().unwrap_or_else(PoisonError::into_inner).asked(query),
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures::FutureExt as _;
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn it_reports_the_last_ledger_and_those_that_it_saw() {
+        let info =
+            |number: u32| json!({ "ledger": { "num": number, "hash": format!("{number:016x}"), "version": 27 } });
+        let (ledgers, (sender, latest)) = (Ledgers::default(), watch::channel(Latest::default()));
+        let mut following = Box::pin(ledgers.follow(latest));
+        for number in [5, 6] {
+            sender.send_modify(|latest| latest.answer = Some(json!({ "info": info(number) }).to_string()));
+            assert_eq!((&mut following).now_or_never(), None);
+        }
+        assert_eq!(
+            to_text(&ledgers.report(&info(6), "at=4,5").unwrap()),
+            r#"{"ledger":"6:0000000000000006","protocol":27,"earlier":["5:0000000000000005"]}"#
+        );
+        assert_eq!(ledgers.answer(None, "").status(), StatusCode::SERVICE_UNAVAILABLE);
+    }
+}

@@ -1,0 +1,191 @@
+//! `stellar-operator recover`: has the operator bring a halted private network back, and confirms its plan.
+//!
+//! The operator decides and acts. This command sets two annotations on StellarNodes, and shows their condition `Ledger`.
+//! So it can be interrupted and repeated at any time.
+
+mod progress;
+
+use std::io::{self, BufRead as _, Write};
+use std::process::ExitCode;
+use std::time::Duration;
+
+use k8s_openapi::api::core::v1::Pod;
+use kube::api::{ListParams, Patch, PatchParams};
+use kube::{Api, ResourceExt as _};
+use serde_json::json;
+use tokio::time::Instant;
+
+use crate::crd::{GuardedNode, StellarNode};
+use crate::kubernetes::api::{ApiError, deadline};
+use crate::labels;
+use crate::run::connection::{Connection, ConnectionError};
+use crate::util::clock;
+use crate::util::durations::duration;
+use crate::util::text::plain;
+use progress::{Progress, Row};
+
+/// Interval between two looks at the StellarNodes.
+const PERIOD: Duration = Duration::from_secs(1);
+
+/// Arguments of `recover`.
+#[derive(Clone, Debug, clap::Args)]
+pub(crate) struct RecoverArgs {
+    /// The group, by the name of its list of peers (knownPeersRef.name)
+    #[arg(long, default_value = labels::DEFAULT_PEERS_CONFIG_MAP)]
+    group: String,
+    /// Confirm the plan without asking
+    #[arg(long)]
+    yes: bool,
+    /// How long to wait for the network to vote; the operator goes on after that
+    #[arg(long, default_value = "15m", value_parser = duration)]
+    timeout: Duration,
+    #[command(flatten)]
+    connection: Connection,
+}
+
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum RecoverError {
+    #[error(transparent)]
+    Connection(#[from] ConnectionError),
+    #[error("the request failed: your account needs to list and patch stellarnodes, and to get pods")]
+    Api(#[from] ApiError),
+    #[error(
+        "namespace {namespace} has no validator with a generated quorum set in group {group}: give --namespace or --group"
+    )]
+    NoGroup { namespace: String, group: String },
+    #[error("the network has not recovered within --timeout: the lines above say what it waits for")]
+    Late,
+    #[error("the terminal cannot be used")]
+    Terminal(#[from] io::Error),
+}
+
+impl RecoverArgs {
+    pub(crate) async fn run(&self, out: &mut dyn Write) -> Result<ExitCode, RecoverError> {
+        let (client, namespace) = self.connection.open().await?;
+        let group = Group {
+            nodes: Api::namespaced(client.clone(), &namespace),
+            pods: Api::namespaced(client, &namespace),
+            namespace,
+            name: &self.group,
+        };
+        let mut shown = group.rows().await?;
+        if shown.iter().any(|row| row.votes) && Progress::of(&shown) != Progress::Recovering {
+            progress::show(&shown, &[], out)?;
+            group.withdraw(&shown).await?;
+            let is_done = Progress::of(&shown) == Progress::Done;
+            writeln!(
+                out,
+                "Validators are Ready, so nothing was changed. A halt shows after 35 s."
+            )?;
+            return Ok(if is_done { ExitCode::SUCCESS } else { ExitCode::FAILURE });
+        }
+        if !shown.iter().any(|row| row.votes) {
+            group.request(&shown).await?;
+            match shown.iter().all(|row| row.is_suspended) {
+                true => writeln!(
+                    out,
+                    "All validators are suspended. Resume them now: they will wait for the plan."
+                )?,
+                false => writeln!(out, "Nobody votes. The validators stop, and report their volumes.")?,
+            }
+        }
+        let (mut end, mut confirmed) = (Instant::now() + self.timeout, None);
+        shown.clear();
+        while Instant::now() < end {
+            tokio::time::sleep(PERIOD).await;
+            let rows = group.rows().await?;
+            match Progress::of(&rows) {
+                Progress::Done => {
+                    group.withdraw(&rows).await?;
+                    writeln!(out, "The network votes.")?;
+                    return Ok(ExitCode::SUCCESS);
+                }
+                Progress::Forked => {
+                    progress::show(&rows, &[], out)?;
+                    return Ok(ExitCode::FAILURE);
+                }
+                Progress::Asks(plan) if confirmed.as_ref() != Some(&plan) => {
+                    progress::show_plan(&rows, out)?;
+                    if !self.yes && !is_confirmed(out)? {
+                        group.withdraw(&rows).await?;
+                        writeln!(out, "Not confirmed. No volume was changed.")?;
+                        return Ok(ExitCode::FAILURE);
+                    }
+                    group.confirm(&rows, &plan).await?;
+                    (end, confirmed) = (Instant::now() + self.timeout, Some(plan));
+                }
+                Progress::Asks(_) => {}
+                Progress::Recovering | Progress::Waiting => progress::show(&rows, &shown, out)?,
+            }
+            shown = rows;
+        }
+        Err(RecoverError::Late)
+    }
+}
+
+/// The end of the input counts as no.
+fn is_confirmed(out: &mut dyn Write) -> io::Result<bool> {
+    write!(out, "Go on? [y/N] ")?;
+    out.flush()?;
+    let mut answer = String::new();
+    io::stdin().lock().read_line(&mut answer)?;
+    Ok(matches!(answer.trim().to_lowercase().as_str(), "y" | "yes"))
+}
+
+/// The validators of one group.
+struct Group<'a> {
+    nodes: Api<GuardedNode>,
+    pods: Api<Pod>,
+    namespace: String,
+    name: &'a str,
+}
+
+impl Group<'_> {
+    async fn rows(&self) -> Result<Vec<Row>, RecoverError> {
+        let is_member = |node: &&StellarNode| {
+            let config = node.spec.validator_config.as_ref();
+            config.is_some_and(|config| config.known_peers_config_map() == self.name && config.quorum.is_some())
+                && node.metadata.deletion_timestamp.is_none()
+        };
+        let all = deadline(self.nodes.list(&ListParams::default())).await?;
+        let parsed = all.iter().filter_map(|node| node.0.as_ref().ok());
+        let rows: Vec<Row> = parsed.filter(is_member).map(Row::of).collect();
+        let none = || RecoverError::NoGroup {
+            namespace: plain(&self.namespace),
+            group: plain(self.name),
+        };
+        Some(rows).filter(|rows| !rows.is_empty()).ok_or_else(none)
+    }
+
+    /// Asks to stop exactly the pods that exist now, so that the request has no later effect.
+    async fn request(&self, rows: &[Row]) -> Result<(), ApiError> {
+        for row in rows {
+            let pod = deadline(self.pods.get_metadata_opt(&labels::pod_name(&row.name))).await?;
+            let request = pod
+                .and_then(|pod| pod.uid())
+                .unwrap_or_else(|| clock::now().to_string());
+            self.annotate(row, labels::RECOVER, Some(&request)).await?;
+        }
+        Ok(())
+    }
+
+    async fn confirm(&self, rows: &[Row], plan: &str) -> Result<(), ApiError> {
+        match rows.iter().find(|row| !row.is_suspended) {
+            Some(row) => self.annotate(row, labels::APPROVE_RESTART, Some(plan)).await,
+            None => Ok(()),
+        }
+    }
+
+    async fn withdraw(&self, rows: &[Row]) -> Result<(), ApiError> {
+        for row in rows.iter().filter(|row| row.is_requested) {
+            self.annotate(row, labels::RECOVER, None).await?;
+        }
+        Ok(())
+    }
+
+    async fn annotate(&self, row: &Row, name: &str, value: Option<&str>) -> Result<(), ApiError> {
+        let patch = Patch::Merge(json!({ "metadata": { "annotations": { name: value } } }));
+        deadline(self.nodes.patch_metadata(&row.name, &PatchParams::default(), &patch)).await?;
+        Ok(())
+    }
+}

@@ -1,0 +1,106 @@
+//! The condition `Ledger` of a validator on a private network. It is absent while there is nothing to say.
+//!
+//! It has its own type and field manager: other programs may match all variants of the released conditions.
+
+use strum::{IntoStaticStr, VariantArray};
+
+use crate::crd::{Condition, StellarNode};
+use crate::util::text::plain;
+
+/// The type of the condition.
+pub(crate) const CONDITION: &str = "Ledger";
+
+/// What stands before the hash of a plan in a message.
+const PLAN: &str = " Plan: ";
+
+/// Its reasons; `docs/recovery.md` has a sentence for each.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, IntoStaticStr, VariantArray)]
+pub(crate) enum LedgerReason {
+    Comparing,
+    NeedsConfirmation,
+    Recovering,
+    Following,
+    Halted,
+    Forked,
+    NewSeed,
+}
+
+impl LedgerReason {
+    pub(crate) fn as_str(self) -> &'static str {
+        self.into()
+    }
+
+    /// The status of the condition: whether the ledger is in order.
+    pub(crate) fn status(self) -> &'static str {
+        if self == Self::NewSeed { "True" } else { "False" }
+    }
+
+    /// Whether a person should hear of it.
+    pub(crate) fn warns(self) -> bool {
+        !matches!(self, Self::Comparing | Self::Following)
+    }
+}
+
+/// The condition without its timestamps.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Note {
+    pub(crate) reason: LedgerReason,
+    pub(crate) message: String,
+}
+
+impl Note {
+    pub(crate) fn new(reason: LedgerReason, message: &str) -> Self {
+        Self {
+            reason,
+            message: plain(message),
+        }
+    }
+
+    /// A plan that a person has to confirm, with the hash that does so.
+    pub(crate) fn asking(message: &str, hash: &str) -> Self {
+        Self::new(LedgerReason::NeedsConfirmation, &format!("{message}{PLAN}{hash}"))
+    }
+
+    /// The hash of the plan that waits for a person.
+    pub(crate) fn plan(&self) -> Option<&str> {
+        let (_, hash) = self.message.rsplit_once(PLAN)?;
+        (self.reason == LedgerReason::NeedsConfirmation).then_some(hash)
+    }
+
+    /// The condition in the status of a node.
+    pub(crate) fn of(node: &StellarNode) -> Option<Self> {
+        let stored = stored(node)?;
+        let mut reasons = LedgerReason::VARIANTS.iter().copied();
+        Some(Self {
+            reason: reasons.find(|reason| reason.as_str() == stored.reason)?,
+            message: stored.message.clone(),
+        })
+    }
+}
+
+pub(crate) fn stored(node: &StellarNode) -> Option<&Condition> {
+    let conditions = &node.status.as_ref()?.conditions;
+    conditions.iter().find(|one| one.r#type == CONDITION)
+}
+
+/// The command that brings back the halted network of a group.
+pub(crate) fn command(namespace: &str, list: &str) -> String {
+    let group = match list == crate::labels::DEFAULT_PEERS_CONFIG_MAP {
+        true => String::new(),
+        false => format!(" --group {list}"),
+    };
+    format!("stellar-operator recover --namespace {namespace}{group}")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_reason_is_documented() {
+        let page = include_str!("../../../docs/recovery.md");
+        for reason in LedgerReason::VARIANTS {
+            assert!(page.contains(&format!("\n| `{}` |", reason.as_str())), "{reason:?}");
+        }
+    }
+}

@@ -1,0 +1,98 @@
+//! What the ledger changes for restarts: a follower needs one, a halted network needs no slots, and ephemeral data must
+//! not go while the network depends on it.
+
+use std::borrow::Cow;
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::party::Party;
+use super::{Input, Recovery};
+use crate::controller::model::snapshot::{Cause, Slot, SlotLease, Validator};
+use crate::controller::peering::groups::Group;
+use crate::controller::rollout::wait::{Need, Wait, pause, pending_hash, restartable};
+use crate::labels;
+use crate::peers::NodeId;
+
+pub(crate) fn adjust(
+    input: Input<'_>,
+    groups: &[Group<'_>],
+    recovery: &Recovery,
+    needs: &mut BTreeMap<NodeId, Vec<Need>>,
+) {
+    let starts = input.starts;
+    if starts.pods.is_empty() && starts.ephemeral.is_empty() && recovery.without_slot.is_empty() {
+        return;
+    }
+    for group in groups {
+        for validator in group.validators.iter().chain(&group.other_network) {
+            let party = Party::new(validator, starts);
+            if let Some(need) = for_its_own_set(input, &party) {
+                let all = needs.entry(validator.id.clone()).or_default();
+                all.retain(|other| other.cause != need.cause);
+                all.push(need);
+            }
+            if let Some(all) = needs.get_mut(&validator.id).filter(|_| party.is_ephemeral)
+                && party.has_voted()
+                && party.runs()
+                && is_needed(group, validator)
+            {
+                all.iter_mut().for_each(|need| hold(need, validator));
+            }
+        }
+    }
+    needs.retain(|node, _| !recovery.without_slot.contains(node));
+}
+
+/// The restart that gives a follower its quorum set back. It has the cause of any restart with the same template.
+fn for_its_own_set(input: Input<'_>, party: &Party<'_>) -> Option<Need> {
+    let validator = party.validator;
+    let (workload, pod) = party.follows().and(restartable(validator))?;
+    let by_hand = || Wait::ForPerson("the StatefulSet's updateStrategy leaves restarts to a person".into());
+    let behind = || Wait::For("it has not caught up with the validator that it follows".into());
+    Some(Need {
+        cause: Cause::PeersChanged,
+        hash: pending_hash("follower", &pod.uid),
+        wait: pause(input.snapshot, validator)
+            .or_else(|| workload.waits_for_person.then(by_hand))
+            .or_else(|| (!validator.is_voting()).then(behind)),
+    })
+}
+
+/// Whether a private network stops without this validator. It could then not catch up from an empty volume.
+fn is_needed(group: &Group<'_>, validator: &Validator) -> bool {
+    let all = group.validators.iter().chain(&group.remote_members);
+    let gone = all.filter(|other| !other.is_wanted() || other.uid == validator.uid);
+    let gone: BTreeSet<&str> = gone.filter_map(|other| other.public_key.as_deref()).collect();
+    let set = validator.quorum_set.as_ref();
+    validator.network.is_private() && set.is_some_and(|set| set.is_blocked_by(&gone))
+}
+
+fn hold(need: &mut Need, validator: &Validator) {
+    if validator.approved.as_ref() != Some(&need.hash) {
+        let NodeId { namespace, name } = &validator.id;
+        let reason = format!(
+            "a restart deletes its ledger (storage.mode: EmptyDir), and its network cannot spare it. To restart it all the \
+             same: kubectl annotate stellarnode {name} --namespace {namespace} --overwrite {}={}",
+            labels::APPROVE_RESTART,
+            need.hash
+        );
+        need.wait = Some(Wait::ForPerson(reason.into()));
+    }
+}
+
+/// A Lease without the slots that would wait for a vote that cannot come: the network is halted, and is being compared.
+pub(crate) fn without_void_slots<'a>(
+    lease: &'a SlotLease,
+    groups: &[Group<'_>],
+    recovery: &Recovery,
+) -> Cow<'a, SlotLease> {
+    let is_void = |slot: &Slot| {
+        let own = groups.iter().filter(|group| group.id == slot.group);
+        let mut all = own.flat_map(|group| &group.members);
+        recovery.without_slot.contains(&slot.node) && !all.any(|member| member.validator.is_voting())
+    };
+    let mut lease = Cow::Borrowed(lease);
+    if lease.slots.iter().any(is_void) {
+        lease.to_mut().slots.retain(|slot| !is_void(slot));
+    }
+    lease
+}

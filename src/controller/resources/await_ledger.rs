@@ -1,0 +1,140 @@
+//! What the pod of a validator with a generated quorum set has, so that it starts only from a ledger that was compared.
+//!
+//! `new-db` reads the ledger on the volume, `await-ledger` reports it and waits for an order, and the core container
+//! does the part of that order which needs stellar-core.
+
+use k8s_openapi::api::apps::v1::StatefulSet;
+use serde_json::{Value, json};
+
+use super::{Subject, compute, container_security};
+use crate::core_config::pod_paths::{
+    self, CATCHUP_CONFIG, CATCHUP_TARGET, CONFIG_DIR, CONFIG_FILE, FORGET_CONFIG, LEDGER_MARKER, OFFLINE_INFO,
+    PREPARED, VOLUME_ENV,
+};
+use crate::crd::PeersAs;
+use crate::labels::{self, CONFIG_VOLUME, DATA_VOLUME, START_VOLUME, TMP_VOLUME};
+
+/// Seconds after which the run that replaces the saved vote is given up. It takes two or three.
+const FORGET_SECONDS: u32 = 120;
+
+/// Adds it all to a pod template without the user's settings.
+pub(super) fn add_to(template: &mut Value, subject: &Subject<'_>) {
+    let pod = &mut template["spec"];
+    if let Some(containers) = pod["initContainers"].as_array_mut()
+        && let Some(place) = containers
+            .iter()
+            .position(|one| one["name"] == labels::NEW_DB_CONTAINER)
+    {
+        let new_db = &mut containers[place];
+        new_db["command"][2] = json!(then_read_ledger(new_db["command"][2].as_str().unwrap_or_default()));
+        new_db["env"] = json!([of_pod(VOLUME_ENV, &annotation(labels::VOLUME))]);
+        containers.insert(place + 1, container(subject));
+    }
+    // The arguments become "$@".
+    pod["containers"][0]["command"] = json!(["sh", "-c", prepare_and_run(), "stellar-core"]);
+    let file = |path: &str, name: &str| json!({ "path": path, "fieldRef": { "fieldPath": annotation(name) } });
+    let files = [
+        file(pod_paths::ORDER_FILE, labels::START),
+        file(pod_paths::ORDER_PEERS_FILE, labels::START_PEERS),
+    ];
+    if let Some(volumes) = pod["volumes"].as_array_mut() {
+        volumes.push(json!({ "name": START_VOLUME, "downwardAPI": { "items": files } }));
+    }
+}
+
+/// The name of the volume in a stored template.
+pub(crate) fn volume_of(stored: &StatefulSet) -> Option<&str> {
+    let annotations = stored.spec.as_ref()?.template.metadata.as_ref()?.annotations.as_ref()?;
+    annotations.get(labels::VOLUME).map(String::as_str)
+}
+
+/// Whether the pods of a built StatefulSet have `await-ledger`.
+pub(crate) fn awaits_ledger(built: &Value) -> bool {
+    let containers = built["spec"]["template"]["spec"]["initContainers"].as_array();
+    containers.is_some_and(|all| all.iter().any(|one| one["name"] == labels::AWAIT_CONTAINER))
+}
+
+/// Names the volume in a built StatefulSet, if its pods look at that.
+pub(crate) fn name_volume(built: &mut Value, volume: &str) {
+    if awaits_ledger(built) {
+        built["spec"]["template"]["metadata"]["annotations"][labels::VOLUME] = json!(volume);
+    }
+}
+
+fn annotation(name: &str) -> String {
+    format!("metadata.annotations['{name}']")
+}
+
+fn of_pod(name: &str, field: &str) -> Value {
+    json!({ "name": name, "valueFrom": { "fieldRef": { "fieldPath": field } } })
+}
+
+fn container(subject: &Subject<'_>) -> Value {
+    let peers_as = match subject.config.peers_as() {
+        PeersAs::Known => "Known",
+        PeersAs::Preferred => "Preferred",
+    };
+    json!({
+        "name": labels::AWAIT_CONTAINER,
+        "image": subject.settings.operator_image,
+        "command": ["stellar-operator"],
+        "args": [
+            "await-ledger",
+            "--node", subject.node(),
+            "--marker", LEDGER_MARKER,
+            "--offline-info", OFFLINE_INFO,
+            "--order-dir", pod_paths::START_DIR,
+            "--config", CONFIG_FILE,
+            "--peers-as", peers_as,
+            "--cluster-domain", subject.settings.cluster_domain,
+            "--report", pod_paths::REPORT_FILE,
+        ],
+        "env": [of_pod(pod_paths::POD_UID_ENV, "metadata.uid"), of_pod(VOLUME_ENV, &annotation(labels::VOLUME))],
+        "volumeMounts": [
+            { "name": CONFIG_VOLUME, "mountPath": CONFIG_DIR },
+            { "name": DATA_VOLUME, "mountPath": pod_paths::DATA_DIR },
+            { "name": TMP_VOLUME, "mountPath": "/tmp", "readOnly": true },
+            { "name": START_VOLUME, "mountPath": pod_paths::START_DIR, "readOnly": true },
+        ],
+        "resources": compute::of_helper(subject.config.helper_resources.as_ref()),
+        "securityContext": container_security(),
+    })
+}
+
+/// Reading takes time, so it is left out where the marker alone admits the volume. `offline-info` also fails on a
+/// database that is only damaged: then the file is empty, and the ledger unknown.
+fn then_read_ledger(new_db: &str) -> String {
+    format!(
+        "(\n{new_db}\n) || exit\n\
+         rm -f {OFFLINE_INFO} {PREPARED}\n\
+         grep -qsF \"\\\"${VOLUME_ENV}\\\"\" {LEDGER_MARKER} && ! grep -q after {LEDGER_MARKER} && exit\n\
+         stellar-core offline-info --conf {CONFIG_FILE} --console >{OFFLINE_INFO} || : >{OFFLINE_INFO}"
+    )
+}
+
+/// The script of the core container. A step that fails leaves a halt and no fork, so stellar-core starts all the same.
+///
+/// The meter `scp.envelope.emit` counts a vote once stellar-core has saved it (`HerderImpl::emitEnvelope`).
+fn prepare_and_run() -> String {
+    format!(
+        "if test ! -e {PREPARED}; then\n\
+         trap 'kill $!; wait; exit 143' TERM\n\
+         if test -e {CONFIG_DIR}/{CATCHUP_TARGET}; then\n\
+         read target <{CONFIG_DIR}/{CATCHUP_TARGET}\n\
+         stellar-core catchup \"$target/0\" --conf {CONFIG_DIR}/{CATCHUP_CONFIG} --console & wait\n\
+         fi\n\
+         if test -e {CONFIG_DIR}/{FORGET_CONFIG}; then\n\
+         stellar-core run --conf {CONFIG_DIR}/{FORGET_CONFIG} --console &\n\
+         left={FORGET_SECONDS}\n\
+         until curl -s -m 5 'http://127.0.0.1:{port}/metrics?enable=scp.envelope.emit' | grep -q '\"count\": *[1-9]'; do\n\
+         left=$((left - 1))\n\
+         test $left -gt 0 && kill -0 $! && sleep 1 || break\n\
+         done\n\
+         kill $!; wait\n\
+         fi\n\
+         : >{PREPARED}\n\
+         fi\n\
+         exec stellar-core \"$@\"",
+        port = labels::HTTP_PORT,
+    )
+}

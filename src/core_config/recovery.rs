@@ -1,0 +1,206 @@
+//! A rendered `stellar-core.cfg`, changed for one start after the volumes of its network were compared.
+//!
+//! Pure. The texts contain a seed; no error does.
+
+use toml::{Table, Value};
+
+use super::render::peers_key;
+use super::{ConfigError, Seed, address, archives, document};
+use crate::crd::PeersAs;
+use crate::ledger::Ledger;
+use crate::ledger::start::Newest;
+use crate::peers::{NodeId, PeerList};
+
+/// Ledgers of a checkpoint. The 8 of accelerated time divide it.
+const CHECKPOINT: u32 = 64;
+
+/// Most ledgers that a follower takes from its peers, which send at most 100 (`LEDGER_VALIDITY_BRACKET`).
+const FROM_PEERS: u32 = 90;
+
+/// A config that `render-config` wrote.
+#[derive(Clone)]
+pub(crate) struct Rendered(Table);
+
+impl Rendered {
+    pub(crate) fn parse(text: &str) -> Result<Self, ConfigError> {
+        document::parse("the config", text).map(Self)
+    }
+
+    pub(crate) fn text(&self) -> String {
+        document::write(&self.0)
+    }
+
+    pub(crate) fn seed(&self) -> Result<Seed, ConfigError> {
+        let (seed, _) = self.seed_and_alias();
+        Seed::parse(seed)
+    }
+
+    fn seed_and_alias(&self) -> (&str, &str) {
+        let text = self.0.get("NODE_SEED").and_then(Value::as_str).unwrap_or_default();
+        text.split_at(text.find(' ').unwrap_or(text.len()))
+    }
+
+    /// Adds the other members of a list to the peers.
+    pub(crate) fn add_peers(&mut self, list: &PeerList, node: &NodeId, peers_as: PeersAs) {
+        let listed = list.others(node).filter_map(|member| member.address.as_deref());
+        let usable = listed.filter(|listed| address::problem(listed).is_none());
+        self.extend(peers_key(peers_as), usable.map(address::absolute));
+    }
+
+    /// Makes the validator trust only this key. `[QUORUM_SET]` takes precedence over `[[VALIDATORS]]`.
+    pub(crate) fn trust_only(&mut self, key: &str) {
+        // Other settings may use the names that the old set gave.
+        let mut names = Vec::new();
+        self.0
+            .get("QUORUM_SET")
+            .into_iter()
+            .for_each(|set| named(set, &mut names));
+        self.extend("NODE_NAMES", names.into_iter());
+        let set = Table::from_iter([
+            ("THRESHOLD_PERCENT".to_owned(), Value::Integer(100)),
+            ("VALIDATORS".to_owned(), Value::Array(vec![key.into()])),
+        ]);
+        self.set("QUORUM_SET", set);
+        self.set("UNSAFE_QUORUM", true);
+        self.set("FAILURE_SAFETY", 0);
+    }
+
+    /// The config of a short run that replaces the saved vote for the open ledger, and closes none.
+    ///
+    /// stellar-core restores its last messages at each start (`HerderImpl::restoreSCPState`) and keeps one record for
+    /// each ledger. Under the seed `stranger` it ignores them, and its first own vote overwrites that record. It has no
+    /// peers and needs the vote of `absent`.
+    pub(crate) fn forgetting_its_vote(&self, stranger: &Seed, absent: &Seed) -> Self {
+        let mut config = self.clone();
+        config.set("NODE_SEED", format!("{}{}", stranger.expose(), self.seed_and_alias().1));
+        config.trust_only(absent.public_key());
+        config.set("RUN_STANDALONE", true);
+        // Those of the user are meant for the validator.
+        config.0.remove("COMMANDS");
+        config
+    }
+
+    /// The config of `stellar-core catchup`, which reads the archive of the newest validator alone if that has one.
+    pub(crate) fn catching_up_with(&self, newest: &Newest, cluster_domain: &str) -> Self {
+        let mut config = self.clone();
+        if let Some(port) = newest.history {
+            archives::read_only_from(&mut config.0, &newest.node, port, cluster_domain);
+        }
+        config
+    }
+
+    fn set(&mut self, key: &str, value: impl Into<Value>) {
+        self.0.insert(key.to_owned(), value.into());
+    }
+
+    /// Adds texts to an array, each once.
+    fn extend(&mut self, key: &str, texts: impl Iterator<Item = String>) {
+        let mut all = self.0.get(key).and_then(Value::as_array).cloned().unwrap_or_default();
+        for text in texts.map(Value::String) {
+            if !all.contains(&text) {
+                all.push(text);
+            }
+        }
+        if !all.is_empty() {
+            self.set(key, all);
+        }
+    }
+}
+
+/// Collects the members of a quorum set that have the form `G… name`.
+fn named(set: &Value, names: &mut Vec<String>) {
+    match set {
+        Value::String(text) if text.split_ascii_whitespace().nth(1).is_some() => names.push(text.clone()),
+        Value::Array(items) => items.iter().for_each(|item| named(item, names)),
+        Value::Table(table) => table.values().for_each(|value| named(value, names)),
+        _ => {}
+    }
+}
+
+/// The checkpoint that a follower has to fetch from an archive first; `None` if its peers are enough. A halted network
+/// closes no further checkpoint, for which a running stellar-core would wait.
+pub(crate) fn catchup_target(own: Ledger, newest: u32) -> Option<u32> {
+    let checkpoint = (newest.saturating_add(1) / CHECKPOINT * CHECKPOINT).checked_sub(1)?;
+    let is_far = own.is_genesis() || newest.saturating_sub(own.number) > FROM_PEERS;
+    (is_far && own.number < checkpoint).then_some(checkpoint)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::core_config::Keys;
+    use crate::core_config::check::check_document;
+
+    fn seed(byte: u8) -> Seed {
+        Seed::of_bytes([byte; 32]).unwrap()
+    }
+
+    /// A config of validator 1 whose quorum set gives a name that another key uses.
+    fn rendered() -> Rendered {
+        let [a, b, c, d] = [1, 2, 3, 4].map(|byte| seed(byte).public_key().to_owned());
+        let text = format!(
+            "NODE_SEED=\"{} self\"\nNODE_IS_VALIDATOR=true\nPREFERRED_PEER_KEYS=[\"$two\"]\n\
+             [QUORUM_SET]\nVALIDATORS=[\"$self\",\"{b} two\",\"{c}\",\"{d}\"]\n\
+             [HISTORY.peers]\nget=\"curl {{0}} {{1}}\"\n[HISTORY.volume]\nget=\"cp {{0}} {{1}}\"\nput=\"cp {{0}} {{1}}\"\n",
+            seed(1).expose()
+        );
+        let config = Rendered::parse(&text).unwrap();
+        assert_eq!(config.seed().unwrap().public_key(), a);
+        config
+    }
+
+    fn problems(config: &Rendered) -> Vec<String> {
+        let config = Rendered::parse(&config.text()).unwrap();
+        check_document(&config.0, Some(config.seed().unwrap().public_key()), Keys::Listed).into_vec()
+    }
+
+    #[test]
+    fn a_follower_trusts_one_key_and_keeps_its_names() {
+        let mut config = rendered();
+        config.trust_only(seed(4).public_key());
+        assert_eq!(problems(&config), [] as [&str; 0]);
+        let expected = format!("VALIDATORS=[\"{}\"]\n", seed(4).public_key());
+        assert!(config.text().contains(&expected));
+    }
+
+    #[test]
+    fn the_run_that_forgets_a_vote_has_no_seed_of_a_validator() {
+        let config = rendered().forgetting_its_vote(&seed(8), &seed(9));
+        assert_eq!(problems(&config), [] as [&str; 0]);
+        assert!(!config.text().contains(seed(1).expose()));
+        assert_eq!(config.seed().unwrap().public_key(), seed(8).public_key());
+    }
+
+    #[test]
+    fn a_follower_fetches_from_the_newest_alone() {
+        let newest = Newest {
+            node: NodeId::new("stellar", "d"),
+            key: String::new(),
+            ledger: 200,
+            history: Some(11629),
+        };
+        let config = rendered().catching_up_with(&newest, "cluster.local");
+        let archives: Vec<&String> = config.0["HISTORY"].as_table().unwrap().keys().collect();
+        assert_eq!(archives, ["volume", "newest"]);
+        assert!(
+            config
+                .text()
+                .contains("http://d-0.d-headless.stellar.svc.cluster.local.:11629/{0}")
+        );
+    }
+
+    #[test]
+    fn only_a_follower_that_is_empty_or_far_behind_needs_an_archive() {
+        for (own, newest, target) in [
+            (1, 62, None),
+            (1, 63, Some(63)),
+            (1, 190, Some(127)),
+            (100, 190, None),
+            (99, 190, Some(127)),
+            (1, u32::MAX, Some(u32::MAX - 64)),
+        ] {
+            let own = Ledger { number: own, hash: 0 };
+            assert_eq!(catchup_target(own, newest), target, "{own} {newest}");
+        }
+    }
+}

@@ -1,0 +1,116 @@
+//! What the `health` container says of the ledgers of a running stellar-core, and how such reports show a fork.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use super::Ledger;
+
+/// The path of the report. The query `at=5,38` asks for earlier ledgers.
+pub(crate) const PATH: &str = "/ledger";
+
+/// Most earlier ledgers in a report.
+pub(crate) const MOST_ASKED: usize = 8;
+
+/// Most ledgers that a container remembers: those of a day.
+const MOST_SEEN: usize = 17_280;
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Report {
+    /// The last closed ledger.
+    pub(crate) ledger: Ledger,
+    /// The protocol version of that ledger.
+    pub(crate) protocol: u32,
+    /// The ledgers that were asked for, as far as the container saw them.
+    #[serde(default)]
+    pub(crate) earlier: Vec<Ledger>,
+}
+
+impl Report {
+    fn ledgers(&self) -> impl Iterator<Item = Ledger> {
+        self.earlier.iter().take(MOST_ASKED).copied().chain([self.ledger])
+    }
+}
+
+/// The ledgers that one container has seen.
+#[derive(Debug, Default)]
+pub(crate) struct Seen(BTreeMap<u32, Ledger>);
+
+impl Seen {
+    pub(crate) fn note(&mut self, ledger: Ledger) {
+        self.0.insert(ledger.number, ledger);
+        if self.0.len() > MOST_SEEN {
+            self.0.pop_first();
+        }
+    }
+
+    /// The ledgers that a query asks for.
+    pub(crate) fn asked(&self, query: &str) -> Vec<Ledger> {
+        let numbers = query.strip_prefix("at=").unwrap_or_default().split(',');
+        let numbers = numbers.take(MOST_ASKED).filter_map(|number| number.parse().ok());
+        numbers.filter_map(|number| self.0.get(&number).copied()).collect()
+    }
+}
+
+/// For each validator that disagrees with another: that other one, and the number of the ledger.
+pub(crate) fn forks<'a, K: Copy + Ord>(reports: impl Iterator<Item = (K, &'a Report)>) -> BTreeMap<K, (K, u32)> {
+    let mut by_number: BTreeMap<u32, BTreeMap<u64, Vec<K>>> = BTreeMap::new();
+    for (owner, report) in reports {
+        for Ledger { number, hash } in report.ledgers() {
+            by_number
+                .entry(number)
+                .or_default()
+                .entry(hash)
+                .or_default()
+                .push(owner);
+        }
+    }
+    let mut forks = BTreeMap::new();
+    for (number, sides) in by_number.iter().filter(|(_, sides)| sides.len() > 1) {
+        for (hash, owners) in sides {
+            for owner in owners {
+                let others = sides.iter().filter(|(other, _)| *other != hash);
+                if let Some(other) = others.flat_map(|(_, others)| others).find(|other| *other != owner) {
+                    forks.entry(*owner).or_insert((*other, *number));
+                }
+            }
+        }
+    }
+    forks
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn ledger((number, hash): (u32, u64)) -> Ledger {
+        Ledger { number, hash }
+    }
+
+    fn forked(reports: &[&[(u32, u64)]]) -> Vec<(usize, (usize, u32))> {
+        let report = |ledgers: &&[(u32, u64)]| Report {
+            ledger: ledger(ledgers[0]),
+            protocol: 0,
+            earlier: ledgers[1..].iter().copied().map(ledger).collect(),
+        };
+        let reports: Vec<Report> = reports.iter().map(report).collect();
+        forks(reports.iter().enumerate()).into_iter().collect()
+    }
+
+    #[test]
+    fn only_two_hashes_for_one_number_are_a_fork() {
+        assert_eq!(forked(&[&[(5, 1)], &[(5, 1)], &[(9, 2)]]), []);
+        assert_eq!(forked(&[&[(5, 1)], &[(9, 2), (5, 1)]]), []);
+        assert_eq!(forked(&[&[(5, 1), (5, 2)]]), [], "one claim alone");
+        assert_eq!(forked(&[&[(5, 1)], &[(9, 2), (5, 3)]]), [(0, (1, 5)), (1, (0, 5))]);
+    }
+
+    #[test]
+    fn memory_and_answers_are_bounded() {
+        let mut seen = Seen::default();
+        (1..=20_000).for_each(|number| seen.note(ledger((number, 7))));
+        assert_eq!(seen.asked("at=1,x,19999,30000"), [ledger((19_999, 7))]);
+        assert_eq!(seen.asked(&format!("at={}", "20000,".repeat(99))).len(), MOST_ASKED);
+        assert_eq!(seen.asked(""), []);
+    }
+}
