@@ -1,6 +1,6 @@
 # All targets. `make` alone prints them.
 .DEFAULT_GOAL := help
-.PHONY: help demo test ci test-all programs programs-e2e programs-all local mission check simulation e2e promises one-by-one rights quick one versions real-node node-images real-node-joins real-node-faults instructions image packaging compatibility upgrade control-plane-faults histories soak sbom release publish hostile bench fuzz faults leaders-killed scale generate up down
+.PHONY: help demo test ci test-all programs programs-e2e programs-all local mission check simulation e2e promises one-by-one rights quick one versions real-node node-images real-node-joins real-node-faults real-node-restores real-node-halts instructions image packaging compatibility upgrade control-plane-faults histories soak sbom release publish hostile bench fuzz faults leaders-killed scale generate up down
 
 # Build everything before a cluster starts, so that progress is visible.
 BUILD = cargo build --workspace --bins
@@ -134,7 +134,7 @@ versions: ## The installs, a join and a suspension on the other versions of Kube
 # Two clusters at once, because their scenarios mostly wait.
 real-node: ## Three real nodes: containerd, kubelets, containers; STELLAR_CORE_IMAGE=FILE.tar instead of the stand-in
 	@tests/node/check || { [ $$? = 77 ]; exit; }; \
-	  $(MAKE) --no-print-directory node-images && $(MAKE) --no-print-directory -j 2 real-node-joins real-node-faults
+	  $(MAKE) --no-print-directory node-images && $(MAKE) --no-print-directory -j 2 real-node-joins real-node-faults real-node-restores real-node-halts
 
 node-images:
 	@$(BUILD)
@@ -144,8 +144,8 @@ node-images:
 	@cd tests/node/ledgers && go test ./...
 	@rm -rf target/node && STELLAR_OPERATOR_BIN=$${STELLAR_OPERATOR_BIN:-target/debug/stellar-operator} tests/node/images target/node
 
-real-node-joins:
-	@NODE_IMAGES=target/node tests/node/with tests/node/run joins
+real-node-joins real-node-restores real-node-halts: real-node-%:
+	@NODE_IMAGES=target/node tests/node/with tests/node/run $*
 
 real-node-faults:
 	@NODE_IMAGES=target/node PATH=$$(tests/tools/build):$$PATH tests/node/with tests/node/run faults

@@ -98,7 +98,7 @@ func polling(process, pod string) {
 	_ = command.Run()
 }
 
-// poll asks until the process is gone, and writes each change: time, pod, process, ledger, state.
+// poll asks until the process is gone, and writes each change: time, pod, process, ledger, state, hash.
 func poll(process, pod string) {
 	client := http.Client{Timeout: 5 * time.Second}
 	last := ""
@@ -117,7 +117,7 @@ func poll(process, pod string) {
 	}
 }
 
-// ask returns the last ledger, and the state without blanks.
+// ask returns the last ledger, the state without blanks, and the beginning of the hash.
 func ask(client *http.Client) string {
 	response, err := client.Get(info)
 	if err != nil {
@@ -127,12 +127,15 @@ func ask(client *http.Client) string {
 	body, _ := io.ReadAll(io.LimitReader(response.Body, 1<<20))
 	var answer struct {
 		Info *struct {
-			Ledger struct{ Num int }
-			State  string
+			Ledger struct {
+				Num  int
+				Hash string
+			}
+			State string
 		}
 	}
 	if err := json.Unmarshal(body, &answer); err != nil || answer.Info == nil {
 		return "- booting"
 	}
-	return fmt.Sprintf("%d %s", answer.Info.Ledger.Num, strings.ReplaceAll(answer.Info.State, " ", "_"))
+	return fmt.Sprintf("%d %s %.16s", answer.Info.Ledger.Num, strings.ReplaceAll(answer.Info.State, " ", "_"), answer.Info.Ledger.Hash)
 }

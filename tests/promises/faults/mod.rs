@@ -2,6 +2,7 @@
 
 mod api_server_away;
 mod killed_at_each_write;
+mod ledger;
 mod namespace_deleted;
 mod pods_deleted;
 mod power_cut;

@@ -9,7 +9,7 @@ use test_kit::{FOUR, Options, TestEnv, Validators, wait_for};
 const SOON: Duration = Duration::from_secs(150);
 
 /// Secrets and StellarNodes that name no other validator.
-fn manifests(validators: &Validators, numbers: impl IntoIterator<Item = usize>) -> String {
+pub(crate) fn manifests(validators: &Validators, numbers: impl IntoIterator<Item = usize>) -> String {
     let mut list: Value = serde_json::from_str(&validators.manifests(numbers)).expect("JSON");
     for item in list["items"].as_array_mut().expect("items") {
         if let Some(Value::Object(config)) = item.pointer_mut("/spec/validatorConfig") {
@@ -21,7 +21,7 @@ fn manifests(validators: &Validators, numbers: impl IntoIterator<Item = usize>) 
 }
 
 /// Waits until these vote, and the config of each has exactly their public keys.
-async fn trust_each_other(env: &TestEnv, validators: &Validators, numbers: &[usize]) {
+pub(crate) async fn trust_each_other(env: &TestEnv, validators: &Validators, numbers: &[usize]) {
     let keys: BTreeSet<&str> = numbers.iter().map(|number| validators.public_key(*number)).collect();
     wait_for("each to trust all", SOON, async || {
         let voting = env.recorder().history().voting();
@@ -73,7 +73,7 @@ async fn is_held(env: &TestEnv, words: &str) -> Value {
 }
 
 /// Starts a network, waits until its claims have recorded its set, and deletes its StellarNodes.
-async fn only_volumes_are_left(env: &TestEnv, validators: &Validators) {
+pub(crate) async fn only_volumes_are_left(env: &TestEnv, validators: &Validators) {
     env.apply(&manifests(validators, 1..=4));
     trust_each_other(env, validators, &[1, 2, 3, 4]).await;
     for name in FOUR {
@@ -136,40 +136,5 @@ async fn the_first_validator_that_comes_back_keeps_the_set_of_its_network() {
     );
 
     env.apply(&manifests(&validators, 2..=4));
-    trust_each_other(&env, &validators, &[1, 2, 3, 4]).await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn empty_volumes_begin_a_new_ledger_only_when_a_person_says_so() {
-    let env = TestEnv::start("one-volume", Options::default().with("--restart", "live")).await;
-    let validators = Validators::new(4);
-    only_volumes_are_left(&env, &validators).await;
-    for name in &FOUR[..3] {
-        env.kubectl(&["delete", "pvc", &format!("data-{name}-0")]).ok("lose it");
-    }
-
-    env.apply(&manifests(&validators, 1..=4));
-    wait_for("all four to wait", SOON, async || {
-        let is_waiting = |name: &&str| {
-            let node = env.get(&format!("stellarnode/{name}")).unwrap_or_default();
-            let held = node["status"]["peers"]["quorumHeld"].as_str().unwrap_or_default();
-            held.contains("They would begin a new ledger")
-        };
-        FOUR.iter().all(is_waiting).then_some(())
-    })
-    .await;
-    assert_eq!(env.rendered_config("validator-1-0"), None, "no stellar-core starts");
-
-    wait_for("the command of the status to start them", SOON, async || {
-        let peers = env.get("stellarnode/validator-1")?["status"]["peers"].take();
-        if let Some((_, command)) = peers["quorumHeld"]
-            .as_str()
-            .and_then(|held| held.split_once(": kubectl "))
-        {
-            env.kubectl(&command.split(' ').collect::<Vec<_>>()).ok(command);
-        }
-        peers["quorum"].is_object().then_some(())
-    })
-    .await;
     trust_each_other(&env, &validators, &[1, 2, 3, 4]).await;
 }

@@ -2,7 +2,7 @@
 
 mod across_namespaces;
 mod live_mode;
-mod made_quorum;
+pub(crate) mod made_quorum;
 mod networks_apart;
 mod unlinked_mode;
 mod validator_joins;

@@ -63,7 +63,7 @@ fn referenced(source: &EnvVarSource, pod: &Pod, sources: &Sources) -> Result<Opt
     }
 }
 
-fn field_of(pod: &Pod, path: &str) -> Option<String> {
+pub(crate) fn field_of(pod: &Pod, path: &str) -> Option<String> {
     let quoted = |prefix: &str| path.strip_prefix(prefix)?.strip_suffix("']");
     let spec = pod.spec.as_ref()?;
     let status = pod.status.clone().unwrap_or_default();

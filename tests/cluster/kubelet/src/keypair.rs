@@ -18,6 +18,12 @@ pub(crate) fn print() -> anyhow::Result<()> {
     Ok(())
 }
 
+/// The public key of a `NODE_SEED`.
+pub(crate) fn public_key(node_seed: &str) -> Option<String> {
+    let seed = PrivateKey::from_string(node_seed.split(' ').next()?).ok()?;
+    Some(encode(&seed.0).ok()?.1)
+}
+
 fn encode(seed: &[u8; 32]) -> anyhow::Result<(String, String)> {
     let pair = Ed25519KeyPair::from_seed_unchecked(seed).map_err(|error| anyhow::anyhow!("not a seed: {error}"))?;
     let public = <[u8; 32]>::try_from(pair.public_key().as_ref())?;

@@ -3,25 +3,36 @@
 //! A validator dials the addresses that its rendered config and its peer database had at its start. If its pod says so
 //! (`stellar.org/dials-peers`), it also dials every member of its list while it runs. It is connected to each validator
 //! that it dials or that dials it, as long as both pods live. It starts to vote once it reaches, over serving pods,
-//! most pods of its network and list that have rendered their config, itself included. It then votes until its pod is
-//! deleted. The quorum set is ignored: a test may run fewer validators than it names.
+//! most pods of its network and list that have rendered their config, itself included, and these contain a quorum of
+//! its generated set. It stops some time after that quorum is gone. A written set is ignored: a test may run fewer
+//! validators than it names.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use k8s_openapi::api::core::v1::Pod;
 use kube::api::{Patch, PatchParams};
 use kube::{Api, Client, ResourceExt as _};
 use serde_json::json;
 
-use crate::{now, status};
+use crate::ledgers::{self, QuorumSet};
+use crate::{keypair, now, status};
 
 /// The condition of a pod that the stage `pod-voting` waits for.
 const CONDITION: &str = "test.stellar.org/Connected";
 /// The init container that renders a validator's config.
 const RENDERS: &str = "render-config";
+
+/// The init container that may change that config.
+pub(crate) const AWAITS: &str = "await-ledger";
+
+/// How long a pod stays Ready without a quorum. A real one does for up to 35 s.
+const STALE: Duration = Duration::from_secs(15);
+
+/// Quorums and ledgers cost the square of a network's size, so larger networks have none.
+const LARGEST: usize = 32;
 /// The label of validators' pods with the list that they mount.
 const LIST: &str = "stellar.org/peers";
 /// The annotation of pods whose `health` container makes stellar-core dial the members of its list.
@@ -47,6 +58,11 @@ struct Node {
     met: Vec<Arc<str>>,
     /// Pods with the same number reach each other.
     part: usize,
+    directory: PathBuf,
+    /// Its public key and its `[QUORUM_SET]`, if the operator generates that.
+    trust: Option<(String, QuorumSet)>,
+    /// Since when it has been Ready without a quorum.
+    alone_since: Option<Instant>,
 }
 
 impl Node {
@@ -63,6 +79,8 @@ struct State {
     /// The last address at which each validator met each other.
     databases: HashMap<Key, HashMap<Key, Arc<str>>>,
     connected: BTreeSet<Arc<str>>,
+    /// The public keys that have served, by the passphrase of their network.
+    served: HashMap<String, HashSet<String>>,
     /// The number of the last part.
     parts: usize,
     /// Whether a pod may have become connected.
@@ -76,7 +94,8 @@ pub(crate) struct Links(Arc<Mutex<State>>);
 impl Links {
     /// Handles a changed pod; `directory` has its volumes.
     pub(crate) fn see(&self, client: &Client, pod: &Pod, directory: &Path) {
-        if !status::succeeded(pod, RENDERS) {
+        let awaits = status::of(pod, AWAITS).is_some() && !status::succeeded(pod, AWAITS);
+        if !status::succeeded(pod, RENDERS) || awaits {
             return;
         }
         if pod.metadata.deletion_timestamp.is_some() {
@@ -85,9 +104,16 @@ impl Links {
         }
         let Ok(mut state) = self.0.lock() else { return };
         state.note(pod, directory);
-        for (uid, key) in state.newly_connected() {
-            let (namespace, name) = &*key;
-            tokio::spawn(publish(Api::namespaced(client.clone(), namespace), name.clone(), uid));
+        state.publish(client);
+    }
+
+    /// Takes Ready back from pods without a quorum, until the process ends.
+    pub(crate) async fn expire(self, client: Client) {
+        loop {
+            tokio::time::sleep(Duration::from_secs(1)).await;
+            if let Ok(mut state) = self.0.lock() {
+                state.publish(&client);
+            }
         }
     }
 
@@ -102,6 +128,59 @@ impl Links {
 }
 
 impl State {
+    fn publish(&mut self, client: &Client) {
+        let begin = self.newly_connected().into_iter().map(|pod| (pod, true));
+        for ((uid, key), votes) in begin.chain(self.expired().into_iter().map(|pod| (pod, false))) {
+            let (namespace, name) = &*key;
+            let api = Api::namespaced(client.clone(), namespace);
+            tokio::spawn(publish(api, name.clone(), uid, votes));
+        }
+    }
+
+    fn expired(&mut self) -> Vec<(Arc<str>, Key)> {
+        let is_over = |since: &mut Instant| since.elapsed() > STALE;
+        let mut expired = Vec::new();
+        for (uid, node) in &mut self.nodes {
+            if node.alone_since.take_if(is_over).is_some() && self.connected.remove(uid) {
+                expired.push((Arc::clone(uid), Arc::clone(&node.key)));
+            }
+        }
+        expired
+    }
+
+    /// The serving pods that are in no quorum of those that they reach. The others close a ledger.
+    fn without_quorum(&self) -> HashSet<Arc<str>> {
+        let mut parts: HashMap<usize, Vec<(&Arc<str>, &Node)>> = HashMap::new();
+        for (uid, node) in self.nodes.iter().filter(|(_, node)| node.serves) {
+            parts.entry(node.part).or_default().push((uid, node));
+        }
+        let mut without = HashSet::new();
+        for mut part in parts.into_values().filter(|part| part.len() <= LARGEST) {
+            if part.iter().all(|(_, node)| node.trust.is_none()) {
+                continue;
+            }
+            let served = part.first().and_then(|(_, node)| self.served.get(&node.group.2));
+            loop {
+                let mut absent: HashSet<&str> = served.into_iter().flatten().map(String::as_str).collect();
+                for (key, _) in part.iter().filter_map(|(_, node)| node.trust.as_ref()) {
+                    absent.remove(key.as_str());
+                }
+                let lacks = |node: &Node| node.trust.as_ref().is_some_and(|(_, set)| !set.is_met_without(&absent));
+                let Some(place) = part.iter().position(|(_, node)| lacks(node)) else {
+                    break;
+                };
+                without.insert(Arc::clone(part.remove(place).0));
+            }
+            ledgers::close(
+                &part
+                    .iter()
+                    .map(|(_, node)| node.directory.as_path())
+                    .collect::<Vec<_>>(),
+            );
+        }
+        without
+    }
+
     fn note(&mut self, pod: &Pod, directory: &Path) {
         let (Some(uid), Some(status)) = (pod.uid(), pod.status.as_ref()) else {
             return;
@@ -153,6 +232,9 @@ impl State {
             serves: false,
             met: Vec::new(),
             part: 0,
+            directory: directory.to_owned(),
+            trust: status::of(pod, AWAITS).and_then(|_| trust(&config)),
+            alone_since: None,
             key,
         })
     }
@@ -165,6 +247,8 @@ impl State {
         self.parts += 1;
         node.part = self.parts;
         node.serves = true;
+        let keys = self.served.entry(node.group.2.clone()).or_default();
+        keys.extend(node.trust.as_ref().map(|(key, _)| key.clone()));
         let mut joined = BTreeSet::new();
         for (other_uid, other) in self.nodes.iter_mut().filter(|(_, other)| other.serves) {
             if node.group.2 == other.group.2 && (node.dials(other) || other.dials(&node)) {
@@ -219,16 +303,20 @@ impl State {
         if !std::mem::take(&mut self.has_changed) {
             return Vec::new();
         }
+        let without_quorum = self.without_quorum();
+        for (uid, node) in &mut self.nodes {
+            let is_alone = without_quorum.contains(uid) && self.connected.contains(uid);
+            node.alone_since = is_alone.then(|| node.alone_since.unwrap_or_else(Instant::now));
+        }
         let (mut all, mut reached) = (HashMap::new(), HashMap::new());
         for node in self.nodes.values() {
             *all.entry(&node.group).or_insert(0) += 1;
             *reached.entry((&node.group, node.part)).or_insert(0) += i32::from(node.serves);
         }
         let is_connected = |node: &Node| node.serves && 2 * reached[&(&node.group, node.part)] > all[&node.group];
-        let new = self
-            .nodes
-            .iter()
-            .filter(|(uid, node)| !self.connected.contains(*uid) && is_connected(node));
+        let new = self.nodes.iter().filter(|(uid, node)| {
+            !self.connected.contains(*uid) && !without_quorum.contains(*uid) && is_connected(node)
+        });
         let new: Vec<(Arc<str>, Key)> = new
             .map(|(uid, node)| (Arc::clone(uid), Arc::clone(&node.key)))
             .collect();
@@ -237,10 +325,20 @@ impl State {
     }
 }
 
-/// Writes the condition; retries until that works or the pod is replaced or deleted.
-async fn publish(api: Api<Pod>, name: String, uid: Arc<str>) {
-    let condition = json!({ "type": CONDITION, "status": "True", "lastTransitionTime": now() });
-    let patch = json!({ "metadata": { "uid": &*uid }, "status": { "conditions": [condition] } });
+fn trust(config: &toml::Table) -> Option<(String, QuorumSet)> {
+    let set = QuorumSet::of(config.get("QUORUM_SET")?.as_table()?);
+    Some((keypair::public_key(config.get("NODE_SEED")?.as_str()?)?, set))
+}
+
+/// Writes the condition, and takes Ready back with it; retries until that works or the pod is replaced or deleted.
+async fn publish(api: Api<Pod>, name: String, uid: Arc<str>, votes: bool) {
+    let (kinds, status): (&[&str], _) = match votes {
+        true => (&[CONDITION], "True"),
+        false => (&[CONDITION, "Ready", "ContainersReady"], "False"),
+    };
+    let condition = |kind: &&str| json!({ "type": kind, "status": status, "lastTransitionTime": now() });
+    let conditions: Vec<_> = kinds.iter().map(condition).collect();
+    let patch = json!({ "metadata": { "uid": &*uid }, "status": { "conditions": conditions } });
     loop {
         let patched = api
             .patch_status(&name, &PatchParams::default(), &Patch::Strategic(&patch))
@@ -269,6 +367,9 @@ mod tests {
             serves: false,
             met: Vec::new(),
             part: 0,
+            directory: PathBuf::new(),
+            trust: None,
+            alone_since: None,
         }
     }
 

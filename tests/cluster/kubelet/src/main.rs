@@ -9,6 +9,7 @@ mod address;
 mod egress;
 mod env;
 mod keypair;
+mod ledgers;
 mod links;
 mod logs;
 mod message;

@@ -18,7 +18,7 @@ use crate::served;
 use crate::sources::{History, Sources};
 use crate::status::{self, Ended};
 use crate::terminated::Terminated;
-use crate::{Arguments, now};
+use crate::{Arguments, ledgers, now, volumes};
 
 /// A pod's own `--read-late`.
 const READ_LATE: &str = "test.stellar.org/read-late";
@@ -31,6 +31,7 @@ pub(crate) async fn watch(client: Client, arguments: Arguments, history: History
     let mut events = pin!(watcher(Api::<Pod>::all(client.clone()), watcher::Config::default()).default_backoff());
     let mut running: HashMap<String, JoinHandle<()>> = HashMap::new();
     let links = Links::default();
+    tokio::spawn(links.clone().expire(client.clone()));
     let mut addresses = Addresses::default();
     let mut terminated = Terminated::default();
     let mut listed = Vec::new();
@@ -92,6 +93,9 @@ fn start(
         }
         return;
     }
+    if let Err(error) = volumes::refresh_fields(&pod, &directory(&arguments.root, &pod).join("volumes")) {
+        tracing::warn!(pod = pod.name_any(), %error, "writing the downward API");
+    }
     let has_address = pod.status.as_ref().is_some_and(|status| status.pod_ip.is_some());
     let has_work = ordinary(&pod)
         .iter()
@@ -142,6 +146,11 @@ async fn live(client: Client, arguments: Arguments, history: History, mut pod: P
     for container in ordinary(&pod) {
         if status::succeeded(&pod, &container.name) {
             continue;
+        }
+        if container.name == "new-db"
+            && let Err(error) = ledgers::leave_info(&directory)
+        {
+            tracing::warn!(pod = pod.name_any(), %error, "reading the ledger");
         }
         let done = if run::is_real(&container) {
             Box::pin(until_success(
@@ -229,6 +238,12 @@ async fn until_success(
             return Some(pod);
         }
         restarts += 1;
+        // A kubelet does not back off after the first failure. Only this container depends on that.
+        if restarts == 1 && name == "await-ledger" {
+            let running = serde_json::json!({ "running": { "startedAt": now() } });
+            pod = status::publish(api, &pod, name, &running, restarts).await?;
+            continue;
+        }
         tokio::time::sleep(RETRY).await;
         let waiting = status::waiting("CrashLoopBackOff", "back-off restarting failed container");
         pod = status::publish(api, &pod, name, &waiting, restarts).await?;

@@ -122,7 +122,7 @@ async fn serve(client: &Client, claim: &PersistentVolumeClaim) -> anyhow::Result
                 "apiVersion": "v1", "kind": "PersistentVolumeClaim", "namespace": claim.namespace(),
                 "name": claim.name_any(), "uid": claim.uid(), "resourceVersion": claim.resource_version(),
             },
-            // The volume has no content: no process writes to a claim.
+            // Its content is a directory of its name (`volumes.rs`).
             "csi": { "driver": "test.stellar.org", "volumeHandle": name },
         },
     }))?;

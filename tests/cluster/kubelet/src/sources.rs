@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use futures::StreamExt as _;
-use k8s_openapi::api::core::v1::{ConfigMap, Pod, Secret};
+use k8s_openapi::api::core::v1::{ConfigMap, PersistentVolumeClaim, Pod, Secret};
 use kube::runtime::{WatchStreamExt as _, watcher};
 use kube::{Api, Client, ResourceExt as _};
 
@@ -70,6 +70,8 @@ fn of_secret(secret: Secret) -> Data {
 pub(crate) struct Sources {
     config_maps: BTreeMap<String, Data>,
     secrets: BTreeMap<String, Data>,
+    /// The volume of each bound claim.
+    volumes: BTreeMap<String, String>,
 }
 
 impl Sources {
@@ -78,6 +80,7 @@ impl Sources {
         Self {
             config_maps: config_maps.into(),
             secrets: secrets.into(),
+            volumes: BTreeMap::new(),
         }
     }
 
@@ -89,6 +92,11 @@ impl Sources {
     /// The Secret; `None` if it is missing and optional.
     pub(crate) fn secret(&self, name: &str, optional: Option<bool>) -> Result<Option<&Data>, String> {
         find(&self.secrets, "secret", name, optional)
+    }
+
+    /// The name of the PersistentVolume of a claim whose content is kept.
+    pub(crate) fn volume_of(&self, claim: &str) -> Option<&str> {
+        self.volumes.get(claim).map(String::as_str)
     }
 
     /// Reads the pod's Secrets as they are now, and its ConfigMaps as they were `late` ago.
@@ -112,6 +120,17 @@ impl Sources {
                 .get_opt(&name)
                 .await?;
             sources.secrets.extend(secret.map(|secret| (name, of_secret(secret))));
+        }
+        let volumes = pod.spec.iter().flat_map(|spec| spec.volumes.iter().flatten());
+        // Only that container reads or writes a claim.
+        let volumes = volumes.filter(|_| crate::status::of(pod, crate::links::AWAITS).is_some());
+        for source in volumes.filter_map(|volume| volume.persistent_volume_claim.as_ref()) {
+            let claims = Api::<PersistentVolumeClaim>::namespaced(client.clone(), &namespace);
+            let claim = claims.get_opt(&source.claim_name).await?;
+            let volume = claim.and_then(|claim| claim.spec?.volume_name);
+            sources
+                .volumes
+                .extend(volume.map(|name| (source.claim_name.clone(), name)));
         }
         Ok(sources)
     }

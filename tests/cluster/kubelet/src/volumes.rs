@@ -8,7 +8,7 @@ use std::path::{Component, Path, PathBuf};
 
 use k8s_openapi::api::core::v1::{Container, KeyToPath, Pod, Volume};
 
-use crate::env::expand;
+use crate::env::{expand, field_of};
 use crate::paths::Mapping;
 use crate::sources::{Data, Sources};
 
@@ -18,7 +18,7 @@ const DRIVER: &str = "secrets.test.stellar.org";
 
 /// Makes directories for all volumes of the pod below `directory`, with the content of ConfigMaps and Secrets.
 ///
-/// Other volumes (`emptyDir`, claims) keep their content.
+/// Other volumes keep their content: an `emptyDir` for the life of the pod, a claim beyond it.
 ///
 /// # Errors
 /// The errors that a kubelet reports as `FailedMount`.
@@ -26,6 +26,11 @@ pub(crate) fn make(pod: &Pod, directory: &Path, sources: &Sources) -> Result<(),
     for volume in pod.spec.iter().flat_map(|spec| spec.volumes.iter().flatten()) {
         let target = directory.join(&volume.name);
         let failed = |error: io::Error| format!("volume {}: {error}", volume.name);
+        let claim = volume.persistent_volume_claim.as_ref();
+        if let Some(content) = claim.and_then(|claim| sources.volume_of(&claim.claim_name)) {
+            link(&target, directory, content).map_err(failed)?;
+            continue;
+        }
         match files(volume, sources)? {
             None => fs::create_dir_all(&target).map_err(failed)?,
             Some(files) => {
@@ -36,6 +41,41 @@ pub(crate) fn make(pod: &Pod, directory: &Path, sources: &Sources) -> Result<(),
                 for (path, content, mode) in files {
                     write(&target, &path, &content, mode).map_err(failed)?;
                 }
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Links a directory to the content of a PersistentVolume, which outlives pods and claims.
+fn link(target: &Path, volumes_of_pod: &Path, volume: &str) -> io::Result<()> {
+    // They are in ROOT/NAMESPACE/POD/UID.
+    let root = volumes_of_pod.ancestors().nth(4).unwrap_or(volumes_of_pod);
+    let content = root.join(".volumes").join(volume);
+    fs::create_dir_all(&content)?;
+    fs::create_dir_all(volumes_of_pod)?;
+    match target.is_symlink() {
+        true => Ok(()),
+        false => std::os::unix::fs::symlink(content, target),
+    }
+}
+
+/// Writes the files of the pod's downward API volumes that changed. A kubelet replaces them all at once; here the first
+/// one goes last.
+pub(crate) fn refresh_fields(pod: &Pod, directory: &Path) -> io::Result<()> {
+    for volume in pod.spec.iter().flat_map(|spec| spec.volumes.iter().flatten()) {
+        let items = volume
+            .downward_api
+            .iter()
+            .flat_map(|source| source.items.iter().flatten());
+        for item in items.rev() {
+            let field = item
+                .field_ref
+                .as_ref()
+                .and_then(|field| field_of(pod, &field.field_path));
+            let (text, target) = (field.unwrap_or_default(), directory.join(&volume.name));
+            if fs::read_to_string(target.join(&item.path)).unwrap_or_default() != text {
+                write(&target, Path::new(&item.path), text.as_bytes(), DEFAULT_MODE)?;
             }
         }
     }

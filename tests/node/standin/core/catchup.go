@@ -143,6 +143,14 @@ func (n *node) fetch(own ledger, target uint32) {
 		warning("History", "Catchup failed and will restart upon next close: %v", err)
 		return
 	}
+	n.adopt(ledgers)
+	n.applyAll = true
+	info("History", "Catchup finished at ledger %d", n.s.LCL.Seq)
+	n.consider()
+}
+
+// adopt closes and saves ledgers from an archive.
+func (n *node) adopt(ledgers []ledger) {
 	for _, one := range ledgers {
 		// A ledger from an archive is no slot that this node heard: it has none of them for others.
 		n.s.remember(one, 0)
@@ -152,10 +160,7 @@ func (n *node) fetch(own ledger, target uint32) {
 			n.record(one)
 		}
 	}
-	n.applyAll = true
-	info("History", "Catchup finished at ledger %d", n.s.LCL.Seq)
 	n.save()
-	n.consider()
 }
 
 // replay returns what a node closes to get from its own last ledger to a checkpoint: each ledger in between, or, from

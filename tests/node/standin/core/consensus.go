@@ -3,6 +3,7 @@ package main
 import (
 	"crypto/sha256"
 	"encoding/binary"
+	"encoding/json"
 	"fmt"
 	"slices"
 	"time"
@@ -98,6 +99,11 @@ func (n *node) announce() {
 		ID: n.c.id, Epoch: n.started.UnixNano(), Counter: n.counter, LCL: n.s.LCL, Recent: slices.Clone(recent), Ballot: n.s.Ballot,
 		QSet: n.c.quorum, heard: n.announced,
 	}
+	var named quorumSet
+	if own.Ballot.Slot == own.LCL.Seq+1 && json.Unmarshal([]byte(own.Ballot.Named), &named) == nil {
+		own.QSet = named
+	}
+	own.Ballot.Voter, own.Ballot.Named = "", ""
 	n.statements[n.c.id] = own
 	n.flood(message{Statement: own}, nil)
 }
@@ -130,9 +136,10 @@ func (n *node) bufferLedger(one ledger) {
 func (n *node) track() {
 	highest := n.s.LCL.Seq
 	for _, one := range n.statements {
-		if seq := one.LCL.Seq; seq > highest && n.quorum(func(other *statement) bool {
-			return other.ID == n.c.id || other.LCL.Seq >= seq
-		}) {
+		seq := one.LCL.Seq
+		isBehind := func(id string) bool { return n.statements[id] == nil || n.statements[id].LCL.Seq < seq }
+		// A node accepts what those have closed without whom its own set is not satisfied (a v-blocking set).
+		if seq > highest && !n.c.quorum.satisfied(isBehind) {
 			highest = seq
 		}
 	}
@@ -156,7 +163,8 @@ func (n *node) vote() bool {
 	b := &n.s.Ballot
 	before := *b
 	if b.Slot != last.Seq+1 {
-		*b = ballot{Slot: last.Seq + 1}
+		named, _ := json.Marshal(n.c.quorum)
+		*b = ballot{Slot: last.Seq + 1, Voter: n.c.id, Named: string(named)}
 	}
 	if !n.nominated {
 		n.nominated = true
@@ -228,6 +236,7 @@ func (n *node) enter(b *ballot, round int) {
 func (n *node) tell(before ballot) {
 	if n.s.Ballot != before {
 		n.save()
+		n.emitted++
 		n.announce()
 	}
 }

@@ -30,7 +30,7 @@ const (
 // --speed-time counts as one without progress.
 func curl(args []string) int {
 	var file, url string
-	var quiet, fails bool
+	var quiet, fails, follows bool
 	whole, connect := time.Duration(0), 300*time.Second
 	number := func(text string) time.Duration {
 		seconds, _ := strconv.ParseFloat(text, 64)
@@ -58,7 +58,9 @@ func curl(args []string) int {
 			quiet = true
 		case arg == "--fail":
 			fails = true
-		case arg == "--location" || arg == "--show-error":
+		case arg == "--location":
+			follows = true
+		case arg == "--show-error":
 		case strings.HasPrefix(arg, "--"):
 			fmt.Fprintf(os.Stderr, "curl: option %s: is unknown\n", arg)
 			return curlOption
@@ -69,7 +71,9 @@ func curl(args []string) int {
 					quiet = true
 				case 'f':
 					fails = true
-				case 'S', 'L':
+				case 'L':
+					follows = true
+				case 'S':
 				case 'o':
 					file = value()
 				default:
@@ -81,14 +85,14 @@ func curl(args []string) int {
 			url = arg
 		}
 	}
-	code, err := curlGet(url, file, fails, whole, connect)
+	code, err := curlGet(url, file, fails, follows, whole, connect)
 	if err != nil && !quiet {
 		fmt.Fprintf(os.Stderr, "curl: (%d) %v\n", code, err)
 	}
 	return code
 }
 
-func curlGet(url, file string, fails bool, whole, connect time.Duration) (int, error) {
+func curlGet(url, file string, fails, follows bool, whole, connect time.Duration) (int, error) {
 	if !strings.HasPrefix(url, "http://") {
 		return curlScheme, errors.New("protocol not supported")
 	}
@@ -108,6 +112,9 @@ func curlGet(url, file string, fails bool, whole, connect time.Duration) (int, e
 	client := http.Client{
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 		Transport:     &http.Transport{DialContext: (&net.Dialer{Timeout: connect}).DialContext, DisableCompression: true},
+	}
+	if follows {
+		client.CheckRedirect = nil
 	}
 	response, err := client.Do(request)
 	if err != nil {

@@ -26,7 +26,7 @@ func (n *node) serve(listener net.Listener) error {
 	command("info", func(query) string { return styled(n.info()) })
 	command("peers", func(q query) string { return styled(n.peerList(q.is("fullkeys"))) })
 	command("quorum", n.quorumAnswer)
-	command("metrics", func(query) string { return n.metrics() })
+	command("metrics", n.metrics)
 	command("connect", n.connectAnswer)
 	command("droppeer", n.dropAnswer)
 	mux.HandleFunc("/", func(w http.ResponseWriter, _ *http.Request) {
@@ -248,16 +248,21 @@ func (n *node) dropAnswer(q query) string {
 }
 
 // metrics answers `/metrics`, with a few of them.
-func (n *node) metrics() string {
-	counts := []struct {
+func (n *node) metrics(q query) string {
+	type metric struct {
 		name  string
 		count int
-	}{
+	}
+	counts := []metric{
 		{"history.publish.failure", n.unpublished},
 		{"history.publish.success", n.published},
 		{"ledger.ledger.num", int(n.s.LCL.Seq)},
 		{"overlay.connection.authenticated", len(n.peers)},
 		{"overlay.connection.pending", len(n.pending)},
+		{"scp.envelope.emit", n.emitted},
+	}
+	if enabled, given := q.get("enable"); given {
+		counts = slices.DeleteFunc(counts, func(one metric) bool { return !strings.HasPrefix(one.name, enabled) })
 	}
 	host := "stand-in"
 	var out strings.Builder

@@ -97,6 +97,10 @@ func command(args []string) int {
 		return newDB(conf, s)
 	case "new-hist":
 		return newHist(conf, s, rest)
+	case "offline-info":
+		return offlineInfo(conf, s)
+	case "catchup":
+		return catchUpOffline(conf, s, rest)
 	case "run":
 		return run(conf, s)
 	default:
@@ -105,7 +109,7 @@ func command(args []string) int {
 }
 
 func usage() int {
-	fmt.Fprintln(os.Stderr, "usage: stellar-core version|gen-seed|sec-to-pub|new-db|new-hist HISTORY-LABEL...|run [--conf FILE] [--console]")
+	fmt.Fprintln(os.Stderr, "usage: stellar-core version|gen-seed|sec-to-pub|new-db|new-hist HISTORY-LABEL...|offline-info|catchup LEDGER/0|run [--conf FILE] [--console]")
 	return 1
 }
 
@@ -264,7 +268,11 @@ func serveNode(c *config, s settings) error {
 	n.mu.Lock()
 	n.announce()
 	n.mu.Unlock()
-	go n.accept(listener)
+	if c.standalone {
+		listener.Close()
+	} else {
+		go n.accept(listener)
+	}
 	go func() { n.live(stop); close(ended) }()
 	signals := make(chan os.Signal, 1)
 	signal.Notify(signals, syscall.SIGTERM, syscall.SIGINT)

@@ -50,6 +50,8 @@ type node struct {
 
 	publishing  bool
 	nextPublish time.Time
+	// emitted counts its saved votes.
+	emitted int
 	// published and unpublished count the attempts to publish a checkpoint.
 	published, unpublished int
 
@@ -65,6 +67,9 @@ type node struct {
 
 func newNode(c *config, s *store, settings settings) *node {
 	now := time.Now()
+	if s.Ballot.Voter != c.id {
+		s.Ballot = ballot{}
+	}
 	return &node{
 		c: c, s: s, started: now.UTC(), unit: settings.ledger / 5, frequency: settings.checkpoint, bind: settings.bind,
 		statements: map[string]*statement{}, roundStart: now, buffer: map[uint32]ledger{}, status: map[string]string{},
@@ -119,7 +124,7 @@ func (n *node) live(stop <-chan struct{}) {
 		n.mu.Lock()
 		n.consider()
 		n.publish()
-		if time.Now().After(nextDial) {
+		if time.Now().After(nextDial) && !n.c.standalone {
 			n.resolvePeers()
 			n.dialCandidates()
 			nextDial = time.Now().Add(n.after(2))

@@ -25,6 +25,10 @@ type ballot struct {
 	LockRound int    `json:"lockRound"`
 	LockClose int64  `json:"lockClose"`
 	Proposal  int64  `json:"proposal"`
+	// Voter and Named are the key and the quorum set, as JSON, with which it began to vote on the slot. stellar-core goes
+	// on naming that set after a restart with another one, and ignores the vote of another key.
+	Voter string `json:"voter"`
+	Named string `json:"named"`
 }
 
 // peerRecord is a line of the peer database.

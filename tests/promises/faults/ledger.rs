@@ -1,0 +1,187 @@
+//! A private network keeps its ledger when volumes are lost or restored, and a halt has a way out.
+
+use std::process::{Command, Stdio};
+use std::time::Duration;
+
+use serde_json::{Value, json};
+use test_kit::{Cluster, FOUR, Options, THREE, TestEnv, Validators, wait_for};
+
+use crate::join::made_quorum::{manifests, only_volumes_are_left, trust_each_other};
+
+const SOON: Duration = Duration::from_secs(150);
+
+async fn start(name: &str) -> (TestEnv, Validators) {
+    let env = TestEnv::start(name, Options::default().with("--restart", "live")).await;
+    (env, Validators::new(4))
+}
+
+/// The file with the ledger on a validator's volume.
+fn ledger_file(env: &TestEnv, name: &str) -> std::path::PathBuf {
+    let claim = env
+        .get(&format!("persistentvolumeclaim/data-{name}-0"))
+        .expect("a claim");
+    let volume = claim["spec"]["volumeName"].as_str().expect("it is bound");
+    Cluster::kubelet_directory()
+        .join(".volumes")
+        .join(volume)
+        .join("ledger")
+}
+
+fn ledger(env: &TestEnv, name: &str) -> u64 {
+    let text = std::fs::read_to_string(ledger_file(env, name)).unwrap_or_default();
+    text.parse().unwrap_or(1)
+}
+
+/// Waits until the condition `Ledger` of validator-1 has this reason, and returns its message.
+async fn is_told(env: &TestEnv, reason: &str) -> String {
+    wait_for(reason, SOON, async || {
+        let node = env.get("stellarnode/validator-1")?;
+        let mut conditions = node["status"]["conditions"].as_array()?.iter();
+        let found = conditions.find(|one| one["type"] == "Ledger" && one["reason"] == reason)?;
+        Some(found["message"].as_str()?.to_owned())
+    })
+    .await
+}
+
+/// Waits until these vote with their own quorum sets, beyond a ledger, and nothing is left to say.
+async fn go_on_beyond(env: &TestEnv, names: &[&str], before: u64) {
+    wait_for("all to vote with their own sets", SOON, async || {
+        let is_done = |name: &&str| {
+            let config = env.rendered_config(&format!("{name}-0"))?;
+            let trusted = config["QUORUM_SET"]["VALIDATORS"].as_array()?.len();
+            let is_quiet = env.reason(name, "Ledger").is_none_or(|reason| reason == "NewSeed");
+            (trusted == names.len() && is_quiet && env.reason(name, "Voting")? == "PodReady").then_some(())
+        };
+        names.iter().try_for_each(is_done)
+    })
+    .await;
+    assert!(names.iter().all(|name| ledger(env, name) > before));
+}
+
+/// Runs `recover` without a terminal, and returns whether it succeeded and what it printed.
+async fn recover(env: &TestEnv, flags: &[&str]) -> (bool, String) {
+    let mut command = Command::new(test_kit::operator_binary());
+    command.args(["recover", "--timeout", "150s", "--namespace", env.namespace()]);
+    command
+        .args(flags)
+        .env("KUBECONFIG", env.cluster().kubeconfig())
+        .stdin(Stdio::null());
+    let output = tokio::task::spawn_blocking(move || command.output())
+        .await
+        .unwrap()
+        .unwrap();
+    let text = [output.stdout, output.stderr].concat();
+    (output.status.success(), String::from_utf8(text).unwrap())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_new_network_restarts_nobody() {
+    let env = TestEnv::start("first-start", Options::default()).await;
+    env.apply(&manifests(&Validators::new(4), 1..=4));
+    env.settled(&FOUR).await;
+    assert_eq!(env.restarts(&FOUR).into_values().flatten().count(), 0);
+    assert!(
+        recover(&env, &["--yes"]).await.0,
+        "it leaves a network that votes alone"
+    );
+    assert_eq!(env.restarts(&FOUR).into_values().flatten().count(), 0);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn three_empty_volumes_follow_the_one_that_is_left() {
+    let (env, validators) = start("one-volume").await;
+    only_volumes_are_left(&env, &validators).await;
+    std::fs::write(ledger_file(&env, "validator-4"), "500").unwrap();
+    for name in THREE {
+        env.kubectl(&["delete", "pvc", &format!("data-{name}-0")]).ok("lose it");
+    }
+    env.apply(&manifests(&validators, 1..=4));
+    env.wait_for_event("validator-1", "Recovering", "validator-4 to ledger 500")
+        .await;
+    go_on_beyond(&env, &FOUR, 500).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn with_restarts_paused_a_person_confirms_the_newest_snapshot() {
+    let (env, validators) = start("snapshots").await;
+    only_volumes_are_left(&env, &validators).await;
+    for (name, number) in FOUR.into_iter().zip([300, 300, 300, 301]) {
+        // A new claim with the content of the old one.
+        let marker = std::fs::read(ledger_file(&env, name).with_file_name(".ledger-compared")).unwrap();
+        let claim = format!("persistentvolumeclaim/data-{name}-0");
+        let mut spec = env.get(&claim).unwrap()["spec"].take();
+        spec["volumeName"] = Value::Null;
+        env.kubectl(&["delete", &claim]).ok("replace it");
+        let metadata = json!({ "name": format!("data-{name}-0") });
+        env.apply(
+            &json!({ "apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": metadata, "spec": spec })
+                .to_string(),
+        );
+        wait_for("its volume", SOON, async || {
+            env.get(&claim)?["spec"]["volumeName"].as_str().map(drop)
+        })
+        .await;
+        let file = ledger_file(&env, name);
+        std::fs::create_dir_all(file.parent().unwrap()).unwrap();
+        std::fs::write(file.with_file_name(".ledger-compared"), marker).unwrap();
+        std::fs::write(file, number.to_string()).unwrap();
+    }
+    let pause = |value: &str| {
+        env.kubectl(&["annotate", "namespace", env.namespace(), value])
+            .ok("pause")
+    };
+    pause("stellar.org/pause-restarts=true");
+    env.apply(&manifests(&validators, 1..=4));
+    let message = is_told(&env, "NeedsConfirmation").await;
+    assert!(message.contains("stellar-operator recover --namespace"), "{message}");
+
+    let (succeeded, printed) = recover(&env, &[]).await;
+    assert!(!succeeded && printed.contains("validator-4 to ledger 301"), "{printed}");
+    assert_eq!(FOUR.map(|name| ledger(&env, name)), [300, 300, 300, 301]);
+    // The followers need their restarts.
+    let resumed = async {
+        is_told(&env, "Following").await;
+        pause("stellar.org/pause-restarts-");
+    };
+    let ((succeeded, printed), ()) = tokio::join!(recover(&env, &["--yes"]), resumed);
+    assert!(succeeded, "{printed}");
+    go_on_beyond(&env, &FOUR, 301).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_lost_volume_among_three_heals_and_a_deletion_names_its_cure() {
+    let (env, validators) = start("one-of-three").await;
+    env.apply(&manifests(&validators, 1..=3));
+    trust_each_other(&env, &validators, &[1, 2, 3]).await;
+    let before = ledger(&env, "validator-2");
+    env.kubectl(&["delete", "pvc", "data-validator-1-0", "--wait=false"])
+        .ok("lose it");
+    env.kubectl(&["delete", "pod", "validator-1-0"]).ok("and its pod");
+    env.wait_for_event("validator-1", "Recovering", "its volume is empty; it follows")
+        .await;
+    go_on_beyond(&env, &THREE, before).await;
+
+    env.kubectl(&["delete", "stellarnode", "validator-3"]).ok("delete");
+    wait_for("the halt to name its cure", SOON, async || {
+        let is_silent = |name: &&str| env.reason(name, "Voting").is_some_and(|reason| reason != "PodReady");
+        let status = env.get("stellarnode/validator-1")?["status"].to_string();
+        (THREE[..2].iter().all(is_silent) && status.contains("stellar-operator recover")).then_some(())
+    })
+    .await;
+    let (succeeded, printed) = recover(&env, &["--yes"]).await;
+    assert!(succeeded && printed.contains("Not compared: "), "{printed}");
+    trust_each_other(&env, &validators, &[1, 2]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn new_seeds_for_all_end_by_themselves() {
+    let (env, old) = start("new-seeds").await;
+    env.apply(&manifests(&old, 1..=4));
+    trust_each_other(&env, &old, &[1, 2, 3, 4]).await;
+    let new = Validators::new(4);
+    (1..=4).for_each(|number| env.apply(&new.secret(number).to_string()));
+    env.kubectl(&["annotate", "stellarnodes", "--all", "stellar.org/restart=seeds"])
+        .ok("restart");
+    env.wait_for_event("validator-1", "NewSeed", new.public_key(1)).await;
+    trust_each_other(&env, &new, &[1, 2, 3, 4]).await;
+}
