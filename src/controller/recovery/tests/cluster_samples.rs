@@ -137,7 +137,7 @@ impl World {
                     Role::Start => {}
                     Role::Resume => data.vote = None,
                     Role::Follow(newest) => {
-                        (set, started.follows) = (vec![newest.key.clone()], Some(newest.key.clone()))
+                        (set, started.follows) = (vec![newest.key.clone()], Some(newest.key.clone()));
                     }
                 }
                 Marker::ordered(data.marker.clone(), volume, order)
