@@ -58,7 +58,7 @@ pub(super) fn plan(circle: &Circle<'_>, recovery: &mut Recovery) {
             // It waits only after a request, which is withdrawn now.
             || (goes_alone && party.is_intact())
             || (votes && has_waited(circle, party, PATIENCE, recovery));
-        if starts {
+        if starts && !circle.has_left(party) {
             recovery.release(party, Role::Start, None);
         }
         !starts

@@ -84,6 +84,13 @@ impl<'a> Circle<'a> {
         tally::newest(self.validators).filter(|_| is_generated)
     }
 
+    /// Whether its own generated set names it, and the newest no longer does. Started with the set that they have, such
+    /// validators could be a quorum beside the others.
+    pub(super) fn has_left(&self, party: &Party<'_>) -> bool {
+        let is_named = |set: &QuorumStatus| set.validators.iter().any(|key| Some(key.as_str()) == party.key());
+        tally::set_of(party.validator).is_some_and(is_named) && self.generated().is_some_and(|set| !is_named(set))
+    }
+
     /// Whether the operator may stop these validators, and let them follow one, without a person.
     pub(super) fn is_automatic(&self) -> bool {
         let is_held = |party: &Party<'_>| {

@@ -122,9 +122,9 @@ fn must_stop(circle: &Circle<'_>, party: &Party<'_>, newest: Option<Ledger>) -> 
         && (party.is_asked_to_stop() || party.is_outdated() || !is_placed)
 }
 
-/// Whether its pod has the newest generated set.
+/// Whether its pod has the newest generated set. One that has left it keeps the set before.
 fn is_current(circle: &Circle<'_>, party: &Party<'_>) -> bool {
-    let set = circle.generated();
+    let set = circle.generated().filter(|_| !circle.has_left(party));
     !party.is_outdated() && set.is_none_or(|set| tally::set_of(party.validator) == Some(set))
 }
 
@@ -141,10 +141,11 @@ fn conflict(circle: &Circle<'_>) -> Option<(String, String, u32)> {
     Some((one.1.to_string(), other.1.to_string(), one.0.number))
 }
 
-/// The validator that the others follow: one with the newest ledger, and with an archive of its own if any has.
+/// The validator that the others follow: one with the newest ledger. If there is a choice, one that stays in the quorum
+/// set and has an archive of its own.
 fn leader<'a, 'b>(circle: &'b Circle<'a>, newest: Ledger) -> Option<&'b Party<'a>> {
     let candidates = circle.wanted().filter(|party| party.ledger() == Some(newest));
-    candidates.min_by_key(|party| (history(party).is_none(), &party.validator.id))
+    candidates.min_by_key(|party| (circle.has_left(party), history(party).is_none(), &party.validator.id))
 }
 
 fn history(party: &Party<'_>) -> Option<u16> {
@@ -232,7 +233,8 @@ fn start(circle: &Circle<'_>, leader: &Party<'_>, newest: Ledger, recovery: &mut
         history: history(leader),
     });
     let peers = circle.peers();
-    for party in circle.waiting() {
+    let is_needed = |party: &&Party<'_>| !circle.has_left(party) || party.validator.id == leader.validator.id;
+    for party in circle.waiting().filter(is_needed) {
         let role = match party.ledger() == Some(newest) {
             true if newest.is_genesis() => Some(Role::Start),
             true => Some(Role::Resume),

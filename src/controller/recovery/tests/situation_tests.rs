@@ -267,3 +267,14 @@ fn ephemeral_data_is_not_deleted_while_the_network_needs_it() {
         world.message()
     );
 }
+
+#[test]
+fn a_recovery_does_not_wait_for_suspended_validators_to_get_the_new_set() {
+    let mut world = World::network(5, false);
+    world.new_seed(0);
+    world.suspend(1);
+    world.suspend(4);
+    world.run(100);
+    assert!(world.all_vote(), "{:#?}", world.places);
+    assert_eq!(world.voting(), 3);
+}
