@@ -125,7 +125,7 @@ async fn a_follower_has_its_own_set_only_after_a_new_ledger() {
             .unwrap()
             .contains("VALIDATORS=[\"GNEWEST\"]")
     );
-    assert_eq!(pod.read(pod_paths::CATCHUP_TARGET).as_deref(), Some("127\n"));
+    assert_eq!(pod.read(pod_paths::CATCHUP_TARGET).as_deref(), Some("127/0\n"));
 
     pod.command.pod_uid = "the next".to_owned();
     pod.render(1);

@@ -117,12 +117,16 @@ fn named(set: &Value, names: &mut Vec<String>) {
     }
 }
 
-/// The checkpoint that a follower has to fetch from an archive first; `None` if its peers are enough. A halted network
-/// closes no further checkpoint, for which a running stellar-core would wait.
-pub(crate) fn catchup_target(own: Ledger, newest: u32) -> Option<u32> {
+/// The argument of `stellar-core catchup` for the checkpoint that a follower has to fetch from an archive first; `None`
+/// if its peers are enough. A halted network closes no further checkpoint, for which a running stellar-core would wait.
+///
+/// The first checkpoint is replayed. `new-db` has begun its files, and stellar-core does not start if those end before
+/// its last ledger (`CheckpointBuilder::cleanup`).
+pub(crate) fn catchup_target(own: Ledger, newest: u32) -> Option<String> {
     let checkpoint = (newest.saturating_add(1) / CHECKPOINT * CHECKPOINT).checked_sub(1)?;
     let is_far = own.is_genesis() || newest.saturating_sub(own.number) > FROM_PEERS;
-    (is_far && own.number < checkpoint).then_some(checkpoint)
+    let replayed = if checkpoint < CHECKPOINT { "max" } else { "0" };
+    (is_far && own.number < checkpoint).then(|| format!("{checkpoint}/{replayed}"))
 }
 
 #[cfg(test)]
@@ -193,14 +197,14 @@ mod tests {
     fn only_a_follower_that_is_empty_or_far_behind_needs_an_archive() {
         for (own, newest, target) in [
             (1, 62, None),
-            (1, 63, Some(63)),
-            (1, 190, Some(127)),
+            (1, 63, Some("63/max")),
+            (1, 190, Some("127/0")),
             (100, 190, None),
-            (99, 190, Some(127)),
-            (1, u32::MAX, Some(u32::MAX - 64)),
+            (99, 190, Some("127/0")),
+            (1, u32::MAX, Some("4294967231/0")),
         ] {
             let own = Ledger { number: own, hash: 0 };
-            assert_eq!(catchup_target(own, newest), target, "{own} {newest}");
+            assert_eq!(catchup_target(own, newest).as_deref(), target, "{own} {newest}");
         }
     }
 }

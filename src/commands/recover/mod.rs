@@ -15,7 +15,7 @@ use kube::{Api, ResourceExt as _};
 use serde_json::json;
 use tokio::time::Instant;
 
-use crate::crd::{GuardedNode, StellarNode};
+use crate::crd::{GuardedNode, Network, StellarNode};
 use crate::kubernetes::api::{ApiError, deadline};
 use crate::labels;
 use crate::run::connection::{Connection, ConnectionError};
@@ -50,7 +50,7 @@ pub(crate) enum RecoverError {
     #[error("the request failed: your account needs to list and patch stellarnodes, and to get pods")]
     Api(#[from] ApiError),
     #[error(
-        "namespace {namespace} has no validator with a generated quorum set in group {group}: give --namespace or --group"
+        "namespace {namespace} has no validator of a private network in group {group}: give --namespace or --group"
     )]
     NoGroup { namespace: String, group: String },
     #[error("the network has not recovered within --timeout: the lines above say what it waits for")]
@@ -104,6 +104,12 @@ impl RecoverArgs {
                     progress::show(&rows, &[], out)?;
                     return Ok(ExitCode::FAILURE);
                 }
+                // Before a plan, that is the halt which the request is to end.
+                Progress::Halted if confirmed.is_some() => {
+                    progress::show(&rows, &[], out)?;
+                    group.withdraw(&rows).await?;
+                    return Ok(ExitCode::FAILURE);
+                }
                 Progress::Asks(plan) if confirmed.as_ref() != Some(&plan) => {
                     progress::show_plan(&rows, out)?;
                     if !self.yes && !is_confirmed(out)? {
@@ -115,7 +121,7 @@ impl RecoverArgs {
                     (end, confirmed) = (Instant::now() + self.timeout, Some(plan));
                 }
                 Progress::Asks(_) => {}
-                Progress::Recovering | Progress::Waiting => progress::show(&rows, &shown, out)?,
+                Progress::Recovering | Progress::Halted | Progress::Waiting => progress::show(&rows, &shown, out)?,
             }
             shown = rows;
         }
@@ -144,7 +150,8 @@ impl Group<'_> {
     async fn rows(&self) -> Result<Vec<Row>, RecoverError> {
         let is_member = |node: &&StellarNode| {
             let config = node.spec.validator_config.as_ref();
-            config.is_some_and(|config| config.known_peers_config_map() == self.name && config.quorum.is_some())
+            config.is_some_and(|config| config.known_peers_config_map() == self.name)
+                && Network::parse(&node.spec.network).is_private()
                 && node.metadata.deletion_timestamp.is_none()
         };
         let all = deadline(self.nodes.list(&ListParams::default())).await?;

@@ -53,6 +53,8 @@ pub(super) enum Progress {
     Asks(String),
     /// A confirmed plan is being carried out.
     Recovering,
+    /// Nobody votes, and the operator does nothing.
+    Halted,
     Forked,
     Done,
 }
@@ -70,6 +72,8 @@ impl Progress {
             Self::Done
         } else if wanted().any(|row| row.has(LedgerReason::Recovering) || row.has(LedgerReason::Following)) {
             Self::Recovering
+        } else if wanted().all(|row| row.has(LedgerReason::Halted)) {
+            Self::Halted
         } else {
             let agreed = plan(first).filter(|hash| wanted().all(|row| plan(row).as_ref() == Some(hash)));
             agreed.map_or(Self::Waiting, Self::Asks)
@@ -148,6 +152,7 @@ mod tests {
                 Progress::Recovering,
             ),
             (vec![row(true, None), noted(LedgerReason::Forked)], Progress::Forked),
+            (vec![noted(LedgerReason::Halted)], Progress::Halted),
             (vec![row(true, None), suspended], Progress::Done),
         ] {
             assert_eq!(Progress::of(&rows), expected, "{rows:?}");

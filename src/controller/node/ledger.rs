@@ -38,9 +38,7 @@ pub(super) fn record(
         public_key: node.status.as_ref()?.peers.as_ref()?.public_key.clone()?,
         quorum: match MadeQuorum::of(node) {
             Some(made) => Some(made.present?),
-            // A generated set is no longer its last one.
-            None if claim.annotations().contains_key(labels::LEDGER) => None,
-            None => return None,
+            None => None,
         },
     };
     let text = json!(record).to_string();
@@ -125,6 +123,7 @@ mod tests {
         let config = json!({ "quorum": null, "quorumSet": set, "coreConfig": "UNSAFE_QUORUM=true" });
         let written = generated(&json!({ "spec": { "validatorConfig": config } }));
         let mut stored = voting(&written);
+        assert!(recorded(&written, &stored).is_some());
         changed(&mut stored.claim, &annotated);
         let record = recorded(&written, &stored).unwrap();
         assert!(record.as_str().is_some_and(|text| !text.contains("quorum")), "{record}");

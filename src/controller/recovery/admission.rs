@@ -43,7 +43,7 @@ pub(super) fn plan(circle: &Circle<'_>, recovery: &mut Recovery) {
     let mut waiting = Vec::new();
     for party in circle.waiting() {
         recovery.without_slot.insert(party.validator.id.clone());
-        if party.is_outdated() {
+        if party.is_outdated() || party.must_answer() {
             // No stellar-core runs in it, so it needs no slot.
             recovery.recall(party);
         } else if party.volume.is_some() || party.is_ephemeral || has_waited(circle, party, PATIENCE, recovery) {
@@ -79,7 +79,7 @@ pub(super) fn plan(circle: &Circle<'_>, recovery: &mut Recovery) {
     if let Some(late) = late.filter(|_| is_small && !is_impatient) {
         return tell_later(circle, &format!("it waits for {}", late.validator.id), recovery);
     }
-    if is_new(circle) || (goes_alone && needs_others(circle)) {
+    if (is_new(circle) && !circle.is_asked()) || (goes_alone && needs_others(circle)) {
         let peers = circle.peers();
         // All at once, or the first would lack the address of one whose pod is replaced.
         if waiting.len() == circle.waiting().count() || is_impatient || !is_small {

@@ -122,10 +122,10 @@ fn must_stop(circle: &Circle<'_>, party: &Party<'_>, newest: Option<Ledger>) -> 
         && (party.is_asked_to_stop() || party.is_outdated() || !is_placed)
 }
 
-/// Whether its pod has the newest generated set. One that has left it keeps the set before.
+/// Whether its pod stays, and has the newest generated set. One that has left that set keeps the one before.
 fn is_current(circle: &Circle<'_>, party: &Party<'_>) -> bool {
     let set = circle.generated().filter(|_| !circle.has_left(party));
-    !party.is_outdated() && set.is_none_or(|set| tally::set_of(party.validator) == Some(set))
+    !party.is_outdated() && !party.must_answer() && set.is_none_or(|set| tally::set_of(party.validator) == Some(set))
 }
 
 /// Two validators whose volumes hold different ledgers of one number.
@@ -207,7 +207,7 @@ fn describe(party: &Party<'_>, leader: &Party<'_>, newest: Ledger) -> String {
 fn risks(newest: Ledger, missing: &BTreeSet<String>, is_lost: bool) -> String {
     let mut risks = String::new();
     if newest.is_genesis() {
-        risks.push_str(" This network has run before, and starts over without its accounts.");
+        risks.push_str(" The network starts over, without any accounts that it had.");
     }
     if !missing.is_empty() {
         let named: Vec<&str> = missing.iter().take(MOST_NAMED).map(String::as_str).collect();
@@ -236,7 +236,6 @@ fn start(circle: &Circle<'_>, leader: &Party<'_>, newest: Ledger, recovery: &mut
     let is_needed = |party: &&Party<'_>| !circle.has_left(party) || party.validator.id == leader.validator.id;
     for party in circle.waiting().filter(is_needed) {
         let role = match party.ledger() == Some(newest) {
-            true if newest.is_genesis() => Some(Role::Start),
             true => Some(Role::Resume),
             false => follow.clone().map(Role::Follow),
         };

@@ -3,8 +3,6 @@
 //! A pod on a new or restored volume waits before its stellar-core starts. While a quorum of the others votes, it may
 //! start. While nobody votes, all volumes are compared, and whoever is behind follows the newest.
 //!
-//! The rules also cover quorum sets that a person wrote, but only the pods of generated sets have `await-ledger`.
-//!
 //! | module | what it is for |
 //! |---|---|
 //! | `party` | one validator, with what its pod and its claim say |
@@ -95,7 +93,11 @@ pub(crate) fn plan(input: Input<'_>, groups: &[Group<'_>]) -> Recovery {
         let all = std::iter::once((&group.network, &group.validators[..], &group.remote_members[..])).chain(others);
         for (network, own, remote) in all.filter(|(network, ..)| network.is_private()) {
             let reports = |pod: &Pod| input.starts.pods.contains_key(&pod.uid);
-            let takes_part = |one: &&Validator| one.made_quorum.is_some() || one.pod.as_ref().is_some_and(reports);
+            let takes_part = |one: &&Validator| {
+                one.made_quorum.is_some()
+                    || one.pod.as_ref().is_some_and(reports)
+                    || input.starts.requests.contains_key(&one.id)
+            };
             if own.iter().any(takes_part) {
                 let circle = Circle::new(input, &group.id, network, own, remote);
                 notes::of_running(&circle, &mut recovery);

@@ -74,10 +74,27 @@ pub(super) fn of_halt(circle: &Circle<'_>, recovery: &mut Recovery) {
     let last_change = pods.filter_map(|pod| pod.silent_since.max(pod.rendered)).max();
     let is_halted = last_change.is_some_and(|since| circle.is_over(since, HALT, recovery));
     if is_halted && circle.wanted().any(Party::runs) {
-        let message = format!(
-            "no validator of its group votes. If their pods run and reach each other, compare their volumes and go on: {}",
-            circle.command()
-        );
+        let message = way_out(circle);
         circle.tell(recovery, |_| Note::new(LedgerReason::Halted, &message));
     }
+}
+
+/// A follower replays the saved messages of the one that it follows. A new seed or a catch-up leaves a gap in those, which
+/// only a new checkpoint bridges. Another comparison would end in the same halt.
+fn way_out(circle: &Circle<'_>) -> String {
+    let command = circle.command();
+    let followers = circle.wanted().filter(|party| party.follows().is_some());
+    let followers: Vec<String> = followers.map(|party| party.validator.id.to_string()).collect();
+    if followers.is_empty() {
+        return format!(
+            "no validator of its group votes. If their pods run and reach each other, compare their volumes and go on: \
+             {command}"
+        );
+    }
+    let sets = circle.generated().map_or(", take them out of the quorum sets", |_| "");
+    format!(
+        "no validator of its group votes, and these have not caught up: {}. If their logs show no progress, suspend \
+         them{sets}, and run: {command}. Resume them once the others vote: they catch up at the next checkpoint",
+        followers.join(", ")
+    )
 }

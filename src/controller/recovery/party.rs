@@ -122,6 +122,12 @@ impl<'a> Party<'a> {
         self.pod.is_some_and(|pod| self.request == Some(&pod.uid))
     }
 
+    /// Whether a pod for the request has to replace its pod. One that only waits is replaced too, or the request would
+    /// stop it right after its start.
+    pub(super) fn must_answer(&self) -> bool {
+        self.is_asked_to_stop() && self.is_replaceable()
+    }
+
     /// Whether a person asked for a comparison, and its pod has not started from one since.
     pub(super) fn is_asked(&self) -> bool {
         let is_for_request = self

@@ -1,4 +1,4 @@
-//! What the pod of a validator with a generated quorum set has, so that it starts only from a ledger that was compared.
+//! What the pod of a validator of a private network has, so that it starts only from a ledger that was compared.
 //!
 //! `new-db` reads the ledger on the volume, `await-ledger` reports it and waits for an order, and the core container
 //! does the part of that order which needs stellar-core.
@@ -121,7 +121,7 @@ fn prepare_and_run() -> String {
          trap 'kill $!; wait; exit 143' TERM\n\
          if test -e {CONFIG_DIR}/{CATCHUP_TARGET}; then\n\
          read target <{CONFIG_DIR}/{CATCHUP_TARGET}\n\
-         stellar-core catchup \"$target/0\" --conf {CONFIG_DIR}/{CATCHUP_CONFIG} --console & wait\n\
+         stellar-core catchup \"$target\" --conf {CONFIG_DIR}/{CATCHUP_CONFIG} --console & wait\n\
          fi\n\
          if test -e {CONFIG_DIR}/{FORGET_CONFIG}; then\n\
          stellar-core run --conf {CONFIG_DIR}/{FORGET_CONFIG} --console &\n\

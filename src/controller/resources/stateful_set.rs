@@ -100,7 +100,7 @@ fn template(subject: &Subject<'_>) -> Value {
             "volumes": volumes,
         },
     });
-    if subject.config.quorum.is_some() {
+    if subject.network().is_private() {
         await_ledger::add_to(&mut template, subject);
     }
     pod_settings::merge_into(&mut template, &subject.spec.pod);

@@ -202,7 +202,7 @@ impl World {
             let tips = ahead.iter().map(|core| self.tip(core.0));
             if let Some(tip) = tips.max().filter(|_| is_blocked(set, &ahead)) {
                 let is_near = self.ledgers[tip].0 - self.ledgers[own].0 <= FROM_PEERS;
-                if has_closed || is_near || is_follower {
+                if has_closed || (!self.has_gaps && (is_near || is_follower)) {
                     self.advance(*index, tip, has_closed);
                 }
             }

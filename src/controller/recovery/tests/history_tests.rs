@@ -105,10 +105,13 @@ proptest! {
     fn one_ledger_and_no_halt_without_a_way_out(
         count in 3..=5_usize,
         is_written in any::<bool>(),
+        has_gaps in prop::bool::weighted(0.2),
         fails_every in prop::option::of(3..9_usize),
         events in prop::collection::vec(event(), 1..9),
     ) {
         let mut world = World::network(count, is_written);
+        // With written sets the way out of such a halt is an edit of them.
+        world.has_gaps = has_gaps && !is_written;
         world.fails_every = fails_every;
         for (action, who, ticks) in events {
             (0..count).filter(|index| who >> index & 1 == 1).for_each(|index| act(&mut world, action, index));
@@ -124,7 +127,11 @@ proptest! {
         }
         world.fails_every = None;
         rest(&mut world);
-        if !world.all_vote() {
+        // Only a first attempt shows that a follower cannot catch up.
+        for _ in 0..=usize::from(world.has_gaps) {
+            if world.all_vote() {
+                break;
+            }
             prop_assert!(world.names_the_command(), "{:#?}", world.places);
             world.recover();
             rest(&mut world);

@@ -199,6 +199,7 @@ impl World {
             let pod = self.writable(&release.node).and_then(|node| node.pod.as_mut());
             if let Some(Stage::Waiting { order, .. }) = pod.map(|pod| &mut pod.stage) {
                 *order = Some(release.order.clone());
+                self.orders.push(place_of(&release.node));
             }
             if release.order.role == Role::Resume || (release.peers.is_some() && self.voting() == 0) {
                 let tips = (0..self.places.len()).map(|index| self.tip(index));

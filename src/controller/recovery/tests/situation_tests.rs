@@ -278,3 +278,48 @@ fn a_recovery_does_not_wait_for_suspended_validators_to_get_the_new_set() {
     assert!(world.all_vote(), "{:#?}", world.places);
     assert_eq!(world.voting(), 3);
 }
+
+#[test]
+fn the_named_command_ends_the_halt_of_empty_volumes_without_a_quorum() {
+    let mut world = World::network(3, false);
+    world.each(World::delete);
+    world.each(World::create);
+    world.delete(0);
+    world.run(2);
+    world.each(World::wipe);
+    world.assert_needs_a_person("", 0);
+}
+
+#[test]
+fn a_request_stops_no_pod_that_has_started_by_its_plan() {
+    let mut world = World::network(4, true);
+    (0..3).for_each(|index| world.wipe(index));
+    world.run(ENOUGH);
+    world.each(World::delete);
+    world.back_up(3);
+    world.restore(3);
+    world.each(World::create);
+    world.orders.clear();
+    world.assert_needs_a_person("it follows stellar/v3", world.tip(3));
+    assert_eq!(world.orders, [3, 0, 1, 2]);
+}
+
+#[test]
+fn followers_that_cannot_catch_up_are_named_and_join_again_later() {
+    for (count, wiped, names) in [(3, 1, "stellar/v0."), (4, 3, "stellar/v0, stellar/v1, stellar/v2.")] {
+        let mut world = World::network(count, false);
+        world.has_gaps = true;
+        let tip = world.tip(count - 1);
+        (0..wiped).for_each(|index| world.wipe(index));
+        world.run(ENOUGH);
+        assert!(world.message().contains(names), "{}", world.message());
+        world.recover();
+        world.run(ENOUGH);
+        world.assert_goes_on_from(tip);
+        assert!(
+            world
+                .wanted()
+                .all(|node| node.quorum.as_ref().unwrap().validators.len() == count)
+        );
+    }
+}

@@ -97,6 +97,8 @@ pub(super) struct World {
     /// The quorum set that a person wrote; `None` where the operator generates it.
     pub(super) written: Option<Keys>,
     pub(super) is_ephemeral: bool,
+    /// Whether the saved messages have gaps, so that a follower catches up only while ledgers close.
+    pub(super) has_gaps: bool,
     /// The number and the parent of each ledger that was ever closed. Its index is its hash.
     pub(super) ledgers: Vec<(u32, usize)>,
     pub(super) list: Option<PublishedList>,
@@ -107,6 +109,8 @@ pub(super) struct World {
     pub(super) has_operator: bool,
     /// Each reason that the condition `Ledger` has had.
     pub(super) reasons: Vec<LedgerReason>,
+    /// The validator of each order that was given.
+    pub(super) orders: Vec<usize>,
     serial: usize,
 }
 
@@ -134,6 +138,7 @@ impl World {
             places: keys.iter().map(place).collect(),
             written: is_written.then_some(keys),
             is_ephemeral: false,
+            has_gaps: false,
             ledgers: vec![(1, 0)],
             list: None,
             lease: None,
@@ -145,6 +150,7 @@ impl World {
             fails_every: None,
             has_operator: true,
             reasons: Vec::new(),
+            orders: Vec::new(),
             serial: 0,
         };
         world.each(Self::create);
@@ -269,6 +275,17 @@ impl World {
 
     /// Runs the commands that the status names, and confirms. The person gives up each volume that was not compared.
     pub(super) fn recover(&mut self) {
+        let advice = |node: &Node| Some(node.note.as_ref()?.message.split_once("not caught up: ")?.1.to_owned());
+        let behind = self.wanted().find_map(advice).unwrap_or_default();
+        let behind: Vec<usize> = (0..self.places.len())
+            .filter(|index| behind.contains(&name(*index)))
+            .collect();
+        behind.iter().for_each(|index| self.suspend(*index));
+        self.run_recover();
+        behind.iter().for_each(|index| self.resume(*index));
+    }
+
+    fn run_recover(&mut self) {
         let is_halted = self.voting() == 0;
         for index in 0..self.places.len() {
             let time = self.now.to_string();

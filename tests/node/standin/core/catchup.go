@@ -87,6 +87,10 @@ func (n *node) takesSlots(seq uint32) bool {
 
 // remembered returns the ledgers that this node sends to a peer that asks.
 func (n *node) remembered(from uint32) []ledger {
+	if n.s.Signer != n.c.id {
+		return nil
+	}
+	from = max(from, n.s.Signed)
 	var result []ledger
 	slots := n.s.Slots[max(0, len(n.s.Slots)-min(n.c.slots, sentAtMost)):]
 	for _, one := range slots {

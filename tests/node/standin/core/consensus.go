@@ -291,6 +291,9 @@ func (n *node) leader(slot uint32, round int) string {
 // close makes a ledger the last closed one. The caller saves.
 func (n *node) close(one ledger) {
 	n.s.remember(one, n.c.slots)
+	if n.s.Signer != n.c.id {
+		n.s.Signer, n.s.Signed = n.c.id, one.Seq
+	}
 	n.nominated, n.balloted, n.locked = false, n.locked, time.Time{}
 	n.tracked = max(n.tracked, one.Seq)
 	n.lastHeard, n.tracking = time.Now(), true

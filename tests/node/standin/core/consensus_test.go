@@ -246,6 +246,19 @@ func TestALockThatIsHeardOfIsVotedForAndAVoteIsNotTakenBackByARestart(t *testing
 	}
 }
 
+func TestANewKeySendsOnlyTheLedgersThatItClosed(t *testing.T) {
+	own := newTestNode(t, 1)
+	own.close(own.s.LCL.next(1))
+	own.c.id = key(2)
+	if sent := own.remembered(2); len(sent) != 0 {
+		t.Errorf("%+v", sent)
+	}
+	own.close(own.s.LCL.next(2))
+	if sent := own.remembered(2); len(sent) != 1 || sent[0].Seq != 3 {
+		t.Errorf("%+v", sent)
+	}
+}
+
 // newTestNode returns a node without peers.
 func newTestNode(t *testing.T, number int) *node {
 	t.Helper()

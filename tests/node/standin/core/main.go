@@ -228,6 +228,9 @@ func serveNode(c *config, s settings) error {
 	if err != nil {
 		return err
 	}
+	if stored.Torn {
+		return fmt.Errorf("Corrupt checkpoint file, ends on ledger 1, LCL is %d", stored.LCL.Seq)
+	}
 	// stellar-core has its own paths for temporary files; a pod without one does not start.
 	probe, err := os.CreateTemp("", "stellar-core-")
 	if err != nil {

@@ -50,6 +50,11 @@ type store struct {
 	Building   []ledger               `json:"building"`
 	Ballot     ballot                 `json:"ballot"`
 	Peers      map[string]*peerRecord `json:"peers"`
+	// Signer has closed the ledgers from Signed on. stellar-core restores only the messages of its present key.
+	Signer string `json:"signer"`
+	Signed uint32 `json:"signed"`
+	// Torn tells that a catchup has skipped ledgers of the checkpoint that `new-db` began.
+	Torn bool `json:"torn"`
 }
 
 // databasePath is the file that stands for the value of DATABASE.
