@@ -9,6 +9,7 @@ mod checks;
 mod clocks;
 mod happenings;
 mod histories;
+mod interleaving;
 mod kubelet;
 mod live;
 mod members;
@@ -20,3 +21,6 @@ mod rollouts;
 mod tenants;
 mod view;
 mod world;
+
+use stellar_k8s::controller::discovery::decide::Plan;
+use stellar_k8s::controller::discovery::order::{Write, execute};

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use jiff::Timestamp;
 use stellar_k8s::controller::discovery::decide::{Plan, decide};
+use stellar_k8s::controller::discovery::order::Write;
 use stellar_k8s::controller::model::conditions::ConditionType;
 use stellar_k8s::controller::model::snapshot::{LastRestart, ListId, PublishedList, Slot, SlotLease, Snapshot};
 use stellar_k8s::controller::observe::convert::mirrored;
@@ -13,6 +14,7 @@ use stellar_k8s::labels;
 use stellar_k8s::peers::{NodeId, PeerList, View};
 
 use crate::checks::assert_that_the_others_vote;
+use crate::interleaving;
 use crate::quorums::assert_that_no_wait_would_help;
 use crate::world::{Kind, SimNode, Spec, World, time};
 
@@ -59,35 +61,28 @@ impl World {
         self.write(snapshot, plan, &mut writes);
     }
 
-    /// Executes the writes in order; returns `None` if the operator dies.
+    /// Executes the writes in an order of the executor; returns `None` if the operator dies.
     fn write(&mut self, snapshot: &Snapshot, plan: &Plan, writes: &mut Writes) -> Option<()> {
-        for record in &plan.records {
-            if writes.next()?
-                && let Some(node) = self.at_version(&record.node, &record.resource_version)
-            {
-                node.member.clone_from(&record.member);
-                node.assumed.clone_from(&record.assumed);
-            }
-        }
-        for write in &plan.lists {
-            if writes.next()? {
-                let seen = snapshot.lists.get(&write.id).map(|list| &list.resource_version);
-                self.write_list(&write.id, seen, &write.data, &write.network);
-            }
-        }
-        for removal in &plan.removals {
-            if writes.next()? && snapshot.lists.get(&removal.id) == self.lists.get(&removal.id) {
-                self.lists.remove(&removal.id);
-            }
-        }
-        for (network, slots) in &plan.slots {
-            for step in &slots.steps {
-                self.step(snapshot, plan, step, writes)?;
-            }
-            if let Some(write) = &slots.write
-                && writes.next()?
-            {
-                self.write_lease(snapshot, network, write);
+        for write in interleaving::writes(plan, snapshot.now.as_millisecond().unsigned_abs()) {
+            match write {
+                Write::Step(step) => self.step(snapshot, plan, step, writes)?,
+                _ if !writes.next()? => {}
+                Write::Record(record) => {
+                    if let Some(node) = self.at_version(&record.node, &record.resource_version) {
+                        node.member.clone_from(&record.member);
+                        node.assumed.clone_from(&record.assumed);
+                    }
+                }
+                Write::List(write) => {
+                    let seen = snapshot.lists.get(&write.id).map(|list| &list.resource_version);
+                    self.write_list(&write.id, seen, &write.data, &write.network);
+                }
+                Write::Removal(removal) if snapshot.lists.get(&removal.id) == self.lists.get(&removal.id) => {
+                    self.lists.remove(&removal.id);
+                }
+                Write::Slots(network, slots) => self.write_lease(snapshot, network, slots),
+                // No budgets are simulated here, and no ledgers.
+                _ => {}
             }
         }
         // The operator writes the status in a separate task.

@@ -1,22 +1,22 @@
 //! Executes the plan of one cycle and logs the results.
 //!
-//! The writes are independent: one that is slow or fails delays no other. Nothing is decided here. Before a validator
-//! goes down, the same function decides a second time, on pods that were read just before.
+//! `order` has their order, and nothing is decided here. Before a validator goes down, the same function decides a
+//! second time, on pods that were read just before.
 
 mod ledgers;
 
 use std::error::Error;
-use std::future::ready;
-use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::{StreamExt as _, stream};
+use futures::FutureExt as _;
+use futures::future::BoxFuture;
 use kube::Client;
 use kube::runtime::events::EventType;
 
 use super::apply;
 use super::decide::{ListRemoval, ListWrite, Plan, RecordWrite, decide_with, unpublished};
+use super::order::{self, Write, all};
 use super::probing::Answers;
 use super::unwritten::{self, Subject, Unwritten, lines};
 use crate::controller::ControllerConfig;
@@ -30,16 +30,13 @@ use crate::controller::model::volumes::Volumes;
 use crate::controller::observe::caches::Caches;
 use crate::controller::peering::budgets::BudgetStep;
 use crate::controller::peering::groups;
-use crate::controller::rollout::plan::{SlotPlan, Step};
+use crate::controller::rollout::plan::{PlannedSlots, Step};
 use crate::controller::status::events::{EventReason, Events, Reporting};
 use crate::labels;
 use crate::util::error_chain;
 use crate::util::retry::Failures;
 
-/// Concurrent writes of one kind.
-const AT_ONCE: usize = 16;
-/// How long the lists wait for the records. A listed validator should be recorded as a member first: otherwise a crash
-/// between the two writes could take a newcomer off the list. But a slow StatefulSet must not hold up every list.
+/// How long the other writes wait for the records.
 const RECORDS_FIRST: Duration = Duration::from_millis(300);
 
 /// Makes the writes of discovery.
@@ -98,32 +95,31 @@ pub(super) struct Execution<'a> {
 impl Execution<'_> {
     pub(super) async fn run(&self) {
         let plan = self.plan;
-        let records = plan.records.iter().map(|record| self.record(record));
-        let mut records = pin!(all(records.collect()));
-        let early = tokio::time::timeout(RECORDS_FIRST, &mut records).await.is_ok();
-        let late = async {
-            if !early {
-                records.await;
-            }
-        };
         if plan.lists.is_empty() {
             tracing::debug!(lists = self.snapshot.lists.len(), "peers unchanged");
         }
-        let lists = plan.lists.iter().map(|write| self.list(write));
         let unpublished = unpublished(self.snapshot, plan, &self.executor.settings).into_iter();
         let settings = unpublished.map(|(id, list)| self.publish(id, list));
-        let removals = plan.removals.iter().map(|removal| self.removal(removal));
-        let budgets = plan.budgets.iter().map(|step| self.budget(step));
-        let slots = plan.slots.iter().map(|(network, slots)| self.slots(network, slots));
+        let (patience, write) = (tokio::time::sleep(RECORDS_FIRST).boxed(), |write| self.write(write));
         tokio::join!(
-            late,
-            all(lists.collect()),
+            order::execute(plan, patience, &write),
             all(settings.collect()),
-            all(removals.collect()),
-            all(budgets.collect()),
-            all(slots.collect()),
-            self.ledgers(),
+            self.notes()
         );
+    }
+
+    fn write<'w>(&'w self, write: Write<'w>) -> BoxFuture<'w, ()> {
+        match write {
+            Write::Record(record) => self.record(record).boxed(),
+            Write::List(list) => self.list(list).boxed(),
+            Write::Removal(removal) => self.removal(removal).boxed(),
+            Write::Budget(step) => self.budget(step).boxed(),
+            Write::Step(step) => self.step(step).boxed(),
+            Write::Slots(network, slots) => self.slots(network, slots).boxed(),
+            Write::Order(release) => self.release(release).boxed(),
+            Write::Reminder(node) => self.remind(node).boxed(),
+            Write::Recall(recall) => self.recall(recall).boxed(),
+        }
     }
 
     async fn record(&self, record: &RecordWrite) {
@@ -203,12 +199,7 @@ impl Execution<'_> {
         }
     }
 
-    /// Takes the steps of the slots and then writes the Lease, so that the next holder sees the effect of the steps.
-    async fn slots(&self, network: &str, slots: &SlotPlan) {
-        for step in &slots.steps {
-            self.step(step).await;
-        }
-        let Some(write) = &slots.write else { return };
+    async fn slots(&self, network: &str, write: &PlannedSlots) {
         let seen = self.snapshot.slots.get(network);
         let Executor { client, config, .. } = self.executor;
         match apply::slots(client, &config.own_namespace, network, seen, write).await {
@@ -325,12 +316,6 @@ impl Execution<'_> {
         };
         Some((EventReason::Restarting, action, note))
     }
-}
-
-/// Makes these writes, some at once.
-async fn all(writes: Vec<impl Future<Output = ()>>) {
-    let writes = stream::iter(writes).buffer_unordered(AT_ONCE);
-    writes.for_each(|()| ready(())).await;
 }
 
 fn log_slots(before: &[Slot], after: &[Slot]) {

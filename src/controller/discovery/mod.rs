@@ -11,6 +11,8 @@ mod execute;
 pub mod group_metrics;
 mod live;
 mod node_metrics;
+#[doc(hidden)]
+pub mod order;
 mod probing;
 mod server_pods;
 pub(crate) mod shared_seeds;

@@ -14,15 +14,9 @@ use crate::peers::NodeId;
 use crate::util::clock;
 
 impl Execution<'_> {
-    pub(super) async fn ledgers(&self) {
-        let recovery = &self.plan.recovery;
-        let notes = recovery.changed_notes(self.starts).into_iter();
-        tokio::join!(
-            all(recovery.reminders.iter().map(|node| self.remind(node)).collect()),
-            all(recovery.orders.iter().map(|release| self.release(release)).collect()),
-            all(recovery.recalls.iter().map(|recall| self.recall(recall)).collect()),
-            all(notes.map(|(node, note)| self.note(node, note)).collect()),
-        );
+    pub(super) async fn notes(&self) {
+        let notes = self.plan.recovery.changed_notes(self.starts).into_iter();
+        all(notes.map(|(node, note)| self.note(node, note)).collect()).await;
     }
 
     pub(super) fn is_following(&self, node: &NodeId) -> bool {
@@ -30,7 +24,7 @@ impl Execution<'_> {
         note.is_some_and(|note| note.reason == LedgerReason::Following)
     }
 
-    async fn release(&self, release: &Release) {
+    pub(super) async fn release(&self, release: &Release) {
         let Some(pod) = self.validator(&release.node).and_then(|one| one.pod.as_ref()) else {
             return;
         };
@@ -41,14 +35,14 @@ impl Execution<'_> {
         }
     }
 
-    async fn remind(&self, node: &NodeId) {
+    pub(super) async fn remind(&self, node: &NodeId) {
         if let Some(pod) = self.validator(node).and_then(|one| one.pod.as_ref()) {
             let result = apply::remind(&self.executor.client, &node.namespace, pod, self.snapshot.now).await;
             self.succeeded(result, node, &lines::ORDER);
         }
     }
 
-    async fn recall(&self, recall: &Recall) {
+    pub(super) async fn recall(&self, recall: &Recall) {
         let executor = self.executor;
         let Some((validator, node)) = self.validator(&recall.node).zip(executor.caches.node(&recall.node)) else {
             return;

@@ -1,16 +1,21 @@
 //! Shows the simulated objects to the operator's decision, and makes the writes of its plan. Some of them fail.
 
+#[path = "../../../../tests/simulation/interleaving.rs"]
+mod interleaving;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::cluster_samples::quorum_set;
 use super::world_samples::{Node, Pod, Template, World, name};
 use crate::controller::discovery::decide::{Plan, decide_with};
+use crate::controller::discovery::order::{Write, execute};
 use crate::controller::model::conditions::{ConditionType, PodBlocked};
 use crate::controller::model::quorum::MadeQuorum;
 use crate::controller::model::snapshot::{self, Blocked, LastRestart, SlotLease, Snapshot, Validator, Workload};
 use crate::controller::model::starts::{Stage, Start, Starts};
 use crate::controller::model::volumes::{Volume, Volumes};
+use crate::controller::recovery::Release;
 use crate::controller::rollout::plan::Step;
 use crate::controller::samples::{self, at, list_id};
 use crate::crd::Network;
@@ -157,30 +162,9 @@ impl World {
 
     pub(super) fn operate(&mut self) {
         let plan = self.plan();
-        for record in &plan.records {
-            self.writable(&record.node)
-                .into_iter()
-                .for_each(|node| node.member.clone_from(&record.member));
+        for write in interleaving::writes(&plan, self.next() as u64) {
+            self.write(write);
         }
-        for write in &plan.lists {
-            let mut list = samples::published_as(PeerList::parse(&write.data[labels::PEERS_JSON]).unwrap());
-            (list.network, list.data) = (Some(write.network.short_hash().to_owned()), write.data.clone());
-            self.list = Some(list);
-        }
-        for slots in plan.slots.values() {
-            slots.steps.iter().for_each(|step| self.step(step));
-            if let Some(write) = slots.write.clone() {
-                self.lease = Some(SlotLease {
-                    resource_version: Some("1".to_owned()),
-                    readable: true,
-                    created: Some(at(0)),
-                    slots: write.slots,
-                    served: write.served,
-                    joined: write.joined,
-                });
-            }
-        }
-        self.recover_ledgers(&plan);
         for (id, report) in &plan.reports {
             let Some(node) = self.writable(id) else { continue };
             let mut conditions = report.conditions.iter();
@@ -194,20 +178,45 @@ impl World {
             .extend(plan.recovery.notes.values().map(|note| note.reason));
     }
 
-    fn recover_ledgers(&mut self, plan: &Plan) {
-        for release in &plan.recovery.orders {
-            let pod = self.writable(&release.node).and_then(|node| node.pod.as_mut());
-            if let Some(Stage::Waiting { order, .. }) = pod.map(|pod| &mut pod.stage) {
-                *order = Some(release.order.clone());
-                self.orders.push(place_of(&release.node));
+    fn write(&mut self, write: Write<'_>) {
+        match write {
+            Write::Record(record) => self
+                .writable(&record.node)
+                .into_iter()
+                .for_each(|node| node.member.clone_from(&record.member)),
+            Write::List(write) => {
+                let mut list = samples::published_as(PeerList::parse(&write.data[labels::PEERS_JSON]).unwrap());
+                (list.network, list.data) = (Some(write.network.short_hash().to_owned()), write.data.clone());
+                self.list = Some(list);
             }
-            if release.order.role == Role::Resume || (release.peers.is_some() && self.voting() == 0) {
-                let tips = (0..self.places.len()).map(|index| self.tip(index));
-                self.forget_backups_beyond(tips.max().unwrap());
+            Write::Step(step) => self.step(step),
+            Write::Slots(_, write) => {
+                self.lease = Some(SlotLease {
+                    resource_version: Some("1".to_owned()),
+                    readable: true,
+                    created: Some(at(0)),
+                    slots: write.slots.clone(),
+                    served: write.served.clone(),
+                    joined: write.joined.clone(),
+                });
             }
+            Write::Order(release) => self.release(release),
+            Write::Recall(recall) => {
+                self.apply_template(&recall.node, |template| template.volume.clone_from(&recall.volume));
+            }
+            Write::Removal(_) | Write::Budget(_) | Write::Reminder(_) => {}
         }
-        for recall in &plan.recovery.recalls {
-            self.apply_template(&recall.node, |template| template.volume.clone_from(&recall.volume));
+    }
+
+    fn release(&mut self, release: &Release) {
+        let pod = self.writable(&release.node).and_then(|node| node.pod.as_mut());
+        if let Some(Stage::Waiting { order, .. }) = pod.map(|pod| &mut pod.stage) {
+            *order = Some(release.order.clone());
+            self.orders.push(place_of(&release.node));
+        }
+        if release.order.role == Role::Resume || (release.peers.is_some() && self.voting() == 0) {
+            let tips = (0..self.places.len()).map(|index| self.tip(index));
+            self.forget_backups_beyond(tips.max().unwrap());
         }
     }
 

@@ -301,6 +301,7 @@ fn a_request_stops_no_pod_that_has_started_by_its_plan() {
     world.each(World::create);
     world.orders.clear();
     world.assert_needs_a_person("it follows stellar/v3", world.tip(3));
+    world.orders[1..].sort_unstable();
     assert_eq!(world.orders, [3, 0, 1, 2]);
 }
 
