@@ -310,10 +310,6 @@ pub(super) async fn recall(
     volume: &str,
     settings: &BuildSettings,
 ) -> Result<bool, ApplyError> {
-    // Its next pod would not report either.
-    if validator.made_quorum.is_none() {
-        return Ok(false);
-    }
     let namespace = &validator.id.namespace;
     let objects = validator.workload.as_ref().zip(validator.pod.as_ref());
     let (workload, pod) = objects.ok_or(ApplyError::Outdated)?;

@@ -14,7 +14,8 @@ use super::admission::without;
 use super::circle::Circle;
 use super::party::Party;
 use super::{Recovery, notes};
-use crate::controller::model::ledger_note::{LedgerReason, Note};
+use crate::controller::model::ledger_note::{self, LedgerReason, Note};
+use crate::controller::model::snapshot::Validator;
 use crate::controller::peering::{approval, tally};
 use crate::labels;
 use crate::ledger::Ledger;
@@ -48,12 +49,8 @@ pub(super) fn plan(circle: &Circle<'_>, recovery: &mut Recovery) {
 
     let silent = circle.wanted().find(|party| party.ledger().is_none());
     let (None, Some(newest)) = (silent.or(to_stop.first().copied()), newest) else {
-        let late = silent.or(to_stop.first().copied()).map(|party| &party.validator.id);
-        let late = late.map(ToString::to_string).unwrap_or_default();
-        let why = format!(
-            "nobody votes, and it waits for the report of {late}. If none comes, suspend that one and run: {}",
-            circle.command()
-        );
+        let why = silent.or(to_stop.first().copied()).map(|late| waits_for(circle, late));
+        let why = why.unwrap_or_default();
         return tell(recovery, LedgerReason::Comparing, &why);
     };
     if let Some((one, other, number)) = conflict(circle) {
@@ -104,6 +101,16 @@ pub(super) fn plan(circle: &Circle<'_>, recovery: &mut Recovery) {
     {
         start(circle, leader, newest, recovery);
     }
+}
+
+fn waits_for(circle: &Circle<'_>, late: &Party<'_>) -> String {
+    let Validator { id, list, .. } = late.validator;
+    let remedy = match list == circle.list {
+        true => "If none comes, suspend that one and run",
+        false => "Only its own namespace can stop it",
+    };
+    let command = ledger_note::command(&list.namespace, &list.name);
+    format!("nobody votes, and it waits for the report of {id}. {remedy}: {command}")
 }
 
 /// Whether the pod of a validator has to make way for one that reports. That would delete data outside of a claim.

@@ -71,7 +71,10 @@ async fn view_role_is_enough_and_missing_rights_are_named() {
 #[tokio::test(flavor = "multi_thread")]
 async fn slots_are_read_from_the_operators_namespace() {
     let env = TestEnv::start("peers-slots", Options::default()).await;
-    env.create_at_rest(&Validators::new(2), 2).await;
+    let validators = Validators::new(2);
+    // The restart of the first for the second makes the Lease.
+    env.create_at_rest(&validators, 1).await;
+    env.create_at_rest(&validators, 2).await;
     let admin = env.cluster().kubeconfig().to_owned();
     let color = |more: &[&str]| {
         let here = ["--namespace", env.namespace(), "-o", "dot"];

@@ -4,8 +4,9 @@ use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use serde_json::{Value, json};
-use test_kit::{Cluster, FOUR, Options, THREE, TestEnv, Validators, wait_for};
+use test_kit::{Cluster, FOUR, Options, SecondNamespace, THREE, TestEnv, Validators, wait_for};
 
+use crate::join::across_namespaces;
 use crate::join::made_quorum::{manifests, only_volumes_are_left, trust_each_other};
 
 const SOON: Duration = Duration::from_secs(150);
@@ -17,8 +18,12 @@ async fn start(name: &str) -> (TestEnv, Validators) {
 
 /// The file with the ledger on a validator's volume.
 fn ledger_file(env: &TestEnv, name: &str) -> std::path::PathBuf {
+    ledger_file_in(env, env.namespace(), name)
+}
+
+fn ledger_file_in(env: &TestEnv, namespace: &str, name: &str) -> std::path::PathBuf {
     let claim = env
-        .get(&format!("persistentvolumeclaim/data-{name}-0"))
+        .get_in(namespace, &format!("persistentvolumeclaim/data-{name}-0"))
         .expect("a claim");
     let volume = claim["spec"]["volumeName"].as_str().expect("it is bound");
     Cluster::kubelet_directory()
@@ -60,8 +65,12 @@ async fn go_on_beyond(env: &TestEnv, names: &[&str], before: u64) {
 
 /// Runs `recover` without a terminal, and returns whether it succeeded and what it printed.
 async fn recover(env: &TestEnv, flags: &[&str]) -> (bool, String) {
+    recover_in(env, env.namespace(), flags).await
+}
+
+async fn recover_in(env: &TestEnv, namespace: &str, flags: &[&str]) -> (bool, String) {
     let mut command = Command::new(test_kit::operator_binary());
-    command.args(["recover", "--timeout", "150s", "--namespace", env.namespace()]);
+    command.args(["recover", "--timeout", "150s", "--namespace", namespace]);
     command
         .args(flags)
         .env("KUBECONFIG", env.cluster().kubeconfig())
@@ -76,8 +85,17 @@ async fn recover(env: &TestEnv, flags: &[&str]) -> (bool, String) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_new_network_restarts_nobody() {
-    let env = TestEnv::start("first-start", Options::default()).await;
-    env.apply(&manifests(&Validators::new(4), 1..=4));
+    starts_at_rest("first-start", &manifests(&Validators::new(4), 1..=4)).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_new_network_with_written_sets_restarts_nobody() {
+    starts_at_rest("first-start-written", &Validators::new(4).manifests(1..=4)).await;
+}
+
+async fn starts_at_rest(name: &str, manifests: &str) {
+    let env = TestEnv::start(name, Options::default()).await;
+    env.apply(manifests);
     env.settled(&FOUR).await;
     assert_eq!(env.restarts(&FOUR).into_values().flatten().count(), 0);
     assert!(
@@ -99,6 +117,66 @@ async fn three_empty_volumes_follow_the_one_that_is_left() {
     env.wait_for_event("validator-1", "Recovering", "validator-4 to ledger 500")
         .await;
     go_on_beyond(&env, &FOUR, 500).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn with_written_sets_empty_volumes_follow_only_after_a_confirmation() {
+    let (env, validators) = start("one-volume-written").await;
+    env.create_at_rest(&validators, 4).await;
+    env.kubectl(&["delete", "stellarnodes", "--all", "--cascade=foreground"])
+        .ok("delete");
+    std::fs::write(ledger_file(&env, "validator-4"), "500").unwrap();
+    for name in THREE {
+        env.kubectl(&["delete", "pvc", &format!("data-{name}-0")]).ok("lose it");
+    }
+    env.apply(&validators.manifests(1..=4));
+    let message = is_told(&env, "Halted").await;
+    assert!(message.contains("stellar-operator recover --namespace"), "{message}");
+    assert_eq!(FOUR.map(|name| ledger(&env, name)), [1, 1, 1, 500]);
+    let (succeeded, printed) = recover(&env, &["--yes"]).await;
+    assert!(succeeded && printed.contains("validator-4 to ledger 500"), "{printed}");
+    go_on_beyond(&env, &FOUR, 500).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn each_of_two_namespaces_confirms_whom_its_validators_follow() {
+    let env = TestEnv::installed("one-volume-across").await;
+    let second = SecondNamespace::create(&env);
+    let (ours, theirs) = (env.namespace(), second.namespace());
+    let mut options = Options::default().with("--namespace", &format!("{ours},{theirs}"));
+    options.arguments.push("--cross-namespace-groups".to_owned());
+    let _operator = env.run(&options).await;
+    let validators = Validators::new(4);
+    let apply = || {
+        let their_manifests = across_namespaces::manifests(&validators, [3, 4], Some(ours));
+        second.kubectl(&["apply", "-f", "-"], &their_manifests);
+        env.apply(&across_namespaces::manifests(&validators, [1, 2], Some(theirs)));
+    };
+    apply();
+    across_namespaces::all_loaded(&env, &second, 3).await;
+    env.all_slots_free().await;
+
+    let delete = ["delete", "stellarnodes", "--all", "--cascade=foreground"];
+    env.kubectl(&delete).ok("delete");
+    second.kubectl(&delete, "");
+    env.kubectl(&["delete", "pvc", "--all"]).ok("lose two");
+    second.kubectl(&["delete", "pvc", "data-validator-3-0"], "");
+    std::fs::write(ledger_file_in(&env, theirs, "validator-4"), "500").unwrap();
+    apply();
+    let command = format!("stellar-operator recover --namespace {theirs}");
+    wait_for("the command for the other namespace", SOON, async || {
+        let status = env.get("stellarnode/validator-1")?["status"].to_string();
+        status.contains(&command).then_some(())
+    })
+    .await;
+    let second_confirmation = async {
+        is_told(&env, "NeedsConfirmation").await;
+        assert_eq!(ledger(&env, "validator-1"), 1);
+        recover(&env, &["--yes"]).await
+    };
+    let (first, second) = tokio::join!(recover_in(&env, theirs, &["--yes"]), second_confirmation);
+    assert!(first.0 && second.0, "{first:?} {second:?}");
+    assert!(ledger(&env, "validator-1") > 500);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use test_kit::{Options, Recorder, SecondNamespace, TestEnv, Validators, wait_for};
 
 /// The validators with these numbers; with `other` they ask to form one group with that namespace.
-fn manifests(validators: &Validators, numbers: [usize; 2], other: Option<&str>) -> String {
+pub(crate) fn manifests(validators: &Validators, numbers: [usize; 2], other: Option<&str>) -> String {
     let items: Vec<Value> = numbers
         .into_iter()
         .flat_map(|number| {
@@ -39,7 +39,7 @@ fn lists(env: &TestEnv, second: &SecondNamespace) -> Option<[BTreeSet<String>; 2
 }
 
 /// Waits until each validator has loaded `known` others; returns both lists.
-async fn all_loaded(env: &TestEnv, second: &SecondNamespace, known: usize) -> [BTreeSet<String>; 2] {
+pub(crate) async fn all_loaded(env: &TestEnv, second: &SecondNamespace, known: usize) -> [BTreeSet<String>; 2] {
     wait_for("all to have loaded the others", Duration::from_secs(120), async || {
         let nodes = nodes(env, second);
         let is_done = |node: &Value| {

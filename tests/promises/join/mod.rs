@@ -1,6 +1,6 @@
 //! Validators join and leave a group, and groups stay apart.
 
-mod across_namespaces;
+pub(crate) mod across_namespaces;
 mod live_mode;
 pub(crate) mod made_quorum;
 mod networks_apart;

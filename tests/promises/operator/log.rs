@@ -6,7 +6,10 @@ use test_kit::{FOUR, Options, TestEnv, Validators};
 #[tokio::test(flavor = "multi_thread")]
 async fn json_format_writes_one_object_per_line() {
     let env = TestEnv::start("log-json", Options::default().with("--log-format", "json")).await;
-    env.create_settled(&Validators::new(2), 2).await;
+    let validators = Validators::new(2);
+    // The first restarts for the second.
+    env.create_settled(&validators, 1).await;
+    env.create_settled(&validators, 2).await;
 
     let log = env.log();
     let lines: Vec<Value> = log

@@ -55,7 +55,18 @@ async fn a_new_version_and_a_new_member_cost_one_restart_each() {
 async fn five_new_members_cost_one_restart_each() {
     let env = TestEnv::start("five-join-three", Options::default()).await;
     let validators = Validators::new(8);
-    let before = settled(&env, &validators, 3).await;
+    // Three of eight would be no quorum.
+    let keys: Vec<&str> = (1..=4).map(|number| validators.public_key(number)).collect();
+    for number in 1..=3 {
+        let mut node = validators.node(number);
+        node["spec"]["validatorConfig"]["quorumSet"] = json!(format!("[QUORUM_SET]\nVALIDATORS={keys:?}"));
+        env.apply(
+            &json!({ "apiVersion": "v1", "kind": "List", "items": [validators.secret(number), node] }).to_string(),
+        );
+    }
+    env.settled(&EIGHT[..3]).await;
+    env.all_slots_free().await;
+    let before = env.recorder().history().lives();
     env.apply(&validators.manifests(4..=8));
     env.settled(&EIGHT).await;
     env.all_slots_free().await;

@@ -59,7 +59,7 @@ struct Node {
     /// Pods with the same number reach each other.
     part: usize,
     directory: PathBuf,
-    /// Its public key and its `[QUORUM_SET]`, if the operator generates that.
+    /// Its public key and its `[QUORUM_SET]`, if its pod compares ledgers.
     trust: Option<(String, QuorumSet)>,
     /// Since when it has been Ready without a quorum.
     alone_since: Option<Instant>,
@@ -79,8 +79,8 @@ struct State {
     /// The last address at which each validator met each other.
     databases: HashMap<Key, HashMap<Key, Arc<str>>>,
     connected: BTreeSet<Arc<str>>,
-    /// The public keys that have served, by the passphrase of their network.
-    served: HashMap<String, HashSet<String>>,
+    /// The public keys that each validator has ever reached. The others count as running outside of the cluster.
+    reached: HashMap<Key, HashSet<String>>,
     /// The number of the last part.
     parts: usize,
     /// Whether a pod may have become connected.
@@ -149,7 +149,7 @@ impl State {
     }
 
     /// The serving pods that are in no quorum of those that they reach. The others close a ledger.
-    fn without_quorum(&self) -> HashSet<Arc<str>> {
+    fn without_quorum(&mut self) -> HashSet<Arc<str>> {
         let mut parts: HashMap<usize, Vec<(&Arc<str>, &Node)>> = HashMap::new();
         for (uid, node) in self.nodes.iter().filter(|(_, node)| node.serves) {
             parts.entry(node.part).or_default().push((uid, node));
@@ -159,12 +159,23 @@ impl State {
             if part.iter().all(|(_, node)| node.trust.is_none()) {
                 continue;
             }
-            let served = part.first().and_then(|(_, node)| self.served.get(&node.group.2));
+            let keys = |part: &[(&Arc<str>, &Node)]| -> HashSet<String> {
+                let trusting = part.iter().filter_map(|(_, node)| node.trust.as_ref());
+                trusting.map(|(key, _)| key.clone()).collect()
+            };
+            let mut known = keys(&part);
+            known.extend(
+                part.iter()
+                    .filter_map(|(_, node)| self.reached.get(&node.key))
+                    .flatten()
+                    .cloned(),
+            );
+            for (_, node) in &part {
+                self.reached.insert(Arc::clone(&node.key), known.clone());
+            }
             loop {
-                let mut absent: HashSet<&str> = served.into_iter().flatten().map(String::as_str).collect();
-                for (key, _) in part.iter().filter_map(|(_, node)| node.trust.as_ref()) {
-                    absent.remove(key.as_str());
-                }
+                let present = keys(&part);
+                let absent: HashSet<&str> = known.difference(&present).map(String::as_str).collect();
                 let lacks = |node: &Node| node.trust.as_ref().is_some_and(|(_, set)| !set.is_met_without(&absent));
                 let Some(place) = part.iter().position(|(_, node)| lacks(node)) else {
                     break;
@@ -247,8 +258,6 @@ impl State {
         self.parts += 1;
         node.part = self.parts;
         node.serves = true;
-        let keys = self.served.entry(node.group.2.clone()).or_default();
-        keys.extend(node.trust.as_ref().map(|(key, _)| key.clone()));
         let mut joined = BTreeSet::new();
         for (other_uid, other) in self.nodes.iter_mut().filter(|(_, other)| other.serves) {
             if node.group.2 == other.group.2 && (node.dials(other) || other.dials(&node)) {
