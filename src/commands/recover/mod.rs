@@ -22,7 +22,7 @@ use crate::run::connection::{Connection, ConnectionError};
 use crate::util::clock;
 use crate::util::durations::duration;
 use crate::util::text::plain;
-use progress::{Progress, Row};
+use progress::{Changes, Progress, Row};
 
 /// Interval between two looks at the StellarNodes.
 const PERIOD: Duration = Duration::from_secs(1);
@@ -68,20 +68,20 @@ impl RecoverArgs {
             namespace,
             name: &self.group,
         };
-        let mut shown = group.rows().await?;
-        if shown.iter().any(|row| row.votes) && Progress::of(&shown) != Progress::Recovering {
-            progress::show(&shown, &[], out)?;
-            group.withdraw(&shown).await?;
-            let is_done = Progress::of(&shown) == Progress::Done;
+        let first = group.rows().await?;
+        if first.iter().any(|row| row.votes) && Progress::of(&first) != Progress::Recovering {
+            progress::show(&first, out)?;
+            group.withdraw(&first).await?;
+            let is_done = Progress::of(&first) == Progress::Done;
             writeln!(
                 out,
                 "Validators are Ready, so nothing was changed. A halt shows after 35 s."
             )?;
             return Ok(if is_done { ExitCode::SUCCESS } else { ExitCode::FAILURE });
         }
-        if !shown.iter().any(|row| row.votes) {
-            group.request(&shown).await?;
-            match shown.iter().all(|row| row.is_suspended) {
+        if !first.iter().any(|row| row.votes) {
+            group.request(&first).await?;
+            match first.iter().all(|row| row.is_suspended) {
                 true => writeln!(
                     out,
                     "All validators are suspended. Resume them now: they will wait for the plan."
@@ -90,7 +90,7 @@ impl RecoverArgs {
             }
         }
         let (mut end, mut confirmed) = (Instant::now() + self.timeout, None);
-        shown.clear();
+        let mut changes = Changes::default();
         while Instant::now() < end {
             tokio::time::sleep(PERIOD).await;
             let rows = group.rows().await?;
@@ -101,12 +101,12 @@ impl RecoverArgs {
                     return Ok(ExitCode::SUCCESS);
                 }
                 Progress::Forked => {
-                    progress::show(&rows, &[], out)?;
+                    progress::show(&rows, out)?;
                     return Ok(ExitCode::FAILURE);
                 }
                 // Before a plan, that is the halt which the request is to end.
                 Progress::Halted if confirmed.is_some() => {
-                    progress::show(&rows, &[], out)?;
+                    progress::show(&rows, out)?;
                     group.withdraw(&rows).await?;
                     return Ok(ExitCode::FAILURE);
                 }
@@ -121,9 +121,8 @@ impl RecoverArgs {
                     (end, confirmed) = (Instant::now() + self.timeout, Some(plan));
                 }
                 Progress::Asks(_) => {}
-                Progress::Recovering | Progress::Halted | Progress::Waiting => progress::show(&rows, &shown, out)?,
+                Progress::Recovering | Progress::Halted | Progress::Waiting => changes.show(&rows, out)?,
             }
-            shown = rows;
         }
         Err(RecoverError::Late)
     }

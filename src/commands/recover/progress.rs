@@ -1,5 +1,6 @@
 //! How far a recovery is, by the status of the validators, and what `recover` prints of it. Pure.
 
+use std::collections::BTreeMap;
 use std::io::{self, Write};
 
 use kube::ResourceExt as _;
@@ -9,6 +10,9 @@ use crate::controller::model::ledger_note::{LedgerReason, Note};
 use crate::crd::StellarNode;
 use crate::labels;
 use crate::util::text::plain;
+
+/// Looks after which a state counts as lasting.
+const LASTING: u32 = 45;
 
 /// One validator.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -34,6 +38,10 @@ impl Row {
 
     fn has(&self, reason: LedgerReason) -> bool {
         self.note.as_ref().is_some_and(|note| note.reason == reason)
+    }
+
+    fn show(&self, out: &mut dyn Write) -> io::Result<()> {
+        writeln!(out, "  {}: {}", self.name, self.state())
     }
 
     fn state(&self) -> String {
@@ -81,16 +89,36 @@ impl Progress {
     }
 }
 
-/// Prints each validator whose state is not the one that was shown.
-pub(super) fn show(rows: &[Row], shown: &[Row], out: &mut dyn Write) -> io::Result<()> {
-    let is_shown = |row: &Row| {
-        shown
-            .iter()
-            .any(|old| old.name == row.name && old.state() == row.state())
-    };
-    let new = rows.iter().filter(|row| !is_shown(row));
-    new.into_iter()
-        .try_for_each(|row| writeln!(out, "  {}: {}", row.name, row.state()))
+/// Prints the state of each validator.
+pub(super) fn show(rows: &[Row], out: &mut dyn Write) -> io::Result<()> {
+    rows.iter().try_for_each(|row| row.show(out))
+}
+
+/// Prints the changes of a recovery. A pod that is replaced passes through states whose advice is only right if they last.
+#[derive(Debug, Default)]
+pub(super) struct Changes(BTreeMap<String, Seen>);
+
+#[derive(Debug, Default)]
+struct Seen {
+    shown: String,
+    state: String,
+    looks: u32,
+}
+
+impl Changes {
+    pub(super) fn show(&mut self, rows: &[Row], out: &mut dyn Write) -> io::Result<()> {
+        for row in rows.iter().filter(|row| !row.is_suspended) {
+            let (seen, state) = (self.0.entry(row.name.clone()).or_default(), row.state());
+            seen.looks = if seen.state == state { seen.looks + 1 } else { 1 };
+            seen.state = state;
+            let may_pass = row.has(LedgerReason::Comparing) || (row.note.is_none() && !row.votes);
+            if seen.shown != seen.state && (!may_pass || seen.looks >= LASTING) {
+                seen.shown.clone_from(&seen.state);
+                row.show(out)?;
+            }
+        }
+        Ok(())
+    }
 }
 
 /// Prints the first sentence of each validator, and once the risks that all of them name after it.
@@ -124,6 +152,24 @@ mod tests {
             votes,
             note,
         }
+    }
+
+    #[test]
+    fn a_wait_is_shown_only_if_it_lasts_and_each_state_once() {
+        let noted = |reason, message| [row(false, Some(Note::new(reason, message)))];
+        let (mut changes, mut out) = (Changes::default(), Vec::new());
+        for (rows, looks) in [
+            (noted(LedgerReason::Recovering, "it follows"), 2),
+            (noted(LedgerReason::Comparing, "it waits for b"), LASTING - 1),
+            (noted(LedgerReason::Recovering, "it follows"), 1),
+            (noted(LedgerReason::Comparing, "it waits for c"), 2 * LASTING),
+        ] {
+            (0..looks).for_each(|_| changes.show(&rows, &mut out).unwrap());
+        }
+        assert_eq!(
+            String::from_utf8(out).unwrap(),
+            "  a: it follows\n  a: it waits for c\n"
+        );
     }
 
     #[test]
