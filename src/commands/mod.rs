@@ -6,6 +6,7 @@ pub mod config;
 pub mod crd;
 pub mod health;
 pub mod history;
+mod own_group;
 pub mod peers;
 pub mod probe;
 pub(crate) mod recover;

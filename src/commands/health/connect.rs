@@ -17,6 +17,7 @@ use tracing::{debug, info, warn};
 use super::Latest;
 use super::dialling::{Dialling, Open};
 use super::stellar_core::StellarCore;
+use crate::commands::own_group::OwnGroup;
 use crate::labels;
 use crate::peers::{NodeId, PeerList, PeerRecord};
 use crate::util::error_chain::on_one_line;
@@ -31,20 +32,6 @@ const LOOK_AGAIN: Duration = Duration::from_secs(30);
 const RESOLUTION: Duration = Duration::from_secs(2);
 /// Longest part of an answer in the log.
 const LONGEST_ANSWER: usize = 200;
-
-/// The list of peers, and whose it is.
-#[derive(Debug, Clone, clap::Args)]
-pub(super) struct Group {
-    /// The discovered peers, peers.json. With it, stellar-core is told to dial those to which it has no connection.
-    #[arg(long, env = "PEERS_FILE", requires_all = ["node", "cluster_domain"])]
-    peers: Option<PathBuf>,
-    /// The validator in this pod, as namespace/name.
-    #[arg(long, env = "STELLAR_NODE")]
-    node: Option<NodeId>,
-    /// The cluster domain of the other members' pods.
-    #[arg(long, env = "CLUSTER_DOMAIN")]
-    cluster_domain: Option<String>,
-}
 
 /// stellar-core's connections to its group.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -73,7 +60,7 @@ pub(super) struct Connector {
 
 impl Connector {
     /// `None` without a list of peers.
-    pub(super) fn new(core: StellarCore, group: Group) -> Option<Self> {
+    pub(super) fn new(core: StellarCore, group: OwnGroup) -> Option<Self> {
         Some(Self {
             core,
             peers: group.peers?,

@@ -24,13 +24,14 @@ use tokio::net::TcpStream;
 use tokio::sync::{Mutex, watch};
 use tokio::time::{Instant, MissedTickBehavior};
 
+use super::own_group::OwnGroup;
 use crate::core_config::pod_paths::{LISTENING_PATH, VOTING_PATH};
 use crate::crd::default_peer_port;
 use crate::ledger::live;
 use crate::metrics::Format;
 use crate::util::http::{listen, serve_plain};
 use crate::util::telemetry::LogFormat;
-use connect::{Connections, Connector, Group};
+use connect::{Connections, Connector};
 use ledgers::Ledgers;
 use stellar_core::StellarCore;
 
@@ -62,7 +63,7 @@ pub struct Health {
     #[arg(long, env = "HEALTH_ALONE")]
     alone: bool,
     #[command(flatten)]
-    group: Group,
+    group: OwnGroup,
     /// Format of the log. RUST_LOG sets the levels
     #[arg(long, env = "LOG_FORMAT", value_enum, default_value_t)]
     pub log_format: LogFormat,

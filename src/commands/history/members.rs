@@ -3,13 +3,12 @@
 //! stellar-core reads its archives from its config, once, and picks one at random for each attempt. The members change,
 //! and the archive of one that joined later or lost its volume has holes.
 
-use std::path::PathBuf;
-
 use axum::http::{Method, StatusCode};
 use axum::response::{IntoResponse as _, Redirect, Response};
 use futures::{StreamExt as _, stream};
 use serde_json::Value;
 
+use crate::commands::own_group::OwnGroup;
 use crate::core_config::archive_host;
 use crate::peers::{NodeId, PeerList};
 use crate::util::http::client::request;
@@ -27,38 +26,19 @@ const AT_ONCE: usize = 4;
 /// Host and port of an archive.
 type Server = (String, u16);
 
-/// The list of peers, and whose it is.
-#[derive(Debug, Clone, clap::Args)]
-pub(super) struct Members {
-    /// The discovered peers, peers.json. With it, GET /peers/FILE redirects to a member whose archive has FILE.
-    #[arg(long, env = "PEERS_FILE", requires_all = ["node", "cluster_domain"])]
-    peers: Option<PathBuf>,
-    /// The validator in this pod, as namespace/name.
-    #[arg(long, env = "STELLAR_NODE")]
-    node: Option<NodeId>,
-    /// The cluster domain of the other members' pods.
-    #[arg(long, env = "CLUSTER_DOMAIN")]
-    cluster_domain: Option<String>,
+/// The answer for a file of an archive, by its path with a leading slash.
+pub(super) async fn answer(group: &OwnGroup, path: &str) -> Response {
+    let servers = listed(group).await.unwrap_or_default();
+    match find(servers, path).await {
+        Some((host, port)) => Redirect::temporary(&format!("http://{host}:{port}{path}")).into_response(),
+        None => StatusCode::NOT_FOUND.into_response(),
+    }
 }
 
-impl Members {
-    /// The answer for a file of an archive, by its path with a leading slash.
-    pub(super) async fn answer(&self, path: &str) -> Response {
-        let servers = self.servers().await.unwrap_or_default();
-        match find(servers, path).await {
-            Some((host, port)) => Redirect::temporary(&format!("http://{host}:{port}{path}")).into_response(),
-            None => StatusCode::NOT_FOUND.into_response(),
-        }
-    }
-
-    async fn servers(&self) -> Option<Vec<Server>> {
-        let text = tokio::fs::read_to_string(self.peers.as_ref()?).await.ok()?;
-        Some(servers(
-            &PeerList::parse(&text).ok()?,
-            self.node.as_ref()?,
-            self.cluster_domain.as_ref()?,
-        ))
-    }
+async fn listed(group: &OwnGroup) -> Option<Vec<Server>> {
+    let text = tokio::fs::read_to_string(group.peers.as_ref()?).await.ok()?;
+    let (node, domain) = group.node.as_ref().zip(group.cluster_domain.as_ref())?;
+    Some(servers(&PeerList::parse(&text).ok()?, node, domain))
 }
 
 /// The archives of the others, beginning after this validator, so that members spread their requests.

@@ -19,11 +19,11 @@ use axum::routing::get;
 use tower_http::services::ServeDir;
 use tracing::{debug, info};
 
+use super::own_group::OwnGroup;
 use crate::core_config::pod_paths::PEERS_ARCHIVE_PATH;
 use crate::util::http::{self, PlainLimits, serve_within};
 use crate::util::telemetry::LogFormat;
 use beneath::Beneath;
-use members::Members;
 
 /// Limits for the members of a group, each with a few `curl`s at once: at most 16 MiB of buffers if all are slow.
 const LIMITS: PlainLimits = PlainLimits {
@@ -51,7 +51,7 @@ pub struct History {
     #[arg(long, env = "HISTORY_DIR", default_value = "/data/history")]
     dir: PathBuf,
     #[command(flatten)]
-    members: Members,
+    group: OwnGroup,
     /// Format of the log. RUST_LOG sets the levels; stellar_k8s=debug logs each request
     #[arg(long, env = "LOG_FORMAT", value_enum, default_value_t)]
     pub log_format: LogFormat,
@@ -73,9 +73,7 @@ pub enum HistoryError {
 impl History {
     /// Serves until a termination signal.
     pub async fn run(self) -> Result<(), HistoryError> {
-        let Self {
-            listen, dir, members, ..
-        } = self;
+        let Self { listen, dir, group, .. } = self;
         let listener = http::listen(listen).map_err(|source| HistoryError::Listen {
             address: listen,
             source,
@@ -84,7 +82,7 @@ impl History {
         let mut terminate = tokio::signal::unix::signal(tokio::signal::unix::SignalKind::terminate())?;
         info!(%address, dir = %dir.display(), "serving the history archive");
         let handle = axum_server::Handle::new();
-        let of_members = get(move |uri: Uri| async move { members.answer(uri.path()).await });
+        let of_members = get(move |uri: Uri| async move { members::answer(&group, uri.path()).await });
         let app = router(dir).nest_service(PEERS_ARCHIVE_PATH, of_members);
         let mut serving = std::pin::pin!(serve_within(listener, app, handle.clone(), LIMITS));
         tokio::select! {
