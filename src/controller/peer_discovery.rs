@@ -5,10 +5,10 @@
 use std::sync::Arc;
 
 use k8s_openapi::api::coordination::v1::Lease;
-use k8s_openapi::api::core::v1::ConfigMap;
+use k8s_openapi::api::core::v1::{ConfigMap, Namespace};
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use kube::api::ListParams;
-use kube::{Api, Client};
+use kube::{Api, Client, ResourceExt as _};
 
 use super::apply::ApplyError;
 use super::discovery::decide::decide;
@@ -18,6 +18,7 @@ use super::model::scope::Scope;
 use super::model::snapshot::{Cause, Snapshot, Validator};
 use super::observe::assemble::Objects;
 use super::observe::caches::Caches;
+use super::observe::namespaces::pauses;
 use super::peering::groups;
 use super::peering::lists::{ListAction, known_peers};
 use super::resources::BuildSettings;
@@ -106,7 +107,7 @@ pub async fn ensure_peers_config_map(
 }
 
 /// Restarts the validators of a namespace that hold a slot: at most one, and only if its peers changed and the others
-/// can spare it. Returns their names.
+/// can spare it. Returns their names. It obeys `stellar.org/pause-restarts` of the Namespace if it may get that.
 ///
 /// It gives no slot for a changed spec, because only an operator that builds the pods can use it. Its slots are in
 /// Leases in `namespace`. Never run it together with an operator in another namespace: the operator has its slots
@@ -119,13 +120,13 @@ pub async fn trigger_rolling_update(client: &Client, namespace: &str) -> Result<
         no_node_controller: true,
         ..Options::default()
     };
-    let snapshot = read(client, namespace).await?;
+    let snapshot = read_with_pause(client, namespace).await?;
     for (network, slots) in decide(&snapshot, &options).slots {
         if let Some(write) = slots.write {
             apply::slots(client, namespace, &network, snapshot.slots.get(&network), &write).await?;
         }
     }
-    let snapshot = read(client, namespace).await?;
+    let snapshot = read_with_pause(client, namespace).await?;
     let plan = decide(&snapshot, &options);
     let mut restarted = Vec::new();
     for step in plan.slots.values().flat_map(|slots| &slots.steps) {
@@ -147,6 +148,22 @@ pub async fn trigger_rolling_update(client: &Client, namespace: &str) -> Result<
         }
     }
     Ok(restarted)
+}
+
+/// Like [`read`], with the annotation of the Namespace that pauses restarts.
+async fn read_with_pause(client: &Client, namespace: &str) -> Result<Snapshot, ApiError> {
+    let mut snapshot = read(client, namespace).await?;
+    let namespaces: Api<Namespace> = Api::all(client.clone());
+    let is_paused = match deadline(namespaces.get_metadata(namespace)).await {
+        Ok(found) => pauses(found.annotations().get(labels::PAUSE_RESTARTS)),
+        // Callers need no right for it, so that the Role of a released program stays enough.
+        Err(error) if error.code() == Some(403) => false,
+        Err(error) => return Err(error),
+    };
+    snapshot
+        .paused_namespaces
+        .extend(is_paused.then(|| namespace.to_owned()));
+    Ok(snapshot)
 }
 
 /// Reads one namespace from the API server, with seven lists.

@@ -57,6 +57,11 @@ async fn each_library_function_works_without_an_operator() {
             .await
             .expect("written")
     );
+    let pause = |value: &str| env.kubectl(&["annotate", "namespace", &namespace, value]).ok("pause");
+    pause("stellar.org/pause-restarts=true");
+    let none = trigger_rolling_update(&client, &namespace).await.expect("paused");
+    assert_eq!(none, Vec::<String>::new(), "the namespace is paused");
+    pause("stellar.org/pause-restarts-");
     let one = trigger_rolling_update(&client, &namespace).await.expect("one restart");
     assert_eq!(one, ["validator-1"], "one at a time");
     let none = trigger_rolling_update(&client, &namespace)
