@@ -9,6 +9,7 @@ use std::io;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
@@ -21,6 +22,7 @@ use tokio::time::{Instant, sleep, timeout};
 use crate::bodies::{self, worst};
 use crate::client::{Client, Trust, post};
 use crate::contest::certificates;
+use crate::documents;
 use crate::goals::{self, Goal, Row};
 
 /// `resources.limits.memory` of manifests/base/deployment.yaml.
@@ -48,6 +50,8 @@ enum Act {
     Unended(usize),
     /// Sends a review again after each answer.
     Review(fn() -> Vec<u8>),
+    /// Sends another random review after each answer.
+    Fuzz,
     /// Sends a review and does not read the answer.
     Unread(fn() -> Vec<u8>),
     /// Makes a handshake.
@@ -56,7 +60,7 @@ enum Act {
     Probes,
 }
 
-const ATTACKS: [Attack; 9] = [
+const ATTACKS: [Attack; 11] = [
     Attack {
         name: "nobody",
         connections: 0,
@@ -86,6 +90,16 @@ const ATTACKS: [Attack; 9] = [
         name: "reviews of 1 MiB that are all values, 8 at once",
         connections: 8,
         act: Act::Review(many_values),
+    },
+    Attack {
+        name: "490 KB of dotted keys, 8 at once",
+        connections: 8,
+        act: Act::Review(|| documents::review(&documents::dotted_keys())),
+    },
+    Attack {
+        name: "random TOML up to its limits, 8 at once",
+        connections: 8,
+        act: Act::Fuzz,
     },
     Attack {
         name: "19,900 empty sidecars, 14 answers unread",
@@ -198,6 +212,10 @@ pub(crate) fn run(seconds: u32) -> anyhow::Result<()> {
         };
         row("honest reviews in time", reviews.share(), 1.0, Goal::AtLeast(1.0));
         row("probes in time", probes.share(), 1.0, Goal::AtLeast(1.0));
+        if let Act::Review(_) | Act::Fuzz = attack.act {
+            let slowest = SLOWEST.swap(0, Ordering::Relaxed) as f64;
+            row("its own slowest answer, ms", slowest, 1000.0, Goal::Below(1.0));
+        }
         row(
             "peak memory, MiB, of its limit",
             (peak >> 20) as f64,
@@ -306,10 +324,13 @@ async fn act(act: Act, target: SocketAddr, trust: &Trust) -> io::Result<()> {
         Act::Review(body) => {
             let body = post("/validate", &body());
             loop {
-                client.send(&body).await?;
-                client.response().await?;
+                answered(&mut client, &body).await?;
             }
         }
+        Act::Fuzz => loop {
+            let body = post("/validate", &documents::review(&documents::random()));
+            answered(&mut client, &body).await?;
+        },
         Act::Unread(body) => {
             let body = post("/validate", &body());
             loop {
@@ -318,6 +339,17 @@ async fn act(act: Act, target: SocketAddr, trust: &Trust) -> io::Result<()> {
         }
         Act::Handshake | Act::Probes => {}
     }
+    Ok(())
+}
+
+/// The longest wait of a hostile client for an answer, in milliseconds.
+static SLOWEST: AtomicU64 = AtomicU64::new(0);
+
+async fn answered(client: &mut Client, request: &[u8]) -> io::Result<()> {
+    let begin = Instant::now();
+    client.send(request).await?;
+    client.response().await?;
+    SLOWEST.fetch_max(begin.elapsed().as_millis() as u64, Ordering::Relaxed);
     Ok(())
 }
 

@@ -23,6 +23,7 @@ mod client;
 mod goals;
 
 mod contest;
+mod documents;
 mod hostile;
 mod oha;
 mod plain;

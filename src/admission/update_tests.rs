@@ -107,7 +107,7 @@ fn an_older_version_of_a_validator_is_warned_of() {
     }
     let horizon = |version: &str| with(horizon(), "/spec/version", &json!(version));
     let verdict = validate(&horizon("22.0.0"), Some(&horizon("23.0.0")), &NoContext);
-    assert!(!verdict.warnings.iter().any(|one| one.contains("is older than")));
+    assert!(verdict.warnings.iter().any(|one| one.contains("older Horizon")));
 }
 
 #[test]

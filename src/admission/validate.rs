@@ -12,7 +12,7 @@ use crate::kubernetes::field_error::{FieldError, LONGEST};
 use crate::kubernetes::names::distance;
 use crate::labels;
 use crate::util::json::Json;
-use crate::util::text::cut;
+use crate::util::text::{cut, without_seeds};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Verdict {
@@ -42,7 +42,7 @@ impl Verdict {
 
     pub(super) fn warn(&mut self, warning: impl Into<String>) {
         if self.warnings.len() < MOST {
-            self.warnings.push(cut(warning.into(), LONGEST));
+            self.warnings.push(cut(without_seeds(warning.into()), LONGEST));
         }
     }
 }

@@ -34,7 +34,7 @@ const MOST_MEMBERS: usize = 16;
 /// 100.
 const SLOTS: i64 = 120;
 /// The keys of parallel ledger apply, newest name first: a later version may accept and ignore an older name.
-const PARALLEL_APPLY: [&str; 2] = ["PARALLEL_LEDGER_APPLY", "EXPERIMENTAL_PARALLEL_LEDGER_APPLY"];
+pub(super) const PARALLEL_APPLY: [&str; 2] = ["PARALLEL_LEDGER_APPLY", "EXPERIMENTAL_PARALLEL_LEDGER_APPLY"];
 
 /// Options of curl that end a download after a minute without progress. A limit on the whole time would fail a large
 /// bucket at every attempt: stellar-core deletes a partial file (`GetRemoteFileWork`).

@@ -5,7 +5,7 @@
 
 use toml::{Table, Value};
 
-use super::ConfigError;
+use super::{ConfigError, limits};
 
 /// Parses a text; `what` names it in the error. A duplicate key is an error, as in cpptoml.
 pub(super) fn parse(what: &'static str, text: &str) -> Result<Table, ConfigError> {
@@ -24,53 +24,14 @@ pub(super) fn parse(what: &'static str, text: &str) -> Result<Table, ConfigError
     })
 }
 
-/// Most bytes of a user's text. A thousand validators, stellar-core's limit, take half of that.
-const MOST_BYTES: usize = 512 << 10;
-/// Most delimiters of a user's text. Each may create a table entry, which takes a hundred times the memory of the
-/// character.
-const MOST_SIGNS: usize = 30_000;
-/// Most keys of the top level. All releases of stellar-core together know some 240.
-const MOST_KEYS: usize = 500;
-/// Longest path of a key in characters, with the names of the tables around it: the output repeats it in each table
-/// header.
-const LONGEST_PATH: usize = 512;
-
 /// Like [`parse`], for a text from a StellarNode. It refuses a text larger than any real config before parsing costs
 /// memory.
 pub(super) fn parse_given(what: &'static str, text: &str) -> Result<Table, ConfigError> {
-    let too_large = |reason: String| Err(ConfigError::TooLarge { what, reason });
-    if text.len() > MOST_BYTES {
-        return too_large(format!("it has {} bytes: write at most {MOST_BYTES}", text.len()));
-    }
-    let is_sign = |byte: &&u8| matches!(byte, b'=' | b',' | b'[' | b'{' | b'\n');
-    if text.as_bytes().iter().filter(is_sign).count() > MOST_SIGNS {
-        return too_large(format!("it has more than {MOST_SIGNS} lines and values: write fewer"));
-    }
+    let too_large = |reason: String| ConfigError::TooLarge { what, reason };
+    limits::of_text(text).map_err(too_large)?;
     let table = parse(what, text)?;
-    if table.len() > MOST_KEYS {
-        return too_large(format!("it has {} keys: write at most {MOST_KEYS}", table.len()));
-    }
-    if has_longer_path(&table, LONGEST_PATH) {
-        return too_large(format!(
-            "a key and the names of the tables around it have more than {LONGEST_PATH} characters: write shorter names"
-        ));
-    }
+    limits::of_table(&table).map_err(too_large)?;
     Ok(table)
-}
-
-fn has_longer_path(table: &Table, left: usize) -> bool {
-    table.iter().any(|(key, value)| match left.checked_sub(key.len()) {
-        None => true,
-        Some(left) => inside(value, left),
-    })
-}
-
-fn inside(value: &Value, left: usize) -> bool {
-    match value {
-        Value::Table(table) => has_longer_path(table, left),
-        Value::Array(items) => items.iter().any(|item| inside(item, left)),
-        Value::String(_) | Value::Integer(_) | Value::Float(_) | Value::Boolean(_) | Value::Datetime(_) => false,
-    }
 }
 
 pub(super) fn write(document: &Table) -> String {

@@ -31,6 +31,8 @@ mod captive;
 mod check;
 mod document;
 mod keys;
+mod limits;
+pub(crate) mod pitfalls;
 pub mod pod_paths;
 pub(crate) mod problems;
 pub(crate) mod quorum;
@@ -41,6 +43,7 @@ mod render_tests;
 #[cfg(test)]
 mod rules_tests;
 mod seed;
+pub(crate) mod upgrades;
 mod version;
 
 pub use archives::{

@@ -11,7 +11,7 @@ pub enum Keys {
     /// already runs.
     #[default]
     Listed,
-    /// Perhaps more than the listed keys: the version is not a number, such as `latest`.
+    /// Perhaps more than the listed keys: the version is not that of a release, such as `latest`.
     PerhapsMore,
     /// The keys of this release, or of the listed one before it. A release newer than the list may know more.
     Of {
@@ -26,7 +26,8 @@ impl Keys {
     pub fn of(version: &str) -> Self {
         match Release::of(version) {
             None => Self::PerhapsMore,
-            Some(release) if keys::releases().first().is_some_and(|first| release < *first) => Self::Listed,
+            // The numbers of another image: no network runs a stellar-core that old.
+            Some(release) if keys::releases().first().is_some_and(|first| release < *first) => Self::PerhapsMore,
             Some(release) => Self::Of {
                 release,
                 // The tag suffixes of stellar-core's docker/setup.
@@ -122,9 +123,11 @@ impl fmt::Display for Release {
     }
 }
 
-/// The version numbers at the start of an image tag such as `26.0.1-3109.e78c97ed0.jammy` or `v26.0.1`.
+/// The version numbers at the start of an image tag such as `26.0.1-3109.e78c97ed0.jammy`, `v26.0.0rc1` or
+/// `26.0.1@sha256:…`.
 pub fn release(tag: &str) -> Option<Vec<u32>> {
-    let numbers = tag.strip_prefix('v').unwrap_or(tag).split('-').next()?;
+    let numbers = tag.strip_prefix('v').unwrap_or(tag).split(['-', '@', '_']).next()?;
+    let numbers = numbers.split("rc").next()?.trim_end_matches('.');
     numbers.split('.').map(|number| number.parse().ok()).collect()
 }
 
@@ -176,6 +179,9 @@ mod tests {
     fn a_release_is_written_as_it_was_given() {
         for (tag, text) in [
             ("v26.0.1-3109.e78c97ed0.jammy", "26.0.1"),
+            ("26.0.1@sha256:5c5c", "26.0.1"),
+            ("26.0.0rc1-3000.e78c97ed0.jammy", "26.0.0"),
+            ("26.0.0.rc2", "26.0.0"),
             ("26", "26"),
             ("26.1", "26.1"),
         ] {

@@ -25,6 +25,11 @@ impl Quantity {
         Some(Self(nanos / places / denominator))
     }
 
+    /// Whether it is less than 1Mi and not zero: as a number of bytes it has lost its unit, or has `m` for `Mi`.
+    pub(crate) fn is_tiny(self) -> bool {
+        (1..NANO << 20).contains(&self.0)
+    }
+
     pub(crate) fn is_zero(self) -> bool {
         self.0 == 0
     }

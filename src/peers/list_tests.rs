@@ -1,7 +1,7 @@
 //! A list from another writer: the parts that are accepted.
 
 use proptest::prelude::*;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::tests::list;
 use crate::peers::*;
@@ -33,6 +33,15 @@ fn what_is_no_entry_costs_no_other_and_nobody_is_in_it_twice() {
     assert_eq!(read.members, list(3).members[2..]);
     assert_eq!(left_out.len(), 3, "{left_out:?}");
     assert!(left_out.iter().all(|what| !what.contains(char::is_control)));
+}
+
+#[test]
+fn only_the_first_of_many_bad_entries_are_described() {
+    let text = list(3)
+        .to_json()
+        .replace("\"members\":[", &format!("\"members\":[{}", "{\"\":0},".repeat(5000)));
+    let (read, left_out) = PeerList::parse_noting(&text).unwrap();
+    assert_eq!((read.members, left_out.len()), (list(3).members, 50));
 }
 
 /// Anything that a list may contain as an entry.

@@ -12,7 +12,7 @@ use std::str::FromStr;
 use ahash::{AHashMap, AHashSet};
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
+use serde_json::value::RawValue;
 
 mod address;
 mod report;
@@ -131,6 +131,9 @@ impl PeerRecord {
     }
 }
 
+/// Most dropped items of a list that are described.
+const MOST_NOTES: usize = 50;
+
 /// The content of `peers.json`: the members of a peer group, sorted. Each address has a form that the operator writes,
 /// or is absent.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -171,28 +174,33 @@ impl PeerList {
         Ok(Self::parse_noting(json)?.0)
     }
 
-    /// Like [`parse`](Self::parse), with a description of each dropped item.
+    /// Like [`parse`](Self::parse), with a description of the first dropped items.
     pub fn parse_noting(json: &str) -> Result<(Self, Vec<String>), PeersError> {
         let list = match serde_json::from_str::<Self>(json) {
             Ok(list) if list.format != LIST_FORMAT => return Err(PeersError::Format(list.format)),
             Ok(list) if list.is_sound() => return Ok((list, Vec::new())),
             // One bad entry must not cost another one: parse the entries one by one.
-            Ok(_) | Err(_) => serde_json::from_str::<PeerList<Value>>(json)?,
+            Ok(_) | Err(_) => serde_json::from_str::<PeerList<&RawValue>>(json)?,
         };
         if list.format != LIST_FORMAT {
             return Err(PeersError::Format(list.format));
         }
         let (mut members, mut left_out) = (Vec::new(), Vec::new());
         for entry in list.members {
-            let record = serde_json::from_value(entry.clone()).ok();
+            // Only a few notes, whatever the number of entries.
+            let mut note = |what: &str| {
+                let is_noted = left_out.len() < MOST_NOTES;
+                left_out.extend(is_noted.then(|| format!("{what} {}", shown(entry))));
+            };
+            let record = serde_json::from_str(entry.get()).ok();
             match record.filter(|record: &PeerRecord| record.port != 0) {
                 Some(record) => {
                     if !record.is_sound() {
-                        left_out.push(format!("the address of the entry {}", shown(&entry)));
+                        note("the address of the entry");
                     }
                     members.push(record);
                 }
-                None => left_out.push(format!("the entry {}", shown(&entry))),
+                None => note("the entry"),
             }
         }
         let network = list.network;
@@ -260,9 +268,9 @@ impl PeerList {
 }
 
 /// An entry on one line of bounded length. JSON escapes control characters.
-fn shown(entry: &Value) -> String {
+fn shown(entry: &RawValue) -> String {
     const LONGEST: usize = 120;
-    let text: String = entry.to_string().chars().take(LONGEST).collect();
+    let text: String = entry.get().chars().take(LONGEST).collect();
     text.escape_debug().to_string().replace("\\\"", "\"")
 }
 

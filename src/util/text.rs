@@ -69,6 +69,28 @@ impl<W: Write> Write for PlainLines<W> {
     }
 }
 
+/// Replaces each word that has the form of a secret seed. A message quotes its input, and a seed may be pasted anywhere.
+pub(crate) fn without_seeds(text: String) -> String {
+    /// A seed has 56 characters. One that lost a few can still be guessed.
+    const SHORTEST: usize = 50;
+    let is_base32 = |sign: char| matches!(sign, 'A'..='Z' | '2'..='7');
+    let is_seed = |word: &&str| word.len() >= SHORTEST && matches!(word.as_bytes(), [b'S', b'A'..=b'D', ..]);
+    let words = text.split(|sign| !is_base32(sign));
+    match words.clone().any(|word| is_seed(&word)) {
+        false => text,
+        true => {
+            let parts = text.split_inclusive(|sign| !is_base32(sign)).map(|part| {
+                let word = part.trim_end_matches(|sign| !is_base32(sign));
+                match is_seed(&word) {
+                    true => part.replacen(word, "(a secret seed, not shown)", 1),
+                    false => part.to_owned(),
+                }
+            });
+            parts.collect()
+        }
+    }
+}
+
 /// Truncates a text to `most` characters and marks the cut with `…`.
 pub(crate) fn cut(mut text: String, most: usize) -> String {
     // A character has at least one byte, so a shorter text needs no count.

@@ -3,7 +3,7 @@
 use super::stellar_node::amount_of;
 use super::storage;
 use crate::admission::validate::Verdict;
-use crate::core_config::{self, VOLUME_ARCHIVE};
+use crate::core_config::{self, VOLUME_ARCHIVE, pitfalls};
 use crate::crd::{HistoryConfig, Network, Publish, ValidatorConfig};
 use crate::kubernetes::field_error::FieldError;
 use crate::kubernetes::names::{is_subdomain, not_a_name};
@@ -32,6 +32,23 @@ pub(crate) fn check(spec: &Json<'_>, config: &ValidatorConfig, verdict: &mut Ver
         check_sidecars(spec, verdict);
         warn_of_room(spec, verdict);
     }
+}
+
+/// Warns if only one of `historyArchiveUrls` and `enableHistoryArchive` is set.
+pub(super) fn check_urls(config: &Json<'_>, verdict: &mut Verdict) {
+    let has_urls = config["historyArchiveUrls"]
+        .as_array()
+        .is_some_and(|urls| !urls.is_empty());
+    let warning = match (config["enableHistoryArchive"] == true, has_urls) {
+        (true, false) => {
+            "history archives are enabled and none is named: write their URLs, or enableHistoryArchive: false"
+        }
+        (false, true) => {
+            "the URLs are unused without enableHistoryArchive: write enableHistoryArchive: true, or remove them"
+        }
+        (true, true) | (false, false) => return,
+    };
+    verdict.warn(format!("spec.validatorConfig.historyArchiveUrls: {warning}"));
 }
 
 fn check_commands(history: &HistoryConfig, verdict: &mut Verdict) {
@@ -68,6 +85,8 @@ fn check_commands(history: &HistoryConfig, verdict: &mut Verdict) {
             verdict.error(FieldError::required(format!("{field}.{name}"), message));
         } else if let Some(problem) = core_config::command_problem(name, text, files) {
             verdict.error(FieldError::invalid(format!("{field}.{name}"), problem));
+        } else if let Some(warning) = pitfalls::of_command(text) {
+            verdict.warn(format!("{field}.{name}: {warning}"));
         }
     }
 }

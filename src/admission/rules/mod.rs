@@ -9,6 +9,7 @@ pub(crate) mod exclusivity;
 mod exclusivity_tests;
 pub(crate) mod history;
 pub(crate) mod horizon_rpc;
+mod image;
 pub(crate) mod key_source;
 pub(crate) mod network;
 pub(crate) mod pod;

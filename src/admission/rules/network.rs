@@ -36,6 +36,10 @@ pub(crate) fn check(spec: &Json<'_>, verdict: &mut Verdict) {
             "spec.network: {text:?} would be the passphrase, and customNetworkPassphrase is not read: write network: \
              {passphrase:?}"
         ));
+    } else if let Some(stray) = stray(text) {
+        verdict.warn(format!(
+            "spec.network: {stray} part of the passphrase {text:?}, and every client would need the same: write the text alone"
+        ));
     } else if let Some(name) = meant(text) {
         verdict.warn(format!(
             "spec.network: {text:?} becomes the passphrase of a private network: write {name} if you mean that"
@@ -67,6 +71,22 @@ fn of_map(fields: &Fields<'_>, spec: &Json<'_>) -> String {
     let passphrase = beside.or_else(named).or_else(known).or_else(any);
     let passphrase = passphrase.unwrap_or("My Network ; 2026");
     format!("a map of fields is not the name of a network, nor a passphrase: write network: {passphrase:?}")
+}
+
+/// What YAML, a shell or an editor has added to a passphrase, as the beginning of a sentence.
+fn stray(text: &str) -> Option<&'static str> {
+    let is_quote = |sign: char| "\"'“”‘’".contains(sign);
+    let is_unseen = |sign: char| (sign.is_whitespace() && sign != ' ') || matches!(sign, '\u{200b}' | '\u{feff}');
+    if text.contains(['\n', '\r']) {
+        Some("the line end becomes")
+    } else if text.starts_with(is_quote) && text.ends_with(is_quote) {
+        Some("the quotes become")
+    } else if text.trim() != text || text.contains(is_unseen) {
+        Some("a blank that is hard to see becomes")
+    } else {
+        text.contains(char::REPLACEMENT_CHARACTER)
+            .then_some("a character that was not saved as UTF-8 becomes")
+    }
 }
 
 /// The known network whose name or passphrase this text is close to.
@@ -104,6 +124,13 @@ mod tests {
             ("future net", Some("write futurenet if")),
             ("custom", Some("yours alone")),
             ("standalone", Some("yours alone")),
+            ("Ours ; 2026\n", Some("the line end becomes part")),
+            ("\"Ours ; 2026\"", Some("the quotes become part")),
+            ("“Ours ; 2026”", Some("the quotes become part")),
+            ("Ours ; 2026 ", Some("a blank")),
+            ("Ours\u{a0}; 2026", Some("a blank")),
+            ("M\u{fffd}hle ; 2026", Some("UTF-8")),
+            ("Ann's ; 2026", None),
             ("testnet", None),
             ("PUBLIC", None),
             ("", None),

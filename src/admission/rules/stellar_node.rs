@@ -6,10 +6,10 @@
 use serde::Deserialize as _;
 
 use super::pod::{self, sidecars};
-use super::{exclusivity, history, horizon_rpc, key_source, network, port, quorum, readable, storage};
+use super::{exclusivity, history, horizon_rpc, image, key_source, network, port, quorum, readable, storage};
 use crate::admission::context::Context;
 use crate::admission::validate::Verdict;
-use crate::core_config::{self, ConfigError, Keys};
+use crate::core_config::{self, ConfigError, Keys, pitfalls};
 use crate::crd::{Network, ValidatorConfig};
 use crate::kubernetes::field_error::FieldError;
 use crate::kubernetes::names::{is_dns_label, is_key, is_qualified, is_subdomain, not_a_key, not_a_name};
@@ -34,6 +34,7 @@ pub(crate) fn check(node: &Json<'_>, context: &dyn Context, verdict: &mut Verdic
     check_resources(&spec["resources"], "spec.resources", verdict);
     let helpers = &spec["validatorConfig"]["helperResources"];
     check_resources(helpers, "spec.validatorConfig.helperResources", verdict);
+    image::check(spec, verdict);
     network::check(spec, verdict);
     storage::check(spec, verdict);
     pod::check(spec, verdict);
@@ -71,24 +72,8 @@ pub(crate) fn check_change(node: &Json<'_>, old: &Json<'_>, verdict: &mut Verdic
             ),
         ));
     }
-    check_downgrade(spec, before, verdict);
+    image::check_change(spec, before, verdict);
     storage::check_change(spec, before, verdict);
-}
-
-/// Warns of a downgrade: stellar-core refuses a database that a newer version has upgraded, and cannot downgrade it.
-fn check_downgrade(spec: &Json<'_>, before: &Json<'_>, verdict: &mut Verdict) {
-    let (Some(new), Some(was)) = (spec["version"].as_str(), before["version"].as_str()) else {
-        return;
-    };
-    if spec["nodeType"] == "Validator"
-        && let (Some(now), Some(then)) = (core_config::release(new), core_config::release(was))
-        && now < then
-    {
-        verdict.warn(format!(
-            "spec.version: {new} is older than {was}, and an older stellar-core does not start with a database that a newer \
-             one has upgraded: go on only if {was} has never run, or with a new volume"
-        ));
-    }
 }
 
 fn check_name(node: &Json<'_>, verdict: &mut Verdict) {
@@ -164,6 +149,8 @@ fn check_resources(resources: &Json<'_>, field: &str, verdict: &mut Verdict) {
                     format!("{field}.{part}.{name}"),
                     format!("{amount} is not a quantity: write for example 500m or 2 (cpu), 4Gi (memory)"),
                 ));
+            } else if ["memory", "ephemeral-storage"].contains(&&**name) {
+                check_unit(amount, || format!("{field}.{part}.{name}"), verdict);
             }
         }
     }
@@ -180,6 +167,16 @@ fn check_resources(resources: &Json<'_>, field: &str, verdict: &mut Verdict) {
                 ),
             ));
         }
+    }
+}
+
+/// Warns of a number of bytes without a sensible unit.
+pub(super) fn check_unit(amount: &Json<'_>, field: impl Fn() -> String, verdict: &mut Verdict) {
+    if amount_of(amount).is_some_and(Quantity::is_tiny) {
+        verdict.warn(format!(
+            "{}: {amount} is less than 1Mi, since a number alone counts bytes and m means a thousandth: write Mi or Gi",
+            field()
+        ));
     }
 }
 
@@ -234,12 +231,7 @@ fn check_validator(node: &Json<'_>, context: &dyn Context, verdict: &mut Verdict
     key_source::check(config, verdict);
     check_known_peers_ref(node, verdict);
     check_peer_group(node, verdict);
-    if config["enableHistoryArchive"] == true && config["historyArchiveUrls"].as_array().is_none_or(Vec::is_empty) {
-        verdict.warn(format!(
-            "{}: history archives are enabled and none is named: write their URLs, or enableHistoryArchive: false",
-            field("historyArchiveUrls")
-        ));
-    }
+    history::check_urls(config, verdict);
     exclusivity::check(node, context, verdict);
     check_core_settings(node, context, verdict);
 }
@@ -330,7 +322,10 @@ fn check_core_settings(node: &Json<'_>, context: &dyn Context, verdict: &mut Ver
         }
         if let Some(text) = &config.core_config {
             let warnings = core_config::key_warnings(text, keys).into_iter();
-            for warning in warnings.chain(core_config::preferred_warning(&config)) {
+            for warning in warnings
+                .chain(core_config::preferred_warning(&config))
+                .chain(pitfalls::of_core_config(text, &network))
+            {
                 verdict.warn(format!("spec.validatorConfig.coreConfig: {warning}"));
             }
             if let Some(warning) = keys.newer_warning() {

@@ -1,6 +1,6 @@
 //! The rules for data: on a volume or in the pod, in SQLite or in an external database.
 
-use super::stellar_node::amount_of;
+use super::stellar_node::{amount_of, check_unit};
 use crate::admission::validate::Verdict;
 use crate::kubernetes::field_error::FieldError;
 use crate::kubernetes::names::{is_key, is_subdomain, not_a_key, not_a_name};
@@ -86,6 +86,7 @@ fn check_size(storage: &Json<'_>, verdict: &mut Verdict) {
             format!("{size} is not a size of a volume: write for example 100Gi"),
         ));
     }
+    check_unit(size, || "spec.storage.size".to_owned(), verdict);
 }
 
 fn check_volume(spec: &Json<'_>, before: &Json<'_>, verdict: &mut Verdict) {

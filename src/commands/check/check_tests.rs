@@ -326,3 +326,139 @@ fn one_text_for_a_group_is_judged_as_each_of_its_pods_judges_it() {
         [["spec.validatorConfig.quorumSet"]]
     );
 }
+
+#[test]
+fn a_report_is_bounded_as_an_answer_of_the_webhook_is() {
+    let sidecars = format!("sidecars: [{}]\n  nodeType:", "{},".repeat(15_000));
+    let said = printed(&node("a", "11625").replace("nodeType:", &sidecars));
+    assert!(said.len() < 20_000 && said.contains("more problems"), "{}", said.len());
+}
+
+/// Exit code and output of the command for these files, or for their directory.
+fn run_on(files: &[(&str, &[u8])], as_directory: bool) -> (ExitCode, String) {
+    let directory = tempfile::tempdir().expect("a directory");
+    let paths = files.iter().map(|(name, bytes)| {
+        std::fs::write(directory.path().join(name), bytes).expect("written");
+        directory.path().join(name)
+    });
+    let paths = paths.collect();
+    let args = CheckArgs {
+        files: if as_directory {
+            vec![directory.path().to_owned()]
+        } else {
+            paths
+        },
+        output: Output::Text,
+        strict: false,
+    };
+    let (mut out, mut err) = (Vec::new(), Vec::new());
+    let code = args.run(&mut out, &mut err).expect("written");
+    (code, String::from_utf8([out, err].concat()).expect("text"))
+}
+
+#[test]
+fn a_file_is_read_in_each_encoding_that_kubectl_reads() {
+    let text = format!("\u{feff}# Mühle\n{}", node("a", "11625")).replace('\n', "\r\n");
+    let units = || text.encode_utf16();
+    let windows_1252 = [b"# M\xfchle\n", node("a", "11625").as_bytes()].concat();
+    for bytes in [
+        text.as_bytes().to_vec(),
+        units().flat_map(u16::to_le_bytes).collect(),
+        units().flat_map(u16::to_be_bytes).collect(),
+        windows_1252,
+    ] {
+        let (code, said) = run_on(&[("f.yaml", &bytes)], false);
+        assert!(code == ExitCode::SUCCESS && said.contains("a: fine"), "{said}");
+    }
+}
+
+#[test]
+fn a_directory_stands_for_its_manifests_and_no_object_is_an_error() {
+    let (good, bad) = (node("a", "11625"), node("b", "11626").replace("seed,", "other,"));
+    let files = [("a.yml", good.as_bytes()), ("notes.txt", b"["), ("empty.yaml", b"")];
+    assert_eq!(run_on(&files, true).0, ExitCode::SUCCESS);
+    assert_eq!(run_on(&[files[0], ("b.yaml", bad.as_bytes())], true).0, REFUSED.into());
+    for (files, as_directory, words) in [
+        (&files[1..2], true, "no file that ends"),
+        (&files[2..], false, "no object"),
+    ] {
+        let (code, said) = run_on(files, as_directory);
+        assert!(code == UNREADABLE.into() && said.contains(words), "{said}");
+    }
+}
+
+#[test]
+fn a_wrong_kind_and_bad_metadata_are_refused() {
+    let good = node("a", "11625");
+    for (there, written, field) in [
+        ("kind: StellarNode", "kind: Stellarnode", "kind"),
+        ("stellar.org/v1alpha1", "v1alpha1", "apiVersion"),
+        ("stellar.org/", "Stellar.org/", "apiVersion"),
+        ("apiVersion: stellar.org/v1alpha1\n", "", "apiVersion"),
+        ("name: a", "namespace: b", "metadata.name"),
+        ("name: a", "name: 1", "metadata.name"),
+        ("name: a", "name: a, namespace: B", "metadata.namespace"),
+        ("name: a", "name: a, lables: {b: c}", "metadata.lables"),
+        ("name: a", "name: a, labels: [b]", "metadata.labels"),
+        ("name: a", "name: a, labels: {b: c d}", "metadata.labels.b"),
+        ("name: a", "name: a, annotations: {b: true}", "metadata.annotations.b"),
+    ] {
+        assert_eq!(fields(&good.replace(there, written)), [[field]], "{written}");
+    }
+}
+
+#[test]
+fn a_generated_set_has_the_validators_of_its_group() {
+    let member = |name: &str, network: &str| {
+        let text = node(name, "11625").replace("seed,", &format!("{name}, quorum: {{from: Group}},"));
+        text.replace("testnet", network) + "---\n"
+    };
+    let ours = ["a", "b", "c", "d"].map(|name| member(name, "Ours ; 2026")).concat();
+    let said = printed(&(ours + &member("e", "Theirs ; 2026")));
+    assert!(said.contains("a: the quorum set of 4 tolerates 1 failure"), "{said}");
+    assert!(said.contains("e: the quorum set of 1 tolerates no failure"), "{said}");
+}
+
+#[test]
+fn a_seed_is_not_printed_wherever_it_was_pasted() {
+    let seed = stellar_strkey::ed25519::PrivateKey([7; 32]).as_unredacted().to_string();
+    for place in ["seedSecretRef: seed", "name: a", "network: testnet", "peerPort: 11625"] {
+        let (field, _) = place.split_once(' ').expect("a value");
+        let said = printed(&node("a", "11625").replace(place, &format!("{field} {}", seed.as_str())));
+        assert!(
+            said.contains("a secret seed") && !said.contains(&seed.as_str()[..20]),
+            "{said}"
+        );
+    }
+}
+
+#[test]
+fn a_setting_without_its_effect_gets_a_warning_and_no_error() {
+    for (there, written, words) in [
+        (
+            "seed,",
+            "seed, historyArchiveUrls: ['https://a.example.org'],",
+            "unused without",
+        ),
+        ("seed,", "seed, coreConfig: 'RUN_STANDALONE=true',", "takes no part"),
+        (
+            "seed,",
+            "seed, coreConfig: 'PRIORITY_LIST=1',",
+            "is not a key of stellar-core",
+        ),
+        (
+            "seed,",
+            "seed, history: {publish: Commands, commands: {get: a $B, put: a}},",
+            "no shell",
+        ),
+        ("nodeType:", "storage: {size: '100'}\n  nodeType:", "less than 1Mi"),
+        (
+            "nodeType:",
+            "resources: {limits: {memory: 512m}}\n  nodeType:",
+            "less than 1Mi",
+        ),
+    ] {
+        let said = printed(&node("a", "11625").replace(there, written));
+        assert!(said.contains(words) && !said.contains("error:"), "{said}");
+    }
+}

@@ -2,28 +2,60 @@
 //!
 //! [`check`](crate::commands::check) applies the rules.
 
-use std::io::Read as _;
-use std::path::Path;
+use std::fs;
+use std::io::{self, Read as _};
+use std::path::{Path, PathBuf};
 
 use serde::Deserialize as _;
 use serde_json::Value;
 
 use super::CheckError;
 use crate::admission::context::Context;
-use crate::crd::{NodeType, StellarNode};
+use crate::crd::{Network, NodeType, StellarNode};
 use crate::webhook::wire::strict_json::Strict;
 
-/// Name and text of a file; `-` is standard input.
-pub(crate) fn read(path: &Path) -> Result<(String, String), CheckError> {
-    let (file, text) = if path == Path::new("-") {
-        let mut text = String::new();
-        let read = std::io::stdin().read_to_string(&mut text);
-        ("standard input".to_owned(), read.map(|_| text))
-    } else {
-        (path.display().to_string(), std::fs::read_to_string(path))
+/// The files of a directory that kubectl reads (`FileExtensions` of cli-runtime).
+const EXTENSIONS: [&str; 3] = ["json", "yaml", "yml"];
+
+/// The files that an argument stands for: itself, or the manifests directly in a directory.
+pub(super) fn files_of(path: &Path) -> Result<Vec<PathBuf>, CheckError> {
+    if !path.is_dir() {
+        return Ok(vec![path.to_owned()]);
+    }
+    let failed = |source| CheckError::Read {
+        file: path.display().to_string(),
+        source,
     };
-    match text {
-        Ok(text) => Ok((file, text)),
+    let entries = fs::read_dir(path).and_then(|all| all.map(|entry| Ok(entry?.path())).collect());
+    let mut files: Vec<PathBuf> = entries.map_err(failed)?;
+    files.retain(|file| {
+        !file.is_dir()
+            && file
+                .extension()
+                .is_some_and(|end| EXTENSIONS.iter().any(|one| end == *one))
+    });
+    files.sort();
+    match files.is_empty() {
+        true => Err(failed(io::Error::other(
+            "it has no file that ends in .yaml, .yml or .json",
+        ))),
+        false => Ok(files),
+    }
+}
+
+/// Name and text of a file; `-` is standard input.
+///
+/// As with kubectl, a byte order mark selects UTF-16, and U+FFFD replaces what is not UTF-8.
+pub(crate) fn read(path: &Path) -> Result<(String, String), CheckError> {
+    let (file, bytes) = if path == Path::new("-") {
+        let mut bytes = Vec::new();
+        let read = io::stdin().read_to_end(&mut bytes);
+        ("standard input".to_owned(), read.map(|_| bytes))
+    } else {
+        (path.display().to_string(), fs::read(path))
+    };
+    match bytes {
+        Ok(bytes) => Ok((file, encoding_rs::UTF_8.decode(&bytes).0.into_owned())),
         Err(source) => Err(CheckError::Read { file, source }),
     }
 }
@@ -77,6 +109,23 @@ impl Manifests {
         self.0
             .iter()
             .filter(move |node| node.metadata.namespace.as_deref().unwrap_or_default() == namespace)
+    }
+
+    /// The names of the validators that run in one group with this one.
+    pub(super) fn group_of(&self, validator: &StellarNode) -> Vec<String> {
+        let group = |node: &StellarNode| {
+            let config = node.spec.validator_config.as_ref()?;
+            Some((
+                config.known_peers_config_map().to_owned(),
+                Network::parse(&node.spec.network),
+            ))
+        };
+        let (own, all) = (
+            group(validator),
+            self.of(validator.metadata.namespace.as_deref().unwrap_or_default()),
+        );
+        let members = all.filter(|node| !node.spec.suspended && group(node) == own);
+        members.filter_map(|node| node.metadata.name.clone()).collect()
     }
 }
 

@@ -6,10 +6,12 @@
 
 #[cfg(test)]
 mod check_tests;
+mod identity;
 pub(crate) mod manifests;
 mod report;
 pub(crate) mod schema;
 
+use std::collections::HashSet;
 use std::io::Write;
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -23,13 +25,15 @@ use crate::admission::mutate::mutate;
 use crate::admission::rules::readable::CANNOT_BE_READ;
 use crate::admission::stateful_set::ValidatorSet;
 use crate::admission::validate::validate;
+use crate::controller::model::quorum::MOST_VALIDATORS;
 use crate::core_config::Tolerance;
 use crate::crd::{self, StellarNodeSpec};
 use crate::kubernetes::field_error::{FieldError, Reason};
 use crate::labels;
 use crate::util::json::Json;
-use crate::util::text::plain;
-use manifests::{Manifests, documents, items, read};
+use crate::util::text::{plain, without_seeds};
+use crate::webhook::wire::response::{bounded_errors, bounded_warnings};
+use manifests::{Manifests, documents, files_of, items, read};
 
 /// Exit code if a manifest would be refused.
 pub(crate) const REFUSED: u8 = 1;
@@ -41,7 +45,7 @@ const QUORUM_SET: &str = "spec.validatorConfig.quorumSet";
 /// Arguments of `check`.
 #[derive(Clone, Debug, Args)]
 pub struct CheckArgs {
-    /// Manifests in YAML or JSON, with one or more documents each; - for standard input
+    /// Manifests in YAML or JSON, with one or more documents each, or directories of them; - for standard input
     #[arg(required = true)]
     pub(crate) files: Vec<PathBuf>,
     /// Output format
@@ -108,13 +112,20 @@ impl CheckArgs {
         let mut unreadable = Vec::new();
         let mut files = Vec::new();
         for path in &self.files {
-            match read(path) {
-                Ok(file) => files.push(file),
-                Err(error) => unreadable.push(error),
+            let paths = files_of(path).map_err(|error| unreadable.push(error));
+            for path in paths.unwrap_or_default() {
+                files.extend(read(&path).map_err(|error| unreadable.push(error)));
             }
         }
         let (reports, more) = check(&files);
         unreadable.extend(more);
+        // In a pipeline this is the output of a command that failed.
+        if reports.is_empty() && unreadable.is_empty() {
+            unreadable.extend(files.into_iter().map(|(file, _)| CheckError::Read {
+                file,
+                source: std::io::Error::other("it holds no object, so nothing was checked"),
+            }));
+        }
         for error in &unreadable {
             writeln!(err, "{}", plain(&error.to_string()))?;
         }
@@ -214,13 +225,17 @@ impl SourceObject<'_> {
             document,
             judged: rules != RuleSet::None,
             kind: text(&object["kind"]),
-            name: text(&object["metadata"]["name"]),
+            name: without_seeds(text(&object["metadata"]["name"])),
             errors: Vec::new(),
             warnings: Vec::new(),
             tolerance: None,
         };
         if !report.judged {
-            report.warnings.extend(foreign_version(&object));
+            report.errors.extend(identity::of_kind(&object));
+            report.judged = !report.errors.is_empty();
+            report
+                .warnings
+                .extend(foreign_version(&object).filter(|_| !report.judged));
             return report;
         }
         let schema = schema.filter(|_| rules == RuleSet::StellarNode);
@@ -240,18 +255,27 @@ impl SourceObject<'_> {
         if rules == RuleSet::StellarNode {
             report.errors.extend(unknown_version(&object));
             let is_refused = report.errors.iter().any(|error| error.field == QUORUM_SET);
-            report.tolerance = tolerance(&object).filter(|_| !is_refused);
+            report.tolerance = tolerance(&object, context).filter(|_| !is_refused);
         }
         if let Some(schema) = schema {
             merge(&mut report.errors, schema::check(schema, &object));
         }
+        merge(&mut report.errors, identity::of_metadata(&object["metadata"]));
+        report.errors = bounded_errors(report.errors);
+        report.warnings = bounded_warnings(report.warnings);
         report
     }
 }
 
-fn tolerance(node: &Value) -> Option<Tolerance> {
+/// For a generated quorum set, that of the validators of its group among the manifests.
+fn tolerance(node: &Value, context: &Manifests) -> Option<Tolerance> {
     let spec: StellarNodeSpec = serde_json::from_value(node["spec"].clone()).ok()?;
-    Tolerance::of(&spec)
+    let Some(quorum) = spec.validator_config.as_ref()?.quorum.as_ref() else {
+        return Tolerance::of(&spec);
+    };
+    let group = context.group_of(&serde_json::from_value(node.clone()).ok()?);
+    let is_generated = (1..=MOST_VALIDATORS).contains(&group.len());
+    is_generated.then(|| Tolerance::of_equals(group, quorum.percent()))
 }
 
 /// The warning for a StellarNode of another group, which may be a misspelt apiVersion.
@@ -279,20 +303,18 @@ fn unknown_version(node: &Value) -> Option<FieldError> {
 /// Adds the errors of the schema for fields without an error of a rule, whose message is better. An `Invalid` error
 /// about a whole block gives way to schema errors about fields inside, and one in the words of the parser to any.
 fn merge(errors: &mut Vec<FieldError>, schema: Vec<FieldError>) {
-    let holds = |outer: &str, inner: &str| {
-        inner
-            .strip_prefix(outer)
-            .is_some_and(|rest| rest.starts_with(['.', '[']))
-    };
+    let fields: HashSet<&str> = schema.iter().map(|error| error.field.as_str()).collect();
+    let blocks = fields.iter().flat_map(|field| {
+        let ends = field.match_indices(['.', '[']);
+        ends.map(|(end, _)| &field[..end])
+    });
+    let blocks: HashSet<&str> = blocks.collect();
     errors.retain(|error| {
         let in_words_of_parser = error.message.starts_with(CANNOT_BE_READ);
-        let is_better =
-            |other: &FieldError| holds(&error.field, &other.field) || in_words_of_parser && other.field == error.field;
-        error.reason != Reason::FieldValueInvalid || !schema.iter().any(is_better)
+        let field = error.field.as_str();
+        let has_better = blocks.contains(field) || in_words_of_parser && fields.contains(field);
+        error.reason != Reason::FieldValueInvalid || !has_better
     });
-    for error in schema {
-        if errors.iter().all(|other| other.field != error.field) {
-            errors.push(error);
-        }
-    }
+    let mut named: HashSet<String> = errors.iter().map(|error| error.field.clone()).collect();
+    errors.extend(schema.into_iter().filter(|error| named.insert(error.field.clone())));
 }

@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use ahash::AHashMap;
 use jiff::{SignedDuration, Timestamp};
-use serde_json::{Value, json};
+use serde_json::json;
 
 use super::groups::Member;
 use crate::controller::model::snapshot::{FromList, PublishedList, SharedList, Snapshot};
@@ -121,13 +121,16 @@ fn is_of(list: &PeerList, network: &Network, members: &[Member<'_>], now: Timest
 
 /// Whether the version, which is written twice, was edited in one place.
 fn contradicts_itself(published: &PublishedList) -> bool {
+    /// Not a `Value`, which would build all that an editor wrote beside it.
+    #[derive(serde::Deserialize)]
+    struct Metadata {
+        discovered_at: String,
+    }
     let metadata = published.data.get(labels::DISCOVERY_METADATA);
-    let metadata: Option<Value> = metadata.and_then(|json| serde_json::from_str(json).ok());
-    let written = metadata
-        .as_ref()
-        .and_then(|metadata| metadata["discovered_at"].as_str());
+    let metadata: Option<Metadata> = metadata.and_then(|json| serde_json::from_str(json).ok());
+    let written = metadata.map(|metadata| metadata.discovered_at);
     let version = published.list.as_ref().map(|list| list.version.to_string());
-    written.is_some() && version.as_deref() != written
+    written.is_some() && version != written
 }
 
 /// The view of each member. A new address changes no view, so those of the published list mostly serve.

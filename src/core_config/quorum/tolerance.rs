@@ -29,7 +29,17 @@ impl Tolerance {
     /// A validator whose key is not known appears as `$self`.
     pub fn of(spec: &StellarNodeSpec) -> Option<Self> {
         let base = document::parse("the base config", &base::base_config(spec).ok()?).ok()?;
-        examine_member(&base).set.map(|set| Self::of_set(&set))
+        let set = examine_member(&base).set.filter(|set| !set.keys().is_empty());
+        set.map(|set| Self::of_set(&set))
+    }
+
+    /// The tolerance of a generated set of these validators.
+    pub(crate) fn of_equals(validators: Vec<String>, percent: u8) -> Self {
+        Self::of_set(&QuorumSet {
+            threshold: QuorumSet::threshold(validators.len(), percent.into()),
+            validators,
+            inner: Vec::new(),
+        })
     }
 
     fn of_set(set: &QuorumSet) -> Self {

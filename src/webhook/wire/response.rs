@@ -150,7 +150,7 @@ impl Response {
 }
 
 /// The first errors, and the number of the others.
-fn bounded_errors(mut errors: Vec<FieldError>) -> Vec<FieldError> {
+pub(crate) fn bounded_errors(mut errors: Vec<FieldError>) -> Vec<FieldError> {
     let more = errors.len().saturating_sub(MOST);
     if more > 0 {
         errors.truncate(MOST);
@@ -161,7 +161,7 @@ fn bounded_errors(mut errors: Vec<FieldError>) -> Vec<FieldError> {
 }
 
 /// The first warnings, one line each, and the number of the others.
-fn bounded_warnings(mut warnings: Vec<String>) -> Vec<String> {
+pub(crate) fn bounded_warnings(mut warnings: Vec<String>) -> Vec<String> {
     let more = warnings.len().saturating_sub(MOST);
     if more > 0 {
         warnings.truncate(MOST);

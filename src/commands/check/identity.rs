@@ -1,0 +1,91 @@
+//! What kubectl and the API server refuse before a webhook sees an object: its kind and its metadata.
+
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
+use serde::Deserialize as _;
+use serde_json::{Value, json};
+
+use crate::kubernetes::field_error::FieldError;
+use crate::kubernetes::names::{is_dns_label, is_label_value, is_qualified, not_qualified};
+use crate::labels;
+
+/// Most bytes of all annotations of an object (`TotalAnnotationSizeLimitB` of apimachinery).
+const ANNOTATIONS_LIMIT: usize = 256 << 10;
+
+/// The error for an object that is meant as a StellarNode, and that no API server would take for one.
+pub(super) fn of_kind(object: &Value) -> Option<FieldError> {
+    let (version, kind) = (
+        object["apiVersion"].as_str().unwrap_or_default(),
+        object["kind"].as_str()?,
+    );
+    let group = version.split_once('/').map(|(group, _)| group.to_lowercase());
+    let is_ours = group.as_deref() == Some(labels::GROUP);
+    if is_ours && kind != labels::KIND {
+        let message = format!("{} has no kind {kind:?}: write {}", labels::GROUP, labels::KIND);
+        return Some(FieldError::invalid("kind", message));
+    }
+    // The group of a custom resource is a domain.
+    let is_other = !is_ours && group.is_some_and(|group| group.contains('.'));
+    (kind.eq_ignore_ascii_case(labels::KIND) && !is_other).then(|| {
+        let message = format!("{version:?} has no kind {kind}: write {}", labels::API_VERSION);
+        FieldError::invalid("apiVersion", message)
+    })
+}
+
+pub(super) fn of_metadata(metadata: &Value) -> Vec<FieldError> {
+    let mut errors = Vec::new();
+    let is_absent = |field: &str| metadata[field].is_null() || metadata[field] == "";
+    if is_absent("name") && is_absent("generateName") {
+        errors.push(FieldError::required(
+            "metadata.name",
+            "absent: write the name of the object",
+        ));
+    }
+    for (name, value) in metadata.as_object().into_iter().flatten() {
+        let problem = match (name.as_str(), value) {
+            ("labels" | "annotations", Value::Object(_)) => None,
+            ("namespace", Value::String(text)) if !text.is_empty() && !is_dns_label(text) => Some(format!(
+                "{text:?} cannot be the name of a namespace: write a-z, 0-9 and - only, first and last no -"
+            )),
+            _ => of_field(name, value),
+        };
+        errors.extend(problem.map(|problem| FieldError::invalid(format!("metadata.{name}"), problem)));
+    }
+    for (map, what) in [("labels", "a label"), ("annotations", "an annotation")] {
+        for (name, value) in metadata[map].as_object().into_iter().flatten() {
+            let problem = of_entry(what, map == "labels", name, value);
+            errors.extend(problem.map(|problem| FieldError::invalid(format!("metadata.{map}.{name}"), problem)));
+        }
+    }
+    let annotations = metadata["annotations"].as_object().into_iter().flatten();
+    let sizes = annotations.map(|(name, value)| name.len() + value.as_str().map_or(0, str::len));
+    if sizes.sum::<usize>() > ANNOTATIONS_LIMIT {
+        let message = format!("they are too long: write at most {ANNOTATIONS_LIMIT} bytes");
+        errors.push(FieldError::invalid("metadata.annotations", message));
+    }
+    errors
+}
+
+/// The type of Kubernetes drops an unknown field, and refuses a known one of another type.
+fn of_field(name: &str, value: &Value) -> Option<String> {
+    match ObjectMeta::deserialize(json!({ name: value })) {
+        Ok(known) if known == ObjectMeta::default() && !value.is_null() => {
+            Some("unknown field: correct its spelling or remove it".to_owned())
+        }
+        Ok(_) => None,
+        Err(error) => Some(format!("{error}: correct it, and put a number or a date in quotes")),
+    }
+}
+
+fn of_entry(what: &str, is_label: bool, name: &str, value: &Value) -> Option<String> {
+    // The API server ignores the case of an annotation's domain.
+    let compared = if is_label { name.to_owned() } else { name.to_lowercase() };
+    match value {
+        _ if !is_qualified(&compared) => Some(not_qualified(name, what)),
+        Value::String(text) if is_label && !is_label_value(text) => Some(format!(
+            "{text:?} cannot be the value of a label: write at most {} letters, digits, -, _ and .",
+            labels::LABEL_LIMIT
+        )),
+        Value::String(_) | Value::Null => None,
+        _ => Some("it is not a text: put it in quotes".to_owned()),
+    }
+}
