@@ -6,7 +6,7 @@
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
-use super::tally::{is_in, is_quorum, newest, runs_with, set_of, stays};
+use super::tally::{is_built_with, is_in, is_quorum, newest, runs_with, set_of, stays};
 use crate::controller::model::snapshot::{Snapshot, Validator};
 use crate::crd::QuorumStatus;
 use crate::peers::NodeId;
@@ -91,6 +91,7 @@ fn of_group(snapshot: &Snapshot, group: &[&Validator]) -> Vec<(NodeId, Stage)> {
     };
     let of_set = || group.iter().filter(|one| is_in(one, set));
     let is_rolled_out = of_set().all(|one| runs_with(one, set));
+    let is_built = of_set().all(|one| is_built_with(one, set));
     let votes = is_quorum(group, set, Validator::is_voting);
     let is_needed_now = votes && !is_quorum(group, set, |one| stays(one) && one.is_voting());
     // A restart halts a network without a validator to spare, and then nobody is Ready. That halt ends by itself.
@@ -100,7 +101,7 @@ fn of_group(snapshot: &Snapshot, group: &[&Validator]) -> Vec<(NodeId, Stage)> {
     let has_older_set = of_set().any(|one| one.pod.as_ref().is_some_and(|pod| pod.has_older_quorum_set));
     let stage = |leaver: &Validator| match is_in(leaver, set) {
         true => (is_needed_now || is_needed_again || (has_older_set && leaver.is_voting())).then_some(Stage::InTheSet),
-        false => (!is_rolled_out || !votes).then_some(Stage::Removed),
+        false => (!is_built || !votes || (has_older_set && leaver.is_voting())).then_some(Stage::Removed),
     };
     let leavers = group.iter().filter(|one| could_leave(one));
     leavers.filter_map(|one| Some((one.id.clone(), stage(one)?))).collect()

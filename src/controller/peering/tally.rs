@@ -36,13 +36,19 @@ pub(crate) fn is_quorum(validators: &[&Validator], set: &QuorumStatus, counts: i
 
 /// Whether nothing of this validator runs, or may start, with an earlier generated set.
 pub(super) fn runs_with(validator: &Validator, set: &QuorumStatus) -> bool {
+    let pod = validator.pod.as_ref().filter(|_| validator.workload.is_some());
+    let has_another = validator.made_quorum.is_some() && pod.is_some_and(|pod| pod.has_older_quorum_set);
+    is_built_with(validator, set) && !has_another
+}
+
+/// Like [`runs_with`], and also true for a follower, which trusts one validator instead of the set of its pod.
+pub(super) fn is_built_with(validator: &Validator, set: &QuorumStatus) -> bool {
     let is_current = || {
         let Some(workload) = &validator.workload else {
             return true;
         };
         let pod = validator.pod.as_ref();
-        workload.spec_hash == validator.spec_hash
-            && !pod.is_some_and(|pod| pod.deleting || pod.has_older_quorum_set || workload.is_outdated(pod))
+        workload.spec_hash == validator.spec_hash && !pod.is_some_and(|pod| pod.deleting || workload.is_outdated(pod))
     };
     // One without a pod gets the present template before it starts again.
     let is_stopped = !validator.is_wanted() && validator.pod.is_none();

@@ -33,10 +33,11 @@ pub(super) fn remind(circle: &Circle<'_>, recovery: &mut Recovery) {
 pub(super) fn plan(circle: &Circle<'_>, recovery: &mut Recovery) {
     let votes = circle.votes();
     if circle.waiting().next().is_none() {
+        if !votes && !circle.is_asked() {
+            notes::of_halt(circle, recovery);
+        }
         if !votes && (circle.is_asked() || (circle.is_automatic() && has_new_seed(circle))) {
             comparison::plan(circle, recovery);
-        } else if !votes {
-            notes::of_halt(circle, recovery);
         }
         return;
     }
@@ -45,7 +46,7 @@ pub(super) fn plan(circle: &Circle<'_>, recovery: &mut Recovery) {
         recovery.without_slot.insert(party.validator.id.clone());
         if party.is_outdated() || party.must_answer() {
             // No stellar-core runs in it, so it needs no slot.
-            recovery.recall(party);
+            recovery.recall(circle, party);
         } else if party.volume.is_some() || party.is_ephemeral || has_waited(circle, party, PATIENCE, recovery) {
             waiting.push(party);
         }

@@ -22,6 +22,11 @@ use crate::crd::{Network, QuorumStatus};
 use crate::ledger::start::{Order, Role};
 use crate::peers::{PeerList, PeerRecord};
 
+/// How long containers start after `await-ledger` has ended, and after it has reported. The first process of a container
+/// ignores SIGTERM until it has a handler, so a pod that is deleted meanwhile can last its whole grace period.
+const CONTAINERS_START: Duration = Duration::from_secs(30);
+const WAIT_BEGINS: Duration = Duration::from_secs(5);
+
 #[derive(Debug)]
 pub(super) struct Circle<'a> {
     pub(super) input: Input<'a>,
@@ -201,10 +206,18 @@ impl Recovery {
     }
 
     /// Replaces a pod by one that waits. One that waits already keeps the name of its volume, and with it a request.
-    pub(super) fn recall(&mut self, party: &Party<'_>) {
+    pub(super) fn recall(&mut self, circle: &Circle<'_>, party: &Party<'_>) {
         let Some(pod) = party.pod.filter(|_| party.is_replaceable()) else {
             return;
         };
+        let starting = party
+            .started()
+            .filter(|_| !pod.ready)
+            .map(|(_, at)| (at, CONTAINERS_START));
+        let starting = starting.or_else(|| Some((party.waits_since()?, WAIT_BEGINS)));
+        if starting.is_some_and(|(since, span)| !circle.is_over(since, span, self)) {
+            return;
+        }
         let kept = party.start.filter(|_| !party.runs() && !party.is_asked_to_stop());
         self.recalls.push(Recall {
             node: party.validator.id.clone(),

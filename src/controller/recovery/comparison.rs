@@ -45,7 +45,7 @@ pub(super) fn plan(circle: &Circle<'_>, recovery: &mut Recovery) {
     recovery
         .without_slot
         .extend(circle.own().map(|party| party.validator.id.clone()));
-    to_stop.iter().for_each(|party| recovery.recall(party));
+    to_stop.iter().for_each(|party| recovery.recall(circle, party));
 
     let silent = circle.wanted().find(|party| party.ledger().is_none());
     let (None, Some(newest)) = (silent.or(to_stop.first().copied()), newest) else {

@@ -324,3 +324,47 @@ fn followers_that_cannot_catch_up_are_named_and_join_again_later() {
         );
     }
 }
+
+#[test]
+fn suspended_validators_that_a_recovery_left_out_stop_and_hold_no_follower() {
+    let mut world = World::network(5, false);
+    let tip = world.tip(1);
+    world.suspend(0);
+    world.suspend(2);
+    world.run(1);
+    world.wipe(0);
+    world.wipe(3);
+    world.run(ENOUGH);
+    world.assert_goes_on_from(tip);
+    assert_eq!(world.nodes().filter(|node| node.pod.is_some()).count(), 3);
+}
+
+#[test]
+fn followers_that_cannot_catch_up_are_named_after_a_new_seed_too() {
+    let mut world = World::network(4, false);
+    world.has_gaps = true;
+    world.new_seed(0);
+    world.wipe(2);
+    world.wipe(3);
+    world.run(ENOUGH);
+    assert!(world.message().contains("have not caught up"), "{}", world.message());
+}
+
+#[test]
+fn a_pod_is_not_replaced_while_its_containers_start() {
+    let mut world = World::network(4, false);
+    world.each(World::delete);
+    (0..3).for_each(|index| world.wipe(index));
+    world.each(World::create);
+    let mut recalls = 0;
+    for _ in 0..ENOUGH {
+        let before = world.node(3).unwrap().template.clone();
+        world.run(1);
+        let (now, node) = (world.now, world.node(3).unwrap());
+        let is_recalled = node.template != before && node.template.as_ref().unwrap().volume.contains('+');
+        let started = node.pod.as_ref().and_then(|pod| pod.core.as_ref()).map(|core| core.1);
+        assert!(!is_recalled || started != Some(now));
+        recalls += usize::from(is_recalled);
+    }
+    assert!(recalls > 0 && world.all_vote());
+}
