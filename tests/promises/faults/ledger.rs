@@ -126,7 +126,7 @@ async fn three_empty_volumes_follow_the_one_that_is_left() {
         env.kubectl(&["delete", "pvc", &format!("data-{name}-0")]).ok("lose it");
     }
     env.apply(&manifests(&validators, 1..=4));
-    env.wait_for_event("validator-1", "Recovering", "validator-4 to ledger")
+    env.wait_for_event("validator-1", "Recovering", "validator-4 to ledger 500")
         .await;
     go_on_beyond(&env, &FOUR, 500).await;
 }
@@ -145,9 +145,9 @@ async fn with_written_sets_empty_volumes_follow_only_after_a_confirmation() {
     env.apply(&validators.manifests(1..=4));
     let message = is_told(&env, "Halted").await;
     assert!(message.contains("stellar-operator recover --namespace"), "{message}");
-    assert_eq!(THREE.map(|name| ledger(&env, name)), [1, 1, 1]);
+    assert_eq!(FOUR.map(|name| ledger(&env, name)), [1, 1, 1, 500]);
     let (succeeded, printed) = recover(&env, &["--yes"]).await;
-    assert!(succeeded && printed.contains("validator-4 to ledger"), "{printed}");
+    assert!(succeeded && printed.contains("validator-4 to ledger 500"), "{printed}");
     go_on_beyond(&env, &FOUR, 500).await;
 }
 
