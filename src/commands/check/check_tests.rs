@@ -400,8 +400,8 @@ fn a_wrong_kind_and_bad_metadata_are_refused() {
         ("name: a", "name: a, namespace: B", "metadata.namespace"),
         ("name: a", "name: a, lables: {b: c}", "metadata.lables"),
         ("name: a", "name: a, labels: [b]", "metadata.labels"),
-        ("name: a", "name: a, labels: {b: c d}", "metadata.labels.b"),
-        ("name: a", "name: a, annotations: {b: true}", "metadata.annotations.b"),
+        ("name: a", "name: a, labels: {b: c d}", "metadata.labels[b]"),
+        ("name: a", "name: a, annotations: {b: true}", "metadata.annotations[b]"),
     ] {
         assert_eq!(fields(&good.replace(there, written)), [[field]], "{written}");
     }

@@ -4,9 +4,12 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use serde::Deserialize as _;
 use serde_json::{Value, json};
 
+use crate::admission::rules::pod::check_labels;
+use crate::admission::validate::Verdict;
 use crate::kubernetes::field_error::FieldError;
-use crate::kubernetes::names::{is_dns_label, is_label_value, is_qualified, not_qualified};
+use crate::kubernetes::names::{is_dns_label, is_qualified, not_qualified};
 use crate::labels;
+use crate::util::json::Json;
 
 /// Most bytes of all annotations of an object (`TotalAnnotationSizeLimitB` of apimachinery).
 const ANNOTATIONS_LIMIT: usize = 256 << 10;
@@ -50,10 +53,18 @@ pub(super) fn of_metadata(metadata: &Value) -> Vec<FieldError> {
         };
         errors.extend(problem.map(|problem| FieldError::invalid(format!("metadata.{name}"), problem)));
     }
-    for (map, what) in [("labels", "a label"), ("annotations", "an annotation")] {
+    let mut verdict = Verdict::default();
+    check_labels(&Json::from(&metadata["labels"]), "metadata.labels", &mut verdict);
+    errors.extend(verdict.errors);
+    for map in ["labels", "annotations"] {
         for (name, value) in metadata[map].as_object().into_iter().flatten() {
-            let problem = of_entry(what, map == "labels", name, value);
-            errors.extend(problem.map(|problem| FieldError::invalid(format!("metadata.{map}.{name}"), problem)));
+            let mut refuse = |problem| errors.push(FieldError::invalid(format!("metadata.{map}[{name}]"), problem));
+            if !value.is_string() && !value.is_null() {
+                refuse("it is not a text: put it in quotes".to_owned());
+            // The API server ignores the case of an annotation's domain.
+            } else if map == "annotations" && !is_qualified(&name.to_lowercase()) {
+                refuse(not_qualified(name, "an annotation"));
+            }
         }
     }
     let annotations = metadata["annotations"].as_object().into_iter().flatten();
@@ -73,19 +84,5 @@ fn of_field(name: &str, value: &Value) -> Option<String> {
         }
         Ok(_) => None,
         Err(error) => Some(format!("{error}: correct it, and put a number or a date in quotes")),
-    }
-}
-
-fn of_entry(what: &str, is_label: bool, name: &str, value: &Value) -> Option<String> {
-    // The API server ignores the case of an annotation's domain.
-    let compared = if is_label { name.to_owned() } else { name.to_lowercase() };
-    match value {
-        _ if !is_qualified(&compared) => Some(not_qualified(name, what)),
-        Value::String(text) if is_label && !is_label_value(text) => Some(format!(
-            "{text:?} cannot be the value of a label: write at most {} letters, digits, -, _ and .",
-            labels::LABEL_LIMIT
-        )),
-        Value::String(_) | Value::Null => None,
-        _ => Some("it is not a text: put it in quotes".to_owned()),
     }
 }
