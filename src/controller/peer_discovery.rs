@@ -107,7 +107,9 @@ pub async fn ensure_peers_config_map(
 }
 
 /// Restarts the validators of a namespace that hold a slot: at most one, and only if its peers changed and the others
-/// can spare it. Returns their names. It obeys `stellar.org/pause-restarts` of the Namespace if it may get that.
+/// can spare it. Returns their names.
+///
+/// It obeys `stellar.org/pause-restarts` on the Namespace only if the client has the right to get that Namespace.
 ///
 /// It gives no slot for a changed spec, because only an operator that builds the pods can use it. Its slots are in
 /// Leases in `namespace`. Never run it together with an operator in another namespace: the operator has its slots
@@ -156,7 +158,7 @@ async fn read_with_pause(client: &Client, namespace: &str) -> Result<Snapshot, A
     let namespaces: Api<Namespace> = Api::all(client.clone());
     let is_paused = match deadline(namespaces.get_metadata(namespace)).await {
         Ok(found) => pauses(found.annotations().get(labels::PAUSE_RESTARTS)),
-        // Callers need no right for it, so that the Role of a released program stays enough.
+        // A program of an earlier release lacks this right, and must keep working.
         Err(error) if error.code() == Some(403) => false,
         Err(error) => return Err(error),
     };

@@ -104,7 +104,7 @@ impl RecoverArgs {
                     progress::show(&rows, out)?;
                     return Ok(ExitCode::FAILURE);
                 }
-                // Before a plan, that is the halt which the request is to end.
+                // Before the confirmation the status may still show the old halt.
                 Progress::Halted if confirmed.is_some() => {
                     progress::show(&rows, out)?;
                     group.withdraw(&rows).await?;

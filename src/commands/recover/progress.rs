@@ -11,7 +11,7 @@ use crate::crd::StellarNode;
 use crate::labels;
 use crate::util::text::plain;
 
-/// Looks after which a state counts as lasting.
+/// How many polls in a row must see a wait before it is printed.
 const LASTING: u32 = 45;
 
 /// One validator.

@@ -101,6 +101,7 @@ fn of_group(snapshot: &Snapshot, group: &[&Validator]) -> Vec<(NodeId, Stage)> {
     let has_older_set = of_set().any(|one| one.pod.as_ref().is_some_and(|pod| pod.has_older_quorum_set));
     let stage = |leaver: &Validator| match is_in(leaver, set) {
         true => (is_needed_now || is_needed_again || (has_older_set && leaver.is_voting())).then_some(Stage::InTheSet),
+        // A follower also counts as having an older set. It can need only a leaver that votes.
         false => (!is_built || !votes || (has_older_set && leaver.is_voting())).then_some(Stage::Removed),
     };
     let leavers = group.iter().filter(|one| could_leave(one));

@@ -169,7 +169,7 @@ pub(super) fn is_new(circle: &Circle<'_>) -> bool {
         };
         // A StatefulSet that was made before its claim, and was never stopped, has seen all of it.
         let is_first_life = party.start.is_some_and(|start| start.volume == validator.uid);
-        // Otherwise only its claim tells, and those of other namespaces are not read.
+        // The check of the claims below covers these pods. It reads only this namespace.
         let is_told_by_claim = is_own && (party.runs() || party.key().is_none());
         let never_voted = !party.has_voted() && (is_first_life || is_told_by_claim);
         never_voted || (has_no_data && (party.is_ephemeral || !party.has_voted()))

@@ -22,9 +22,10 @@ use crate::crd::{Network, QuorumStatus};
 use crate::ledger::start::{Order, Role};
 use crate::peers::{PeerList, PeerRecord};
 
-/// How long containers start after `await-ledger` has ended, and after it has reported. The first process of a container
-/// ignores SIGTERM until it has a handler, so a pod that is deleted meanwhile can last its whole grace period.
+/// Time in which the containers after `await-ledger` start. The first process of a container ignores SIGTERM until it
+/// has a handler, so a pod that is deleted meanwhile can last its whole grace period.
 const CONTAINERS_START: Duration = Duration::from_secs(30);
+/// The same for `await-ledger`, which starts again after its report.
 const WAIT_BEGINS: Duration = Duration::from_secs(5);
 
 #[derive(Debug)]

@@ -122,8 +122,8 @@ impl<'a> Party<'a> {
         self.pod.is_some_and(|pod| self.request == Some(&pod.uid))
     }
 
-    /// Whether a pod for the request has to replace its pod. One that only waits is replaced too, or the request would
-    /// stop it right after its start.
+    /// Whether a person's request replaces its pod. That includes a waiting pod: otherwise the request would stop it
+    /// right after its start.
     pub(super) fn must_answer(&self) -> bool {
         self.is_asked_to_stop() && self.is_replaceable()
     }
