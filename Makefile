@@ -1,6 +1,6 @@
 # All targets. `make` alone prints them.
 .DEFAULT_GOAL := help
-.PHONY: help demo test ci test-all programs programs-e2e programs-all local mission check simulation e2e promises one-by-one rights quick one versions real-node node-images real-node-joins real-node-faults real-node-restores real-node-halts instructions image packaging compatibility upgrade control-plane-faults histories soak sbom release publish hostile bench fuzz faults leaders-killed scale generate up down
+.PHONY: help demo test ci test-all programs programs-e2e programs-all local mission check simulation e2e promises one-by-one rights quick one versions real-node real-payments node-images real-node-joins real-node-faults real-node-restores real-node-halts instructions image packaging compatibility upgrade control-plane-faults histories soak sbom release publish hostile bench fuzz faults leaders-killed scale generate up down
 
 # Build everything before a cluster starts, so that progress is visible.
 BUILD = cargo build --workspace --bins
@@ -149,6 +149,15 @@ real-node-joins real-node-restores real-node-halts: real-node-%:
 
 real-node-faults:
 	@NODE_IMAGES=target/node PATH=$$(tests/tools/build):$$PATH tests/node/with tests/node/run faults
+
+# One cluster at a time: the real programs are busy. tests/node/README.md names the variables with their images.
+real-payments: ## From `init` to payments and contracts, with the real stellar-core, RPC, Horizon, friendbot and PostgreSQL
+	@test -n "$$STELLAR_RPC_IMAGE" || { echo "give the images of the real programs: tests/node/README.md" >&2; exit 2; }
+	@tests/node/check
+	@$(MAKE) --no-print-directory node-images
+	@python3 -m venv target/sdk && target/sdk/bin/pip install --quiet -r tests/node/requirements.txt
+	@for lane in throwaway lasting; do \
+	  PYTHON=target/sdk/bin/python NODE_IMAGES=target/node tests/node/with tests/node/run $$lane || exit; done
 
 image: ## The image, with docker, podman or buildah, where one of them runs
 	@image/build || [ $$? = 77 ]

@@ -59,6 +59,10 @@ spec:
       name: Blocked
       priority: 1
       type: string
+    - jsonPath: .status.ledger.protocolVersion
+      name: Protocol
+      priority: 1
+      type: integer
     name: v1alpha1
     schema:
       openAPIV3Schema:
@@ -169,8 +173,8 @@ spec:
                     type: boolean
                   captiveCoreConfig:
                     description: >-
-                      Settings of the captive core, as stellar-core's TOML; at least whom it trusts.
-                      Testnet has a default.
+                      Settings of the captive core, as stellar-core's TOML. Whom it trusts has a
+                      default on testnet, and on a private network with validators in this namespace.
                     nullable: true
                     type: string
                   databaseSecretKey:
@@ -187,7 +191,7 @@ spec:
                       into the database.
                     type: boolean
                   historyArchiveUrls:
-                    description: "URLs of history archives. Default: those of SDF, on its networks."
+                    description: "URLs of history archives. Default: those of SDF on its networks, and on a private network those of the validators in this namespace."
                     items:
                       type: string
                     type: array
@@ -882,8 +886,8 @@ spec:
                 properties:
                   captiveCoreConfig:
                     description: >-
-                      Settings of the captive core, as stellar-core's TOML; at least whom it trusts.
-                      Testnet has a default.
+                      Settings of the captive core, as stellar-core's TOML. Whom it trusts has a
+                      default on testnet, and on a private network with validators in this namespace.
                     nullable: true
                     type: string
                   enablePreflight:
@@ -895,7 +899,7 @@ spec:
                     nullable: true
                     type: string
                   historyArchiveUrls:
-                    description: "URLs of history archives. Default: those of SDF, on its networks."
+                    description: "URLs of history archives. Default: those of SDF on its networks, and on a private network those of the validators in this namespace."
                     items:
                       type: string
                     type: array
@@ -1483,9 +1487,47 @@ spec:
                       Name of the Secret, in the same namespace, that holds the validator's secret
                       seed (S…). Not read with keySource KMS.
                     type: string
+                  upgrades:
+                    description: >-
+                      The upgrades of the network that this validator votes for. A change restarts
+                      nothing. With this field the operator replaces what was armed by hand; without it,
+                      it arms nothing.
+                    properties:
+                      baseFee:
+                        description: The least fee of an operation, in stroops.
+                        format: int32
+                        maximum: 2147483647.0
+                        minimum: 1.0
+                        type: integer
+                      baseReserve:
+                        description: The reserve for each ledger entry, in stroops. Mainnet has 5000000.
+                        format: int32
+                        maximum: 2147483647.0
+                        minimum: 1.0
+                        type: integer
+                      maxTxSetSize:
+                        description: The most operations in a ledger.
+                        format: int32
+                        maximum: 2147483647.0
+                        minimum: 1.0
+                        type: integer
+                      protocolVersion:
+                        description: "The protocol version: a number, or on a private network Newest, the newest that all its nodes support. An upgrade cannot be undone."
+                        x-kubernetes-int-or-string: true
+                      sorobanSettingsKey:
+                        description: >-
+                          The key of a Soroban settings upgrade in base64, as `stellar-core
+                          get-settings-upgrade-txs` prints it.
+                        maxLength: 88
+                        type: string
+                      time:
+                        description: "When the vote begins, such as 2027-01-20T17:00:00Z. Default on a private network: at once. Other networks need it."
+                        format: date-time
+                        type: string
+                    type: object
                 type: object
               version:
-                description: Tag of the container image, for example 26.0.1-3109.e78c97ed0.jammy.
+                description: Tag of the container image, for example 27.1.0.
                 minLength: 1
                 type: string
             required:
@@ -1568,6 +1610,19 @@ spec:
                 description: "Where it is reached inside the cluster: the URL of a Horizon or SorobanRpc, name and peer port of a validator's pod."
                 nullable: true
                 type: string
+              ledger:
+                description: What the validator's stellar-core last said of its ledger.
+                properties:
+                  armed:
+                    description: The upgrades that stellar-core votes for, in its own words.
+                    type: string
+                  protocolVersion:
+                    description: The protocol version of the last closed ledger.
+                    format: int64
+                    maximum: 9.223372036854775e+18
+                    minimum: -9.223372036854775e+18
+                    type: integer
+                type: object
               observedGeneration:
                 default: -1
                 description: >-

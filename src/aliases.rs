@@ -19,8 +19,8 @@ pub(crate) mod root {
     pub use crate::util::{clock, digest, durations, error_chain as causes, telemetry};
 
     pub mod health {
-        pub use crate::commands::health::{Health, HealthError, VotingJudge};
         pub use crate::core_config::pod_paths::VOTING_PATH;
+        pub use crate::pod::health::{Health, HealthError, VotingJudge};
     }
     pub mod http {
         pub use crate::util::http::{Acceptor as BoundedAcceptor, WithPermit as Placed, serve_plain};
@@ -123,7 +123,7 @@ pub(crate) mod controller_rollout {
 
 pub(crate) mod core_config {
     pub use crate::commands::config::{ShowConfig, ShowError};
-    pub use crate::commands::render_config::{RenderConfig, RenderError};
+    pub use crate::pod::render_config::{RenderConfig, RenderError};
 }
 
 pub(crate) mod labels {

@@ -12,17 +12,20 @@ use std::process::ExitCode;
 use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 use clap_complete::Shell;
 
-use crate::commands::await_ledger::AwaitLedger;
 use crate::commands::check::{CheckArgs, CheckError};
 use crate::commands::config::{ShowConfig, ShowError};
 use crate::commands::crd::{CrdArgs, CrdError};
-use crate::commands::health::{Health, HealthError};
-use crate::commands::history::{History, HistoryError};
+use crate::commands::init::InitArgs;
+use crate::commands::manifests::ManifestsArgs;
 use crate::commands::peers::{PeersArgs, PeersCommandError};
 use crate::commands::probe::ProbeArgs;
 use crate::commands::recover::RecoverArgs;
-use crate::commands::render_config::{RenderConfig, RenderError};
 use crate::commands::restart::{RestartArgs, RestartError};
+use crate::commands::soroban_limits::SorobanLimitsArgs;
+use crate::pod::await_ledger::AwaitLedger;
+use crate::pod::health::{Health, HealthError};
+use crate::pod::history::{History, HistoryError};
+use crate::pod::render_config::{RenderConfig, RenderError};
 use crate::run::{self, OperatorArgs, OperatorError};
 use crate::util::error_chain::on_one_line;
 use crate::util::telemetry::{self, LogFormat};
@@ -43,6 +46,19 @@ pub struct Cli {
 enum Command {
     /// Run the operator: webhook, peer discovery, StellarNode controller.
     Run(Box<OperatorArgs>),
+    /// Print the manifests that install the operator for the whole cluster
+    ///
+    /// stellar-operator manifests --image IMAGE | kubectl apply --server-side -f -
+    Manifests(ManifestsArgs),
+    /// Write a kustomization of a new private network: validators, Stellar RPC and friendbot
+    ///
+    /// It makes new seeds and a passphrase on this machine, overwrites nothing, and prints the next commands.
+    Init(InitArgs),
+    /// Raise the Soroban limits of a private network to those of testnet
+    ///
+    /// It submits the settings through a validator's pod, and has the validators vote for them. Your account needs to
+    /// list and patch stellarnodes, and to exec in pods. It lowers no limit, and can be repeated.
+    SorobanLimits(SorobanLimitsArgs),
     /// Show each validator's address, the peers that its pod loaded, and any pending restart with its reason
     ///
     /// It reads with the rights of your kubeconfig, changes nothing, and needs no operator: it decides as the operator
@@ -102,7 +118,7 @@ enum Command {
     RenderConfig(RenderConfig),
     /// Hold a validator until the ledger on its volume was compared with those of its network; runs in its pod.
     AwaitLedger(AwaitLedger),
-    /// Report over HTTP whether the stellar-core in the same pod takes part in consensus, and tell it of new peers.
+    /// Report over HTTP whether the stellar-core in the same pod takes part in consensus, and tell it of peers and upgrades.
     Health(Health),
     /// Serve a history archive over HTTP, read-only, to the other members of a validator's group.
     History(History),
@@ -206,6 +222,9 @@ impl Cli {
                 Ok(ExitCode::SUCCESS)
             }
             Command::Recover(args) => Ok(printed(Box::pin(args.run(&mut std::io::stdout())).await)),
+            Command::Manifests(args) => Ok(printed(args.run(&mut std::io::stdout().lock()))),
+            Command::Init(args) => Ok(printed(args.run(&mut std::io::stdout().lock()))),
+            Command::SorobanLimits(args) => Ok(printed(Box::pin(args.run(&mut std::io::stdout())).await)),
             Command::AwaitLedger(command) => Ok(printed(command.run().await)),
             Command::Probe(args) => Ok(args.run(&mut std::io::stdout().lock()).await?),
             Command::Check(args) => Ok(args.run(&mut std::io::stdout().lock(), &mut std::io::stderr().lock())?),

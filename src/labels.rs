@@ -92,6 +92,12 @@ pub(crate) const START_REMINDER: &str = "stellar.org/start-reminder";
 /// Annotation of a StellarNode: asks to compare the volumes of its halted network. The value is the uid of the pod to
 /// stop for that, or any new text while it is suspended.
 pub(crate) const RECOVER: &str = "stellar.org/recover";
+/// Annotation of a validator's pod: the upgrades that its `health` container arms, see `Parameters`.
+pub(crate) const UPGRADES: &str = "stellar.org/upgrades";
+/// Annotation of a validator's pod template: its `health` container reads [`UPGRADES`].
+pub(crate) const ARMS_UPGRADES: &str = "stellar.org/arms-upgrades";
+/// Annotation of the pod template of a Horizon or SorobanRpc: hash of what it takes from its validators.
+pub(crate) const UPSTREAM: &str = "stellar.org/upstream";
 /// The annotations of the operator that a person may set on a StellarNode or a StatefulSet.
 pub const USER_ANNOTATIONS: [&str; 4] = [PEER_PORT, APPROVE_RESTART, PAUSE_RESTARTS, RESTART];
 
@@ -104,7 +110,7 @@ pub const ANNOTATIONS: [&str; 17] = [
 
 /// Whether the operator decides by this annotation.
 pub(crate) fn is_annotation(name: &str) -> bool {
-    ANNOTATIONS.contains(&name) || [VOLUME, START, RECOVER].contains(&name)
+    ANNOTATIONS.contains(&name) || [VOLUME, START, RECOVER, UPGRADES, ARMS_UPGRADES].contains(&name)
 }
 
 /// Annotations with which Argo CD ("Sync Options") and Flux ("Kustomization", `prune`) keep an object that is no longer
@@ -163,6 +169,8 @@ pub const NEW_DB_CONTAINER: &str = "new-db";
 pub(crate) const AWAIT_CONTAINER: &str = "await-ledger";
 /// Name of the volume with the annotations [`START`] and [`START_PEERS`].
 pub(crate) const START_VOLUME: &str = "ledger-order";
+/// Name of the volume with the annotation [`UPGRADES`].
+pub(crate) const UPGRADES_VOLUME: &str = "upgrades";
 /// Name of the init container that initialises the validator's own history archives.
 pub const NEW_HIST_CONTAINER: &str = "new-hist";
 /// Name of the native sidecar that serves the archive on the validator's volume, and of its port.
@@ -189,6 +197,8 @@ pub const PEER_PORT_NAMES: [&str; 2] = [PEER_PORT_NAME, "core-peer"];
 pub const HTTP_PORT: u16 = 11626;
 /// Port of the `health` sidecar.
 pub const HEALTH_PORT: u16 = 11628;
+/// Its port in the pod of a Horizon or SorobanRpc: the captive core of Stellar RPC answers queries at the other one.
+pub(crate) const CONSUMER_HEALTH_PORT: u16 = 11627;
 /// Port of the `history` sidecar.
 pub const HISTORY_PORT: u16 = 11629;
 
@@ -217,6 +227,8 @@ pub const MANAGER_PEERS_STATUS: &str = "stellar-operator-peers-status";
 pub const MANAGER_NODE_STATUS: &str = "stellar-operator-node-status";
 /// Field manager of the condition `Ledger`.
 pub(crate) const MANAGER_LEDGER_STATUS: &str = "stellar-operator-ledger-status";
+/// Field manager of the condition `Upgraded` and of `status.ledger`.
+pub(crate) const MANAGER_UPGRADES_STATUS: &str = "stellar-operator-upgrades-status";
 /// Field manager of the leader's Lease.
 pub const MANAGER_LEADER: &str = "stellar-operator-leader";
 /// The leader's Lease, in the operator's namespace.

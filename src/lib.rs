@@ -4,14 +4,32 @@
 //! program notices which validators exist and where they are, puts that list where every validator's pod reads it, and
 //! restarts a validator when – and only when – it must read the list again, one at a time.
 //!
+//! # Use as a library
+//!
+//! [`crd`] has the types of the StellarNode, and [`controller`] has the single steps of peer discovery. The other modules
+//! belong to the program.
+//!
+//! ```no_run
+//! use stellar_k8s::controller::{discover_peers, ensure_peers_config_map};
+//!
+//! # async fn example() -> Result<(), Box<dyn std::error::Error>> {
+//! let client = kube::Client::try_default().await?;
+//! let found = discover_peers(&client, "stellar", None).await?;
+//! println!("{}", found.to_stellar_config());
+//! ensure_peers_config_map(&client, "stellar", &found).await?;
+//! # Ok(())
+//! # }
+//! ```
+//!
 //! # A map
 //!
-//! A room uses only rooms below it in this table.
+//! A module uses only those below it in this table.
 //!
-//! | room | what it is for |
+//! | module | what it is for |
 //! |---|---|
 //! | [`cli`] | the command line, and which module answers each subcommand |
-//! | [`commands`] | the subcommands other than `run`, a file or folder each |
+//! | [`commands`] | the subcommands that people type, a file or folder each |
+//! | `pod` | the subcommands that run in the pod of a node |
 //! | [`run`] | the subcommand `run`: wires webhook, caches, leader and controllers together |
 //! | [`controller`] | StellarNode → StatefulSet and Service; peer discovery; slots and restarts |
 //! | [`admission`] | the rules of the webhook: what is added to an object, and what is refused. Pure |
@@ -30,22 +48,36 @@
 //! Everything that decides is a pure function of what the API server holds: *observe* (reflector caches) → *decide*
 //! (pure) → *apply* (server-side apply) → *report* (status, Events). Code that decides takes no client.
 
+#[doc(hidden)]
 pub mod admission;
 mod aliases;
+#[doc(hidden)]
 pub mod cli;
+#[doc(hidden)]
 pub mod commands;
 pub mod controller;
+#[doc(hidden)]
 pub mod core_config;
 pub mod crd;
+#[doc(hidden)]
 pub mod kubernetes;
+#[doc(hidden)]
 pub mod labels;
 mod ledger;
+#[doc(hidden)]
 pub mod metrics;
+#[doc(hidden)]
 pub mod overlay;
+#[doc(hidden)]
 pub mod peers;
+mod pod;
+#[doc(hidden)]
 pub mod run;
+#[doc(hidden)]
 pub mod tls;
+#[doc(hidden)]
 pub mod util;
+#[doc(hidden)]
 pub mod webhook;
 
 #[doc(hidden)]

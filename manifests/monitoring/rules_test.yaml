@@ -577,3 +577,32 @@ tests:
               summary: "a/v1-0 fails to publish to its history archives."
               description: "A validator that was away for long can only return with a published checkpoint."
               runbook_url: docs/operations.md#stellararchivenotpublished
+  - name: a namespace that the leader waits for, and volumes that fill
+    interval: 1m
+    input_series:
+      - { series: 'stellar_operator_namespace_awaited{namespace="team-a"}', values: 1x10 }
+      - { series: 'stellar_operator_volume_claim{namespace="a",persistentvolumeclaim="full"}', values: 1x30 }
+      - { series: 'stellar_operator_volume_claim{namespace="a",persistentvolumeclaim="steady"}', values: 1x30 }
+      - { series: 'kubelet_volume_stats_capacity_bytes{namespace="a",persistentvolumeclaim="full"}', values: 100x30 }
+      - { series: 'kubelet_volume_stats_available_bytes{namespace="a",persistentvolumeclaim="full"}', values: 5x30 }
+      - { series: 'kubelet_volume_stats_capacity_bytes{namespace="a",persistentvolumeclaim="steady"}', values: 100x30 }
+      - { series: 'kubelet_volume_stats_available_bytes{namespace="a",persistentvolumeclaim="steady"}', values: 20x30 }
+      - { series: 'kubelet_volume_stats_capacity_bytes{namespace="a",persistentvolumeclaim="of-another"}', values: 100x30 }
+      - { series: 'kubelet_volume_stats_available_bytes{namespace="a",persistentvolumeclaim="of-another"}', values: 5x30 }
+    alert_rule_test:
+      - eval_time: 6m
+        alertname: StellarNamespaceNotWatched
+        exp_alerts:
+          - exp_labels: { severity: critical, namespace: team-a }
+            exp_annotations:
+              summary: The leader cannot watch namespace team-a.
+              description: It writes no list there, and restarts no validator of the networks there. Its log has the API server's answer.
+              runbook_url: docs/operations.md#stellarnamespacenotwatched
+      - eval_time: 20m
+        alertname: StellarVolumeFills
+        exp_alerts:
+          - exp_labels: { severity: warning, namespace: a, persistentvolumeclaim: full }
+            exp_annotations:
+              summary: The volume a/full is nearly full.
+              description: A node stops when its volume is full. Raise spec.storage.size of its StellarNode.
+              runbook_url: docs/operations.md#stellarvolumefills

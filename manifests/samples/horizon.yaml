@@ -7,7 +7,10 @@ metadata:
 spec:
   nodeType: Horizon
   network: testnet
-  version: "23.0.0"
+  # Testnet needs release 28. This tag is assumed: look it up before you apply.
+  version: "28.0.0"
   replicas: 2
   minAvailable: 1
   horizonConfig: { databaseSecretRef: horizon-database }
+  # Horizon deletes older ledgers from its database: these are 30 days. Without it the database grows without end.
+  env: [{ name: HISTORY_RETENTION_COUNT, value: "518400" }]

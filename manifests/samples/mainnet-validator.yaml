@@ -7,7 +7,7 @@ metadata:
 spec:
   nodeType: Validator
   network: mainnet
-  version: 26.0.1-3109.e78c97ed0.jammy
+  version: 28.0.1-3508.947aad841.noble
   storage: { size: 100Gi }
   resources:
     requests: { cpu: "2", memory: 8Gi }

@@ -7,6 +7,6 @@ metadata:
 spec:
   nodeType: SorobanRpc
   network: testnet
-  version: "23.0.4"
+  version: "28.0.0"
   storage: { size: 100Gi, retentionPolicy: Retain }
   sorobanConfig: { maxEventsPerRequest: 1000 }

@@ -6,5 +6,5 @@ metadata:
 spec:
   nodeType: Validator
   network: testnet
-  version: 26.0.1-3109.e78c97ed0.jammy
+  version: 28.0.1-3508.947aad841.noble
   validatorConfig: { seedSecretRef: validator-1-seed }

@@ -5,6 +5,7 @@
 //! | [`mutate`](mod@mutate) | adds defaults and injected fields |
 //! | [`validate`](mod@validate) | refuses invalid objects |
 //! | [`rules`] | the rules, one file per subject |
+//! | `verdict` | what the rules found |
 //! | [`context`] | the other objects that the rules may read |
 //! | [`stateful_set`] | reads a validator's StatefulSet |
 //! | [`decide`] | decides a review |
@@ -17,6 +18,7 @@ pub mod reviewer;
 pub mod rules;
 pub mod stateful_set;
 pub mod validate;
+mod verdict;
 
 #[cfg(test)]
 mod cost_tests;

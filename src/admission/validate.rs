@@ -6,46 +6,13 @@ use std::collections::HashMap;
 
 use super::context::Context;
 use super::rules::quorum::suspension;
-use super::rules::{stellar_node, workload};
+use super::rules::{stellar_node, testing_keys, workload};
 use super::stateful_set::ValidatorSet;
-use crate::kubernetes::field_error::{FieldError, LONGEST};
+pub use super::verdict::Verdict;
+use crate::kubernetes::field_error::FieldError;
 use crate::kubernetes::names::distance;
 use crate::labels;
 use crate::util::json::Json;
-use crate::util::text::{cut, without_seeds};
-
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Verdict {
-    /// Each error refuses the object.
-    pub errors: Vec<FieldError>,
-    /// Warnings do not refuse the object; one line each.
-    pub warnings: Vec<String>,
-    /// Number of errors that are not kept.
-    more: usize,
-}
-
-/// Most errors, and most warnings, that are kept: a short object can cause many, and each is a sentence.
-const MOST: usize = 1000;
-
-impl Verdict {
-    pub fn passes(&self) -> bool {
-        self.errors.is_empty() && self.more == 0
-    }
-
-    pub(super) fn error(&mut self, error: FieldError) {
-        if self.errors.len() < MOST {
-            self.errors.push(error);
-        } else {
-            self.more += 1;
-        }
-    }
-
-    pub(super) fn warn(&mut self, warning: impl Into<String>) {
-        if self.warnings.len() < MOST {
-            self.warnings.push(cut(without_seeds(warning.into()), LONGEST));
-        }
-    }
-}
 
 /// Validates an object. `old` is the stored object on an update, `None` on a create.
 ///
@@ -63,6 +30,7 @@ pub fn validate(object: &Json<'_>, old: Option<&Json<'_>>, context: &dyn Context
         if object["kind"] == labels::KIND {
             stellar_node::check_change(object, old, &mut verdict);
             suspension::check(object, old, context, &mut verdict);
+            testing_keys::check_change(object, old, context, &mut verdict);
         }
     }
     if verdict.more > 0 {

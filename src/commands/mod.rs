@@ -1,14 +1,15 @@
-//! The subcommands other than `run`.
+//! The subcommands that people type.
 
-pub(crate) mod await_ledger;
 pub mod check;
 pub mod config;
 pub mod crd;
-pub mod health;
-pub mod history;
-mod own_group;
+pub(crate) mod init;
+pub(crate) mod manifests;
 pub mod peers;
 pub mod probe;
 pub(crate) mod recover;
-pub mod render_config;
 pub mod restart;
+pub(crate) mod soroban_limits;
+
+#[doc(hidden)]
+pub use crate::pod::{health, history, render_config};

@@ -6,12 +6,13 @@
 //!
 //! `run` starts both.
 //!
-//! | room | what it is for |
+//! | module | what it is for |
 //! |---|---|
 //! | [`discovery`] | the loop: what one cycle decides, and how it is carried out |
 //! | `reconciler`, [`node`] | one StellarNode → its objects: a validator's, and those of Horizon and Stellar RPC |
 //! | [`peer_discovery`] | single questions to peer discovery, for other programs |
 //! | [`status`] | conditions, status and Events of a StellarNode |
+//! | `upgrades` | which upgrades each validator votes for. Pure |
 //! | `recovery` | which validator of a private network may start, and from which ledger. Pure |
 //! | [`rollout`] | who needs a restart, and who may go down now. Pure |
 //! | [`peering`] | who belongs together, and what their list says. Pure |
@@ -21,24 +22,35 @@
 //! | [`resources`] | what a StellarNode owns, built from its spec. Pure |
 //! | [`model`] | the data that decisions are made from |
 //!
-//! A room uses only rooms below it in this table.
+//! A module uses only those below it in this table.
 
+#[doc(hidden)]
 pub mod apply;
+#[doc(hidden)]
 pub mod discovery;
+#[doc(hidden)]
 pub mod exclusivity;
+#[doc(hidden)]
 pub mod model;
+#[doc(hidden)]
 pub mod node;
+#[doc(hidden)]
 pub mod observe;
 pub mod peer_discovery;
+#[doc(hidden)]
 pub mod peering;
 pub(crate) mod reconciler;
 mod recovery;
+#[doc(hidden)]
 pub mod resources;
+#[doc(hidden)]
 pub mod rollout;
 mod run;
 #[cfg(test)]
 pub(crate) mod samples;
+#[doc(hidden)]
 pub mod status;
+mod upgrades;
 
 use std::sync::Arc;
 

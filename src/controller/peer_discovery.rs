@@ -1,4 +1,4 @@
-//! Single steps of peer discovery for other programs, under the names of the original guide.
+//! Single steps of peer discovery for other programs.
 //!
 //! Each reads one namespace and calls the pure decisions. The loop is in `discovery`.
 

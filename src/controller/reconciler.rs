@@ -14,6 +14,7 @@ use super::apply::{ApplyError, StatusPatcher};
 use super::exclusivity::Claims;
 use super::node::apply::Writer;
 use super::node::decide::{Built, RETRY, Settings, conclude, decide};
+use super::node::horizon_rpc::without_upstream;
 use super::node::read::Reader;
 use super::node::volume::Retention;
 use super::resources::BuildSettings;
@@ -64,10 +65,17 @@ pub(crate) async fn reconcile(node: Arc<GuardedNode>, context: Arc<Context>) -> 
 
 async fn reconcile_one(node: &StellarNode, context: &Context) -> Result<Action, ApplyError> {
     let id = NodeId::new(node.namespace().unwrap_or_default(), node.name_any());
-    let built = Built::of(node, &context.build);
+    let upstream = context.reader.upstream(node);
+    let built = match &upstream {
+        Some(Ok(upstream)) => Built::following(node, upstream, &context.build),
+        Some(Err(_)) | None => Built::of(node, &context.build),
+    };
     for round in 1.. {
         let (stored, start) = context.reader.read(node, &built, &context.claims).await?;
-        let decision = decide(node, &built, &stored, &context.settings);
+        let mut decision = decide(node, &built, &stored, &context.settings);
+        if let (Some(Err(why)), Some(report)) = (&upstream, &mut decision.report) {
+            without_upstream(node, why, &stored, report);
+        }
         if let Some(start) = start.as_ref().filter(|_| decision.starts) {
             start.claim(node);
         }

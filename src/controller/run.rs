@@ -39,7 +39,7 @@ use crate::labels;
 const RECONCILES_AT_ONCE: u16 = 64;
 
 /// Runs discovery and the StellarNode controller. Returns only after one of them panicked; the caller then restarts
-/// both. The caches are complete: every replica fills them, because its webhook reads them.
+/// both. Every replica fills the caches, because its webhook reads them. The work on a namespace waits for its own.
 pub async fn run_controller(client: Client, config: ControllerConfig, caches: Arc<Caches>) {
     let executor = Executor::new(client.clone(), Arc::clone(&caches), config.clone());
     // A task of its own, so that neither of the two blocks the other.

@@ -132,10 +132,7 @@ pub(super) fn add_of_group(config: &mut Table, group: GroupArchives<'_>, members
         return;
     };
     let members: Vec<(String, Value)> = match members {
-        Members::BySidecar => {
-            let url = format!("http://127.0.0.1:{}{PEERS_ARCHIVE_PATH}", labels::HISTORY_PORT);
-            vec![(PEERS.to_owned(), in_cluster(&format!("-L {url}")))]
-        }
+        Members::BySidecar => vec![by_sidecar()],
         Members::Listed(node, list) => {
             let others = list.into_iter().flat_map(|list| others(list, node));
             others
@@ -148,6 +145,16 @@ pub(super) fn add_of_group(config: &mut Table, group: GroupArchives<'_>, members
             archives.insert(name, archive);
         }
     }
+}
+
+/// The URL at which the `history` sidecar redirects to the archives of the members.
+pub(crate) fn sidecar_url() -> String {
+    format!("http://127.0.0.1:{}{PEERS_ARCHIVE_PATH}", labels::HISTORY_PORT)
+}
+
+/// Name and commands of that archive.
+pub(super) fn by_sidecar() -> (String, Value) {
+    (PEERS.to_owned(), in_cluster(&format!("-L {}", sidecar_url())))
 }
 
 /// Replaces the read-only archives, from which stellar-core catches up, by that of one member.
@@ -305,7 +312,7 @@ fn is_text(value: Option<&Value>) -> bool {
     value.and_then(Value::as_str).is_some_and(|text| !text.is_empty())
 }
 
-fn has_readable(config: &Table) -> bool {
+pub(super) fn has_readable(config: &Table) -> bool {
     tables(config).any(|(_, archive)| is_text(archive.get("get"))) || named_by_validators(config).next().is_some()
 }
 

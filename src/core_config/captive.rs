@@ -1,12 +1,16 @@
 //! The config of a captive core, the stellar-core that Horizon and Stellar RPC run in their own pod.
 //!
-//! Those programs read the text, add their own keys and start stellar-core; this module only checks the text. It goes
-//! into a ConfigMap, so it must not contain a secret. The network passphrase and the archives are passed separately.
+//! Those programs read the text, add their own keys and start stellar-core. This module checks the text, and completes it
+//! for a node that follows the validators of its namespace. It goes into a ConfigMap, so it must not contain a secret. The network passphrase and the archives are passed separately.
 
-use toml::Value;
+use std::collections::BTreeSet;
+use std::path::Path;
+
+use toml::{Table, Value};
 
 use super::problems::Problems;
-use super::{ConfigError, Keys, base, document, keys};
+use super::quorum::{key_problem, made, tables};
+use super::{ConfigError, Keys, TestingKeys, archives, base, document, keys, pod_paths};
 use crate::crd::Network;
 use crate::labels;
 
@@ -27,27 +31,43 @@ const FUTURENET_ARCHIVES: [&str; 3] = [
     "http://history.stellar.org/dev/core-futurenet/core_futurenet_003",
 ];
 
-/// Keys of `captiveCoreTomlValues` in stellar/go `ingest/ledgerbackend/toml.go` (commit 07eb070f), and its tables.
-const LISTED: [&str; 21] = [
+/// Keys of `captiveCoreTomlValues` in `ingest/ledgerbackend/toml.go` of go-stellar-sdk 0.6.0, and its tables.
+const LISTED: [&str; 37] = [
     "ARTIFICIALLY_ACCELERATE_TIME_FOR_TESTING",
+    "BACKFILL_RESTORE_META",
+    "BACKFILL_STELLAR_ASSET_EVENTS",
+    "BUCKETLIST_DB_INDEX_CUTOFF",
+    "BUCKETLIST_DB_INDEX_PAGE_SIZE_EXPONENT",
+    "BUCKETLIST_DB_MEMORY_FOR_CACHING",
+    "CATCHUP_COMPLETE",
     "DATABASE",
+    "EMIT_CLASSIC_EVENTS",
+    "EMIT_LEDGER_CLOSE_META_EXT_V1",
+    "EMIT_SOROBAN_TRANSACTION_META_EXT_V1",
+    "ENABLE_DIAGNOSTICS_FOR_TX_SUBMISSION",
     "ENABLE_SOROBAN_DIAGNOSTIC_EVENTS",
-    "EXPERIMENTAL_BUCKETLIST_DB",
-    "EXPERIMENTAL_BUCKETLIST_DB_INDEX_CUTOFF",
-    "EXPERIMENTAL_BUCKETLIST_DB_INDEX_PAGE_SIZE_EXPONENT",
     "FAILURE_SAFETY",
     "HISTORY",
     "HOME_DOMAINS",
     "HTTP_PORT",
-    "LIMIT_TX_QUEUE_SOURCE_ACCOUNT",
+    "HTTP_QUERY_PORT",
     "LOG_FILE_PATH",
     "NETWORK_PASSPHRASE",
     "NODE_NAMES",
+    "OVERRIDE_EVICTION_PARAMS_FOR_TESTING",
     "PEER_PORT",
+    "PREFERRED_PEERS",
+    "PREFERRED_PEERS_ONLY",
+    "PREFERRED_PEER_KEYS",
     "PUBLIC_HTTP_PORT",
+    "QUERY_SNAPSHOT_LEDGERS",
+    "QUERY_THREAD_POOL_SIZE",
     "QUORUM_SET",
     "RUN_STANDALONE",
+    "TESTING_MAX_ENTRIES_TO_ARCHIVE",
     "TESTING_MINIMUM_PERSISTENT_ENTRY_LIFETIME",
+    "TESTING_SOROBAN_HIGH_LIMIT_OVERRIDE",
+    "TESTING_STARTING_EVICTION_SCAN_LEVEL",
     "UNSAFE_QUORUM",
     "VALIDATORS",
 ];
@@ -91,6 +111,10 @@ pub fn check_captive_core(text: &str, network: &Network) -> Vec<String> {
             ("NODE_IS_VALIDATOR", Value::Boolean(true)) => {
                 problems.push("a captive core is not a validator: remove NODE_IS_VALIDATOR".to_owned());
             }
+            // The text is not quoted: it may hold a password.
+            ("DATABASE", Value::String(url)) if !url.is_empty() && !url.starts_with(SQLITE) => {
+                problems.push("DATABASE of a captive core must be SQLite: remove it".to_owned());
+            }
             // stellar-rpc exits if this is not its own setting of the port.
             ("HTTP_PORT", Value::Integer(port)) if *port != i64::from(labels::HTTP_PORT) => problems.push(format!(
                 "HTTP_PORT is {port}, and a captive core must listen at {}: remove it",
@@ -106,13 +130,131 @@ pub fn check_captive_core(text: &str, network: &Network) -> Vec<String> {
             _ => problems.extend(keys::problems(key, value, Keys::PerhapsMore)),
         }
     }
-    if !table.contains_key("QUORUM_SET") && !table.contains_key("VALIDATORS") {
+    problems.extend(entry_problems(&table));
+    if !has_validators(&table) && !network.is_private() {
         problems.push(
             "captiveCoreConfig has neither [QUORUM_SET] nor [[VALIDATORS]]: name the validators that it trusts"
                 .to_owned(),
         );
     }
     problems.into_vec()
+}
+
+const SQLITE: &str = "sqlite3://";
+
+fn has_validators(config: &Table) -> bool {
+    config.contains_key("QUORUM_SET") || config.contains_key("VALIDATORS")
+}
+
+/// Whether a `captiveCoreConfig` says whom it trusts. One that cannot be read has an error of its own.
+pub(crate) fn names_validators(text: &str) -> bool {
+    document::parse_given("captiveCoreConfig", text).is_ok_and(|config| has_validators(&config))
+}
+
+/// The port on which a captive core with this config accepts peers.
+pub(crate) fn peer_port_of(text: &str) -> u16 {
+    let config = document::parse_given("captiveCoreConfig", text).unwrap_or_default();
+    let given = config.get("PEER_PORT").and_then(Value::as_integer);
+    given
+        .and_then(|port| u16::try_from(port).ok())
+        .unwrap_or_else(crate::crd::default_peer_port)
+}
+
+fn text_of<'a>(entry: &'a Table, key: &str) -> Option<&'a str> {
+    entry.get(key)?.as_str().filter(|text| !text.is_empty())
+}
+
+/// The entries of `VALIDATORS` with which Horizon or Stellar RPC exits (`CaptiveCoreToml.validate`), or their
+/// stellar-core (`Config::verifyHistoryValidatorsBlocking`).
+fn entry_problems(config: &Table) -> Vec<String> {
+    let entries = tables(config, "VALIDATORS");
+    let domains: BTreeSet<_> = tables(config, "HOME_DOMAINS")
+        .iter()
+        .map(|one| text_of(one, "HOME_DOMAIN"))
+        .collect();
+    let (mut problems, mut names) = (Problems::default(), BTreeSet::new());
+    for (place, entry) in entries.iter().enumerate() {
+        let (name, domain) = (text_of(entry, "NAME"), text_of(entry, "HOME_DOMAIN"));
+        let missing = ["NAME", "HOME_DOMAIN", "PUBLIC_KEY"]
+            .into_iter()
+            .find(|key| text_of(entry, key).is_none());
+        let problem = if let Some(key) = missing {
+            Some(format!("{key} is absent or empty: write it"))
+        } else if !names.insert(name) {
+            Some("an earlier entry has the same NAME: give it another".to_owned())
+        } else if text_of(entry, "QUALITY").is_none() && !domains.contains(&domain) {
+            Some("it has no QUALITY: list its domain in [[HOME_DOMAINS]]".to_owned())
+        } else {
+            text_of(entry, "PUBLIC_KEY").and_then(key_problem)
+        };
+        let name = name.unwrap_or_default();
+        problems.extend(problem.map(|problem| format!("entry {} of VALIDATORS, {name:?}: {problem}", place + 1)));
+    }
+    let is_unsafe = config.get("UNSAFE_QUORUM").and_then(Value::as_bool) == Some(true);
+    let is_generated = !entries.is_empty() && !config.contains_key("QUORUM_SET");
+    if is_generated && !is_unsafe && !entries.iter().any(|entry| text_of(entry, "HISTORY").is_some()) {
+        problems.push(
+            "no entry of VALIDATORS has an archive, which stellar-core refuses as unsafe: write their HISTORY"
+                .to_owned(),
+        );
+    }
+    problems.into_vec()
+}
+
+/// Warnings about a config with which a captive core may never be in sync. `has_peers`: the operator adds some.
+pub(crate) fn captive_warnings(text: &str, has_peers: bool) -> Vec<String> {
+    let config = document::parse_given("captiveCoreConfig", text).unwrap_or_default();
+    let mut warnings = Vec::new();
+    let has_address = tables(&config, "VALIDATORS")
+        .iter()
+        .any(|entry| text_of(entry, "ADDRESS").is_some());
+    if has_validators(&config) && !has_peers && !has_address && !config.contains_key("PREFERRED_PEERS") {
+        warnings.push(
+            "it names no peer, so the captive core dials nobody: write PREFERRED_PEERS, or ADDRESS in VALIDATORS"
+                .to_owned(),
+        );
+    }
+    let file = text_of(&config, "DATABASE")
+        .and_then(|url| url.strip_prefix(SQLITE))
+        .map(Path::new);
+    if file
+        .is_some_and(|file| file.is_absolute() && !file.starts_with(pod_paths::DATA_DIR) && !file.starts_with("/tmp"))
+    {
+        warnings.push(format!(
+            "DATABASE must be SQLite in a writable place, and only {} and /tmp are writable in the pod: remove it",
+            pod_paths::DATA_DIR
+        ));
+    }
+    warnings
+}
+
+/// The settings that a captive core takes from the validators that it follows.
+#[derive(Debug)]
+pub(crate) struct Following {
+    pub(crate) peers: Vec<String>,
+    pub(crate) threshold_percent: u8,
+    pub(crate) public_keys: Vec<String>,
+    pub(crate) testing: TestingKeys,
+    /// Whether it reads the archives by the `history` sidecar.
+    pub(crate) has_sidecar: bool,
+}
+
+/// A `captiveCoreConfig` with the settings that it lacks.
+pub(crate) fn completed(given: Option<&str>, following: Following) -> Result<String, ConfigError> {
+    let mut config = document::parse_given("captiveCoreConfig", given.unwrap_or_default())?;
+    let mut defaults = following.testing.settings();
+    defaults.insert("PREFERRED_PEERS".to_owned(), following.peers.into());
+    if !has_validators(&config) {
+        defaults.extend(made::flat(following.public_keys, following.threshold_percent));
+    }
+    // The command that Horizon and Stellar RPC would write follows no redirect.
+    if following.has_sidecar && !archives::has_readable(&config) {
+        defaults.insert("HISTORY".to_owned(), Table::from_iter([archives::by_sidecar()]).into());
+    }
+    for (key, value) in defaults {
+        config.entry(key).or_insert(value);
+    }
+    Ok(document::write(&config))
 }
 
 /// Warnings about keys that stellar-core knows but Horizon or Stellar RPC may refuse at start: these programs have
@@ -122,9 +264,14 @@ pub fn unlisted_keys(text: &str) -> Vec<String> {
     let unlisted = table.keys().filter(|key| !LISTED.contains(&key.as_str()));
     unlisted
         .map(|key| {
+            let instead = if key == labels::KNOWN_PEERS {
+                "; write PREFERRED_PEERS"
+            } else {
+                ""
+            };
             format!(
                 "{key} is not in the operator's list of captive core settings: Horizon or Stellar RPC exits at \
-                 start if it does not know the key"
+                 start if it does not know the key{instead}"
             )
         })
         .collect::<Problems>()

@@ -18,6 +18,7 @@
 //! | `check` | decides whether stellar-core would start with a config |
 //! | `base` | StellarNode → base config: everything except seed and peers |
 //! | `captive` | the config of the captive core of Horizon and Stellar RPC |
+//! | `testing` | the keys that all nodes of a throwaway network must share |
 //! | `render` | base config, seed and peers → `stellar-core.cfg` |
 //! | `recovery` | that file, changed for one start of a network that recovers |
 //! | [`pod_paths`] | paths inside a validator's pod |
@@ -43,14 +44,16 @@ mod render_tests;
 #[cfg(test)]
 mod rules_tests;
 mod seed;
+mod testing;
 pub(crate) mod upgrades;
 mod version;
 
 pub use archives::{
     GroupArchives, NONE_READABLE, VOLUME as VOLUME_ARCHIVE, command_problem, published, publishes, takes_name_of_volume,
 };
-pub(crate) use archives::{host_of as archive_host, place_of as place_of_archive};
+pub(crate) use archives::{host_of as archive_host, place_of as place_of_archive, sidecar_url};
 pub use base::{base_config, config_of};
+pub(crate) use captive::{Following, captive_warnings, completed, names_validators, peer_port_of};
 pub use captive::{archive_problem, captive_core_config, check_captive_core, history_archives, unlisted_keys};
 pub use check::{
     Problem, check_validator, failures_tolerated, key_warnings, preferred_warning, quorum_warnings, trusts_only_itself,
@@ -61,6 +64,8 @@ pub use quorum::table::QuorumSet;
 pub use quorum::tolerance::Tolerance;
 pub use render::{Database, Sources, preview, problems_as_listed, render};
 pub use seed::Seed;
+pub(crate) use testing::TestingKeys;
+pub(crate) use version::protocol_of;
 pub use version::{Keys, release};
 
 use crate::crd::Network;
@@ -107,8 +112,8 @@ pub enum ConfigError {
     )]
     NoQuorumSet { network: String },
     #[error(
-        "captiveCoreConfig is absent and {network} has no default: name the validators that it trusts, as [QUORUM_SET] with \
-         THRESHOLD_PERCENT and VALIDATORS, or as [[HOME_DOMAINS]] and [[VALIDATORS]]"
+        "captiveCoreConfig is absent and {network} has no default: name the validators that it trusts, as [[HOME_DOMAINS]] \
+         and [[VALIDATORS]] with ADDRESS and HISTORY, or as PREFERRED_PEERS and [QUORUM_SET]"
     )]
     NoCaptiveCoreConfig { network: String },
     #[error("stellar-core would refuse this config: {}", .0.join("; "))]

@@ -68,6 +68,11 @@ pub(crate) const POD_UID_ENV: &str = "POD_UID";
 pub(crate) const PEERS_ARCHIVE_FLAG: &str = "--peers-archive";
 /// Path on the `history` sidecar below which it redirects to a member that has the file.
 pub(crate) const PEERS_ARCHIVE_PATH: &str = "/peers";
+/// Path on the `history` sidecar that returns 200 once a member has published a checkpoint.
+pub(crate) const CHECKPOINT_PATH: &str = "/checkpoint";
+/// Mount path of the pod's annotation with its upgrades, and the name of the file.
+pub(crate) const UPGRADES_DIR: &str = "/etc/stellar/upgrades";
+pub(crate) const UPGRADES_FILE: &str = "upgrades.json";
 /// Path on the `health` sidecar that returns 200 while the validator votes.
 pub const VOTING_PATH: &str = "/voting";
 /// Path on the `health` sidecar that returns 200 while stellar-core accepts its peers.

@@ -6,6 +6,8 @@ use ring::signature::{Ed25519KeyPair, KeyPair as _};
 use stellar_strkey::ed25519::{PrivateKey, PublicKey};
 
 use super::ConfigError;
+use crate::crd::Network;
+use crate::util::digest;
 
 /// A secret seed (`S…`) and its public key (`G…`). `Debug` shows only the public key, and there is no `Display`.
 #[derive(Clone)]
@@ -59,8 +61,13 @@ impl Seed {
         &self.public_key
     }
 
-    /// The seed itself, only for the config file.
-    pub(super) fn expose(&self) -> &str {
+    /// The seed of a network's root account, which follows from its passphrase (`startNewLedger` in stellar-core).
+    pub(crate) fn of_root(network: &Network) -> Result<Self, ConfigError> {
+        Self::of_bytes(digest::sha256(network.passphrase().as_bytes()))
+    }
+
+    /// The seed itself, only for a file or a pipe of its owner.
+    pub(crate) fn expose(&self) -> &str {
         &self.text
     }
 }

@@ -123,6 +123,12 @@ impl fmt::Display for Release {
     }
 }
 
+/// The newest protocol of a stellar-core, Horizon or Stellar RPC with this image tag. Earlier numbers than 19, and dates,
+/// are those of something else.
+pub(crate) fn protocol_of(tag: &str) -> Option<u32> {
+    Some(Release::of(tag)?.major()).filter(|major| (19..100).contains(major))
+}
+
 /// The version numbers at the start of an image tag such as `26.0.1-3109.e78c97ed0.jammy`, `v26.0.0rc1` or
 /// `26.0.1@sha256:…`.
 pub fn release(tag: &str) -> Option<Vec<u32>> {

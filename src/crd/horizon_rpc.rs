@@ -27,10 +27,10 @@ pub struct HorizonConfig {
     /// Whether a Horizon that ingests brings the database's schema up to its version when it starts.
     #[serde(default = "yes")]
     pub auto_migration: bool,
-    /// Settings of the captive core, as stellar-core's TOML; at least whom it trusts. Testnet has a default.
+    /// Settings of the captive core, as stellar-core's TOML. Whom it trusts has a default on testnet, and on a private network with validators in this namespace.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub captive_core_config: Option<String>,
-    /// URLs of history archives. Default: those of SDF, on its networks.
+    /// URLs of history archives. Default: those of SDF on its networks, and on a private network those of the validators in this namespace.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub history_archive_urls: Vec<String>,
     /// Accepted and without effect: Horizon has no such setting any more.
@@ -45,10 +45,10 @@ pub struct SorobanConfig {
     /// URL of the stellar-core to submit transactions to. Default: the captive core in the same pod.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stellar_core_url: Option<String>,
-    /// Settings of the captive core, as stellar-core's TOML; at least whom it trusts. Testnet has a default.
+    /// Settings of the captive core, as stellar-core's TOML. Whom it trusts has a default on testnet, and on a private network with validators in this namespace.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub captive_core_config: Option<String>,
-    /// URLs of history archives. Default: those of SDF, on its networks.
+    /// URLs of history archives. Default: those of SDF on its networks, and on a private network those of the validators in this namespace.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub history_archive_urls: Vec<String>,
     /// URL of the friendbot that getNetwork names. Default: that of SDF, on its test networks.

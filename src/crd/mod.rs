@@ -21,6 +21,7 @@ mod status;
 mod storage;
 #[allow(unreachable_pub)]
 mod types;
+pub(crate) mod upgrades;
 
 pub use core::{DatabaseConfig, PeersAs, SecretKeyRef};
 pub use exclusive::SeedSource;
@@ -52,12 +53,17 @@ pub fn custom_resource_definition() -> CustomResourceDefinition {
     // Without the definition, the API server deletes every StellarNode.
     let kept = labels::KEPT.map(|(name, value)| (name.to_owned(), value.to_owned()));
     definition.metadata.annotations = Some(kept.into());
+    for version in &mut definition.spec.versions {
+        let columns = version.additional_printer_columns.get_or_insert_default();
+        columns.push(upgrades::column());
+    }
     let validations = definition
         .spec
         .versions
         .iter_mut()
         .filter_map(|version| version.schema.as_mut());
     for schema in validations.filter_map(|validation| validation.open_api_v3_schema.as_mut()) {
+        upgrades::add(schema);
         bounds::add(schema);
         begin_unobserved(schema);
     }

@@ -82,7 +82,7 @@ pub struct StellarNodeSpec {
     /// The network: mainnet (also Public), testnet, futurenet, or the passphrase of a private network. It never changes.
     #[schemars(length(min = 1))]
     pub network: String,
-    /// Tag of the container image, for example 26.0.1-3109.e78c97ed0.jammy.
+    /// Tag of the container image, for example 27.1.0.
     #[schemars(length(min = 1))]
     pub version: String,
     /// Container image without a tag. Default: stellar/stellar-core, stellar/stellar-horizon or stellar/stellar-rpc.

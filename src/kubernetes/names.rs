@@ -56,6 +56,20 @@ pub fn not_qualified(name: &str, what: &str) -> String {
     )
 }
 
+/// Parses a namespace on a command line.
+pub(crate) fn namespace(text: &str) -> Result<String, &'static str> {
+    let advice = "write at most 63 of a-z, 0-9 and -, first and last a letter or digit";
+    is_dns_label(text).then(|| text.to_owned()).ok_or(advice)
+}
+
+/// Longer than a name, a tag and a digest together can be.
+const LONGEST_IMAGE: usize = 600;
+
+/// Whether a text names a container image.
+pub(crate) fn is_image(text: &str) -> bool {
+    text.len() <= LONGEST_IMAGE && text.is_ascii() && container_image_dist_ref::ImgRef::new(text).is_ok()
+}
+
 /// The message for an object name that is not a [subdomain](is_subdomain).
 pub fn not_a_name(name: &str, kind: &str) -> String {
     format!("{name:?} cannot be the name of a {kind}: write a-z, 0-9, - and . only, first and last a letter or digit")
@@ -65,41 +79,13 @@ fn is_framed(text: &str, outer: impl Fn(char) -> bool, inner: impl Fn(char) -> b
     text.starts_with(&outer) && text.ends_with(&outer) && text.chars().all(inner)
 }
 
-/// The edit distance (Levenshtein) between two texts, if it is at most `most`. The cost depends only on the length of
-/// the shorter text.
+/// The edit distance (Levenshtein) between two texts, if it is at most `most`. A text that is much longer than the other
+/// costs nothing.
 pub(crate) fn distance(one: &str, other: &str, most: usize) -> Option<usize> {
-    const FAR: usize = usize::MAX / 2;
-    let (one, other) = (one.as_bytes(), other.as_bytes());
-    if one.len().abs_diff(other.len()) > most {
-        return None;
-    }
-    // The usual table, row by row, restricted to the band around the diagonal that `most` allows.
-    let mut row: Vec<usize> = (0..=other.len()).collect();
-    for (i, letter) in one.iter().enumerate() {
-        let mut diagonal = row.get(i.saturating_sub(most)).copied().unwrap_or(FAR);
-        let mut left = if i < most { i + 1 } else { FAR };
-        if let (Some(first), true) = (row.first_mut(), i < most) {
-            *first = i + 1;
-        }
-        let mut least = left;
-        let band = i.saturating_sub(most)..(i + most + 1).min(other.len());
-        for j in band {
-            let (Some(place), Some(against)) = (row.get_mut(j + 1), other.get(j)) else {
-                break;
-            };
-            let above = if j == i + most { FAR } else { *place };
-            let best = (diagonal + usize::from(letter != against)).min(left.min(above) + 1);
-            diagonal = *place;
-            *place = best;
-            left = best;
-            least = least.min(best);
-        }
-        // The minimum of a row never decreases.
-        if least > most {
-            return None;
-        }
-    }
-    row.last().copied().filter(|distance| *distance <= most)
+    let is_near = one.len().abs_diff(other.len()) <= most;
+    is_near
+        .then(|| strsim::levenshtein(one, other))
+        .filter(|distance| *distance <= most)
 }
 
 #[cfg(test)]

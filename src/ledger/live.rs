@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use super::Ledger;
+use super::upgrade::Vote;
 
 /// The path of the report. The query `at=5,38` asks for earlier ledgers.
 pub(crate) const PATH: &str = "/ledger";
@@ -24,6 +25,26 @@ pub(crate) struct Report {
     /// The ledgers that were asked for, as far as the container saw them.
     #[serde(default)]
     pub(crate) earlier: Vec<Ledger>,
+    #[serde(default, skip_serializing_if = "Upgrading::is_unknown")]
+    pub(crate) upgrades: Upgrading,
+}
+
+/// The part of a report that concerns upgrades.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Upgrading {
+    /// The newest protocol that stellar-core supports.
+    pub(crate) supported: Option<u32>,
+    /// What stellar-core votes for, in its own words.
+    pub(crate) armed: Option<String>,
+    /// `None` while the pod has no parameters.
+    pub(crate) vote: Option<Vote>,
+}
+
+impl Upgrading {
+    fn is_unknown(&self) -> bool {
+        *self == Self::default()
+    }
 }
 
 impl Report {
@@ -92,6 +113,7 @@ mod tests {
             ledger: ledger(ledgers[0]),
             protocol: 0,
             earlier: ledgers[1..].iter().copied().map(ledger).collect(),
+            upgrades: Upgrading::default(),
         };
         let reports: Vec<Report> = reports.iter().map(report).collect();
         forks(reports.iter().enumerate()).into_iter().collect()

@@ -100,6 +100,10 @@ struct Decision {
     groups: Vec<GroupMetrics>,
     slots: usize,
     nodes: Option<LazyCounts>,
+    /// The namespaces whose caches have not caught up.
+    awaited: Vec<String>,
+    /// Namespace and name of the volume claim of each node.
+    claims: Vec<(String, String)>,
 }
 
 impl Groups {
@@ -139,6 +143,18 @@ impl Groups {
         }
     }
 
+    pub(super) fn awaits(&self, namespaces: Vec<String>) {
+        if let Some(last) = &mut *self.last() {
+            last.awaited = namespaces;
+        }
+    }
+
+    pub(super) fn claims(&self, claims: Vec<(String, String)>) {
+        if let Some(last) = &mut *self.last() {
+            last.claims = claims;
+        }
+    }
+
     /// Counts a restart of a validator of this group.
     pub(super) fn restarted(&self, namespace: &str, config_map: &str, cause: &'static str) {
         let labels = (labels(namespace, config_map), [("cause", cause)]);
@@ -154,7 +170,13 @@ impl Collector for Groups {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> fmt::Result {
         let last = self.last();
         let none = Decision::default();
-        let Decision { groups, slots, nodes } = last.as_ref().unwrap_or(&none);
+        let Decision {
+            groups,
+            slots,
+            nodes,
+            awaited,
+            claims,
+        } = last.as_ref().unwrap_or(&none);
         for (name, help, value) in GAUGES {
             let series = groups.iter().map(|group| (group.labels(), value(group)));
             encode_gauge(&mut encoder, name, help, series)?;
@@ -193,6 +215,18 @@ impl Collector for Groups {
                 .flat_map(|counts| counts.iter())
                 .map(|(labels, count)| (labels.clone(), *count)),
         )?;
+        let help =
+            "1 for each watched namespace in which the leader writes nothing, because its caches have not caught up.";
+        let series = awaited.iter().map(|name| ([("namespace", plain(name))], 1));
+        encode_gauge(&mut encoder, "namespace_awaited", help, series)?;
+        let help = "1 for the volume claim of each StellarNode, with the labels of the kubelet's metrics of volumes.";
+        let series = claims.iter().map(|(namespace, name)| {
+            (
+                [("namespace", plain(namespace)), ("persistentvolumeclaim", plain(name))],
+                1,
+            )
+        });
+        encode_gauge(&mut encoder, "volume_claim", help, series)?;
         let help = "Slots held now: validators that the operator may have down.";
         let mut gauge = encoder.encode_descriptor("turns", help, None, MetricType::Gauge)?;
         gauge.encode_gauge(slots)

@@ -9,6 +9,7 @@ mod nodes;
 pub mod probes;
 mod process;
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -173,6 +174,16 @@ impl Metrics {
     /// `count`.
     pub fn nodes(&self, count: impl FnOnce() -> NodeCounts + Send + 'static) {
         self.groups.counted(LazyCounts::new(Box::new(count)));
+    }
+
+    /// Sets the namespaces for whose caches this leader waits.
+    pub(crate) fn awaits(&self, namespaces: &BTreeSet<String>) {
+        self.groups.awaits(namespaces.iter().cloned().collect());
+    }
+
+    /// Sets namespace and name of each node's volume claim, while this replica leads.
+    pub(crate) fn claims(&self, claims: Vec<(String, String)>) {
+        self.groups.claims(claims);
     }
 
     /// Counts a cycle of discovery. `done`: no write failed, and no conflict lasts.

@@ -17,6 +17,7 @@ use kube::runtime::conditions::is_crd_established;
 use kube::runtime::wait::Condition as _;
 use kube::{Api, Client, Config};
 use tokio::signal::unix::{SignalKind, signal};
+use tokio::sync::SetOnce;
 use tracing::{error, info};
 
 use crate::admission::context::OnceComplete;
@@ -147,6 +148,7 @@ pub async fn run(args: OperatorArgs) -> Result<(), OperatorError> {
         metrics: Arc::clone(&metrics),
     };
     let known = Arc::new(OnceComplete::<Caches>::new());
+    let started = Arc::new(SetOnce::new());
     let shutdown = shutdown()?.shared();
     let election = Election::new(
         client.clone(),
@@ -169,8 +171,8 @@ pub async fn run(args: OperatorArgs) -> Result<(), OperatorError> {
     )
     .await?;
     let work = {
-        let (keeper, client, known) = (webhook.keeper(), client.clone(), Arc::clone(&known));
-        move || lead(keeper.clone(), client.clone(), config.clone(), Arc::clone(&known))
+        let (keeper, client, started) = (webhook.keeper(), client.clone(), Arc::clone(&started));
+        move || lead(keeper.clone(), client.clone(), config.clone(), Arc::clone(&started))
     };
     let reviewer = Arc::new(Rules::new(Arc::<OnceComplete<Caches>>::clone(&known)));
     let serve = webhook.serve(reviewer, shutdown.clone());
@@ -182,7 +184,7 @@ pub async fn run(args: OperatorArgs) -> Result<(), OperatorError> {
             info!("stopped");
         }
         () = election.history_went_back() => return Err(OperatorError::WentBack),
-        error = observe(&client, &scope, &own_namespace, &known, &readiness) => return Err(error),
+        error = observe(&client, &scope, &own_namespace, &started, &known, &readiness) => return Err(error),
     }
     Ok(())
 }
@@ -192,12 +194,15 @@ async fn observe(
     client: &Client,
     scope: &Scope,
     own_namespace: &str,
+    started: &SetOnce<Arc<Caches>>,
     known: &OnceComplete<Caches>,
     readiness: &Readiness,
 ) -> OperatorError {
     wait_for_crd(client).await;
     readiness.met(CRD);
     let caches = Arc::new(Caches::start(client, scope, own_namespace));
+    // This function runs once.
+    let _ = started.set(Arc::clone(&caches));
     let complete = async {
         // A missing namespace or right blocks this forever, so `/readyz` lists what is missing.
         while tokio::time::timeout(REPORT_INTERVAL, caches.wait_until_complete())
@@ -223,8 +228,8 @@ async fn observe(
 
 /// Runs the leader-only work. Returns only after a panic; the election then restarts it. The certificate does not wait
 /// for the caches: without it no replica becomes ready.
-async fn lead(keeper: Keeper, client: Client, config: ControllerConfig, known: Arc<OnceComplete<Caches>>) {
-    let control = async { controller::run_controller(client, config, known.wait().await).await };
+async fn lead(keeper: Keeper, client: Client, config: ControllerConfig, caches: Arc<SetOnce<Arc<Caches>>>) {
+    let control = async { controller::run_controller(client, config, Arc::clone(caches.wait().await)).await };
     tokio::select! {
         () = keeper.run() => {}
         () = control => {}

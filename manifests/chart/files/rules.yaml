@@ -32,6 +32,30 @@ groups:
           summary: "{{ $labels.namespace }}/{{ $labels.pod }} has not been ready for ten minutes."
           description: If no replica is ready, StellarNodes cannot be created or changed. If the leader is not ready, no StellarNode is reconciled.
           runbook_url: docs/operations.md#stellaroperatornotready
+      - alert: StellarNamespaceNotWatched
+        expr: max by (namespace) (stellar_operator_namespace_awaited) > 0
+        for: 5m
+        labels:
+          severity: critical
+        annotations:
+          summary: "The leader cannot watch namespace {{ $labels.namespace }}."
+          description: It writes no list there, and restarts no validator of the networks there. Its log has the API server's answer.
+          runbook_url: docs/operations.md#stellarnamespacenotwatched
+      - alert: StellarVolumeFills
+        # Less than 10 % is free, or less than 30 % and the rest lasts less than four days.
+        expr: >-
+          (kubelet_volume_stats_available_bytes < 0.1 * kubelet_volume_stats_capacity_bytes
+          or (kubelet_volume_stats_available_bytes < 0.3 * kubelet_volume_stats_capacity_bytes
+          and predict_linear(kubelet_volume_stats_available_bytes[6h], 4 * 24 * 3600) < 0))
+          and on (namespace, persistentvolumeclaim) stellar_operator_volume_claim
+        for: 15m
+        keep_firing_for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The volume {{ $labels.namespace }}/{{ $labels.persistentvolumeclaim }} is nearly full."
+          description: A node stops when its volume is full. Raise spec.storage.size of its StellarNode.
+          runbook_url: docs/operations.md#stellarvolumefills
       - alert: StellarSeedInUse
         expr: max by (namespace, configmap) (stellar_operator_shared_seeds) > 0
         # A new leader has no metrics of groups before its first decision.

@@ -9,3 +9,5 @@ spec:
   validatorConfig:
     # The operator makes the quorum set from the public keys that the pods report: three of four must agree.
     quorum: { from: Group }
+    # A new network has protocol 0, which takes no transaction of an SDK. The reserve is that of mainnet, 0.5 XLM.
+    upgrades: { protocolVersion: Newest, baseReserve: 5000000 }

@@ -1,7 +1,7 @@
 //! The rules for `minAvailable` and `maxUnavailable`: values that a PodDisruptionBudget accepts, and values that make
 //! sense.
 
-use crate::admission::validate::Verdict;
+use crate::admission::verdict::Verdict;
 use crate::kubernetes::field_error::FieldError;
 use crate::util::json::Json;
 

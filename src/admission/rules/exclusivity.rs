@@ -4,7 +4,7 @@
 use serde::de::DeserializeOwned;
 
 use crate::admission::context::Context;
-use crate::admission::validate::Verdict;
+use crate::admission::verdict::Verdict;
 use crate::crd::{KeySource, Network, NodeType, SecretKeyRef, SeedSource, StellarNode};
 use crate::kubernetes::field_error::FieldError;
 use crate::labels;

@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use crate::admission::fixtures::{Known, horizon, validate, validator, with};
-use crate::admission::validate::Verdict;
+use crate::admission::verdict::Verdict;
 
 const SEED: &str = "spec.validatorConfig.seedSecretRef";
 const LIST: &str = "spec.validatorConfig.knownPeersRef.name";

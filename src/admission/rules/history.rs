@@ -2,7 +2,7 @@
 
 use super::stellar_node::amount_of;
 use super::storage;
-use crate::admission::validate::Verdict;
+use crate::admission::verdict::Verdict;
 use crate::core_config::{self, VOLUME_ARCHIVE, pitfalls};
 use crate::crd::{HistoryConfig, Network, Publish, ValidatorConfig};
 use crate::kubernetes::field_error::FieldError;

@@ -6,7 +6,7 @@ use axum::http::Uri;
 
 use super::{disruption, storage, url};
 use crate::admission::context::Context;
-use crate::admission::validate::Verdict;
+use crate::admission::verdict::Verdict;
 use crate::core_config::{self, Keys};
 use crate::crd::Network;
 use crate::kubernetes::field_error::FieldError;
@@ -28,6 +28,7 @@ pub(crate) fn check(node: &Json<'_>, context: &dyn Context, verdict: &mut Verdic
     }
     check_core_url(node, block, context, verdict);
     check_captive_core(spec, block, verdict);
+    check_group(node, block, context, verdict);
     if block == "horizonConfig" {
         check_horizon(spec, verdict);
     } else {
@@ -62,8 +63,17 @@ fn check_horizon(spec: &Json<'_>, verdict: &mut Verdict) {
     if !ingests(spec) && config["stellarCoreUrl"].is_null() {
         verdict.error(FieldError::required(
             "spec.horizonConfig.stellarCoreUrl",
-            "absent: a Horizon that does not ingest has no stellar-core of its own; write the URL of one, or enableIngest: true",
+            "absent: a Horizon that does not ingest has no stellar-core of its own, and validators take no transactions over \
+             HTTP; write the URL of another one, or enableIngest: true",
         ));
+    }
+    let mut variables = spec["env"].as_array().into_iter().flatten();
+    let is_mainnet = Network::parse(spec["network"].as_str().unwrap_or_default()).is_public();
+    if is_mainnet && ingests(spec) && !variables.any(|variable| variable["name"] == "HISTORY_RETENTION_COUNT") {
+        verdict.warn(
+            "spec.env: Horizon keeps all history, so its database grows without end: set HISTORY_RETENTION_COUNT to the \
+             number of ledgers to keep (518400 are 30 days), or to 0 for all",
+        );
     }
     if !config["ingestWorkers"].is_null() {
         verdict.warn(
@@ -144,6 +154,42 @@ fn validator_named_by(url: &str, namespace: &str, context: &dyn Context) -> Opti
     find(2, &behind_its_service).or_else(|| find(1, &by_itself))
 }
 
+/// Whether a node leaves its validators or its archives to the operator.
+fn follows_group(spec: &Json<'_>, block: &str) -> bool {
+    let config = &spec[block];
+    ingests(spec)
+        && Network::parse(spec["network"].as_str().unwrap_or_default()).is_private()
+        && (config["historyArchiveUrls"]
+            .as_array()
+            .is_none_or(|urls| urls.is_empty())
+            || !config["captiveCoreConfig"]
+                .as_str()
+                .is_some_and(core_config::names_validators))
+}
+
+/// Warns of a node whose namespace has validators, and none of its network. Without any, they may still come.
+fn check_group(node: &Json<'_>, block: &str, context: &dyn Context, verdict: &mut Verdict) {
+    if !follows_group(&node["spec"], block) {
+        return;
+    }
+    let network = Network::parse(node["spec"]["network"].as_str().unwrap_or_default());
+    let (mut has_any, mut has_own) = (false, false);
+    context.each_validator(
+        node["metadata"]["namespace"].as_str().unwrap_or_default(),
+        &mut |other| {
+            has_any = true;
+            has_own |= other.spec.network == network.passphrase();
+        },
+    );
+    if has_any && !has_own {
+        verdict.warn(format!(
+            "spec.network: no validator of this namespace is on {}, so this node will not start: write the passphrase of \
+             theirs, or {block}.captiveCoreConfig and historyArchiveUrls",
+            network.display_name()
+        ));
+    }
+}
+
 fn check_captive_core(spec: &Json<'_>, block: &str, verdict: &mut Verdict) {
     let config = &spec[block];
     let network = Network::parse(spec["network"].as_str().unwrap_or_default());
@@ -159,16 +205,6 @@ fn check_captive_core(spec: &Json<'_>, block: &str, verdict: &mut Verdict) {
             verdict.error(FieldError::invalid(field, problem));
         }
     }
-    let given = config["historyArchiveUrls"]
-        .as_array()
-        .is_some_and(|urls| !urls.is_empty());
-    if !given && core_config::history_archives(&network).is_empty() {
-        verdict.warn(format!(
-            "{}: absent, and {} has no default, so this node will not start: write the URLs of its history archives",
-            field("historyArchiveUrls"),
-            network.display_name()
-        ));
-    }
     match config["captiveCoreConfig"].as_str() {
         Some(text) => {
             for problem in core_config::check_captive_core(text, &network) {
@@ -178,11 +214,12 @@ fn check_captive_core(spec: &Json<'_>, block: &str, verdict: &mut Verdict) {
             for warning in core_config::key_warnings(text, Keys::PerhapsMore)
                 .into_iter()
                 .chain(core_config::unlisted_keys(text))
+                .chain(core_config::captive_warnings(text, follows_group(spec, block)))
             {
                 verdict.warn(format!("{}: {warning}", field("captiveCoreConfig")));
             }
         }
-        None if ingests(spec) && !network.is_testnet() => verdict.warn(format!(
+        None if ingests(spec) && !network.is_testnet() && !network.is_private() => verdict.warn(format!(
             "{}: absent, and {} has no default, so this node will not start: name the validators that its captive core trusts",
             field("captiveCoreConfig"),
             network.display_name()

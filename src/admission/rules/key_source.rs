@@ -1,6 +1,6 @@
 //! The rules for a seed in a file: keySource KMS requires a path.
 
-use crate::admission::validate::Verdict;
+use crate::admission::verdict::Verdict;
 use crate::core_config::pod_paths;
 use crate::kubernetes::field_error::FieldError;
 use crate::kubernetes::names::{is_subdomain, not_a_name};

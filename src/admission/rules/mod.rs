@@ -9,7 +9,7 @@ pub(crate) mod exclusivity;
 mod exclusivity_tests;
 pub(crate) mod history;
 pub(crate) mod horizon_rpc;
-mod image;
+pub(super) mod image;
 pub(crate) mod key_source;
 pub(crate) mod network;
 pub(crate) mod pod;
@@ -20,6 +20,8 @@ pub(crate) mod readable;
 mod readable_tests;
 pub(crate) mod stellar_node;
 pub(crate) mod storage;
+pub(super) mod testing_keys;
+mod upgrades;
 pub(crate) mod url;
 pub(crate) mod workload;
 

@@ -1,6 +1,6 @@
 //! A warning for a network whose name looks like a mistake: any text is the passphrase of some private network.
 
-use crate::admission::validate::Verdict;
+use crate::admission::verdict::Verdict;
 use crate::crd::Network;
 use crate::kubernetes::field_error::FieldError;
 use crate::kubernetes::names::distance;

@@ -1,6 +1,6 @@
 //! The rule for a validator's peer port.
 
-use crate::admission::validate::Verdict;
+use crate::admission::verdict::Verdict;
 use crate::kubernetes::field_error::FieldError;
 use crate::labels;
 

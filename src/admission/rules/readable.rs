@@ -5,7 +5,7 @@
 
 use serde::Deserialize;
 
-use crate::admission::validate::Verdict;
+use crate::admission::verdict::Verdict;
 use crate::crd::{PodSettings, StellarNodeSpec};
 use crate::kubernetes::field_error::FieldError;
 use crate::util::json::Json;
@@ -39,7 +39,7 @@ pub(crate) fn check(spec: &Json<'_>, verdict: &mut Verdict) {
 }
 
 /// The first field of a spec that does not parse as `T`, with the reason.
-fn problem<'a, T: Deserialize<'a>>(spec: &'a Json<'a>) -> Option<(String, String)> {
+pub(super) fn problem<'a, T: Deserialize<'a>>(spec: &'a Json<'a>) -> Option<(String, String)> {
     let error = serde_path_to_error::deserialize::<_, T>(spec).err()?;
     Some((error.path().to_string(), error.inner().to_string()))
 }

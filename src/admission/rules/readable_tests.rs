@@ -12,7 +12,7 @@ use serde_json::{Map, Value, json};
 
 use crate::admission::context::NoContext;
 use crate::admission::fixtures::{cases, horizon, validate, validator, with};
-use crate::admission::validate::Verdict;
+use crate::admission::verdict::Verdict;
 use crate::commands::check::schema;
 use crate::crd::{StellarNode, StellarNodeSpec};
 use crate::util::json::Json;

@@ -6,9 +6,12 @@
 use serde::Deserialize as _;
 
 use super::pod::{self, sidecars};
-use super::{exclusivity, history, horizon_rpc, image, key_source, network, port, quorum, readable, storage};
+use super::{
+    exclusivity, history, horizon_rpc, image, key_source, network, port, quorum, readable, storage, testing_keys,
+    upgrades,
+};
 use crate::admission::context::Context;
-use crate::admission::validate::Verdict;
+use crate::admission::verdict::Verdict;
 use crate::core_config::{self, ConfigError, Keys, pitfalls};
 use crate::crd::{Network, ValidatorConfig};
 use crate::kubernetes::field_error::FieldError;
@@ -73,7 +76,8 @@ pub(crate) fn check_change(node: &Json<'_>, old: &Json<'_>, verdict: &mut Verdic
         ));
     }
     image::check_change(spec, before, verdict);
-    storage::check_change(spec, before, verdict);
+    storage::check_change(spec, old, verdict);
+    upgrades::check_change(spec, old, verdict);
 }
 
 fn check_name(node: &Json<'_>, verdict: &mut Verdict) {
@@ -233,6 +237,8 @@ fn check_validator(node: &Json<'_>, context: &dyn Context, verdict: &mut Verdict
     check_peer_group(node, verdict);
     history::check_urls(config, verdict);
     exclusivity::check(node, context, verdict);
+    upgrades::check(&node["spec"], verdict);
+    testing_keys::check(node, context, verdict);
     check_core_settings(node, context, verdict);
 }
 

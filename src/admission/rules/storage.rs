@@ -1,7 +1,7 @@
 //! The rules for data: on a volume or in the pod, in SQLite or in an external database.
 
 use super::stellar_node::{amount_of, check_unit};
-use crate::admission::validate::Verdict;
+use crate::admission::verdict::Verdict;
 use crate::kubernetes::field_error::FieldError;
 use crate::kubernetes::names::{is_key, is_subdomain, not_a_key, not_a_name};
 use crate::kubernetes::quantity::Quantity;
@@ -16,8 +16,9 @@ pub(crate) fn check(spec: &Json<'_>, verdict: &mut Verdict) {
 }
 
 /// Checks an update: the operator never moves a database.
-pub(crate) fn check_change(spec: &Json<'_>, before: &Json<'_>, verdict: &mut Verdict) {
-    check_volume(spec, before, verdict);
+pub(crate) fn check_change(spec: &Json<'_>, old: &Json<'_>, verdict: &mut Verdict) {
+    let before = &old["spec"];
+    check_volume(spec, old, verdict);
     if spec["nodeType"] != "Validator" {
         return;
     }
@@ -89,7 +90,15 @@ fn check_size(storage: &Json<'_>, verdict: &mut Verdict) {
     check_unit(size, || "spec.storage.size".to_owned(), verdict);
 }
 
-fn check_volume(spec: &Json<'_>, before: &Json<'_>, verdict: &mut Verdict) {
+/// Whether the status of a node has a condition with this reason. It is a claim, and only lets a spec through: no write
+/// of the operator shrinks or replaces a volume.
+fn has_reason(node: &Json<'_>, reasons: &[&str]) -> bool {
+    let mut conditions = node["status"]["conditions"].as_array().into_iter().flatten();
+    conditions.any(|one| one["reason"].as_str().is_some_and(|reason| reasons.contains(&reason)))
+}
+
+fn check_volume(spec: &Json<'_>, old: &Json<'_>, verdict: &mut Verdict) {
+    let before = &old["spec"];
     // Without `storage`, a validator has a volume of the default size and other nodes have none.
     let has_volume = spec["nodeType"] == "Validator" || before["storage"].is_object() && spec["storage"].is_object();
     if !has_volume {
@@ -98,6 +107,7 @@ fn check_volume(spec: &Json<'_>, before: &Json<'_>, verdict: &mut Verdict) {
     let size = |spec: &Json<'_>| Quantity::parse(spec["storage"]["size"].as_str().unwrap_or("100Gi"));
     if let (Some(new), Some(was)) = (size(spec), size(before))
         && new < was
+        && !has_reason(old, &["VolumeNotEnlarged"])
     {
         verdict.error(FieldError::forbidden(
             "spec.storage.size",
@@ -109,7 +119,11 @@ fn check_volume(spec: &Json<'_>, before: &Json<'_>, verdict: &mut Verdict) {
         ));
     }
     let (class, was) = (&spec["storage"]["storageClass"], &before["storage"]["storageClass"]);
-    if class != was {
+    let has_no_data = old["status"]["peers"]["publicKey"].is_null() && has_reason(old, &["Unschedulable"]);
+    if class != was && has_no_data {
+        verdict
+            .warn("spec.storage.storageClass: a claim keeps its class; the condition Degraded says how to replace it");
+    } else if class != was {
         let (field, keep) = ("spec.storage.storageClass", "the class of a volume never changes");
         verdict.error(match was.as_str() {
             Some(was) => FieldError::forbidden(field, format!("{keep}: write {was:?}")),

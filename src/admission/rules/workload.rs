@@ -4,7 +4,7 @@
 
 use super::port;
 use crate::admission::stateful_set::{ValidatorSet, parse_port};
-use crate::admission::validate::Verdict;
+use crate::admission::verdict::Verdict;
 use crate::kubernetes::field_error::FieldError;
 use crate::labels;
 use crate::util::json::Json;

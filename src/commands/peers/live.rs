@@ -12,8 +12,8 @@ use tokio::time::timeout;
 
 use super::access;
 use super::rows::Row;
-use crate::commands::health::metrics::STATES;
 use crate::labels;
+use crate::pod::health::metrics::STATES;
 use crate::util::error_chain::on_one_line;
 
 /// Pods that are asked at once.

@@ -60,6 +60,11 @@ impl StatusPatcher {
         self.patch(node, labels::MANAGER_LEDGER_STATUS, part, None).await
     }
 
+    /// Writes the condition `Upgraded` and `status.ledger`.
+    pub(crate) async fn upgrades_part(&self, node: &ObjectMeta, part: &Value) -> Result<WrittenStatus, ApplyError> {
+        self.patch(node, labels::MANAGER_UPGRADES_STATUS, part, None).await
+    }
+
     async fn patch(
         &self,
         node: &ObjectMeta,

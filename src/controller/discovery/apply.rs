@@ -341,26 +341,35 @@ pub(super) async fn remind(
     pod: &snapshot::Pod,
     now: Timestamp,
 ) -> Result<(), ApplyError> {
-    let api: Api<Pod> = Api::namespaced(client.clone(), namespace);
     let period = now.as_second().unsigned_abs() / REMINDER.as_secs();
-    let patch = json!({ "metadata": {
-        "resourceVersion": pod.resource_version,
-        "annotations": { labels::START_REMINDER: period.to_string() },
-    } });
-    deadline(api.patch_metadata(&pod.name, &merge(labels::MANAGER_ROLLOUT), &Patch::Merge(&patch))).await?;
-    Ok(())
+    annotate(
+        client,
+        namespace,
+        pod,
+        json!({ labels::START_REMINDER: period.to_string() }),
+    )
+    .await
 }
 
 /// Writes an order on a waiting pod.
 pub(super) async fn order(client: &Client, pod: &snapshot::Pod, release: &Release) -> Result<(), ApplyError> {
-    let api: Api<Pod> = Api::namespaced(client.clone(), &release.node.namespace);
-    let patch = json!({ "metadata": {
-        "resourceVersion": pod.resource_version,
-        "annotations": {
-            labels::START: annotation(Some(&release.order))?,
-            labels::START_PEERS: annotation(release.peers.as_ref())?,
-        },
-    } });
+    let annotations = json!({
+        labels::START: annotation(Some(&release.order))?,
+        labels::START_PEERS: annotation(release.peers.as_ref())?,
+    });
+    annotate(client, &release.node.namespace, pod, annotations).await
+}
+
+/// Changes annotations of the pod that was seen.
+pub(super) async fn annotate(
+    client: &Client,
+    namespace: &str,
+    pod: &snapshot::Pod,
+    annotations: Value,
+) -> Result<(), ApplyError> {
+    let api: Api<Pod> = Api::namespaced(client.clone(), namespace);
+    let mut patch = json!({ "metadata": { "resourceVersion": pod.resource_version } });
+    patch["metadata"]["annotations"] = annotations;
     deadline(api.patch_metadata(&pod.name, &merge(labels::MANAGER_ROLLOUT), &Patch::Merge(&patch))).await?;
     Ok(())
 }

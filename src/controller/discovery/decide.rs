@@ -32,6 +32,7 @@ use crate::controller::rollout::needs::{self, Need};
 use crate::controller::rollout::plan::{PlannedSlots, SlotPlan};
 use crate::controller::rollout::slots;
 use crate::controller::status::peers::{self, PeersReport};
+use crate::controller::upgrades::UpgradePlan;
 use crate::crd::Network;
 use crate::metrics::GroupMetrics;
 use crate::peers::{NodeId, View, Views};
@@ -48,6 +49,7 @@ pub struct Plan {
     /// The views of the members of each list.
     views: BTreeMap<ListId, Arc<Views>>,
     pub(crate) recovery: Recovery,
+    pub(crate) upgrades: UpgradePlan,
     pub reports: BTreeMap<NodeId, PeersReport>,
     pub group_metrics: Vec<GroupMetrics>,
     /// When something may change without an event.

@@ -4,6 +4,7 @@
 //! second time, on pods that were read just before.
 
 mod ledgers;
+mod upgrades;
 
 use std::error::Error;
 use std::sync::Arc;
@@ -104,7 +105,8 @@ impl Execution<'_> {
         tokio::join!(
             order::execute(plan, patience, &write),
             all(settings.collect()),
-            self.notes()
+            self.notes(),
+            Box::pin(self.upgrades())
         );
     }
 

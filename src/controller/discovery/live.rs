@@ -1,6 +1,6 @@
-//! Asks the `health` container of each running validator of a private network for its ledger.
+//! Asks the `health` container of a running validator for its ledger: on a private network, or if it votes for upgrades.
 //!
-//! An answer is a claim of bounded size and time. No answer means unknown, and holds up nothing but the naming of a fork.
+//! An answer is a claim of bounded size and time. No answer means unknown, and holds up nothing but the status.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::ready;
@@ -12,6 +12,7 @@ use tokio::sync::watch;
 
 use crate::controller::model::snapshot::Snapshot;
 use crate::controller::model::starts::Starts;
+use crate::controller::model::votes::Votes;
 use crate::labels;
 use crate::ledger::from_text;
 use crate::ledger::live::{MOST_ASKED, PATH, Report, forks};
@@ -19,12 +20,14 @@ use crate::util::http::client::request;
 
 /// Time between two rounds.
 const INTERVAL: Duration = Duration::from_secs(10);
+/// The same while somebody may wait for an upgrade.
+const SHORT_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Pods that are asked at once.
 const AT_ONCE: usize = 16;
 
 /// Most bytes of an answer.
-const LARGEST: usize = 1024;
+const LARGEST: usize = 4096;
 
 /// The answers of one round, by the uid of the pod.
 pub(super) type Reports = BTreeMap<String, Report>;
@@ -36,14 +39,17 @@ pub(super) struct Target {
     server: (String, u16),
     /// Namespace and network. The numbers that one namespace claims are not asked of another.
     group: (String, String),
+    awaits_upgrade: bool,
 }
 
 /// The pods that serve their peers. A simulated one is never asked.
-pub(super) fn targets(snapshot: &Snapshot, starts: &Starts) -> Vec<Target> {
+pub(super) fn targets(snapshot: &Snapshot, starts: &Starts, votes: &Votes) -> Vec<Target> {
+    let pending = votes.pending();
     let targets = snapshot.validators.iter().filter_map(|validator| {
         let pod = validator.pod.as_ref().filter(|pod| pod.ready)?;
-        starts.pods.get(&pod.uid).filter(|start| start.is_real)?;
-        Some(Target {
+        let is_asked = starts.pods.contains_key(&pod.uid) || votes.wishes.contains_key(&validator.id);
+        (is_asked && starts.real.contains(&pod.uid)).then_some(Target {
+            awaits_upgrade: pending.contains(&validator.id),
             pod: pod.uid.clone(),
             server: (pod.ip.clone()?, labels::HEALTH_PORT),
             group: (
@@ -55,17 +61,22 @@ pub(super) fn targets(snapshot: &Snapshot, starts: &Starts) -> Vec<Target> {
     targets.collect()
 }
 
-/// Asks the newest targets again and again, and calls `changed` when a fork appears or ends.
+/// Asks the newest targets again and again, and calls `changed` when a fork appears or ends, or upgrades advance.
 pub(super) async fn run(targets: watch::Receiver<Vec<Target>>, reports: watch::Sender<Reports>, changed: impl Fn()) {
     let mut forked = 0;
     loop {
-        tokio::time::sleep(INTERVAL).await;
+        let is_awaited = targets.borrow().iter().any(|target| target.awaits_upgrade);
+        tokio::time::sleep(if is_awaited { SHORT_INTERVAL } else { INTERVAL }).await;
         let (targets, before) = (targets.borrow().clone(), reports.borrow().clone());
         let answers = round(&targets, &before).await;
         let count = |group: &Vec<(&str, &Report)>| forks(group.iter().copied()).len();
         let now = by_group(&targets, &answers).values().map(count).sum();
+        let has_advanced = answers.iter().any(|(pod, new)| {
+            let old = before.get(pod);
+            old.is_none_or(|old| (old.protocol, &old.upgrades) != (new.protocol, &new.upgrades))
+        });
         reports.send_replace(answers);
-        if std::mem::replace(&mut forked, now) != now {
+        if std::mem::replace(&mut forked, now) != now || has_advanced {
             changed();
         }
     }
@@ -124,6 +135,7 @@ mod tests {
                 ledger: Ledger { number: last, hash },
                 protocol: 0,
                 earlier: seen.asked(uri.query().unwrap()),
+                upgrades: Default::default(),
             };
             ready(to_text(&report) + &" ".repeat(padding))
         };
@@ -132,6 +144,7 @@ mod tests {
             pod: name.to_owned(),
             server: ("127.0.0.1".to_owned(), port),
             group: Default::default(),
+            awaits_upgrade: false,
         }
     }
 
@@ -154,8 +167,12 @@ mod tests {
         for is_real in [false, true] {
             let mut starts = Starts::default();
             let (volume, stage) = (String::new(), Stage::Before);
-            starts.pods.insert("a-pod".to_owned(), Start { volume, stage, is_real });
-            assert_eq!(targets(&snapshot, &starts).len(), usize::from(is_real));
+            starts.pods.insert("a-pod".to_owned(), Start { volume, stage });
+            starts.real.extend(is_real.then(|| "a-pod".to_owned()));
+            assert_eq!(
+                targets(&snapshot, &starts, &Votes::default()).len(),
+                usize::from(is_real)
+            );
         }
     }
 }

@@ -4,6 +4,7 @@
 //! plan of a cycle and `execute` carries it out; this file only calls them.
 
 pub mod apply;
+mod confine;
 pub mod decide;
 #[cfg(test)]
 mod decide_tests;
@@ -28,14 +29,16 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tracing::Instrument as _;
 
+use super::model::scope::ScopePart;
 use super::model::snapshot::Snapshot;
 use super::model::times::later;
-use super::observe::starts;
 use super::observe::volumes::VolumeReader;
+use super::observe::{starts, votes};
 use super::peering::first_quorum;
 use super::recovery;
 use super::status::events::Events;
 use super::status::writer::{Reports, StatusWriter};
+use super::upgrades::{self, UpgradePlan};
 use crate::labels;
 use crate::peers::NodeId;
 use crate::util::clock;
@@ -68,7 +71,10 @@ pub async fn run(executor: Executor) {
     let (answered, live) = watch::channel(live::Reports::new());
     let caches = Arc::clone(&executor.caches);
     reporters.spawn(live::run(running, answered, move || caches.decide_again()));
+    let parts = executor.config.scope.parts();
+    let (caught_up, awaited) = watch::channel(parts.iter().map(name_of).collect());
     let outputs = Outputs {
+        awaited,
         asked,
         live,
         events,
@@ -77,13 +83,36 @@ pub async fn run(executor: Executor) {
     };
     tokio::select! {
         () = run_cycles(&executor, &outputs) => {}
+        () = catch_up(&executor, &parts, &caught_up) => {}
         Some(ended) = reporters.join_next() => tracing::error!(?ended, "a part of discovery ended"),
     }
 }
 
+/// Stands for all namespaces where one watch covers them.
+const ALL_NAMESPACES: &str = "*";
+
+fn name_of(part: &ScopePart) -> String {
+    part.name().unwrap_or(ALL_NAMESPACES).to_owned()
+}
+
+/// Takes each namespace out of `awaited` once its caches are up to date. It never returns.
+async fn catch_up(executor: &Executor, parts: &[ScopePart], awaited: &watch::Sender<BTreeSet<String>>) {
+    let Executor { caches, config, .. } = executor;
+    config.metrics.awaits(&awaited.borrow());
+    let each = parts.iter().map(async |part| {
+        caches.catch_up(part, &executor.client).await;
+        awaited.send_modify(|names| _ = names.remove(&name_of(part)));
+        config.metrics.awaits(&awaited.borrow());
+        caches.decide_again();
+    });
+    futures::future::join_all(each.collect::<Vec<_>>()).await;
+    std::future::pending().await
+}
+
 async fn run_cycles(executor: &Executor, outputs: &Outputs) {
-    executor.caches.wait_until_complete().await;
-    executor.caches.catch_up(&executor.client).await;
+    let (parts, mut awaited) = (executor.config.scope.parts().len(), outputs.awaited.clone());
+    // The sender outlives this function.
+    let _ = awaited.wait_for(|awaited| awaited.len() < parts).await.is_ok();
     let interval = Duration::from_secs(executor.config.options.discovery_interval_secs);
     let mut logged = Logged::default();
     let mut volumes = VolumeReader::default();
@@ -134,17 +163,21 @@ async fn run_cycle(
     logged: &mut Logged,
     outputs: &Outputs,
 ) -> Option<Timestamp> {
+    // Before the snapshot: a namespace that catches up meanwhile may be old in it.
+    let awaited = &outputs.awaited.borrow().clone();
     let mut snapshot = executor.caches.snapshot(now);
     executor.answers.mark(&mut snapshot);
     log_observed(&snapshot, logged);
     let (nodes, pods) = (executor.caches.nodes(), executor.caches.all_pods());
     let mut starts = starts::of(&nodes, &pods);
     starts.live.clone_from(&outputs.live.borrow());
-    outputs.asked.send_replace(live::targets(&snapshot, &starts));
+    let votes = votes::of(&nodes, &executor.caches.extensions(), &pods);
+    outputs.asked.send_replace(live::targets(&snapshot, &starts, &votes));
     let mut namespaces = first_quorum::namespaces(&snapshot);
     namespaces.extend(recovery::namespaces(&snapshot, &starts));
     let volumes = volumes.follow(&namespaces, &executor.client, &executor.caches);
     let mut plan = decide_with(&snapshot, &starts, &volumes, &executor.config.options);
+    plan.upgrades = upgrades::plan(&snapshot, &votes, &starts.live);
     let shared = executor.caches.shared_keys();
     shared_seeds::report(&shared, &snapshot, &mut plan.reports, &mut plan.group_metrics);
     if executor.config.options.probe_interval().is_some() {
@@ -155,10 +188,13 @@ async fn run_cycle(
     }
     let servers = server_pods::report(&nodes, &pods, &executor.caches.events());
     plan.reports.extend(servers);
+    plan.recovery.notes.extend(server_pods::notes(&nodes, &pods));
+    confine::leave_out(&mut plan, &snapshot, &starts, awaited);
     let reports = Arc::new(std::mem::take(&mut plan.reports));
     let slots = snapshot.slots.values().map(|lease| lease.slots.len()).sum();
     let metrics = std::mem::take(&mut plan.group_metrics);
     executor.config.metrics.groups(metrics, slots);
+    executor.config.metrics.claims(node_metrics::claims(&nodes));
     executor
         .config
         .metrics
@@ -180,13 +216,15 @@ async fn run_cycle(
         writes.await;
     }
     // No watch tells of our own write to a status, and the next decision compares with it.
-    let has_written = !plan.recovery.changed_notes(&starts).is_empty();
+    let has_written = !plan.recovery.changed_notes(&starts).is_empty() || plan.upgrades != UpgradePlan::default();
     let again = has_written.then(|| later(now, RETRY));
     plan.wake.into_iter().chain(again).min()
 }
 
 /// Where the loop sends Events and what it reports to each validator.
 struct Outputs {
+    /// The namespaces whose caches have not caught up since this replica began to lead.
+    awaited: watch::Receiver<BTreeSet<String>>,
     events: Events,
     decided: watch::Sender<Reports>,
     /// The stellar-cores to ask whether they answer.

@@ -1,6 +1,6 @@
 //! The exported conditions of all StellarNodes. Pure.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
 use kube::Resource as _;
@@ -8,12 +8,25 @@ use strum::VariantArray as _;
 
 use crate::controller::model::conditions::{ConditionType, ConfigInvalid, Reason};
 use crate::controller::model::ledger_note::{self, LedgerReason};
+use crate::controller::model::votes::{self, UpgradedReason};
 use crate::crd::GuardedNode;
+use crate::kubernetes::names::SUBDOMAIN_LIMIT;
 use crate::metrics::NodeCondition;
+use crate::util::text::cut;
 
 /// A condition and its reason as a status spells them.
 fn names(reason: Reason) -> (&'static str, &'static str) {
     (ConditionType::from(reason).as_str(), reason.as_str())
+}
+
+/// Namespace and name of the volume claim of each node that has one. Two nodes must not give one series twice.
+pub(super) fn claims(nodes: &[Arc<GuardedNode>]) -> Vec<(String, String)> {
+    let claims = nodes.iter().filter_map(|node| {
+        let node = node.0.as_ref().ok()?;
+        let claim = node.status.as_ref()?.storage.as_ref()?.claim.clone();
+        Some((node.metadata.namespace.clone()?, cut(claim, SUBDOMAIN_LIMIT)))
+    });
+    claims.collect::<BTreeSet<_>>().into_iter().collect()
 }
 
 /// Counts the StellarNodes with each condition. Anyone who may write a status can add conditions: only ours count.
@@ -25,6 +38,11 @@ pub(super) fn by_condition(nodes: &[Arc<GuardedNode>]) -> BTreeMap<NodeCondition
             LedgerReason::VARIANTS
                 .iter()
                 .map(|reason| (ledger_note::CONDITION, reason.as_str())),
+        )
+        .chain(
+            UpgradedReason::VARIANTS
+                .iter()
+                .map(|reason| (votes::CONDITION, reason.as_str())),
         )
         .map(|names| (names, names))
         .collect();

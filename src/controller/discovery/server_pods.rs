@@ -10,8 +10,10 @@ use k8s_openapi::api::core::v1::Event;
 use kube::ResourceExt as _;
 
 use crate::controller::model::conditions::{Finding, PodBlocked};
+use crate::controller::model::ledger_note::{LedgerReason, Note};
 use crate::controller::model::snapshot::Blocked;
 use crate::controller::observe::blocked::{blocked, last_events, unmounted};
+use crate::controller::observe::starts::awaits_checkpoint;
 use crate::controller::status::peers::PeersReport;
 use crate::crd::{GuardedNode, NodeType, PeersStatus};
 use crate::kubernetes::watched::Pod;
@@ -76,10 +78,31 @@ pub(super) fn report(
         .collect()
 }
 
+/// The condition `Ledger` of each Horizon and SorobanRpc with a pod that waits for the first checkpoint.
+pub(super) fn notes(nodes: &[Arc<GuardedNode>], pods: &[Arc<Pod>]) -> BTreeMap<NodeId, Note> {
+    let waits = |pod: &&Arc<Pod>| {
+        let statuses = pod.status.iter().flat_map(|status| &status.init_container_statuses);
+        is_of_a_server(pod) && pod.metadata.deletion_timestamp.is_none() && statuses.flatten().any(awaits_checkpoint)
+    };
+    let owner = |pod: &Arc<Pod>| Some(NodeId::new(pod.namespace()?, pod.labels().get(labels::INSTANCE)?));
+    let is_server = |id: &NodeId| {
+        let mut all = nodes.iter().filter_map(|node| node.0.as_ref().ok());
+        all.any(|node| {
+            (node.metadata.namespace.as_ref(), node.metadata.name.as_ref()) == (Some(&id.namespace), Some(&id.name))
+                && node.spec.node_type != NodeType::Validator
+        })
+    };
+    let message = "it starts once it reaches a validator that has published a checkpoint: the first one comes after 64 ledgers, \
+                   some five minutes, or after 8 with accelerated time";
+    let waiting = pods.iter().filter(waits).filter_map(owner).filter(is_server);
+    waiting
+        .map(|id| (id, Note::new(LedgerReason::AwaitingCheckpoint, message)))
+        .collect()
+}
+
 /// Whether a pod belongs to a Horizon or SorobanRpc, and has not ended: Kubernetes keeps ended ones and replaces them.
 fn is_of_a_server(pod: &Pod) -> bool {
-    let phase = pod.status.as_ref().and_then(|status| status.phase.as_deref());
-    if matches!(phase, Some("Failed" | "Succeeded")) {
+    if pod.has_ended() {
         return false;
     }
     let has = |label, values: &[&str]| {

@@ -1,4 +1,4 @@
-//! The condition `Ledger` of a validator on a private network. It is absent while there is nothing to say.
+//! The condition `Ledger` of a node on a private network. It is absent while there is nothing to say.
 //!
 //! It has its own type and field manager: other programs may match all variants of the released conditions.
 
@@ -13,7 +13,7 @@ pub(crate) const CONDITION: &str = "Ledger";
 /// What stands before the hash of a plan in a message.
 const PLAN: &str = " Plan: ";
 
-/// Its reasons; `docs/recovery.md` has a sentence for each.
+/// Its reasons; the manual has a sentence for each.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, IntoStaticStr, VariantArray)]
 pub(crate) enum LedgerReason {
     Comparing,
@@ -23,6 +23,8 @@ pub(crate) enum LedgerReason {
     Halted,
     Forked,
     NewSeed,
+    /// Of a Horizon or SorobanRpc.
+    AwaitingCheckpoint,
 }
 
 impl LedgerReason {
@@ -37,7 +39,7 @@ impl LedgerReason {
 
     /// Whether a person should hear of it.
     pub(crate) fn warns(self) -> bool {
-        !matches!(self, Self::Comparing | Self::Following)
+        !matches!(self, Self::Comparing | Self::Following | Self::AwaitingCheckpoint)
     }
 }
 

@@ -2,6 +2,7 @@
 //! [`verdict`], conditions, and what quorum sets are made from ([`quorum`]). Pure.
 //! [`records`] are the annotations that the operator keeps on StatefulSets, `volumes` those on volume claims.
 //! `starts` is what pods say about their ledgers, and `ledger_note` the condition that follows from it.
+//! `votes` is what validators want of upgrades. `upstream` is what a Horizon or SorobanRpc takes from its validators.
 //! `budget` counts the pods that a disruption budget should find.
 //! [`published_settings`] lets `stellar-operator peers` decide as the operator does.
 
@@ -17,5 +18,7 @@ pub mod snapshot;
 pub(crate) mod starts;
 pub mod template;
 pub mod times;
+pub(crate) mod upstream;
 pub mod verdict;
 pub(crate) mod volumes;
+pub(crate) mod votes;

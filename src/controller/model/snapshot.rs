@@ -48,6 +48,19 @@ impl Snapshot {
     pub fn list(&self, id: &ListId) -> Option<&PublishedList> {
         self.lists.get(id).map(|published| &**published)
     }
+
+    /// These namespaces, and those whose lists are joined with theirs.
+    pub(crate) fn joined_with(&self, mut namespaces: BTreeSet<String>) -> BTreeSet<String> {
+        let pairs = self.slots.values().flat_map(|lease| &lease.joined);
+        let pairs = pairs.map(|(one, other)| [&one.namespace, &other.namespace]);
+        while let Some(pair) = pairs
+            .clone()
+            .find(|[one, other]| namespaces.contains(*one) != namespaces.contains(*other))
+        {
+            namespaces.extend(pair.map(String::clone));
+        }
+        namespaces
+    }
 }
 
 /// The key of a known-peers ConfigMap.

@@ -15,6 +15,8 @@ use crate::util::digest;
 pub(crate) struct Starts {
     /// The pods with the container `await-ledger`, by uid.
     pub(crate) pods: BTreeMap<String, Start>,
+    /// The pods that a container runtime runs, by uid. A simulated pod has an address that belongs to somebody else.
+    pub(crate) real: BTreeSet<String>,
     /// The answers of running pods, by uid. No answer means unknown.
     pub(crate) live: BTreeMap<String, Report>,
     /// The values of the annotation `stellar.org/recover`.
@@ -31,8 +33,6 @@ pub(crate) struct Start {
     /// The name that its template gives its volume.
     pub(crate) volume: String,
     pub(crate) stage: Stage,
-    /// Whether a container runtime runs it. A simulated pod has an address that belongs to somebody else.
-    pub(crate) is_real: bool,
 }
 
 #[derive(Clone, Debug, PartialEq)]

@@ -16,9 +16,10 @@ use super::volume::{self, Maker, Retention};
 use super::workload::{Part, Wanted, WorkloadStep, second_pods};
 use super::write::{Write, ensure};
 use super::{drift, horizon_rpc, ledger};
-use crate::controller::model::conditions::{ConditionType, Degraded, Finding};
+use crate::controller::model::conditions::{ConditionType, Degraded, Finding, Ready, Reason};
 use crate::controller::model::quorum::awaits_release;
 use crate::controller::model::template;
+use crate::controller::model::upstream::Upstream;
 use crate::controller::resources::horizon_rpc::HorizonRpcObjects;
 use crate::controller::resources::{self, BuildError, BuildSettings, Obstacle, ValidatorObjects};
 use crate::controller::status::node::{NodeReport, in_the_way, in_use, invalid, refused};
@@ -49,6 +50,12 @@ impl Built {
                 .map(|objects| Self::Server(Box::new(objects))),
         }
         .unwrap_or_else(Self::Invalid)
+    }
+
+    /// The objects of a Horizon or SorobanRpc that follows these validators.
+    pub(crate) fn following(node: &StellarNode, upstream: &Upstream, settings: &BuildSettings) -> Self {
+        let objects = resources::horizon_rpc::consumer::build(node, upstream, settings);
+        objects.map_or_else(Self::Invalid, |objects| Self::Server(Box::new(objects)))
     }
 }
 
@@ -144,6 +151,9 @@ pub fn decide(node: &StellarNode, built: &Built, stored: &Stored, settings: &Set
             report.endpoint = endpoint(node);
         }
         report.storage = retention.and_then(|asked| asked.in_force(stored.claim.as_ref(), &uid));
+        if let Some((message, is_wrong)) = stored.claim.as_ref().and_then(|claim| volume::unbound(node, claim)) {
+            name_claim(report, message, is_wrong);
+        }
     }
     decision
 }
@@ -182,11 +192,28 @@ fn ready(stored: &Stored) -> i32 {
     stored.stateful_set.as_ref().map_or(0, ready_replicas)
 }
 
+/// Adds that the pod waits for its claim.
+fn name_claim(report: &mut NodeReport, message: String, is_wrong: bool) {
+    let waits = |one: &&mut Finding| matches!(one.reason, Reason::Ready(Ready::PodNotReady | Ready::PodsNotReady));
+    let Some(ready) = report.conditions.iter_mut().find(waits) else {
+        return;
+    };
+    *ready = Finding::new(ready.reason, false, format!("{}: {message}", ready.message));
+    if is_wrong {
+        report
+            .conditions
+            .retain(|one| one.condition() != ConditionType::Degraded);
+        report
+            .conditions
+            .push(Finding::new(Degraded::Refused, true, message).warning());
+    }
+}
+
 /// Adds that the volume cannot grow.
 fn not_enlarged(mut report: NodeReport, refused: &str) -> NodeReport {
     let is_other = |finding: &Finding| finding.condition() != ConditionType::Degraded;
     report.conditions.retain(is_other);
-    let message = format!("its volume cannot grow: {refused}");
+    let message = format!("its volume cannot grow: {refused}; write the earlier storage.size to take that back");
     report
         .conditions
         .push(Finding::new(Degraded::VolumeNotEnlarged, true, message));

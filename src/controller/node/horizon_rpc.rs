@@ -11,7 +11,8 @@ use super::decide::{Decision, Settings};
 use super::stored::Stored;
 use super::volume::{self, Maker};
 use super::write::{Write, delete_owned, ensure};
-use crate::controller::model::conditions::{Finding, Progressing};
+use crate::controller::model::conditions::{ConditionType, Finding, Progressing, Ready};
+use crate::controller::model::upstream::NoUpstream;
 use crate::controller::resources::horizon_rpc::{self, HorizonRpcObjects};
 use crate::controller::resources::{self, BuildError, Obstacle};
 use crate::controller::status::horizon_rpc::Serving;
@@ -61,6 +62,32 @@ pub(super) fn leave_running(node: &StellarNode, error: &BuildError, stored: &Sto
     decision
 }
 
+/// Corrects the report on a consumer that has no validators to follow. While they are on their way, or all suspended, its
+/// spec is not at fault.
+pub(crate) fn without_upstream(node: &StellarNode, why: &NoUpstream, stored: &Stored, report: &mut NodeReport) {
+    if *why != NoUpstream::NotYet || resources::check(node).is_err() {
+        let is_about_spec = |one: &&mut Finding| one.condition() != ConditionType::Progressing;
+        for finding in report.conditions.iter_mut().filter(is_about_spec) {
+            finding.message = format!("{}; it cannot follow a group, because {why}", finding.message).into();
+        }
+        return;
+    }
+    let deployment = stored.deployment.as_ref().filter(|stored| is_ours(stored.labels()));
+    let serving = Serving {
+        suspended: node.spec.suspended,
+        replicas: report.replicas,
+        endpoint: "",
+        deployment,
+    };
+    report.conditions = match deployment {
+        Some(_) => serving.report().conditions,
+        None => vec![
+            Finding::new(Ready::PodsNotReady, false, why.to_string()),
+            Finding::new(Progressing::Creating, true, why.to_string()),
+        ],
+    };
+}
+
 /// Number of pods of its Deployment that are Ready, where the Deployment is ours.
 pub(super) fn ready(stored: &Stored) -> i32 {
     let ours = stored.deployment.as_ref().filter(|stored| is_ours(stored.labels()));
@@ -108,6 +135,13 @@ fn write(
         Some(budget) => ensure(stored.disruption_budget.as_ref(), budget)?,
         None => delete_owned(stored.disruption_budget.as_ref(), &uid),
     });
+    let (mut deployment, mut deployment_kept) = (deployment.clone(), deployment_kept.clone());
+    if migrates_first(node, stored) {
+        for object in [&mut deployment, &mut deployment_kept] {
+            object["spec"]["replicas"] = objects.replicas.min(1).into();
+        }
+    }
+    let (deployment, deployment_kept) = (&deployment, &deployment_kept);
     let change = match &stored.deployment {
         None => Some(whole(deployment, None, "Deployment created")),
         Some(stored) => {
@@ -130,6 +164,16 @@ fn write(
     Ok(())
 }
 
+/// Whether a Horizon starts with one pod. Its migrations have no lock on an empty database, so of two pods that start
+/// together one exits. A Deployment that has several keeps them.
+fn migrates_first(node: &StellarNode, stored: &Stored) -> bool {
+    let config = node.spec.horizon_config.as_ref();
+    let replicas = stored.deployment.as_ref().and_then(|one| one.spec.as_ref()?.replicas);
+    config.is_some_and(|config| config.enable_ingest && config.auto_migration)
+        && replicas <= Some(1)
+        && ready(stored) == 0
+}
+
 /// The whole Deployment, for a new one and where the spec changed.
 fn whole(deployment: &Value, read: Option<&Deployment>, log: &str) -> Write {
     Write::apply(deployment.clone(), labels::MANAGER, read).logged(log)
@@ -141,8 +185,11 @@ fn keep(read: &Deployment, kept: &Value) -> Option<Write> {
     lacks.then(|| Write::apply(kept.clone(), labels::MANAGER_REPLICAS, Some(read)).logged("Deployment repaired"))
 }
 
-/// Whether a stored Deployment was built from the same spec as this one.
+/// Whether a stored Deployment was built from the same spec and validators as this one.
 fn is_current(read: &Deployment, built: &Value) -> bool {
     let template = read.spec.as_ref().and_then(|spec| spec.template.metadata.as_ref());
-    template.and_then(stored::template_from) == resources::built_from(&built["spec"]["template"])
+    let upstream = template.and_then(|template| template.annotations.as_ref()?.get(labels::UPSTREAM));
+    let built = &built["spec"]["template"];
+    template.and_then(stored::template_from) == resources::built_from(built)
+        && upstream.map(String::as_str) == built["metadata"]["annotations"][labels::UPSTREAM].as_str()
 }

@@ -11,7 +11,7 @@ mod decide_tests;
 mod drift;
 #[cfg(test)]
 mod fixtures;
-mod horizon_rpc;
+pub(crate) mod horizon_rpc;
 #[cfg(test)]
 mod horizon_rpc_tests;
 mod ledger;

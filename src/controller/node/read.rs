@@ -21,6 +21,7 @@ use super::stored::{Orphan, Stored};
 use super::volume::Retention;
 use crate::controller::exclusivity::seeds::Present;
 use crate::controller::exclusivity::{self, Claims, Contest, Start};
+use crate::controller::model::upstream::{NoUpstream, Upstream, is_consumer};
 use crate::crd::{GuardedNode, NodeType, StellarNode};
 use crate::kubernetes::api::{ApiError, deadline};
 use crate::kubernetes::list::list_in_parts;
@@ -96,6 +97,12 @@ impl Reader {
         };
         stored.contest.kinds = kinds;
         Ok((stored, start))
+    }
+
+    /// The validators that a node follows; `None` if it is no consumer.
+    pub(crate) fn upstream(&self, node: &StellarNode) -> Option<Result<Upstream, NoUpstream>> {
+        let nodes = is_consumer(&node.spec).then(|| self.nodes.state())?;
+        Some(Upstream::of(node, nodes.iter().filter_map(|node| node.0.as_ref().ok())))
     }
 
     /// The volume claim of a node.

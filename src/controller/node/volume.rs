@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use super::write::Write;
 use crate::controller::resources::{ClaimStep, Obstacle};
-use crate::crd::{RetentionPolicy, StorageStatus};
+use crate::crd::{NodeType, RetentionPolicy, StellarNode, StorageStatus};
 use crate::kubernetes::stored::is_ours;
 use crate::labels;
 
@@ -79,6 +79,37 @@ impl Retention {
 
 fn owned_by(claim: &PersistentVolumeClaim, owner: &str) -> bool {
     claim.owner_references().iter().any(|reference| reference.uid == owner)
+}
+
+/// Names a claim that no volume is bound to, and its class. Returns whether a person has to replace it: its class is
+/// not that of the spec, and Kubernetes never changes one.
+pub(super) fn unbound(node: &StellarNode, claim: &PersistentVolumeClaim) -> Option<(String, bool)> {
+    let spec = claim
+        .spec
+        .as_ref()
+        .filter(|spec| spec.volume_name.as_deref().is_none_or(str::is_empty))?;
+    let (name, class) = (claim.name_any(), spec.storage_class_name.as_ref());
+    let shown = class.map_or_else(|| "no class".to_owned(), |class| format!("class {class:?}"));
+    let state = format!("claim {name} with {shown} has no volume yet");
+    let wanted = node
+        .spec
+        .storage
+        .as_ref()
+        .and_then(|storage| storage.storage_class.as_ref());
+    if wanted.is_none_or(|wanted| Some(wanted) == class) {
+        return Some((state, false));
+    }
+    // The StatefulSet would make the claim again from its template, which never changes either.
+    let workload = match node.spec.node_type {
+        NodeType::Validator => format!("statefulset/{} ", node.name_any()),
+        NodeType::Horizon | NodeType::SorobanRpc => String::new(),
+    };
+    let namespace = node.namespace().unwrap_or_default();
+    let fix = format!("kubectl delete {workload}pvc/{name} --namespace {namespace}");
+    Some((
+        format!("{state}, and the spec has another class. It holds no data, so replace it: {fix}"),
+        true,
+    ))
 }
 
 /// Creates the claim, or changes what may be changed of it. `owner` is the uid of its node. Fails where a claim that

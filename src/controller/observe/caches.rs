@@ -4,11 +4,10 @@
 //! own status writes do not. `trim` and `kubernetes::watched` decide which fields the caches keep.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::future::pending;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
-use futures::{FutureExt as _, Stream};
+use futures::Stream;
 use jiff::Timestamp;
 use k8s_openapi::api::coordination::v1::Lease;
 use k8s_openapi::api::core::v1::{ConfigMap, Event};
@@ -23,13 +22,16 @@ use super::assemble::Objects;
 use super::catch_up::{Cache, IfForbidden};
 use super::conversions::Conversions;
 use super::namespaces::Namespaces;
+use super::stores::{is_complete, wait_for_stores};
 use super::trim::Cached as _;
 use super::watches::Watches;
 use super::witness::Witness;
+use super::{api_of, extensions, votes};
 use crate::admission::context::Context;
 use crate::controller::exclusivity::shared_keys::{self, SharedKey};
 use crate::controller::model::scope::{Scope, ScopePart};
 use crate::controller::model::snapshot::Snapshot;
+use crate::crd::upgrades::Extension;
 use crate::crd::{GuardedNode, NodeType, StellarNode};
 use crate::kubernetes::api::{ApiError, watched};
 use crate::kubernetes::list::list_in_parts;
@@ -46,9 +48,6 @@ const REFUSALS: &str = "involvedObject.kind=StatefulSet,reason=FailedCreate";
 
 /// The Events of kubelets about volumes that they cannot mount.
 const FAILED_MOUNTS: &str = "involvedObject.kind=Pod,reason=FailedMount";
-
-/// How often [`wait_for_stores`] checks a cache that is still filling.
-pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Kinds that the command `peers` skips if its user may not list them. The operator needs all of them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -69,6 +68,7 @@ pub struct Caches {
     /// The scope of each store of a kind, in this order.
     parts: Vec<ScopePart>,
     nodes: Vec<Store<GuardedNode>>,
+    extensions: Vec<Store<Extension>>,
     stateful_sets: Vec<Store<StatefulSet>>,
     pods: Vec<Store<Pod>>,
     lists: Vec<Store<ConfigMap>>,
@@ -100,7 +100,11 @@ impl Caches {
         let ours = all.clone().labels(labels::LISTS_AND_SLOTS).page_size(LISTS_PAGE);
         let of_groups = all.clone().labels(labels::BUDGETS);
         let parts = scope.parts();
-        let nodes = watches.start_in(client, &parts, &[], &all);
+        let watch_nodes = |part: &ScopePart| {
+            let (extensions, nodes) = extensions::split(watcher(api_of(part, client), all.clone()));
+            (watches.start(&[], nodes), extensions)
+        };
+        let (nodes, extensions): (Vec<_>, _) = parts.iter().map(watch_nodes).unzip();
         let stateful_sets = watches.start_in(client, &parts, &nodes, &of_nodes);
         let pods = watches.start_in(client, &parts, &nodes, &of_nodes);
         let lists = watches.start_in(client, &parts, &nodes, &ours);
@@ -131,6 +135,7 @@ impl Caches {
         Self {
             parts,
             nodes,
+            extensions,
             stateful_sets,
             pods,
             lists,
@@ -146,7 +151,7 @@ impl Caches {
         }
     }
 
-    /// Waits until every cache is complete. No decision is made before.
+    /// Waits until every cache is complete.
     pub async fn wait_until_complete(&self) {
         wait_for_stores(&self.nodes).await;
         wait_for_stores(&self.stateful_sets).await;
@@ -155,15 +160,33 @@ impl Caches {
         wait_for_stores(&self.foreign).await;
         wait_for_stores(&self.budgets).await;
         wait_for_stores(&self.leases).await;
-        self.namespaces.wait_until_complete().await;
+        self.namespaces.wait_for(None).await;
     }
 
-    /// Waits until the caches that say who is a member have every change from before this call.
-    pub(crate) async fn catch_up(&self, client: &Client) {
-        for ((part, nodes), sets) in self.parts.iter().zip(&self.nodes).zip(&self.stateful_sets) {
+    /// Waits until the caches of one part of the scope are complete, and those that say who is a member have every change
+    /// from before this call.
+    pub(crate) async fn catch_up(&self, part: &ScopePart, client: &Client) {
+        let Some(place) = self.parts.iter().position(|own| own.name() == part.name()) else {
+            return;
+        };
+        fn at<K>(stores: &[K], place: usize) -> &[K] {
+            stores.get(place..=place).unwrap_or_default()
+        }
+        wait_for_stores(&self.leases).await;
+        wait_for_stores(at(&self.lists, place)).await;
+        wait_for_stores(at(&self.foreign, place)).await;
+        wait_for_stores(at(&self.budgets, place)).await;
+        self.namespaces.wait_for(part.name()).await;
+        for nodes in at(&self.nodes, place) {
             Cache::new(nodes, part).catch_up(client, IfForbidden::GoOn).await;
+        }
+        for sets in at(&self.stateful_sets, place) {
             let sets = Cache::new(sets, part).labels(labels::INSTANCE);
             sets.catch_up(client, IfForbidden::GoOn).await;
+        }
+        for pods in at(&self.pods, place) {
+            let pods = Cache::new(pods, part).labels(labels::INSTANCE);
+            pods.catch_up(client, IfForbidden::GoOn).await;
         }
     }
 
@@ -227,6 +250,11 @@ impl Caches {
     /// All StellarNodes, parsed or not.
     pub fn nodes(&self) -> Vec<Arc<GuardedNode>> {
         all(&self.nodes)
+    }
+
+    /// The fields of the StellarNodes that [`nodes`](Self::nodes) lacks.
+    pub(crate) fn extensions(&self) -> Vec<Arc<Extension>> {
+        all(&self.extensions)
     }
 
     /// All pods with an instance label, of StellarNodes or not.
@@ -302,6 +330,7 @@ impl Caches {
         };
         let mut snapshot = objects.snapshot(now);
         snapshot.paused_namespaces = self.namespaces.paused();
+        votes::outdate_templates(&mut snapshot, &self.extensions(), &objects.stateful_sets);
         self.witness.update(&mut snapshot, Instant::now());
         snapshot
     }
@@ -312,31 +341,6 @@ where
     K: Resource<DynamicType = ()> + Clone + 'static,
 {
     stores.iter().flat_map(Store::state).collect()
-}
-
-pub(crate) fn is_complete<K>(store: &Store<K>) -> bool
-where
-    K: Resource<DynamicType = ()> + Clone + 'static,
-{
-    matches!(store.wait_until_ready().now_or_never(), Some(Ok(())))
-}
-
-/// Waits until these caches are complete; forever if the watch of one has ended.
-///
-/// A store wakes only its last waiter (`DelayedInit` of kube-runtime), so each waiter polls.
-pub(crate) async fn wait_for_stores<K>(stores: &[Store<K>])
-where
-    K: Resource<DynamicType = ()> + Clone + 'static,
-{
-    for store in stores {
-        loop {
-            match tokio::time::timeout(POLL_INTERVAL, store.wait_until_ready()).await {
-                Ok(Ok(())) => break,
-                Ok(Err(_)) => pending::<()>().await,
-                Err(_) => {}
-            }
-        }
-    }
 }
 
 impl Context for Caches {
@@ -353,28 +357,5 @@ impl Context for Caches {
                 visit(node);
             }
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use kube::runtime::reflector::store;
-    use kube::runtime::watcher;
-
-    use super::*;
-
-    #[tokio::test(start_paused = true)]
-    async fn all_waiters_go_on_when_a_cache_is_complete() {
-        let (reader, mut writer) = store::<ConfigMap>();
-        let stores = [reader];
-        let fill = async {
-            tokio::task::yield_now().await;
-            assert!(!is_complete(&stores[0]), "is_complete replaces no waiter");
-            writer.apply_watcher_event(&watcher::Event::Init);
-            writer.apply_watcher_event(&watcher::Event::InitDone);
-        };
-        let all = async { tokio::join!(wait_for_stores(&stores), wait_for_stores(&stores), fill) };
-        let hour = Duration::from_secs(3600);
-        assert!(tokio::time::timeout(hour, all).await.is_ok());
     }
 }

@@ -4,14 +4,15 @@
 //! |---|---|
 //! | [`caches`], `watches` | the reflector caches, and the events that trigger a decision |
 //! | `triggers` | the events that trigger a reconcile |
-//! | `catch_up` | the wait of a new leader for its cache of StellarNodes |
+//! | `stores`, `catch_up` | the waits for a cache: until it is complete, and as new as the API server |
 //! | `trim` | the fields that a cache keeps |
 //! | `namespaces` | the namespaces whose restarts are paused |
 //! | [`assemble`], [`convert`] | Kubernetes objects → a snapshot |
 //! | `instances` | the objects of each StellarNode, and which of them changed |
 //! | `conversions` | what earlier snapshots converted |
 //! | `blocked` | why the containers of a pod do not run |
-//! | `volumes` | the volume claims of a group that has no quorum set yet |
+//! | `extensions` | the fields of a StellarNode that its released type lacks |
+//! | `votes` | what StellarNodes and pods say about upgrades |
 //! | `starts`, `volumes` | what pods and claims say about the ledger on each volume |
 //! | `witness` | how long this process has seen each pod vote |
 
@@ -26,14 +27,17 @@ pub mod caches;
 pub(crate) mod catch_up;
 mod conversions;
 pub mod convert;
+mod extensions;
 mod instances;
 #[cfg(test)]
 mod memory_tests;
 pub(crate) mod namespaces;
 pub(crate) mod starts;
+mod stores;
 mod triggers;
 pub(crate) mod trim;
 pub(crate) mod volumes;
+pub(crate) mod votes;
 pub(crate) mod watches;
 pub(crate) mod witness;
 

@@ -13,7 +13,7 @@ use kube::runtime::reflector::Store;
 use kube::{Api, ResourceExt as _};
 use tokio::sync::{Notify, watch};
 
-use super::caches::{is_complete, wait_for_stores};
+use super::stores::{is_complete, wait_for_stores};
 use crate::kubernetes::api::deadline;
 use crate::kubernetes::changes::{Changes, LONGEST_REST};
 use crate::labels;
@@ -32,23 +32,29 @@ const SHORTEST_PAUSE: Duration = Duration::from_secs(1);
 pub(crate) enum Namespaces {
     /// All namespaces, from a watch.
     Watched(Store<PartialObjectMeta<Namespace>>),
-    /// The paused ones when they were last read; `None` until every namespace has answered once.
-    Followed(watch::Receiver<Option<BTreeSet<String>>>),
+    Followed(watch::Receiver<Pauses>),
 }
+
+/// Whether each namespace was paused when it was last read; `None` until it has answered once.
+pub(crate) type Pauses = BTreeMap<String, Option<bool>>;
 
 impl Namespaces {
     /// No namespace is known to be paused.
     pub(crate) fn none() -> Self {
-        Self::Followed(watch::channel(Some(BTreeSet::new())).1)
+        Self::Followed(watch::channel(Pauses::new()).1)
     }
 
-    /// Waits until the state of every namespace is known.
-    pub(crate) async fn wait_until_complete(&self) {
+    /// Waits until the state of this namespace is known, or that of all.
+    pub(crate) async fn wait_for(&self, namespace: Option<&str>) {
+        let is_known = |pauses: &Pauses| {
+            let mut unknown = pauses.iter().filter(|(_, paused)| paused.is_none());
+            !unknown.any(|(name, _)| namespace.is_none_or(|namespace| namespace == name))
+        };
         match self {
             Self::Watched(store) => wait_for_stores(std::slice::from_ref(store)).await,
             Self::Followed(paused) => {
                 // An error means that the polling task has ended: the program shuts down.
-                if paused.clone().wait_for(Option::is_some).await.is_err() {
+                if paused.clone().wait_for(is_known).await.is_err() {
                     std::future::pending::<()>().await;
                 }
             }
@@ -59,7 +65,7 @@ impl Namespaces {
     pub(crate) fn incomplete(&self) -> Option<String> {
         let is_complete = match self {
             Self::Watched(store) => is_complete(store),
-            Self::Followed(paused) => paused.borrow().is_some(),
+            Self::Followed(paused) => paused.borrow().values().all(Option::is_some),
         };
         (!is_complete).then(|| "the namespaces themselves".to_owned())
     }
@@ -72,7 +78,12 @@ impl Namespaces {
                     .map(|namespace| namespace.name_any())
                     .collect()
             }
-            Self::Followed(paused) => paused.borrow().clone().unwrap_or_default(),
+            Self::Followed(pauses) => {
+                let all = pauses.borrow().clone().into_iter();
+                all.filter(|(_, paused)| *paused == Some(true))
+                    .map(|(name, _)| name)
+                    .collect()
+            }
         }
     }
 }
@@ -92,10 +103,10 @@ pub(crate) fn pauses(annotation: Option<&String>) -> bool {
 pub(crate) async fn follow_namespaces(
     api: Api<Namespace>,
     names: Vec<String>,
-    sender: watch::Sender<Option<BTreeSet<String>>>,
+    sender: watch::Sender<Pauses>,
     changed: Arc<Notify>,
 ) {
-    let mut known: BTreeMap<&str, bool> = BTreeMap::new();
+    let mut known = sender.borrow().clone();
     let mut failing = false;
     let mut changes = Changes::default();
     for name in &names {
@@ -108,7 +119,7 @@ pub(crate) async fn follow_namespaces(
                 // A namespace that does not exist yet pauses nothing.
                 Ok(namespace) => {
                     let paused = namespace.is_some_and(|namespace| is_paused(&namespace.metadata));
-                    known.insert(name, paused);
+                    known.insert(name.clone(), Some(paused));
                 }
                 Err(error) => failure = Some((name, error)),
             }
@@ -122,15 +133,8 @@ pub(crate) async fn follow_namespaces(
             _ => {}
         }
         failing = failure.is_some();
-        if known.len() == names.len() {
-            let paused = known
-                .iter()
-                .filter(|(_, paused)| **paused)
-                .map(|(name, _)| (*name).to_owned());
-            let paused = Some(paused.collect::<BTreeSet<String>>());
-            if sender.send_if_modified(|before| std::mem::replace(before, paused.clone()) != paused) {
-                changed.notify_one();
-            }
+        if sender.send_if_modified(|before| std::mem::replace(before, known.clone()) != known) {
+            changed.notify_one();
         }
         let rest = if failing { POLL_INTERVAL } else { LONGEST_REST };
         tokio::time::sleep(SHORTEST_PAUSE).await;

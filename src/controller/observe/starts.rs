@@ -18,6 +18,11 @@ use crate::peers::{NodeId, REPORT_LIMIT};
 pub(crate) fn of(nodes: &[Arc<GuardedNode>], pods: &[Arc<Pod>]) -> Starts {
     let mut starts = Starts {
         pods: pods.iter().filter_map(|pod| start(pod)).collect(),
+        real: pods
+            .iter()
+            .filter(|pod| is_real(pod))
+            .filter_map(|pod| pod.uid())
+            .collect(),
         ..Starts::default()
     };
     for node in nodes.iter().filter_map(|node| node.0.as_ref().ok()) {
@@ -30,6 +35,15 @@ pub(crate) fn of(nodes: &[Arc<GuardedNode>], pods: &[Arc<Pod>]) -> Starts {
         }
     }
     starts
+}
+
+/// Only a container runtime gives a container an ID.
+fn is_real(pod: &Pod) -> bool {
+    let statuses = pod.status.iter().flat_map(|status| &status.init_container_statuses);
+    let mut ended = statuses
+        .flatten()
+        .filter_map(|status| status.state.as_ref()?.terminated.as_ref());
+    ended.any(|ended| ended.container_id.is_some())
 }
 
 fn start(pod: &Pod) -> Option<(String, Start)> {
@@ -52,13 +66,17 @@ fn start(pod: &Pod) -> Option<(String, Start)> {
             .and_then(started)
             .map(|(started, at)| Stage::Started(started, at))
     };
-    let ended = status.and_then(|status| status.state.as_ref()?.terminated.as_ref());
     let start = Start {
         volume: volume.cloned().unwrap_or_default(),
         stage: waiting.or_else(started).unwrap_or(Stage::Before),
-        is_real: ended.is_some_and(|ended| ended.container_id.is_some()),
     };
     Some((uid, start))
+}
+
+/// Whether this is a `history` sidecar whose startup probe has not passed: no validator has published a checkpoint.
+pub(crate) fn awaits_checkpoint(status: &ContainerStatus) -> bool {
+    let is_running = status.state.as_ref().is_some_and(|state| state.running.is_some());
+    status.name == labels::HISTORY_CONTAINER && is_running && !status.ready
 }
 
 /// The report of the container `await-ledger` while it waits, and its time; `None` for any other status.
@@ -146,9 +164,14 @@ mod tests {
 
     #[test]
     fn only_a_pod_of_a_container_runtime_is_real() {
-        let mut state = ended(0, "{}");
-        assert!(!seen(&state, &Value::Null).0.is_real);
-        state["terminated"]["containerID"] = json!("containerd://1");
-        assert!(seen(&state, &Value::Null).0.is_real);
+        for id in [None, Some("containerd://1")] {
+            let mut state = ended(0, "{}");
+            state["terminated"]["containerID"] = json!(id);
+            let status = json!({ "name": labels::RENDER_CONTAINER, "state": state });
+            let mut pod: Pod =
+                serde_json::from_value(json!({ "status": { "initContainerStatuses": [status] } })).unwrap();
+            pod.trim();
+            assert_eq!(is_real(&pod), id.is_some());
+        }
     }
 }

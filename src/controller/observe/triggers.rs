@@ -6,6 +6,7 @@
 
 use std::collections::HashMap;
 use std::hash::{DefaultHasher, Hash, Hasher as _};
+use std::sync::Arc;
 
 use futures::{Stream, StreamExt as _, stream};
 use kube::runtime::reflector::{ObjectRef, Store};
@@ -14,6 +15,7 @@ use kube::{Resource as _, ResourceExt as _};
 use tokio::sync::broadcast::{self, error::RecvError};
 
 use crate::controller::model::quorum::awaits_release;
+use crate::controller::model::upstream::{is_consumer, public_key};
 use crate::crd::GuardedNode;
 use crate::kubernetes::watched::StatefulSet;
 use crate::labels;
@@ -48,7 +50,7 @@ impl Triggers {
         let first = nodes.state();
         let later = stream::unfold((receiver, nodes), |(mut receiver, nodes)| async move {
             let due = match receiver.recv().await {
-                Ok(id) => Vec::from_iter(nodes.get(&ObjectRef::new(&id.name).within(&id.namespace))),
+                Ok(id) => concerned(&id, &nodes),
                 Err(RecvError::Lagged(_)) => {
                     receiver = receiver.resubscribe();
                     nodes.state()
@@ -60,6 +62,17 @@ impl Triggers {
         let due = stream::iter([first]).chain(later).flat_map(stream::iter);
         due.map(|node| ObjectRef::from_obj(&*node))
     }
+}
+
+/// The node of this name, and the consumers that may follow it.
+fn concerned(id: &NodeId, nodes: &Store<GuardedNode>) -> Vec<Arc<GuardedNode>> {
+    let mut due = nodes.state();
+    due.retain(|node| {
+        let is_named = node.meta().name.as_ref() == Some(&id.name);
+        let follows = || node.0.as_ref().is_ok_and(|node| is_consumer(&node.spec));
+        node.meta().namespace.as_ref() == Some(&id.namespace) && (is_named || follows())
+    });
+    due
 }
 
 /// A digest of what a reconcile reads of each object of one watch. The objects have the names of their StellarNodes.
@@ -97,11 +110,11 @@ impl Digests {
     }
 }
 
-/// The digest of a StellarNode. Of its status only the quorum set counts, and the release of a suspended validator.
+/// The digest of a StellarNode. Of its status only quorum set and public key count, and the release of a suspended one.
 /// Any annotation does: users set one to ask for a reconcile.
 pub(super) fn of_node(node: &GuardedNode) -> u64 {
     let parsed = node.0.as_ref().ok();
-    let made = parsed.map(|node| (node.made_quorum(), awaits_release(node)));
+    let made = parsed.map(|node| (node.made_quorum(), public_key(node), awaits_release(node)));
     digest_of((&node.meta().uid, node.meta().generation, node.annotations(), made))
 }
 

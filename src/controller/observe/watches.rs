@@ -17,8 +17,8 @@ use tokio::sync::{Notify, watch};
 use tokio::task::JoinSet;
 
 use super::api_of;
-use super::caches::wait_for_stores;
-use super::namespaces::follow_namespaces;
+use super::namespaces::{Pauses, follow_namespaces};
+use super::stores::wait_for_stores;
 use super::triggers::{Digests, Triggers, digest_of};
 use super::trim::Cached;
 use crate::controller::model::scope::ScopePart;
@@ -36,13 +36,9 @@ pub(crate) struct Watches {
 }
 
 impl Watches {
-    /// Starts polling these namespaces for the annotation that pauses restarts.
-    pub(crate) fn follow_namespaces(
-        &mut self,
-        client: &Client,
-        names: &BTreeSet<String>,
-    ) -> watch::Receiver<Option<BTreeSet<String>>> {
-        let (sender, paused) = watch::channel(None);
+    /// Starts to follow these namespaces, for the annotation that pauses restarts.
+    pub(crate) fn follow_namespaces(&mut self, client: &Client, names: &BTreeSet<String>) -> watch::Receiver<Pauses> {
+        let (sender, paused) = watch::channel(names.iter().map(|name| (name.clone(), None)).collect());
         let names = names.iter().cloned().collect();
         let polling = follow_namespaces(Api::all(client.clone()), names, sender, Arc::clone(&self.changed));
         self.spawn("Namespace", polling);

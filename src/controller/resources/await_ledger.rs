@@ -32,10 +32,9 @@ pub(super) fn add_to(template: &mut Value, subject: &Subject<'_>) {
     }
     // The arguments become "$@".
     pod["containers"][0]["command"] = json!(["sh", "-c", prepare_and_run(), "stellar-core"]);
-    let file = |path: &str, name: &str| json!({ "path": path, "fieldRef": { "fieldPath": annotation(name) } });
     let files = [
-        file(pod_paths::ORDER_FILE, labels::START),
-        file(pod_paths::ORDER_PEERS_FILE, labels::START_PEERS),
+        annotation_file(pod_paths::ORDER_FILE, labels::START),
+        annotation_file(pod_paths::ORDER_PEERS_FILE, labels::START_PEERS),
     ];
     if let Some(volumes) = pod["volumes"].as_array_mut() {
         volumes.push(json!({ "name": START_VOLUME, "downwardAPI": { "items": files } }));
@@ -59,6 +58,11 @@ pub(crate) fn name_volume(built: &mut Value, volume: &str) {
     if awaits_ledger(built) {
         built["spec"]["template"]["metadata"]["annotations"][labels::VOLUME] = json!(volume);
     }
+}
+
+/// An item of a downward API volume. The kubelet keeps it equal to the annotation while the pod runs.
+pub(super) fn annotation_file(path: &str, name: &str) -> Value {
+    json!({ "path": path, "fieldRef": { "fieldPath": annotation(name) } })
 }
 
 fn annotation(name: &str) -> String {

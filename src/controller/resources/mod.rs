@@ -101,18 +101,23 @@ struct Subject<'a> {
 
 /// Checks a node by the rules of the webhook, which may have been down when the object was stored.
 pub fn check(node: &StellarNode) -> Result<(), BuildError> {
+    check_admission(node)?;
+    match node.spec.node_type {
+        NodeType::Validator => {
+            core_config::base_config(&node.spec)?;
+        }
+        NodeType::Horizon | NodeType::SorobanRpc => horizon_rpc::check(&node.spec)?,
+    }
+    Ok(())
+}
+
+fn check_admission(node: &StellarNode) -> Result<(), BuildError> {
     let mut object = serde_json::to_value(node)?;
     mutate::apply(&mut object, &NoContext)?;
     let verdict = validate::validate(&Json::from(&object), None, &NoContext);
     if !verdict.passes() {
         let problems: Vec<String> = verdict.errors.iter().map(ToString::to_string).collect();
         return Err(BuildError::Refused(problems.join("; ")));
-    }
-    match node.spec.node_type {
-        NodeType::Validator => {
-            core_config::base_config(&node.spec)?;
-        }
-        NodeType::Horizon | NodeType::SorobanRpc => horizon_rpc::check(&node.spec)?,
     }
     Ok(())
 }

@@ -2,6 +2,7 @@
 
 use serde_json::{Value, json};
 
+use super::await_ledger::annotation_file;
 use super::{
     Subject, await_ledger, compute, container_security, new_db, new_hist, pod_security, pod_settings, quorum_hash,
     selector, spec_hash,
@@ -61,6 +62,7 @@ fn template(subject: &Subject<'_>) -> Value {
     annotations.retain(|name, _| !labels::is_annotation(name) && name != labels::START_PEERS);
     annotations.insert(labels::SPEC_HASH.to_owned(), spec_hash(subject.spec));
     annotations.insert(labels::QUORUM_SET.to_owned(), quorum_hash(subject.spec));
+    annotations.insert(labels::ARMS_UPGRADES.to_owned(), "true".to_owned());
     annotations.extend(
         subject
             .restart
@@ -82,6 +84,8 @@ fn template(subject: &Subject<'_>) -> Value {
         // The file contains the seed, so it stays in memory.
         json!({ "name": CONFIG_VOLUME, "emptyDir": { "medium": "Memory", "sizeLimit": CONFIG_LIMIT } }),
         json!({ "name": TMP_VOLUME, "emptyDir": {} }),
+        json!({ "name": labels::UPGRADES_VOLUME,
+                "downwardAPI": { "items": [annotation_file(pod_paths::UPGRADES_FILE, labels::UPGRADES)] } }),
     ];
     if !keeps_data(subject.spec) {
         volumes.push(json!({ "name": DATA_VOLUME, "emptyDir": {} }));
@@ -226,20 +230,26 @@ fn seed_file<'a>(subject: &'a Subject<'_>) -> Option<&'a str> {
 }
 
 /// A native sidecar. The pod is Ready, which counts as voting, only while this container is ready. It also keeps
-/// stellar-core connected to the members that join or move.
+/// stellar-core connected to the members that join or move, and arms its upgrades.
 fn health(subject: &Subject<'_>) -> Value {
+    let mut args = pod_paths::health_args(
+        &subject.node(),
+        subject.config.peer_port(),
+        &subject.settings.cluster_domain,
+        core_config::trusts_only_itself(subject.config),
+    );
+    let upgrades = format!("{}/{}", pod_paths::UPGRADES_DIR, pod_paths::UPGRADES_FILE);
+    args.extend(["--upgrades".to_owned(), upgrades]);
     json!({
         "name": labels::HEALTH_CONTAINER,
         "image": subject.settings.operator_image,
         "restartPolicy": "Always",
         "command": ["stellar-operator"],
-        "args": pod_paths::health_args(
-            &subject.node(),
-            subject.config.peer_port(),
-            &subject.settings.cluster_domain,
-            core_config::trusts_only_itself(subject.config),
-        ),
-        "volumeMounts": [{ "name": PEERS_VOLUME, "mountPath": pod_paths::PEERS_DIR, "readOnly": true }],
+        "args": args,
+        "volumeMounts": [
+            { "name": PEERS_VOLUME, "mountPath": pod_paths::PEERS_DIR, "readOnly": true },
+            { "name": labels::UPGRADES_VOLUME, "mountPath": pod_paths::UPGRADES_DIR, "readOnly": true },
+        ],
         "ports": [{ "name": "health", "containerPort": labels::HEALTH_PORT, "protocol": "TCP" }],
         "readinessProbe": {
             "httpGet": { "path": pod_paths::VOTING_PATH, "port": "health" },

@@ -25,6 +25,7 @@ use serde_json::{Value, json};
 
 use super::model::conditions::{ConditionType, ConfigInvalid, Finding, Owner, Ready, Reason};
 use super::model::ledger_note::{self, Note};
+use super::model::votes::{self, Standing};
 use crate::crd::{Condition, NodeType, StellarNode, StellarNodeStatus, StorageStatus};
 use crate::labels;
 use node::NodeReport;
@@ -72,19 +73,40 @@ pub fn lacks_only_the_count(node: &StellarNode, report: &PeersReport, now: Times
 
 /// The part of the status with the condition `Ledger`, or without it.
 pub(crate) fn ledger_part(node: &StellarNode, note: Option<&Note>, now: Timestamp) -> Value {
-    let condition = note.map(|Note { reason, message }| {
-        let before = ledger_note::stored(node).filter(|before| before.status == reason.status());
-        let since = before.and_then(|before| before.last_transition_time.clone());
-        Condition {
-            r#type: ledger_note::CONDITION.to_owned(),
-            status: reason.status().to_owned(),
-            reason: reason.as_str().to_owned(),
-            message: message.clone(),
-            last_transition_time: since.or(Some(Time(now))),
-            observed_generation: None,
-        }
+    let condition = note.map(|Note { reason, message }| Condition {
+        r#type: ledger_note::CONDITION.to_owned(),
+        status: reason.status().to_owned(),
+        reason: reason.as_str().to_owned(),
+        message: message.clone(),
+        last_transition_time: Some(since(node, ledger_note::CONDITION, reason.status(), now)),
+        observed_generation: None,
     });
     json!({ "conditions": Vec::from_iter(condition) })
+}
+
+/// The part of the status with the condition `Upgraded` and `ledger`, or without them.
+pub(crate) fn upgrades_part(node: &StellarNode, standing: &Standing, now: Timestamp) -> Value {
+    let condition = standing.condition.as_ref().map(|one| Condition {
+        r#type: votes::CONDITION.to_owned(),
+        status: one.reason.status().to_owned(),
+        reason: one.reason.as_str().to_owned(),
+        message: one.message.clone(),
+        last_transition_time: Some(since(node, votes::CONDITION, one.reason.status(), now)),
+        observed_generation: one.generation,
+    });
+    let mut part = json!({ "conditions": Vec::from_iter(condition) });
+    if let Some(ledger) = &standing.ledger {
+        part["ledger"] = json!(ledger);
+    }
+    part
+}
+
+/// Since when a condition has this status.
+fn since(node: &StellarNode, condition: &str, status: &str, now: Timestamp) -> Time {
+    let mut stored = node.status.iter().flat_map(|status| &status.conditions);
+    let same = stored.find(|one| one.r#type == condition && one.status == status);
+    same.and_then(|one| one.last_transition_time.clone())
+        .unwrap_or(Time(now))
 }
 
 /// The controller's part of the status; `None` if it is up to date.

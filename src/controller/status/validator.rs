@@ -115,11 +115,7 @@ impl Running<'_> {
         let to_a_person = convert::leaves_updates_to_a_person(stored);
         let outdated = status.current_revision != status.update_revision;
         if !observed || status.replicas != self.replicas || (outdated && !to_a_person) {
-            Finding::new(
-                Progressing::RollingOut,
-                true,
-                "its pod is being made that of its StatefulSet",
-            )
+            Finding::new(Progressing::RollingOut, true, "waiting for the pod to become ready")
         } else if outdated && status.updated_replicas.unwrap_or(0) < self.replicas {
             let message = "its StatefulSet's updateStrategy leaves it to a person to delete the pod";
             Finding::new(Progressing::WaitsForPerson, false, message)

@@ -15,6 +15,11 @@ pub(crate) fn settings(quorum: &GroupQuorum) -> Table {
         Some(made) => (made.validators.clone(), made.threshold_percent),
         None => (vec![SELF.to_owned()], quorum.percent()),
     };
+    flat(keys, percent)
+}
+
+/// The settings of a quorum set without inner sets.
+pub(crate) fn flat(keys: Vec<String>, percent: u8) -> Table {
     let percent = usize::from(percent);
     let set = QuorumSet {
         threshold: QuorumSet::threshold(keys.len(), percent),

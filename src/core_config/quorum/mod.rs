@@ -3,7 +3,6 @@
 //! Parsing continues after an error where possible, so a user sees all errors at once; stellar-core stops at the first.
 //! This file has the parts that both forms share; each form has a file of its own.
 
-mod configured;
 pub(crate) mod made;
 #[cfg(test)]
 pub(super) mod quorum_tests;
@@ -21,6 +20,8 @@ use toml::{Table, Value};
 use super::document::substitute;
 use super::keys::found;
 use super::problems::Problems;
+use super::{base, document};
+use crate::crd::StellarNodeSpec;
 use table::{Level, Quality, QuorumSet};
 
 /// Placeholder for the public key of a validator whose seed is not known here.
@@ -42,6 +43,19 @@ pub(crate) fn examine(document: &Table, own: Option<&str>) -> Consensus {
         return first;
     }
     as_members(document).next().unwrap_or(first)
+}
+
+impl QuorumSet {
+    /// The quorum set that the spec gives to the validator with this public key: its own, the default of its network,
+    /// or the one that stellar-core generates. `None` if it is not a validator, or stellar-core would refuse its
+    /// config.
+    pub fn of_validator(spec: &StellarNodeSpec, own: &str) -> Option<Self> {
+        let base = document::parse("the base config", &base::base_config(spec).ok()?).ok()?;
+        let Consensus { set, problems, .. } = examine(&for_member(&base, own), Some(own));
+        let mut set = set.filter(|_| problems.is_empty())?;
+        set.sort();
+        Some(set)
+    }
 }
 
 /// Like [`examine`], for a validator with an unknown key that is probably among the listed ones, because one text
@@ -147,7 +161,7 @@ pub(crate) fn mentions(document: &Table, text: &str) -> bool {
 }
 
 /// The tables of an array of tables; none if the key is absent or of another type.
-fn tables<'a>(document: &'a Table, key: &str) -> Vec<&'a Table> {
+pub(super) fn tables<'a>(document: &'a Table, key: &str) -> Vec<&'a Table> {
     let items = document.get(key).and_then(Value::as_array);
     items.into_iter().flatten().filter_map(Value::as_table).collect()
 }
@@ -353,7 +367,7 @@ impl<'a> Reader<'a> {
 }
 
 /// The problem of a public key, or `None`.
-fn key_problem(key: &str) -> Option<String> {
+pub(super) fn key_problem(key: &str) -> Option<String> {
     if key.starts_with('S') && key.len() == 56 {
         return Some("this is a secret seed and not a public key (G…): remove it, and create a new seed".to_owned());
     }

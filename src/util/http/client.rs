@@ -30,6 +30,11 @@ pub(crate) enum RequestError {
     Late,
 }
 
+/// A text as the value of a parameter in a query.
+pub(crate) fn encoded(text: &str) -> String {
+    percent_encoding::utf8_percent_encode(text, percent_encoding::NON_ALPHANUMERIC).to_string()
+}
+
 /// The body of a successful answer, of at most `largest` bytes. It follows no redirect.
 pub(crate) async fn request(
     method: Method,

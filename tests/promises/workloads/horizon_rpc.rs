@@ -234,7 +234,7 @@ async fn a_changed_spec_updates_its_objects_and_deletes_obsolete_ones() {
     patch(
         &env,
         "horizon",
-        &json!({ "version": "23.0.1", "storage": { "size": "1Gi" } }),
+        &json!({ "version": "28.0.1", "storage": { "size": "1Gi" } }),
     );
     serves(&env, "horizon").await;
     let text = env

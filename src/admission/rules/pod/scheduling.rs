@@ -5,7 +5,7 @@
 use k8s_openapi::api::core::v1::Affinity;
 
 use super::{check_labels, check_shape, repeated};
-use crate::admission::validate::Verdict;
+use crate::admission::verdict::Verdict;
 use crate::kubernetes::field_error::FieldError;
 use crate::kubernetes::names::{is_label_value, is_qualified, not_qualified};
 use crate::labels;

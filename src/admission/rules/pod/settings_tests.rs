@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 
 use crate::admission::context::NoContext;
 use crate::admission::fixtures::{horizon, validate, validator, with};
-use crate::admission::validate::Verdict;
+use crate::admission::verdict::Verdict;
 
 pub(super) fn rpc() -> Value {
     let spec = json!({ "nodeType": "SorobanRpc", "network": "testnet", "version": "23.0.4", "sorobanConfig": {} });

@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use k8s_openapi::api::core::v1::Container;
 
 use super::{check_shape, repeated};
-use crate::admission::validate::Verdict;
+use crate::admission::verdict::Verdict;
 use crate::kubernetes::field_error::FieldError;
 use crate::kubernetes::names::is_dns_label;
 use crate::labels::{self, LABEL_LIMIT};

@@ -2,7 +2,7 @@
 
 pub(crate) mod suspension;
 
-use crate::admission::validate::Verdict;
+use crate::admission::verdict::Verdict;
 use crate::crd::Network;
 use crate::kubernetes::field_error::FieldError;
 use crate::util::json::Json;

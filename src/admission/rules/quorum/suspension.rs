@@ -7,7 +7,7 @@ mod tests;
 use std::collections::BTreeSet;
 
 use crate::admission::context::Context;
-use crate::admission::validate::Verdict;
+use crate::admission::verdict::Verdict;
 use crate::core_config::QuorumSet;
 use crate::crd::{Network, StellarNode, ValidatorConfig};
 use crate::util::json::Json;

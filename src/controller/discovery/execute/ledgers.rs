@@ -76,13 +76,13 @@ impl Execution<'_> {
         }
     }
 
-    fn validator(&self, id: &NodeId) -> Option<&Validator> {
+    pub(super) fn validator(&self, id: &NodeId) -> Option<&Validator> {
         let mut all = self.snapshot.validators.iter();
         all.find(|one| one.id == *id).map(|one| &**one)
     }
 
     /// The result of a write; a failure is logged, and tried again.
-    fn succeeded<T>(&self, result: Result<T, ApplyError>, node: &NodeId, lines: &Lines) -> Option<T> {
+    pub(super) fn succeeded<T>(&self, result: Result<T, ApplyError>, node: &NodeId, lines: &Lines) -> Option<T> {
         let log = |error: &ApplyError| _ = unwritten::log(self.failures, error, Subject::Validator(node), lines);
         result.inspect_err(log).ok()
     }

@@ -22,6 +22,7 @@ use kube::runtime::reflector::{ObjectRef, Store};
 use kube::{Resource, ResourceExt as _};
 
 use super::blocked::may_block;
+use super::starts::awaits_checkpoint;
 use super::triggers;
 use crate::controller::model::verdict::Verdict;
 use crate::crd::GuardedNode;
@@ -228,7 +229,7 @@ impl Cached for Pod {
                 .map(|all| all.into_iter().map(trimmed_status).collect()),
             init_container_statuses: status.init_container_statuses.map(|all| {
                 let all = keep_bounded(all, reports).into_iter();
-                let kept = all.filter(|one| reports(one) || may_block(one));
+                let kept = all.filter(|one| reports(one) || may_block(one) || awaits_checkpoint(one));
                 kept.map(trimmed_status).collect()
             }),
         });

@@ -25,7 +25,10 @@ pub(crate) fn trimmed_template(template: PodTemplateSpec) -> PodTemplateSpec {
     };
     PodTemplateSpec {
         metadata: Some(ObjectMeta {
-            annotations: only(metadata.annotations, &[labels::SPEC_HASH, labels::RESTART]),
+            annotations: only(
+                metadata.annotations,
+                &[labels::SPEC_HASH, labels::RESTART, labels::ARMS_UPGRADES],
+            ),
             labels: only(metadata.labels, &[labels::NETWORK]),
             ..ObjectMeta::default()
         }),

@@ -119,13 +119,13 @@ impl World {
             let start = Start {
                 volume: pod.template.volume.clone(),
                 stage: pod.stage.clone(),
-                is_real: false,
             };
             starts.pods.insert(pod.uid.clone(), start);
             let report = Report {
                 ledger: self.ledger(self.tip(index)),
                 protocol: 0,
                 earlier: Vec::new(),
+                upgrades: Default::default(),
             };
             // Only ephemeral data may depend on an answer.
             let answers = self.is_ephemeral && pod.core.is_some();

@@ -11,13 +11,14 @@ use crate::controller::model::options::PodSecurity;
 use crate::controller::resources::{
     BuildError, claim, container_security, pod_security, pod_settings, selector, spec_hash,
 };
+use crate::core_config::peer_port_of;
 use crate::labels::{self, CONFIG_VOLUME, DATA_VOLUME, TMP_VOLUME};
 
 /// How long a server may take to finish its requests and stop its captive core.
 const TERMINATION_GRACE_SECONDS: i64 = 60;
 /// How long a server may take until it listens: stellar-rpc allows 50 minutes for its bootstrap (`ingestion-timeout`).
 const STARTUP_SECONDS: i64 = 3600;
-const STARTUP_PERIOD_SECONDS: i64 = 10;
+const STARTUP_PERIOD_SECONDS: i64 = 2;
 /// How long a rollout may make no progress before it counts as stuck; longer than a start takes.
 const PROGRESS_DEADLINE_SECONDS: i64 = 2 * STARTUP_SECONDS;
 
@@ -91,7 +92,7 @@ fn container(server: &Server<'_>) -> Result<Value, BuildError> {
             labels::HORIZON_CONTAINER,
             horizon::IMAGE,
             horizon::environment(server, config)?,
-            horizon::readiness(),
+            horizon::readiness(config),
         ),
         Kind::SorobanRpc(config) => (
             labels::RPC_CONTAINER,
@@ -104,18 +105,25 @@ fn container(server: &Server<'_>) -> Result<Value, BuildError> {
         json!({ "name": DATA_VOLUME, "mountPath": DATA_DIR }),
         json!({ "name": TMP_VOLUME, "mountPath": "/tmp" }),
     ];
+    let port = |name: &str, number: u16| json!({ "name": name, "containerPort": number, "protocol": "TCP" });
+    let mut ports = vec![
+        port(labels::API_PORT_NAME, labels::API_PORT),
+        port(labels::ADMIN_PORT_NAME, labels::ADMIN_PORT),
+    ];
     if server.kind.has_captive_core() {
         mounts.push(json!({ "name": CONFIG_VOLUME, "mountPath": CONFIG_DIR, "readOnly": true }));
+        // Validators dial it again after they have moved.
+        ports.push(port(
+            labels::PEER_PORT_NAME,
+            peer_port_of(server.kind.given().unwrap_or_default()),
+        ));
     }
     let mut container = json!({
         "name": name,
         "image": format!("{}:{}", server.spec.image.as_deref().unwrap_or(image), server.spec.version),
         "workingDir": DATA_DIR,
         "env": env,
-        "ports": [
-            { "name": labels::API_PORT_NAME, "containerPort": labels::API_PORT, "protocol": "TCP" },
-            { "name": labels::ADMIN_PORT_NAME, "containerPort": labels::ADMIN_PORT, "protocol": "TCP" },
-        ],
+        "ports": ports,
         "readinessProbe": readiness,
         // Only checks that it listens: a halted network or a lost database is no reason for a restart.
         "livenessProbe": { "tcpSocket": { "port": labels::API_PORT_NAME }, "periodSeconds": 20, "failureThreshold": 6 },

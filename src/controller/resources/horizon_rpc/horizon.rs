@@ -1,8 +1,8 @@
-//! Horizon's environment (stellar/go `services/horizon/internal/flags.go`) and its readiness probe.
+//! Horizon's environment (stellar/stellar-horizon `internal/flags.go`) and its readiness probe.
 
 use serde_json::{Value, json};
 
-use super::{Server, env};
+use super::{Server, env, probe_by};
 use crate::controller::resources::BuildError;
 use crate::crd::HorizonConfig;
 use crate::labels;
@@ -34,6 +34,11 @@ pub(super) fn environment(server: &Server<'_>, config: &HorizonConfig) -> Result
         env("PORT", &labels::API_PORT.to_string()),
         env("ADMIN_PORT", &labels::ADMIN_PORT.to_string()),
     ];
+    all.extend(
+        server
+            .friendbot()
+            .and_then(|url| server.unless_given("FRIENDBOT_URL", url)),
+    );
     all.extend(server.common_env()?);
     Ok(all)
 }
@@ -42,8 +47,13 @@ fn bool_text(value: bool) -> &'static str {
     if value { "true" } else { "false" }
 }
 
-/// Ready while the database answers and the core is in sync, which is Horizon's own definition of healthy.
-pub(super) fn readiness() -> Value {
+/// Ready while the database answers and the core is in sync, which is Horizon's own definition of healthy. One that
+/// ingests must also have its first state: until then `/health` passes, and accounts and offers answer 503.
+pub(super) fn readiness(config: &HorizonConfig) -> Value {
+    if config.enable_ingest {
+        let get = format!("curl -sf -m 2 -o /dev/null http://127.0.0.1:{}", labels::API_PORT);
+        return probe_by(&format!("{get}/health && {get}/offers?limit=1"));
+    }
     json!({
         "httpGet": { "path": "/health", "port": labels::API_PORT_NAME },
         "periodSeconds": 10,

@@ -77,7 +77,8 @@ const CAPTIVE: [(&str, &str); 3] = [
 
 #[test]
 fn the_environment_of_horizon() {
-    let own = [("PORT", "8000"), ("ADMIN_PORT", "6061"), TESTNET, ARCHIVES];
+    let friendbot = ("FRIENDBOT_URL", "https://friendbot.stellar.org/");
+    let own = [("PORT", "8000"), ("ADMIN_PORT", "6061"), TESTNET, ARCHIVES, friendbot];
     let objects = build(&horizon(&json!({}))).unwrap();
     let core = ("STELLAR_CORE_URL", "http://localhost:11626");
     let ingesting = [core, ("INGEST", "true"), ("APPLY_MIGRATIONS", "true")];

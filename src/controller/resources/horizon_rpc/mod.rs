@@ -1,8 +1,9 @@
 //! The objects of a StellarNode that serves an API: a Deployment, a Service, and their dependencies.
 //!
 //! Pure, like all builders. This file and `deployment` hold the common part of both kinds of server; `horizon` and
-//! `rpc` hold the environment of each. The database's URL stays in its Secret; the objects only refer to it.
+//! `rpc` hold the environment of each; `consumer` adds what a node needs to follow the validators of its namespace. The database's URL stays in its Secret; the objects only refer to it.
 
+pub(crate) mod consumer;
 mod deployment;
 mod horizon;
 mod rpc;
@@ -14,6 +15,8 @@ use serde_json::{Value, json};
 
 use super::{BuildError, claim, owned_metadata, selector};
 use crate::controller::model::options::PodSecurity;
+use crate::controller::model::upstream::is_consumer;
+use crate::core_config::TestingKeys;
 use crate::crd::{
     HorizonConfig, Network, NodeType, SorobanConfig, StellarNode, StellarNodeSpec, StorageConfig, StorageMode,
 };
@@ -23,8 +26,7 @@ use crate::{core_config, labels};
 const DATA_DIR: &str = "/data";
 /// Mount path of the ConfigMap `{name}-config`.
 const CONFIG_DIR: &str = "/etc/stellar";
-/// Path of stellar-core in both images (stellar/go `services/horizon/docker/Dockerfile`, stellar-rpc
-/// `cmd/stellar-rpc/docker/Dockerfile`).
+/// Path of stellar-core in both images (the Dockerfiles of stellar/stellar-horizon and stellar/stellar-rpc).
 const CORE_BINARY: &str = "/usr/bin/stellar-core";
 
 /// The objects of one Horizon or SorobanRpc, for server-side apply.
@@ -98,8 +100,10 @@ pub fn kept(node: &StellarNode) -> Result<Value, BuildError> {
 /// without defaults lacks its trusted validators or its archives.
 pub(super) fn check(spec: &StellarNodeSpec) -> Result<(), BuildError> {
     let kind = Kind::new(spec)?;
-    kind.captive_core(spec)?;
-    kind.archives(spec)?;
+    if !is_consumer(spec) {
+        kind.captive_core(spec)?;
+        kind.archives(spec)?;
+    }
     Ok(())
 }
 
@@ -130,15 +134,23 @@ impl<'a> Kind<'a> {
 
     /// The config of the captive core, where there is one.
     fn captive_core(&self, spec: &StellarNodeSpec) -> Result<Option<String>, BuildError> {
-        let text = match self {
-            Self::Horizon(config) => &config.captive_core_config,
-            Self::SorobanRpc(config) => &config.captive_core_config,
-        };
         if !self.has_captive_core() {
             return Ok(None);
         }
-        let text = core_config::captive_core_config(text.as_deref(), &Network::parse(&spec.network))?;
-        Ok(Some(text))
+        let network = Network::parse(&spec.network);
+        // On a private network a text may leave its validators to the operator, which has none here.
+        let given = self
+            .given()
+            .filter(|text| !network.is_private() || core_config::names_validators(text));
+        Ok(Some(core_config::captive_core_config(given, &network)?))
+    }
+
+    /// The `captiveCoreConfig`.
+    fn given(&self) -> Option<&'a str> {
+        match self {
+            Self::Horizon(config) => config.captive_core_config.as_deref(),
+            Self::SorobanRpc(config) => config.captive_core_config.as_deref(),
+        }
     }
 
     /// The history archives, as both programs take them.
@@ -152,7 +164,7 @@ impl<'a> Kind<'a> {
         }
         let network = Network::parse(&spec.network);
         match core_config::history_archives(&network) {
-            [] => Err(BuildError::NoArchives(network.display_name())),
+            [] if self.has_captive_core() => Err(BuildError::NoArchives(network.display_name())),
             archives => Ok(archives.join(",")),
         }
     }
@@ -248,7 +260,6 @@ impl Server<'_> {
             env("NETWORK_PASSPHRASE", network.passphrase()),
             env("HISTORY_ARCHIVE_URLS", &self.kind.archives(self.spec)?),
         ];
-        // A Horizon that does not ingest exits if a captive core is configured (`services/horizon/internal/flags.go`).
         if self.kind.has_captive_core() {
             let config = format!("{CONFIG_DIR}/{}", labels::CAPTIVE_CORE_KEY);
             env.extend([
@@ -257,8 +268,31 @@ impl Server<'_> {
                 self::env("STELLAR_CORE_BINARY_PATH", CORE_BINARY),
             ]);
         }
+        if TestingKeys::of(self.kind.given()).is_accelerated() {
+            env.extend(self.unless_given("CHECKPOINT_FREQUENCY", "8"));
+        }
         Ok(env)
     }
+
+    /// A variable that `spec.env` may replace.
+    fn unless_given(&self, name: &str, value: &str) -> Option<Value> {
+        let is_given = self.spec.pod.env.iter().any(|variable| variable.name == name);
+        (!is_given).then(|| env(name, value))
+    }
+
+    /// The friendbot of SDF's test networks.
+    fn friendbot(&self) -> Option<&'static str> {
+        let network = Network::parse(&self.spec.network);
+        let testnet = network.is_testnet().then_some("https://friendbot.stellar.org/");
+        testnet.or(network
+            .is_futurenet()
+            .then_some("https://friendbot-futurenet.stellar.org/"))
+    }
+}
+
+/// A readiness probe that runs a script. The images have curl, with which their stellar-core reads archives.
+fn probe_by(script: &str) -> Value {
+    json!({ "exec": { "command": ["sh", "-c", script] }, "periodSeconds": 10, "timeoutSeconds": 5 })
 }
 
 fn env(name: &str, value: &str) -> Value {

@@ -8,7 +8,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-use crate::commands::history::*;
+use crate::pod::history::*;
 
 const SOON: Duration = Duration::from_secs(30);
 /// More than the buffers of a connection hold, including those of the kernel.

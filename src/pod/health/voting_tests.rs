@@ -3,7 +3,7 @@
 use proptest::prelude::*;
 use serde_json::json;
 
-use crate::commands::health::voting::*;
+use crate::pod::health::voting::*;
 
 /// `/info` of one of four validators of a private network, as stellar-core 26.1.0 answered: ledger 8, 1 s old, 3 peers.
 const RECORDED: &str = include_str!("../../../tests/data/stellar-core-26.1.0/info.json");

@@ -8,8 +8,11 @@ use serde_json::Value;
 use tokio::sync::watch;
 
 use super::Latest;
-use crate::ledger::live::{Report, Seen};
+use super::upgrades::LONGEST_ANSWER;
+use crate::ledger::live::{Report, Seen, Upgrading};
+use crate::ledger::upgrade::Vote;
 use crate::ledger::{Ledger, to_text};
+use crate::util::text::cut;
 
 #[derive(Debug, Default)]
 pub(super) struct Ledgers(Mutex<Seen>);
@@ -25,18 +28,31 @@ impl Ledgers {
         }
     }
 
-    pub(super) fn answer(&self, info: Option<&Value>, query: &str) -> Response {
-        match info.and_then(|info| self.report(info, query)) {
+    pub(super) fn answer(&self, info: Option<&Value>, vote: Option<Vote>, query: &str) -> Response {
+        match info.and_then(|info| self.report(info, vote, query)) {
             Some(report) => ([(header::CONTENT_TYPE, "application/json")], to_text(&report)).into_response(),
             None => (StatusCode::SERVICE_UNAVAILABLE, "stellar-core does not answer\n").into_response(),
         }
     }
 
-    fn report(&self, info: &Value, query: &str) -> Option<Report> {
+    fn report(&self, info: &Value, vote: Option<Vote>, query: &str) -> Option<Report> {
+        let mut notes = info["status"]
+            .as_array()
+            .into_iter()
+            .flatten()
+            .filter_map(Value::as_str);
+        let armed = notes.find_map(|note| note.strip_prefix("Armed with network upgrades: "));
         Some(Report {
             ledger: Ledger::of_info(info)?,
             protocol: u32::try_from(info["ledger"]["version"].as_u64()?).ok()?,
             earlier: self.0.lock().unwrap_or_else(PoisonError::into_inner).asked(query),
+            upgrades: Upgrading {
+                supported: info["protocol_version"]
+                    .as_u64()
+                    .and_then(|number| number.try_into().ok()),
+                armed: armed.map(|armed| cut(armed.to_owned(), LONGEST_ANSWER)),
+                vote,
+            },
         })
     }
 }
@@ -59,9 +75,13 @@ mod tests {
             assert_eq!((&mut following).now_or_never(), None);
         }
         assert_eq!(
-            to_text(&ledgers.report(&info(6), "at=4,5").unwrap()),
+            to_text(&ledgers.report(&info(6), None, "at=4,5").unwrap()),
             r#"{"ledger":"6:0000000000000006","protocol":27,"earlier":["5:0000000000000005"]}"#
         );
-        assert_eq!(ledgers.answer(None, "").status(), StatusCode::SERVICE_UNAVAILABLE);
+        assert_eq!(ledgers.answer(None, None, "").status(), StatusCode::SERVICE_UNAVAILABLE);
+        let recorded = super::super::arming::tests::info("core-info-armed.json");
+        let Upgrading { supported, armed, .. } = ledgers.report(&recorded, None, "").unwrap().upgrades;
+        assert_eq!(supported, Some(27));
+        assert!(armed.unwrap().ends_with("protocolversion=27, basereserve=5000000"));
     }
 }

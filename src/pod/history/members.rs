@@ -5,12 +5,13 @@
 
 use axum::http::{Method, StatusCode};
 use axum::response::{IntoResponse as _, Redirect, Response};
+use futures::stream::BoxStream;
 use futures::{StreamExt as _, stream};
 use serde_json::Value;
 
-use crate::commands::own_group::OwnGroup;
 use crate::core_config::archive_host;
 use crate::peers::{NodeId, PeerList};
+use crate::pod::own_group::OwnGroup;
 use crate::util::http::client::request;
 
 /// The file that says how far an archive goes (stellar-core, `HistoryArchiveState::wellKnownRemoteName`).
@@ -35,6 +36,17 @@ pub(super) async fn answer(group: &OwnGroup, path: &str) -> Response {
     }
 }
 
+/// Answers whether a member has published a checkpoint. Horizon and Stellar RPC begin with one.
+pub(super) async fn checkpoint(group: &OwnGroup) -> (StatusCode, &'static str) {
+    match furthest(listed(group).await.unwrap_or_default()).await {
+        Some((Some(1..), _)) => (StatusCode::OK, "published\n"),
+        _ => (
+            StatusCode::SERVICE_UNAVAILABLE,
+            "no member has published a checkpoint\n",
+        ),
+    }
+}
+
 async fn listed(group: &OwnGroup) -> Option<Vec<Server>> {
     let text = tokio::fs::read_to_string(group.peers.as_ref()?).await.ok()?;
     let (node, domain) = group.node.as_ref().zip(group.cluster_domain.as_ref())?;
@@ -51,25 +63,32 @@ fn servers(list: &PeerList, node: &NodeId, domain: &str) -> Vec<Server> {
 
 /// The server that has a file. For the state of an archive, the one that goes furthest.
 async fn find(servers: Vec<Server>, path: &str) -> Option<Server> {
-    if !is_file_of_archive(path) {
-        return None;
+    match path {
+        STATE => furthest(servers).await.map(|(_, server)| server),
+        _ if is_file_of_archive(path) => Some(answers(servers, Method::HEAD, path).next().await?.0),
+        _ => None,
     }
-    let method = if path == STATE { Method::GET } else { Method::HEAD };
-    let ask = |server: Server| {
-        let (method, path) = (method.clone(), path.to_owned());
+}
+
+/// The archive that goes furthest, and its last ledger.
+async fn furthest(servers: Vec<Server>) -> Option<(Option<u64>, Server)> {
+    let newest = |body: &str| serde_json::from_str::<Value>(body).ok()?["currentLedger"].as_u64();
+    let all = answers(servers, Method::GET, STATE).map(|(server, body)| (newest(&body), server));
+    all.collect::<Vec<_>>().await.into_iter().max()
+}
+
+/// The successful answers of these servers, as they arrive.
+fn answers(servers: Vec<Server>, method: Method, path: &str) -> BoxStream<'static, (Server, String)> {
+    let path = path.to_owned();
+    let ask = move |server: Server| {
+        let (method, path) = (method.clone(), path.clone());
         async move {
             let answer = request(method, (&server.0, server.1), &path, LARGEST_STATE).await;
             answer.ok().map(|body| (server, body))
         }
     };
     let answers = stream::iter(servers).map(ask).buffer_unordered(AT_ONCE);
-    let mut found = answers.filter_map(std::future::ready);
-    if path != STATE {
-        return found.next().await.map(|(server, _)| server);
-    }
-    let newest = |body: &str| serde_json::from_str::<Value>(body).ok()?["currentLedger"].as_u64();
-    let all: Vec<_> = found.map(|(server, body)| (newest(&body), server)).collect().await;
-    all.into_iter().max().map(|(_, server)| server)
+    answers.filter_map(std::future::ready).boxed()
 }
 
 /// Only these are asked for: a member must not be sent on to the next.
@@ -80,7 +99,7 @@ fn is_file_of_archive(path: &str) -> bool {
         let is_letter = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'.');
         !part.starts_with('.') && part.bytes().all(is_letter)
     };
-    path == STATE || (parts.next().is_some_and(|first| directories.contains(&first)) && parts.all(is_plain))
+    parts.next().is_some_and(|first| directories.contains(&first)) && parts.all(is_plain)
 }
 
 #[cfg(test)]

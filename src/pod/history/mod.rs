@@ -20,7 +20,7 @@ use tower_http::services::ServeDir;
 use tracing::{debug, info};
 
 use super::own_group::OwnGroup;
-use crate::core_config::pod_paths::PEERS_ARCHIVE_PATH;
+use crate::core_config::pod_paths::{CHECKPOINT_PATH, PEERS_ARCHIVE_PATH};
 use crate::util::http::{self, PlainLimits, serve_within};
 use crate::util::telemetry::LogFormat;
 use beneath::Beneath;
@@ -82,8 +82,12 @@ impl History {
         let mut terminate = tokio::signal::unix::signal(tokio::signal::unix::SignalKind::terminate())?;
         info!(%address, dir = %dir.display(), "serving the history archive");
         let handle = axum_server::Handle::new();
+        let asked = group.clone();
+        let checkpoint = get(move || async move { members::checkpoint(&asked).await });
         let of_members = get(move |uri: Uri| async move { members::answer(&group, uri.path()).await });
-        let app = router(dir).nest_service(PEERS_ARCHIVE_PATH, of_members);
+        let app = router(dir)
+            .route(CHECKPOINT_PATH, checkpoint)
+            .nest_service(PEERS_ARCHIVE_PATH, of_members);
         let mut serving = std::pin::pin!(serve_within(listener, app, handle.clone(), LIMITS));
         tokio::select! {
             result = &mut serving => return Ok(result?),

@@ -1,9 +1,11 @@
 //! The metrics of a validator: what its stellar-core says in `/info` and of its archives, and its connections.
 //!
-//! Names and labels of the first are those of SDF's stellar-core-prometheus-exporter, so its dashboards and alerts
-//! work.
+//! Names and labels of the first are those of SDF's stellar-core-prometheus-exporter, so its alert rules work. Of
+//! stellar-core's meters and timers only those of publishing are here.
 
+use jiff::Timestamp;
 use prometheus_client::encoding::text::encode;
+use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
@@ -101,8 +103,9 @@ const FIELDS: [(&str, &str, &str); 20] = [
 ];
 
 /// The states of stellar-core (`Application::getStateHuman`), as the exporter names them, and how `/info` begins them.
-pub(in crate::commands) const STATES: [(&str, &str); 5] = [
+pub(crate) const STATES: [(&str, &str); 6] = [
     ("booting", "Booting"),
+    ("connected", "Connected"),
     ("joining_scp", "Joining SCP"),
     ("catching_up", "Catching up"),
     ("synced", "Synced"),
@@ -164,6 +167,26 @@ fn add_fields(registry: &mut Registry, info: &Value) {
             add(name, help, value);
         }
     }
+    let started = info["startedOn"]
+        .as_str()
+        .and_then(|time| time.parse::<Timestamp>().ok());
+    if let Some(started) = started {
+        add(
+            "started_on",
+            "When stellar-core started, in seconds since 1970",
+            started.as_second(),
+        );
+    }
+    for phase in ["UNKNOWN", "PREPARE", "CONFIRM", "EXTERNALIZE"] {
+        if let Some(present) = info["quorum"]["qset"]["phase"].as_str() {
+            let name = format!("quorum_phase_{}", phase.to_lowercase());
+            add(
+                &name,
+                "1 while the last ballot is in this phase, else 0",
+                i64::from(present == phase),
+            );
+        }
+    }
     let state = info["state"].as_str().unwrap_or_default();
     for (name, begins) in STATES {
         add(
@@ -171,6 +194,15 @@ fn add_fields(registry: &mut Registry, info: &Value) {
             &format!("1 while stellar-core's state is \"{begins}\", else 0"),
             i64::from(state.starts_with(begins)),
         );
+    }
+    // The exporter has these meters as counters.
+    for outcome in ["success", "failure"] {
+        if let Some(count) = info["history"][format!("history.publish.{outcome}")]["count"].as_u64() {
+            let family = Family::<Labels, Counter>::default();
+            family.get_or_create(&labels).inc_by(count);
+            let help = "Attempts to publish a checkpoint with this outcome since it started";
+            registry.register(format!("history_publish_{outcome}"), help, family);
+        }
     }
 }
 
@@ -206,7 +238,7 @@ mod tests {
     use std::collections::BTreeSet;
 
     use super::*;
-    use crate::commands::health::voting::tests::info;
+    use crate::pod::health::voting::tests::info;
 
     const CONNECTIONS: Connections = Connections {
         listed: 4,

@@ -1,17 +1,20 @@
 //! The `health` sidecar: polls the stellar-core in its pod once a second, and reports over HTTP whether it votes. It
-//! also tells stellar-core of peers that join or move.
+//! also tells stellar-core of peers that join or move, and of the upgrades to vote for.
 //!
 //! Probes get the last verdict while it is valid, so more probes cause no more load on stellar-core. [`VotingJudge`]
 //! makes the verdict.
 
+mod arming;
 mod connect;
 mod dialling;
 mod ledgers;
-pub(super) mod metrics;
+pub(crate) mod metrics;
 mod stellar_core;
+mod upgrades;
 mod voting;
 
 use std::net::{Ipv4Addr, SocketAddr};
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -34,6 +37,7 @@ use crate::util::telemetry::LogFormat;
 use connect::{Connections, Connector};
 use ledgers::Ledgers;
 use stellar_core::StellarCore;
+use upgrades::Voter;
 
 pub use voting::{Silence, Verdict, VotingJudge};
 
@@ -62,6 +66,9 @@ pub struct Health {
     /// The validator is its own quorum and needs no peer.
     #[arg(long, env = "HEALTH_ALONE")]
     alone: bool,
+    /// A file with the upgrades that stellar-core is to vote for.
+    #[arg(long, env = "HEALTH_UPGRADES")]
+    upgrades: Option<PathBuf>,
     #[command(flatten)]
     group: OwnGroup,
     /// Format of the log. RUST_LOG sets the levels
@@ -109,6 +116,16 @@ impl Health {
         let (probed, scraped) = (latest.clone(), latest.clone());
         let ledgers = Arc::new(Ledgers::default());
         let (seen, asked, followed) = (Arc::clone(&ledgers), latest.clone(), latest.clone());
+        let (voted, vote) = watch::channel(None);
+        let voter = self
+            .upgrades
+            .map(|file| Voter::new(core.clone(), file).run(latest.clone(), voted));
+        let arming = async {
+            match voter {
+                Some(voter) => Box::pin(voter).await,
+                None => std::future::pending().await,
+            }
+        };
         let connecting = async {
             match connector {
                 Some(connector) => connector.run(begin, latest, connected).await,
@@ -126,7 +143,11 @@ impl Health {
                 live::PATH,
                 get(move |uri: Uri| {
                     let info = asked.borrow().info();
-                    std::future::ready(seen.answer(info.as_ref(), uri.query().unwrap_or_default()))
+                    std::future::ready(seen.answer(
+                        info.as_ref(),
+                        vote.borrow().clone(),
+                        uri.query().unwrap_or_default(),
+                    ))
                 }),
             )
             .route(
@@ -146,6 +167,7 @@ impl Health {
             result = serve_plain(listener, app, handle.clone()) => result?,
             () = poll(&core, VotingJudge::new(self.alone), begin, sender) => handle.graceful_shutdown(Some(DRAIN)),
             () = connecting => {}
+            () = arming => {}
             () = ledgers.follow(followed) => {}
             () = follow_history(&core, published) => {}
         }

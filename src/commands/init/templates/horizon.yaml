@@ -1,0 +1,14 @@
+# Horizon. It gets its peers, quorum set and archives from the validators.
+apiVersion: stellar.org/v1alpha1
+kind: StellarNode
+metadata:
+  name: horizon
+spec:
+  nodeType: Horizon
+  network: {passphrase}
+  horizonConfig: { databaseSecretRef: horizon-database }
+  env:
+    # Clients are sent to this URL, and reach it by a port-forward.
+    - { name: FRIENDBOT_URL, value: "http://localhost:8004/" }
+    # The database keeps this many ledgers: 30 days at one in five seconds.
+    - { name: HISTORY_RETENTION_COUNT, value: "518400" }

@@ -1,0 +1,8 @@
+apiVersion: stellar.org/v1alpha1
+kind: StellarNode
+metadata:
+  name: {validator}
+spec:
+  nodeType: Validator
+  network: {passphrase}
+  validatorConfig: { seedSecretRef: {validator}-seed }

@@ -1,0 +1,249 @@
+//! `stellar-operator soroban-limits`: raises the Soroban limits of a private network to those of testnet.
+//!
+//! Validators vote on settings that a contract has written into the ledger (stellar-core,
+//! `docs/software/soroban-settings.md`). So the command submits those transactions, and then names their key in
+//! `upgrades`. It keeps no state: after an interruption it proposes the same settings again.
+
+mod answers;
+mod container;
+
+use std::io::{self, Write};
+use std::path::PathBuf;
+use std::process::ExitCode;
+use std::time::Duration;
+
+use kube::api::{ApiResource, DynamicObject, ListParams, Patch, PatchParams};
+use kube::{Api, ResourceExt as _};
+use serde_json::{Value, json};
+
+use crate::controller::model::conditions::ConditionType;
+use crate::controller::resources::horizon_rpc::endpoint;
+use crate::core_config::{ConfigError, Seed};
+use crate::crd::{Network, StellarNode};
+use crate::kubernetes::api::{ApiError, deadline};
+use crate::labels;
+use crate::run::connection::{Connection, ConnectionError};
+use crate::util::durations::duration;
+use crate::util::http::client::encoded;
+use crate::util::text::cut;
+use answers::{FIRST_PROTOCOL, Proposal, Submitted, TESTNET_LIMITS};
+use container::Container;
+
+const PERIOD: Duration = Duration::from_secs(1);
+/// Most sequence numbers that are tried. Without a Horizon or Stellar RPC, nothing tells an account's number.
+const MOST_GUESSES: i64 = 50;
+
+/// Arguments of `soroban-limits`.
+#[derive(Clone, Debug, clap::Args)]
+pub(crate) struct SorobanLimitsArgs {
+    /// The group, by the name of its list of peers (knownPeersRef.name)
+    #[arg(long, default_value = labels::DEFAULT_PEERS_CONFIG_MAP)]
+    group: String,
+    /// A file with the seed of the account that pays, in place of the root account
+    #[arg(long)]
+    seed_file: Option<PathBuf>,
+    /// How long to wait for the new limits
+    #[arg(long, default_value = "10m", value_parser = duration)]
+    timeout: Duration,
+    #[command(flatten)]
+    connection: Connection,
+}
+
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum LimitsError {
+    #[error(transparent)]
+    Connection(#[from] ConnectionError),
+    #[error("the request failed: your account needs to list and patch stellarnodes, and to exec in pods")]
+    Api(#[from] ApiError),
+    #[error("no validator of a private network votes in that group: wait for one, or give --namespace or --group")]
+    NoGroup,
+    #[error(
+        "the network is below protocol {FIRST_PROTOCOL}: set validatorConfig.upgrades.protocolVersion, and wait for the condition Upgraded"
+    )]
+    Protocol,
+    #[error("--seed-file cannot be read")]
+    SeedFile(#[source] io::Error),
+    #[error("--seed-file cannot be used")]
+    Seed(#[from] ConfigError),
+    #[error("`stellar-core get-settings-upgrade-txs` made no transactions: the image needs stellar-core 23 or later")]
+    NoProposal,
+    #[error(
+        "the sequence number of account {0} is unknown: start a Horizon or Stellar RPC, or give --seed-file of an account that exists"
+    )]
+    Sequence(String),
+    #[error("stellar-core refuses a transaction: {0}; if the account is locked or empty, give --seed-file of another")]
+    Refused(String),
+    #[error(
+        "the limits have not changed within --timeout: see the condition Upgraded of the validators, and repeat the command"
+    )]
+    Late,
+    #[error("the terminal or the connection to the pod failed")]
+    Io(#[from] io::Error),
+}
+
+impl SorobanLimitsArgs {
+    pub(crate) async fn run(&self, out: &mut dyn Write) -> Result<ExitCode, LimitsError> {
+        let raised = tokio::time::timeout(self.timeout, Box::pin(self.raise(out))).await;
+        raised.unwrap_or(Err(LimitsError::Late))?;
+        writeln!(out, "The network has the Soroban limits of testnet, or higher ones.")?;
+        Ok(ExitCode::SUCCESS)
+    }
+
+    async fn raise(&self, out: &mut dyn Write) -> Result<(), LimitsError> {
+        let group = Group::read(&self.connection, &self.group).await?;
+        if answers::is_raised(&group.container.core("sorobaninfo").await?) {
+            return Ok(());
+        }
+        if answers::protocol(&group.container.core("info").await?) < Some(FIRST_PROTOCOL) {
+            return Err(LimitsError::Protocol);
+        }
+        let seed = match &self.seed_file {
+            Some(file) => Seed::parse(&std::fs::read_to_string(file).map_err(LimitsError::SeedFile)?)?,
+            None => Seed::of_root(&group.network)?,
+        };
+        writeln!(
+            out,
+            "Account {} proposes the settings, in four ledgers.",
+            seed.public_key()
+        )?;
+        let key = group.propose(&seed).await?;
+        writeln!(out, "The validators vote for the key {key}.")?;
+        group.patch(|_| json!({ "sorobanSettingsKey": key })).await?;
+        while !answers::is_raised(&group.container.core("sorobaninfo").await?) {
+            tokio::time::sleep(PERIOD).await;
+        }
+        // The proposal expires in the ledger. A validator that had no `upgrades` is left to its owner again.
+        let without_key = |before: &Value| json!(before.is_object().then(|| json!({ "sorobanSettingsKey": null })));
+        group.patch(without_key).await
+    }
+}
+
+/// The nodes of one private network. They are raw objects, because [`StellarNode`] lacks `upgrades`.
+struct Group {
+    nodes: Api<DynamicObject>,
+    network: Network,
+    validators: Vec<DynamicObject>,
+    /// Its Horizon and SorobanRpc nodes that are ready.
+    servers: Vec<DynamicObject>,
+    container: Container,
+}
+
+impl Group {
+    async fn read(connection: &Connection, name: &str) -> Result<Self, LimitsError> {
+        let (client, namespace) = connection.open().await?;
+        let nodes = Api::namespaced_with(client.clone(), &namespace, &ApiResource::erase::<StellarNode>(&()));
+        let all: Vec<DynamicObject> = deadline(nodes.list(&ListParams::default())).await?.items;
+        let network_of =
+            |node: &DynamicObject| Network::parse(node.data["spec"]["network"].as_str().unwrap_or_default());
+        let is_member = |node: &DynamicObject| {
+            let config = &node.data["spec"]["validatorConfig"];
+            let list = config["knownPeersRef"]["name"].as_str();
+            config.is_object() && list.unwrap_or(labels::DEFAULT_PEERS_CONFIG_MAP) == name
+        };
+        let votes = |node: &&DynamicObject| {
+            is_member(node) && network_of(node).is_private() && has(node, ConditionType::Voting)
+        };
+        let voter = all.iter().find(votes).ok_or(LimitsError::NoGroup)?;
+        let (network, pod) = (network_of(voter), labels::pod_name(&voter.name_any()));
+        let on_network = all.into_iter().filter(|node| network_of(node) == network);
+        let (validators, mut servers): (Vec<_>, Vec<_>) = on_network.partition(is_member);
+        servers.retain(|node| node.data["spec"]["nodeType"] != "Validator" && has(node, ConditionType::Ready));
+        let pods = Api::namespaced(client, &namespace);
+        Ok(Self {
+            nodes,
+            network,
+            validators,
+            servers,
+            container: Container { pods, pod },
+        })
+    }
+
+    /// Writes the settings into the ledger, and returns their key.
+    async fn propose(&self, seed: &Seed) -> Result<String, LimitsError> {
+        let Proposal { rest, key, .. } = self.begin(seed).await?;
+        for transaction in &rest {
+            while self.submit(transaction).await? != Submitted::Accepted {
+                tokio::time::sleep(PERIOD).await;
+            }
+        }
+        let question = format!("dumpproposedsettings?blob={}", encoded(&key));
+        while !self.container.core(&question).await?.contains("ConfigSettingsEntries") {
+            tokio::time::sleep(PERIOD).await;
+        }
+        Ok(key)
+    }
+
+    /// Makes the transactions, and submits the first one.
+    async fn begin(&self, seed: &Seed) -> Result<Proposal, LimitsError> {
+        let known = self.sequence(seed.public_key()).await?;
+        for sequence in known..known.saturating_add(MOST_GUESSES) {
+            let command = [
+                "stellar-core",
+                "get-settings-upgrade-txs",
+                seed.public_key(),
+                &sequence.to_string(),
+            ];
+            let command = [
+                &command[..],
+                &[self.network.passphrase(), "--xdr", TESTNET_LIMITS, "--signtxs"],
+            ]
+            .concat();
+            let output = self.container.run(&command, Some(seed.expose())).await?;
+            let proposal = Proposal::of(&output).ok_or(LimitsError::NoProposal)?;
+            if self.submit(&proposal.first).await? == Submitted::Accepted {
+                return Ok(proposal);
+            }
+        }
+        Err(LimitsError::Sequence(seed.public_key().to_owned()))
+    }
+
+    /// Waits while the account has another transaction in the next ledger.
+    async fn submit(&self, transaction: &str) -> Result<Submitted, LimitsError> {
+        loop {
+            let answer = self
+                .container
+                .core(&format!("tx?blob={}", encoded(transaction)))
+                .await?;
+            match Submitted::of(&answer) {
+                Submitted::Later => tokio::time::sleep(PERIOD).await,
+                Submitted::Refused => return Err(LimitsError::Refused(cut(answer.trim().to_owned(), 300))),
+                answer => return Ok(answer),
+            }
+        }
+    }
+
+    /// The last sequence number of an account that a server knows, or that of a new root account.
+    async fn sequence(&self, account: &str) -> Result<i64, LimitsError> {
+        for server in &self.servers {
+            let url = endpoint(&server.name_any(), &server.namespace().unwrap_or_default());
+            let answer =
+                match answers::account_request(account).filter(|_| server.data["spec"]["nodeType"] != "Horizon") {
+                    Some(request) => {
+                        self.container
+                            .curl(&["-H", "Content-Type: application/json", "-d", &request, &url])
+                            .await?
+                    }
+                    None => self.container.curl(&[&format!("{url}/accounts/{account}")]).await?,
+                };
+            if let Some(sequence) = answers::sequence(&answer) {
+                return Ok(sequence);
+            }
+        }
+        Ok(0)
+    }
+
+    /// Merges a value into `upgrades` of each validator. `value` gets the field as it was read.
+    async fn patch(&self, value: impl Fn(&Value) -> Value) -> Result<(), LimitsError> {
+        for validator in &self.validators {
+            let upgrades = value(&validator.data["spec"]["validatorConfig"]["upgrades"]);
+            let patch = Patch::Merge(json!({ "spec": { "validatorConfig": { "upgrades": upgrades } } }));
+            deadline(self.nodes.patch(&validator.name_any(), &PatchParams::default(), &patch)).await?;
+        }
+        Ok(())
+    }
+}
+
+fn has(node: &DynamicObject, condition: ConditionType) -> bool {
+    let mut conditions = node.data["status"]["conditions"].as_array().into_iter().flatten();
+    conditions.any(|one| one["type"] == condition.as_str() && one["status"] == "True")
+}

@@ -1,0 +1,82 @@
+//! Keeps a plan away from the namespaces whose caches may be old or incomplete. Pure.
+//!
+//! The other namespaces go on. Only what they share with such a namespace waits with it: a joined group, and the slots
+//! of a network, because a validator there may be down.
+
+use std::collections::BTreeSet;
+
+use super::decide::Plan;
+use crate::controller::model::snapshot::Snapshot;
+use crate::controller::model::starts::Starts;
+use crate::controller::peering::budgets::BudgetStep;
+use crate::peers::NodeId;
+
+pub(super) fn leave_out(plan: &mut Plan, snapshot: &Snapshot, starts: &Starts, awaited: &BTreeSet<String>) {
+    if awaited.is_empty() {
+        return;
+    }
+    let held = snapshot.joined_with(awaited.clone());
+    let is_free = |node: &NodeId| !held.contains(&node.namespace);
+    plan.records.retain(|write| is_free(&write.node));
+    plan.lists.retain(|write| !held.contains(&write.id.namespace));
+    plan.removals.retain(|removal| !held.contains(&removal.id.namespace));
+    plan.budgets
+        .retain(|(BudgetStep::Write { id, .. } | BudgetStep::Remove { id, .. })| !held.contains(&id.namespace));
+    plan.reports.retain(|node, _| is_free(node));
+    plan.slots.retain(|network, _| {
+        let validators = snapshot
+            .validators
+            .iter()
+            .filter(|one| one.network.short_hash() == network);
+        let holders = snapshot.slots.get(network).into_iter().flat_map(|lease| &lease.slots);
+        validators
+            .map(|one| &one.id)
+            .chain(holders.map(|slot| &slot.node))
+            .all(is_free)
+    });
+    let (recovery, upgrades) = (&mut plan.recovery, &mut plan.upgrades);
+    recovery.orders.retain(|order| is_free(&order.node));
+    recovery.recalls.retain(|recall| is_free(&recall.node));
+    recovery.reminders.retain(is_free);
+    recovery.notes.retain(|node, _| is_free(node));
+    let kept = starts.notes.iter().filter(|(node, _)| !is_free(node));
+    recovery
+        .notes
+        .extend(kept.map(|(node, note)| (node.clone(), note.clone())));
+    upgrades.parameters.retain(|(node, _)| is_free(node));
+    upgrades.statuses.retain(|(node, _)| is_free(node));
+    upgrades.reminders.retain(is_free);
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::controller::discovery::decide::decide;
+    use crate::controller::model::options::Options;
+    use crate::controller::model::snapshot::SlotLease;
+    use crate::controller::samples::{member, snapshot};
+
+    #[test]
+    fn only_the_awaited_namespace_and_those_joined_with_it_wait() {
+        let namespaces = ["awaited", "free", "joined"];
+        let validators = namespaces.map(|namespace| {
+            let mut validator = member(namespace, "10.0.0.1");
+            validator.id.namespace = namespace.to_owned();
+            validator.list.namespace = namespace.to_owned();
+            validator
+        });
+        let lease = SlotLease {
+            joined: [(validators[0].list.clone(), validators[2].list.clone())].into(),
+            ..SlotLease::default()
+        };
+        let mut snapshot = snapshot(validators.into());
+        let mut plan = decide(&snapshot, &Options::default());
+        assert_eq!((plan.lists.len(), plan.slots.len()), (3, 1));
+        snapshot.slots.insert("any".to_owned(), lease);
+        leave_out(&mut plan, &snapshot, &Starts::default(), &["awaited".to_owned()].into());
+        let lists = plan.lists.iter().map(|write| &write.id.namespace);
+        let reports = plan.reports.keys().map(|node| &node.namespace);
+        assert_eq!(lists.chain(reports).collect::<Vec<_>>(), ["free", "free"]);
+        assert!(plan.slots.is_empty(), "all three are on one network");
+    }
+}

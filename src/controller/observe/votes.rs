@@ -1,0 +1,120 @@
+//! StellarNodes and pods → what they say about upgrades. Pure.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use kube::{Resource, ResourceExt as _};
+use strum::VariantArray as _;
+
+use crate::controller::model::snapshot::Snapshot;
+use crate::controller::model::votes::{CONDITION, Program, Standing, Upgraded, UpgradedReason, Votes};
+use crate::controller::resources::spec_hash;
+use crate::crd::upgrades::Extension;
+use crate::crd::{GuardedNode, Network, StellarNode};
+use crate::kubernetes::stored::StoredStatefulSet as _;
+use crate::kubernetes::watched::{Pod, StatefulSet};
+use crate::labels;
+use crate::peers::NodeId;
+
+fn id(object: &impl Resource) -> NodeId {
+    NodeId::new(object.namespace().unwrap_or_default(), object.name_any())
+}
+
+pub(crate) fn of(nodes: &[Arc<GuardedNode>], extensions: &[Arc<Extension>], pods: &[Arc<Pod>]) -> Votes {
+    let mut votes = Votes::default();
+    let nodes = nodes.iter().filter_map(|node| node.0.as_ref().ok());
+    for extension in extensions {
+        if let Some(wish) = &extension.upgrades {
+            votes.wishes.insert(id(&**extension), wish.clone());
+        }
+        if extension.ledger.is_some() {
+            votes
+                .stored
+                .entry(id(&**extension))
+                .or_default()
+                .ledger
+                .clone_from(&extension.ledger);
+        }
+    }
+    for (node, condition) in nodes.clone().filter_map(|node| Some((node, condition(node)?))) {
+        let stored: &mut Standing = votes.stored.entry(id(node)).or_default();
+        stored.condition = Some(condition);
+    }
+    let able = pods
+        .iter()
+        .filter(|pod| pod.annotations().contains_key(labels::ARMS_UPGRADES));
+    let annotated = able.filter_map(|pod| Some((pod.uid()?, pod.annotations().get(labels::UPGRADES).cloned())));
+    votes.pods = annotated.collect();
+    if !votes.wishes.is_empty() {
+        let built = spec_hashes(pods);
+        votes.programs = nodes.filter_map(|node| program(node, &built)).collect();
+    }
+    votes
+}
+
+fn condition(node: &StellarNode) -> Option<Upgraded> {
+    let stored = node
+        .status
+        .as_ref()?
+        .conditions
+        .iter()
+        .find(|one| one.r#type == CONDITION)?;
+    let mut reasons = UpgradedReason::VARIANTS.iter().copied();
+    Some(Upgraded {
+        reason: reasons.find(|reason| reason.as_str() == stored.reason)?,
+        message: stored.message.clone(),
+        generation: stored.observed_generation,
+    })
+}
+
+/// The specs that the pods of each node were built from. Kubernetes keeps pods that have ended; they do not count.
+fn spec_hashes(pods: &[Arc<Pod>]) -> BTreeMap<NodeId, BTreeSet<&String>> {
+    let mut built: BTreeMap<NodeId, BTreeSet<&String>> = BTreeMap::new();
+    for pod in pods.iter().filter(|pod| !pod.has_ended()) {
+        if let Some((node, hash)) = pod
+            .labels()
+            .get(labels::INSTANCE)
+            .zip(pod.annotations().get(labels::SPEC_HASH))
+        {
+            let node = NodeId::new(pod.namespace().unwrap_or_default(), node);
+            built.entry(node).or_default().insert(hash);
+        }
+    }
+    built
+}
+
+fn program(node: &StellarNode, built: &BTreeMap<NodeId, BTreeSet<&String>>) -> Option<Program> {
+    let network = Some(Network::parse(&node.spec.network)).filter(Network::is_private)?;
+    let is_earlier = |hashes: &BTreeSet<&String>| {
+        let present = spec_hash(&node.spec);
+        hashes.iter().any(|hash| **hash != present)
+    };
+    Some(Program {
+        is_replaced: built.get(&id(node)).is_some_and(is_earlier),
+        node: id(node),
+        network,
+        version: node.spec.version.clone(),
+    })
+}
+
+/// Marks the pod template of a validator with `upgrades` as outdated if its sidecar cannot vote. So a validator of an
+/// earlier release restarts once, in its slot, and only when it gets that field.
+pub(super) fn outdate_templates(snapshot: &mut Snapshot, extensions: &[Arc<Extension>], sets: &[Arc<StatefulSet>]) {
+    let voters = extensions.iter().filter(|one| matches!(one.upgrades, Some(Ok(_))));
+    let voters: BTreeSet<NodeId> = voters.map(|one| id(&**one)).collect();
+    let can_vote = |set: &StatefulSet| {
+        let annotations = set.template().and_then(|template| template.annotations.as_ref());
+        annotations.is_some_and(|all| all.contains_key(labels::ARMS_UPGRADES))
+    };
+    let earlier = sets.iter().filter(|set| !voters.is_empty() && !can_vote(set));
+    let outdated: BTreeSet<NodeId> = earlier.map(|set| id(&**set)).filter(|id| voters.contains(id)).collect();
+    for validator in snapshot.validators.iter_mut().filter(|one| outdated.contains(&one.id)) {
+        if let Some(identity) = validator
+            .workload
+            .as_mut()
+            .and_then(|workload| workload.spec_hash.as_mut())
+        {
+            identity.insert_str(0, "without-upgrades-");
+        }
+    }
+}

@@ -1,0 +1,91 @@
+//! The newest protocol that all nodes of a private network support.
+//!
+//! stellar-core, Horizon and Stellar RPC number their releases by that protocol. A stellar-core that is too old stays
+//! behind for good, and an older Horizon stops ingesting.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::controller::model::snapshot::{Snapshot, Validator};
+use crate::controller::model::votes::{Program, Votes};
+use crate::core_config;
+use crate::crd::upgrades::Protocol;
+use crate::ledger::live::Report;
+use crate::peers::NodeId;
+use crate::util::text::cut;
+
+/// Most nodes that a message names.
+const MOST_NAMED: usize = 5;
+
+#[derive(Debug, Default)]
+pub(super) struct Support {
+    /// The newest protocol of each node, or why it is unknown. Empty on a public network, whose nodes run elsewhere.
+    nodes: BTreeMap<NodeId, Result<u32, String>>,
+    /// Whether one of its validators asks for a protocol.
+    pub(super) is_wanted: bool,
+}
+
+impl Support {
+    /// Of the nodes on a validator's network, those count that are in its namespace or in a joined one: no other tenant
+    /// can hold up a vote.
+    pub(super) fn of(own: &Validator, snapshot: &Snapshot, votes: &Votes, live: &BTreeMap<String, Report>) -> Self {
+        let namespaces = snapshot.joined_with(BTreeSet::from([own.id.namespace.clone()]));
+        let counts = |one: &&Program| one.network == own.network && namespaces.contains(&one.node.namespace);
+        let reported = snapshot.validators.iter().filter_map(|validator| {
+            let report = live.get(&validator.pod.as_ref()?.uid)?;
+            Some((&validator.id, report.upgrades.supported?))
+        });
+        let reported: BTreeMap<&NodeId, u32> = reported.collect();
+        let programs = votes.programs.iter().filter(counts);
+        let nodes: BTreeMap<_, _> = programs
+            .map(|one| (one.node.clone(), supported(one, reported.get(&one.node).copied())))
+            .collect();
+        let wants = |node: &NodeId| matches!(votes.wishes.get(node), Some(Ok(wish)) if wish.protocol_version.is_some());
+        let is_wanted = nodes.keys().any(wants);
+        Self { nodes, is_wanted }
+    }
+
+    /// The protocol to vote for now.
+    pub(super) fn allowed(&self, wanted: Protocol) -> Option<u32> {
+        let lowest = self
+            .nodes
+            .values()
+            .map(|supported| supported.as_ref().ok().copied())
+            .min();
+        match wanted {
+            Protocol::Newest => lowest.flatten(),
+            Protocol::Number(number) => lowest.is_none_or(|lowest| lowest >= Some(number)).then_some(number),
+        }
+    }
+
+    /// Says for whom a protocol waits that the ledger does not have yet.
+    pub(super) fn held(&self, wanted: Protocol, ledger: Option<u32>) -> Option<String> {
+        let goal = match wanted {
+            Protocol::Number(number) => Some(number),
+            Protocol::Newest => self.nodes.values().flatten().copied().max(),
+        };
+        if goal.is_some() && goal <= ledger {
+            return None;
+        }
+        let late = self.nodes.iter().filter_map(|(node, supported)| match supported {
+            Ok(protocol) if Some(*protocol) >= goal => None,
+            Ok(protocol) => Some(format!(
+                "{node}, which supports only protocol {protocol}: raise its spec.version"
+            )),
+            Err(why) => Some(format!("{node}, {why}")),
+        });
+        let late: Vec<String> = late.take(MOST_NAMED).collect();
+        let goal = goal.map_or_else(|| "the vote".to_owned(), |goal| format!("protocol {goal}"));
+        (!late.is_empty()).then(|| format!("{goal} waits for {}", late.join("; and for ")))
+    }
+}
+
+fn supported(program: &Program, reported: Option<u32>) -> Result<u32, String> {
+    match (core_config::protocol_of(&program.version), reported) {
+        (Some(tagged), Some(reported)) => Ok(tagged.min(reported)),
+        _ if program.is_replaced => Err("whose pods are being replaced".to_owned()),
+        (tagged, reported) => tagged.or(reported).ok_or_else(|| {
+            let version = cut(program.version.clone(), 40);
+            format!("whose version {version:?} names no release: write a tag that begins with it")
+        }),
+    }
+}

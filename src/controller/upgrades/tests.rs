@@ -1,0 +1,191 @@
+use proptest::prelude::*;
+use serde_json::{Value, json};
+
+use super::*;
+use crate::controller::model::votes::Program;
+use crate::controller::samples::{member, snapshot};
+use crate::crd::Network;
+use crate::ledger::from_text;
+use crate::ledger::live::Upgrading;
+use crate::ledger::upgrade::Vote;
+
+/// One validator of release 27, whose pod can vote.
+struct World {
+    snapshot: Snapshot,
+    votes: Votes,
+    live: BTreeMap<String, Report>,
+}
+
+impl World {
+    fn new(network: &str, wish: &Value) -> Self {
+        let mut validator = member("a", "10.0.0.1");
+        validator.network = Network::parse(network);
+        let mut votes = Votes::default();
+        votes.pods.insert("a-pod".to_owned(), None);
+        if !wish.is_null() {
+            let wish = serde_json::from_value(wish.clone()).map_err(|error| error.to_string());
+            votes.wishes.insert(validator.id.clone(), wish);
+        }
+        let world = Self {
+            snapshot: snapshot(vec![validator]),
+            votes,
+            live: BTreeMap::new(),
+        };
+        if network == PRIVATE {
+            world.with("a", "27.1.0")
+        } else {
+            world
+        }
+    }
+
+    fn with(mut self, name: &str, version: &str) -> Self {
+        let own = &self.snapshot.validators[0];
+        self.votes.programs.push(Program {
+            node: NodeId::new(&own.id.namespace, name),
+            network: own.network.clone(),
+            version: version.to_owned(),
+            is_replaced: false,
+        });
+        self
+    }
+
+    /// The pod says that its ledger has this protocol, and how far it is with its annotation.
+    fn reports(&mut self, protocol: u32, progress: Option<Progress>) {
+        self.settle();
+        let parameters = self.parameters().map(|all| all.digest());
+        let vote = parameters
+            .zip(progress)
+            .map(|(parameters, progress)| Vote { parameters, progress });
+        let report = Report {
+            ledger: "9:ab".to_owned().try_into().unwrap(),
+            protocol,
+            earlier: Vec::new(),
+            upgrades: Upgrading {
+                vote,
+                ..Upgrading::default()
+            },
+        };
+        self.live.insert("a-pod".to_owned(), report);
+    }
+
+    /// Makes the writes of a plan, after which the next one has none. Returns reason and message.
+    fn settle(&mut self) -> Option<(UpgradedReason, String)> {
+        let first = plan(&self.snapshot, &self.votes, &self.live);
+        let annotations = first.parameters.into_iter().map(|(_, text)| ("a-pod".to_owned(), text));
+        self.votes.pods.extend(annotations);
+        self.votes.stored.extend(first.statuses);
+        let second = plan(&self.snapshot, &self.votes, &self.live);
+        assert!(second.parameters.is_empty() && second.statuses.is_empty(), "{second:?}");
+        let condition = self.votes.stored.values().next()?.condition.clone()?;
+        Some((condition.reason, condition.message))
+    }
+
+    fn parameters(&self) -> Option<Parameters> {
+        from_text(self.votes.pods.get("a-pod")?.as_deref()?)
+    }
+
+    fn protocol(&mut self) -> Option<u32> {
+        self.settle();
+        self.parameters()?.protocol_version
+    }
+}
+
+const PRIVATE: &str = "Orchard ; 2026";
+
+#[test]
+fn a_protocol_waits_for_each_node_that_is_too_old_and_names_it() {
+    for (wanted, rpc, protocol, words) in [
+        (json!(27), "27.0.0", Some(27), ""),
+        (json!(27), "v28.0.0@sha256:ab", Some(27), ""),
+        (json!(27), "26.0.1", None, "/rpc, which supports only protocol 26"),
+        (json!(28), "28.0.0", None, "/a, which supports only protocol 27"),
+        (json!(27), "latest", None, "\"latest\" names no release"),
+        (json!("Newest"), "28.0.0", Some(27), ""),
+        (json!("Newest"), "26.0.1", Some(26), ""),
+        (json!("Newest"), "2.32.0", None, "names no release"),
+    ] {
+        let mut world = World::new(PRIVATE, &json!({ "protocolVersion": wanted, "baseFee": 200 })).with("rpc", rpc);
+        assert_eq!(world.protocol(), protocol, "{wanted} {rpc}");
+        assert_eq!(world.parameters().unwrap().base_fee, Some(200));
+        let (reason, message) = world.settle().unwrap();
+        assert_eq!(reason == UpgradedReason::Waiting, protocol.is_none(), "{message}");
+        assert!(message.contains(words), "{message}");
+    }
+}
+
+#[test]
+fn a_new_version_counts_once_its_old_pods_are_gone_and_only_in_the_own_namespace() {
+    let mut world = World::new(PRIVATE, &json!({ "protocolVersion": 27 })).with("rpc", "27.0.0");
+    world.votes.programs[1].is_replaced = true;
+    assert_eq!(world.protocol(), None);
+    world.votes.programs[1].node.namespace = "of-a-stranger".to_owned();
+    assert_eq!(world.protocol(), Some(27));
+}
+
+#[test]
+fn the_condition_follows_the_reports_and_outlives_a_restart() {
+    let mut world = World::new(PRIVATE, &json!({ "protocolVersion": "Newest" }));
+    assert_eq!(world.settle().unwrap().0, UpgradedReason::NotReported);
+    world.reports(0, None);
+    assert_eq!(plan(&world.snapshot, &world.votes, &world.live).reminders.len(), 1);
+    for (protocol, progress, reason) in [
+        (0, Progress::Refused("no".to_owned()), UpgradedReason::Refused),
+        (0, Progress::Armed, UpgradedReason::Armed),
+        (27, Progress::Applied, UpgradedReason::Applied),
+    ] {
+        world.reports(protocol, Some(progress));
+        assert_eq!(world.settle().unwrap().0, reason);
+    }
+    assert_eq!(plan(&world.snapshot, &world.votes, &world.live), UpgradePlan::default());
+    world.live.clear();
+    assert_eq!(world.settle().unwrap().0, UpgradedReason::Applied);
+    world.snapshot.validators[0].verdict.generation = Some(99);
+    assert_eq!(world.settle().unwrap().0, UpgradedReason::NotReported);
+    world.votes.wishes.clear();
+    assert_eq!((world.settle(), world.parameters()), (None, None));
+}
+
+#[test]
+fn without_the_field_no_pod_is_written_and_protocol_zero_names_the_line() {
+    let mut world = World::new(PRIVATE, &Value::Null);
+    assert_eq!(plan(&world.snapshot, &world.votes, &world.live), UpgradePlan::default());
+    world.reports(0, None);
+    let (reason, message) = world.settle().unwrap();
+    assert!(reason == UpgradedReason::ProtocolZero && message.contains("protocolVersion: Newest"));
+    world.reports(27, None);
+    assert_eq!((world.settle(), world.parameters()), (None, None));
+}
+
+#[test]
+fn a_public_network_needs_a_number_and_a_time() {
+    let time = "2027-01-20T17:00:00Z";
+    for (wish, protocol) in [
+        (json!({ "protocolVersion": 28, "time": time }), Some(28)),
+        (json!({ "protocolVersion": 28 }), None),
+        (json!({ "protocolVersion": "Newest", "time": time }), None),
+        (json!({ "protocolVersion": "next", "time": time }), None),
+    ] {
+        let mut world = World::new("mainnet", &wish);
+        assert_eq!(world.protocol(), protocol, "{wish}");
+        assert_eq!(world.settle().unwrap().0 == UpgradedReason::Refused, protocol.is_none());
+    }
+}
+
+#[test]
+fn a_downgrade_is_refused() {
+    let mut world = World::new(PRIVATE, &json!({ "protocolVersion": 26 }));
+    world.reports(27, Some(Progress::Applied));
+    assert_eq!(world.settle().unwrap().0, UpgradedReason::Refused);
+}
+
+proptest! {
+    #[test]
+    fn no_vote_exceeds_a_node(wanted in prop::option::of(19..32_u32), others in prop::collection::vec(19..32_u32, 0..5)) {
+        let wanted = wanted.map_or(json!("Newest"), Value::from);
+        let mut world = World::new(PRIVATE, &json!({ "protocolVersion": wanted }));
+        for (place, release) in others.iter().enumerate() {
+            world = world.with(&format!("node-{place}"), &format!("{release}.0.0"));
+        }
+        prop_assert!(world.protocol() <= others.into_iter().chain([27]).min());
+    }
+}

@@ -1,0 +1,58 @@
+//! The upgrades that the operator gives a validator's pod, and what the pod answers.
+
+use serde::{Deserialize, Serialize};
+
+use super::to_text;
+use crate::util::digest;
+
+/// The values to vote for (`Upgrades::UpgradeParameters` in stellar-core).
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub(crate) struct Parameters {
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) protocol_version: Option<u32>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) base_fee: Option<u32>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) base_reserve: Option<u32>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) max_tx_set_size: Option<u32>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) soroban_settings_key: Option<String>,
+    /// When the vote begins, in seconds since 1970.
+    pub(crate) time: i64,
+}
+
+impl Parameters {
+    /// Whether both have the same values, whatever their times.
+    pub(crate) fn has_values_of(&self, other: &Self) -> bool {
+        let time = other.time;
+        Self { time, ..self.clone() } == *other
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.has_values_of(&Self::default())
+    }
+
+    pub(crate) fn digest(&self) -> String {
+        digest::short_hex(to_text(self).as_bytes(), 16)
+    }
+}
+
+/// How far a pod is with its parameters.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Vote {
+    /// The digest of the parameters that it has read.
+    pub(crate) parameters: String,
+    pub(crate) progress: Progress,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum Progress {
+    /// The ledger has each value, or a newer protocol.
+    Applied,
+    /// stellar-core votes for those that the ledger lacks.
+    Armed,
+    /// Why stellar-core does not vote for one of them.
+    Refused(String),
+}

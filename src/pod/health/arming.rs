@@ -1,0 +1,287 @@
+//! Decides which upgrades stellar-core is told to vote for. Pure.
+//!
+//! The source is `Upgrades.cpp` and `CommandHandler::upgrades` of stellar-core. It forgets a value once the ledger has
+//! it, and all of them 15 minutes after their time. So the wanted values are compared with the ledger again and again.
+
+use jiff::Timestamp;
+use serde_json::Value;
+
+use crate::ledger::upgrade::{Parameters, Progress};
+use crate::util::http::client::encoded;
+
+/// The first protocol with Soroban. Before it, a settings key fails the whole command.
+const SOROBAN: u32 = 20;
+
+/// The values in `/info` that upgrades change.
+#[derive(Clone, Debug)]
+pub(super) struct Header {
+    /// With the time at which the ledger closed: stellar-core compares with that, and not with its clock.
+    values: Parameters,
+    supported: u32,
+}
+
+impl Header {
+    /// `None` for the genesis ledger, whose time is 1970.
+    pub(super) fn of(info: &Value) -> Option<Self> {
+        let ledger = &info["ledger"];
+        Some(Self {
+            values: Parameters {
+                protocol_version: Some(number(&ledger["version"])?),
+                base_fee: number(&ledger["baseFee"]),
+                base_reserve: number(&ledger["baseReserve"]),
+                max_tx_set_size: number(&ledger["maxTxSetSize"]),
+                soroban_settings_key: None,
+                time: ledger["closeTime"].as_i64().filter(|time| *time > 0)?,
+            },
+            supported: number(&info["protocol_version"])?,
+        })
+    }
+
+    pub(super) fn has_soroban(&self) -> bool {
+        self.values.protocol_version >= Some(SOROBAN)
+    }
+}
+
+fn number(value: &Value) -> Option<u32> {
+    u32::try_from(value.as_u64()?).ok()
+}
+
+/// The state of the Soroban settings that a key names.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Settings {
+    /// No key is given, or the ledger has these settings.
+    InForce,
+    Proposed,
+    /// The ledger has no valid entry with that key.
+    Missing,
+}
+
+impl Settings {
+    /// Compares the answers of `dumpproposedsettings` and `sorobaninfo?format=detailed`.
+    pub(super) fn of(proposed: &str, present: &str) -> Self {
+        let entries = |text: &str| match serde_json::from_str::<Value>(text)
+            .ok()?
+            .get_mut("ConfigSettingsEntries")?
+            .take()
+        {
+            Value::Array(entries) => Some(entries),
+            _ => None,
+        };
+        match (entries(proposed), entries(present).unwrap_or_default()) {
+            (None, _) => Self::Missing,
+            (Some(proposed), present) if proposed.iter().all(|entry| present.contains(entry)) => Self::InForce,
+            (Some(_), _) => Self::Proposed,
+        }
+    }
+}
+
+/// The parameters that stellar-core is to have now. They never hold a downgrade.
+pub(super) fn due(wanted: &Parameters, header: &Header, settings: Settings) -> (Parameters, Progress) {
+    let Header { values, supported } = header;
+    let newer = wanted
+        .protocol_version
+        .filter(|_| wanted.protocol_version > values.protocol_version);
+    let other = |value: fn(&Parameters) -> Option<u32>| value(wanted).filter(|_| value(wanted) != value(values));
+    let due = Parameters {
+        protocol_version: newer.filter(|protocol| protocol <= supported),
+        base_fee: other(|all| all.base_fee),
+        base_reserve: other(|all| all.base_reserve),
+        max_tx_set_size: other(|all| all.max_tx_set_size),
+        soroban_settings_key: wanted
+            .soroban_settings_key
+            .clone()
+            .filter(|_| settings == Settings::Proposed),
+        time: wanted.time.max(values.time),
+    };
+    let progress = if let Some(protocol) = newer.filter(|protocol| protocol > supported) {
+        Progress::Refused(format!(
+            "this stellar-core supports protocol {supported}: raise spec.version to a release with protocol {protocol}"
+        ))
+    } else if settings == Settings::Missing && due.protocol_version.is_none() {
+        let why = "the ledger has no valid settings with upgrades.sorobanSettingsKey: submit their transactions, or remove \
+                   a key that has expired";
+        Progress::Refused(why.to_owned())
+    } else if due.is_empty() {
+        Progress::Applied
+    } else {
+        Progress::Armed
+    };
+    (due, progress)
+}
+
+/// The parameters in the answer of `upgrades?mode=get`, which has other names than `mode=set`.
+pub(super) fn armed(answer: &str) -> Option<Parameters> {
+    let answer: Value = serde_json::from_str(answer).ok()?;
+    let key = [&answer["configupgradeinfo"], &answer].map(|parent| parent["configupgradesetkey"]["data"].as_str());
+    Some(Parameters {
+        protocol_version: number(&answer["version"]["data"]),
+        base_fee: number(&answer["fee"]["data"]),
+        base_reserve: number(&answer["reserve"]["data"]),
+        max_tx_set_size: number(&answer["maxtxsize"]["data"]),
+        soroban_settings_key: key.into_iter().flatten().next().map(str::to_owned),
+        time: answer["time"].as_i64()?,
+    })
+}
+
+/// The command that withdraws all votes.
+pub(super) const CLEAR: &str = "/upgrades?mode=clear";
+
+/// The command that replaces `armed` by `due`; `None` if stellar-core votes the same with both.
+pub(super) fn command(due: &Parameters, armed: &Parameters, header: &Header) -> Option<String> {
+    if due.is_empty() {
+        return (!armed.is_empty()).then(|| CLEAR.to_owned());
+    }
+    if due.has_values_of(armed) && armed.time.max(header.values.time) == due.time {
+        return None;
+    }
+    let time = Timestamp::from_second(due.time).ok()?.strftime("%Y-%m-%dT%H:%M:%SZ");
+    let text = |value: Option<u32>| value.map(|value| value.to_string());
+    let values = [
+        ("protocolversion", text(due.protocol_version)),
+        ("basefee", text(due.base_fee)),
+        ("basereserve", text(due.base_reserve)),
+        ("maxtxsetsize", text(due.max_tx_set_size)),
+        ("configupgradesetkey", due.soroban_settings_key.as_deref().map(encoded)),
+    ];
+    let values = values
+        .into_iter()
+        .filter_map(|(name, value)| Some(format!("&{name}={}", value?)));
+    Some(format!(
+        "/upgrades?mode=set&upgradetime={time}{}",
+        values.collect::<String>()
+    ))
+}
+
+#[cfg(test)]
+pub(super) mod tests {
+    use proptest::prelude::*;
+    use serde_json::json;
+
+    use super::*;
+
+    /// A file with answers of stellar-core 27.1.0.
+    pub(crate) fn recorded(name: &str) -> String {
+        let directory = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/data/stellar-27");
+        std::fs::read_to_string(format!("{directory}/{name}")).unwrap()
+    }
+
+    pub(crate) fn info(name: &str) -> Value {
+        serde_json::from_str::<Value>(&recorded(name)).unwrap()["info"].take()
+    }
+
+    fn parameters(fields: &Value) -> Parameters {
+        serde_json::from_value(fields.clone()).unwrap()
+    }
+
+    /// The ledger of `core-info-armed.json` closed at this time.
+    const CLOSED: i64 = 1_798_182_779;
+    const SET: &str = "/upgrades?mode=set&upgradetime=2026-12-25T07:12:59Z";
+
+    #[test]
+    fn only_what_the_ledger_lacks_is_armed() {
+        let header = Header::of(&info("core-info-armed.json")).unwrap();
+        let later = "/upgrades?mode=set&upgradetime=2026-12-25T08:12:59Z&basefee=200";
+        for (wanted, armed, expected) in [
+            (json!({}), json!({}), None),
+            (json!({ "baseFee": 100, "maxTxSetSize": 100 }), json!({}), None),
+            (
+                json!({ "protocolVersion": 27, "baseFee": 100, "baseReserve": 5 }),
+                json!({}),
+                Some(format!("{SET}&protocolversion=27&basereserve=5")),
+            ),
+            (
+                json!({ "baseFee": 200 }),
+                json!({ "baseFee": 200, "time": CLOSED - 60 }),
+                None,
+            ),
+            (
+                json!({ "baseFee": 200 }),
+                json!({ "baseFee": 200, "time": CLOSED + 60 }),
+                Some(format!("{SET}&basefee=200")),
+            ),
+            // It has expired.
+            (
+                json!({ "baseFee": 200, "time": CLOSED - 3600 }),
+                json!({ "time": CLOSED - 3600 }),
+                Some(format!("{SET}&basefee=200")),
+            ),
+            (
+                json!({ "baseFee": 200, "time": CLOSED + 3600 }),
+                json!({ "baseFee": 200 }),
+                Some(later.to_owned()),
+            ),
+            (
+                json!({ "baseFee": 200, "time": CLOSED + 3600 }),
+                json!({ "baseFee": 200, "time": CLOSED + 3600 }),
+                None,
+            ),
+            // It is withdrawn.
+            (json!({}), json!({ "protocolVersion": 27 }), Some(CLEAR.to_owned())),
+            (json!({ "protocolVersion": 28 }), json!({}), None),
+        ] {
+            let (due, _) = due(&parameters(&wanted), &header, Settings::InForce);
+            assert_eq!(
+                command(&due, &parameters(&armed), &header),
+                expected,
+                "{wanted} {armed}"
+            );
+        }
+    }
+
+    #[test]
+    fn a_settings_key_waits_for_its_protocol_and_its_entry() {
+        let wanted = parameters(&json!({ "protocolVersion": 27, "sorobanSettingsKey": "a+/=&mode=clear" }));
+        let before = Header::of(&info("core-info-armed.json")).unwrap();
+        let (first, progress) = due(&wanted, &before, Settings::Missing);
+        assert_eq!((first.soroban_settings_key, progress), (None, Progress::Armed));
+        let after = Header::of(&info("core-info-protocol27.json")).unwrap();
+        assert!(matches!(
+            due(&wanted, &after, Settings::Missing).1,
+            Progress::Refused(_)
+        ));
+        assert_eq!(due(&wanted, &after, Settings::InForce).1, Progress::Applied);
+        let (second, _) = due(&wanted, &after, Settings::Proposed);
+        let command = command(&second, &Parameters::default(), &after).unwrap();
+        assert!(
+            command.ends_with("Z&configupgradesetkey=a%2B%2F%3D%26mode%3Dclear"),
+            "{command}"
+        );
+    }
+
+    #[test]
+    fn settings_are_in_force_once_the_ledger_has_each_entry() {
+        let entries = |sizes: &[u32]| json!({ "ConfigSettingsEntries": sizes }).to_string();
+        assert_eq!(Settings::of(&entries(&[1]), &entries(&[1, 2])), Settings::InForce);
+        assert_eq!(Settings::of(&entries(&[1, 3]), &entries(&[1, 2])), Settings::Proposed);
+        assert_eq!(
+            Settings::of("configUpgradeSet is missing or invalid", &entries(&[1])),
+            Settings::Missing
+        );
+    }
+
+    #[test]
+    fn recorded_answers_are_read_back() {
+        let exchanges: Vec<Value> = serde_json::from_str(&recorded("core-upgrades-exchanges.json")).unwrap();
+        let read = |place: usize| armed(exchanges[place]["body"].as_str().unwrap());
+        assert_eq!(read(0), Some(Parameters::default()));
+        let both = json!({ "protocolVersion": 27, "baseReserve": 5_000_000, "time": 1_798_186_380 });
+        assert_eq!(read(2), Some(parameters(&both)));
+        assert_eq!(read(4).unwrap().base_fee, Some(200));
+        assert!((7..exchanges.len()).all(|place| read(place).is_none()));
+        let key = armed(&recorded("core-upgrades-get-config-armed.json")).unwrap();
+        assert!(key.soroban_settings_key.unwrap().starts_with("45NamETDG+/J"));
+    }
+
+    proptest! {
+        #[test]
+        fn no_vote_goes_back_or_beyond_the_binary_or_before_its_time(
+            wanted in 0..40_u32, ledger in 0..40_u32, supported in 0..40_u32, time in 0..99_i64, closed in 1..99_i64,
+        ) {
+            let info = json!({ "protocol_version": supported, "ledger": { "version": ledger, "closeTime": closed } });
+            let wanted = parameters(&json!({ "protocolVersion": wanted, "time": time }));
+            let (due, _) = due(&wanted, &Header::of(&info).unwrap(), Settings::InForce);
+            prop_assert!(due.protocol_version.is_none_or(|protocol| ledger < protocol && protocol <= supported));
+            prop_assert!(due.time >= time);
+        }
+    }
+}

@@ -1,0 +1,230 @@
+//! Keeps the stellar-core in the same pod armed with the upgrades of a file. [`arming`] decides.
+//!
+//! Without that file it sends stellar-core no command, except that it withdraws a vote of its own.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use serde_json::Value;
+use tokio::sync::watch;
+use tracing::{debug, info};
+
+use super::Latest;
+use super::arming::{self, CLEAR, Header, Settings};
+use super::stellar_core::{CommandError, StellarCore};
+use crate::ledger::from_text;
+use crate::ledger::upgrade::{Parameters, Progress, Vote};
+use crate::util::error_chain::on_one_line;
+use crate::util::http::client::encoded;
+use crate::util::text::{cut, plain};
+
+const PERIOD: Duration = Duration::from_secs(1);
+/// Longest part of an answer in a report.
+pub(super) const LONGEST_ANSWER: usize = 250;
+
+#[derive(Debug)]
+pub(super) struct Voter {
+    core: StellarCore,
+    file: PathBuf,
+    /// The last parameters that were due.
+    own: Option<Parameters>,
+}
+
+impl Voter {
+    pub(super) fn new(core: StellarCore, file: PathBuf) -> Self {
+        Self { core, file, own: None }
+    }
+
+    /// Works until it is dropped.
+    pub(super) async fn run(mut self, latest: watch::Receiver<Latest>, vote: watch::Sender<Option<Vote>>) {
+        loop {
+            tokio::time::sleep(PERIOD).await;
+            let Some(info) = latest.borrow().info() else { continue };
+            match self.round(&info).await {
+                Ok(now) => drop(vote.send_replace(now)),
+                Err(error) => debug!("stellar-core's upgrades cannot be checked: {}", on_one_line(&error)),
+            }
+        }
+    }
+
+    async fn round(&mut self, info: &Value) -> Result<Option<Vote>, CommandError> {
+        // The kubelet leaves the file empty while the pod has no such annotation.
+        let text = tokio::fs::read_to_string(&self.file).await;
+        if text.as_deref().is_ok_and(str::is_empty) {
+            self.withdraw().await?;
+        }
+        let wanted: Option<Parameters> = text.ok().and_then(|text| from_text(&text));
+        let Some((wanted, header)) = wanted.zip(Header::of(info)) else {
+            return Ok(None);
+        };
+        let (due, progress) = arming::due(&wanted, &header, self.settings(&wanted, &header).await?);
+        self.own = Some(due.clone());
+        let refusal = self.arm(&due, &header).await?;
+        Ok(Some(Vote {
+            parameters: wanted.digest(),
+            progress: refusal.map_or(progress, Progress::Refused),
+        }))
+    }
+
+    /// Returns why stellar-core does not have these parameters afterwards. It answers each command with 200.
+    async fn arm(&self, due: &Parameters, header: &Header) -> Result<Option<String>, CommandError> {
+        let Some(armed) = self.armed().await? else {
+            return Ok(Some("stellar-core does not say what it votes for".to_owned()));
+        };
+        let Some(command) = arming::command(due, &armed, header) else {
+            return Ok(None);
+        };
+        let answer = self.core.command(&command).await?;
+        if !answer.is_empty() {
+            return Ok(Some(format!(
+                "stellar-core answers: {}",
+                cut(plain(&answer), LONGEST_ANSWER)
+            )));
+        }
+        // Only the time is compared: a ledger may have applied the values meanwhile.
+        let is_kept = |now: Parameters| due.is_empty() || now.time == due.time;
+        if !self.armed().await?.is_some_and(is_kept) {
+            return Ok(Some(
+                "stellar-core accepts the upgrades, and does not keep them".to_owned(),
+            ));
+        }
+        info!(command, "stellar-core's upgrades changed");
+        Ok(None)
+    }
+
+    /// Clears what this process armed, unless a person has armed something else since.
+    async fn withdraw(&mut self) -> Result<(), CommandError> {
+        if let Some(own) = self.own.as_ref().filter(|own| !own.is_empty())
+            && self.armed().await?.is_some_and(|armed| armed.has_values_of(own))
+        {
+            self.core.command(CLEAR).await?;
+            info!("the upgrades are withdrawn");
+        }
+        self.own = None;
+        Ok(())
+    }
+
+    async fn armed(&self) -> Result<Option<Parameters>, CommandError> {
+        Ok(arming::armed(&self.core.command("/upgrades?mode=get").await?))
+    }
+
+    async fn settings(&self, wanted: &Parameters, header: &Header) -> Result<Settings, CommandError> {
+        match &wanted.soroban_settings_key {
+            None => Ok(Settings::InForce),
+            Some(_) if !header.has_soroban() => Ok(Settings::Missing),
+            Some(key) => {
+                let proposed = format!("/dumpproposedsettings?blob={}", encoded(key));
+                let proposed = self.core.command(&proposed).await?;
+                let present = self.core.command("/sorobaninfo?format=detailed").await?;
+                Ok(Settings::of(&proposed, &present))
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::VecDeque;
+    use std::sync::{Arc, Mutex};
+
+    use axum::http::Uri;
+
+    use super::super::arming::tests::{info, recorded};
+    use super::*;
+
+    /// A stellar-core that gives recorded answers, and a pod with this file.
+    struct Replay {
+        voter: Voter,
+        answers: Arc<Mutex<VecDeque<String>>>,
+        requests: Arc<Mutex<Vec<String>>>,
+        file: tempfile::NamedTempFile,
+    }
+
+    /// Places in `core-upgrades-exchanges.json`.
+    const NOTHING: usize = 0;
+    const ACCEPTED: usize = 1;
+    const ARMED: usize = 2;
+    const BY_HAND: usize = 4;
+    const EXCEPTION: usize = 10;
+    const WANTED: &str = r#"{"protocolVersion":27,"baseReserve":5000000,"time":1798186380}"#;
+
+    impl Replay {
+        async fn start() -> Self {
+            let answers: Arc<Mutex<VecDeque<String>>> = Arc::default();
+            let requests: Arc<Mutex<Vec<String>>> = Arc::default();
+            let (next, seen) = (Arc::clone(&answers), Arc::clone(&requests));
+            let app = axum::Router::new().fallback(async move |uri: Uri| {
+                seen.lock().unwrap().push(uri.query().unwrap().to_owned());
+                next.lock().unwrap().pop_front().unwrap_or_default()
+            });
+            let listener = crate::util::http::listen("127.0.0.1:0".parse().unwrap()).unwrap();
+            let url = format!("http://{}/info", listener.local_addr().unwrap());
+            tokio::spawn(crate::util::http::serve_plain(
+                listener,
+                app,
+                axum_server::Handle::new(),
+            ));
+            let file = tempfile::NamedTempFile::new().unwrap();
+            let voter = Voter::new(StellarCore::new(url.parse().unwrap()), file.path().to_owned());
+            Self {
+                voter,
+                answers,
+                requests,
+                file,
+            }
+        }
+
+        /// The progress and the requests of one round.
+        async fn round(&mut self, file: &str, answers: &[usize]) -> (Option<Progress>, Vec<String>) {
+            let exchanges: Vec<Value> = serde_json::from_str(&recorded("core-upgrades-exchanges.json")).unwrap();
+            let bodies = answers
+                .iter()
+                .map(|place| exchanges[*place]["body"].as_str().unwrap().to_owned());
+            *self.answers.lock().unwrap() = bodies.collect();
+            std::fs::write(self.file.path(), file).unwrap();
+            let vote = self.voter.round(&info("core-info-armed.json")).await.unwrap();
+            (
+                vote.map(|vote| vote.progress),
+                std::mem::take(&mut self.requests.lock().unwrap()),
+            )
+        }
+    }
+
+    #[tokio::test]
+    async fn it_arms_once_reads_back_and_withdraws_its_own_vote() {
+        let mut pod = Replay::start().await;
+        let set = "mode=set&upgradetime=2026-12-25T08:13:00Z&protocolversion=27&basereserve=5000000";
+        let (progress, requests) = pod.round(WANTED, &[NOTHING, ACCEPTED, ARMED]).await;
+        assert_eq!(progress, Some(Progress::Armed));
+        assert_eq!(requests, ["mode=get", set, "mode=get"]);
+        assert_eq!(pod.round(WANTED, &[ARMED]).await.1, ["mode=get"]);
+        assert_eq!(pod.round("", &[ARMED, ACCEPTED]).await.1, ["mode=get", "mode=clear"]);
+        assert_eq!(pod.round("", &[]).await, (None, Vec::new()));
+    }
+
+    #[tokio::test]
+    async fn without_upgrades_it_leaves_alone_what_a_person_armed() {
+        let mut pod = Replay::start().await;
+        for file in ["", "{\"protocolVer"] {
+            assert_eq!(pod.round(file, &[BY_HAND]).await, (None, Vec::new()));
+        }
+        pod.round(WANTED, &[ARMED]).await;
+        assert_eq!(pod.round("", &[BY_HAND]).await.1, ["mode=get"]);
+    }
+
+    #[tokio::test]
+    async fn an_error_with_status_200_is_a_refusal() {
+        let mut pod = Replay::start().await;
+        for (answers, words) in [
+            (&[NOTHING, EXCEPTION][..], "Protocol version error"),
+            (&[NOTHING, ACCEPTED, NOTHING], "does not keep them"),
+            (&[EXCEPTION], "does not say"),
+        ] {
+            let (progress, _) = pod.round(WANTED, answers).await;
+            assert!(
+                matches!(&progress, Some(Progress::Refused(why)) if why.contains(words)),
+                "{progress:?}"
+            );
+        }
+    }
+}

@@ -1,0 +1,15 @@
+//! The programs that run in the pod of a node. They have no rights at the API server, and an old version of them may run
+//! for months beside a new operator.
+//!
+//! | subcommand | runs as | does |
+//! |---|---|---|
+//! | `render-config` | init container | writes `stellar-core.cfg` |
+//! | `await-ledger` | init container | holds a validator until its volume was compared |
+//! | `health` | sidecar | says whether stellar-core votes; tells it of peers and upgrades |
+//! | `history` | sidecar | serves the archive on the volume, and those of the other members |
+
+pub(crate) mod await_ledger;
+pub mod health;
+pub mod history;
+mod own_group;
+pub mod render_config;

@@ -1,0 +1,149 @@
+"""pay.py PASSPHRASE RPC_URL SCENARIO [ARGUMENT...]: uses a network as a client of the official SDK does."""
+
+import itertools
+import sys
+import time
+from concurrent.futures import ThreadPoolExecutor
+from datetime import datetime
+from pathlib import Path
+
+import requests
+import wasmtime
+from stellar_sdk import Asset, Keypair, Server, SorobanServer, TransactionBuilder, scval, xdr
+from stellar_sdk.client.requests_client import RequestsClient
+from stellar_sdk.exceptions import SdkError
+from stellar_sdk.soroban_rpc import GetTransactionStatus
+
+PASSPHRASE, RPC_URL, SCENARIO, *ARGUMENTS = sys.argv[1:]
+# Adds 1 to a U32Val, whose number is in the upper half. The first section names protocol 22.
+CONTRACT = r"""(module
+  (@custom "contractenvmetav0" "\00\00\00\00\00\00\00\16\00\00\00\00")
+  (@custom "padding" "PADDING")
+  (func (export "next") (param i64) (result i64) (i64.add (local.get 0) (i64.const 0x100000000))))"""
+# An account has one transaction in a ledger, so a payment a second needs several.
+PAYERS = 10
+
+
+def until(question, seconds=90):
+    """The first answer that is not None. A server that restarts gives errors meanwhile."""
+    end = time.monotonic() + seconds
+    while True:
+        try:
+            if (answer := question()) is not None:
+                return answer
+        except (SdkError, requests.RequestException, ValueError):
+            if time.monotonic() > end:
+                raise
+        assert time.monotonic() < end, f"no answer within {seconds} s"
+        time.sleep(0.3)
+
+
+def rpc():
+    """A new connection: one to a pod that is gone would hang."""
+    return SorobanServer(RPC_URL, RequestsClient(num_retries=0, request_timeout=3, post_timeout=10))
+
+
+def funded(friendbot):
+    pair = Keypair.random()
+    requests.get(friendbot, params={"addr": pair.public_key}, timeout=60).raise_for_status()
+    return pair
+
+
+def builder(pair):
+    account = until(lambda: rpc().load_account(pair.public_key))
+    return TransactionBuilder(account, PASSPHRASE, base_fee=1000).set_timeout(300)
+
+
+def confirmed(transaction, pair):
+    """Submits the same transaction until a ledger has it."""
+    transaction.sign(pair)
+
+    def result():
+        found = rpc().get_transaction(transaction.hash_hex())
+        if found.status != GetTransactionStatus.NOT_FOUND:
+            return found
+        rpc().send_transaction(transaction)
+        time.sleep(0.5)
+        return None
+
+    found = until(result)
+    assert found.status == GetTransactionStatus.SUCCESS, found.result_xdr
+    return found
+
+
+def pay(payer, payee):
+    confirmed(builder(payer).append_payment_op(payee.public_key, Asset.native(), "1").build(), payer)
+
+
+def lumens(pair):
+    key = xdr.LedgerKey(xdr.LedgerEntryType.ACCOUNT, account=xdr.LedgerKeyAccount(pair.xdr_account_id()))
+    entry = until(lambda: rpc().get_ledger_entries([key])).entries[0]
+    return xdr.LedgerEntryData.from_xdr(entry.xdr).account.balance.int64 / 10_000_000
+
+
+def all_funded(friendbot, count):
+    with ThreadPoolExecutor(PAYERS) as pool:
+        return list(pool.map(funded, [friendbot] * count))
+
+
+def own_friendbot():
+    return until(lambda: rpc().get_network()).friendbot_url
+
+
+def first():
+    payer, payee = all_funded(own_friendbot(), 2)
+    pay(payer, payee)
+    assert lumens(payee) == 10_001
+
+
+def contract(size):
+    owner = funded(own_friendbot())
+
+    def call(operation):
+        found = confirmed(rpc().prepare_transaction(operation.build()), owner)
+        meta = xdr.TransactionMeta.from_xdr(found.result_meta_xdr)
+        return scval.to_native((meta.v4 or meta.v3).soroban_meta.return_value)
+
+    wasm = bytes(wasmtime.wat2wasm(CONTRACT.replace("PADDING", "x" * int(size))))
+    code = call(builder(owner).append_upload_contract_wasm_op(wasm))
+    address = call(builder(owner).append_create_contract_op(code, owner.public_key)).address
+    assert call(builder(owner).append_invoke_contract_function_op(address, "next", [scval.to_uint32(41)])) == 42
+
+
+def horizon(url):
+    pair = funded(f"{url}/friendbot")
+    account = until(lambda: Server(url).accounts().account_id(pair.public_key).call())
+    assert account["balances"][0]["balance"] == "10000.0000000", account
+
+
+def fresh(horizon_url):
+    """Both servers have a ledger of the last five seconds."""
+    root = requests.get(horizon_url, timeout=3).json()
+    closed = datetime.fromisoformat(root["history_latest_ledger_closed_at"].replace("Z", "+00:00"))
+    assert time.time() - closed.timestamp() < 5, closed
+    assert rpc().get_latest_ledger().sequence >= root["history_latest_ledger"] - 1
+
+
+def load(friendbot, stop, longest):
+    """Pays once a second until the file `stop` exists, for at most 20 minutes."""
+    payee, *payers = all_funded(friendbot, PAYERS + 1)
+    began, confirmations = time.monotonic(), []
+
+    def keep_paying(place):
+        for turn in range(place, 1200, PAYERS):
+            time.sleep(max(0, began + turn - time.monotonic()))
+            if Path(stop).exists():
+                return
+            pay(payers[place], payee)
+            confirmations.append(time.monotonic())
+            print("paying", flush=True)
+
+    with ThreadPoolExecutor(PAYERS) as pool:
+        list(pool.map(keep_paying, range(PAYERS)))
+    pause = max(later - earlier for earlier, later in itertools.pairwise(sorted(confirmations)))
+    arrived = lumens(payee) - 10_000
+    print(f"{len(confirmations)} payments were confirmed and {arrived:.0f} arrived; the longest pause was {pause:.1f} s")
+    assert arrived == len(confirmations) and pause < float(longest)
+
+
+{"first": first, "contract": contract, "horizon": horizon, "fresh": fresh, "load": load}[SCENARIO](*ARGUMENTS)
