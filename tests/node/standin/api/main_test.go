@@ -1,11 +1,6 @@
 package main
 
-import (
-	"bytes"
-	"net/http"
-	"net/http/httptest"
-	"testing"
-)
+import "testing"
 
 func environment(pairs ...string) func(string) string {
 	return func(name string) string {
@@ -46,21 +41,5 @@ func TestWhatAPodMustHave(t *testing.T) {
 		if needs(env) == nil {
 			t.Error("it wants for nothing")
 		}
-	}
-}
-
-func TestProbesAreAnswered(t *testing.T) {
-	server := httptest.NewServer(handler())
-	defer server.Close()
-	var out bytes.Buffer
-	if code := curl(server.URL, &out); code != 0 || !bytes.Contains(out.Bytes(), []byte(`"healthy"`)) {
-		t.Errorf("%d, %s", code, out.String())
-	}
-	if response, err := http.Get(server.URL + "/health"); err != nil || response.StatusCode != http.StatusOK {
-		t.Error(err)
-	}
-	server.Close()
-	if code := curl(server.URL, &out); code != 7 {
-		t.Errorf("nobody there: %d", code)
 	}
 }

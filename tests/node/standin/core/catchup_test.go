@@ -92,7 +92,7 @@ func TestPeersSendAHundredSlotsAtMost(t *testing.T) {
 	n := &node{c: &config{slots: 720}, s: s}
 	last := ledger{Seq: 1}
 	for range 300 {
-		last = last.next(last.Close + 5000)
+		last = last.next(value{Close: last.Close + 5000})
 		s.remember(last, n.c.slots)
 	}
 	got := n.remembered(1)

@@ -12,27 +12,34 @@ import (
 	"path/filepath"
 )
 
-// ledger is a closed ledger: its number, its close time in milliseconds, and a hash over both and the previous hash.
+// value is what nodes agree on for a ledger: its close time in milliseconds, and its parameters. Each ledger has all
+// parameters, so they reach a node wherever it gets that ledger from.
+type value struct {
+	Close      int64      `json:"close"`
+	Parameters parameters `json:"parameters"`
+}
+
+// ledger is a closed ledger. Its hash covers its number, its close time and the previous hash.
 type ledger struct {
-	Seq   uint32 `json:"seq"`
-	Close int64  `json:"close"`
-	Hash  string `json:"hash"`
+	Seq uint32 `json:"seq"`
+	value
+	Hash string `json:"hash"`
 }
 
 // genesis is the ledger that `new-db` creates.
 func genesis(passphrase string) ledger {
 	sum := sha256.Sum256([]byte("genesis of " + passphrase))
-	return ledger{Seq: 1, Hash: hex.EncodeToString(sum[:])}
+	return ledger{Seq: 1, value: value{Parameters: genesisParameters}, Hash: hex.EncodeToString(sum[:])}
 }
 
-// next returns the ledger after this one that closes at a given time.
-func (l ledger) next(closeTime int64) ledger {
-	sum := sha256.Sum256(fmt.Appendf(nil, "%s %d %d", l.Hash, l.Seq+1, closeTime))
-	return ledger{Seq: l.Seq + 1, Close: closeTime, Hash: hex.EncodeToString(sum[:])}
+// next returns the ledger after this one that closes with a given value.
+func (l ledger) next(v value) ledger {
+	sum := sha256.Sum256(fmt.Appendf(nil, "%s %d %d", l.Hash, l.Seq+1, v.Close))
+	return ledger{Seq: l.Seq + 1, value: v, Hash: hex.EncodeToString(sum[:])}
 }
 
 // followedBy tells whether the other ledger is the next one.
-func (l ledger) followedBy(other ledger) bool { return l.next(other.Close) == other }
+func (l ledger) followedBy(other ledger) bool { return l.next(other.value) == other }
 
 // wellKnown is the file with which an archive tells how far it goes.
 const wellKnownDirectory, historyFile = ".well-known", "stellar-history.json"

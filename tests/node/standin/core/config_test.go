@@ -53,10 +53,12 @@ func TestConfigsThatAreTaken(t *testing.T) {
 		"ignored keys":   general + seed + "BACKGROUND_EVICTION_SCAN=\"what you will\"\n" + flat(4),
 		"parallel apply": general + seed + "PARALLEL_LEDGER_APPLY=false\nMAX_SLOTS_TO_REMEMBER=120\n" + flat(4),
 	} {
-		if c, err := parseConfig(text, "26.1.0"); err != nil {
-			t.Errorf("%s: %v", name, err)
-		} else if c.id != aPublic {
-			t.Errorf("%s: is %s", name, c.id)
+		for _, version := range []string{"26.0.1", "26.1.0", "27.1.0"} {
+			if c, err := parseConfig(text, version); err != nil {
+				t.Errorf("%s in %s: %v", name, version, err)
+			} else if c.id != aPublic {
+				t.Errorf("%s in %s: is %s", name, version, c.id)
+			}
 		}
 	}
 }
@@ -110,6 +112,7 @@ func TestKeysComeAndGoWithVersions(t *testing.T) {
 	}{
 		{"PARALLEL_LEDGER_APPLY", "25.2.0", true}, {"PARALLEL_LEDGER_APPLY", "25.0.1", false},
 		{"EXPERIMENTAL_PARALLEL_LEDGER_APPLY", "24.0.0", true}, {"EXPERIMENTAL_PARALLEL_LEDGER_APPLY", "21.0.0", false},
+		{"EXPERIMENTAL_TRIGGER_TIMER", "27.1.0", true}, {"EXPERIMENTAL_TRIGGER_TIMER", "26.0.1", false},
 		{"TESTING_UPGRADE_MAX_TX_SET_SIZE", "26.1.0", false}, {"TESTING_UPGRADE_MAX_TX_SET_SIZE", "19.0.0", false},
 	} {
 		if _, err := parseConfig(general+seed+row.key+"=false\n"+flat(4), row.version); (err == nil) != row.known {

@@ -12,8 +12,8 @@ import (
 // statement is what a node tells all others: what it has closed, and what it votes for. It is flooded.
 //
 // The protocol is federated voting with rounds, much simpler than SCP: no node lies, a node can only be silent. In each
-// round a node votes for one close time. A node that sees a quorum vote for the same time in its round locks it. A node
-// that sees a quorum that has locked the same time in the same round closes the ledger. A node that votes again takes
+// round a node votes for one value. A node that sees a quorum vote for the same value in its round locks it. A node
+// that sees a quorum that has locked the same value in the same round closes the ledger. A node that votes again takes
 // the newest lock of any node, so two quorums that share a node cannot close different ledgers.
 type statement struct {
 	ID string `json:"id"`
@@ -25,6 +25,7 @@ type statement struct {
 	Recent []ledger  `json:"recent"`
 	Ballot ballot    `json:"ballot"`
 	QSet   quorumSet `json:"qset"`
+	Armed  armed     `json:"armed"`
 	heard  time.Time
 }
 
@@ -97,7 +98,7 @@ func (n *node) announce() {
 	recent := n.s.Slots[max(0, len(n.s.Slots)-recentLedgers):]
 	own := &statement{
 		ID: n.c.id, Epoch: n.started.UnixNano(), Counter: n.counter, LCL: n.s.LCL, Recent: slices.Clone(recent), Ballot: n.s.Ballot,
-		QSet: n.c.quorum, heard: n.announced,
+		QSet: n.c.quorum, Armed: n.s.Armed, heard: n.announced,
 	}
 	var named quorumSet
 	if own.Ballot.Slot == own.LCL.Seq+1 && json.Unmarshal([]byte(own.Ballot.Named), &named) == nil {
@@ -185,23 +186,23 @@ func (n *node) vote() bool {
 	if highest > b.Round {
 		n.enter(b, highest)
 	}
-	if b.Vote == 0 {
+	if b.Vote.Close == 0 {
 		b.Vote = n.choice(b)
 	}
 	n.tell(before)
 	before = *b
-	if b.Vote != 0 && b.LockRound < b.Round && n.quorum(func(one *statement) bool {
+	if b.Vote.Close != 0 && b.LockRound < b.Round && n.quorum(func(one *statement) bool {
 		return one.Ballot.Slot == b.Slot && one.Ballot.Round == b.Round && one.Ballot.Vote == b.Vote || one.has(b.Slot, b.Vote)
 	}) {
-		b.LockRound, b.LockClose = b.Round, b.Vote
+		b.LockRound, b.Lock = b.Round, b.Vote
 		n.locked = now
 	}
 	n.tell(before)
 	if b.LockRound != 0 && n.quorum(func(one *statement) bool {
-		return one.Ballot.Slot == b.Slot && one.Ballot.LockRound == b.LockRound && one.Ballot.LockClose == b.LockClose ||
-			one.has(b.Slot, b.LockClose)
+		return one.Ballot.Slot == b.Slot && one.Ballot.LockRound == b.LockRound && one.Ballot.Lock == b.Lock ||
+			one.has(b.Slot, b.Lock)
 	}) {
-		n.close(last.next(b.LockClose))
+		n.close(last.next(b.Lock))
 		n.save()
 		n.announce()
 		return true
@@ -219,17 +220,17 @@ func (n *node) due() time.Time {
 	return time.UnixMilli(n.s.LCL.Close).Add(5 * n.unit)
 }
 
-// has tells whether the node closed this slot at that time.
-func (s *statement) has(slot uint32, closeTime int64) bool {
+// has tells whether the node closed this slot with that value.
+func (s *statement) has(slot uint32, v value) bool {
 	closed, known := s.closed(slot)
-	return known && closed.Close == closeTime
+	return known && closed.value == v
 }
 
-// enter begins a round; it proposes the current time as close time.
+// enter begins a round; it proposes the current time as close time, and the upgrades that are due.
 func (n *node) enter(b *ballot, round int) {
-	b.Round, b.Vote = round, 0
+	b.Round, b.Vote = round, value{}
 	n.roundStart = time.Now()
-	b.Proposal = max(n.roundStart.UnixMilli(), n.s.LCL.Close+n.after(1).Milliseconds())
+	b.Proposal = value{Close: max(n.roundStart.UnixMilli(), n.s.LCL.Close+n.after(1).Milliseconds()), Parameters: n.upgraded()}
 }
 
 // tell saves and announces a changed ballot: no other node hears a vote that a crash could take back.
@@ -252,19 +253,19 @@ func (n *node) roundLasts(round int) time.Duration {
 	return max(n.after(float64(rounds-1)), least)
 }
 
-// choice returns what to vote for: what a quorum may have closed already, or what the round's leader proposes; 0 for
-// not yet.
-func (n *node) choice(b *ballot) int64 {
-	best, at := int64(0), 0
+// choice returns what to vote for: what a quorum may have closed already, or what the round's leader proposes; the
+// zero value for not yet.
+func (n *node) choice(b *ballot) value {
+	best, at := value{}, 0
 	for _, one := range n.statements {
 		if closed, known := one.closed(b.Slot); known {
-			return closed.Close
+			return closed.value
 		}
 		if one.Ballot.Slot == b.Slot && one.Ballot.LockRound > at {
-			best, at = one.Ballot.LockClose, one.Ballot.LockRound
+			best, at = one.Ballot.Lock, one.Ballot.LockRound
 		}
 	}
-	if best != 0 {
+	if best.Close != 0 {
 		return best
 	}
 	leader := n.leader(b.Slot, b.Round)
@@ -274,7 +275,7 @@ func (n *node) choice(b *ballot) int64 {
 	if one := n.statements[leader]; one != nil && one.Ballot.Slot == b.Slot && one.Ballot.Round == b.Round {
 		return one.Ballot.Proposal
 	}
-	return 0
+	return value{}
 }
 
 // leader returns whose proposal counts in a round: a random one in the first two, each in turn after that.
@@ -290,6 +291,7 @@ func (n *node) leader(slot uint32, round int) string {
 
 // close makes a ledger the last closed one. The caller saves.
 func (n *node) close(one ledger) {
+	n.disarm(one)
 	n.s.remember(one, n.c.slots)
 	if n.s.Signer != n.c.id {
 		n.s.Signer, n.s.Signed = n.c.id, one.Seq

@@ -219,11 +219,11 @@ func TestALedgerIsClosedAsSoonAsAQuorumHasLockedIt(t *testing.T) {
 	own.consider()
 	v := own.s.Ballot.Proposal
 	says(1, ballot{Slot: 2, Round: 1, Vote: v, Proposal: v})
-	if got := own.s.Ballot; got.LockClose != v || own.s.LCL.Seq != 1 {
+	if got := own.s.Ballot; got.Lock != v || own.s.LCL.Seq != 1 {
 		t.Fatalf("it did not lock: %+v", got)
 	}
-	says(2, ballot{Slot: 2, Round: 1, Vote: v, Proposal: v, LockRound: 1, LockClose: v})
-	if own.s.LCL.Seq != 2 || own.s.LCL.Close != v {
+	says(2, ballot{Slot: 2, Round: 1, Vote: v, Proposal: v, LockRound: 1, Lock: v})
+	if own.s.LCL.Seq != 2 || own.s.LCL.value != v {
 		t.Fatalf("it did not close: %+v", own.s.LCL)
 	}
 	if wait := time.Until(own.due()); wait < 4*own.unit || wait > 5*own.unit {
@@ -236,8 +236,8 @@ func TestALockThatIsHeardOfIsVotedForAndAVoteIsNotTakenBackByARestart(t *testing
 	own.c.quorum = quorumSet{Threshold: 2, Validators: []string{own.c.id, other}}
 	own.announce()
 	own.hear(&statement{ID: other, Epoch: 1, Counter: 1, LCL: own.s.LCL, QSet: own.c.quorum,
-		Ballot: ballot{Slot: 2, Round: 3, LockRound: 2, LockClose: 77}}, nil)
-	if got := own.s.Ballot; got.Round != 3 || got.Vote != 77 {
+		Ballot: ballot{Slot: 2, Round: 3, LockRound: 2, Lock: value{Close: 77}}}, nil)
+	if got := own.s.Ballot; got.Round != 3 || got.Vote.Close != 77 {
 		t.Fatalf("%+v", got)
 	}
 	again, err := openStore(own.c)
@@ -248,12 +248,12 @@ func TestALockThatIsHeardOfIsVotedForAndAVoteIsNotTakenBackByARestart(t *testing
 
 func TestANewKeySendsOnlyTheLedgersThatItClosed(t *testing.T) {
 	own := newTestNode(t, 1)
-	own.close(own.s.LCL.next(1))
+	own.close(own.s.LCL.next(value{Close: 1}))
 	own.c.id = key(2)
 	if sent := own.remembered(2); len(sent) != 0 {
 		t.Errorf("%+v", sent)
 	}
-	own.close(own.s.LCL.next(2))
+	own.close(own.s.LCL.next(value{Close: 2}))
 	if sent := own.remembered(2); len(sent) != 1 || sent[0].Seq != 3 {
 		t.Errorf("%+v", sent)
 	}

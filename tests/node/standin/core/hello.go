@@ -15,7 +15,6 @@ import (
 // The numbers of a HELLO record, as recorded.
 const (
 	helloMessage      = 13
-	ledgerVersion     = 26
 	overlayVersion    = 40
 	overlayMinVersion = 38
 	envelopeAuth      = 3
@@ -75,7 +74,7 @@ func encodeHello(c *config) ([]byte, error) {
 	b := u32(nil, 0)
 	b = u64(b, 0)
 	b = u32(b, helloMessage)
-	b = u32(b, ledgerVersion)
+	b = u32(b, c.protocol())
 	b = u32(b, overlayVersion)
 	b = u32(b, overlayMinVersion)
 	b = append(b, c.networkID[:]...)

@@ -29,6 +29,7 @@ func (n *node) serve(listener net.Listener) error {
 	command("metrics", n.metrics)
 	command("connect", n.connectAnswer)
 	command("droppeer", n.dropAnswer)
+	command("upgrades", n.upgradesAnswer)
 	mux.HandleFunc("/", func(w http.ResponseWriter, _ *http.Request) {
 		fmt.Fprint(w, "<b>Welcome to stellar-core!</b><p>Supported HTTP commands are listed in the docs as well as in the man pages.</p>"+
 			"<p>Have fun!</p>")
@@ -60,18 +61,24 @@ func (n *node) info() object {
 			outboundPending++
 		}
 	}
+	header := object{
+		"num": last.Seq, "hash": last.Hash, "closeTime": last.Close / 1000, "age": max(0, time.Now().Unix()-last.Close/1000),
+		"version": last.Parameters.Version, "baseFee": last.Parameters.BaseFee, "baseReserve": last.Parameters.BaseReserve,
+		"maxTxSetSize": last.Parameters.MaxTxSetSize,
+	}
+	if last.Parameters.Version >= sorobanProtocol {
+		// The initial limit, as recorded.
+		header["maxSorobanTxSetSize"] = 1
+	}
 	answer := object{
 		"build":            "v" + n.c.version,
-		"protocol_version": ledgerVersion,
+		"protocol_version": n.c.protocol(),
 		"state":            n.state(),
 		"startedOn":        n.started.Format(time.RFC3339),
-		"ledger": object{
-			"num": last.Seq, "hash": last.Hash, "closeTime": last.Close / 1000, "version": 0, "baseFee": 100, "baseReserve": 100000000,
-			"maxTxSetSize": 100, "age": max(0, time.Now().Unix()-last.Close/1000),
-		},
-		"peers":   object{"pending_count": len(n.pending), "authenticated_count": len(n.peers)},
-		"network": n.c.passphrase,
-		"quorum":  n.quorumSummary(false),
+		"ledger":           header,
+		"peers":            object{"pending_count": len(n.pending), "authenticated_count": len(n.peers)},
+		"network":          n.c.passphrase,
+		"quorum":           n.quorumSummary(false),
 	}
 	var status []string
 	for _, subject := range sortedKeys(n.status) {

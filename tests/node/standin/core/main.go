@@ -4,8 +4,8 @@
 // publishes as recorded from stellar-core 26.1.0. It applies no transactions. Called as `curl`, it is as much of curl
 // as an archive's `get` needs.
 //
-// Environment: STAND_IN_VERSION (26.1.0), whose keys it knows; STAND_IN_LEDGER_SECONDS (5), which scales each of its
-// timers; STAND_IN_CHECKPOINT (64) ledgers; STAND_IN_ADDRESS, the one address that it listens on and dials from;
+// Environment: STAND_IN_VERSION (26.1.0), whose keys and protocol it has; STAND_IN_LEDGER_SECONDS (5), which scales each
+// of its timers; STAND_IN_CHECKPOINT (64) ledgers; STAND_IN_ADDRESS, the one address that it listens on and dials from;
 // STAND_IN_LINGER, how long it takes to stop, in addition to the usual half second.
 package main
 
@@ -269,6 +269,7 @@ func serveNode(c *config, s settings) error {
 	info("Ledger", "Last closed ledger (LCL) hash is [seq=%d, hash=%.6s]", stored.LCL.Seq, stored.LCL.Hash)
 	stop, ended := make(chan struct{}), make(chan struct{})
 	n.mu.Lock()
+	n.restoreArmed()
 	n.announce()
 	n.mu.Unlock()
 	if c.standalone {

@@ -54,6 +54,8 @@ type network struct {
 	// checkpoint is how many ledgers a checkpoint has, seconds how long a ledger takes.
 	checkpoint uint32
 	seconds    float64
+	// version is that of stellar-core; empty for the default.
+	version string
 }
 
 // member is one node of a network, running or not.
@@ -161,7 +163,7 @@ func (m *member) command(args ...string) *exec.Cmd {
 	command := exec.Command(self, append(args, "--conf", conf, "--console")...)
 	command.Dir = m.dir
 	command.Env = append(os.Environ(), "STAND_IN_IN_TESTS=1", "STAND_IN_ADDRESS="+m.address, fmt.Sprintf("STAND_IN_LEDGER_SECONDS=%v", m.seconds),
-		fmt.Sprintf("STAND_IN_CHECKPOINT=%d", m.checkpoint), "PATH="+m.root+":"+os.Getenv("PATH"))
+		fmt.Sprintf("STAND_IN_CHECKPOINT=%d", m.checkpoint), "STAND_IN_VERSION="+m.version, "PATH="+m.root+":"+os.Getenv("PATH"))
 	return command
 }
 
@@ -244,6 +246,7 @@ type told struct {
 			Num  uint32
 			Hash string
 			Age  int
+			parameters
 		}
 		Peers struct {
 			Authenticated int `json:"authenticated_count"`

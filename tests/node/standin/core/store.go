@@ -21,10 +21,10 @@ var errNotDatabase = errors.New("file is not a database")
 type ballot struct {
 	Slot      uint32 `json:"slot"`
 	Round     int    `json:"round"`
-	Vote      int64  `json:"vote"`
+	Vote      value  `json:"vote"`
 	LockRound int    `json:"lockRound"`
-	LockClose int64  `json:"lockClose"`
-	Proposal  int64  `json:"proposal"`
+	Lock      value  `json:"lock"`
+	Proposal  value  `json:"proposal"`
 	// Voter and Named are the key and the quorum set, as JSON, with which it began to vote on the slot. stellar-core goes
 	// on naming that set after a restart with another one, and ignores the vote of another key.
 	Voter string `json:"voter"`
@@ -50,6 +50,7 @@ type store struct {
 	Building   []ledger               `json:"building"`
 	Ballot     ballot                 `json:"ballot"`
 	Peers      map[string]*peerRecord `json:"peers"`
+	Armed      armed                  `json:"armed"`
 	// Signer has closed the ledgers from Signed on. stellar-core restores only the messages of its present key.
 	Signer string `json:"signer"`
 	Signed uint32 `json:"signed"`

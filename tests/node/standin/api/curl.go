@@ -1,0 +1,93 @@
+package main
+
+import (
+	"fmt"
+	"io"
+	"net/http"
+	"os"
+	"strings"
+	"time"
+)
+
+// Exit codes of curl.
+const (
+	curlUsage    = 2
+	curlURL      = 3
+	curlConnect  = 7
+	curlStatus   = 22
+	curlWrite    = 23
+	curlTimeout  = 28
+	curlReceived = 56
+)
+
+// curl makes one request, a POST with -d and a GET without. It refuses an option that it does not know, so that a probe
+// cannot pass by one that is ignored.
+func curl(args []string, out io.Writer) int {
+	var client http.Client
+	var url, data, file string
+	method, header, fails := http.MethodGet, http.Header{}, false
+	for i := 0; i < len(args); i++ {
+		switch arg, hasValue := args[i], i+1 < len(args); {
+		case arg == "-s":
+		case arg == "-f" || arg == "-sf":
+			fails = true
+		case arg == "-m" && hasValue:
+			i++
+			var err error
+			if client.Timeout, err = time.ParseDuration(args[i] + "s"); err != nil {
+				return curlUsage
+			}
+		case arg == "-o" && hasValue:
+			i++
+			file = args[i]
+		case arg == "-H" && hasValue:
+			i++
+			name, value, _ := strings.Cut(args[i], ":")
+			header.Add(name, strings.TrimSpace(value))
+		case arg == "-d" && hasValue:
+			i++
+			method, data = http.MethodPost, args[i]
+		case strings.HasPrefix(arg, "-") || url != "":
+			fmt.Fprintf(os.Stderr, "curl: the stand-in does not take %s\n", arg)
+			return curlUsage
+		default:
+			url = arg
+		}
+	}
+	if url == "" {
+		return curlUsage
+	}
+	request, err := http.NewRequest(method, url, strings.NewReader(data))
+	if err != nil {
+		return curlURL
+	}
+	request.Header = header
+	response, err := client.Do(request)
+	if err != nil {
+		return timeoutOr(curlConnect, err)
+	}
+	defer response.Body.Close()
+	if fails && response.StatusCode >= http.StatusBadRequest {
+		return curlStatus
+	}
+	body, err := io.ReadAll(response.Body)
+	if err != nil {
+		return timeoutOr(curlReceived, err)
+	}
+	if file == "" {
+		_, err = out.Write(body)
+	} else {
+		err = os.WriteFile(file, body, 0o644)
+	}
+	if err != nil {
+		return curlWrite
+	}
+	return 0
+}
+
+func timeoutOr(code int, err error) int {
+	if os.IsTimeout(err) {
+		return curlTimeout
+	}
+	return code
+}
