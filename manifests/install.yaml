@@ -1920,6 +1920,12 @@ rules:
 - apiGroups:
   - apps
   resources:
+  - statefulsets/status
+  verbs:
+  - patch
+- apiGroups:
+  - apps
+  resources:
   - controllerrevisions
   verbs:
   - get

@@ -18,6 +18,10 @@ rules:
   - apiGroups: [apps]
     resources: [statefulsets, deployments]
     verbs: [get, list, watch, create, patch]
+  # Annotations go this way, on which no foreign webhook can change the pod template with them.
+  - apiGroups: [apps]
+    resources: [statefulsets/status]
+    verbs: [patch]
   # The revision of a pod whose StatefulSet was deleted: the new one adopts the pod as it is.
   - apiGroups: [apps]
     resources: [controllerrevisions]

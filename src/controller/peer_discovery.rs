@@ -11,14 +11,17 @@ use kube::api::ListParams;
 use kube::{Api, Client, ResourceExt as _};
 
 use super::apply::ApplyError;
-use super::discovery::decide::decide;
+use super::discovery::decide::{decide, decide_with};
 use super::discovery::{self, Executor, apply};
 use super::model::options::{Options, PodSecurity};
 use super::model::scope::Scope;
 use super::model::snapshot::{Cause, Snapshot, Validator};
+use super::model::starts::Starts;
+use super::model::volumes::Volumes;
 use super::observe::assemble::Objects;
 use super::observe::caches::Caches;
 use super::observe::namespaces::pauses;
+use super::observe::starts;
 use super::peering::groups;
 use super::peering::lists::{ListAction, known_peers};
 use super::resources::BuildSettings;
@@ -62,7 +65,7 @@ pub async fn discover_peers(
     namespace: &str,
     exclude: Option<&str>,
 ) -> Result<PeerDiscoveryResult, ApiError> {
-    let snapshot = read(client, namespace).await?;
+    let (snapshot, _) = read(client, namespace).await?;
     let groups = groups::form(&snapshot, &Options::default());
     let mut groups = groups.iter();
     let Some(group) = groups.find(|group| group.id.name == labels::DEFAULT_PEERS_CONFIG_MAP) else {
@@ -93,7 +96,7 @@ pub async fn ensure_peers_config_map(
     if !result.changed {
         return Ok(false);
     }
-    let snapshot = read(client, namespace).await?;
+    let (snapshot, _) = read(client, namespace).await?;
     let plan = decide(&snapshot, &Options::default());
     let Some(write) = plan
         .lists
@@ -122,14 +125,14 @@ pub async fn trigger_rolling_update(client: &Client, namespace: &str) -> Result<
         no_node_controller: true,
         ..Options::default()
     };
-    let snapshot = read_with_pause(client, namespace).await?;
-    for (network, slots) in decide(&snapshot, &options).slots {
+    let (snapshot, starts) = read_with_pause(client, namespace).await?;
+    for (network, slots) in decide_with(&snapshot, &starts, &Volumes::Ignored, &options).slots {
         if let Some(write) = slots.write {
             apply::slots(client, namespace, &network, snapshot.slots.get(&network), &write).await?;
         }
     }
-    let snapshot = read_with_pause(client, namespace).await?;
-    let plan = decide(&snapshot, &options);
+    let (snapshot, starts) = read_with_pause(client, namespace).await?;
+    let plan = decide_with(&snapshot, &starts, &Volumes::Ignored, &options);
     let mut restarted = Vec::new();
     for step in plan.slots.values().flat_map(|slots| &slots.steps) {
         match step {
@@ -153,8 +156,8 @@ pub async fn trigger_rolling_update(client: &Client, namespace: &str) -> Result<
 }
 
 /// Like [`read`], with the annotation of the Namespace that pauses restarts.
-async fn read_with_pause(client: &Client, namespace: &str) -> Result<Snapshot, ApiError> {
-    let mut snapshot = read(client, namespace).await?;
+async fn read_with_pause(client: &Client, namespace: &str) -> Result<(Snapshot, Starts), ApiError> {
+    let (mut snapshot, starts) = read(client, namespace).await?;
     let namespaces: Api<Namespace> = Api::all(client.clone());
     let is_paused = match deadline(namespaces.get_metadata(namespace)).await {
         Ok(found) => pauses(found.annotations().get(labels::PAUSE_RESTARTS)),
@@ -165,11 +168,11 @@ async fn read_with_pause(client: &Client, namespace: &str) -> Result<Snapshot, A
     snapshot
         .paused_namespaces
         .extend(is_paused.then(|| namespace.to_owned()));
-    Ok(snapshot)
+    Ok((snapshot, starts))
 }
 
 /// Reads one namespace from the API server, with seven lists.
-async fn read(client: &Client, namespace: &str) -> Result<Snapshot, ApiError> {
+async fn read(client: &Client, namespace: &str) -> Result<(Snapshot, Starts), ApiError> {
     let all = ListParams::default();
     let of_nodes = ListParams::default().labels(labels::INSTANCE);
     let ours = ListParams::default().labels(labels::LISTS_AND_SLOTS);
@@ -190,7 +193,10 @@ async fn read(client: &Client, namespace: &str) -> Result<Snapshot, ApiError> {
         leases: shared(deadline(leases.list(&ours)).await?),
         ..Objects::default()
     };
-    Ok(objects.snapshot(clock::now()))
+    Ok((
+        objects.snapshot(clock::now()),
+        starts::of(&objects.nodes, &objects.pods),
+    ))
 }
 
 fn shared<K: Clone>(list: kube::api::ObjectList<K>) -> Vec<Arc<K>> {

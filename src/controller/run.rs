@@ -26,6 +26,7 @@ use super::node::read::Reader;
 use super::observe::api_of;
 use super::observe::caches::Caches;
 use super::observe::catch_up::{Cache, IfForbidden};
+use super::observe::stores::wait_for_stores;
 use super::resources::BuildSettings;
 use super::status::cache::StatusCache;
 use super::status::events::Events;
@@ -94,6 +95,7 @@ async fn reconcile_nodes(
     settings: &BuildSettings,
     options: &Options,
 ) {
+    wait_for_stores(std::slice::from_ref(nodes)).await;
     Cache::new(nodes, part).catch_up(client, IfForbidden::Wait).await;
     let (events, reporting) = Events::new(recorder(client.clone()), Arc::clone(caches));
     let _reporting = task(reporting.run());

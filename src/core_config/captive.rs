@@ -343,6 +343,46 @@ mod tests {
     }
 
     #[test]
+    fn what_the_programs_exit_at_is_refused_and_what_never_syncs_is_told() {
+        let key = "GBCCQFHZYQDVYC37WIWI7DFVI7KCSHIYMJTMNEFARJHTUK7EZ2PJZOHE";
+        let entry = format!("[[VALIDATORS]]\nNAME='one'\nHOME_DOMAIN='a'\nQUALITY='LOW'\nPUBLIC_KEY='{key}'\n");
+        let sound = format!("EMIT_CLASSIC_EVENTS=true\n{entry}ADDRESS='one'\nHISTORY='curl a/{{0}} -o {{1}}'\n");
+        for (text, problem, warning) in [
+            (sound.clone(), "", ""),
+            (
+                sound.replace(key, ""),
+                "entry 1 of VALIDATORS, \"one\": PUBLIC_KEY is absent",
+                "",
+            ),
+            (sound.replace(key, "GABC"), "not a public key", ""),
+            (sound.replace("QUALITY='LOW'\n", ""), "no QUALITY", ""),
+            (format!("{sound}{entry}"), "the same NAME", ""),
+            (entry.clone(), "no entry of VALIDATORS has an archive", "names no peer"),
+            (format!("UNSAFE_QUORUM=true\nPREFERRED_PEERS=['a:1']\n{entry}"), "", ""),
+            (
+                format!("DATABASE='postgresql://password=a'\n{sound}"),
+                "must be SQLite",
+                "",
+            ),
+            (
+                format!("DATABASE='sqlite3:///srv/core.db'\n{sound}"),
+                "",
+                "writable place",
+            ),
+            (format!("DATABASE='sqlite3:///data/core.db'\n{sound}"), "", ""),
+        ] {
+            let problems = check_captive_core(&text, &Network::parse("testnet")).concat();
+            let warnings = [captive_warnings(&text, false), unlisted_keys(&text)].concat().concat();
+            for (said, words) in [(problems, problem), (warnings, warning)] {
+                assert!(
+                    said.contains(words) && said.is_empty() == words.is_empty(),
+                    "{text}: {said}"
+                );
+            }
+        }
+    }
+
+    #[test]
     fn a_problem_never_repeats_a_secret() {
         let seed = "SDRF6TPB7MLFX4PQDUAJIUEGBRFRCTSSSMMUIUNSMJJRODF5TBZ36VHN";
         let network = Network::parse("testnet");

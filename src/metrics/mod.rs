@@ -286,6 +286,8 @@ mod tests {
             reason: "Refused",
         };
         metrics.nodes(|| NodeCounts::from([(degraded, 1)]));
+        metrics.awaits(&["team-a".to_owned()].into());
+        metrics.claims(vec![("stellar".to_owned(), "data-a-0".to_owned())]);
         metrics
     }
 

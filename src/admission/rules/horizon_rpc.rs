@@ -370,10 +370,16 @@ mod tests {
             assert!(warnings[0].contains(word), "{word}: {warnings:?}");
         }
         let private = with(horizon(), "/spec/network", &json!("My network"));
-        let said = warnings(&private, &NoContext).join("\n");
+        let on = |network: &str| Known(vec![with(validator("v1"), "/spec/network", &json!(network))]);
+        assert_eq!(warnings(&private, &NoContext), [""; 0], "its validators may still come");
+        assert_eq!(warnings(&private, &on("My network")), [""; 0]);
+        let said = warnings(&private, &on("My netwrok")).join("\n");
+        assert!(said.contains("no validator of this namespace is on"), "{said}");
+        let on_mainnet = with(horizon(), "/spec/network", &json!("mainnet"));
         assert!(
-            said.contains("historyArchiveUrls: absent") && said.contains("captiveCoreConfig: absent"),
-            "{said}"
+            warnings(&on_mainnet, &NoContext)
+                .join("\n")
+                .contains("HISTORY_RETENTION_COUNT")
         );
     }
 

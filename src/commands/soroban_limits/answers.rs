@@ -16,9 +16,9 @@ pub(super) const TESTNET_LIMITS: &str = "\
 /// The first protocol that has all those settings.
 pub(super) const FIRST_PROTOCOL: u64 = 23;
 
-/// Whether the answer of `sorobaninfo` has testnet's size of a contract, or more.
+/// Whether the answer of `sorobaninfo` allows large contracts: testnet has 131,072 bytes, a throwaway network 128,000.
 pub(super) fn is_raised(answer: &str) -> bool {
-    parsed(answer)["max_contract_size"].as_u64() >= Some(131_072)
+    parsed(answer)["max_contract_size"].as_u64() >= Some(128_000)
 }
 
 /// The protocol in the answer of `info`.

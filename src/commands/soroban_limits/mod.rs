@@ -85,7 +85,7 @@ impl SorobanLimitsArgs {
     pub(crate) async fn run(&self, out: &mut dyn Write) -> Result<ExitCode, LimitsError> {
         let raised = tokio::time::timeout(self.timeout, Box::pin(self.raise(out))).await;
         raised.unwrap_or(Err(LimitsError::Late))?;
-        writeln!(out, "The network has the Soroban limits of testnet, or higher ones.")?;
+        writeln!(out, "The Soroban limits are raised.")?;
         Ok(ExitCode::SUCCESS)
     }
 

@@ -3,14 +3,15 @@
 use std::fmt::Debug;
 
 use k8s_openapi::api::core::v1::ConfigMap;
-use kube::Api;
 use kube::api::{Patch, PatchParams};
+use kube::{Api, Client};
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
 use super::ApplyError;
 use crate::controller::resources;
-use crate::kubernetes::api::{deadline, server_side};
+use crate::kubernetes::api::{deadline, merge, server_side};
+use crate::kubernetes::watched;
 use crate::labels;
 
 /// No object has this resourceVersion, because etcd's first write is its second revision. An apply with it creates an
@@ -46,6 +47,29 @@ where
     object["metadata"]["resourceVersion"] = json!(read.unwrap_or(NOT_THERE));
     let name = object["metadata"]["name"].as_str().unwrap_or_default();
     deadline(api.patch(name, params, &Patch::Apply(&object))).await?;
+    Ok(())
+}
+
+/// A merge patch of the annotations of a StatefulSet.
+///
+/// It goes to the subresource `status`, which takes metadata and never a spec (`statefulSetStatusStrategy`). On the
+/// object itself, a foreign webhook could change the pod template with it, and so restart a validator outside of its
+/// slot. The roles of an earlier release lack that right.
+pub(crate) async fn annotate_stateful_set(
+    client: &Client,
+    namespace: &str,
+    name: &str,
+    manager: &str,
+    patch: &Value,
+) -> Result<(), ApplyError> {
+    let api: Api<watched::StatefulSet> = Api::namespaced(client.clone(), namespace);
+    let (params, patch) = (merge(manager), Patch::Merge(patch));
+    match deadline(api.patch_status(name, &params, &patch)).await.map(drop) {
+        Err(error) if error.code() == Some(403) => {
+            deadline(api.patch_metadata(name, &params, &patch)).await.map(drop)?
+        }
+        result => result?,
+    }
     Ok(())
 }
 

@@ -17,7 +17,7 @@ use serde::Serialize;
 use serde_json::{Value, json};
 
 use super::decide::{ListRemoval, ListWrite, Plan, RecordWrite};
-use crate::controller::apply::{ApplyError, apply_object_with, ensure};
+use crate::controller::apply::{ApplyError, annotate_stateful_set, apply_object_with, ensure};
 use crate::controller::model::snapshot::{
     self, LastRestart, ListId, PublishedList, Slot, SlotLease, Snapshot, Validator, Workload,
 };
@@ -37,7 +37,6 @@ fn annotation<T: Serialize>(value: Option<&T>) -> Result<Value, serde_json::Erro
 
 /// Records the membership of a validator on its StatefulSet.
 pub async fn record(client: &Client, write: &RecordWrite) -> Result<(), ApplyError> {
-    let api: Api<StatefulSet> = Api::namespaced(client.clone(), &write.node.namespace);
     let patch = json!({ "metadata": {
         "resourceVersion": write.resource_version,
         "annotations": {
@@ -45,8 +44,14 @@ pub async fn record(client: &Client, write: &RecordWrite) -> Result<(), ApplyErr
             labels::LOADED_PEERS: annotation(write.assumed.as_ref())?,
         },
     } });
-    deadline(api.patch_metadata(&write.workload, &merge(labels::MANAGER_ROLLOUT), &Patch::Merge(&patch))).await?;
-    Ok(())
+    annotate_stateful_set(
+        client,
+        &write.node.namespace,
+        &write.workload,
+        labels::MANAGER_ROLLOUT,
+        &patch,
+    )
+    .await
 }
 
 /// Writes a list: creates its ConfigMap, or changes the one that was seen. `settings` are those of the operator.
@@ -242,13 +247,18 @@ pub async fn restart(client: &Client, snapshot: &Snapshot, plan: &Plan, slot: &S
 /// Marks a slot as given back unused. A replica that still sees the slot then fails to use it.
 pub async fn give_back(client: &Client, snapshot: &Snapshot, slot: &Slot) -> Result<(), ApplyError> {
     let workload = workload_of(snapshot, slot)?;
-    let api: Api<StatefulSet> = Api::namespaced(client.clone(), &slot.node.namespace);
     let patch = json!({ "metadata": {
         "resourceVersion": workload.resource_version,
         "annotations": { labels::SLOT_GIVEN_BACK: slot.since.to_string() },
     } });
-    deadline(api.patch_metadata(&workload.name, &merge(labels::MANAGER_ROLLOUT), &Patch::Merge(&patch))).await?;
-    Ok(())
+    annotate_stateful_set(
+        client,
+        &slot.node.namespace,
+        &workload.name,
+        labels::MANAGER_ROLLOUT,
+        &patch,
+    )
+    .await
 }
 
 /// Applies a changed template, which restarts the pod. Its base config goes first, after a dry run of the template: a

@@ -7,7 +7,7 @@ use kube::{Api, Client};
 
 use super::decide::Answer;
 use super::write::{Change, Write};
-use crate::controller::apply::{ApplyError, apply_object};
+use crate::controller::apply::{ApplyError, annotate_stateful_set, apply_object};
 use crate::controller::status::events::{EventReason, Events};
 use crate::kubernetes::api::{ApiError, deadline, merge, only_uid};
 use crate::peers::NodeId;
@@ -56,6 +56,12 @@ impl Writer {
         let api: Api<DynamicObject> = Api::namespaced_with(self.client.clone(), namespace, &write.resource);
         match &write.change {
             Change::Apply(object, manager, read) => apply_object(&api, object, manager, read.as_deref()).await?,
+            // An adoption changes labels and owners, which admission must see.
+            Change::Metadata(patch, manager)
+                if write.resource.kind == "StatefulSet" && patch["metadata"]["labels"].is_null() =>
+            {
+                annotate_stateful_set(&self.client, namespace, &write.name, manager, patch).await?;
+            }
             Change::Metadata(patch, manager) => {
                 deadline(api.patch_metadata(&write.name, &merge(manager), &Patch::Merge(patch))).await?;
             }

@@ -173,6 +173,9 @@ impl Caches {
             stores.get(place..=place).unwrap_or_default()
         }
         wait_for_stores(&self.leases).await;
+        wait_for_stores(at(&self.nodes, place)).await;
+        wait_for_stores(at(&self.stateful_sets, place)).await;
+        wait_for_stores(at(&self.pods, place)).await;
         wait_for_stores(at(&self.lists, place)).await;
         wait_for_stores(at(&self.foreign, place)).await;
         wait_for_stores(at(&self.budgets, place)).await;

@@ -14,7 +14,7 @@ use kube::{Client, Resource, ResourceExt as _};
 use tokio::time::{sleep, timeout};
 
 use super::api_of;
-use super::stores::{POLL_INTERVAL, wait_for_stores};
+use super::stores::POLL_INTERVAL;
 use crate::controller::model::scope::ScopePart;
 use crate::kubernetes::api::ApiError;
 use crate::kubernetes::list::list_in_parts;
@@ -57,7 +57,6 @@ where
     /// Waits until the cache has every change from before this call. Later changes do not prolong the wait.
     pub(crate) async fn catch_up(&self, client: &Client, if_forbidden: IfForbidden) {
         let (kind, part) = (K::plural(&()), self.part);
-        wait_for_stores(std::slice::from_ref(self.store)).await;
         let mut missed: Option<Missed> = None;
         for attempt in 1.. {
             let cached = self.cached();

@@ -33,7 +33,7 @@ mod instances;
 mod memory_tests;
 pub(crate) mod namespaces;
 pub(crate) mod starts;
-mod stores;
+pub(crate) mod stores;
 mod triggers;
 pub(crate) mod trim;
 pub(crate) mod volumes;

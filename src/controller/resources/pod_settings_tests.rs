@@ -270,7 +270,7 @@ fn the_database_and_how_peers_are_written_reach_render_config_alone() {
 
 /// A name that the webhook accepted would appear twice.
 #[test]
-fn every_variable_that_the_operator_sets_is_refused_to_the_user() {
+fn every_variable_that_the_operator_sets_is_refused_to_the_user_or_replaced() {
     for node_type in ["Horizon", "SorobanRpc"] {
         let block = if node_type == "Horizon" {
             "horizonConfig"
@@ -287,6 +287,14 @@ fn every_variable_that_the_operator_sets_is_refused_to_the_user() {
             let mut object = json!(node(node_type, &all));
             object["spec"]["env"] = json!([{ "name": variable["name"], "value": "x" }]);
             let verdict = crate::admission::fixtures::validate(&object, None, &crate::admission::context::NoContext);
+            if (node_type, &variable["name"]) == ("Horizon", &json!("FRIENDBOT_URL")) {
+                let mut given = all.clone();
+                given["env"] = object["spec"]["env"].clone();
+                assert!(
+                    verdict.passes() && workload(node_type, &given).to_string().matches("FRIENDBOT_URL").count() == 1
+                );
+                continue;
+            }
             assert_eq!(verdict.errors.len(), 1, "{variable}: {verdict:?}");
             assert_eq!(verdict.errors[0].field, "spec.env[0].name");
         }

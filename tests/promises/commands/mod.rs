@@ -8,3 +8,4 @@ mod peers_command;
 mod peers_live;
 mod peers_rights;
 mod peers_settings;
+mod samples;

@@ -6,6 +6,7 @@ pub(crate) mod actions;
 mod changed_by_hand;
 mod evicted;
 mod foreign_stateful_sets;
+mod foreign_webhook;
 mod never_ready;
 mod peers_list;
 mod restarted_by_hand;

@@ -163,3 +163,31 @@ async fn scale(env: &TestEnv, replicas: i32) {
     })
     .await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_namespace_that_cannot_be_watched_holds_up_no_other() {
+    let env = TestEnv::installed("watches-one").await;
+    // The operator has no rights there.
+    let options = Options::default().with("--namespace", &format!("{},default", env.namespace()));
+    let _operator = env.replica(&options, env.webhook_port());
+    env.delete_validating_webhook();
+    wait_for("a validator to be accepted", SOON, async || {
+        let applied = env.kubectl_with(&["apply", "-f", "-"], &Validators::new(2).manifests([1, 2]));
+        applied.success.then_some(())
+    })
+    .await;
+    wait_for("both to be listed", SOON, async || {
+        (Some(env.peers()) == env.addresses(&TWO)).then_some(())
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_new_leader_keeps_the_address_of_a_pod_that_is_not_in_its_cache() {
+    let env = TestEnv::installed("watches-pod").await;
+    let options = Options::default().with("--restart", "never").with("--grace", "0s");
+    let leader = env.ready_replica(&options).await;
+    let (proxy, _standby) = lagging_standby(&env, &options, "pods").await;
+    env.apply(&Validators::new(2).manifests([1, 2]));
+    list_survives_failover(&env, leader, &proxy).await;
+}

@@ -3,6 +3,8 @@
 use serde_json::{Value, json};
 use test_kit::{Options, SOON, THREE, TestEnv, Validators, wait_for};
 
+use super::{says, try_patch};
+
 fn claim(env: &TestEnv, validator: &str) -> Option<Value> {
     env.get(&format!("persistentvolumeclaim/data-{validator}-0"))
 }
@@ -15,9 +17,7 @@ fn is_owned(env: &TestEnv, validator: &str) -> Option<bool> {
 }
 
 fn patch(env: &TestEnv, validator: &str, spec: &Value) {
-    let patch = json!({ "spec": spec }).to_string();
-    let node = format!("stellarnode/{validator}");
-    env.kubectl(&["patch", &node, "--type=merge", "-p", &patch]).ok("patch");
+    try_patch(env, validator, spec).ok("patch");
 }
 
 async fn voting(env: &TestEnv, validators: &[&str]) {
@@ -148,4 +148,55 @@ async fn claim_grows_and_the_validator_can_still_be_updated() {
     .await;
     voting(&env, &["validator-1"]).await;
     assert_eq!(template(&env), "1Gi");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_mistyped_class_is_corrected_and_a_refused_resize_is_taken_back() {
+    let env = TestEnv::start("storage-mistakes", Options::default()).await;
+    let class = format!("standard-{}", env.namespace());
+    let fixed = json!({
+        "apiVersion": "storage.k8s.io/v1", "kind": "StorageClass", "metadata": { "name": class },
+        "provisioner": "test.stellar.org/kubelet", "allowVolumeExpansion": false,
+    });
+    env.apply(&fixed.to_string());
+    let validators = Validators::new(1);
+    let mut node = validators.node(1);
+    node["spec"]["storage"]["storageClass"] = json!("standrad");
+    env.apply(&json!({ "apiVersion": "v1", "kind": "List", "items": [validators.secret(1), node] }).to_string());
+    says(
+        &env,
+        "validator-1",
+        "Ready",
+        "claim data-validator-1-0 with class \"standrad\"",
+    )
+    .await;
+    says(&env, "validator-1", "PodBlocked", "no node takes its pod").await;
+
+    patch(&env, "validator-1", &json!({ "storage": { "storageClass": class } }));
+    let objects = ["statefulset/validator-1", "pvc/data-validator-1-0"];
+    says(
+        &env,
+        "validator-1",
+        "Degraded",
+        &format!("kubectl delete {}", objects.join(" ")),
+    )
+    .await;
+    env.kubectl(&["delete", objects[0], objects[1]])
+        .ok("the command of the condition");
+    voting(&env, &["validator-1"]).await;
+    let other = try_patch(
+        &env,
+        "validator-1",
+        &json!({ "storage": { "storageClass": "standard" } }),
+    );
+    assert!(other.stderr.contains("never changes"), "{other:?}");
+
+    patch(&env, "validator-1", &json!({ "storage": { "size": "30Gi" } }));
+    says(&env, "validator-1", "Degraded", "its volume cannot grow").await;
+    patch(&env, "validator-1", &json!({ "storage": { "size": "1Gi" } }));
+    wait_for("Degraded to end", SOON, async || {
+        env.reason("validator-1", "Degraded").is_none().then_some(())
+    })
+    .await;
+    env.kubectl(&["delete", "storageclass", &class]).ok("the class");
 }

@@ -83,7 +83,12 @@ where
 
 async fn serve(client: &Client, claim: &PersistentVolumeClaim) -> anyhow::Result<()> {
     let Some(spec) = &claim.spec else { return Ok(()) };
-    if claim.metadata.deletion_timestamp.is_some() || spec.storage_class_name.as_deref() != Some(CLASS) {
+    // A test may make a class of its own, whose name begins the same.
+    let class = spec
+        .storage_class_name
+        .as_ref()
+        .filter(|class| class.starts_with(CLASS));
+    if claim.metadata.deletion_timestamp.is_some() || class.is_none() {
         return Ok(());
     }
     let wanted = spec
@@ -115,7 +120,7 @@ async fn serve(client: &Client, claim: &PersistentVolumeClaim) -> anyhow::Result
             "capacity": { "storage": wanted },
             "accessModes": spec.access_modes,
             "volumeMode": spec.volume_mode,
-            "storageClassName": CLASS,
+            "storageClassName": class,
             "persistentVolumeReclaimPolicy": "Delete",
             // With the uid, the binder binds this volume to this claim as soon as it sees it.
             "claimRef": {
