@@ -1,4 +1,4 @@
-# Makes the validator `validator-1` reachable from outside the cluster: docs/from-outside.md.
+# Makes the validator `validator-1` reachable from outside the cluster: docs/networking.md.
 apiVersion: v1
 kind: Service
 metadata:

@@ -1,4 +1,4 @@
-//! `docs/operations.md` explains exactly the conditions, reasons and Events of the code.
+//! `docs/status.md` and `docs/network-upgrades.md` explain exactly the conditions, reasons and Events of the code.
 
 use std::collections::BTreeSet;
 
@@ -10,7 +10,7 @@ use crate::{code, read, rows, section};
 
 #[test]
 fn documented_reasons_equal_those_of_the_code() {
-    let text = read("docs/operations.md");
+    let text = read("docs/status.md");
     let mut explained = BTreeSet::new();
     let mut condition = String::new();
     for row in rows(section(&text, "## Conditions")).into_iter().skip(1) {
@@ -26,9 +26,24 @@ fn documented_reasons_equal_those_of_the_code() {
     assert_eq!(explained, given.collect());
 }
 
+/// The enum is private to the crate, so its variants come from the source.
+#[test]
+fn documented_reasons_of_upgraded_equal_those_of_the_code() {
+    let source = read("src/controller/model/votes.rs");
+    let (_, rest) = source.split_once("enum UpgradedReason {").expect("the enum");
+    let (variants, _) = rest.split_once('}').expect("its end");
+    let variants = variants.lines().filter(|line| !line.contains("//"));
+    let given = variants.filter_map(|line| line.trim().strip_suffix(','));
+    let given: BTreeSet<String> = given.map(str::to_owned).collect();
+    let text = read("docs/network-upgrades.md");
+    let table = rows(section(&text, "## Follow a vote")).into_iter().skip(1);
+    let explained: BTreeSet<String> = table.flat_map(|row| code(&row[0])).collect();
+    assert_eq!(explained, given);
+}
+
 #[test]
 fn documented_events_equal_those_of_the_code() {
-    let text = read("docs/operations.md");
+    let text = read("docs/status.md");
     let events = rows(section(&text, "## Events")).into_iter().skip(1);
     let explained: BTreeSet<String> = events.flat_map(|row| code(&row[0])).collect();
     let given: BTreeSet<String> = EventReason::VARIANTS

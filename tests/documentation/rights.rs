@@ -1,4 +1,4 @@
-//! The table of rights in `docs/security.md` equals the rights in the manifests.
+//! The RBAC table in `docs/security.md` equals the roles in the manifests.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -37,7 +37,7 @@ fn table_equals_the_granted_rights() {
     let security = read("docs/security.md");
     let mut documented = BTreeSet::new();
     let mut place = String::new();
-    for row in rows(section(&security, "## Rights")).into_iter().skip(1) {
+    for row in rows(section(&security, "## RBAC")).into_iter().skip(1) {
         if !row[0].is_empty() {
             place.clone_from(&row[0]);
         }
@@ -76,7 +76,7 @@ fn documentation_states_the_rights_of_view() {
     let verbs: BTreeSet<&str> = granted.iter().map(|(_, _, verb)| verb.as_str()).collect();
     assert_eq!(verbs, BTreeSet::from(["get", "list", "watch"]));
     for (_, resource, _) in &granted {
-        let said = section(&security, "## Rights")
+        let said = section(&security, "## RBAC")
             .split("stellar-operator-view")
             .nth(1)
             .expect("a paragraph");
@@ -87,7 +87,7 @@ fn documentation_states_the_rights_of_view() {
 #[test]
 fn documentation_states_the_rights_of_edit() {
     let security = read("docs/security.md");
-    let rights = section(&security, "## Rights");
+    let rights = section(&security, "## RBAC");
     let said = rights.split("stellar-operator-edit").nth(1).expect("a paragraph");
     let granted = granted("", "manifests/base/rbac-edit.yaml", "stellar-operator-edit");
     let mut verbs: BTreeMap<&str, Vec<&str>> = BTreeMap::new();

@@ -278,7 +278,7 @@ async fn reinstalling_the_operator_restarts_no_validator() {
     deployed.both_know_each_other().await;
     let (pods, restarts) = (deployed.validators_pods(), deployed.restarts());
 
-    // docs/upgrade.md: first delete the webhooks, which would refuse StellarNodes while no operator answers.
+    // docs/uninstall.md: first delete the webhooks, which would refuse StellarNodes while no operator answers.
     for line in UNINSTALL {
         deployed.types(line);
     }
