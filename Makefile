@@ -1,6 +1,6 @@
 # All targets. `make` alone prints them.
 .DEFAULT_GOAL := help
-.PHONY: help demo test ci test-all programs programs-e2e programs-all local mission check simulation e2e promises one-by-one rights quick one versions real-node real-payments node-images real-node-joins real-node-faults real-node-restores real-node-halts instructions image packaging compatibility upgrade control-plane-faults histories soak sbom release publish hostile bench fuzz faults leaders-killed scale generate up down
+.PHONY: help demo test ci test-all programs programs-e2e programs-all local mission check simulation e2e promises one-by-one rights quick one versions real-node real-payments node-images real-node-joins real-node-faults real-node-restores real-node-halts instructions image packaging installed compatibility upgrade control-plane-faults histories soak sbom release publish hostile bench fuzz faults leaders-killed scale generate up down
 
 # Build everything before a cluster starts, so that progress is visible.
 BUILD = cargo build --workspace --bins
@@ -15,7 +15,7 @@ MISSION = $(shell grep -v '^\#' tests/mission)
 # The tiers. Each runs the steps of those before it, too.
 STEPS_OF_TEST = local mission
 STEPS_OF_CI = check simulation promises one-by-one rights
-STEPS_OF_ALL = compatibility instructions packaging image versions real-node upgrade control-plane-faults histories soak demo
+STEPS_OF_ALL = compatibility instructions packaging installed image versions real-node upgrade control-plane-faults histories soak demo
 
 help: ## Print this list
 	@grep -hE '^[a-z0-9-]+:.*## ' $(MAKEFILE_LIST) | awk -F ':.*## ' '{ printf "  make %-20s %s\n", $$1, $$2 }'
@@ -119,11 +119,14 @@ packaging: ## The content of the image, and the files of a release
 	$(TEST) --test image
 	$(TOOLS):$$(tests/cluster/build) $(TEST) --test manifests -- release::
 
+installed: ## cargo install from a git URL, and what that program writes, outside the checkout
+	@tests/cluster/with tests/installed
+
 instructions: ## What reviews and discovery cost in instructions and allocations, held to benches/budget
 	@command -v valgrind >/dev/null || { echo "skipped: the budgets of instructions: valgrind is not installed"; exit; }; \
 	  cargo bench --workspace --profile count --bench instructions
 
-VERSIONS ?= 1.36 1.37
+VERSIONS ?= 1.32 1.36 1.37
 versions: ## The installs, a join and a suspension on the other versions of Kubernetes
 	@$(BUILD)
 	@for version in $(VERSIONS); do \

@@ -946,7 +946,9 @@ spec:
                     description: Size of the volume, for example 100Gi. It can grow and never shrinks.
                     type: string
                   storageClass:
-                    description: Storage class of the volume; the cluster's default if absent. It never changes.
+                    description: >-
+                      Storage class of the volume; the cluster's default if absent. It can be
+                      corrected only while the volume does not exist.
                     nullable: true
                     type: string
                 type: object
@@ -1159,7 +1161,7 @@ spec:
                     description: Whether stellar-core fetches history from the archives in historyArchiveUrls.
                     type: boolean
                   helperResources:
-                    description: "Resources of the operator's containers in the pod: render-config, health and history, each. What it does not name keeps its default: cpu 50m and memory 64Mi, as request and as limit."
+                    description: "Resources of the operator's containers in the pod: render-config, await-ledger, health and history, each. What it does not name keeps its default: cpu 50m and memory 64Mi, as request and as limit."
                     nullable: true
                     properties:
                       claims:
@@ -2217,16 +2219,14 @@ spec:
       'ownerReferences'].all(key, dyn(object.metadata)[?key] == dyn(oldObject.metadata)[?key])
     message: stellar-operator changes nothing of a webhook configuration but caBundle,
       and no metadata
-  - expression: request.operation != 'UPDATE' || (variables.after.size() == variables.before.size()
-      && variables.after.all(i, webhook, webhook.size() == variables.before[i].size()
-      && webhook.all(field, value, field == 'clientConfig' || variables.before[i][?field]
-      == optional.of(value))))
+  - expression: request.operation != 'UPDATE' || (variables.after.map(webhook, webhook.name)
+      == variables.before.map(old, old.name) && variables.after.all(webhook, variables.before.all(old,
+      old.name != webhook.name || (webhook.size() == old.size() && webhook.all(field,
+      field == 'clientConfig' || old[?field] == webhook[?field])))))
     message: stellar-operator changes nothing of a webhook configuration but caBundle
-  - expression: request.operation != 'UPDATE' || variables.after.size() != variables.before.size()
-      || variables.after.all(i, webhook, webhook.clientConfig.all(field, value, field
-      == 'caBundle' || variables.before[i].clientConfig[?field] == optional.of(value))
-      && variables.before[i].clientConfig.all(field, value, field == 'caBundle' ||
-      webhook.clientConfig[?field] == optional.of(value)))
+  - expression: request.operation != 'UPDATE' || variables.after.all(webhook, variables.before.all(old,
+      old.name != webhook.name || [old, webhook].all(either, either.clientConfig.all(field,
+      field == 'caBundle' || old.clientConfig[?field] == webhook.clientConfig[?field]))))
     message: stellar-operator changes nothing of a webhook's clientConfig but caBundle
   variables:
   - expression: dyn(oldObject).?webhooks.orValue([])

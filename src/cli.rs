@@ -57,7 +57,8 @@ enum Command {
     /// Raise the Soroban limits of a private network to those of testnet
     ///
     /// It submits the settings through a validator's pod, and has the validators vote for them. Your account needs to
-    /// list and patch stellarnodes, and to exec in pods. It lowers no limit, and can be repeated.
+    /// list and patch stellarnodes, and to exec in pods. It does nothing where large contracts are already allowed, so it
+    /// can be repeated.
     SorobanLimits(SorobanLimitsArgs),
     /// Show each validator's address, the peers that its pod loaded, and any pending restart with its reason
     ///
@@ -76,8 +77,8 @@ enum Command {
     Restart(RestartArgs),
     /// Bring a halted private network back from the newest ledger on its volumes
     ///
-    /// It serves groups with `quorum: { from: Group }`. The operator stops the validators and reads their volumes; the
-    /// command shows each ledger and the plan, and asks before anything starts.
+    /// The operator stops the validators and reads their volumes; the command shows each ledger and the plan, and asks
+    /// before anything starts.
     /// It copies and deletes no data, changes nothing while the network votes, and can be repeated.
     /// Exit code: 0 once the network votes, or else 1.
     Recover(RecoverArgs),

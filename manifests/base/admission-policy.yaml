@@ -2,7 +2,8 @@
 # operator has to patch two of them, for their caBundle. This policy forbids it every other change, whatever its rights
 # say.
 #
-# It compares fields without naming them, so it covers those of later Kubernetes versions, too.
+# It compares fields without naming them, so it covers those of later Kubernetes versions, too. It pairs webhooks by
+# name, because Kubernetes 1.32 has no `all` with an index.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
@@ -35,17 +36,14 @@ spec:
         dyn(object.metadata)[?key] == dyn(oldObject.metadata)[?key])
       message: stellar-operator changes nothing of a webhook configuration but caBundle, and no metadata
     - expression: >-
-        request.operation != 'UPDATE' || (variables.after.size() == variables.before.size() &&
-        variables.after.all(i, webhook, webhook.size() == variables.before[i].size() &&
-        webhook.all(field, value, field == 'clientConfig' || variables.before[i][?field] == optional.of(value))))
+        request.operation != 'UPDATE' || (variables.after.map(webhook, webhook.name) == variables.before.map(old, old.name) &&
+        variables.after.all(webhook, variables.before.all(old, old.name != webhook.name || (webhook.size() == old.size() &&
+        webhook.all(field, field == 'clientConfig' || old[?field] == webhook[?field])))))
       message: stellar-operator changes nothing of a webhook configuration but caBundle
     - expression: >-
-        request.operation != 'UPDATE' || variables.after.size() != variables.before.size() ||
-        variables.after.all(i, webhook,
-        webhook.clientConfig.all(field, value,
-        field == 'caBundle' || variables.before[i].clientConfig[?field] == optional.of(value)) &&
-        variables.before[i].clientConfig.all(field, value,
-        field == 'caBundle' || webhook.clientConfig[?field] == optional.of(value)))
+        request.operation != 'UPDATE' || variables.after.all(webhook, variables.before.all(old, old.name != webhook.name ||
+        [old, webhook].all(either, either.clientConfig.all(field,
+        field == 'caBundle' || old.clientConfig[?field] == webhook.clientConfig[?field]))))
       message: stellar-operator changes nothing of a webhook's clientConfig but caBundle
 ---
 apiVersion: admissionregistration.k8s.io/v1

@@ -5,7 +5,7 @@ type: application
 # Both are the version of the crate: chart, CustomResourceDefinition and image belong together.
 version: 0.1.0
 appVersion: 0.1.0
-kubeVersion: ">=1.34.0-0"
+kubeVersion: ">=1.32.0-0"
 keywords: [stellar, stellar-core, validator, horizon, stellar-rpc, operator]
 maintainers:
   - name: The maintainers of stellar-operator

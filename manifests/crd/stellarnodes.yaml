@@ -944,7 +944,9 @@ spec:
                     description: Size of the volume, for example 100Gi. It can grow and never shrinks.
                     type: string
                   storageClass:
-                    description: Storage class of the volume; the cluster's default if absent. It never changes.
+                    description: >-
+                      Storage class of the volume; the cluster's default if absent. It can be
+                      corrected only while the volume does not exist.
                     nullable: true
                     type: string
                 type: object
@@ -1157,7 +1159,7 @@ spec:
                     description: Whether stellar-core fetches history from the archives in historyArchiveUrls.
                     type: boolean
                   helperResources:
-                    description: "Resources of the operator's containers in the pod: render-config, health and history, each. What it does not name keeps its default: cpu 50m and memory 64Mi, as request and as limit."
+                    description: "Resources of the operator's containers in the pod: render-config, await-ledger, health and history, each. What it does not name keeps its default: cpu 50m and memory 64Mi, as request and as limit."
                     nullable: true
                     properties:
                       claims:

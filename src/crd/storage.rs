@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Debug, Deserialize, Serialize, JsonSchema, PartialEq)]
 #[serde(rename_all = "camelCase")]
 pub struct StorageConfig {
-    /// Storage class of the volume; the cluster's default if absent. It never changes.
+    /// Storage class of the volume; the cluster's default if absent. It can be corrected only while the volume does not exist.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub storage_class: Option<String>,
     /// Size of the volume, for example 100Gi. It can grow and never shrinks.

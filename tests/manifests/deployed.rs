@@ -1,5 +1,5 @@
 //! Runs the shipped Deployment: two replicas from the manifests, which the API server reaches through their Service,
-//! and the unchanged commands of the original guide.
+//! and the commands of docs/migration.md.
 //!
 //! The pods' processes run on loopback, where the address of their Service leads to them (`tests/cluster/README.md`).
 

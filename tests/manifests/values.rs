@@ -48,8 +48,8 @@ fn invalid_values_are_refused() {
             .any(|line| line.starts_with("- ") && line.contains(complaint));
         assert!(about, "{value}: {error}");
     }
-    let old = refusal(&["--kube-version", "1.33.0"]);
-    assert!(old.contains("1.34"), "{old}");
+    let old = refusal(&["--kube-version", "1.31.0"]);
+    assert!(old.contains("1.32"), "{old}");
 }
 
 #[test]

@@ -78,7 +78,7 @@ pub struct PeersArgs {
 /// Other things to show than the loaded peers.
 #[derive(Clone, Debug, clap::Subcommand)]
 enum OtherView {
-    /// Show how many validators can fail, and who stops without whom
+    /// Show how many validators can fail, and which validators depend on each other
     ///
     /// It judges by the quorum sets in the StellarNodes. Validators that it does not see, outside of the cluster or in
     /// other namespaces, count as voting where a quorum set needs them.

@@ -1,4 +1,4 @@
-//! `peers quorum`: how many validators can fail, and who stops without whom.
+//! `peers quorum`: how many validators can fail, and which validators depend on each other.
 //!
 //! The same function decides which validators the operator may restart.
 

@@ -1,6 +1,6 @@
 //! The conditions of a StellarNode: their types, owners and reasons.
 //!
-//! This module holds names only. `status` decides which condition a node gets. `docs/operations.md` says what to do
+//! This module holds names only. `status` decides which condition a node gets. `docs/status.md` says what to do
 //! about each, and a test compares it with this file.
 
 use std::borrow::Cow;
@@ -128,7 +128,7 @@ macro_rules! reasons {
         $(
             #[doc = concat!("The reasons of `", stringify!($condition), "`.")]
             #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, IntoStaticStr, VariantArray)]
-            #[allow(missing_docs, reason = "docs/operations.md has a sentence for each")]
+            #[allow(missing_docs, reason = "docs/status.md has a sentence for each")]
             pub enum $condition { $($word,)+ }
 
             impl From<$condition> for Reason {

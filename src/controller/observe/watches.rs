@@ -6,7 +6,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use futures::{Stream, StreamExt as _};
+use futures::{FutureExt as _, Stream, StreamExt as _};
 use kube::core::NamespaceResourceScope;
 use kube::runtime::WatchStreamExt as _;
 use kube::runtime::reflector::{Store, store};
@@ -56,10 +56,22 @@ impl Watches {
     where
         K: Cached + Resource<Scope = NamespaceResourceScope> + Clone + Debug + DeserializeOwned + Send + Sync + 'static,
     {
-        let parts = parts.iter();
-        parts
-            .map(|part| self.start(nodes, watcher(api_of(part, client), config.clone())))
-            .collect()
+        let start = |(place, part): (usize, &ScopePart)| {
+            // Only those of its own part: another namespace may never answer.
+            let first: Vec<_> = nodes
+                .get(place)
+                .filter(|_| K::AFTER_NODES)
+                .cloned()
+                .into_iter()
+                .collect();
+            let events = watcher(api_of(part, client), config.clone());
+            let later = async move {
+                wait_for_stores(&first).await;
+                events
+            };
+            self.start(nodes, later.flatten_stream())
+        };
+        parts.iter().enumerate().map(start).collect()
     }
 
     /// Starts a watch. Its events count if they concern one of these nodes.
@@ -76,9 +88,6 @@ impl Watches {
         let nodes = nodes.to_vec();
         let (mut seen, mut digests, mut outage) = (Seen::default(), Digests::default(), Outage::default());
         let follow = async move {
-            if K::AFTER_NODES {
-                wait_for_stores(&nodes).await;
-            }
             let mut events = pin!(events.default_backoff());
             while let Some(event) = events.next().await {
                 let Ok(event) = event.inspect_err(|error| outage.log(&K::kind(&()), error)) else {

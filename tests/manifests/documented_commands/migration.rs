@@ -1,4 +1,4 @@
-//! The documented commands for the migration from the loop of the original guide.
+//! The documented commands for the migration from hand-made StatefulSets.
 
 use serde_json::{Value, json};
 use stellar_k8s::labels;
@@ -9,7 +9,7 @@ use crate::alone::Alone;
 use crate::deployed::Deployed;
 use crate::rendering::NAMESPACE;
 
-/// A StatefulSet as the original guide makes it.
+/// A StatefulSet as docs/migration.md finds it.
 fn of_the_old_loop(name: &str) -> Value {
     let labels = json!({
         "app.kubernetes.io/name": "stellar-node", "app.kubernetes.io/instance": name,

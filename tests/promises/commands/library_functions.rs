@@ -1,4 +1,4 @@
-//! The library functions of the original guide. Another program calls each of them; no operator runs.
+//! The functions of docs/library.md. Another program calls each of them; no operator runs.
 
 use std::time::Duration;
 

@@ -46,6 +46,8 @@ async fn on_the_private_network() {
         (env.reason("private-rpc", "Ready")? == "PodsReady").then_some(())
     })
     .await;
+    let votes = |name: &&str| env.reason(name, "Voting").as_deref() == Some("PodReady");
+    wait_for("their statuses", SOON, async || FOUR.iter().all(votes).then_some(())).await;
     assert!(run(&env, &["recover"]).contains("nothing was changed"));
     every_command(&env, "validator-1");
 }

@@ -1,4 +1,4 @@
-//! Scenario 1 of the guide: a fourth validator joins three; the three restart one by one, the fourth does not.
+//! A fourth validator joins three; the three restart one by one, the fourth does not.
 
 use std::collections::BTreeMap;
 

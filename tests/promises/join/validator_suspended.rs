@@ -1,4 +1,4 @@
-//! Scenario 2 of the guide: a suspended validator leaves the list, and the others restart one by one.
+//! A suspended validator leaves the list, and the others restart one by one.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
