@@ -159,9 +159,7 @@ fn follows_group(spec: &Json<'_>, block: &str) -> bool {
     let config = &spec[block];
     ingests(spec)
         && Network::parse(spec["network"].as_str().unwrap_or_default()).is_private()
-        && (config["historyArchiveUrls"]
-            .as_array()
-            .is_none_or(|urls| urls.is_empty())
+        && (config["historyArchiveUrls"].as_array().is_none_or(Vec::is_empty)
             || !config["captiveCoreConfig"]
                 .as_str()
                 .is_some_and(core_config::names_validators))

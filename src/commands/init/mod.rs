@@ -113,7 +113,7 @@ mod tests {
         };
         let mut out = Vec::new();
         args.run(&mut out)?;
-        Ok(String::from_utf8(out).unwrap())
+        Ok(String::from_utf8_lossy(&out).into_owned())
     }
 
     fn contents(directory: &Path) -> Vec<(PathBuf, String)> {

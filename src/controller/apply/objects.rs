@@ -66,7 +66,7 @@ pub(crate) async fn annotate_stateful_set(
     let (params, patch) = (merge(manager), Patch::Merge(patch));
     match deadline(api.patch_status(name, &params, &patch)).await.map(drop) {
         Err(error) if error.code() == Some(403) => {
-            deadline(api.patch_metadata(name, &params, &patch)).await.map(drop)?
+            deadline(api.patch_metadata(name, &params, &patch)).await?;
         }
         result => result?,
     }

@@ -106,7 +106,7 @@ async fn catch_up(executor: &Executor, parts: &[ScopePart], awaited: &watch::Sen
         caches.decide_again();
     });
     futures::future::join_all(each.collect::<Vec<_>>()).await;
-    std::future::pending().await
+    std::future::pending::<()>().await;
 }
 
 async fn run_cycles(executor: &Executor, outputs: &Outputs) {
