@@ -6,8 +6,9 @@
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
-use super::tally::{is_built_with, is_in, is_quorum, newest, runs_with, set_of, stays};
+use super::tally::{is_built_with, is_in, is_quorum, newest, runs_with, set_of, stays, threshold};
 use crate::controller::model::snapshot::{Snapshot, Validator};
+use crate::core_config::QuorumSet;
 use crate::crd::QuorumStatus;
 use crate::peers::NodeId;
 
@@ -99,8 +100,12 @@ fn of_group(snapshot: &Snapshot, group: &[&Validator]) -> Vec<(NodeId, Stage)> {
     let is_needed_again = restarts && !is_quorum(group, set, stays);
     // The set before may have a higher threshold, and nothing records it.
     let has_older_set = of_set().any(|one| one.pod.as_ref().is_some_and(|pod| pod.has_older_quorum_set));
+    // Of five, four remain and all are needed, until they have restarted with a set that needs three.
+    let remaining = of_set().filter(|one| stays(one)).count();
+    let averts_halts = remaining == threshold(set) && QuorumSet::spares_one(remaining, set.threshold_percent);
+    let helps = |leaver: &Validator| (has_older_set || averts_halts) && leaver.is_voting();
     let stage = |leaver: &Validator| match is_in(leaver, set) {
-        true => (is_needed_now || is_needed_again || (has_older_set && leaver.is_voting())).then_some(Stage::InTheSet),
+        true => (is_needed_now || is_needed_again || helps(leaver)).then_some(Stage::InTheSet),
         // A follower also counts as having an older set. It can need only a leaver that votes.
         false => (!is_built || !votes || (has_older_set && leaver.is_voting())).then_some(Stage::Removed),
     };

@@ -39,7 +39,9 @@ fn suspended(names: &str, suspended: &str) -> Vec<Validator> {
 fn only_a_validator_that_the_set_cannot_spare_keeps_running() {
     for (names, leaving, kept) in [
         ("abcd", "d", ""),
-        ("abcdefg", "fg", ""),
+        ("abcdefg", "g", ""),
+        ("abcde", "e", "e"),
+        ("abcdefg", "fg", "fg"),
         ("abc", "c", "c"),
         ("abcd", "cd", "cd"),
         ("abcd", "abcd", ""),

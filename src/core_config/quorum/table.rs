@@ -81,6 +81,11 @@ impl QuorumSet {
         1 + (entries * percent).saturating_sub(1) / 100
     }
 
+    /// Whether so many entries are a quorum without one of them.
+    pub(crate) fn spares_one(entries: usize, percent: u8) -> bool {
+        Self::threshold(entries, percent.into()) < entries
+    }
+
     /// The smallest safe threshold (`computeDefaultThreshold`).
     pub(crate) fn safe_threshold(&self, level: Level) -> usize {
         let entries = self.entries();

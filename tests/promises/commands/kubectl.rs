@@ -216,7 +216,7 @@ async fn get_shows_why_a_node_is_not_ready_and_whether_it_is_paused() {
     let (heading, _) = line(&["get", "sn", "-o", "wide"]);
     assert_eq!(
         heading[names.len()..],
-        ["VERSION", "ADDRESS", "LOADED", "PENDING", "BLOCKED"]
+        ["VERSION", "ADDRESS", "LOADED", "PENDING", "BLOCKED", "PROTOCOL"]
     );
     let explained = explained(&env, "sn").await;
     assert!(

@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use crate::admission::context::Context;
 use crate::admission::verdict::Verdict;
 use crate::core_config::QuorumSet;
-use crate::crd::{Network, StellarNode, ValidatorConfig};
+use crate::crd::{GroupQuorum, Network, StellarNode, ValidatorConfig};
 use crate::util::json::Json;
 
 /// Most different quorum sets to parse for one review. Usually one text serves a whole group.
@@ -83,7 +83,12 @@ fn harm(old: &Json<'_>, end: End, context: &dyn Context) -> Option<String> {
             return;
         };
         let left = set.fewest_more_that_block(&after);
-        let is_harmed = left < 2 && left < set.fewest_more_that_block(&before);
+        // A suspended validator outlasts the restarts that lead to such a set.
+        let heals = |quorum: &GroupQuorum| {
+            end == End::Suspension && QuorumSet::spares_one(set.remaining(&after), quorum.percent())
+        };
+        let is_spared = left == 1 && config.quorum.as_ref().is_some_and(heals);
+        let is_harmed = left < 2 && left < set.fewest_more_that_block(&before) && !is_spared;
         if is_harmed && worst.as_ref().is_none_or(|(least, _)| left < *least) {
             let name = other.metadata.name.as_deref().unwrap_or_default();
             let is_made = config.quorum.is_some();

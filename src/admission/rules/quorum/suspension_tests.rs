@@ -82,16 +82,29 @@ fn a_suspension_that_the_others_can_spare_is_not_warned_of() {
     assert_eq!(verdict.warnings.iter().find(about), None, "it was suspended before");
 }
 
-#[test]
-fn a_generated_set_outlives_a_suspension_that_it_cannot_spare_and_not_a_deletion() {
-    let quorum =
-        json!({ "since": "2026-01-01T00:00:00Z", "thresholdPercent": 67, "validators": [key(1), key(2), key(3)] });
-    let mut all = network(3, 3);
+fn generated(count: u8) -> Vec<Value> {
+    let keys: Vec<String> = (1..=count).map(key).collect();
+    let quorum = json!({ "since": "2026-01-01T00:00:00Z", "thresholdPercent": 67, "validators": keys });
+    let mut all = network(count, count);
     for node in &mut all {
         let config = json!({ "quorumSet": null, "quorum": { "from": "Group" } });
         let generated = json!({ "spec": { "validatorConfig": config }, "status": { "peers": { "quorum": quorum } } });
         json_patch::merge(node, &generated);
     }
+    all
+}
+
+#[test]
+fn a_generated_set_of_five_shrinks_without_a_halt_only_by_a_suspension() {
+    let all = generated(5);
+    assert!(of_deletion(&Json::from(&all[4]), &Known(all.clone())).is_some());
+    assert_eq!(warned(all), [] as [&str; 0]);
+    assert_eq!(warned(generated(4)).len(), 1);
+}
+
+#[test]
+fn a_generated_set_outlives_a_suspension_that_it_cannot_spare_and_not_a_deletion() {
+    let all = generated(3);
     let deleted = of_deletion(&Json::from(&all[2]), &Known(all.clone())).unwrap();
     assert!(
         deleted.ends_with("is back; create it again, and suspend it before you delete it"),
