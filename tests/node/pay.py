@@ -119,7 +119,7 @@ def horizon(url):
 def fresh(horizon_url):
     """Both servers have a ledger of the last five seconds."""
     root = requests.get(horizon_url, timeout=3).json()
-    closed = datetime.fromisoformat(root["history_latest_ledger_closed_at"].replace("Z", "+00:00"))
+    closed = datetime.fromisoformat(root["history_latest_ledger_closed_at"])
     assert time.time() - closed.timestamp() < 5, closed
     assert rpc().get_latest_ledger().sequence >= root["history_latest_ledger"] - 1
 
