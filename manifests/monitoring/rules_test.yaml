@@ -590,6 +590,8 @@ tests:
       - { series: 'kubelet_volume_stats_capacity_bytes{namespace="a",persistentvolumeclaim="of-another"}', values: 100x30 }
       - { series: 'kubelet_volume_stats_available_bytes{namespace="a",persistentvolumeclaim="of-another"}', values: 5x30 }
     alert_rule_test:
+      - { eval_time: 0m, alertname: StellarNamespaceNotWatched, exp_alerts: [] }
+      - { eval_time: 1m, alertname: StellarVolumeFills, exp_alerts: [] }
       - eval_time: 6m
         alertname: StellarNamespaceNotWatched
         exp_alerts:

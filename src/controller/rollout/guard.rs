@@ -10,7 +10,7 @@ use std::rc::Rc;
 
 use jiff::Timestamp;
 
-use super::quorums::{Effect, Quorums};
+use super::quorums::{Effect, Quorums, has_older_set};
 use crate::controller::model::options::{Options, QuorumGuard};
 use crate::controller::model::snapshot::{Cause, ListId, Slot, Snapshot, Validator};
 use crate::controller::model::times::{is_credible, later};
@@ -86,9 +86,15 @@ impl<'a> Guard<'a> {
         let group = self.groups.iter().find(|group| group.id == slot.group)?;
         let holder = group.validators.iter().find(|holder| holder.uid == slot.uid)?;
         let others: Vec<&Slot> = all.iter().filter(|other| other.uid != slot.uid).collect();
-        let reason = self
-            .quorums(Scope::Group(&group.id), group, &others)?
-            .halted_without(holder)?;
+        let (snapshot, options) = (self.snapshot, self.options);
+        // The sets of running pods are not known while they change, but those that they restart with are.
+        let reason = if group.validators.iter().any(|one| has_older_set(snapshot, options, one)) {
+            Quorums::of_specs(snapshot, options, std::slice::from_ref(group), &group.network, &others)?
+                .halted_without(holder)
+        } else {
+            self.quorums(Scope::Group(&group.id), group, &others)?
+                .halted_without(holder)
+        }?;
         Some((slot.node.clone(), reason))
     }
 

@@ -313,7 +313,7 @@ impl<'a> Judged<'a> {
 
 /// Whether a validator votes with another quorum set than its spec has. That counts for a limited time: the new set may
 /// be the one that does without a broken validator, for which the others would wait forever.
-fn has_older_set(snapshot: &Snapshot, options: &Options, validator: &Validator) -> bool {
+pub(super) fn has_older_set(snapshot: &Snapshot, options: &Options, validator: &Validator) -> bool {
     let is_older = validator.pod.as_ref().is_some_and(|pod| pod.has_older_quorum_set);
     let end = validator
         .asked()

@@ -78,6 +78,8 @@ async fn the_network_of_init_starts_and_its_servers_follow_the_validators() {
         before.iter().zip(&after).all(|(old, new)| old != new).then_some(())
     })
     .await;
+    env.wait_for_event("validator-1", "NetworkHalts", "needs 3 of its 3")
+        .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
