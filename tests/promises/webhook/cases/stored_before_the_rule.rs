@@ -93,6 +93,7 @@ async fn an_old_problem_causes_a_warning_and_a_new_one_is_refused() {
 
     check(&env, cases()).await;
     assert!(env.get("stellarnode/probe").is_none());
-    let sound = server.send(&Step::create(validator("sound", json!({})))).await;
+    let sound = validator("sound", json!({ "version": "28.0.1" }));
+    let sound = server.send(&Step::create(sound)).await;
     assert!(sound.is_success() && sound.warnings.is_empty(), "{sound}");
 }
