@@ -23,14 +23,9 @@ pub(crate) fn mutate(object: &Value, old: Option<&Value>, context: &dyn Context)
     super::mutate::mutate(&object.into(), old.map(Json::from).as_ref(), context)
 }
 
-/// The verdict on an object that a test owns. The fixtures use a release whose config keys are listed, and testnet has
-/// passed all of those: `rules::image` tests that warning.
+/// The verdict on an object that a test owns.
 pub(crate) fn validate(object: &Value, old: Option<&Value>, context: &dyn Context) -> Verdict {
-    let mut verdict = super::validate::validate(&object.into(), old.map(Json::from).as_ref(), context);
-    verdict
-        .warnings
-        .retain(|warning| !warning.starts_with(super::rules::image::TOO_OLD));
-    verdict
+    super::validate::validate(&object.into(), old.map(Json::from).as_ref(), context)
 }
 
 /// A valid validator.

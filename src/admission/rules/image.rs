@@ -2,7 +2,6 @@
 
 use crate::admission::verdict::Verdict;
 use crate::core_config::{self, upgrades};
-use crate::crd::Network;
 use crate::kubernetes::field_error::FieldError;
 use crate::kubernetes::names::is_image;
 use crate::util::json::Json;
@@ -25,7 +24,6 @@ pub(super) fn check(spec: &Json<'_>, verdict: &mut Verdict) {
             ),
         ));
     }
-    check_release(spec, verdict);
     for (place, sidecar) in spec["sidecars"].as_array().into_iter().flatten().enumerate() {
         if let Some(image) = sidecar["image"]
             .as_str()
@@ -36,29 +34,6 @@ pub(super) fn check(spec: &Json<'_>, verdict: &mut Verdict) {
                 format!("{image:?} is not the name of an image: write for example example.org/name:tag"),
             ));
         }
-    }
-}
-
-/// The start of the warning about a release that is too old for its network.
-pub(crate) const TOO_OLD: &str = "spec.version: too old for";
-
-/// Warns of a release below the protocol that a public network is known to run (Stellar docs, "Software Versions").
-fn check_release(spec: &Json<'_>, verdict: &mut Verdict) {
-    let network = Network::parse(spec["network"].as_str().unwrap_or_default());
-    let runs = match (network.is_public(), network.is_testnet()) {
-        (true, _) => 27,
-        (_, true) => 28,
-        _ => return,
-    };
-    if let Some(supported) = spec["version"]
-        .as_str()
-        .and_then(core_config::protocol_of)
-        .filter(|own| *own < runs)
-    {
-        verdict.warn(format!(
-            "{TOO_OLD} {}, which runs protocol {runs} or later: this release supports {supported}, so write a newer one",
-            network.display_name()
-        ));
     }
 }
 
@@ -154,34 +129,6 @@ mod tests {
         #[test]
         fn no_text_makes_the_parser_panic(text in r"([aA1._:/@\[\]+ -]|a{60}|1{120}|sha256:){0,14}") {
             prop_assert!(!(is_image(&text) && text.contains(' ')));
-        }
-    }
-
-    #[test]
-    fn a_release_that_a_public_network_has_passed_gets_a_warning() {
-        use crate::admission::fixtures::{horizon, validator, with};
-        for (network, version, is_old) in [
-            ("mainnet", "26.0.1-3109.e78c97ed0.jammy", true),
-            ("mainnet", "27.1.0", false),
-            ("testnet", "v27.1.0@sha256:ab", true),
-            ("testnet", "28.0.0", false),
-            ("testnet", "latest", false),
-            ("Orchard ; 2026", "23.0.0", false),
-        ] {
-            for node in [validator("a"), horizon()] {
-                let node = with(
-                    with(node, "/spec/network", &network.into()),
-                    "/spec/version",
-                    &version.into(),
-                );
-                let verdict =
-                    crate::admission::validate::validate(&(&node).into(), None, &crate::admission::context::NoContext);
-                let warned = verdict
-                    .warnings
-                    .iter()
-                    .any(|warning| warning.starts_with(super::TOO_OLD));
-                assert_eq!(warned, is_old, "{network} {version}");
-            }
         }
     }
 }

@@ -204,17 +204,13 @@ impl Case {
         let has = |words: &&&str| answer.warnings.iter().any(|warning| warning.contains(**words));
         let missing = self.warnings.iter().filter(|words| !has(words));
         let mut complaints: Vec<String> = missing.map(|words| format!("no warning has {words:?}")).collect();
-        // The objects have a release whose keys the webhook knows, which testnet has left behind. One case expects that.
-        let counts = |warning: &&String| !warning.contains(TOO_OLD) || self.warnings.contains(&TOO_OLD);
-        let (found, expected) = (answer.warnings.iter().filter(counts).count(), self.warnings.len());
+        let (found, expected) = (answer.warnings.len(), self.warnings.len());
         if found != expected {
             complaints.push(format!("{found} warnings, not {expected}"));
         }
         complaints
     }
 }
-
-const TOO_OLD: &str = "spec.version: too old for testnet";
 
 /// Checks every case of a table and reports all failures together.
 async fn check(env: &TestEnv, cases: Vec<Case>) {

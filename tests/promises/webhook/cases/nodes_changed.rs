@@ -37,7 +37,6 @@ fn identity() -> Vec<Case> {
             spec(json!({ "network": "mainnet" })),
         )
         .forbidden("spec.network", "testnet cannot become mainnet")
-        .warns("too old for mainnet")
         .warns("shared with validators of another network")
         .warns("quorumSet: absent"),
         Case::patch(

@@ -48,7 +48,6 @@ fn cases() -> Vec<Case> {
         )
         .warns("KEY_OF_TOMORROW is not a key of stellar-core 27.1.0 or older")
         .warns("99.0.0 is newer than stellar-core 27.1.0"),
-        Case::create("a release that cannot follow testnet", configured("behind", json!({}))).warns(super::TOO_OLD),
         Case::create(
             "a setting that this stellar-core ignores",
             configured(

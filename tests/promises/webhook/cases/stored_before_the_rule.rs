@@ -50,7 +50,6 @@ fn cases() -> Vec<Case> {
             spec(json!({ "network": "mainnet" })),
         )
         .forbidden("spec.network", "testnet cannot become mainnet")
-        .warns("too old for mainnet")
         .warns("as before, spec.validatorConfig.peerPort: 11626")
         .warns("shared with validators of another network")
         .warns("quorumSet: absent"),
@@ -93,7 +92,6 @@ async fn an_old_problem_causes_a_warning_and_a_new_one_is_refused() {
 
     check(&env, cases()).await;
     assert!(env.get("stellarnode/probe").is_none());
-    let sound = validator("sound", json!({ "version": "28.0.1" }));
-    let sound = server.send(&Step::create(sound)).await;
+    let sound = server.send(&Step::create(validator("sound", json!({})))).await;
     assert!(sound.is_success() && sound.warnings.is_empty(), "{sound}");
 }
