@@ -381,6 +381,11 @@ fn a_directory_stands_for_its_manifests_and_no_object_is_an_error() {
     for (files, as_directory, words) in [
         (&files[1..2], true, "no file that ends"),
         (&files[2..], false, "no object"),
+        (
+            &[files[0], ("kustomization.yaml", b"resources: [a.yml]")],
+            true,
+            "kubectl kustomize",
+        ),
     ] {
         let (code, said) = run_on(files, as_directory);
         assert!(code == UNREADABLE.into() && said.contains(words), "{said}");

@@ -35,6 +35,14 @@ pub(super) fn files_of(path: &Path) -> Result<Vec<PathBuf>, CheckError> {
                 .is_some_and(|end| EXTENSIONS.iter().any(|one| end == *one))
     });
     files.sort();
+    if files
+        .iter()
+        .any(|file| file.file_stem().is_some_and(|stem| stem == "kustomization"))
+    {
+        return Err(failed(io::Error::other(
+            "it is a kustomization: pipe `kubectl kustomize` into `stellar-operator check -`",
+        )));
+    }
     match files.is_empty() {
         true => Err(failed(io::Error::other(
             "it has no file that ends in .yaml, .yml or .json",

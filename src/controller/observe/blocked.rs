@@ -17,7 +17,7 @@ use crate::controller::model::snapshot::Blocked;
 use crate::core_config::pod_paths::KEY_REPORTED;
 use crate::kubernetes::watched::{ContainerStatus, Pod, PodStatus};
 use crate::labels;
-use crate::util::text::cut;
+use crate::util::text::{cut, without_seeds};
 
 /// Most characters of the kubelet's words in a message.
 const LONGEST_WORDS: usize = 300;
@@ -219,7 +219,7 @@ fn failure(name: &str, ended: &ContainerStateTerminated) -> String {
 
 /// The words on one line, bounded, without what a kubelet puts before them in every second attempt to pull an image.
 fn words(text: &str) -> String {
-    let text = text.split_whitespace().collect::<Vec<_>>().join(" ");
+    let text = without_seeds(text.split_whitespace().collect::<Vec<_>>().join(" "));
     let pulled = text
         .strip_prefix("Back-off pulling image ")
         .and_then(|text| text.split_once("\": "))
@@ -388,6 +388,20 @@ mod tests {
         assert_eq!(with(&["fd00::1", "10.0.0.1"]), None);
         assert_eq!(with(&["10.0.0.1"]), None);
         assert_eq!(with(&[]), None, "it only starts");
+    }
+
+    #[test]
+    fn a_seed_in_the_words_of_the_kubelet_is_not_repeated() {
+        let seed = stellar_strkey::ed25519::PrivateKey([7; 32]).as_unredacted().to_string();
+        let said = format!("references non-existent secret key: {}", seed.as_str());
+        let all = json!([status(
+            "a",
+            &waiting("CreateContainerConfigError", &said),
+            &json!({}),
+            0
+        )]);
+        let (_, message) = of(&json!({ "containerStatuses": all })).unwrap();
+        assert!(message.contains("secret key: (a secret seed, not shown)"), "{message}");
     }
 
     #[test]
