@@ -98,6 +98,8 @@ pub(crate) const UPGRADES: &str = "stellar.org/upgrades";
 pub(crate) const ARMS_UPGRADES: &str = "stellar.org/arms-upgrades";
 /// Annotation of the pod template of a Horizon or SorobanRpc: hash of what it takes from its validators.
 pub(crate) const UPSTREAM: &str = "stellar.org/upstream";
+/// Annotation of the same template: the quorum set of its captive core, see `Trusted`.
+pub(crate) const TRUSTED: &str = "stellar.org/trusted";
 /// The annotations of the operator that a person may set on a StellarNode or a StatefulSet.
 pub const USER_ANNOTATIONS: [&str; 4] = [PEER_PORT, APPROVE_RESTART, PAUSE_RESTARTS, RESTART];
 

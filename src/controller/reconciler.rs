@@ -67,7 +67,10 @@ async fn reconcile_one(node: &StellarNode, context: &Context) -> Result<Action, 
     let id = NodeId::new(node.namespace().unwrap_or_default(), node.name_any());
     let upstream = context.reader.upstream(node);
     let built = match &upstream {
-        Some(Ok(upstream)) => Built::following(node, upstream, &context.build),
+        Some(Ok(upstream)) => {
+            let deployment = context.reader.deployment(node).await?;
+            Built::following(node, upstream, deployment.as_ref(), &context.build)
+        }
         Some(Err(_)) | None => Built::of(node, &context.build),
     };
     for round in 1.. {

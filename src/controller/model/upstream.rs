@@ -6,8 +6,9 @@ use std::collections::BTreeSet;
 
 use jiff::Timestamp;
 use kube::ResourceExt as _;
+use serde::{Deserialize, Serialize};
 
-use crate::core_config::{self, TestingKeys};
+use crate::core_config::{self, QuorumSet, TestingKeys};
 use crate::crd::{Network, NodeType, Publish, StellarNode, StellarNodeSpec, ValidatorConfig};
 use crate::labels;
 use crate::peers::{NodeId, PeerRecord};
@@ -21,11 +22,38 @@ const MAJORITY: u8 = 51;
 pub(crate) struct Upstream {
     /// They have no addresses: a consumer finds them by name, so a new address changes nothing here.
     pub(crate) members: Vec<PeerRecord>,
-    pub(crate) threshold_percent: u8,
-    pub(crate) public_keys: Vec<String>,
+    pub(crate) trusted: Trusted,
     /// The archives that the validators read, if none of them serves its own.
     pub(crate) archives: Vec<String>,
     pub(crate) testing: TestingKeys,
+}
+
+/// The quorum set of a captive core.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct Trusted {
+    pub(crate) threshold_percent: u8,
+    pub(crate) validators: Vec<String>,
+}
+
+impl Trusted {
+    /// Whether this set can stand in for a newer one: it is met whenever that one is, and only with a majority of that
+    /// one's validators.
+    pub(crate) fn serves_as(&self, newer: &Self) -> bool {
+        let (own, new) = (self.keys(), newer.keys());
+        let (left, joined) = (own.difference(&new).count(), new.difference(&own).count());
+        let is_live = newer.threshold() >= self.threshold() + joined;
+        let is_safe = 2 * self.threshold().saturating_sub(left) > new.len();
+        is_live && is_safe && own.len() == self.validators.len()
+    }
+
+    fn keys(&self) -> BTreeSet<&String> {
+        self.validators.iter().collect()
+    }
+
+    fn threshold(&self) -> usize {
+        QuorumSet::threshold(self.validators.len(), self.threshold_percent.into())
+    }
 }
 
 /// Why a consumer has no validators to follow.
@@ -76,7 +104,7 @@ impl Upstream {
             config.known_peers_config_map() == group && !node.spec.suspended && public_key(node).is_some()
         });
         validators.sort_by_key(|(node, _)| &node.metadata.name);
-        let (threshold_percent, public_keys) = quorum(&validators).ok_or(NoUpstream::NotYet)?;
+        let trusted = quorum(&validators).ok_or(NoUpstream::NotYet)?;
         let members = validators.iter().map(|(node, config)| PeerRecord {
             node: NodeId::new(node.namespace().unwrap_or_default(), node.name_any()),
             port: config.peer_port(),
@@ -93,8 +121,7 @@ impl Upstream {
         let core_config = validators.first().and_then(|(_, config)| config.core_config.as_deref());
         Ok(Self {
             members,
-            threshold_percent,
-            public_keys,
+            trusted,
             archives: archives.into_iter().cloned().collect(),
             testing: TestingKeys::of(core_config),
         })
@@ -121,14 +148,66 @@ pub(crate) fn public_key(node: &StellarNode) -> Option<&String> {
 }
 
 /// The newest generated quorum set of these validators, or else a majority of them.
-fn quorum(validators: &[(&StellarNode, &ValidatorConfig)]) -> Option<(u8, Vec<String>)> {
+fn quorum(validators: &[(&StellarNode, &ValidatorConfig)]) -> Option<Trusted> {
     if validators.iter().any(|(_, config)| config.quorum.is_some()) {
         let sets = validators
             .iter()
             .filter_map(|(node, _)| node.status.as_ref()?.peers.as_ref()?.quorum.as_ref());
         let newest = sets.max_by_key(|set| set.since.0)?;
-        return Some((newest.threshold_percent, newest.validators.clone()));
+        return Some(Trusted {
+            threshold_percent: newest.threshold_percent,
+            validators: newest.validators.clone(),
+        });
     }
     let keys: BTreeSet<&String> = validators.iter().filter_map(|(node, _)| public_key(node)).collect();
-    (!keys.is_empty()).then(|| (MAJORITY, keys.into_iter().cloned().collect()))
+    (!keys.is_empty()).then(|| Trusted {
+        threshold_percent: MAJORITY,
+        validators: keys.into_iter().cloned().collect(),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    fn set(threshold_percent: u8, names: &str) -> Trusted {
+        Trusted {
+            threshold_percent,
+            validators: names.chars().map(String::from).collect(),
+        }
+    }
+
+    #[test]
+    fn which_sets_serve_as_a_newer_one() {
+        for (old, new, expected, why) in [
+            ("abcd", "abcde", true, "four of five include three of the four"),
+            ("abcd", "abc", true, "all three are three of the four"),
+            ("abcde", "abcd", false, "three of four are not four of five"),
+            ("abcd", "abce", false, "a, b and e are only two of the four"),
+            ("abcd", "abcdef", false, "three are no majority of six"),
+            ("a", "abc", false, "one is no majority of three"),
+            ("aabc", "abc", false, "stellar-core refuses a key that stands twice"),
+        ] {
+            assert_eq!(set(67, old).serves_as(&set(67, new)), expected, "{why}");
+        }
+    }
+
+    proptest! {
+        #[test]
+        fn a_set_that_serves_is_met_by_each_quorum_and_by_no_minority(
+            old in 1..128_u8, new in 1..128_u8, percents in (51..=100_u8, 51..=100_u8),
+        ) {
+            let names = |bits: u8| ('a'..='g').zip(0..).filter(|(_, bit)| bits >> bit & 1 == 1).map(|(name, _)| name).collect::<String>();
+            let (older, newer) = (set(percents.0, &names(old)), set(percents.1, &names(new)));
+            let count = |bits: u8| bits.count_ones() as usize;
+            let is_right = (0..128_u8).all(|agreeing| {
+                let is_met = count(agreeing & old) >= older.threshold();
+                let of_newer = count(agreeing & new);
+                if is_met { 2 * of_newer > count(new) } else { of_newer < newer.threshold() }
+            });
+            prop_assert_eq!(older.serves_as(&newer), is_right);
+        }
+    }
 }

@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use k8s_openapi::api::apps::v1::StatefulSet;
+use k8s_openapi::api::apps::v1::{Deployment, StatefulSet};
 use kube::ResourceExt as _;
 use kube::runtime::controller::Action;
 use serde_json::Value;
@@ -53,8 +53,13 @@ impl Built {
     }
 
     /// The objects of a Horizon or SorobanRpc that follows these validators.
-    pub(crate) fn following(node: &StellarNode, upstream: &Upstream, settings: &BuildSettings) -> Self {
-        let objects = resources::horizon_rpc::consumer::build(node, upstream, settings);
+    pub(crate) fn following(
+        node: &StellarNode,
+        upstream: &Upstream,
+        stored: Option<&Deployment>,
+        settings: &BuildSettings,
+    ) -> Self {
+        let objects = resources::horizon_rpc::consumer::build(node, upstream, stored, settings);
         objects.map_or_else(Self::Invalid, |objects| Self::Server(Box::new(objects)))
     }
 }

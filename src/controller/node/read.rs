@@ -7,7 +7,7 @@ use std::collections::HashMap;
 use std::fmt::Debug;
 use std::sync::{Arc, Mutex, PoisonError};
 
-use k8s_openapi::api::apps::v1::{ControllerRevision, StatefulSet};
+use k8s_openapi::api::apps::v1::{ControllerRevision, Deployment, StatefulSet};
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
 use kube::api::{ApiResource, DynamicObject, ListParams};
 use kube::core::{NamespaceResourceScope, ObjectMeta, Status};
@@ -66,7 +66,7 @@ impl Reader {
         }
         match node.spec.node_type {
             NodeType::Validator => stored.stateful_set = self.get(&namespace, &name).await?,
-            NodeType::Horizon | NodeType::SorobanRpc => stored.deployment = self.get(&namespace, &name).await?,
+            NodeType::Horizon | NodeType::SorobanRpc => stored.deployment = self.deployment(node).await?,
         }
         let service = match built {
             Built::Validator(objects) => &objects.service,
@@ -103,6 +103,11 @@ impl Reader {
     pub(crate) fn upstream(&self, node: &StellarNode) -> Option<Result<Upstream, NoUpstream>> {
         let nodes = is_consumer(&node.spec).then(|| self.nodes.state())?;
         Some(Upstream::of(node, nodes.iter().filter_map(|node| node.0.as_ref().ok())))
+    }
+
+    /// The Deployment of a Horizon or SorobanRpc.
+    pub(crate) async fn deployment(&self, node: &StellarNode) -> Result<Option<Deployment>, ApiError> {
+        self.get(&node.namespace().unwrap_or_default(), &node.name_any()).await
     }
 
     /// The volume claim of a node.

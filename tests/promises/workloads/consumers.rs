@@ -14,23 +14,19 @@ fn trusted(env: &TestEnv, server: &str) -> Option<Value> {
     Some(json!(config["QUORUM_SET"]["VALIDATORS"]))
 }
 
-/// Waits until both servers are ready with the quorum set of `count` validators. Returns their templates.
-async fn follow(env: &TestEnv, count: usize) -> Vec<Value> {
-    let mut templates = Vec::new();
-    for server in ["rpc", "horizon"] {
-        let what = format!("{server} to follow {count} validators");
-        templates.push(
-            wait_for(&what, SOON, async || {
-                let set = env.get("stellarnode/validator-1")?["status"]["peers"]["quorum"]["validators"].clone();
-                let follows = set.as_array()?.len() == count && trusted(env, server)? == set;
-                let is_ready = env.reason(server, "Ready")? == "PodsReady";
-                let template = env.get(&format!("deployment/{server}"))?["spec"]["template"].clone();
-                (follows && is_ready).then_some(template)
-            })
-            .await,
-        );
-    }
-    templates
+/// Waits until a server is ready with the quorum set of `count` validators. Returns its template.
+async fn follows(env: &TestEnv, server: &str, count: usize) -> Value {
+    wait_for(&format!("{server} to follow {count} validators"), SOON, async || {
+        let set = env.get("stellarnode/validator-1")?["status"]["peers"]["quorum"]["validators"].clone();
+        let follows = set.as_array()?.len() == count && trusted(env, server)? == set;
+        let is_ready = env.reason(server, "Ready")? == "PodsReady";
+        template(env, server).filter(|_| follows && is_ready)
+    })
+    .await
+}
+
+fn template(env: &TestEnv, server: &str) -> Option<Value> {
+    Some(env.get(&format!("deployment/{server}"))?["spec"]["template"].clone())
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -55,7 +51,7 @@ async fn the_network_of_init_starts_and_its_servers_follow_the_validators() {
         .ok("the network");
 
     env.settled(&FOUR).await;
-    let before = follow(&env, 4).await;
+    let (rpc, horizon) = (follows(&env, "rpc", 4).await, follows(&env, "horizon", 4).await);
     assert_eq!(Some(env.peers()), env.addresses(&FOUR), "no server is on the list");
     let budget = wait_for("the budget", SOON, async || {
         env.get("poddisruptionbudget/stellar-peers")
@@ -73,13 +69,16 @@ async fn the_network_of_init_starts_and_its_servers_follow_the_validators() {
     );
 
     try_patch(&env, "validator-4", &json!({ "suspended": true })).ok("the suspension");
-    wait_for("both to get new pods", SOON, async || {
-        let after = follow(&env, 3).await;
-        before.iter().zip(&after).all(|(old, new)| old != new).then_some(())
+    wait_for("Horizon to get new pods", SOON, async || {
+        (follows(&env, "horizon", 3).await != horizon).then_some(())
     })
     .await;
     env.wait_for_event("validator-1", "NetworkHalts", "needs 3 of its 3")
         .await;
+    assert_eq!(template(&env, "rpc"), Some(rpc), "all three are three of its four");
+
+    try_patch(&env, "rpc", &json!({ "podAnnotations": { "a": "b" } })).ok("a new spec");
+    follows(&env, "rpc", 3).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -3,20 +3,23 @@
 //! Its spec is completed from theirs, and its pod gets two sidecars of a validator. `health` has the captive core dial
 //! them by name, and is ready while it is in sync. `history` stands for their archives, and holds the server back until
 //! the first checkpoint. Both follow the ConfigMap while they run, so only another quorum set replaces the pods.
+//! A server that is down while its pod is replaced keeps its set for as long as that serves.
 
 use jiff::Timestamp;
+use k8s_openapi::api::apps::v1::Deployment;
 use k8s_openapi::api::core::v1::EnvVar;
 use kube::ResourceExt as _;
 use serde_json::{Value, json};
 
 use super::{CONFIG_DIR, HorizonRpcObjects};
-use crate::controller::model::upstream::Upstream;
+use crate::controller::model::upstream::{Trusted, Upstream};
 use crate::controller::resources::{
     BuildError, BuildSettings, check_admission, compute, container_security, spec_hash,
 };
 use crate::core_config::pod_paths::{CHECKPOINT_PATH, VOTING_PATH};
 use crate::core_config::{self, Following};
 use crate::crd::StellarNode;
+use crate::kubernetes::stored;
 use crate::labels::{self, CONFIG_VOLUME, CONSUMER_HEALTH_PORT, HEALTH_CONTAINER, HISTORY_CONTAINER, HISTORY_PORT};
 use crate::peers::{PeerList, PeerRecord};
 use crate::util::digest;
@@ -28,9 +31,15 @@ const RATE_LIMIT: &str = "PER_HOUR_RATE_LIMIT";
 pub(crate) fn build(
     node: &StellarNode,
     upstream: &Upstream,
+    stored: Option<&Deployment>,
     settings: &BuildSettings,
 ) -> Result<HorizonRpcObjects, BuildError> {
     check_admission(node)?;
+    let kept = stored.and_then(|stored| set_to_keep(node, stored, &upstream.trusted));
+    let upstream = &Upstream {
+        trusted: kept.unwrap_or_else(|| upstream.trusted.clone()),
+        ..upstream.clone()
+    };
     let (whole, has_sidecar) = complete(node, upstream, &settings.cluster_domain)?;
     let mut objects = super::build(&whole, settings.pod_security)?;
     if let Some(config_map) = &mut objects.config_map {
@@ -40,12 +49,13 @@ pub(crate) fn build(
     let template = &mut objects.deployment["spec"]["template"];
     template["metadata"]["annotations"][labels::SPEC_HASH] = json!(spec_hash(&node.spec));
     let taken = json!([
-        upstream.threshold_percent,
-        upstream.public_keys,
+        upstream.trusted.threshold_percent,
+        upstream.trusted.validators,
         upstream.archives,
         upstream.testing.unlike(Default::default())
     ]);
     template["metadata"]["annotations"][labels::UPSTREAM] = json!(digest::short_hex(taken.to_string().as_bytes(), 16));
+    template["metadata"]["annotations"][labels::TRUSTED] = json!(json!(upstream.trusted).to_string());
     let health = probed(
         sidecar(HEALTH_CONTAINER, CONSUMER_HEALTH_PORT, node, settings),
         "readinessProbe",
@@ -72,6 +82,19 @@ pub(crate) fn build(
         (readiness["periodSeconds"], readiness["failureThreshold"]) = (json!(2), json!(15));
     }
     Ok(objects)
+}
+
+/// The quorum set of a Deployment that stops its pod before it starts the next, if that set serves as the present one.
+/// A new spec replaces the pod anyway, and so takes the present set.
+fn set_to_keep(node: &StellarNode, deployment: &Deployment, present: &Trusted) -> Option<Trusted> {
+    let spec = deployment.spec.as_ref()?;
+    let template = spec.template.metadata.as_ref()?;
+    let has_outage = spec.strategy.as_ref()?.type_.as_deref() == Some("Recreate");
+    if !has_outage || stored::template_from(template) != Some(&spec_hash(&node.spec)) {
+        return None;
+    }
+    let loaded: Trusted = serde_json::from_str(template.annotations.as_ref()?.get(labels::TRUSTED)?).ok()?;
+    loaded.serves_as(present).then_some(loaded)
 }
 
 /// The node with all that its spec leaves to the operator, and whether it needs the `history` sidecar.
@@ -101,8 +124,8 @@ fn complete(node: &StellarNode, upstream: &Upstream, domain: &str) -> Result<(St
     };
     let following = Following {
         peers: upstream.members.iter().map(address).collect(),
-        threshold_percent: upstream.threshold_percent,
-        public_keys: upstream.public_keys.clone(),
+        threshold_percent: upstream.trusted.threshold_percent,
+        public_keys: upstream.trusted.validators.clone(),
         testing: upstream.testing,
         has_sidecar,
     };

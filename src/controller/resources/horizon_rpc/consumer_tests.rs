@@ -45,12 +45,27 @@ fn rpc(config: &Value) -> StellarNode {
 }
 
 fn built(node: &StellarNode, validators: &[StellarNode]) -> HorizonRpcObjects {
+    built_after(None, node, validators)
+}
+
+fn built_after(
+    before: Option<&HorizonRpcObjects>,
+    node: &StellarNode,
+    validators: &[StellarNode],
+) -> HorizonRpcObjects {
+    let stored = before.map(|before| serde_json::from_value(before.deployment.clone()).unwrap());
     let settings = BuildSettings {
         operator_image: "operator".to_owned(),
         cluster_domain: "cluster.local".to_owned(),
         pod_security: PodSecurity::default(),
     };
-    build(node, &Upstream::of(node, validators.iter()).unwrap(), &settings).unwrap()
+    build(
+        node,
+        &Upstream::of(node, validators.iter()).unwrap(),
+        stored.as_ref(),
+        &settings,
+    )
+    .unwrap()
 }
 
 fn captive(objects: &HorizonRpcObjects) -> Value {
@@ -116,6 +131,36 @@ fn only_another_quorum_set_replaces_its_pods() {
     assert_ne!(suspended.config_map, before.config_map);
     assert_eq!(template(&suspended), template(&before));
     assert_ne!(template(&built(&node, &validators(5, &json!({})))), template(&before));
+}
+
+#[test]
+fn a_server_with_a_volume_keeps_its_pod_while_its_quorum_set_serves() {
+    let with_volume = |version: &str| {
+        let spec = json!({ "nodeType": "SorobanRpc", "sorobanConfig": {}, "storage": { "size": "1Gi" } });
+        node(
+            "rpc",
+            json!({ "spec": spec }),
+            &json!({ "spec": { "version": version } }),
+        )
+    };
+    let (lasting, upgraded, without) = (with_volume("27.0.0"), with_volume("27.1.0"), rpc(&json!({})));
+    for (before, after, count, trusted) in [
+        (&lasting, &lasting, 5, 4),
+        (&lasting, &lasting, 3, 4),
+        (&lasting, &lasting, 7, 7),
+        (&lasting, &upgraded, 5, 5),
+        (&without, &without, 5, 5),
+    ] {
+        let before = built(before, &validators(4, &json!({})));
+        let after = built_after(Some(&before), after, &validators(count, &json!({})));
+        let config = captive(&after);
+        assert_eq!(
+            config["QUORUM_SET"]["VALIDATORS"],
+            json!(Vec::from_iter((1..=trusted).map(key)))
+        );
+        assert_eq!(config["PREFERRED_PEERS"].as_array().unwrap().len(), usize::from(count));
+        assert_eq!(template(&after) == template(&before), trusted == 4, "{count}");
+    }
 }
 
 #[test]
@@ -205,7 +250,7 @@ fn whom_it_follows() {
     ] {
         let found = Upstream::of(&rpc(&json!({})), group.iter());
         assert_eq!(
-            found.map(|one| (one.threshold_percent, one.public_keys.len())),
+            found.map(|one| (one.trusted.threshold_percent, one.trusted.validators.len())),
             expected
         );
     }
