@@ -7,6 +7,8 @@ pub mod error_chain;
 pub mod http;
 pub mod json;
 pub(crate) mod postgres;
+#[cfg(test)]
+pub(crate) mod recorded;
 pub(crate) mod retry;
 pub mod shared;
 pub mod survive;

@@ -98,11 +98,7 @@ pub(super) fn sequence(answer: &str) -> Option<i64> {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    fn recorded(name: &str) -> String {
-        let directory = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/data/stellar-27");
-        std::fs::read_to_string(format!("{directory}/{name}")).unwrap()
-    }
+    use crate::util::recorded::recorded;
 
     #[test]
     fn recorded_answers_to_transactions() {

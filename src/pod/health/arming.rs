@@ -158,12 +158,7 @@ pub(super) mod tests {
     use serde_json::json;
 
     use super::*;
-
-    /// A file with answers of stellar-core 27.1.0.
-    pub(crate) fn recorded(name: &str) -> String {
-        let directory = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/data/stellar-27");
-        std::fs::read_to_string(format!("{directory}/{name}")).unwrap()
-    }
+    use crate::util::recorded::recorded;
 
     pub(crate) fn info(name: &str) -> Value {
         serde_json::from_str::<Value>(&recorded(name)).unwrap()["info"].take()

@@ -129,8 +129,9 @@ mod tests {
 
     use axum::http::Uri;
 
-    use super::super::arming::tests::{info, recorded};
+    use super::super::arming::tests::info;
     use super::*;
+    use crate::util::recorded::recorded;
 
     /// A stellar-core that gives recorded answers, and a pod with this file.
     struct Replay {

@@ -83,7 +83,7 @@ fn harm(old: &Json<'_>, end: End, context: &dyn Context) -> Option<String> {
             return;
         };
         let left = set.fewest_more_that_block(&after);
-        // A suspended validator outlasts the restarts that lead to such a set.
+        // If the next generated set can spare one, a suspended validator runs until all have restarted with it.
         let heals = |quorum: &GroupQuorum| {
             end == End::Suspension && QuorumSet::spares_one(set.remaining(&after), quorum.percent())
         };
