@@ -137,7 +137,7 @@ versions: ## The installs, a join and a suspension on the other versions of Kube
 # Two clusters at once, because their scenarios mostly wait.
 real-node: ## Three real nodes: containerd, kubelets, containers; STELLAR_CORE_IMAGE=FILE.tar instead of the stand-in
 	@tests/node/check || { [ $$? = 77 ]; exit; }; \
-	  $(MAKE) --no-print-directory node-images && $(MAKE) --no-print-directory -j 2 real-node-joins real-node-faults real-node-restores real-node-halts
+	  $(MAKE) --no-print-directory node-images && $(MAKE) --no-print-directory -k -j 2 real-node-joins real-node-faults real-node-restores real-node-halts
 
 node-images:
 	@$(BUILD)
