@@ -140,7 +140,7 @@ pub(crate) fn decide_with(snapshot: &Snapshot, starts: &Starts, volumes: &Volume
         readable: true,
         ..SlotLease::default()
     };
-    let guard = Guard::new(snapshot, options, &groups);
+    let guard = Guard::new(snapshot, options, &groups).with_volumes(volumes);
     for network in groups::networks(snapshot, &groups) {
         let lease = snapshot.slots.get(network).unwrap_or(&unseen);
         let lease = restarts::without_void_slots(lease, &groups, &recovery);

@@ -25,5 +25,5 @@ pub mod links;
 pub mod lists;
 pub mod quorum;
 #[cfg(test)]
-mod quorum_samples;
+pub(crate) mod quorum_samples;
 pub(crate) mod tally;

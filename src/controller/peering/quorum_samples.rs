@@ -14,7 +14,7 @@ use crate::controller::samples::{at, member, pod, workload};
 use crate::crd::{PeersStatus, QuorumStatus};
 
 /// A set of one key for each letter.
-pub(super) fn set(keys: &str) -> QuorumStatus {
+pub(crate) fn set(keys: &str) -> QuorumStatus {
     QuorumStatus {
         since: Time(at(0)),
         threshold_percent: 67,
@@ -23,7 +23,7 @@ pub(super) fn set(keys: &str) -> QuorumStatus {
 }
 
 /// A member that votes with the set of these letters.
-pub(super) fn validator(name: char, keys: Option<&str>) -> Validator {
+pub(crate) fn validator(name: char, keys: Option<&str>) -> Validator {
     let mut validator = member(&name.to_string(), &format!("10.0.0.{}", u32::from(name)));
     validator.public_key = Some(name.to_string());
     validator.made_quorum = Some(MadeQuorum {

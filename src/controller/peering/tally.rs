@@ -16,7 +16,7 @@ pub(crate) fn set_of(validator: &Validator) -> Option<&QuorumStatus> {
 }
 
 /// How many validators of a set must agree.
-pub(super) fn threshold(set: &QuorumStatus) -> usize {
+pub(crate) fn threshold(set: &QuorumStatus) -> usize {
     QuorumSet::threshold(set.validators.len(), set.threshold_percent.into())
 }
 

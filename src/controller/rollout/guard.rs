@@ -10,10 +10,12 @@ use std::rc::Rc;
 
 use jiff::Timestamp;
 
+use super::older_sets;
 use super::quorums::{Effect, Quorums, has_older_set};
 use crate::controller::model::options::{Options, QuorumGuard};
 use crate::controller::model::snapshot::{Cause, ListId, Slot, Snapshot, Validator};
 use crate::controller::model::times::{is_credible, later};
+use crate::controller::model::volumes::Volumes;
 use crate::controller::peering::groups::Group;
 use crate::crd::Network;
 use crate::peers::NodeId;
@@ -24,6 +26,7 @@ pub struct Guard<'a> {
     snapshot: &'a Snapshot,
     options: &'a Options,
     groups: &'a [Group<'a>],
+    volumes: &'a Volumes,
     known: RefCell<Known<'a>>,
 }
 
@@ -52,8 +55,14 @@ impl<'a> Guard<'a> {
             snapshot,
             options,
             groups,
+            volumes: &Volumes::Ignored,
             known: RefCell::default(),
         }
+    }
+
+    /// The same, with the claims that name the sets of running pods.
+    pub(crate) fn with_volumes(self, volumes: &'a Volumes) -> Self {
+        Self { volumes, ..self }
     }
 
     /// Whether a voting validator may go down while the holders of the slots in `others` are down.
@@ -87,10 +96,12 @@ impl<'a> Guard<'a> {
         let holder = group.validators.iter().find(|holder| holder.uid == slot.uid)?;
         let others: Vec<&Slot> = all.iter().filter(|other| other.uid != slot.uid).collect();
         let (snapshot, options) = (self.snapshot, self.options);
-        // The sets of running pods are not known while they change, but those that they restart with are.
         let reason = if group.validators.iter().any(|one| has_older_set(snapshot, options, one)) {
+            let stays_up = |one: &&Validator| one.is_voting() && all.iter().all(|slot| slot.uid != one.uid);
+            let voting: Vec<&Validator> = group.validators.iter().copied().filter(stays_up).collect();
             Quorums::of_specs(snapshot, options, std::slice::from_ref(group), &group.network, &others)?
                 .halted_without(holder)
+                .or_else(|| older_sets::halted(&voting, self.volumes.of(&group.id.namespace)?))
         } else {
             self.quorums(Scope::Group(&group.id), group, &others)?
                 .halted_without(holder)

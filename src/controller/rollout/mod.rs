@@ -1,8 +1,9 @@
 //! Restarts: [`needs`] finds the validators that need one, [`slots`] decides which may go down now, and the result is a
 //! [`mod@plan`]. Pure.
 //!
-//! `guard` holds back what the `quorums` of the others cannot spare, `progress` tracks a slot in use, `unavailable`
-//! finds the validators that do not vote or are about to go down, and `wait` names what a restart waits for.
+//! `guard` holds back what the `quorums` of the others cannot spare, and warns by their `older_sets`, too. `progress`
+//! tracks a slot in use, `unavailable` finds the validators that do not vote or are about to go down, and `wait` names
+//! what a restart waits for.
 
 pub mod guard;
 #[cfg(test)]
@@ -10,6 +11,7 @@ mod link_needs_tests;
 pub mod needs;
 #[cfg(test)]
 mod needs_tests;
+mod older_sets;
 pub mod plan;
 pub(crate) mod progress;
 pub(crate) mod quorums;

@@ -22,6 +22,9 @@ use crate::crd::Network;
 /// Most public keys in the different quorum sets of one judgement. A tenant may write any number of them.
 const MOST_KEYS: usize = 100_000;
 
+/// The start of each warning of a halt.
+pub(super) const HALTS: &str = "the network halts until it is back";
+
 /// What the restart of a voting validator does to the others.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Effect {
@@ -230,12 +233,12 @@ impl<'a> Quorums<'a> {
             is_halted && judged.others(validator).next().is_some()
         };
         let judged = self.sets.iter().find(halted)?;
-        let effect = if judged.is_guessed {
-            "the network halts until it is back, unless validators outside of the cluster vote"
+        let doubt = if judged.is_guessed {
+            ", unless validators outside of the cluster vote"
         } else {
-            "the network halts until it is back"
+            ""
         };
-        Some(format!("{effect}: {}", judged.needs(validator)))
+        Some(format!("{HALTS}{doubt}: {}", judged.needs(validator)))
     }
 
     /// The number of validators that can still fail before the first one that votes stops; 0 if none votes. `None`

@@ -278,3 +278,25 @@ async fn new_seeds_for_all_end_by_themselves() {
     env.wait_for_event("validator-1", "NewSeed", new.public_key(1)).await;
     trust_each_other(&env, &new, &[1, 2, 3, 4]).await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn one_new_seed_of_four_ends_by_itself_and_its_halt_is_announced() {
+    let (env, old) = start("one-new-seed").await;
+    env.apply(&manifests(&old, 1..=4));
+    trust_each_other(&env, &old, &[1, 2, 3, 4]).await;
+    let new = Validators::new(1);
+    env.apply(&new.secret(1).to_string());
+    env.kubectl(&["annotate", "stellarnode", "validator-1", "stellar.org/restart=seed"])
+        .ok("restart");
+    wait_for("all to run with the new key", SOON, async || {
+        let has_it = |name: &&str| {
+            let config = env.rendered_config(&format!("{name}-0"));
+            config.is_some_and(|config| config["QUORUM_SET"].to_string().contains(new.public_key(1)))
+        };
+        FOUR[1..].iter().all(has_it).then_some(())
+    })
+    .await;
+    go_on_beyond(&env, &FOUR, 1).await;
+    let announced: Vec<String> = FOUR.iter().flat_map(|name| env.events(name, "NetworkHalts")).collect();
+    assert!(announced.concat().contains("needs 3 of its 4"), "{announced:?}");
+}

@@ -1,0 +1,86 @@
+//! Whether a restart halts a group in which some validators still vote with the generated quorum set before. Pure.
+//!
+//! Only the claim of such a validator names that set. It is a tenant's word, and good for a warning and no more.
+
+use super::quorums::HALTS;
+use crate::controller::model::snapshot::Validator;
+use crate::controller::model::volumes::Volume;
+use crate::controller::peering::tally::{is_quorum, set_of, threshold};
+use crate::crd::QuorumStatus;
+
+/// Why these validators, which are all that vote, hold no quorum; `None` if they do, or a set is not known.
+pub(super) fn halted(voting: &[&Validator], volumes: &[Volume]) -> Option<String> {
+    let sets = voting.iter().map(|one| Some((*one, loaded_set(one, volumes)?)));
+    let mut left: Vec<(&Validator, &QuorumStatus)> = sets.collect::<Option<_>>()?;
+    let mut first = None;
+    // One that stops counts for no other.
+    while !left.is_empty() {
+        let others: Vec<&Validator> = left.iter().map(|(one, _)| *one).collect();
+        let stops = left.iter().position(|(_, set)| !is_quorum(&others, set, |_| true))?;
+        first.get_or_insert(left.remove(stops));
+    }
+    let (owner, set) = first?;
+    Some(format!(
+        "{HALTS}: the quorum set of {} needs {} of its {}",
+        owner.id,
+        threshold(set),
+        set.validators.len()
+    ))
+}
+
+fn loaded_set<'a>(validator: &'a Validator, volumes: &'a [Volume]) -> Option<&'a QuorumStatus> {
+    let present = set_of(validator)?;
+    if !validator.pod.as_ref()?.has_older_quorum_set {
+        return Some(present);
+    }
+    let volume = volumes.iter().find(|volume| volume.node == validator.id.name)?;
+    volume.record.as_ref()?.quorum.as_ref()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::controller::model::volumes::LedgerRecord;
+    use crate::controller::peering::quorum_samples::{set, validator};
+    use crate::controller::samples::{at, pod};
+
+    fn volume(name: char, keys: &str) -> Volume {
+        Volume {
+            node: name.to_string(),
+            uid: name.to_string(),
+            created: at(0),
+            is_labelled: true,
+            record: Some(LedgerRecord {
+                network: String::new(),
+                list: String::new(),
+                public_key: name.to_string(),
+                quorum: Some(set(keys)),
+            }),
+        }
+    }
+
+    #[test]
+    fn each_validator_is_judged_by_the_set_that_it_runs_with() {
+        // The old and the new set; who votes with each; and what the first that stops needs.
+        for (old, new, with_old, with_new, expected) in [
+            ("abc", "abcd", "bcd", "", Some("stellar/b needs 3 of its 3")),
+            ("abc", "abcd", "c", "ad", Some("stellar/c needs 3 of its 3")),
+            ("abc", "abcd", "", "abd", None),
+            ("abcd", "ebcd", "bcd", "", None),
+            ("abcd", "ebcd", "cd", "e", Some("stellar/c needs 3 of its 4")),
+            ("abcd", "abcde", "cd", "ae", None),
+            ("abcd", "abcde", "", "", None),
+        ] {
+            let mut voting: Vec<Validator> = with_old.chars().map(|name| validator(name, Some(new))).collect();
+            for one in &mut voting {
+                pod(one).has_older_quorum_set = true;
+            }
+            voting.extend(with_new.chars().map(|name| validator(name, Some(new))));
+            let voting: Vec<&Validator> = voting.iter().collect();
+            let volumes: Vec<Volume> = with_old.chars().map(|name| volume(name, old)).collect();
+            let expected = expected.map(|needs| format!("{HALTS}: the quorum set of {needs}"));
+            assert_eq!(halted(&voting, &volumes), expected, "{old} {new} {with_old}");
+            assert_eq!(halted(&voting, &[]), None, "a set that is not known halts nothing");
+        }
+    }
+}
