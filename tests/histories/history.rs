@@ -224,7 +224,8 @@ impl Play<'_> {
         let begin = std::time::Instant::now();
         let mut amiss = None;
         wait_for("the cluster to converge", PATIENCE, async || {
-            let now = world.amiss(env);
+            // A look takes many reads: it can find the conditions from before the last step, and the list from after it.
+            let now = world.amiss(env).or_else(|| world.amiss(env));
             if now != amiss {
                 println!("  {:?}: {}", begin.elapsed(), now.as_deref().unwrap_or("converged"));
                 amiss.clone_from(&now);
