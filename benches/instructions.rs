@@ -4,7 +4,8 @@
 //!
 //! A count does not depend on the load of the machine, so it can have a budget: `benches/budget` has the recorded
 //! counts, and more than 10 % above fails. Each path runs before it is counted, which excludes all that happens once.
-//! The most expensive reviews (`bodies/worst.rs`) and the cycle are counted at two sizes, which limits their growth.
+//! The most expensive reviews (`bodies/worst.rs`) and the cycle are counted at two sizes, which limits their growth;
+//! the larger one has the budget.
 //! `make instructions` checks the counts, and `cargo bench --profile count --bench instructions -- write` records them.
 
 #![allow(clippy::unwrap_used, missing_docs)]
@@ -193,7 +194,7 @@ fn review(path: &Path) -> anyhow::Result<[(String, u64); 3]> {
 }
 
 /// All counts that have a budget.
-fn counts(cycles: &[Cost; 6]) -> anyhow::Result<Vec<(String, u64)>> {
+fn counts(cycles: &[Cost; 6], worst: &[WorstCost]) -> anyhow::Result<Vec<(String, u64)>> {
     let mut counts = Vec::new();
     for path in &PATHS {
         counts.extend(review(path)?);
@@ -202,13 +203,19 @@ fn counts(cycles: &[Cost; 6]) -> anyhow::Result<Vec<(String, u64)>> {
         counts.push((format!("{name}-{MANY} instructions"), cost.instructions));
         counts.push((format!("{name}-{MANY} allocations"), cost.allocations));
     }
+    counts.extend(
+        worst
+            .iter()
+            .map(|cost| (format!("{} instructions", cost.name), cost.twice)),
+    );
     Ok(counts)
 }
 
 fn check() -> anyhow::Result<()> {
     let budgets = budgets()?;
     let (few, many) = (cycles(FEW)?, cycles(MANY)?);
-    let counts = counts(&many)?;
+    let worst = worst_costs()?;
+    let counts = counts(&many, &worst)?;
     let mut beyond = Vec::new();
     println!("{:32} {:>10} {:>10} {:>8}", "count", "now", "budget", "change");
     for (name, count) in &counts {
@@ -249,7 +256,7 @@ fn check() -> anyhow::Result<()> {
             growth(what, few.instructions, many.instructions, MOST_GROWTH_OF_TEN)
         })
         .collect();
-    growth.extend(worst_growth()?);
+    growth.extend(worst.iter().map(WorstCost::growth));
     let missed = growth.iter().filter(|row| !row.is_met());
     let missed: Vec<String> = missed.map(|row| row.what.clone()).collect();
     let rows: Vec<Row> = goals.chain(growth).collect();
@@ -276,19 +283,35 @@ fn growth(what: String, small: u64, large: u64, most: f64) -> Row {
     }
 }
 
-/// Measures the growth of the most expensive reviews.
-fn worst_growth() -> anyhow::Result<Vec<Row>> {
-    let rows = WORST.iter().map(|worst| {
-        let [once, twice] = [1, 2].map(|times| whole(&["worst", worst.name, &(times * worst.size).to_string()]));
-        let what = format!("twice the size costs more, {}", worst.name);
-        Ok(growth(what, once?, twice?, MOST_GROWTH))
+/// The instructions of one of the most expensive reviews, at its size and at twice that.
+struct WorstCost {
+    name: &'static str,
+    once: u64,
+    twice: u64,
+}
+
+impl WorstCost {
+    fn growth(&self) -> Row {
+        let what = format!("twice the size costs more, {}", self.name);
+        growth(what, self.once, self.twice, MOST_GROWTH)
+    }
+}
+
+fn worst_costs() -> anyhow::Result<Vec<WorstCost>> {
+    let costs = WORST.iter().map(|worst| {
+        let count = |times: usize| whole(&["worst", worst.name, &(times * worst.size).to_string()]);
+        Ok(WorstCost {
+            name: worst.name,
+            once: count(1)?,
+            twice: count(2)?,
+        })
     });
-    rows.collect()
+    costs.collect()
 }
 
 fn write() -> anyhow::Result<()> {
     let mut text = "# Counted by benches/instructions.rs.\n".to_owned();
-    for (name, count) in counts(&cycles(MANY)?)? {
+    for (name, count) in counts(&cycles(MANY)?, &worst_costs()?)? {
         text += &format!("{name} {count}\n");
     }
     print!("{text}");

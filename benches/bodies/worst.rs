@@ -34,7 +34,7 @@ pub(crate) const WORST: [Worst; 18] = [
     },
     Worst {
         name: "quorum-inner-sets",
-        size: 500,
+        size: 250,
         node: |size| quorum(&inner_sets(size)),
     },
     Worst {
@@ -44,7 +44,7 @@ pub(crate) const WORST: [Worst; 18] = [
     },
     Worst {
         name: "quorum-deep",
-        size: 4000,
+        size: 2000,
         node: |size| quorum(&format!("QUORUM_SET{}=1", ".a".repeat(size))),
     },
     Worst {

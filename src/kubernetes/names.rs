@@ -79,17 +79,35 @@ fn is_framed(text: &str, outer: impl Fn(char) -> bool, inner: impl Fn(char) -> b
     text.starts_with(&outer) && text.ends_with(&outer) && text.chars().all(inner)
 }
 
-/// The edit distance (Levenshtein) between two texts, if it is at most `most`. A text that is much longer than the other
-/// costs nothing.
+/// The edit distance (Levenshtein) between two texts, if it is at most `most`.
+///
+/// Its cost is the product of their lengths, and a review may compare 500 names with 240. So two cheap bounds go first.
 pub(crate) fn distance(one: &str, other: &str, most: usize) -> Option<usize> {
-    let is_near = one.len().abs_diff(other.len()) <= most;
+    // An edit adds at most one character, and removes at most one.
+    let is_near = one.len().abs_diff(other.len()) <= most && unmatched(one, other) <= 2 * most;
     is_near
         .then(|| strsim::levenshtein(one, other))
         .filter(|distance| *distance <= most)
 }
 
+/// How many characters at least have no equal in the other text, in whatever order.
+fn unmatched(one: &str, other: &str) -> usize {
+    let mut surplus = [0_isize; 32];
+    for (text, step) in [(one, 1), (other, -1)] {
+        for sign in text.chars() {
+            if let Some(count) = surplus.get_mut(sign as usize % 32) {
+                *count += step;
+            }
+        }
+    }
+    surplus.iter().map(|count| count.unsigned_abs()).sum()
+}
+
 #[cfg(test)]
 mod tests {
+    use proptest::prelude::*;
+    use proptest::test_runner::RngSeed;
+
     use super::*;
 
     #[test]
@@ -110,6 +128,16 @@ mod tests {
                 let wanted = (number <= most).then_some(number);
                 assert_eq!(found, (wanted, wanted), "{one} {other} {most}");
             }
+        }
+    }
+
+    proptest! {
+        #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(2026), ..ProptestConfig::default() })]
+
+        #[test]
+        fn the_bounds_hide_no_near_text(one in "[abAB_0]{0,6}", other in "[abAB_0]{0,6}", most in 0..5_usize) {
+            let expected = Some(strsim::levenshtein(&one, &other)).filter(|edits| *edits <= most);
+            prop_assert_eq!(distance(&one, &other, most), expected);
         }
     }
 

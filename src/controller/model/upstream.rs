@@ -169,6 +169,7 @@ fn quorum(validators: &[(&StellarNode, &ValidatorConfig)]) -> Option<Trusted> {
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;
+    use proptest::test_runner::RngSeed;
 
     use super::*;
 
@@ -195,6 +196,8 @@ mod tests {
     }
 
     proptest! {
+        #![proptest_config(ProptestConfig { cases: 2000, rng_seed: RngSeed::Fixed(2026), ..ProptestConfig::default() })]
+
         #[test]
         fn a_set_that_serves_is_met_by_each_quorum_and_by_no_minority(
             old in 1..128_u8, new in 1..128_u8, percents in (51..=100_u8, 51..=100_u8),

@@ -156,7 +156,7 @@ fn a_server_with_a_volume_keeps_its_pod_while_its_quorum_set_serves() {
         let config = captive(&after);
         assert_eq!(
             config["QUORUM_SET"]["VALIDATORS"],
-            json!(Vec::from_iter((1..=trusted).map(key)))
+            json!((1..=trusted).map(key).collect::<Vec<_>>())
         );
         assert_eq!(config["PREFERRED_PEERS"].as_array().unwrap().len(), usize::from(count));
         assert_eq!(template(&after) == template(&before), trusted == 4, "{count}");
