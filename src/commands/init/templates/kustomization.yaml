@@ -2,7 +2,6 @@
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 namespace: "{namespace}"
-sortOptions: { order: fifo }
 resources:
   - validators.yaml
   - rpc.yaml
