@@ -125,6 +125,7 @@ impl Play<'_> {
                 let number = self.random.one_of(&members)?;
                 self.world.goes_down_by_hand(&self.env, number);
                 self.change(number, |spec| spec.suspended = true);
+                self.world.command_has_ended(&self.env);
                 done(&number)
             }
             Step::Delete if may_leave() => {
@@ -134,6 +135,7 @@ impl Play<'_> {
                 self.world.specs.remove(&number);
                 let node = format!("stellarnode/{}", Validators::name(number));
                 self.env.kubectl(&["delete", &node]).ok("delete");
+                self.world.command_has_ended(&self.env);
                 done(&number)
             }
             Step::ChangePort => {

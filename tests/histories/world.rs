@@ -71,6 +71,16 @@ impl World {
         self.by_hand.push((seen, Validators::name(number)));
     }
 
+    /// Notes the last change by hand again if its validator went down while the command ran. A restart by the operator
+    /// may have come first, and then the change takes the next pod down.
+    pub(crate) fn command_has_ended(&mut self, env: &TestEnv) {
+        let history = env.recorder().history();
+        let (noted, name) = self.by_hand.last().cloned().expect("a change by hand");
+        if history.readiness().skip(noted).any(|seen| seen == (&name, false)) {
+            self.by_hand.push((history.readiness().count(), name));
+        }
+    }
+
     /// Applies the specs of these validators in one command.
     pub(crate) fn apply(&self, env: &TestEnv, numbers: &[usize]) {
         let items = numbers.iter().flat_map(|number| {
