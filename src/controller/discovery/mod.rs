@@ -36,6 +36,7 @@ use super::observe::volumes::VolumeReader;
 use super::observe::{starts, votes};
 use super::peering::first_quorum;
 use super::recovery;
+use super::rollout::older_sets;
 use super::status::events::Events;
 use super::status::writer::{Reports, StatusWriter};
 use super::upgrades::{self, UpgradePlan};
@@ -175,6 +176,7 @@ async fn run_cycle(
     outputs.asked.send_replace(live::targets(&snapshot, &starts, &votes));
     let mut namespaces = first_quorum::namespaces(&snapshot);
     namespaces.extend(recovery::namespaces(&snapshot, &starts));
+    namespaces.extend(older_sets::namespaces(&snapshot, &executor.config.options));
     let volumes = volumes.follow(&namespaces, &executor.client, &executor.caches);
     let mut plan = decide_with(&snapshot, &starts, &volumes, &executor.config.options);
     plan.upgrades = upgrades::plan(&snapshot, &votes, &starts.live);

@@ -1,4 +1,5 @@
-//! Reads the volume claims of the namespaces in which a group waits for its first quorum set, or a pod for its order.
+//! Reads the volume claims of the namespaces in which a generated quorum set is awaited or changes, or a pod waits for
+//! its order.
 //!
 //! That is rare, so no watch keeps them. The reading runs beside the discovery loop: a namespace with many claims, or
 //! without the right to list them, delays no other.

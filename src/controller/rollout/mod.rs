@@ -11,7 +11,7 @@ mod link_needs_tests;
 pub mod needs;
 #[cfg(test)]
 mod needs_tests;
-mod older_sets;
+pub(crate) mod older_sets;
 pub mod plan;
 pub(crate) mod progress;
 pub(crate) mod quorums;

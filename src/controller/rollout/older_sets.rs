@@ -2,11 +2,19 @@
 //!
 //! Only the claim of such a validator names that set. It is a tenant's word, and good for a warning and no more.
 
-use super::quorums::HALTS;
-use crate::controller::model::snapshot::Validator;
+use super::quorums::{HALTS, has_older_set};
+use crate::controller::model::options::Options;
+use crate::controller::model::snapshot::{Snapshot, Validator};
 use crate::controller::model::volumes::Volume;
 use crate::controller::peering::tally::{is_quorum, set_of, threshold};
 use crate::crd::QuorumStatus;
+
+/// The namespaces whose claims name such a set.
+pub(crate) fn namespaces<'a>(snapshot: &'a Snapshot, options: &Options) -> impl Iterator<Item = &'a str> {
+    let generated = snapshot.validators.iter().filter(|one| one.made_quorum.is_some());
+    let behind = generated.filter(move |one| has_older_set(snapshot, options, one));
+    behind.map(|one| one.id.namespace.as_str())
+}
 
 /// Why these validators, which are all that vote, hold no quorum; `None` if they do, or a set is not known.
 pub(super) fn halted(voting: &[&Validator], volumes: &[Volume]) -> Option<String> {

@@ -73,7 +73,8 @@ async fn the_network_of_init_starts_and_its_servers_follow_the_validators() {
         (follows(&env, "horizon", 3).await != horizon).then_some(())
     })
     .await;
-    env.wait_for_event("validator-1", "NetworkHalts", "needs 3 of its 3")
+    // The first may restart for its peers before the set changes, and an Event that repeats keeps its first note.
+    env.wait_for_event("validator-3", "NetworkHalts", "needs 3 of its 3")
         .await;
     assert_eq!(template(&env, "rpc"), Some(rpc), "all three are three of its four");
 
