@@ -28,8 +28,15 @@ pub(crate) fn close(pods: &[&Path]) {
     let next = pods.iter().map(|pod| read(pod)).max().unwrap_or(1) + 1;
     for pod in pods {
         // The pod may be gone.
-        let _ = std::fs::write(pod.join(FILE), next.to_string());
+        let _ = replace(&pod.join(FILE), &next.to_string());
     }
+}
+
+/// In one step: a reader would take an empty file for the genesis ledger.
+fn replace(file: &Path, text: &str) -> io::Result<()> {
+    let part = file.with_extension("part");
+    std::fs::write(&part, text)?;
+    std::fs::rename(part, file)
 }
 
 /// A `[QUORUM_SET]`.
