@@ -1,9 +1,10 @@
 //! Whether a restart halts a group in which some validators still vote with the generated quorum set before. Pure.
 //!
-//! Only the claim of such a validator names that set. It is a tenant's word, and good for a warning and no more.
+//! Only the claim of such a validator names that set. A tenant can write it, so it causes only a warning.
 
 use super::quorums::{HALTS, has_older_set};
 use crate::controller::model::options::Options;
+use crate::controller::model::quorum::MOST_VALIDATORS;
 use crate::controller::model::snapshot::{Snapshot, Validator};
 use crate::controller::model::volumes::Volume;
 use crate::controller::peering::tally::{is_quorum, set_of, threshold};
@@ -18,6 +19,10 @@ pub(crate) fn namespaces<'a>(snapshot: &'a Snapshot, options: &Options) -> impl 
 
 /// Why these validators, which are all that vote, hold no quorum; `None` if they do, or a set is not known.
 pub(super) fn halted(voting: &[&Validator], volumes: &[Volume]) -> Option<String> {
+    // The cost grows with the cube of their number, which a tenant chooses. No generated set has more.
+    if voting.len() > MOST_VALIDATORS {
+        return None;
+    }
     let sets = voting.iter().map(|one| Some((*one, loaded_set(one, volumes)?)));
     let mut left: Vec<(&Validator, &QuorumStatus)> = sets.collect::<Option<_>>()?;
     let mut first = None;
@@ -65,6 +70,13 @@ mod tests {
                 quorum: Some(set(keys)),
             }),
         }
+    }
+
+    #[test]
+    fn a_group_that_is_larger_than_any_set_is_not_judged() {
+        let one = validator('a', Some("abc"));
+        assert!(halted(&[&one; MOST_VALIDATORS], &[]).is_some());
+        assert_eq!(halted(&[&one; MOST_VALIDATORS + 1], &[]), None);
     }
 
     #[test]
