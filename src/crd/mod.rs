@@ -15,6 +15,7 @@ mod horizon_rpc;
 mod network;
 mod pod;
 mod quorum;
+mod recovery;
 #[allow(unreachable_pub)]
 mod status;
 #[allow(unreachable_pub)]
@@ -30,6 +31,7 @@ pub use horizon_rpc::{HorizonConfig, SorobanConfig};
 pub use network::Network;
 pub use pod::{PodSettings, Probes};
 pub use quorum::{GroupQuorum, QuorumSource, QuorumStatus};
+pub use recovery::{ClosedLedger, RecoveryPhase, RecoveryPlan, RecoveryRequest, RecoveryRole, RecoveryStatus};
 pub use status::{Condition, LostAddress, PeersStatus, StellarNodeStatus, StorageStatus};
 pub use storage::{RetentionPolicy, StorageConfig, StorageMode};
 pub use types::{

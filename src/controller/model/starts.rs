@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use jiff::Timestamp;
 
 use super::ledger_note::Note;
+use crate::crd::RecoveryStatus;
 use crate::ledger::live::Report;
 use crate::ledger::start::{Holding, Order, Started};
 use crate::peers::NodeId;
@@ -25,6 +26,8 @@ pub(crate) struct Starts {
     pub(crate) ephemeral: BTreeSet<NodeId>,
     /// The condition `Ledger` of each validator that has one.
     pub(crate) notes: BTreeMap<NodeId, Note>,
+    /// The stored `status.recovery` of each validator that has one.
+    pub(crate) statuses: BTreeMap<NodeId, RecoveryStatus>,
 }
 
 /// How far the start of a pod is.

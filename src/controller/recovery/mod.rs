@@ -31,6 +31,7 @@ use super::model::snapshot::{ListId, Pod, Snapshot, Validator};
 use super::model::starts::Starts;
 use super::model::volumes::Volumes;
 use super::peering::groups::Group;
+use crate::crd::RecoveryStatus;
 use crate::ledger::start::Order;
 use crate::peers::{NodeId, PeerList};
 use circle::Circle;
@@ -57,6 +58,8 @@ pub(crate) struct Recovery {
     pub(crate) recalls: Vec<Recall>,
     /// The condition `Ledger` of each validator that is to have one.
     pub(crate) notes: BTreeMap<NodeId, Note>,
+    /// The `status.recovery` of each validator that is to have one.
+    pub(crate) statuses: BTreeMap<NodeId, RecoveryStatus>,
     /// The groups whose generated quorum set is to consist of those that remain.
     pub(crate) compared: BTreeSet<ListId>,
     /// The validators whose pods are replaced here, and so not in a slot.
