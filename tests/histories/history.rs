@@ -123,19 +123,18 @@ impl Play<'_> {
             }
             Step::Suspend if may_leave() => {
                 let number = self.random.one_of(&members)?;
-                self.world.goes_down_by_hand(&self.env, number);
+                // Afterwards: a restart by the operator may come first, and then the next pod goes.
                 self.change(number, |spec| spec.suspended = true);
-                self.world.command_has_ended(&self.env);
+                self.world.goes_down_by_hand(&self.env, number);
                 done(&number)
             }
             Step::Delete if may_leave() => {
                 let number = self.random.one_of(&members)?;
-                self.world.goes_down_by_hand(&self.env, number);
                 self.world.all_have_a_reason();
                 self.world.specs.remove(&number);
                 let node = format!("stellarnode/{}", Validators::name(number));
                 self.env.kubectl(&["delete", &node]).ok("delete");
-                self.world.command_has_ended(&self.env);
+                self.world.goes_down_by_hand(&self.env, number);
                 done(&number)
             }
             Step::ChangePort => {

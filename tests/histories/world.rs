@@ -26,7 +26,7 @@ pub(crate) struct World {
     /// How many reasons for a restart each validator has had.
     reasons: BTreeMap<String, usize>,
     /// The validators taken down by hand, each with the length of the record at that time.
-    by_hand: Vec<(usize, String)>,
+    by_hand: Vec<ByHand>,
 }
 
 impl World {
@@ -65,20 +65,15 @@ impl World {
         *self.reasons.entry(Validators::name(number)).or_default() += 1;
     }
 
-    /// Notes that the test takes this validator down now.
+    /// Notes that the test takes the present pod of this validator down. No other pod is excused.
     pub(crate) fn goes_down_by_hand(&mut self, env: &TestEnv, number: usize) {
-        let seen = env.recorder().history().readiness().count();
-        self.by_hand.push((seen, Validators::name(number)));
-    }
-
-    /// Notes the last change by hand again if its validator went down while the command ran. A restart by the operator
-    /// may have come first, and then the change takes the next pod down.
-    pub(crate) fn command_has_ended(&mut self, env: &TestEnv) {
-        let history = env.recorder().history();
-        let (noted, name) = self.by_hand.last().cloned().expect("a change by hand");
-        if history.readiness().skip(noted).any(|seen| seen == (&name, false)) {
-            self.by_hand.push((history.readiness().count(), name));
-        }
+        let (history, validator) = (env.recorder().history(), Validators::name(number));
+        let pods = history.readiness_of_pods().filter(|(name, ..)| *name == validator);
+        self.by_hand.push(ByHand {
+            seen: history.readiness().count(),
+            pod: pods.last().map(|(_, pod, _)| pod.to_owned()).unwrap_or_default(),
+            validator,
+        });
     }
 
     /// Applies the specs of these validators in one command.
@@ -136,7 +131,7 @@ impl World {
     /// Asserts that the operator took down one validator at a time, and none more often than it had reasons.
     pub(crate) fn judge(&self, env: &TestEnv) {
         let history = env.recorder().history();
-        let (downs, at_once) = by_us(history.readiness(), &self.by_hand);
+        let (downs, at_once) = by_us(history.readiness_of_pods(), &self.by_hand);
         assert!(
             at_once.len() <= 1,
             "the operator had these down at once: {at_once:?}\n{history}"
@@ -163,33 +158,33 @@ impl World {
     }
 }
 
-/// How often the operator took each validator down, and the most that it had down at once. `by_hand` has the validators
-/// taken down by the test, each with the length of the record at that time.
+/// A pod that the test took down.
+#[derive(Debug)]
+struct ByHand {
+    /// The length of the record at that time.
+    seen: usize,
+    validator: String,
+    pod: String,
+}
+
+/// How often the operator took each validator down, and the most that it had down at once.
 fn by_us<'a>(
-    seen: impl Iterator<Item = (&'a str, bool)>,
-    by_hand: &[(usize, String)],
+    seen: impl Iterator<Item = (&'a str, &'a str, bool)>,
+    by_hand: &[ByHand],
 ) -> (BTreeMap<String, usize>, BTreeSet<String>) {
-    let mut by_hand = by_hand.iter().peekable();
-    let mut to_come: BTreeMap<&str, usize> = BTreeMap::new();
     let mut downs = BTreeMap::new();
     let (mut voting, mut down, mut most) = (BTreeSet::new(), BTreeSet::new(), BTreeSet::new());
-    for (index, (validator, ready)) in seen.enumerate() {
-        while let Some((_, name)) = by_hand.next_if(|(seen, _)| *seen <= index) {
+    for (index, (validator, pod, ready)) in seen.enumerate() {
+        for change in by_hand.iter().filter(|change| change.seen == index) {
             // From now on the manual change is why it is down.
-            down.remove(name);
-            *to_come.entry(name).or_default() += 1;
+            down.remove(&change.validator);
         }
         if ready {
             voting.insert(validator);
             down.remove(validator);
-        } else if voting.remove(validator) {
-            match to_come.get_mut(validator) {
-                Some(count) if *count > 0 => *count -= 1,
-                _ => {
-                    *downs.entry(validator.to_owned()).or_default() += 1;
-                    down.insert(validator.to_owned());
-                }
-            }
+        } else if voting.remove(validator) && by_hand.iter().all(|change| change.pod != pod) {
+            *downs.entry(validator.to_owned()).or_default() += 1;
+            down.insert(validator.to_owned());
         }
         if down.len() > most.len() {
             most.clone_from(&down);
@@ -199,33 +194,28 @@ fn by_us<'a>(
 }
 
 #[test]
-fn a_validator_taken_down_by_hand_does_not_count() {
+fn only_the_pod_that_was_taken_down_by_hand_does_not_count() {
     let seen = [
-        ("a", true),
-        ("b", true),
-        ("a", false),
-        ("b", false),
-        ("b", true),
-        ("a", true),
-        ("a", false),
+        ("a", "a1", true),
+        ("b", "b1", true),
+        ("a", "a1", false),
+        ("b", "b1", false),
+        ("b", "b2", true),
+        ("a", "a2", true),
+        ("a", "a2", false),
     ];
-    let names = |names: &[&str]| {
-        names
-            .iter()
-            .map(|name| (*name).to_owned())
-            .collect::<BTreeSet<String>>()
+    let judged = |by_hand: &[(usize, &str)]| {
+        let change = |(seen, pod): &(usize, &str)| ByHand {
+            seen: *seen,
+            validator: pod[..1].to_owned(),
+            pod: (*pod).to_owned(),
+        };
+        let (downs, most) = by_us(seen.into_iter(), &by_hand.iter().map(change).collect::<Vec<_>>());
+        format!("{downs:?} {most:?}")
     };
-    let downs = |counts: &[(&str, usize)]| {
-        counts
-            .iter()
-            .map(|(name, count)| ((*name).to_owned(), *count))
-            .collect()
-    };
-    assert_eq!(
-        by_us(seen.into_iter(), &[]),
-        (downs(&[("a", 2), ("b", 1)]), names(&["a", "b"]))
-    );
+    assert_eq!(judged(&[]), r#"{"a": 2, "b": 1} {"a", "b"}"#);
     // The second was lost while the first was down, and the first was lost once more when all voted.
-    let by_hand = [(3, "b".to_owned()), (6, "a".to_owned())];
-    assert_eq!(by_us(seen.into_iter(), &by_hand), (downs(&[("a", 1)]), names(&["a"])));
+    assert_eq!(judged(&[(3, "b1"), (6, "a2")]), r#"{"a": 1} {"a"}"#);
+    // A pod that was down already excuses no later one.
+    assert_eq!(judged(&[(3, "a1")]), r#"{"a": 1, "b": 1} {"b"}"#);
 }

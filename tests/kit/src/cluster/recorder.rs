@@ -119,6 +119,12 @@ impl History {
         seen.map(|seen| (seen.validator.as_str(), seen.state == State::Ready))
     }
 
+    /// Like [`readiness`](Self::readiness), with the uid of the pod after the name of its validator.
+    pub fn readiness_of_pods(&self) -> impl Iterator<Item = (&str, &str, bool)> {
+        let seen = self.0.iter();
+        seen.map(|seen| (seen.validator.as_str(), seen.uid.as_str(), seen.state == State::Ready))
+    }
+
     /// The largest set of validators that were down at one moment, without those in `leaving`. A validator is down if
     /// it voted before and does not vote now.
     pub fn down_at_once(&self, leaving: &[&str]) -> BTreeSet<String> {
