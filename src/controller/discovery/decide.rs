@@ -24,7 +24,7 @@ use crate::controller::peering::first_quorum;
 use crate::controller::peering::groups::{self, Group};
 use crate::controller::peering::leavers::{self, Leavers};
 use crate::controller::peering::lists::ListAction;
-use crate::controller::peering::quorum::{Generator, Hold, Made};
+use crate::controller::peering::quorum::{Generator, Hold, Made, changes_until};
 use crate::controller::peering::tally::is_in;
 use crate::controller::recovery::{self, Input, Recovery, restarts};
 use crate::controller::rollout::guard::Guard;
@@ -364,6 +364,7 @@ fn wake(snapshot: &Snapshot, options: &Options, groups: &[Group<'_>], plan: &Pla
         .chain(votes_at_last)
         .chain(caught_up)
         .chain(first_sets)
+        .chain((groups.iter()).filter_map(|group| changes_until(snapshot, options, &group.validators)))
         .chain(plan.recovery.wake);
     all.filter(|time| *time > snapshot.now).min()
 }

@@ -11,6 +11,7 @@ mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
 use super::first_quorum;
@@ -21,6 +22,7 @@ use crate::controller::model::ledger_note;
 use crate::controller::model::options::Options;
 use crate::controller::model::quorum::MOST_VALIDATORS;
 use crate::controller::model::snapshot::{ListId, Snapshot, Validator};
+use crate::controller::model::times::{is_credible, later};
 use crate::controller::model::volumes::Volumes;
 use crate::core_config::QuorumSet;
 use crate::crd::QuorumStatus;
@@ -136,6 +138,11 @@ impl<'a> Generator<'a> {
             _ if percent != present.threshold_percent => self.set(percent, &before),
             _ => return Ok(None),
         };
+        // One command that suspends all validators reaches them one by one.
+        if next.validators.len() < present.validators.len() && changes_until(self.snapshot, self.options, all).is_some()
+        {
+            return Err(Hold::For("more validators may leave within --change-window".to_owned()));
+        }
         obstacle(all, staying, present, &next).map_or(Ok(Some(next)), |reason| Err(Hold::For(reason)))
     }
 
@@ -184,6 +191,14 @@ impl<'a> Generator<'a> {
             validators: keys.iter().map(|key| (*key).to_owned()).collect(),
         }
     }
+}
+
+/// Until when further changes of these validators may belong to the last one; `None` once that time is over.
+pub(crate) fn changes_until(snapshot: &Snapshot, options: &Options, validators: &[&Validator]) -> Option<Timestamp> {
+    let generated = validators.iter().filter(|validator| validator.made_quorum.is_some());
+    let changes = generated.filter_map(|validator| validator.changed);
+    let last = changes.filter(|time| is_credible(*time, snapshot.now)).max()?;
+    Some(later(last, options.change_window)).filter(|end| *end > snapshot.now)
 }
 
 /// The public keys of the validators that meet a condition, as many as a set may have.
