@@ -167,6 +167,8 @@ pub const CORE_CONTAINER: &str = "stellar-core";
 pub const RENDER_CONTAINER: &str = "render-config";
 /// Name of the init container that creates the database.
 pub const NEW_DB_CONTAINER: &str = "new-db";
+/// Name of the init container that reports what a doubted volume holds.
+pub(crate) const REPORT_CONTAINER: &str = "report-ledger";
 /// Name of the init container that holds a validator until its volume was compared with the others.
 pub(crate) const AWAIT_CONTAINER: &str = "await-ledger";
 /// Name of the volume with the annotations [`START`] and [`START_PEERS`].

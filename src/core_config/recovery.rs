@@ -8,7 +8,7 @@ use super::render::peers_key;
 use super::{ConfigError, Seed, address, archives, document};
 use crate::crd::PeersAs;
 use crate::ledger::Ledger;
-use crate::ledger::start::Newest;
+use crate::ledger::start::Source;
 use crate::peers::{NodeId, PeerList};
 
 /// Ledgers of a checkpoint. The 8 of accelerated time divide it.
@@ -80,11 +80,11 @@ impl Rendered {
         config
     }
 
-    /// The config of `stellar-core catchup`, which reads the archive of the newest validator alone if that has one.
-    pub(crate) fn catching_up_with(&self, newest: &Newest, cluster_domain: &str) -> Self {
+    /// The config of `stellar-core catchup`, which reads the archive of the source alone if that has one.
+    pub(crate) fn catching_up_with(&self, source: &Source, cluster_domain: &str) -> Self {
         let mut config = self.clone();
-        if let Some(port) = newest.history {
-            archives::read_only_from(&mut config.0, &newest.node, port, cluster_domain);
+        if let Some(port) = source.history {
+            archives::read_only_from(&mut config.0, &source.node, port, cluster_domain);
         }
         config
     }
@@ -177,10 +177,10 @@ mod tests {
 
     #[test]
     fn a_follower_fetches_from_the_newest_alone() {
-        let newest = Newest {
+        let newest = Source {
             node: NodeId::new("stellar", "d"),
             key: String::new(),
-            ledger: 200,
+            ledger: Some(200),
             history: Some(11629),
         };
         let config = rendered().catching_up_with(&newest, "cluster.local");

@@ -2,7 +2,6 @@
 //!
 //! Programs read these fields. The message of the condition `Ledger` says the same for people.
 
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -23,7 +22,10 @@ pub struct RecoveryStatus {
     /// A ledger of this validator for which another validator has another hash.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub fork: Option<ClosedLedger>,
-    /// Whether its pod is Ready, or its ledgers rise. Only a person stops such a validator for a comparison.
+    /// The public key of the only validator that its pod trusts.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub follows: Option<String>,
+    /// Whether its ledgers may still rise although its pod is not Ready. Only a person stops such a validator.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub may_close_ledgers: bool,
     /// The last request for a comparison, by the annotation stellar.org/recover.
@@ -70,9 +72,8 @@ pub struct ClosedLedger {
 pub struct RecoveryRequest {
     /// A digest of the annotation's value.
     pub digest: String,
-    /// When the operator first saw it. Absent once it is answered.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub open_since: Option<Time>,
+    /// Whether it still waits for its answer.
+    pub open: bool,
 }
 
 /// How a halted network goes on, and what that may cost.

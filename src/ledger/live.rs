@@ -48,7 +48,7 @@ impl Upgrading {
 }
 
 impl Report {
-    fn ledgers(&self) -> impl Iterator<Item = Ledger> {
+    pub(crate) fn ledgers(&self) -> impl Iterator<Item = Ledger> + Clone {
         self.earlier.iter().take(MOST_ASKED).copied().chain([self.ledger])
     }
 }

@@ -1,15 +1,15 @@
 //! The file on a validator's volume that says that its ledger was compared with those of its network.
 //!
-//! The pod template names the volume that the operator expects, by the uid of its claim. A restored volume has another
-//! claim than its marker names, and so waits. After a power cut the names agree, and the pod needs no operator.
+//! The pod template gives the volume a name, and the operator chooses a new one whenever it doubts the volume. A marker
+//! with another name makes the pod wait. After a power cut the names agree, and the pod needs no operator.
 
 use serde::{Deserialize, Serialize};
 
 use super::Ledger;
-use super::start::{Holding, Order, Role};
+use super::start::{Order, Role, VolumeReport};
 
 /// Most public keys in a marker: the present one, and earlier ones that a quorum set may still name.
-const MOST_KEYS: usize = 3;
+const MAX_KEYS: usize = 3;
 
 /// The script of `new-db` searches this file for the quoted name of the volume, and for the word `after`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -17,7 +17,7 @@ const MOST_KEYS: usize = 3;
 pub(crate) struct Marker {
     /// The name that the pod template gave the volume.
     volume: String,
-    /// The uid of its claim, which a template names after a suspension.
+    /// The uid of its claim. A template of format 3 names that after a suspension.
     claim: Option<String>,
     /// The newest ledger of its network, while the volume has none after it.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -33,7 +33,8 @@ impl Marker {
             volume: volume.to_owned(),
             claim: order.claim.clone(),
             after: match &order.role {
-                Role::Follow(newest) => Some(newest.ledger),
+                // Nothing tells the pod when it has reached a source that goes on, so its next start needs an order.
+                Role::Follow(source) => Some(source.ledger.unwrap_or(u32::MAX)),
                 Role::Start | Role::Resume => None,
             },
             keys: before.map(|before| before.keys).unwrap_or_default(),
@@ -65,13 +66,13 @@ impl Marker {
 
     pub(crate) fn earlier_keys(&self, key: &str) -> Vec<String> {
         let others = self.keys.iter().filter(|other| *other != key);
-        others.take(MOST_KEYS - 1).cloned().collect()
+        others.take(MAX_KEYS - 1).cloned().collect()
     }
 
     /// What a volume with this marker, or with none, reports.
-    pub(crate) fn holding(marker: Option<&Self>, ledger: Option<Ledger>, key: &str) -> Holding {
+    pub(crate) fn report(marker: Option<&Self>, ledger: Option<Ledger>, key: &str) -> VolumeReport {
         let settled = marker.filter(|marker| marker.has_caught_up(ledger));
-        Holding {
+        VolumeReport {
             ledger,
             is_marked: marker.is_some(),
             claim: settled.and_then(|marker| marker.claim.clone()),
@@ -83,7 +84,7 @@ impl Marker {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::ledger::start::Newest;
+    use crate::ledger::start::Source;
     use crate::ledger::to_text;
     use crate::peers::NodeId;
 
@@ -93,6 +94,7 @@ mod tests {
             ledger: None,
             claim: Some("claim".to_owned()),
             role,
+            request: None,
         };
         Marker::ordered(None, "first", &order)
     }
@@ -112,18 +114,29 @@ mod tests {
 
     #[test]
     fn a_follower_starts_alone_only_beyond_the_newest_ledger() {
-        let marker = ordered(Role::Follow(Newest {
+        let marker = ordered(Role::Follow(Source {
             node: NodeId::new("stellar", "a"),
             key: "A".to_owned(),
-            ledger: 30,
+            ledger: Some(30),
             history: None,
         }));
         assert!(to_text(&marker).contains("after"));
         for (ledger, admits) in [(None, false), (at(1), false), (at(30), false), (at(31), true)] {
             assert_eq!(marker.admitting("first", ledger).is_some(), admits, "{ledger:?}");
-            assert_eq!(Marker::holding(Some(&marker), ledger, "B").claim.is_some(), admits);
+            assert_eq!(Marker::report(Some(&marker), ledger, "B").claim.is_some(), admits);
         }
         assert_eq!(marker.admitting("first", at(31)), Some(ordered(Role::Start)));
+    }
+
+    #[test]
+    fn the_follower_of_a_running_validator_never_starts_alone() {
+        let marker = ordered(Role::Follow(Source {
+            node: NodeId::new("stellar", "a"),
+            key: "A".to_owned(),
+            ledger: None,
+            history: None,
+        }));
+        assert_eq!(marker.admitting("first", at(1_000_000)), None);
     }
 
     #[test]

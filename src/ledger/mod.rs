@@ -1,7 +1,7 @@
 //! What the pod of a validator and the operator tell each other about the ledger on its volume.
 //!
 //! stellar-core proposes the next ledger from whatever its volume holds. So on a private network a pod whose volume is
-//! new or restored reports it ([`start::Holding`]) and waits for an order ([`start::Order`]). A [`marker`] on the volume
+//! doubted reports it ([`start::VolumeReport`]) and waits for an order ([`start::Order`]). A [`marker`] on the volume
 //! lets it start alone from then on. While it runs, it answers with a [`live::Report`], and votes for the
 //! [`upgrade::Parameters`] that the operator gives it.
 //!
@@ -17,6 +17,8 @@ use std::fmt;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
+
+use crate::crd::ClosedLedger;
 
 /// Hexadecimal characters of a hash that are compared. They tell accidents apart; a report is a claim anyway.
 const HASH_LENGTH: usize = 16;
@@ -37,6 +39,14 @@ impl Ledger {
         Some(Self {
             number: u32::try_from(ledger["num"].as_u64()?).ok()?,
             hash: u64::from_str_radix(ledger["hash"].as_str()?.get(..HASH_LENGTH)?, 16).ok()?,
+        })
+    }
+
+    /// The ledger in a status; `None` for one that the operator cannot have written.
+    pub(crate) fn of_status(stored: &ClosedLedger) -> Option<Self> {
+        Some(Self {
+            number: stored.number,
+            hash: u64::from_str_radix(&stored.hash, 16).ok()?,
         })
     }
 
@@ -71,6 +81,13 @@ impl TryFrom<String> for Ledger {
 impl From<Ledger> for String {
     fn from(ledger: Ledger) -> Self {
         format!("{}:{:016x}", ledger.number, ledger.hash)
+    }
+}
+
+impl From<Ledger> for ClosedLedger {
+    fn from(Ledger { number, hash }: Ledger) -> Self {
+        let hash = format!("{hash:016x}");
+        Self { number, hash }
     }
 }
 

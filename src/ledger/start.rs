@@ -1,21 +1,22 @@
-//! The messages between the container `await-ledger` and the operator.
+//! The messages between the containers `report-ledger` and `await-ledger`, and the operator.
 //!
-//! The container speaks by its termination messages, and the operator by annotations of the pod. So the pod needs no API
-//! rights, and no NetworkPolicy is in the way.
+//! The containers speak by their termination messages, and the operator by annotations of the pod. So the pod needs no
+//! API rights, and no NetworkPolicy is in the way. Both containers end with success: the kubelet keeps that message for
+//! the life of the pod, and forgets that of a failed run.
 
 use serde::{Deserialize, Serialize};
 
 use super::Ledger;
 use crate::peers::NodeId;
 
-/// The exit code of the container with a [`Holding`] (`EX_TEMPFAIL` of `sysexits.h`). The kubelet starts it again, and
-/// then it waits.
+/// The exit code with which `await-ledger` reports in a pod without `report-ledger` (`EX_TEMPFAIL` of `sysexits.h`). The
+/// kubelet starts it again, and then it waits.
 pub(crate) const REPORTED: u8 = 75;
 
 /// What the volume of a waiting pod holds.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub(crate) struct Holding {
+pub(crate) struct VolumeReport {
     /// `None` if stellar-core cannot read it, which does not make it empty.
     pub(crate) ledger: Option<Ledger>,
     /// Whether it has a marker. The volume of an earlier release has none.
@@ -36,6 +37,9 @@ pub(crate) struct Order {
     /// The uid of its claim, for the marker.
     pub(crate) claim: Option<String>,
     pub(crate) role: Role,
+    /// The digest of the request for a comparison that this order answers.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) request: Option<String>,
 }
 
 impl Order {
@@ -52,16 +56,17 @@ pub(crate) enum Role {
     Start,
     /// The same, without its saved vote for the open ledger. That vote names a quorum set which may be gone.
     Resume,
-    /// It trusts only the validator with the newest ledger.
-    Follow(Newest),
+    /// It trusts only one other validator.
+    Follow(Source),
 }
 
 /// The validator that the others follow.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Newest {
+pub(crate) struct Source {
     pub(crate) node: NodeId,
     pub(crate) key: String,
-    pub(crate) ledger: u32,
+    /// The ledger at which it has stopped; `None` while it closes ledgers.
+    pub(crate) ledger: Option<u32>,
     /// The port of the archive on its volume.
     pub(crate) history: Option<u16>,
 }

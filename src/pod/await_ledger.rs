@@ -1,7 +1,8 @@
 //! The subcommand `await-ledger`: holds a validator of a private network until its volume was compared with the others.
 //!
-//! It runs as an init container after `new-db`. A volume whose marker admits it goes on at once. Any other reports what
-//! it holds by ending once, and then waits for the operator's order. The core container does what needs stellar-core.
+//! It runs in two init containers after `new-db`. A volume whose marker admits it passes both at once. For any other the
+//! first reports what it holds, and the second waits for the operator's order. The core container does what needs
+//! stellar-core.
 
 use std::fs;
 use std::io;
@@ -25,12 +26,15 @@ use crate::util::error_chain::on_one_line;
 /// Interval between two looks at the pod's annotations.
 const PERIOD: Duration = Duration::from_millis(100);
 
-/// File beside the config that tells the next run of this container that the report is made.
+/// File beside the config that tells the next run without `--step` that the report is made.
 const HAS_REPORTED: &str = "ledger-reported";
 
 /// Hold a validator until the ledger on its volume was compared with those of its network.
 #[derive(Debug, clap::Args)]
 pub(crate) struct AwaitLedger {
+    /// What this container does. Without it, the first run reports and exits with 75, and the next one waits.
+    #[arg(long, value_enum)]
+    step: Option<Step>,
     /// The validator, as namespace/name.
     #[arg(long, env = "STELLAR_NODE")]
     node: NodeId,
@@ -61,6 +65,14 @@ pub(crate) struct AwaitLedger {
     /// The file for the report.
     #[arg(long, default_value = pod_paths::REPORT_FILE)]
     report: PathBuf,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
+enum Step {
+    /// Report what a doubted volume holds, and succeed.
+    Report,
+    /// Wait until the validator may start.
+    Wait,
 }
 
 /// The validator cannot start. No variant quotes the config, which has the seed.
@@ -103,16 +115,20 @@ impl AwaitLedger {
         let (before, ledger) = (self.read_marker()?, self.read_ledger());
 
         let admitted = before.as_ref().and_then(|one| one.admitting(&self.volume, ledger));
-        let (mut marker, mut started) = match admitted {
-            Some(marker) => (marker, Started::default()),
-            None if !has_reported => {
+        let report = || {
+            let held = ledger.map_or_else(|| "no ledger that can be read".to_owned(), |held| held.to_string());
+            println!("{}: its volume holds {held}; it reports that, and waits", self.node);
+            self.report(&to_text(&Marker::report(before.as_ref(), ledger, &key)))
+        };
+        let (mut marker, mut started) = match (self.step, admitted) {
+            (Some(Step::Report), Some(_)) => return Ok(ExitCode::SUCCESS),
+            (Some(Step::Report), None) => return report().map(|()| ExitCode::SUCCESS),
+            (None, None) if !has_reported => {
                 write(&self.beside(HAS_REPORTED), "")?;
-                self.report(&to_text(&Marker::holding(before.as_ref(), ledger, &key)))?;
-                let held = ledger.map_or_else(|| "no ledger that can be read".to_owned(), |one| one.to_string());
-                println!("{}: its volume holds {held}; it reports that, and waits", self.node);
-                return Ok(ExitCode::from(REPORTED));
+                return report().map(|()| ExitCode::from(REPORTED));
             }
-            None => {
+            (Some(Step::Wait) | None, Some(marker)) => (marker, Started::default()),
+            (Some(Step::Wait) | None, None) => {
                 let order = self.order(ledger).await;
                 let marker = Marker::ordered(before.clone(), &self.volume, &order);
                 (marker, self.obey(&order, config, &key)?)
@@ -173,12 +189,12 @@ impl AwaitLedger {
                 let forgetting = config.forgetting_its_vote(&Seed::random()?, &Seed::random()?);
                 write(&self.beside(pod_paths::FORGET_CONFIG), &forgetting.text())?;
             }
-            Role::Follow(newest) => {
-                println!("{}: follows {} to ledger {}", self.node, newest.node, newest.ledger);
-                config.trust_only(&newest.key);
-                started.follows = Some(newest.key.clone());
-                if let Some(target) = order.ledger.and_then(|own| catchup_target(own, newest.ledger)) {
-                    let catching_up = config.catching_up_with(newest, &self.cluster_domain);
+            Role::Follow(source) => {
+                println!("{}: follows {}", self.node, source.node);
+                config.trust_only(&source.key);
+                started.follows = Some(source.key.clone());
+                if let Some(target) = order.ledger.and_then(|own| catchup_target(own, source.ledger?)) {
+                    let catching_up = config.catching_up_with(source, &self.cluster_domain);
                     write(&self.beside(pod_paths::CATCHUP_CONFIG), &catching_up.text())?;
                     write(&self.beside(pod_paths::CATCHUP_TARGET), &format!("{target}\n"))?;
                 }

@@ -6,7 +6,7 @@ use stellar_strkey::ed25519::PrivateKey;
 use tempfile::TempDir;
 
 use super::*;
-use crate::ledger::start::{Holding, Newest};
+use crate::ledger::start::{Source, VolumeReport};
 
 struct Pod {
     dir: TempDir,
@@ -17,6 +17,7 @@ impl Pod {
     fn new() -> Self {
         let dir = TempDir::new().unwrap();
         let command = AwaitLedger {
+            step: None,
             node: NodeId::new("stellar", "a"),
             pod_uid: "pod".to_owned(),
             volume: "first".to_owned(),
@@ -58,6 +59,7 @@ impl Pod {
             ledger,
             claim: Some("claim".to_owned()),
             role,
+            request: None,
         };
         fs::write(self.dir.path().join(pod_paths::ORDER_FILE), to_text(&order)).unwrap();
     }
@@ -67,7 +69,7 @@ impl Pod {
         self.command.pass().now_or_never().map(Result::unwrap)
     }
 
-    fn reports(&self) -> Holding {
+    fn reports(&self) -> VolumeReport {
         assert_eq!(self.run(), Some(ExitCode::from(REPORTED)));
         from_text(&self.read("report").unwrap()).unwrap()
     }
@@ -102,6 +104,27 @@ async fn a_volume_waits_once_and_its_copy_waits_again() {
 }
 
 #[tokio::test]
+async fn in_two_steps_a_volume_reports_and_waits_without_a_failure() {
+    let mut pod = Pod::new();
+    let ledger = pod.holds(27);
+    let step = |pod: &mut Pod, step| {
+        pod.command.step = Some(step);
+        fs::write(&pod.command.report, "").unwrap();
+        (pod.run(), pod.read("report").unwrap())
+    };
+    let (code, report) = step(&mut pod, Step::Report);
+    assert_eq!(code, Some(ExitCode::SUCCESS));
+    assert_eq!(from_text::<VolumeReport>(&report).unwrap().ledger, ledger);
+    assert_eq!(step(&mut pod, Step::Wait).0, None);
+    pod.order("pod", ledger, Role::Start);
+    assert_eq!(pod.starts().ledger, ledger);
+
+    pod.command.pod_uid = "after a power cut".to_owned();
+    assert_eq!(step(&mut pod, Step::Report), (Some(ExitCode::SUCCESS), String::new()));
+    assert_eq!(step(&mut pod, Step::Wait), (Some(ExitCode::SUCCESS), "{}".to_owned()));
+}
+
+#[tokio::test]
 async fn a_volume_that_cannot_be_read_is_not_reported_as_empty() {
     let pod = Pod::new();
     fs::write(&pod.command.offline_info, "No DB schema version found\n").unwrap();
@@ -111,10 +134,10 @@ async fn a_volume_that_cannot_be_read_is_not_reported_as_empty() {
 #[tokio::test]
 async fn a_follower_has_its_own_set_only_after_a_new_ledger() {
     let mut pod = Pod::new();
-    let newest = Newest {
+    let newest = Source {
         node: NodeId::new("stellar", "d"),
         key: "GNEWEST".to_owned(),
-        ledger: 150,
+        ledger: Some(150),
         history: Some(11629),
     };
     pod.order("pod", pod.holds(1), Role::Follow(newest));

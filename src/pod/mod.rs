@@ -4,7 +4,7 @@
 //! | subcommand | runs as | does |
 //! |---|---|---|
 //! | `render-config` | init container | writes `stellar-core.cfg` |
-//! | `await-ledger` | init container | holds a validator until its volume was compared |
+//! | `await-ledger` | two init containers | reports a doubted volume, and holds its validator until the operator lets it start |
 //! | `health` | sidecar | says whether stellar-core votes; tells it of peers and upgrades |
 //! | `history` | sidecar | serves the archive on the volume, and those of the other members |
 

@@ -1,17 +1,18 @@
-//! Asks the `health` container of a running validator for its ledger: on a private network, or if it votes for upgrades.
+//! Asks the `health` container of a running node for its ledger: on a private network, or if it votes for upgrades.
 //!
-//! An answer is a claim of bounded size and time. No answer means unknown, and holds up nothing but the status.
+//! An answer is a claim of bounded size and time. No answer means unknown.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::ready;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use axum::http::Method;
 use futures::{StreamExt as _, stream};
 use tokio::sync::watch;
 
-use crate::controller::model::snapshot::Snapshot;
-use crate::controller::model::starts::Starts;
+use super::pace::Memory;
+use crate::controller::model::snapshot::{Pod, Snapshot, Validator};
+use crate::controller::model::starts::{Live, Starts};
 use crate::controller::model::votes::Votes;
 use crate::labels;
 use crate::ledger::from_text;
@@ -20,8 +21,10 @@ use crate::util::http::client::request;
 
 /// Time between two rounds.
 const INTERVAL: Duration = Duration::from_secs(10);
-/// The same while somebody may wait for an upgrade.
+/// The same while a decision waits for an answer.
 const SHORT_INTERVAL: Duration = Duration::from_secs(2);
+/// Least time between two rounds.
+const PAUSE: Duration = Duration::from_millis(200);
 
 /// Pods that are asked at once.
 const AT_ONCE: usize = 16;
@@ -30,53 +33,109 @@ const AT_ONCE: usize = 16;
 const LARGEST: usize = 4096;
 
 /// The answers of one round, by the uid of the pod.
-pub(super) type Reports = BTreeMap<String, Report>;
+type Reports = BTreeMap<String, Report>;
 
 /// A pod to ask.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Target {
-    pod: String,
+    pub(super) pod: String,
+    /// The uid of its StellarNode.
+    pub(super) node: String,
     server: (String, u16),
     /// Namespace and network. The numbers that one namespace claims are not asked of another.
     group: (String, String),
+    /// The uids of the pods of its group that wait for an order.
+    pub(super) waiting: Vec<String>,
+    /// Whether it is about to stop, so that its next answer may be its last.
+    is_stopping: bool,
     awaits_upgrade: bool,
 }
 
-/// The pods that serve their peers. A simulated one is never asked.
-pub(super) fn targets(snapshot: &Snapshot, starts: &Starts, votes: &Votes) -> Vec<Target> {
-    let pending = votes.pending();
-    let targets = snapshot.validators.iter().filter_map(|validator| {
-        let pod = validator.pod.as_ref().filter(|pod| pod.ready)?;
-        let is_asked = starts.pods.contains_key(&pod.uid) || votes.wishes.contains_key(&validator.id);
-        (is_asked && starts.real.contains(&pod.uid)).then_some(Target {
-            awaits_upgrade: pending.contains(&validator.id),
-            pod: pod.uid.clone(),
-            server: (pod.ip.clone()?, labels::HEALTH_PORT),
-            group: (
-                validator.id.namespace.clone(),
-                validator.network.short_hash().to_owned(),
-            ),
-        })
-    });
-    targets.collect()
+impl Target {
+    /// Whether a decision about ledgers waits for its answer.
+    fn is_urgent(&self) -> bool {
+        self.is_stopping || !self.waiting.is_empty()
+    }
 }
 
-/// Asks the newest targets again and again, and calls `changed` when a fork appears or ends, or upgrades advance.
-pub(super) async fn run(targets: watch::Receiver<Vec<Target>>, reports: watch::Sender<Reports>, changed: impl Fn()) {
-    let mut forked = 0;
+/// The pods that serve their peers, and the Horizon and RPC pods beside them. A simulated pod is never asked.
+pub(super) fn targets(snapshot: &Snapshot, starts: &Starts, votes: &Votes) -> Vec<Target> {
+    let group = |validator: &Validator| {
+        let network = validator.network.short_hash().to_owned();
+        (validator.id.namespace.clone(), network)
+    };
+    let real = snapshot.validators.iter().filter_map(|validator| {
+        let pod = validator.pod.as_ref().filter(|pod| starts.real.contains(&pod.uid))?;
+        Some((validator, pod))
+    });
+    let waits = |pod: &Pod| {
+        let start = starts.pods.get(&pod.uid);
+        start.is_some_and(|start| start.report.is_some() && start.order.is_none() && start.started.is_none())
+    };
+    let mut groups: BTreeMap<_, Vec<String>> = BTreeMap::new();
+    for (validator, pod) in real.clone() {
+        let waiting = groups.entry(group(validator)).or_default();
+        waiting.extend(waits(pod).then(|| pod.uid.clone()));
+    }
+    let pending = votes.pending();
+    let validators = real.filter_map(|(validator, pod)| {
+        let is_asked = starts.pods.contains_key(&pod.uid) || votes.wishes.contains_key(&validator.id);
+        let is_stopping = pod.started.is_some() && (pod.deleting || !validator.is_wanted());
+        (is_asked && (pod.ready || is_stopping)).then_some(Target {
+            pod: pod.uid.clone(),
+            node: validator.uid.clone(),
+            server: (pod.ip.clone()?, labels::HEALTH_PORT),
+            waiting: groups.get(&group(validator))?.clone(),
+            group: group(validator),
+            is_stopping,
+            awaits_upgrade: pending.contains(&validator.id),
+        })
+    });
+    // Their pods show no container ID, so those of the validators beside them stand for them.
+    let consumers = starts.consumers.iter().flat_map(|consumer| {
+        let group = (consumer.node.namespace.clone(), consumer.network.clone());
+        let waiting = groups.get(&group);
+        consumer.pods.iter().filter_map(move |(pod, address)| {
+            Some(Target {
+                pod: pod.clone(),
+                node: consumer.uid.clone(),
+                server: (address.clone(), labels::CONSUMER_HEALTH_PORT),
+                waiting: waiting?.clone(),
+                group: (consumer.node.to_string(), consumer.network.clone()),
+                ..Target::default()
+            })
+        })
+    });
+    validators.chain(consumers).collect()
+}
+
+/// Asks the newest targets again and again, and calls `changed` when the answers may change a decision.
+pub(super) async fn run(mut targets: watch::Receiver<Vec<Target>>, live: watch::Sender<Live>, changed: impl Fn()) {
+    let (mut memory, mut forked, mut asked) = (Memory::default(), 0, Vec::<Target>::new());
     loop {
-        let is_awaited = targets.borrow().iter().any(|target| target.awaits_upgrade);
-        tokio::time::sleep(if is_awaited { SHORT_INTERVAL } else { INTERVAL }).await;
-        let (targets, before) = (targets.borrow().clone(), reports.borrow().clone());
-        let answers = round(&targets, &before).await;
+        let is_awaited = asked.iter().any(|target| target.awaits_upgrade || target.is_urgent());
+        let interval = if is_awaited { SHORT_INTERVAL } else { INTERVAL };
+        let is_news = |target: &Target| (target.is_urgent() || target.awaits_upgrade) && !asked.contains(target);
+        tokio::time::sleep(PAUSE).await;
+        let news = targets.wait_for(|targets| targets.iter().any(is_news));
+        if matches!(tokio::time::timeout(interval, news).await, Ok(Err(_))) {
+            return;
+        }
+        asked = targets.borrow().clone();
+        let before = live.borrow().clone();
+        let answers = round(&asked, &before.reports).await;
         let count = |group: &Vec<(&str, &Report)>| forks(group.iter().copied()).len();
-        let now = by_group(&targets, &answers).values().map(count).sum();
+        let now = by_group(&asked, &answers).values().map(count).sum();
         let has_advanced = answers.iter().any(|(pod, new)| {
-            let old = before.get(pod);
+            let old = before.reports.get(pod);
             old.is_none_or(|old| (old.protocol, &old.upgrades) != (new.protocol, &new.upgrades))
         });
-        reports.send_replace(answers);
-        if std::mem::replace(&mut forked, now) != now || has_advanced {
+        let after = memory.note(&asked, answers, Instant::now());
+        let mut urgent = asked.iter().filter(|target| target.is_urgent());
+        let has_risen = urgent.any(|target| before.last.get(&target.node) != after.last.get(&target.node));
+        let has_new_pace = before.paces != after.paces;
+        live.send_replace(after);
+        if std::mem::replace(&mut forked, now) != now || has_advanced || has_risen || has_new_pace {
             changed();
         }
     }
@@ -119,10 +178,11 @@ mod tests {
     use axum::routing::get;
 
     use super::*;
-    use crate::controller::model::starts::{Stage, Start};
+    use crate::controller::model::starts::{Consumer, Start};
     use crate::controller::samples::{member, snapshot};
     use crate::ledger::live::Seen;
     use crate::ledger::{Ledger, to_text};
+    use crate::peers::NodeId;
 
     /// A pod on loopback that has closed ledgers up to `last`, all with this hash, and pads its answer.
     async fn pod(name: &str, last: u32, hash: u64, padding: usize) -> Target {
@@ -143,8 +203,7 @@ mod tests {
         Target {
             pod: name.to_owned(),
             server: ("127.0.0.1".to_owned(), port),
-            group: Default::default(),
-            awaits_upgrade: false,
+            ..Target::default()
         }
     }
 
@@ -166,12 +225,17 @@ mod tests {
         let snapshot = snapshot(vec![member("a", "10.0.0.1")]);
         for is_real in [false, true] {
             let mut starts = Starts::default();
-            let (volume, stage) = (String::new(), Stage::Before);
-            starts.pods.insert("a-pod".to_owned(), Start { volume, stage });
+            starts.pods.insert("a-pod".to_owned(), Start::default());
+            starts.consumers.push(Consumer {
+                node: NodeId::new("stellar", "rpc"),
+                uid: "rpc".to_owned(),
+                network: snapshot.validators[0].network.short_hash().to_owned(),
+                pods: vec![("rpc-pod".to_owned(), "10.0.0.2".to_owned())],
+            });
             starts.real.extend(is_real.then(|| "a-pod".to_owned()));
             assert_eq!(
                 targets(&snapshot, &starts, &Votes::default()).len(),
-                usize::from(is_real)
+                2 * usize::from(is_real)
             );
         }
     }

@@ -14,6 +14,7 @@ mod live;
 mod node_metrics;
 #[doc(hidden)]
 pub mod order;
+mod pace;
 mod probing;
 mod server_pods;
 pub(crate) mod shared_seeds;
@@ -69,7 +70,7 @@ pub async fn run(executor: Executor) {
         reporters.spawn(probing::run(answers, targets, interval, move || caches.decide_again()));
     }
     let (asked, running) = watch::channel(Vec::new());
-    let (answered, live) = watch::channel(live::Reports::new());
+    let (answered, live) = watch::channel(Default::default());
     let caches = Arc::clone(&executor.caches);
     reporters.spawn(live::run(running, answered, move || caches.decide_again()));
     let parts = executor.config.scope.parts();
@@ -179,7 +180,7 @@ async fn run_cycle(
     namespaces.extend(older_sets::namespaces(&snapshot, &executor.config.options));
     let volumes = volumes.follow(&namespaces, &executor.client, &executor.caches);
     let mut plan = decide_with(&snapshot, &starts, &volumes, &executor.config.options);
-    plan.upgrades = upgrades::plan(&snapshot, &votes, &starts.live);
+    plan.upgrades = upgrades::plan(&snapshot, &votes, &starts.live.reports);
     let shared = executor.caches.shared_keys();
     shared_seeds::report(&shared, &snapshot, &mut plan.reports, &mut plan.group_metrics);
     if executor.config.options.probe_interval().is_some() {
@@ -233,7 +234,7 @@ struct Outputs {
     probed: watch::Sender<Vec<Target>>,
     /// The pods to ask for their ledgers, and their answers.
     asked: watch::Sender<Vec<live::Target>>,
-    live: watch::Receiver<live::Reports>,
+    live: watch::Receiver<super::model::starts::Live>,
 }
 
 fn until(now: Timestamp, time: Timestamp) -> Duration {

@@ -10,6 +10,7 @@ pub(crate) mod budget;
 pub mod conditions;
 pub(crate) mod ledger_note;
 pub mod options;
+pub(crate) mod plan_text;
 pub mod published_settings;
 pub mod quorum;
 pub mod records;

@@ -1,5 +1,4 @@
-//! What the pods and StellarNodes of private networks say about their ledgers: the input of a decision beside a
-//! [`Snapshot`](super::snapshot::Snapshot). All of it is a claim (rule R10).
+//! What the pods and StellarNodes of private networks say about their ledgers. All of it is untrusted input (rule R10).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,21 +6,24 @@ use jiff::Timestamp;
 
 use super::ledger_note::Note;
 use crate::crd::RecoveryStatus;
+use crate::ledger::Ledger;
 use crate::ledger::live::Report;
-use crate::ledger::start::{Holding, Order, Started};
+use crate::ledger::start::{Order, Started, VolumeReport};
 use crate::peers::NodeId;
 use crate::util::digest;
+
+/// Characters of a digest that tell names and requests apart.
+const DIGEST_LENGTH: usize = 16;
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Starts {
     /// The pods with the container `await-ledger`, by uid.
     pub(crate) pods: BTreeMap<String, Start>,
-    /// The pods that a container runtime runs, by uid. A simulated pod has an address that belongs to somebody else.
+    /// The pods that a container runtime runs, by uid. The address of a simulated pod belongs to another host.
     pub(crate) real: BTreeSet<String>,
-    /// The answers of running pods, by uid. No answer means unknown.
-    pub(crate) live: BTreeMap<String, Report>,
-    /// The values of the annotation `stellar.org/recover`.
-    pub(crate) requests: BTreeMap<NodeId, String>,
+    pub(crate) live: Live,
+    pub(crate) consumers: Vec<Consumer>,
+    pub(crate) requests: BTreeMap<NodeId, Request>,
     /// The validators whose data is deleted with their pod.
     pub(crate) ephemeral: BTreeSet<NodeId>,
     /// The condition `Ledger` of each validator that has one.
@@ -30,46 +32,90 @@ pub(crate) struct Starts {
     pub(crate) statuses: BTreeMap<NodeId, RecoveryStatus>,
 }
 
-/// How far the start of a pod is.
+/// What the leader has heard from running pods.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(crate) struct Live {
+    /// The answers of the last round, by the uid of the pod. No answer means unknown.
+    pub(crate) reports: BTreeMap<String, Report>,
+    /// By the uid of each pod that was asked.
+    pub(crate) paces: BTreeMap<String, Pace>,
+    /// The last ledger that a pod of each StellarNode reported, by the uid of the node. It outlasts the pod.
+    pub(crate) last: BTreeMap<String, Ledger>,
+}
+
+/// How the ledger number of a pod moves, by the leader's own clock.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Pace {
+    /// It stands still, or the pod does not answer.
+    Still,
+    /// It has risen lately, or it has not been watched for long enough to exclude that.
+    Rising,
+    /// It has risen since the last of the waiting pods of its group began to wait.
+    RisenSinceWait,
+}
+
+/// A Horizon or SorobanRpc of a private network.
 #[derive(Clone, Debug, PartialEq)]
+pub(crate) struct Consumer {
+    pub(crate) node: NodeId,
+    pub(crate) uid: String,
+    /// The short hash of its network.
+    pub(crate) network: String,
+    /// The uid and the address of each of its pods.
+    pub(crate) pods: Vec<(String, String)>,
+}
+
+/// How far the start of a pod is.
+#[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Start {
     /// The name that its template gives its volume.
     pub(crate) volume: String,
-    pub(crate) stage: Stage,
-}
-
-#[derive(Clone, Debug, PartialEq)]
-pub(crate) enum Stage {
-    /// It has said nothing yet.
-    Before,
-    /// It has reported its volume, and no stellar-core runs in it.
-    Waiting {
-        holding: Holding,
-        since: Timestamp,
-        /// The order that it has not obeyed yet.
-        order: Option<Order>,
-    },
-    Started(Started, Timestamp),
-}
-
-/// The name of a volume in a pod template. `base` is the uid of its claim, if that is known. With a request the name is
-/// one that no marker has, so the next pod waits.
-pub(crate) fn volume_name(base: &str, request: Option<&str>) -> String {
-    [base, &request.map(suffix).unwrap_or_default()].concat()
-}
-
-fn suffix(request: &str) -> String {
-    format!("+{}", digest::short_hex(request.as_bytes(), 16))
+    /// What its volume held, and when it said so; `None` before that, and for a volume that needs no order.
+    pub(crate) report: Option<(VolumeReport, Timestamp)>,
+    /// The order for that report.
+    pub(crate) order: Option<Order>,
+    /// How and when `await-ledger` let it go on.
+    pub(crate) started: Option<(Started, Timestamp)>,
+    /// Whether it lacks the container `report-ledger`, so that the kubelet can lose its report.
+    pub(crate) is_legacy: bool,
 }
 
 impl Start {
-    /// Whether this pod was made for that request.
-    pub(crate) fn is_for(&self, request: &str) -> bool {
-        self.volume.ends_with(&suffix(request))
-    }
-
     /// Whether this pod was made to be compared.
-    pub(crate) fn is_recalled(&self) -> bool {
+    pub(crate) fn is_for_inspection(&self) -> bool {
         self.volume.contains('+')
+    }
+}
+
+/// A name for a volume in a pod template. No marker has it until a pod has started after this `occasion`.
+pub(crate) fn volume_name(occasion: &str) -> String {
+    digest::short_hex(occasion.as_bytes(), DIGEST_LENGTH)
+}
+
+/// The same for the successor of a pod that is stopped for a comparison.
+pub(crate) fn inspected_volume_name(pod: &str) -> String {
+    format!("recalled+{}", volume_name(pod))
+}
+
+/// The annotation `stellar.org/recover`: a person asks for a comparison. Its words are the uid of the pod that is to stop
+/// for it, any text that tells this request from earlier ones, and maybe [`Request::STOPS_VOTERS`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Request {
+    pub(crate) pod: String,
+    /// Whether the person confirmed that validators stop which may close ledgers.
+    pub(crate) stops_voters: bool,
+    pub(crate) digest: String,
+}
+
+impl Request {
+    pub(crate) const STOPS_VOTERS: &str = "stop-voters";
+
+    pub(crate) fn parse(value: &str) -> Self {
+        let mut words = value.split(' ');
+        Self {
+            pod: words.next().unwrap_or_default().to_owned(),
+            stops_voters: words.next_back() == Some(Self::STOPS_VOTERS),
+            digest: digest::short_hex(value.as_bytes(), DIGEST_LENGTH),
+        }
     }
 }

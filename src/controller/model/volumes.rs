@@ -29,6 +29,9 @@ pub(crate) struct LedgerRecord {
     /// The generated quorum set with which it voted last; absent for a set that a person wrote.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) quorum: Option<QuorumStatus>,
+    /// The uid of the claim with which it voted. A restore copies this record to another claim. Format 3 lacks it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) claim: Option<String>,
 }
 
 impl LedgerRecord {
@@ -70,6 +73,12 @@ impl Volume {
             is_labelled: claim.labels.as_ref().is_some_and(is_ours),
             record: LedgerRecord::of(claim),
         })
+    }
+
+    /// Whether its validator has voted with this claim. A claim without our label gets no record, and counts as such.
+    pub(crate) fn has_voted(&self) -> bool {
+        let is_own = |record: &LedgerRecord| record.claim.as_ref().is_none_or(|claim| *claim == self.uid);
+        !self.is_labelled || self.record.as_ref().is_some_and(is_own)
     }
 }
 

@@ -22,7 +22,7 @@ use crate::controller::model::template;
 use crate::controller::model::upstream::Upstream;
 use crate::controller::resources::horizon_rpc::HorizonRpcObjects;
 use crate::controller::resources::{self, BuildError, BuildSettings, Obstacle, ValidatorObjects};
-use crate::controller::status::node::{NodeReport, in_the_way, in_use, invalid, refused};
+use crate::controller::status::node::{NodeReport, in_the_way, in_use, invalid, not_ours, refused};
 use crate::controller::status::validator::{Running, endpoint, ready_replicas};
 use crate::crd::{Network, NodeType, StellarNode};
 use crate::kubernetes::stored::{is_ours, runs};
@@ -130,7 +130,10 @@ pub struct Answer {
 pub fn decide(node: &StellarNode, built: &Built, stored: &Stored, settings: &Settings) -> Decision {
     let uid = node.uid().unwrap_or_default();
     let spec = serde_json::to_value(&node.spec).unwrap_or_default();
+    let foreign = stored.claim.as_ref();
+    let foreign = foreign.and_then(|claim| ledger::of_another_network(node, claim));
     let retention = Retention::asked(&node.name_any(), &spec);
+    let retention = retention.map(|asked| if foreign.is_some() { asked.retained() } else { asked });
     let release = retention
         .as_ref()
         .and_then(|asked| asked.release(stored.claim.as_ref(), &uid));
@@ -144,7 +147,10 @@ pub fn decide(node: &StellarNode, built: &Built, stored: &Stored, settings: &Set
         };
     }
     let mut decision = match built {
-        Built::Validator(objects) => validator(node, objects, stored, settings),
+        Built::Validator(objects) => match foreign {
+            Some(message) => without_claim(node, stored, message, settings),
+            None => validator(node, objects, stored, settings),
+        },
         Built::Server(objects) => horizon_rpc::decide(node, objects, stored, settings),
         Built::Invalid(error) => match node.spec.node_type {
             NodeType::Validator => leave_running(node, error, stored),
@@ -240,6 +246,16 @@ fn validator(node: &StellarNode, objects: &ValidatorObjects, stored: &Stored, se
     }
 }
 
+/// Starts no pod on a claim that is not this validator's. One that runs goes on, unless a person suspends it.
+fn without_claim(node: &StellarNode, stored: &Stored, message: String, settings: &Settings) -> Decision {
+    let set = stored.stateful_set.as_ref().filter(|set| is_ours(set.labels()));
+    let mut decision = Decision::nothing();
+    let stop = set.filter(|_| node.spec.suspended).and_then(|set| scale(set, 0));
+    decision.writes.extend(stop);
+    let replicas = set.and_then(|set| set.spec.as_ref()?.replicas).unwrap_or_default();
+    decision.stopped(not_ours(replicas, message), settings.look_again)
+}
+
 /// Adds the writes for a validator to a decision, up to the first that another object stands in the way of.
 fn write_validator(
     node: &StellarNode,
@@ -291,9 +307,8 @@ fn write_validator(
         let config = ensure(stored.config_map.as_ref(), &objects.config_map)?;
         decision.writes.extend(config);
     }
-    // While it was stopped, a person may have replaced its claim.
     let resumes = objects.replicas > 0 && !runs(set) && resources::awaits_ledger(&objects.stateful_set);
-    let volume = resumes.then(|| ledger::volume(node, stored.claim.as_ref()));
+    let volume = resumes.then(|| ledger::volume(node, stored.claim.as_ref(), Some(set)));
     let renamed = volume.filter(|volume| resources::volume_of(set) != Some(volume));
     match if renamed.is_some() { Part::Whole } else { step.part } {
         Part::Whole => {
@@ -333,7 +348,7 @@ fn create(
     if stored.claim.is_none() {
         resources::request_defaults(&mut desired, &Network::parse(&node.spec.network));
     }
-    resources::name_volume(&mut desired, &ledger::volume(node, stored.claim.as_ref()));
+    resources::name_volume(&mut desired, &ledger::volume(node, stored.claim.as_ref(), None));
     let mut log = "StatefulSet created";
     match &stored.orphan {
         Some(Orphan::Template(template)) => {

@@ -40,6 +40,7 @@ pub(super) fn record(
             Some(made) => Some(made.present?),
             None => None,
         },
+        claim: claim.uid(),
     };
     let text = json!(record).to_string();
     (claim.annotations().get(labels::LEDGER) != Some(&text)).then(|| {
@@ -48,13 +49,24 @@ pub(super) fn record(
     })
 }
 
-/// The name of the volume for the next pod of a validator that does not run. A claim that does not exist yet gets the
-/// uid of the node as its name.
-pub(super) fn volume(node: &StellarNode, claim: Option<&PersistentVolumeClaim>) -> String {
+/// The name of the volume for the next pod of a validator that does not run. No marker has it: while the validator was
+/// stopped, a person may have replaced its claim, or rolled its volume back.
+pub(super) fn volume(node: &StellarNode, claim: Option<&PersistentVolumeClaim>, set: Option<&StatefulSet>) -> String {
     let claim = claim.filter(|claim| claim.metadata.deletion_timestamp.is_none());
-    let uid = claim.and_then(PersistentVolumeClaim::uid).or_else(|| node.uid());
-    let request = node.annotations().get(labels::RECOVER);
-    volume_name(&uid.unwrap_or_default(), request.map(String::as_str))
+    let stop = set.map(|set| (set.uid(), set.metadata.generation));
+    volume_name(&json!([node.uid(), claim.and_then(PersistentVolumeClaim::uid), stop]).to_string())
+}
+
+/// The message for a claim whose record names another network than that of its validator; `None` for any other.
+pub(super) fn of_another_network(node: &StellarNode, claim: &PersistentVolumeClaim) -> Option<String> {
+    let record = LedgerRecord::of(&claim.metadata)?;
+    (record.network != Network::parse(&node.spec.network).short_hash()).then(|| {
+        format!(
+            "the claim {} holds the ledger of another network, so it is not used and never deleted: give this \
+             StellarNode another name or that network's passphrase, or delete the claim",
+            claim.name_any()
+        )
+    })
 }
 
 /// Whether the pod of a StatefulSet is Ready, and was built from this spec.
@@ -75,8 +87,6 @@ mod tests {
     use crate::controller::node::write::Change;
     use crate::crd::StellarNode;
     use crate::labels;
-
-    use crate::controller::model::starts::volume_name;
 
     const KEY: &str = "GDKXE2OZMJIPOSLNA6N6F2BVCI3O777I2OOC4BV7VOYUEHYX7RTRYA7Y";
 
@@ -130,24 +140,56 @@ mod tests {
     }
 
     #[test]
-    fn a_validator_resumes_with_the_name_of_the_claim_that_it_has_now() {
-        let named = |node: &StellarNode| {
-            let mut stored = at_rest(node);
-            let stopped = json!({ "spec": { "replicas": 0 }, "status": { "replicas": 0, "readyReplicas": 0 } });
+    fn each_resume_gives_the_volume_a_new_name() {
+        let node = generated(&json!({}));
+        let named = |generation: i64, claim: &str| {
+            let mut stored = at_rest(&node);
+            let stopped = json!({
+                "metadata": { "generation": generation },
+                "spec": { "replicas": 0 },
+                "status": { "replicas": 0, "readyReplicas": 0 },
+            });
             changed(&mut stored.stateful_set, &stopped);
-            changed(&mut stored.claim, &json!({ "metadata": { "uid": "restored" } }));
-            let mut writes = decided(node, &stored).writes.into_iter();
-            writes.find_map(|write| match write.change {
+            changed(&mut stored.claim, &json!({ "metadata": { "uid": claim } }));
+            let mut writes = decided(&node, &stored).writes.into_iter();
+            let name = writes.find_map(|write| match write.change {
                 Change::Apply(set, ..) => {
                     let name = set["spec"]["template"]["metadata"]["annotations"][labels::VOLUME].as_str();
                     name.map(str::to_owned)
                 }
                 Change::Metadata(..) | Change::Delete(_) => None,
-            })
+            });
+            name.unwrap()
         };
-        assert_eq!(named(&generated(&json!({}))).as_deref(), Some("restored"));
-        let asked = generated(&json!({ "metadata": { "annotations": { labels::RECOVER: "1" } } }));
-        assert_eq!(named(&asked), Some(volume_name("restored", Some("1"))));
+        let names = [named(2, "own"), named(4, "own"), named(2, "restored"), "own".to_owned()];
+        assert_eq!(std::collections::BTreeSet::from(names.clone()).len(), 4);
+        assert_eq!(named(2, "own"), names[0]);
+    }
+
+    #[test]
+    fn a_claim_of_another_network_is_neither_used_nor_owned() {
+        let node = generated(&json!({ "spec": { "storage": { "retentionPolicy": "Delete" } } }));
+        let record = json!({ "list": "stellar-peers", "network": "0123456789", "publicKey": KEY }).to_string();
+        let with_claim = |owners: Value| {
+            let mut stored = at_rest(&node);
+            let metadata = json!({ "annotations": { labels::LEDGER: record }, "ownerReferences": owners });
+            changed(&mut stored.claim, &json!({ "metadata": metadata }));
+            stored
+        };
+        let mut new = with_claim(Value::Null);
+        new.stateful_set = None;
+        let decision = decided(&node, &new);
+        assert_eq!(told(&decision).0, [] as [&str; 0]);
+        let message = &decision.report.unwrap().conditions[0].message;
+        assert!(message.contains("holds the ledger of another network"), "{message}");
+
+        // An earlier release has taken it.
+        let owner = json!({ "apiVersion": "v1", "kind": "StellarNode", "name": "a", "uid": node.metadata.uid });
+        let writes = decided(&node, &with_claim(json!([owner]))).writes;
+        let [write] = &writes[..] else { panic!("{writes:?}") };
+        assert!(
+            matches!(&write.change, Change::Metadata(patch, _) if patch["metadata"]["ownerReferences"] == json!([]))
+        );
     }
 
     #[test]

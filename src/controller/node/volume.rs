@@ -45,6 +45,12 @@ impl Retention {
         Some(Self { claim, policy })
     }
 
+    /// The same claim, which stays whatever the spec asks for.
+    pub(super) fn retained(self) -> Self {
+        let policy = RetentionPolicy::Retain;
+        Self { policy, ..self }
+    }
+
     pub(super) fn claim(&self) -> &str {
         &self.claim
     }

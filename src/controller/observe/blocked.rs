@@ -11,7 +11,7 @@ use std::net::Ipv6Addr;
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{ContainerState, ContainerStateTerminated, Event};
 
-use super::starts::holding;
+use super::starts::failed_report;
 use crate::controller::model::conditions::PodBlocked;
 use crate::controller::model::snapshot::Blocked;
 use crate::core_config::pod_paths::KEY_REPORTED;
@@ -141,7 +141,7 @@ pub(super) fn may_block(status: &ContainerStatus) -> bool {
 
 fn container(status: &ContainerStatus) -> Option<Blocked> {
     // The condition `Ledger` says what such a container waits for.
-    if status.ready || holding(status).is_some() {
+    if status.ready || failed_report(status).is_some() {
         return None;
     }
     let state = status.state.as_ref()?;

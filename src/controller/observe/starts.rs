@@ -1,5 +1,6 @@
 //! Pods and StellarNodes → what they say about their ledgers. Pure.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use jiff::Timestamp;
@@ -7,12 +8,12 @@ use k8s_openapi::api::core::v1::ContainerStateTerminated;
 use kube::ResourceExt as _;
 
 use crate::controller::model::ledger_note::Note;
-use crate::controller::model::starts::{Stage, Start, Starts};
-use crate::crd::{GuardedNode, StorageConfig, StorageMode};
+use crate::controller::model::starts::{Consumer, Request, Start, Starts};
+use crate::crd::{GuardedNode, Network, NodeType, StellarNode, StorageConfig, StorageMode};
 use crate::kubernetes::watched::{ContainerStatus, Pod};
 use crate::labels;
 use crate::ledger::from_text;
-use crate::ledger::start::{Holding, Order, REPORTED, Started};
+use crate::ledger::start::{Order, REPORTED, Started, VolumeReport};
 use crate::peers::{NodeId, REPORT_LIMIT};
 
 pub(crate) fn of(nodes: &[Arc<GuardedNode>], pods: &[Arc<Pod>]) -> Starts {
@@ -25,50 +26,82 @@ pub(crate) fn of(nodes: &[Arc<GuardedNode>], pods: &[Arc<Pod>]) -> Starts {
             .collect(),
         ..Starts::default()
     };
+    let mut addresses = addresses_of_consumers(pods);
     for node in nodes.iter().filter_map(|node| node.0.as_ref().ok()) {
         let id = || NodeId::new(node.namespace().unwrap_or_default(), node.name_any());
         let request = node.annotations().get(labels::RECOVER);
-        starts.requests.extend(request.map(|request| (id(), request.clone())));
+        starts.requests.extend(request.map(|text| (id(), Request::parse(text))));
         starts.notes.extend(Note::of(node).map(|note| (id(), note)));
         if node.spec.storage.as_ref().map(StorageConfig::mode) == Some(StorageMode::EmptyDir) {
             starts.ephemeral.insert(id());
+        }
+        if node.spec.node_type != NodeType::Validator {
+            let pods = addresses.remove(&id()).unwrap_or_default();
+            starts.consumers.extend(consumer(node, id(), pods));
         }
     }
     starts
 }
 
+fn consumer(node: &StellarNode, id: NodeId, pods: Vec<(String, String)>) -> Option<Consumer> {
+    let network = Some(Network::parse(&node.spec.network)).filter(Network::is_private)?;
+    Some(Consumer {
+        node: id,
+        uid: node.uid()?,
+        network: network.short_hash().to_owned(),
+        pods,
+    })
+}
+
+/// Uid and address of the pods of Horizon and Stellar RPC, by their StellarNode.
+fn addresses_of_consumers(pods: &[Arc<Pod>]) -> BTreeMap<NodeId, Vec<(String, String)>> {
+    let address = |pod: &Pod| {
+        let component = pod.labels().get(labels::COMPONENT);
+        component.filter(|component| *component != labels::VALIDATOR && !pod.has_ended())?;
+        let node = NodeId::new(pod.namespace()?, pod.labels().get(labels::INSTANCE)?);
+        Some((node, pod.uid().zip(pod.status.as_ref()?.pod_ip.clone())?))
+    };
+    let mut addresses: BTreeMap<NodeId, Vec<_>> = BTreeMap::new();
+    for (node, address) in pods.iter().filter_map(|pod| address(pod)) {
+        addresses.entry(node).or_default().push(address);
+    }
+    addresses
+}
+
+fn statuses(pod: &Pod) -> impl Iterator<Item = &ContainerStatus> {
+    let lists = pod.status.iter().flat_map(|status| &status.init_container_statuses);
+    lists.flatten()
+}
+
 /// Only a container runtime gives a container an ID.
 fn is_real(pod: &Pod) -> bool {
-    let statuses = pod.status.iter().flat_map(|status| &status.init_container_statuses);
-    let mut ended = statuses
-        .flatten()
-        .filter_map(|status| status.state.as_ref()?.terminated.as_ref());
+    let mut ended = statuses(pod).filter_map(|status| status.state.as_ref()?.terminated.as_ref());
     ended.any(|ended| ended.container_id.is_some())
 }
 
 fn start(pod: &Pod) -> Option<(String, Start)> {
-    let statuses = pod.status.iter().flat_map(|status| &status.init_container_statuses);
-    let status = statuses.flatten().find(|one| one.name == labels::AWAIT_CONTAINER);
+    let named = |name: &str| statuses(pod).find(|status| status.name == name);
+    let (reporter, waiter) = (named(labels::REPORT_CONTAINER), named(labels::AWAIT_CONTAINER));
     let volume = pod.annotations().get(labels::VOLUME);
     // A pod that no node has taken has no statuses.
-    status.map(drop).or(volume.map(drop))?;
+    waiter.map(drop).or(volume.map(drop))?;
     let uid = pod.uid()?;
-    let waiting = status.and_then(holding).map(|(holding, since)| {
-        let order = pod.annotations().get(labels::START).and_then(|text| from_text(text));
-        Stage::Waiting {
-            order: order.filter(|order: &Order| order.is_for(&uid, holding.ledger)),
-            holding,
-            since,
-        }
-    });
-    let started = || {
-        status
-            .and_then(started)
-            .map(|(started, at)| Stage::Started(started, at))
+    let report = match reporter {
+        Some(reporter) => succeeded::<VolumeReport>(reporter),
+        None => waiter.and_then(|waiter| failed_report(waiter).or_else(|| lost_report(waiter))),
     };
+    let order = report.as_ref().and_then(|(report, _)| {
+        let order: Order = from_text(pod.annotations().get(labels::START)?)?;
+        order.is_for(&uid, report.ledger).then_some(order)
+    });
+    // In a new sandbox the init containers run again, and the status of a later one is old until its turn.
+    let is_current = |(_, at): &(Started, Timestamp)| report.as_ref().is_none_or(|(_, reported)| reported <= at);
     let start = Start {
         volume: volume.cloned().unwrap_or_default(),
-        stage: waiting.or_else(started).unwrap_or(Stage::Before),
+        started: waiter.and_then(started).filter(is_current),
+        is_legacy: waiter.is_some() && reporter.is_none(),
+        report,
+        order,
     };
     Some((uid, start))
 }
@@ -79,28 +112,39 @@ pub(crate) fn awaits_checkpoint(status: &ContainerStatus) -> bool {
     status.name == labels::HISTORY_CONTAINER && is_running && !status.ready
 }
 
-/// The report of the container `await-ledger` while it waits, and its time; `None` for any other status.
-pub(super) fn holding(status: &ContainerStatus) -> Option<(Holding, Timestamp)> {
+/// The report that `await-ledger` makes by failing once, in a pod of format 3, and its time; `None` for any other status.
+pub(super) fn failed_report(status: &ContainerStatus) -> Option<(VolumeReport, Timestamp)> {
     let now = status.state.as_ref()?.terminated.as_ref();
     let ended = now.or_else(|| status.last_state.as_ref()?.terminated.as_ref())?;
-    message(status, ended, REPORTED)
+    message(ended, REPORTED).filter(|_| status.name == labels::AWAIT_CONTAINER)
+}
+
+/// Stands for such a report once the kubelet has collected the failed container: the pod waits on an unknown volume.
+fn lost_report(status: &ContainerStatus) -> Option<(VolumeReport, Timestamp)> {
+    let since = status.state.as_ref()?.running.as_ref()?.started_at.as_ref()?.0;
+    let unknown = VolumeReport {
+        ledger: None,
+        is_marked: true,
+        claim: None,
+        earlier_keys: Vec::new(),
+    };
+    (status.restart_count > 0).then_some((unknown, since))
 }
 
 /// How the container `await-ledger` let its pod go on, and when; `None` for any other status.
 pub(super) fn started(status: &ContainerStatus) -> Option<(Started, Timestamp)> {
-    message(status, status.state.as_ref()?.terminated.as_ref()?, 0)
+    Some(status)
+        .filter(|status| status.name == labels::AWAIT_CONTAINER)
+        .and_then(succeeded)
 }
 
-fn message<T: serde::de::DeserializeOwned>(
-    status: &ContainerStatus,
-    ended: &ContainerStateTerminated,
-    code: u8,
-) -> Option<(T, Timestamp)> {
-    let is_it = status.name == labels::AWAIT_CONTAINER && ended.exit_code == i32::from(code);
-    let text = ended
-        .message
-        .as_deref()
-        .filter(|text| is_it && text.len() <= REPORT_LIMIT)?;
+fn succeeded<T: serde::de::DeserializeOwned>(status: &ContainerStatus) -> Option<(T, Timestamp)> {
+    message(status.state.as_ref()?.terminated.as_ref()?, 0)
+}
+
+fn message<T: serde::de::DeserializeOwned>(ended: &ContainerStateTerminated, code: u8) -> Option<(T, Timestamp)> {
+    let text = ended.message.as_deref();
+    let text = text.filter(|text| ended.exit_code == i32::from(code) && text.len() <= REPORT_LIMIT)?;
     Some((from_text(text)?, ended.finished_at.as_ref()?.0))
 }
 
@@ -112,37 +156,65 @@ mod tests {
     use crate::controller::observe::blocked::blocked;
     use crate::controller::observe::trim::Cached as _;
 
+    const REPORT: &str = r#"{"ledger":"27:ab","isMarked":true,"claim":null,"earlierKeys":[]}"#;
+
     fn ended(code: u8, message: &str) -> Value {
         json!({ "terminated": { "exitCode": code, "message": message, "finishedAt": "2026-01-01T00:00:00Z" } })
     }
 
-    /// The start of a cached pod whose container has these states, and whether the pod counts as blocked.
-    fn seen(state: &Value, before: &Value) -> (Start, bool) {
-        let status = json!({ "name": labels::AWAIT_CONTAINER, "state": state, "lastState": before });
-        let pod = json!({ "metadata": { "uid": "pod" }, "status": { "initContainerStatuses": [status] } });
+    fn running() -> Value {
+        json!({ "running": { "startedAt": "2026-01-01T00:00:01Z" } })
+    }
+
+    /// The start of a cached pod whose init containers have these statuses, and whether the pod counts as blocked.
+    fn seen(statuses: &Value) -> (Start, bool) {
+        let pod = json!({ "metadata": { "uid": "pod" }, "status": { "initContainerStatuses": statuses } });
         let mut pod: Pod = serde_json::from_value(pod).unwrap();
         pod.trim();
         (start(&pod).unwrap().1, blocked(&pod).is_some())
     }
 
+    fn number(start: &Start) -> Option<u32> {
+        Some(start.report.as_ref()?.0.ledger?.number)
+    }
+
     #[test]
-    fn a_pod_waits_from_its_report_until_its_container_succeeds() {
-        let reported = ended(
-            75,
-            r#"{"ledger":"27:ab","isMarked":true,"claim":null,"earlierKeys":[]}"#,
-        );
-        let backs_off = json!({ "waiting": { "reason": "CrashLoopBackOff" } });
-        for state in [&reported, &backs_off, &json!({ "running": {} })] {
-            let (start, is_blocked) = seen(state, &reported);
-            assert!(matches!(start.stage, Stage::Waiting { .. }) && !is_blocked, "{state}");
+    fn a_report_stays_readable_without_a_last_state() {
+        let with = |report: &str, waiter: Value| {
+            seen(&json!([
+                { "name": labels::REPORT_CONTAINER, "state": ended(0, report) },
+                { "name": labels::AWAIT_CONTAINER, "state": waiter },
+            ]))
+        };
+        let (waits, is_blocked) = with(REPORT, running());
+        assert_eq!((number(&waits), waits.started.is_some()), (Some(27), false));
+        assert!(!is_blocked && !waits.is_legacy);
+        let (started, _) = with(REPORT, ended(0, "{}"));
+        assert_eq!((number(&started), started.started.is_some()), (Some(27), true));
+        let mut of_last_sandbox = ended(0, "{}");
+        of_last_sandbox["terminated"]["finishedAt"] = json!("2025-01-01T00:00:00Z");
+        assert_eq!(with(REPORT, of_last_sandbox).0.started, None);
+        for none in ["", r#"{"ledger":"27"#] {
+            assert_eq!(with(none, running()).0.report, None, "{none}");
         }
-        assert!(matches!(seen(&ended(0, "{}"), &reported).0.stage, Stage::Started(..)));
-        let (start, is_blocked) = seen(&ended(1, "the volume is full"), &reported);
-        assert!(start.stage == Stage::Before && is_blocked);
-        assert_eq!(
-            seen(&ended(75, r#"{"ledger":"27"#), &Value::Null).0.stage,
-            Stage::Before
-        );
+    }
+
+    #[test]
+    fn a_pod_of_format_3_waits_from_its_failure_also_when_the_kubelet_forgets_it() {
+        let with = |state: &Value, before: &Value| {
+            seen(&json!([{ "name": labels::AWAIT_CONTAINER, "state": state, "lastState": before, "restartCount": 1 }]))
+        };
+        let reported = ended(75, REPORT);
+        let backs_off = json!({ "waiting": { "reason": "CrashLoopBackOff" } });
+        for state in [&reported, &backs_off, &running()] {
+            let (start, is_blocked) = with(state, &reported);
+            assert!(number(&start) == Some(27) && start.is_legacy && !is_blocked, "{state}");
+        }
+        let (hangs, _) = with(&running(), &json!({}));
+        assert!(hangs.is_legacy && hangs.report.is_some_and(|(report, _)| report.ledger.is_none()));
+        assert!(with(&ended(0, "{}"), &reported).0.started.is_some());
+        let (start, is_blocked) = with(&ended(1, "the volume is full"), &reported);
+        assert!(start.report.is_none() && is_blocked);
     }
 
     #[test]

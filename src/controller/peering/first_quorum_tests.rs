@@ -20,6 +20,7 @@ fn kept(names: &str, keys: Option<&str>) -> Vec<Volume> {
         created: at(-100),
         is_labelled: true,
         record: keys.map(|keys| LedgerRecord {
+            claim: None,
             network: Network::parse("testnet").short_hash().to_owned(),
             list: labels::DEFAULT_PEERS_CONFIG_MAP.to_owned(),
             public_key: name.to_string(),

@@ -1,253 +1,116 @@
 //! Brings a halted network back from the newest ledger on its volumes.
 //!
 //! 1. Every validator stops, and its next pod reports its volume.
-//! 2. A person confirms, unless the operator may act alone and no volume is missing.
+//! 2. A person confirms the plan, unless it is lossless and the operator may act alone.
 //! 3. A generated quorum set that has lost its quorum becomes that of the present validators.
-//! 4. Those with the newest ledger start, and the others follow one of them.
+//! 4. The validators with the newest ledger start. The others follow one of them, or join once those vote.
 //!
 //! No step is stored. A pod that has started and not voted yet still counts with its report, so each decision finds the
 //! same plan until the network votes.
 
-use std::collections::BTreeSet;
-
-use super::admission::without;
-use super::circle::Circle;
-use super::party::Party;
-use super::{Recovery, notes};
+use super::group::RecoveryGroup;
+use super::participant::Participant;
+use super::plan::Plan;
+use super::start_gate::{self, Grounds};
+use super::{Recovery, forks, notes};
 use crate::controller::model::ledger_note::{self, LedgerReason, Note};
 use crate::controller::model::snapshot::Validator;
-use crate::controller::peering::{approval, tally};
-use crate::labels;
-use crate::ledger::Ledger;
-use crate::ledger::start::{Newest, Role};
-use crate::peers::NodeId;
+use crate::controller::peering::tally;
+use crate::crd::{RecoveryPlan, RecoveryRole};
 
-/// Most missing validators that a message names.
-const MOST_NAMED: usize = 3;
-
-pub(super) fn plan(circle: &Circle<'_>, recovery: &mut Recovery) {
+pub(super) fn plan(group: &RecoveryGroup<'_>, recovery: &mut Recovery) {
     let tell = |recovery: &mut Recovery, reason: LedgerReason, why: &str| {
-        circle.tell(recovery, |party| {
-            Note::new(reason, &format!("{}; {why}", notes::holds(party)))
+        group.tell(recovery, |member| {
+            Note::new(reason, &format!("{}; {why}", notes::holds(member)))
         });
     };
-    let Some(kept) = circle.kept() else {
+    let Some(kept) = group.kept() else {
         let why = "the volume claims of its namespace are not read yet";
         return tell(recovery, LedgerReason::Comparing, why);
     };
-    let (is_asked, is_automatic) = (circle.is_asked(), circle.is_automatic());
-    let newest = circle.wanted().filter_map(Party::ledger).max();
-    let to_stop: Vec<&Party<'_>> = circle.own().filter(|party| must_stop(circle, party, newest)).collect();
-    if !to_stop.is_empty() && !is_asked && !is_automatic {
-        let why = format!("nobody votes. To compare all volumes and go on: {}", circle.command());
-        return tell(recovery, LedgerReason::Halted, &why);
-    }
-    recovery
-        .without_slot
-        .extend(circle.own().map(|party| party.validator.id.clone()));
-    to_stop.iter().for_each(|party| recovery.recall(circle, party));
-
-    let silent = circle.wanted().find(|party| party.ledger().is_none());
-    let (None, Some(newest)) = (silent.or(to_stop.first().copied()), newest) else {
-        let why = silent.or(to_stop.first().copied()).map(|late| waits_for(circle, late));
-        let why = why.unwrap_or_default();
-        return tell(recovery, LedgerReason::Comparing, &why);
-    };
-    if let Some((one, other, number)) = conflict(circle) {
-        let why = format!(
-            "{one} and {other} hold different ledgers {number}. Keep all volumes, suspend the validators of the history \
-             that you give up, and run: {}",
-            circle.command()
-        );
-        return tell(recovery, LedgerReason::Forked, &why);
-    }
-    let Some(leader) = leader(circle, newest) else { return };
-
-    let mut missing = missing(circle);
-    if !has_the_newest(circle, newest) {
-        let has_reported = |node: &str| circle.wanted().any(|party| party.validator.id.name == node);
-        let is_named = |node: &str| missing.contains(&NodeId::new(&circle.list.namespace, node).to_string());
-        let unread = kept
+    let plan = Plan::of(group, &kept);
+    let to_stop: Vec<_> = group.own().filter(|member| must_stop(member, plan.as_ref())).collect();
+    if !to_stop.is_empty() && !group.is_asked() {
+        if let Some(rising) = to_stop
             .iter()
-            .filter(|volume| !has_reported(&volume.node) && !is_named(&volume.node));
-        let unread: Vec<_> = unread.collect();
-        missing.extend(
-            unread
-                .iter()
-                .map(|volume| format!("the claim {}", labels::pod_claim_name(&volume.node))),
-        );
+            .find(|member| member.may_close_ledgers() || member.is_unasked())
+        {
+            let why = format!(
+                "no pod is Ready, but {} may still close ledgers. To stop all validators even so: {}",
+                rising.validator.id,
+                group.command()
+            );
+            return tell(recovery, LedgerReason::Comparing, &why);
+        }
+        if !group.is_automatic() {
+            let why = format!(
+                "no validator votes. To compare all volumes and go on: {}",
+                group.command()
+            );
+            return tell(recovery, LedgerReason::Halted, &why);
+        }
     }
-    let set = circle.generated();
-    let is_lost = set.is_some_and(|set| !tally::is_quorum(circle.validators, set, tally::stays));
-    let has_followers = circle.wanted().any(|party| party.ledger() != Some(newest));
-    let needs_person =
-        is_asked || newest.is_genesis() || !missing.is_empty() || ((has_followers || is_lost) && !is_automatic);
-    let summary = |party: &Party<'_>| describe(party, leader, newest);
-    let hash = hash(circle);
-    if needs_person && !approval::is_given(circle.validators, &hash) {
-        let risks = risks(newest, &missing, is_lost);
-        let asking = |party: &Party<'_>| format!("{}.{risks} To confirm: {}.", summary(party), circle.command());
-        return circle.tell(recovery, |party| Note::asking(&asking(party), &hash));
+    let own = group.own().map(|member| member.validator.id.clone());
+    recovery.without_slot.extend(own);
+    for member in &to_stop {
+        group.stop_for_inspection(member, recovery);
     }
-    let recovering = |party: &Party<'_>| format!("the network is halted: {}", summary(party));
-    circle.tell(recovery, |party| {
-        Note::new(LedgerReason::Recovering, &recovering(party))
-    });
-    if is_lost {
-        recovery.compared.insert(circle.list.clone());
-    } else if circle
-        .own()
-        .all(|party| party.holding().is_none() || is_current(circle, party))
-    {
-        start(circle, leader, newest, recovery);
+
+    let silent = group.wanted().find(|member| member.ledger().is_none());
+    let plan = match (silent.or(to_stop.first().copied()), plan) {
+        (None, Some(plan)) => plan,
+        (Some(late), _) => return tell(recovery, LedgerReason::Comparing, &waits_for(group, late)),
+        (None, None) => return,
+    };
+    if let Some((other, number)) = forks::among_volumes(group) {
+        return tell(recovery, LedgerReason::Forked, &notes::of_fork(group, &other, number));
+    }
+    let waits = plan.needs_person && !plan.is_confirmed;
+    let status = |member: &Participant<'_>| RecoveryPlan {
+        role: plan.role(member),
+        ..plan.status.clone()
+    };
+    group.tell(recovery, |member| notes::of_plan(group, member, &status(member), waits));
+    for member in group.own().filter(|member| member.validator.is_wanted()) {
+        recovery.statuses.entry(member.validator.id.clone()).or_default().plan = Some(status(member));
+    }
+    if waits {
+        return;
+    }
+    if plan.status.replaces_quorum_set {
+        recovery.compared.insert(group.list.clone());
+    } else if group.waiting().all(|member| is_current(group, member)) {
+        let waiting: Vec<_> = group.waiting().collect();
+        start_gate::pass(group, &waiting, Grounds::Plan(&plan), recovery);
     }
 }
 
-fn waits_for(circle: &Circle<'_>, late: &Party<'_>) -> String {
+fn waits_for(group: &RecoveryGroup<'_>, late: &Participant<'_>) -> String {
     let Validator { id, list, .. } = late.validator;
-    let remedy = match list == circle.list {
+    let remedy = match list == group.list {
         true => "If none comes, suspend that one and run",
         false => "Only its own namespace can stop it",
     };
     let command = ledger_note::command(&list.namespace, &list.name);
-    format!("nobody votes, and it waits for the report of {id}. {remedy}: {command}")
+    format!("no quorum votes, and it waits for the report of {id}. {remedy}: {command}")
 }
 
 /// Whether the pod of a validator has to make way for one that reports. That would delete data outside of a claim.
-fn must_stop(circle: &Circle<'_>, party: &Party<'_>, newest: Option<Ledger>) -> bool {
-    let is_newest = |key: &str| {
-        circle
-            .wanted()
-            .any(|one| one.key() == Some(key) && one.ledger() == newest)
+fn must_stop(member: &Participant<'_>, plan: Option<&Plan<'_, '_>>) -> bool {
+    let runs_by = |plan: &Plan<'_, '_>| match member.follows() {
+        Some(key) => plan.source.key() == Some(key),
+        None => plan.role(member) == RecoveryRole::Continue,
     };
-    let is_placed =
-        party.reported().is_some() && (party.reported() == newest || party.follows().is_some_and(is_newest));
-    party.validator.is_wanted()
-        && party.runs()
-        && party.volume.is_some()
-        && !party.is_ephemeral
-        && (party.is_asked_to_stop() || party.is_outdated() || !is_placed)
+    let is_placed = member.reported().is_some() && plan.is_some_and(runs_by);
+    member.validator.is_wanted()
+        && member.runs()
+        && member.volume.is_some()
+        && !member.is_ephemeral()
+        && (member.is_asked_to_stop() || member.is_outdated() || !is_placed)
 }
 
 /// Whether its pod stays, and has the newest generated set. One that has left that set keeps the one before.
-fn is_current(circle: &Circle<'_>, party: &Party<'_>) -> bool {
-    let set = circle.generated().filter(|_| !circle.has_left(party));
-    !party.is_outdated() && !party.must_answer() && set.is_none_or(|set| tally::set_of(party.validator) == Some(set))
-}
-
-/// Two validators whose volumes hold different ledgers of one number.
-fn conflict(circle: &Circle<'_>) -> Option<(String, String, u32)> {
-    let all = circle
-        .wanted()
-        .filter_map(|party| Some((party.ledger()?, &party.validator.id)));
-    let all: Vec<_> = all.collect::<BTreeSet<_>>().into_iter().collect();
-    let (one, other) = all
-        .iter()
-        .zip(all.iter().skip(1))
-        .find(|(one, other)| one.0.conflicts_with(other.0))?;
-    Some((one.1.to_string(), other.1.to_string(), one.0.number))
-}
-
-/// The validator that the others follow: one with the newest ledger. If there is a choice, one that stays in the quorum
-/// set and has an archive of its own.
-fn leader<'a, 'b>(circle: &'b Circle<'a>, newest: Ledger) -> Option<&'b Party<'a>> {
-    let candidates = circle.wanted().filter(|party| party.ledger() == Some(newest));
-    candidates.min_by_key(|party| (circle.has_left(party), history(party).is_none(), &party.validator.id))
-}
-
-fn history(party: &Party<'_>) -> Option<u16> {
-    party.validator.workload.as_ref()?.history
-}
-
-/// The members of the quorum sets whose volumes have not reported.
-fn missing(circle: &Circle<'_>) -> BTreeSet<String> {
-    let others = circle.keys(|_| true);
-    let mut present = circle.keys(|party| party.validator.is_wanted());
-    // A volume that was copied from another validator does not stand for that one.
-    let earlier = circle.wanted().flat_map(Party::earlier_keys).map(String::as_str);
-    present.extend(earlier.filter(|key| !others.contains(key)));
-    let name = |key: &str| {
-        let owner = circle.all.iter().find(|party| party.key() == Some(key));
-        owner.map_or_else(|| key.to_owned(), |party| party.validator.id.to_string())
-    };
-    let sets = circle.sets().into_iter();
-    sets.flat_map(|set| without(set, &present)).map(name).collect()
-}
-
-/// Whether no volume outside of the quorum sets can hold a newer ledger: each quorum has a validator whose volume was
-/// never replaced. A start from this ledger has settled the question, too.
-fn has_the_newest(circle: &Circle<'_>, newest: Ledger) -> bool {
-    let intact = circle.wanted().filter(|party| party.is_intact());
-    let keys = intact.flat_map(|party| party.earlier_keys().iter().map(String::as_str).chain(party.key()));
-    let keys: BTreeSet<&str> = keys.collect();
-    let has_begun = circle
-        .wanted()
-        .any(|party| party.runs() && party.ledger() == Some(newest));
-    !newest.is_genesis() && (has_begun || circle.sets().iter().all(|set| set.is_blocked_by(&keys)))
-}
-
-/// Identifies who goes on, on which claim and from which ledger. A new pod or a new quorum set keeps it.
-fn hash(circle: &Circle<'_>) -> String {
-    let state = |party: &Party<'_>| {
-        let claim = party.volume.map(|volume| &volume.uid);
-        format!("{:?} {claim:?} {:?}", party.key(), party.ledger())
-    };
-    let validators: Vec<_> = circle.wanted().map(|party| party.validator).collect();
-    approval::hash(&validators, &circle.wanted().map(state).collect::<Vec<_>>())
-}
-
-fn describe(party: &Party<'_>, leader: &Party<'_>, newest: Ledger) -> String {
-    let holds = notes::holds(party);
-    if newest.is_genesis() {
-        format!("{holds}; it begins a new ledger")
-    } else if party.ledger() == Some(newest) {
-        format!("{holds}, the newest; it goes on from there")
-    } else {
-        format!(
-            "{holds}; it follows {} to ledger {}",
-            leader.validator.id, newest.number
-        )
-    }
-}
-
-/// What a confirmation can lose, in sentences that begin with a blank.
-fn risks(newest: Ledger, missing: &BTreeSet<String>, is_lost: bool) -> String {
-    let mut risks = String::new();
-    if newest.is_genesis() {
-        risks.push_str(" The network starts over, without any accounts that it had.");
-    }
-    if !missing.is_empty() {
-        let named: Vec<&str> = missing.iter().take(MOST_NAMED).map(String::as_str).collect();
-        let more = if missing.len() > MOST_NAMED { " and others" } else { "" };
-        risks.push_str(&format!(
-            " Not compared: {}{more}. A ledger that only they hold is lost, and its number is used again.",
-            named.join(", ")
-        ));
-    }
-    if is_lost {
-        risks.push_str(" The quorum set becomes that of the present validators.");
-    }
-    risks
-}
-
-fn start(circle: &Circle<'_>, leader: &Party<'_>, newest: Ledger, recovery: &mut Recovery) {
-    // A follower fetches from the leader's archive at once.
-    let serves = leader.pod.is_some_and(|pod| pod.ready);
-    let follow = leader.key().filter(|_| serves).map(|key| Newest {
-        node: leader.validator.id.clone(),
-        key: key.to_owned(),
-        ledger: newest.number,
-        history: history(leader),
-    });
-    let peers = circle.peers();
-    let is_needed = |party: &&Party<'_>| !circle.has_left(party) || party.validator.id == leader.validator.id;
-    for party in circle.waiting().filter(is_needed) {
-        let role = match party.ledger() == Some(newest) {
-            true => Some(Role::Resume),
-            false => follow.clone().map(Role::Follow),
-        };
-        if let Some(role) = role {
-            recovery.release(party, role, peers.clone());
-        }
-    }
+fn is_current(group: &RecoveryGroup<'_>, member: &Participant<'_>) -> bool {
+    let set = group.generated().filter(|_| !group.has_left(member));
+    !member.is_outdated() && set.is_none_or(|set| tally::set_of(member.validator) == Some(set))
 }

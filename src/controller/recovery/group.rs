@@ -1,17 +1,18 @@
-//! The validators of one group and network, whose volumes are compared with each other, and the writes for them.
+//! The validators of one group and network, whose volumes are compared with each other.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use jiff::Timestamp;
 
-use super::party::Party;
-use super::{Input, Recall, Recovery, Release};
+use super::participant::Participant;
+use super::start_gate::Clause;
+use super::{Input, Recall, Recovery};
 use crate::controller::model::ledger_note::{self, LedgerReason, Note};
 use crate::controller::model::options::{AddressMode, RestartMode};
 use crate::controller::model::quorum::MOST_VALIDATORS;
 use crate::controller::model::snapshot::{ListId, Validator};
-use crate::controller::model::starts::volume_name;
+use crate::controller::model::starts::inspected_volume_name;
 use crate::controller::model::times::{is_credible, later};
 use crate::controller::model::volumes::Volume;
 use crate::controller::peering::groups::dns_address;
@@ -19,27 +20,28 @@ use crate::controller::peering::{first_quorum, tally};
 use crate::controller::rollout::wait::pause;
 use crate::core_config::QuorumSet;
 use crate::crd::{Network, QuorumStatus};
-use crate::ledger::start::{Order, Role};
 use crate::peers::{PeerList, PeerRecord};
 
 /// Time in which the containers after `await-ledger` start. The first process of a container ignores SIGTERM until it
 /// has a handler, so a pod that is deleted meanwhile can last its whole grace period.
 const CONTAINERS_START: Duration = Duration::from_secs(30);
-/// The same for `await-ledger`, which starts again after its report.
+/// The same for `await-ledger`, which starts after the report.
 const WAIT_BEGINS: Duration = Duration::from_secs(5);
 
 #[derive(Debug)]
-pub(super) struct Circle<'a> {
+pub(super) struct RecoveryGroup<'a> {
     pub(super) input: Input<'a>,
     pub(super) list: &'a ListId,
-    network: &'a Network,
+    pub(super) network: &'a Network,
     /// The validators of this namespace. Only they get writes, and only they can confirm (rule R10).
     pub(super) validators: &'a [&'a Validator],
-    /// The same, and then those of joined namespaces.
-    pub(super) all: Vec<Party<'a>>,
+    /// Those of joined namespaces.
+    remote: &'a [&'a Validator],
+    /// The validators of this namespace, and then the remote ones that their quorum sets name.
+    pub(super) all: Vec<Participant<'a>>,
 }
 
-impl<'a> Circle<'a> {
+impl<'a> RecoveryGroup<'a> {
     pub(super) fn new(
         input: Input<'a>,
         list: &'a ListId,
@@ -47,61 +49,73 @@ impl<'a> Circle<'a> {
         validators: &'a [&'a Validator],
         remote: &'a [&'a Validator],
     ) -> Self {
-        let volumes = input.volumes.of(&list.namespace).unwrap_or_default();
-        let volumes: BTreeMap<&str, &Volume> = volumes.iter().map(|one| (one.node.as_str(), one)).collect();
-        let own = validators.iter().map(|validator| Party {
-            volume: volumes.get(validator.id.name.as_str()).copied(),
-            ..Party::new(validator, input.starts)
-        });
-        let remote = remote.iter().map(|validator| Party::new(validator, input.starts));
+        let members: Vec<&Validator> = validators.iter().copied().chain(named(validators, remote)).collect();
+        let mut claims: BTreeMap<&str, BTreeMap<&str, &Volume>> = BTreeMap::new();
+        let participant = |validator: &'a Validator| {
+            let namespace = validator.id.namespace.as_str();
+            let claims = claims.entry(namespace).or_insert_with(|| {
+                let volumes = input.volumes.of(namespace).unwrap_or_default();
+                volumes.iter().map(|volume| (volume.node.as_str(), volume)).collect()
+            });
+            let mut participant = Participant::new(validator, input.starts);
+            participant.volume = claims.get(validator.id.name.as_str()).copied();
+            participant
+        };
         Self {
             input,
             list,
             network,
             validators,
-            all: own.chain(remote).collect(),
+            remote,
+            all: members.into_iter().map(participant).collect(),
         }
     }
 
-    pub(super) fn own(&self) -> impl Iterator<Item = &Party<'a>> + Clone {
+    pub(super) fn own(&self) -> impl Iterator<Item = &Participant<'a>> + Clone {
         self.all.iter().take(self.validators.len())
     }
 
-    pub(super) fn wanted(&self) -> impl Iterator<Item = &Party<'a>> + Clone {
-        self.all.iter().filter(|party| party.validator.is_wanted())
+    pub(super) fn wanted(&self) -> impl Iterator<Item = &Participant<'a>> + Clone {
+        self.all.iter().filter(|member| member.validator.is_wanted())
     }
 
     /// Those of this namespace that wait for an order.
-    pub(super) fn waiting(&self) -> impl Iterator<Item = &Party<'a>> + Clone {
-        self.own().filter(|party| party.holding().is_some())
+    pub(super) fn waiting(&self) -> impl Iterator<Item = &Participant<'a>> + Clone {
+        self.own().filter(|member| member.waiting().is_some())
     }
 
-    pub(super) fn votes(&self) -> bool {
-        self.all.iter().any(|party| party.validator.is_voting())
+    /// Whether any pod is Ready. That can be stale: see [`Voters`](super::voters::Voters).
+    pub(super) fn has_ready_pod(&self) -> bool {
+        self.all.iter().any(|member| member.validator.is_voting())
     }
 
+    /// Whether a person waits for a comparison. It stops Ready pods only if that person said so.
     pub(super) fn is_asked(&self) -> bool {
-        self.own().any(|party| party.validator.is_wanted() && party.is_asked())
+        self.own().any(Participant::is_asked)
+    }
+
+    pub(super) fn is_told_to_stop(&self) -> bool {
+        self.own().any(Participant::is_told_to_stop)
     }
 
     /// The quorum set of all, if the operator generates it.
     pub(super) fn generated(&self) -> Option<&'a QuorumStatus> {
-        let is_generated = self.wanted().all(|party| party.validator.made_quorum.is_some());
+        let is_generated = self.wanted().all(|member| member.validator.made_quorum.is_some());
         tally::newest(self.validators).filter(|_| is_generated)
     }
 
     /// Whether its own generated set names it, and the newest no longer does. Started with the set that they have, such
     /// validators could be a quorum beside the others.
-    pub(super) fn has_left(&self, party: &Party<'_>) -> bool {
-        let is_named = |set: &QuorumStatus| set.validators.iter().any(|key| Some(key.as_str()) == party.key());
-        tally::set_of(party.validator).is_some_and(is_named) && self.generated().is_some_and(|set| !is_named(set))
+    pub(super) fn has_left(&self, member: &Participant<'_>) -> bool {
+        let is_named = |set: &QuorumStatus| set.validators.iter().any(|key| Some(key.as_str()) == member.key());
+        tally::set_of(member.validator).is_some_and(is_named) && self.generated().is_some_and(|set| !is_named(set))
     }
 
     /// Whether the operator may stop these validators, and let them follow one, without a person.
     pub(super) fn is_automatic(&self) -> bool {
-        let is_held = |party: &Party<'_>| {
-            let workload = party.validator.workload.as_ref();
-            pause(self.input.snapshot, party.validator).is_some() || workload.is_some_and(|one| one.waits_for_person)
+        let is_held = |member: &Participant<'_>| {
+            let workload = member.validator.workload.as_ref();
+            pause(self.input.snapshot, member.validator).is_some() || workload.is_some_and(|set| set.waits_for_person)
         };
         self.generated().is_some()
             && self.all.len() == self.validators.len()
@@ -109,18 +123,15 @@ impl<'a> Circle<'a> {
             && !self.wanted().any(is_held)
     }
 
-    /// The different quorum sets of those that are to run.
+    /// The different quorum sets of the validators of this namespace that are to run.
     pub(super) fn sets(&self) -> BTreeSet<&'a QuorumSet> {
-        let sets = self.wanted().filter_map(|party| party.validator.quorum_set.as_deref());
-        sets.collect()
+        let wanted = self.validators.iter().filter(|validator| validator.is_wanted());
+        wanted.filter_map(|validator| validator.quorum_set.as_deref()).collect()
     }
 
-    pub(super) fn keys(&self, counts: impl Fn(&Party<'a>) -> bool) -> BTreeSet<&'a str> {
-        self.all
-            .iter()
-            .filter(|party| counts(party))
-            .filter_map(Party::key)
-            .collect()
+    pub(super) fn keys(&self, counts: impl Fn(&Participant<'a>) -> bool) -> BTreeSet<&'a str> {
+        let counted = self.all.iter().filter(|member| counts(member));
+        counted.filter_map(Participant::key).collect()
     }
 
     /// The claims of this namespace that may hold a ledger of this network; `None` while they are not read.
@@ -134,6 +145,18 @@ impl<'a> Circle<'a> {
             self.validators,
             volumes,
         ))
+    }
+
+    /// Whether a pod outside of the group runs with the key of a member, on the same network. That is a claim of another
+    /// namespace, so it only makes a restored copy wait for a person.
+    pub(super) fn original_runs(&self) -> bool {
+        let own: BTreeSet<&str> = self.own().filter_map(Participant::key).collect();
+        self.input.snapshot.validators.iter().any(|other| {
+            other.id.namespace != self.list.namespace
+                && other.network == *self.network
+                && other.pod.as_ref().is_some_and(|pod| pod.running)
+                && other.public_key.as_deref().is_some_and(|key| own.contains(key))
+        })
     }
 
     pub(super) fn command(&self) -> String {
@@ -150,16 +173,19 @@ impl<'a> Circle<'a> {
         is_over
     }
 
-    /// Gives each validator of this namespace that is to run a condition, unless it has one.
-    pub(super) fn tell(&self, recovery: &mut Recovery, note: impl Fn(&Party<'a>) -> Note) {
-        for party in self.own().filter(|party| party.validator.is_wanted()) {
-            let id = party.validator.id.clone();
+    /// Gives a condition to each validator of this namespace that is to run and is not Ready, unless it has one.
+    pub(super) fn tell(&self, recovery: &mut Recovery, note: impl Fn(&Participant<'a>) -> Note) {
+        let silent = self.own().filter(|member| !member.validator.is_voting());
+        for member in silent.filter(|member| member.validator.is_wanted()) {
+            let id = member.validator.id.clone();
             // A new seed is told once, and then makes way.
             let is_first = !self.input.starts.notes.contains_key(&id);
-            let stays = |note: &&Note| note.reason != LedgerReason::NewSeed || is_first;
-            let kept = recovery.notes.get(&id).filter(stays);
-            if kept.is_none() {
-                recovery.notes.insert(id, note(party));
+            let stays = |note: &&Note| match note.reason {
+                LedgerReason::NewSeed => is_first,
+                reason => reason == LedgerReason::Forked,
+            };
+            if recovery.notes.get(&id).filter(stays).is_none() {
+                recovery.notes.insert(id, note(member));
             }
         }
     }
@@ -168,14 +194,15 @@ impl<'a> Circle<'a> {
     /// their start, and need no restart for it.
     pub(super) fn peers(&self) -> Option<PeerList> {
         let Input { snapshot, options, .. } = self.input;
-        let record = |party: &Party<'_>| {
-            let (pod, validator) = (party.pod?, party.validator);
+        let record = |validator: &&Validator| {
+            let member = Participant::new(validator, self.input.starts);
+            let pod = member.pod.filter(|_| validator.is_wanted())?;
             let port = pod.port.unwrap_or(validator.spec_port);
             let address = match options.address_mode {
                 AddressMode::PodIp => format!("{}:{port}", pod.ip.as_ref()?),
                 AddressMode::Dns => dns_address(validator, &options.cluster_domain, port),
             };
-            (party.holding().is_some() || party.runs()).then(|| PeerRecord {
+            (member.waiting().is_some() || member.runs()).then(|| PeerRecord {
                 node: validator.id.clone(),
                 port,
                 address: Some(address),
@@ -183,46 +210,73 @@ impl<'a> Circle<'a> {
                 history: None,
             })
         };
-        let is_small = self.all.len() <= MOST_VALIDATORS;
-        is_small.then(|| PeerList::new(snapshot.now, self.wanted().filter_map(record).collect()))
+        let records = self.validators.iter().chain(self.remote).filter_map(record);
+        self.is_small().then(|| PeerList::new(snapshot.now, records.collect()))
+    }
+
+    /// Whether an order can name all its validators.
+    pub(super) fn is_small(&self) -> bool {
+        self.validators.len() + self.remote.len() <= MOST_VALIDATORS
+    }
+
+    /// The validators of joined namespaces, whether or not a quorum set names them.
+    pub(super) fn joined(&self) -> impl Iterator<Item = Participant<'a>> {
+        let remote = self.remote.iter();
+        remote.map(|validator| Participant::new(validator, self.input.starts))
+    }
+
+    /// Replaces a pod by one that waits.
+    pub(super) fn stop_for_inspection(&self, member: &Participant<'_>, recovery: &mut Recovery) {
+        let Some(pod) = member.pod.filter(|_| member.is_replaceable()) else {
+            return;
+        };
+        let starting = member.started().filter(|_| !pod.ready);
+        let starting = starting.map(|(_, at)| (*at, CONTAINERS_START));
+        let starting = starting.or_else(|| Some((member.waiting()?.1, WAIT_BEGINS)));
+        if starting.is_some_and(|(since, span)| !self.is_over(since, span, recovery)) {
+            return;
+        }
+        let volume = match member.start.filter(|_| !member.runs()) {
+            // Its template has the identity of the present one, so only another name replaces the pod.
+            Some(start) if start.is_legacy => format!("{}.4", start.volume),
+            Some(start) => start.volume.clone(),
+            None => inspected_volume_name(&pod.uid),
+        };
+        let node = member.validator.id.clone();
+        recovery.recalls.push(Recall { node, volume });
     }
 }
 
-impl Recovery {
-    /// Lets a waiting pod start.
-    pub(super) fn release(&mut self, party: &Party<'_>, role: Role, peers: Option<PeerList>) {
-        let (Some(pod), Some(holding)) = (party.pod, party.holding()) else {
-            return;
-        };
-        self.orders.push(Release {
-            node: party.validator.id.clone(),
-            order: Order {
-                pod: pod.uid.clone(),
-                ledger: holding.ledger,
-                claim: party.volume.map(|volume| volume.uid.clone()),
-                role,
-            },
-            peers,
-        });
+/// The remote validators that stand for a key in the quorum set of an own one. No other has a say here (rule R10).
+fn named<'a>(own: &[&'a Validator], remote: &[&'a Validator]) -> Vec<&'a Validator> {
+    if remote.is_empty() || !Clause::OwnKeysOnly.applies() {
+        return remote.to_vec();
     }
+    let sets: BTreeSet<&QuorumSet> = own.iter().filter_map(|own| own.quorum_set.as_deref()).collect();
+    let mut open: BTreeSet<&str> = sets.into_iter().flat_map(QuorumSet::keys).collect();
+    for key in own.iter().filter_map(|own| own.public_key.as_deref()) {
+        open.remove(key);
+    }
+    let (known, unknown): (Vec<&Validator>, Vec<_>) = remote.iter().partition(|other| other.public_key.is_some());
+    let has_open_key = |other: &&Validator| other.public_key.as_deref().is_some_and(|key| open.contains(key));
+    let mut named: Vec<&Validator> = known.into_iter().filter(has_open_key).collect();
+    if named.len() < open.len() {
+        named.extend(unknown);
+    }
+    named
+}
 
-    /// Replaces a pod by one that waits. One that waits already keeps the name of its volume, and with it a request.
-    pub(super) fn recall(&mut self, circle: &Circle<'_>, party: &Party<'_>) {
-        let Some(pod) = party.pod.filter(|_| party.is_replaceable()) else {
-            return;
-        };
-        let starting = party
-            .started()
-            .filter(|_| !pod.ready)
-            .map(|(_, at)| (at, CONTAINERS_START));
-        let starting = starting.or_else(|| Some((party.waits_since()?, WAIT_BEGINS)));
-        if starting.is_some_and(|(since, span)| !circle.is_over(since, span, self)) {
-            return;
-        }
-        let kept = party.start.filter(|_| !party.runs() && !party.is_asked_to_stop());
-        self.recalls.push(Recall {
-            node: party.validator.id.clone(),
-            volume: kept.map_or_else(|| volume_name("recalled", Some(&pod.uid)), |start| start.volume.clone()),
-        });
-    }
+/// The keys of a set that meet a condition.
+pub(super) fn keys_of<'a>(set: &'a QuorumSet, counts: impl Fn(&str) -> bool) -> BTreeSet<&'a str> {
+    set.keys().into_iter().filter(|key| counts(key)).collect()
+}
+
+/// Whether the validators that meet a condition satisfy a set.
+pub(super) fn is_met(set: &QuorumSet, counts: impl Fn(&str) -> bool) -> bool {
+    !set.is_blocked_by(&keys_of(set, |key| !counts(key)))
+}
+
+/// Whether each slice of a set has a validator that meets a condition.
+pub(super) fn is_blocked(set: &QuorumSet, counts: impl Fn(&str) -> bool) -> bool {
+    set.is_blocked_by(&keys_of(set, counts))
 }

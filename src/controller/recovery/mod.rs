@@ -1,25 +1,33 @@
 //! One ledger for each private network: no fork, no second genesis, no halt without a way out (rules R13, R14). Pure.
 //!
-//! A pod on a new or restored volume waits before its stellar-core starts. While a quorum of the others votes, it may
-//! start. While nobody votes, all volumes are compared, and whoever is behind follows the newest.
+//! A pod on a doubted volume waits before its stellar-core starts, and only `start_gate` lets it go on. While a quorum
+//! of the others votes, it joins them. Otherwise all volumes are compared, and the network goes on from the newest.
 //!
 //! | module | what it is for |
 //! |---|---|
-//! | `party` | one validator, with what its pod and its claim say |
-//! | `circle` | the validators whose volumes are compared with each other, and the writes for them |
-//! | `admission` | who may start without a comparison |
-//! | `comparison` | stops a halted network, compares its volumes, and starts it |
-//! | `notes` | names forks, halts, followers and new seeds |
+//! | `waiting` | the next step for a group in which pods wait |
+//! | `comparison` | stops a halted network, and has its plan confirmed |
+//! | `start_gate` | the one rule by which a doubted volume starts |
+//! | `plan` | from which ledger a halted network goes on, and what that may lose |
+//! | `genesis` | whether a network never began |
+//! | `voters` | which validators are proven to close ledgers |
 //! | `restarts` | what all that changes for restarts |
+//! | `notes`, `status` | the condition `Ledger`, and `status.recovery` |
+//! | `forks` | which validators hold different histories |
+//! | `group`, `participant` | the validators whose volumes are compared, each with what its pod and its claim say |
 
-mod admission;
-mod circle;
 mod comparison;
+mod forks;
+mod genesis;
+mod group;
 mod notes;
-mod party;
+mod participant;
+mod plan;
 pub(crate) mod restarts;
-#[cfg(test)]
-mod tests;
+mod start_gate;
+mod status;
+mod voters;
+mod waiting;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -34,8 +42,8 @@ use super::peering::groups::Group;
 use crate::crd::RecoveryStatus;
 use crate::ledger::start::Order;
 use crate::peers::{NodeId, PeerList};
-use circle::Circle;
-use party::Party;
+use group::RecoveryGroup;
+use participant::Participant;
 
 /// Time between two reminders of an order.
 pub(crate) const REMINDER: std::time::Duration = std::time::Duration::from_secs(3);
@@ -64,6 +72,8 @@ pub(crate) struct Recovery {
     pub(crate) compared: BTreeSet<ListId>,
     /// The validators whose pods are replaced here, and so not in a slot.
     without_slot: BTreeSet<NodeId>,
+    /// The followers that could not vote with their own quorum sets yet.
+    keeps_following: BTreeSet<NodeId>,
     pub(crate) wake: Option<Timestamp>,
 }
 
@@ -76,7 +86,7 @@ pub(crate) struct Release {
     pub(crate) peers: Option<PeerList>,
 }
 
-/// Replaces a pod that does not vote by one of the present spec, which waits for an order.
+/// Replaces a pod by one of the present spec, which waits for an order.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Recall {
     pub(crate) node: NodeId,
@@ -95,31 +105,42 @@ pub(crate) fn plan(input: Input<'_>, groups: &[Group<'_>]) -> Recovery {
         let others = others.iter().map(|(network, own)| (*network, &own[..], &[][..]));
         let all = std::iter::once((&group.network, &group.validators[..], &group.remote_members[..])).chain(others);
         for (network, own, remote) in all.filter(|(network, ..)| network.is_private()) {
-            let reports = |pod: &Pod| input.starts.pods.contains_key(&pod.uid);
-            let takes_part = |one: &&Validator| {
-                one.made_quorum.is_some()
-                    || one.pod.as_ref().is_some_and(reports)
-                    || input.starts.requests.contains_key(&one.id)
-            };
-            if own.iter().any(takes_part) {
-                let circle = Circle::new(input, &group.id, network, own, remote);
-                notes::of_running(&circle, &mut recovery);
-                admission::remind(&circle, &mut recovery);
-                admission::plan(&circle, &mut recovery);
+            if own.iter().any(|validator| takes_part(validator, input.starts)) {
+                let group = RecoveryGroup::new(input, &group.id, network, own, remote);
+                notes::of_running(&group, &mut recovery);
+                waiting::plan(&group, &mut recovery);
+                restarts::hold_followers(&group, &mut recovery);
+                status::report(&group, &mut recovery);
             }
         }
     }
     recovery
 }
 
+fn takes_part(validator: &Validator, starts: &Starts) -> bool {
+    let reports = |pod: &Pod| starts.pods.contains_key(&pod.uid);
+    validator.made_quorum.is_some()
+        || validator.pod.as_ref().is_some_and(reports)
+        || starts.requests.contains_key(&validator.id)
+        || starts.statuses.contains_key(&validator.id)
+        || starts.live.last.contains_key(&validator.uid)
+}
+
 /// The namespaces whose volume claims a decision needs.
 pub(crate) fn namespaces<'a>(snapshot: &'a Snapshot, starts: &Starts) -> BTreeSet<&'a str> {
-    let silent = snapshot.validators.iter().filter(|one| !one.is_voting());
-    let needy = silent.filter(|one| {
-        let party = Party::new(one, starts);
-        party.holding().is_some() || party.is_asked() || !party.earlier_keys().is_empty()
-    });
-    needy.map(|one| one.id.namespace.as_str()).collect()
+    let needs_claims = |participant: &Participant<'_>| {
+        let is_silent = !participant.validator.is_voting();
+        participant.is_asked()
+            || (is_silent && (participant.waiting().is_some() || !participant.earlier_keys().is_empty()))
+    };
+    let validators = snapshot.validators.iter();
+    let needy = validators.filter(|validator| !validator.is_voting() || starts.requests.contains_key(&validator.id));
+    let needy = needy.filter(|validator| needs_claims(&Participant::new(validator, starts)));
+    let namespaces = needy.map(|validator| validator.id.namespace.clone()).collect();
+    let namespaces = snapshot.joined_with(namespaces);
+    let all = snapshot.validators.iter().filter(|_| !namespaces.is_empty());
+    let all = all.map(|validator| validator.id.namespace.as_str());
+    all.filter(|namespace| namespaces.contains(*namespace)).collect()
 }
 
 impl Recovery {

@@ -1,66 +1,87 @@
-//! Names what a person should know about the ledger of a running validator: a fork, a halt, a follower, a new seed.
+//! The messages of the condition `Ledger`: a plan, a fork, a halt, a follower, a new seed.
 
 use std::time::Duration;
 
-use super::Recovery;
-use super::circle::Circle;
-use super::party::Party;
+use super::group::RecoveryGroup;
+use super::participant::Participant;
+use super::voters::Voters;
+use super::{Recovery, forks};
 use crate::controller::model::ledger_note::{LedgerReason, Note};
-use crate::ledger::live::forks;
+use crate::controller::model::plan_text;
+use crate::crd::RecoveryPlan;
+use crate::labels;
 
-/// How long nobody may vote before the network counts as halted. Its validators come back from a power cut sooner.
-const HALT: Duration = Duration::from_secs(120);
+/// How long no quorum may vote before the network counts as halted. Its validators come back from a power cut sooner.
+const HALTED_AFTER: Duration = Duration::from_secs(120);
 
 /// What the volume of a validator holds, as the beginning of a message.
-pub(super) fn holds(party: &Party<'_>) -> String {
-    match party.ledger() {
+pub(super) fn holds(member: &Participant<'_>) -> String {
+    match member.ledger() {
         Some(ledger) if ledger.is_genesis() => "its volume is empty".to_owned(),
         Some(ledger) => format!("its volume holds {ledger}"),
-        None if party.holding().is_some() => "stellar-core cannot read its volume, see the log of new-db".to_owned(),
+        None if member.waiting().is_some() => "stellar-core cannot read its volume, see the log of new-db".to_owned(),
         None => "its volume has not been read".to_owned(),
     }
 }
 
-pub(super) fn of_running(circle: &Circle<'_>, recovery: &mut Recovery) {
-    let reports = circle
-        .all
-        .iter()
-        .filter_map(|party| Some((&party.validator.id, party.live?)));
-    let forks = forks(reports);
-    for party in circle.own() {
-        let id = &party.validator.id;
-        let fork = forks.get(id).map(|(other, number)| {
-            let message = format!(
-                "it and {other} hold different ledgers {number}: the network has forked. Keep all volumes, and see \
-                 docs/recovery.md, \"A fork\""
-            );
-            Note::new(LedgerReason::Forked, &message)
-        });
-        let note = fork.or_else(|| known_fork(circle, party));
-        let note = note.or_else(|| following(circle, party)).or_else(|| new_seed(party));
+/// The `recover` of format 3 prints the first sentence for each validator, and what follows up to "To confirm" as the
+/// risks. Without any, it says that no ledger is lost.
+pub(super) fn of_plan(group: &RecoveryGroup<'_>, member: &Participant<'_>, plan: &RecoveryPlan, waits: bool) -> Note {
+    let step = format!("{}; {}", holds(member), plan_text::step(plan));
+    if !waits {
+        return Note::new(LedgerReason::Recovering, &format!("the network is halted: {step}"));
+    }
+    let command = group.command();
+    if let Some(lack) = plan_text::lack(plan) {
+        let (annotation, hash, id) = (labels::APPROVE_RESTART, &plan.hash, &member.validator.id);
+        let message = format!(
+            "{step}. {lack} Then run: {command}. If they run elsewhere, start without a comparison with them: kubectl \
+             annotate stellarnode {} --namespace {} --overwrite {annotation}={hash}",
+            id.name, id.namespace
+        );
+        return Note::new(LedgerReason::Halted, &message);
+    }
+    let risks: String = plan_text::risks(plan).iter().flat_map(|risk| [" ", risk]).collect();
+    Note::asking(&format!("{step}.{risks} To confirm: {command}."), &plan.hash)
+}
+
+/// `other` names the validators with another hash.
+pub(super) fn of_fork(group: &RecoveryGroup<'_>, other: &str, number: u32) -> String {
+    format!(
+        "ledger {number} has a different hash on {other}: the network has forked. Take snapshots, stop all validators \
+         with `{}`, and wipe the volumes of the history that you give up (docs/recovery.md, \"A fork\")",
+        group.command()
+    )
+}
+
+pub(super) fn of_running(group: &RecoveryGroup<'_>, recovery: &mut Recovery) {
+    let forks = forks::of(group);
+    for member in group.own() {
+        let id = &member.validator.id;
+        let fork = forks.get(id);
+        if let Some((ledger, _)) = fork {
+            recovery.statuses.entry(id.clone()).or_default().fork = Some((*ledger).into());
+        }
+        let fork = fork.filter(|(_, other)| member.validator.is_wanted() && other.validator.is_wanted());
+        let fork = fork.map(|(ledger, other)| of_fork(group, &other.validator.id.to_string(), ledger.number));
+        let note = fork.map(|message| Note::new(LedgerReason::Forked, &message));
+        let note = note.or_else(|| following(group, member)).or_else(|| new_seed(member));
         recovery.notes.extend(note.map(|note| (id.clone(), note)));
     }
 }
 
-/// A fork stays named until its running pod has been compared again: a new leader has no answers yet.
-fn known_fork(circle: &Circle<'_>, party: &Party<'_>) -> Option<Note> {
-    let known = circle.input.starts.notes.get(&party.validator.id)?;
-    let is_unknown = party.runs() && party.live.is_none_or(|live| live.earlier.is_empty());
-    (known.reason == LedgerReason::Forked && is_unknown && party.reported().is_none()).then(|| known.clone())
-}
-
-fn following(circle: &Circle<'_>, party: &Party<'_>) -> Option<Note> {
-    let key = party.follows().filter(|_| circle.votes())?;
-    let leader = circle.all.iter().find(|other| other.key() == Some(key));
-    let leader = leader.map_or_else(|| "another validator".to_owned(), |one| one.validator.id.to_string());
-    let message = format!("it trusts only {leader}, and gets its quorum set back with a restart once it votes");
+fn following(group: &RecoveryGroup<'_>, member: &Participant<'_>) -> Option<Note> {
+    let key = member.follows().filter(|_| group.has_ready_pod())?;
+    let source = group.all.iter().find(|other| other.key() == Some(key));
+    let source = source.map_or_else(|| "another validator".to_owned(), |it| it.validator.id.to_string());
+    let message = format!("it trusts only {source}, and gets its quorum set back with a restart once it votes");
     Some(Note::new(LedgerReason::Following, &message))
 }
 
-fn new_seed(party: &Party<'_>) -> Option<Note> {
-    let key = party
+fn new_seed(member: &Participant<'_>) -> Option<Note> {
+    let key = member
         .key()
-        .filter(|_| party.started().is_some_and(|(started, _)| started.has_new_seed))?;
+        .filter(|_| member.started().is_some_and(|(started, _)| started.has_new_seed))?;
     let message = format!(
         "its pod started with another seed than the one before: its public key is now {key}. A quorum set that names the \
          old key misses it, which can halt the network"
@@ -68,32 +89,40 @@ fn new_seed(party: &Party<'_>) -> Option<Note> {
     Some(Note::new(LedgerReason::NewSeed, &message))
 }
 
-/// Names the way out for a network in which nobody votes, and no pod waits.
-pub(super) fn of_halt(circle: &Circle<'_>, recovery: &mut Recovery) {
-    let pods = circle.wanted().filter_map(|party| party.pod);
+/// Names the way out for a network in which no quorum votes, and no pod waits.
+pub(super) fn of_halt(group: &RecoveryGroup<'_>, recovery: &mut Recovery) {
+    let is_silent = |member: &Participant<'_>| member.runs() && !member.may_close_ledgers();
+    // Nothing shows whether a Ready pod has a quorum of a set that is not known.
+    let may_have_quorum = |member: &Participant<'_>| {
+        let is_known = member.validator.quorum_set.is_some() && member.pod.is_some_and(|pod| !pod.has_older_quorum_set);
+        member.validator.is_voting() && !is_known && member.follows().is_none()
+    };
+    if !group.wanted().any(is_silent) || group.all.iter().any(may_have_quorum) || Voters::of(group).any() {
+        return;
+    }
+    let pods = group.wanted().filter_map(|member| member.pod);
     let last_change = pods.filter_map(|pod| pod.silent_since.max(pod.rendered)).max();
-    let is_halted = last_change.is_some_and(|since| circle.is_over(since, HALT, recovery));
-    if is_halted && circle.wanted().any(Party::runs) {
-        let message = way_out(circle);
-        circle.tell(recovery, |_| Note::new(LedgerReason::Halted, &message));
+    if last_change.is_some_and(|since| group.is_over(since, HALTED_AFTER, recovery)) {
+        let message = way_out(group);
+        group.tell(recovery, |_| Note::new(LedgerReason::Halted, &message));
     }
 }
 
-/// A follower replays the saved messages of the one that it follows. A new seed or a catch-up leaves a gap in those, which
-/// only a new checkpoint bridges. Another comparison would end in the same halt.
-fn way_out(circle: &Circle<'_>) -> String {
-    let command = circle.command();
-    let followers = circle.wanted().filter(|party| party.follows().is_some());
-    let followers: Vec<String> = followers.map(|party| party.validator.id.to_string()).collect();
+/// A follower replays the saved messages of its source. A new seed or a catch-up leaves a gap in those, which only a new
+/// checkpoint bridges. Another comparison would end in the same halt.
+fn way_out(group: &RecoveryGroup<'_>) -> String {
+    let command = group.command();
+    let followers = group.wanted().filter(|member| member.follows().is_some());
+    let followers: Vec<String> = followers.map(|member| member.validator.id.to_string()).collect();
     if followers.is_empty() {
         return format!(
-            "no validator of its group votes. If their pods run and reach each other, compare their volumes and go on: \
+            "no quorum of its group votes. If their pods run and reach each other, compare their volumes and go on: \
              {command}"
         );
     }
-    let sets = circle.generated().map_or(", take them out of the quorum sets", |_| "");
+    let sets = group.generated().map_or(", take them out of the quorum sets", |_| "");
     format!(
-        "no validator of its group votes, and these have not caught up: {}. If their logs show no progress, suspend \
+        "no quorum of its group votes, and these have not caught up: {}. If their logs show no progress, suspend \
          them{sets}, and run: {command}. Resume them once the others vote: they catch up at the next checkpoint",
         followers.join(", ")
     )

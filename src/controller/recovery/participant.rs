@@ -1,40 +1,37 @@
-//! One validator, with what its pod and its volume claim say about its ledger.
+//! One validator, with what its pod, its volume claim and its status say about its ledger.
 
 use jiff::Timestamp;
 
+use super::start_gate::Clause;
 use crate::controller::model::snapshot::{Pod, Validator};
-use crate::controller::model::starts::{Stage, Start, Starts};
+use crate::controller::model::starts::{Pace, Request, Start, Starts};
 use crate::controller::model::volumes::Volume;
+use crate::crd::RecoveryStatus;
 use crate::ledger::Ledger;
 use crate::ledger::live::Report;
-use crate::ledger::start::{Holding, Order, Role, Started};
+use crate::ledger::start::{Role, Started, VolumeReport};
 
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Party<'a> {
+pub(super) struct Participant<'a> {
     pub(super) validator: &'a Validator,
     /// Its pod, unless that terminates.
     pub(super) pod: Option<&'a Pod>,
-    /// `None` without such a pod, and for a pod of an earlier release.
+    /// `None` without such a pod, and for a pod without `await-ledger`.
     pub(super) start: Option<&'a Start>,
-    pub(super) live: Option<&'a Report>,
     /// Its claim; `None` without one, and where the claims were not read.
     pub(super) volume: Option<&'a Volume>,
-    /// Its request by the annotation `stellar.org/recover`.
-    pub(super) request: Option<&'a str>,
-    pub(super) is_ephemeral: bool,
+    starts: &'a Starts,
 }
 
-impl<'a> Party<'a> {
+impl<'a> Participant<'a> {
     pub(super) fn new(validator: &'a Validator, starts: &'a Starts) -> Self {
         let pod = validator.pod.as_ref().filter(|pod| !pod.deleting);
         Self {
             validator,
             pod,
             start: pod.and_then(|pod| starts.pods.get(&pod.uid)),
-            live: pod.and_then(|pod| starts.live.get(&pod.uid)),
             volume: None,
-            request: starts.requests.get(&validator.id).map(String::as_str),
-            is_ephemeral: starts.ephemeral.contains(&validator.id),
+            starts,
         }
     }
 
@@ -42,99 +39,170 @@ impl<'a> Party<'a> {
         self.validator.public_key.as_deref()
     }
 
-    fn waiting(&self) -> Option<(&'a Holding, Timestamp, Option<&'a Order>)> {
-        match &self.start?.stage {
-            Stage::Waiting { holding, since, order } => Some((holding, *since, order.as_ref())),
-            Stage::Before | Stage::Started(..) => None,
-        }
+    pub(super) fn is_ephemeral(&self) -> bool {
+        self.starts.ephemeral.contains(&self.validator.id)
     }
 
-    /// The report of a pod that waits for an order.
-    pub(super) fn holding(&self) -> Option<&'a Holding> {
-        let (holding, _, order) = self.waiting()?;
-        (order.is_none() && self.validator.is_wanted()).then_some(holding)
+    pub(super) fn stored(&self) -> Option<&'a RecoveryStatus> {
+        self.starts.statuses.get(&self.validator.id)
+    }
+
+    pub(super) fn live(&self) -> Option<&'a Report> {
+        self.starts.live.reports.get(&self.pod?.uid)
+    }
+
+    pub(super) fn pace(&self) -> Option<Pace> {
+        self.starts.live.paces.get(&self.pod?.uid).copied()
+    }
+
+    /// Whether its stellar-core serves its peers, and the leader has not asked it yet.
+    pub(super) fn is_unasked(&self) -> bool {
+        let is_real = |pod: &Pod| pod.ready && self.starts.real.contains(&pod.uid);
+        self.start.is_some() && self.pod.is_some_and(is_real) && self.pace().is_none()
+    }
+
+    /// Whether a stop could halt a network that works. A kubelet can lose Ready while ledgers close.
+    pub(super) fn may_close_ledgers(&self) -> bool {
+        self.validator.is_voting() || self.pace().is_some_and(|pace| pace != Pace::Still)
+    }
+
+    /// What its pod has said of its volume, whether or not it has started since.
+    pub(super) fn report(&self) -> Option<&'a VolumeReport> {
+        self.start?.report.as_ref().map(|(report, _)| report)
+    }
+
+    /// The report of a pod that waits for an order, and its time.
+    pub(super) fn waiting(&self) -> Option<&'a (VolumeReport, Timestamp)> {
+        let report = self.start?.report.as_ref();
+        report.filter(|_| self.validator.is_wanted() && !self.runs())
     }
 
     /// Whether its pod has an order that it has not obeyed yet.
     pub(super) fn has_order(&self) -> bool {
-        self.waiting().is_some_and(|(.., order)| order.is_some())
+        let start = self.start;
+        start.is_some_and(|start| start.order.is_some() && start.started.is_none())
     }
 
-    pub(super) fn waits_since(&self) -> Option<Timestamp> {
-        self.holding().and(self.waiting()).map(|(_, since, _)| since)
-    }
-
-    pub(super) fn started(&self) -> Option<(&'a Started, Timestamp)> {
-        match &self.start?.stage {
-            Stage::Started(started, at) => Some((started, *at)),
-            Stage::Before | Stage::Waiting { .. } => None,
-        }
+    pub(super) fn started(&self) -> Option<&'a (Started, Timestamp)> {
+        self.start?.started.as_ref()
     }
 
     /// Whether its pod runs stellar-core, or is about to.
     pub(super) fn runs(&self) -> bool {
         match self.start {
-            Some(_) => self.started().is_some() || self.has_order(),
+            Some(start) => start.started.is_some() || start.order.is_some(),
             None => self.pod.is_some_and(|pod| pod.rendered.or(pod.started).is_some()),
         }
     }
 
     /// The ledger that its pod reported before its start, as long as the pod has not voted since.
     pub(super) fn reported(&self) -> Option<Ledger> {
-        if let Some((holding, ..)) = self.waiting() {
-            return holding.ledger;
-        }
-        let (pod, (started, at)) = self.pod.zip(self.started())?;
-        let has_voted = pod.voting_since.is_some() || pod.silent_since.is_some_and(|since| since > at);
+        let Some((pod, (started, at))) = self.pod.zip(self.started()) else {
+            return self.report()?.ledger;
+        };
+        let has_voted = pod.voting_since.is_some() || pod.silent_since.is_some_and(|since| since > *at);
         started.ledger.filter(|_| !has_voted)
     }
 
     /// The ledger that counts in a comparison. A restart would delete ephemeral data, so there the running pod tells.
     pub(super) fn ledger(&self) -> Option<Ledger> {
-        let live = self.live.filter(|_| self.is_ephemeral);
+        let live = self.live().filter(|_| self.is_ephemeral());
         self.reported().or(live.map(|live| live.ledger))
+    }
+
+    /// The highest ledger that a stellar-core of this validator has reported since it last voted, or before it stopped.
+    pub(super) fn last_reported(&self) -> Option<Ledger> {
+        let heard = self.starts.live.last.get(&self.validator.uid).copied();
+        self.stored_last().max(heard)
+    }
+
+    pub(super) fn stored_last(&self) -> Option<Ledger> {
+        Ledger::of_status(self.stored()?.last_reported.as_ref()?)
     }
 
     /// The public key of the only validator that its pod trusts.
     pub(super) fn follows(&self) -> Option<&'a str> {
-        match self.waiting().and_then(|(.., order)| order).map(|order| &order.role) {
-            Some(Role::Follow(newest)) => Some(&newest.key),
-            Some(Role::Start | Role::Resume) => None,
-            None => self.started()?.0.follows.as_deref(),
+        match (self.started(), &self.start?.order) {
+            (Some((started, _)), _) => started.follows.as_deref(),
+            (None, Some(order)) => match &order.role {
+                Role::Follow(source) => Some(&source.key),
+                Role::Start | Role::Resume => None,
+            },
+            (None, None) => None,
         }
     }
 
     /// The other public keys that ran with its volume.
     pub(super) fn earlier_keys(&self) -> &'a [String] {
-        let waiting = self.waiting().map(|(holding, ..)| &holding.earlier_keys);
-        let keys = waiting.or_else(|| Some(&self.started()?.0.earlier_keys));
+        let started = self.started().map(|(started, _)| &started.earlier_keys);
+        let keys = started.or_else(|| Some(&self.report()?.earlier_keys));
         keys.map_or(&[], Vec::as_slice)
     }
 
-    /// Whether it waits on the volume that it ran with. It remembers its votes, so it is safe at any ledger.
-    pub(super) fn is_intact(&self) -> bool {
-        let marked = self.holding().and_then(|holding| holding.claim.as_ref());
+    /// Whether it has the claim with which it last ran with its own quorum set.
+    pub(super) fn has_its_claim(&self) -> bool {
+        let marked = self.report().and_then(|report| report.claim.as_ref());
         marked.is_some() && marked == self.volume.map(|volume| &volume.uid)
+    }
+
+    /// Whether it remembers all its votes, as far as anything shows: it has the claim with which it voted, and no less
+    /// than the ledger that it last reported.
+    pub(super) fn is_intact(&self) -> bool {
+        if self.is_ephemeral() {
+            return self.runs() && self.reported().is_none();
+        }
+        let is_complete = |own: Ledger| {
+            let last = self.last_reported().filter(|_| !self.runs()).or(self.stored_last());
+            last.is_none_or(|last| last.number < own.number || last == own)
+        };
+        self.has_its_claim() && self.volume.is_some_and(Volume::has_voted) && self.reported().is_some_and(is_complete)
+    }
+
+    fn request(&self) -> Option<&'a Request> {
+        self.starts.requests.get(&self.validator.id)
+    }
+
+    /// The digest of a person's request for a comparison, and whether it is open. An order answers it, and so does a vote.
+    /// The removal of its annotation does not.
+    pub(super) fn last_request(&self) -> Option<(&'a str, bool)> {
+        let stored = self.stored().and_then(|stored| stored.request.as_ref());
+        let digest = match self.request() {
+            Some(request) => &request.digest,
+            None => &stored.filter(|_| Clause::RequestLasts.applies())?.digest,
+        };
+        let order = self.start.and_then(|start| start.order.as_ref());
+        let is_answered = stored.is_some_and(|stored| stored.digest == *digest && !stored.open)
+            || order.is_some_and(|order| order.request.as_ref() == Some(digest))
+            || (self.validator.is_wanted() && self.validator.is_voting() && !self.names_voter());
+        (self.request().is_some() || !is_answered).then_some((digest, !is_answered))
+    }
+
+    fn has_open_request(&self) -> bool {
+        self.validator.is_wanted() && self.last_request().is_some_and(|(_, is_open)| is_open)
+    }
+
+    fn names_its_pod(&self) -> bool {
+        let both = self.request().zip(self.pod);
+        both.is_some_and(|(request, pod)| request.pod == pod.uid)
+    }
+
+    fn names_voter(&self) -> bool {
+        self.names_its_pod() && self.request().is_some_and(|request| request.stops_voters)
     }
 
     /// Whether a person asked to stop exactly this pod.
     pub(super) fn is_asked_to_stop(&self) -> bool {
-        self.pod.is_some_and(|pod| self.request == Some(&pod.uid))
+        self.runs() && self.names_its_pod() && self.has_open_request()
     }
 
-    /// Whether a person's request replaces its pod. That includes a waiting pod: otherwise the request would stop it
-    /// right after its start.
-    pub(super) fn must_answer(&self) -> bool {
-        self.is_asked_to_stop() && self.is_replaceable()
+    /// The same, even if it closes ledgers.
+    pub(super) fn is_told_to_stop(&self) -> bool {
+        self.names_voter() && self.is_asked_to_stop()
     }
 
-    /// Whether a person asked for a comparison, and its pod has not started from one since.
+    /// Whether a person waits for a comparison of its volume. A request that comes back from a backup stops no pod.
     pub(super) fn is_asked(&self) -> bool {
-        let is_for_request = self
-            .start
-            .zip(self.request)
-            .is_some_and(|(start, one)| start.is_for(one));
-        self.is_asked_to_stop() || (is_for_request && !self.runs())
+        self.has_open_request() && (!self.runs() || self.names_its_pod())
     }
 
     /// Whether its StatefulSet records that it has voted. A suspension clears that.
@@ -144,7 +212,8 @@ impl<'a> Party<'a> {
         record.is_some_and(|record| !record.never_voted)
     }
 
-    /// Whether its pod is not that of its spec, and a new one would be.
+    /// Whether its pod is not that of its spec, and a new one would be. The kubelet may forget the report of a waiting
+    /// pod of format 3, so that is outdated as well.
     pub(super) fn is_outdated(&self) -> bool {
         let Validator {
             workload: Some(workload),
@@ -155,7 +224,11 @@ impl<'a> Party<'a> {
             return false;
         };
         let differs = workload.spec_hash != *wanted || self.pod.is_some_and(|pod| workload.is_outdated(pod));
-        differs && self.is_replaceable() && !workload.waits_for_person
+        (differs || self.waits_in_legacy_pod()) && self.is_replaceable() && !workload.waits_for_person
+    }
+
+    pub(super) fn waits_in_legacy_pod(&self) -> bool {
+        self.waiting().is_some() && self.start.is_some_and(|start| start.is_legacy)
     }
 
     /// Whether the operator can give it the template of its spec.

@@ -4,7 +4,9 @@
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::party::Party;
+use super::group::{RecoveryGroup, is_blocked};
+use super::participant::Participant;
+use super::voters::Voters;
 use super::{Input, Recovery};
 use crate::controller::model::snapshot::{Cause, Slot, SlotLease, Validator};
 use crate::controller::peering::groups::Group;
@@ -24,15 +26,15 @@ pub(crate) fn adjust(
     }
     for group in groups {
         for validator in group.validators.iter().chain(&group.other_network) {
-            let party = Party::new(validator, starts);
-            if let Some(need) = for_its_own_set(input, &party) {
+            let member = Participant::new(validator, starts);
+            if let Some(need) = for_its_own_set(input, &member, recovery) {
                 let all = needs.entry(validator.id.clone()).or_default();
                 all.retain(|other| other.cause != need.cause);
                 all.push(need);
             }
-            if let Some(all) = needs.get_mut(&validator.id).filter(|_| party.is_ephemeral)
-                && party.has_voted()
-                && party.runs()
+            if let Some(all) = needs.get_mut(&validator.id).filter(|_| member.is_ephemeral())
+                && member.has_voted()
+                && member.runs()
                 && is_needed(group, validator)
             {
                 all.iter_mut().for_each(|need| hold(need, validator));
@@ -42,18 +44,32 @@ pub(crate) fn adjust(
     needs.retain(|node, _| !recovery.without_slot.contains(node));
 }
 
+/// Notes the followers that the start gate would only let follow again.
+pub(super) fn hold_followers(group: &RecoveryGroup<'_>, recovery: &mut Recovery) {
+    let voters = std::cell::LazyCell::new(|| Voters::of(group));
+    for follower in group.own().filter(|member| member.follows().is_some()) {
+        let is_other = |key: &str| voters.is_ready(key) && follower.key() != Some(key);
+        let set = follower.validator.quorum_set.as_deref();
+        if set.is_some_and(|set| set.keys().len() > 1 && !is_blocked(set, is_other)) {
+            recovery.keeps_following.insert(follower.validator.id.clone());
+        }
+    }
+}
+
 /// The restart that gives a follower its quorum set back. It has the cause of any restart with the same template.
-fn for_its_own_set(input: Input<'_>, party: &Party<'_>) -> Option<Need> {
-    let validator = party.validator;
-    let (workload, pod) = party.follows().and(restartable(validator))?;
+fn for_its_own_set(input: Input<'_>, member: &Participant<'_>, recovery: &Recovery) -> Option<Need> {
+    let validator = member.validator;
+    let (workload, pod) = member.follows().and(restartable(validator))?;
     let by_hand = || Wait::ForPerson("the StatefulSet's updateStrategy leaves restarts to a person".into());
     let behind = || Wait::For("it has not caught up with the validator that it follows".into());
+    let alone = || Wait::For("too few validators of its own quorum set vote".into());
     Some(Need {
         cause: Cause::PeersChanged,
         hash: pending_hash("follower", &pod.uid),
         wait: pause(input.snapshot, validator)
             .or_else(|| workload.waits_for_person.then(by_hand))
-            .or_else(|| (!validator.is_voting()).then(behind)),
+            .or_else(|| (!validator.is_voting()).then(behind))
+            .or_else(|| recovery.keeps_following.contains(&validator.id).then(alone)),
     })
 }
 

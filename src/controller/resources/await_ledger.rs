@@ -1,7 +1,7 @@
 //! What the pod of a validator of a private network has, so that it starts only from a ledger that was compared.
 //!
-//! `new-db` reads the ledger on the volume, `await-ledger` reports it and waits for an order, and the core container
-//! does the part of that order which needs stellar-core.
+//! `new-db` reads the ledger on the volume, `report-ledger` reports it, `await-ledger` waits for an order, and the core
+//! container does the part of that order which needs stellar-core.
 
 use k8s_openapi::api::apps::v1::StatefulSet;
 use serde_json::{Value, json};
@@ -28,7 +28,8 @@ pub(super) fn add_to(template: &mut Value, subject: &Subject<'_>) {
         let new_db = &mut containers[place];
         new_db["command"][2] = json!(then_read_ledger(new_db["command"][2].as_str().unwrap_or_default()));
         new_db["env"] = json!([of_pod(VOLUME_ENV, &annotation(labels::VOLUME))]);
-        containers.insert(place + 1, container(subject));
+        containers.insert(place + 1, container(subject, labels::REPORT_CONTAINER, "report"));
+        containers.insert(place + 2, container(subject, labels::AWAIT_CONTAINER, "wait"));
     }
     // The arguments become "$@".
     pod["containers"][0]["command"] = json!(["sh", "-c", prepare_and_run(), "stellar-core"]);
@@ -73,17 +74,18 @@ fn of_pod(name: &str, field: &str) -> Value {
     json!({ "name": name, "valueFrom": { "fieldRef": { "fieldPath": field } } })
 }
 
-fn container(subject: &Subject<'_>) -> Value {
+fn container(subject: &Subject<'_>, name: &str, step: &str) -> Value {
     let peers_as = match subject.config.peers_as() {
         PeersAs::Known => "Known",
         PeersAs::Preferred => "Preferred",
     };
     json!({
-        "name": labels::AWAIT_CONTAINER,
+        "name": name,
         "image": subject.settings.operator_image,
         "command": ["stellar-operator"],
         "args": [
             "await-ledger",
+            "--step", step,
             "--node", subject.node(),
             "--marker", LEDGER_MARKER,
             "--offline-info", OFFLINE_INFO,

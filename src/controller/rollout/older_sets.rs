@@ -64,6 +64,7 @@ mod tests {
             created: at(0),
             is_labelled: true,
             record: Some(LedgerRecord {
+                claim: None,
                 network: String::new(),
                 list: String::new(),
                 public_key: name.to_string(),

@@ -65,6 +65,11 @@ pub(crate) fn in_the_way(replicas: i32, obstacle: &Obstacle) -> NodeReport {
              of its ownerReferences to hand it over, or delete it",
         ),
     };
+    not_ours(replicas, message)
+}
+
+/// An object that it needs is not its own.
+pub(crate) fn not_ours(replicas: i32, message: String) -> NodeReport {
     let conditions = vec![
         Finding::new(Ready::Degraded, false, message.clone()),
         Finding::new(Degraded::NotOurs, true, message),

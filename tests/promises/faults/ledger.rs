@@ -116,8 +116,41 @@ async fn starts_at_rest(env: &TestEnv) {
     assert_eq!(env.restarts(&FOUR).into_values().flatten().count(), 0);
 }
 
+/// The uids of the validators' pods that wait in `await-ledger`.
+fn waiting_pods(env: &TestEnv, names: &[&str]) -> Vec<Value> {
+    let pods = names.iter().filter_map(|name| env.get(&format!("pod/{name}-0")));
+    let waiting = pods.filter(|pod| pod["metadata"]["annotations"]["stellar.org/start"].is_null());
+    waiting.map(|pod| pod["metadata"]["uid"].clone()).collect()
+}
+
+fn set_suspended(env: &TestEnv, is_suspended: bool) {
+    let patch = json!({ "spec": { "suspended": is_suspended } }).to_string();
+    let command = [&["patch", "stellarnodes"], &FOUR[..], &["--type=merge", "-p", &patch]].concat();
+    env.kubectl(&command).ok("suspend or resume all");
+}
+
+async fn suspend_all(env: &TestEnv) {
+    for name in FOUR {
+        let claim = format!("persistentvolumeclaim/data-{name}-0");
+        wait_for("its claim to record that it voted", SOON, async || {
+            env.get(&claim)?["metadata"]["annotations"]["stellar.org/ledger"]
+                .as_str()
+                .map(drop)
+        })
+        .await;
+    }
+    set_suspended(env, true);
+    for name in FOUR {
+        is_stopped(env.namespace(), name).await;
+        wait_for("its StatefulSet to see that", SOON, async || {
+            (env.get(&format!("statefulset/{name}"))?["status"]["replicas"] == 0).then_some(())
+        })
+        .await;
+    }
+}
+
 #[tokio::test(flavor = "multi_thread")]
-async fn three_empty_volumes_follow_the_one_that_is_left() {
+async fn three_empty_volumes_follow_the_one_that_is_left_once_a_person_confirms() {
     let (env, validators) = start("one-volume").await;
     only_volumes_are_left(&env, &validators).await;
     is_stopped(env.namespace(), "validator-4").await;
@@ -126,9 +159,85 @@ async fn three_empty_volumes_follow_the_one_that_is_left() {
         env.kubectl(&["delete", "pvc", &format!("data-{name}-0")]).ok("lose it");
     }
     env.apply(&manifests(&validators, 1..=4));
-    env.wait_for_event("validator-1", "Recovering", "validator-4 to ledger 500")
-        .await;
+    let message = is_told(&env, "NeedsConfirmation").await;
+    assert!(
+        message.contains("Ledgers from 501 on may have been closed"),
+        "{message}"
+    );
+    let status = env.get("stellarnode/validator-1").unwrap()["status"].take();
+    let plan = &status["recovery"]["plan"];
+    assert_eq!((&plan["ledger"], &plan["lossless"]), (&json!(500), &json!(false)));
+    assert_eq!(env.reason("validator-1", "Stalled").as_deref(), Some("Ledger"));
+    assert_eq!(FOUR.map(|name| ledger(&env, name)), [1, 1, 1, 500]);
+
+    let (succeeded, printed) = recover(&env, &["--yes"]).await;
+    assert!(succeeded && printed.contains("validator-4 to ledger 500"), "{printed}");
+    assert!(!printed.contains("No ledger is lost"), "{printed}");
     go_on_beyond(&env, &FOUR, 500).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_suspension_of_all_keeps_the_quorum_set_and_needs_no_person() {
+    let (env, validators) = start("suspend-all").await;
+    env.apply(&manifests(&validators, 1..=4));
+    trust_each_other(&env, &validators, &[1, 2, 3, 4]).await;
+    let set = || env.get("stellarnode/validator-4").unwrap()["status"]["peers"]["quorum"].take();
+    let before = set();
+    suspend_all(&env).await;
+    let last = ledger(&env, "validator-4");
+    set_suspended(&env, false);
+    go_on_beyond(&env, &FOUR, last).await;
+    assert_eq!(set(), before);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn after_a_declined_plan_the_rolled_back_volumes_keep_waiting() {
+    let (env, validators) = start("declined").await;
+    env.create_at_rest(&validators, 4).await;
+    suspend_all(&env).await;
+    for (name, number) in FOUR.into_iter().zip([300, 300, 300, 320]) {
+        std::fs::write(ledger_file(&env, name), number.to_string()).unwrap();
+    }
+    let resumed = async {
+        wait_for("the request", SOON, async || {
+            env.get("stellarnode/validator-4")?["metadata"]["annotations"]["stellar.org/recover"]
+                .as_str()
+                .map(drop)
+        })
+        .await;
+        set_suspended(&env, false);
+    };
+    let ((succeeded, printed), ()) = tokio::join!(recover(&env, &[]), resumed);
+    assert!(!succeeded && printed.contains("Not confirmed"), "{printed}");
+    let waiting = waiting_pods(&env, &FOUR);
+    assert_eq!(waiting.len(), 4);
+
+    // The second run shows its plan only after a decision that has seen the first one withdrawn.
+    let (succeeded, printed) = recover(&env, &[]).await;
+    assert!(!succeeded && printed.contains("validator-4 to ledger 320"), "{printed}");
+    assert_eq!(waiting_pods(&env, &FOUR), waiting);
+    assert_eq!(FOUR.map(|name| ledger(&env, name)), [300, 300, 300, 320]);
+    let (succeeded, printed) = recover(&env, &["--yes"]).await;
+    assert!(succeeded, "{printed}");
+    go_on_beyond(&env, &FOUR, 320).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_plan_whose_validators_cannot_vote_is_refused() {
+    let (env, validators) = start("cannot-vote").await;
+    env.create_at_rest(&validators, 4).await;
+    suspend_all(&env).await;
+    let resume = json!({ "spec": { "suspended": false } }).to_string();
+    env.kubectl(&["patch", "stellarnode/validator-1", "--type=merge", "-p", &resume])
+        .ok("resume one");
+    is_told(&env, "Halted").await;
+    let (succeeded, printed) = recover(&env, &["--yes"]).await;
+    let says_what_to_edit = printed.contains("validator-2") && printed.contains("spec.validatorConfig.quorumSet");
+    assert!(
+        !succeeded && printed.contains("Refused.") && says_what_to_edit,
+        "{printed}"
+    );
+    assert_eq!(waiting_pods(&env, &FOUR).len(), 1);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -143,7 +252,7 @@ async fn with_written_sets_empty_volumes_follow_only_after_a_confirmation() {
         env.kubectl(&["delete", "pvc", &format!("data-{name}-0")]).ok("lose it");
     }
     env.apply(&validators.manifests(1..=4));
-    let message = is_told(&env, "Halted").await;
+    let message = is_told(&env, "NeedsConfirmation").await;
     assert!(message.contains("stellar-operator recover --namespace"), "{message}");
     assert_eq!(FOUR.map(|name| ledger(&env, name)), [1, 1, 1, 500]);
     let (succeeded, printed) = recover(&env, &["--yes"]).await;
@@ -177,15 +286,15 @@ async fn each_of_two_namespaces_confirms_whom_its_validators_follow() {
     is_stopped(theirs, "validator-4").await;
     std::fs::write(ledger_file_in(&env, theirs, "validator-4"), "500").unwrap();
     apply();
-    let command = format!("stellar-operator recover --namespace {theirs}");
-    wait_for("the command for the other namespace", SOON, async || {
-        let status = env.get("stellarnode/validator-1")?["status"].to_string();
-        status.contains(&command).then_some(())
-    })
-    .await;
+    is_told(&env, "NeedsConfirmation").await;
     let second_confirmation = async {
-        is_told(&env, "NeedsConfirmation").await;
-        assert_eq!(ledger(&env, "validator-1"), 1);
+        wait_for("the other namespace to start its source", SOON, async || {
+            env.get_in(theirs, "pod/validator-4-0")?["metadata"]["annotations"]["stellar.org/start"]
+                .as_str()
+                .map(drop)
+        })
+        .await;
+        assert_eq!(waiting_pods(&env, &FOUR).len(), 2);
         recover(&env, &["--yes"]).await
     };
     let (first, second) = tokio::join!(recover_in(&env, theirs, &["--yes"]), second_confirmation);

@@ -55,6 +55,7 @@ fn own_names(spec: &Json<'_>) -> HashMap<String, String> {
         Some("Validator") => &[
             labels::RENDER_CONTAINER,
             labels::NEW_DB_CONTAINER,
+            labels::REPORT_CONTAINER,
             labels::AWAIT_CONTAINER,
             labels::HEALTH_CONTAINER,
             // The names that identify the core container.

@@ -9,7 +9,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use super::{LONGEST_ANNOTATION, MAX_ENTRIES};
 use crate::controller::exclusivity::{self, seeds};
 use crate::controller::observe::blocked::may_block;
-use crate::controller::observe::starts::holding;
+use crate::controller::observe::starts::failed_report;
 use crate::kubernetes::watched::{Container, ContainerStatus, PodSpec, PodTemplateSpec};
 use crate::labels;
 
@@ -118,14 +118,19 @@ pub(crate) fn trimmed_conditions(all: Vec<PodCondition>) -> Vec<PodCondition> {
 
 /// Whether a container tells the operator something by its termination message.
 pub(crate) fn reports(status: &ContainerStatus) -> bool {
-    [labels::RENDER_CONTAINER, labels::AWAIT_CONTAINER].contains(&status.name.as_str())
+    [
+        labels::RENDER_CONTAINER,
+        labels::REPORT_CONTAINER,
+        labels::AWAIT_CONTAINER,
+    ]
+    .contains(&status.name.as_str())
 }
 
 /// Keeps the start time, the reports of a container, and why it does not run.
 pub(crate) fn trimmed_status(status: ContainerStatus) -> ContainerStatus {
     let blocks = may_block(&status);
     let is_report = reports(&status) && !blocks;
-    let is_waiting = holding(&status).is_some();
+    let is_waiting = failed_report(&status).is_some();
     let mut state = status.state.unwrap_or_default();
     if !blocks {
         state.waiting = None;

@@ -238,7 +238,7 @@ async fn until_success(
             return Some(pod);
         }
         restarts += 1;
-        // A kubelet does not back off after the first failure. Only this container depends on that.
+        // A kubelet does not back off after the first failure. Only this container of format 3 depends on that.
         if restarts == 1 && name == "await-ledger" {
             let running = serde_json::json!({ "running": { "startedAt": now() } });
             pod = status::publish(api, &pod, name, &running, restarts).await?;

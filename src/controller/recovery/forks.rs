@@ -1,0 +1,66 @@
+//! Which validators hold different histories.
+//!
+//! A volume tells only its last ledger, and a running pod remembers only what it has seen. So the status keeps the
+//! ledger on which a validator was seen to differ, until one side has given its history up.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::group::RecoveryGroup;
+use super::participant::Participant;
+use crate::ledger::Ledger;
+use crate::ledger::live::forks;
+use crate::peers::NodeId;
+
+/// For each validator that differs from another: its own ledger, and that other validator.
+pub(super) type Forks<'a> = BTreeMap<&'a NodeId, (Ledger, &'a Participant<'a>)>;
+
+pub(super) fn of<'a>(group: &'a RecoveryGroup<'a>) -> Forks<'a> {
+    let reports = group.all.iter().enumerate();
+    let seen = forks(reports.filter_map(|(index, member)| Some((index, member.live()?))));
+    let own = |(index, member): (usize, &'a Participant<'a>)| {
+        let now = seen.get(&index).and_then(|(_, number)| {
+            let mut ledgers = member.live()?.ledgers();
+            ledgers.find(|ledger| ledger.number == *number)
+        });
+        Some((member, remembered(member).or(now)?))
+    };
+    let sides: Vec<_> = group.all.iter().enumerate().filter_map(own).collect();
+    let with_other = |(member, ledger): &(&'a Participant<'a>, Ledger)| {
+        let differs = |(other, theirs): &&(&Participant<'_>, Ledger)| {
+            theirs.conflicts_with(*ledger) && !agree(member, other, ledger.number)
+        };
+        // One that is to run first: only then is the fork a matter of the network.
+        let others = sides.iter().filter(differs);
+        let (other, _) = others.min_by_key(|(other, _)| !other.validator.is_wanted())?;
+        Some((&member.validator.id, (*ledger, *other)))
+    };
+    sides.iter().filter_map(with_other).collect()
+}
+
+/// The ledger in its status, unless its volume was wiped, replaced or rolled back to before it.
+fn remembered(member: &Participant<'_>) -> Option<Ledger> {
+    let stored = Ledger::of_status(member.stored()?.fork.as_ref()?)?;
+    let is_replaced = member.volume.is_some() && member.report().is_some_and(|report| report.claim.is_some());
+    let is_gone = |own: Ledger| own.number < stored.number || (is_replaced && !member.has_its_claim());
+    (!member.reported().is_some_and(is_gone)).then_some(stored)
+}
+
+/// Whether two running validators share a ledger from this number on.
+fn agree(first: &Participant<'_>, second: &Participant<'_>, from: u32) -> bool {
+    first.live().zip(second.live()).is_some_and(|(first, second)| {
+        let mut later = first.ledgers().filter(|ledger| ledger.number >= from);
+        later.any(|ledger| second.ledgers().any(|other| other == ledger))
+    })
+}
+
+/// Two validators that are to run and whose volumes hold different histories, and the number of a ledger that shows it.
+pub(super) fn among_volumes(group: &RecoveryGroup<'_>) -> Option<(String, u32)> {
+    let ledgers = group.wanted().flat_map(|member| {
+        let ledgers = member.ledger().into_iter().chain(remembered(member));
+        ledgers.map(|ledger| (ledger, &member.validator.id))
+    });
+    let ledgers: Vec<_> = ledgers.collect::<BTreeSet<_>>().into_iter().collect();
+    let mut pairs = ledgers.iter().zip(ledgers.iter().skip(1));
+    let ((ledger, first), (_, second)) = pairs.find(|(first, second)| first.0.conflicts_with(second.0))?;
+    Some((format!("{first} and on {second}"), ledger.number))
+}

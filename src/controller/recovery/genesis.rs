@@ -1,0 +1,44 @@
+//! Whether a network never began.
+
+use super::group::RecoveryGroup;
+use super::participant::Participant;
+use super::start_gate::Clause;
+use crate::ledger::Ledger;
+
+/// Whether no volume, claim, StatefulSet or status says that this network has closed a ledger.
+pub(super) fn is_due(group: &RecoveryGroup<'_>) -> bool {
+    let Some(kept) = group.kept() else { return false };
+    if !Clause::NeverBegan.applies() {
+        return group.waiting().all(is_empty);
+    }
+    let has_reported_none = |node: &str| group.own().any(|own| own.validator.id.name == node && is_empty(own));
+    kept.iter()
+        .all(|volume| volume.record.is_none() && has_reported_none(&volume.node))
+        && group.all.iter().all(|member| is_blank(group, member))
+}
+
+fn is_empty(member: &Participant<'_>) -> bool {
+    member.reported().is_some_and(Ledger::is_genesis)
+}
+
+fn is_blank(group: &RecoveryGroup<'_>, member: &Participant<'_>) -> bool {
+    let has_reported = member.waiting().is_some() || member.reported().is_some();
+    if member.is_ephemeral() {
+        // Ephemeral data is meant to end with the last pod.
+        return is_empty(member) || (!has_reported && !(member.runs() && member.has_voted()));
+    }
+    let has_closed = member.last_reported().is_some_and(|last| !last.is_genesis());
+    if member.has_voted() || has_closed || member.volume.is_some_and(|volume| volume.record.is_some()) {
+        return false;
+    }
+    if has_reported {
+        return is_empty(member);
+    }
+    let are_claims_read = group.input.volumes.of(&member.validator.id.namespace).is_some();
+    // A claim that is older than its StellarNode may hold a ledger without a record.
+    let is_new = |created| member.validator.created <= created;
+    are_claims_read
+        && member
+            .volume
+            .is_none_or(|volume| is_new(volume.created) && volume.is_labelled)
+}

@@ -1,0 +1,205 @@
+//! From which ledger a halted network goes on, who follows, and what that may lose.
+
+use std::collections::BTreeSet;
+
+use super::group::{RecoveryGroup, is_blocked, is_met, keys_of};
+use super::participant::Participant;
+use super::start_gate::Clause;
+use crate::controller::model::volumes::Volume;
+use crate::controller::peering::{approval, tally};
+use crate::crd::{RecoveryPlan, RecoveryRole};
+use crate::labels;
+use crate::ledger::Ledger;
+
+/// Most names in a list of the status.
+const MAX_NAMES: usize = 10;
+
+#[derive(Debug)]
+pub(super) struct Plan<'a, 'b> {
+    /// A validator with the newest ledger.
+    pub(super) source: &'b Participant<'a>,
+    pub(super) newest: Ledger,
+    /// Whether the saved votes for the open ledger are dropped. They may name a quorum set that cannot be met any more,
+    /// and then no ledger closes.
+    pub(super) forgets_votes: bool,
+    /// Whether the validators that continue are no quorum, so that the others have to follow the source.
+    has_followers: bool,
+    /// Whether it is proven that no number of a closed ledger is used again.
+    pub(super) is_lossless: bool,
+    pub(super) needs_person: bool,
+    pub(super) is_confirmed: bool,
+    /// What all its validators show in their status.
+    pub(super) status: RecoveryPlan,
+}
+
+impl<'a, 'b> Plan<'a, 'b> {
+    /// The plan for the ledgers that are known so far; `None` without any. `kept` are the claims that may hold one.
+    pub(super) fn of(group: &'b RecoveryGroup<'a>, kept: &[&Volume]) -> Option<Self> {
+        let unaided = Self::with(group, kept, has_lost_its_quorum(group))?;
+        // A person is asked where nothing else helps, and so gets the cure for any saved vote.
+        match unaided.needs_person {
+            true => Self::with(group, kept, true).map(|plan| Self {
+                needs_person: true,
+                ..plan
+            }),
+            false => Some(unaided),
+        }
+    }
+
+    fn with(group: &'b RecoveryGroup<'a>, kept: &[&Volume], forgets_votes: bool) -> Option<Self> {
+        let newest = group.wanted().filter_map(Participant::ledger).max()?;
+        let (source, sets) = (source(group, newest)?, group.sets());
+        let present = group.keys(|member| member.validator.is_wanted());
+        let continuing = group.keys(|member| member.validator.is_wanted() && continues(member, newest, forgets_votes));
+        let has_followers =
+            continuing != present && !sets.iter().all(|set| is_met(set, |key| continuing.contains(key)));
+
+        // 1. Each closed ledger is on an intact volume, or is the saved vote of one.
+        let intact = keys_ever(group, Participant::is_intact);
+        let is_certain = !newest.is_genesis()
+            && (sets.iter().all(|set| is_blocked(set, |key| intact.contains(key)))
+                || !Clause::IntactInEachQuorum.applies());
+        // 2. A saved vote decides the next ledger as before, unless it is dropped or followers outvote it.
+        let keeps_next = is_certain && !forgets_votes && !has_followers;
+        let safe = newest.number.saturating_add(keeps_next.into());
+        // 3. Nothing shows a ledger beyond that, and no volume that was left out can have applied a dropped vote.
+        let consumers = consumers_beyond(group, safe);
+        let validators = group
+            .all
+            .iter()
+            .filter_map(|member| Some(member.last_reported()?.number));
+        let highest = validators.chain(consumers.iter().map(|(_, number)| *number)).max();
+        let lost_up_to = highest.filter(|highest| *highest > safe && Clause::NothingHigherReported.applies());
+        let not_compared = not_compared(group, kept, is_certain);
+        let is_lossless = is_certain && lost_up_to.is_none() && (not_compared.is_empty() || !forgets_votes);
+
+        let generated = group.generated();
+        let replaces_quorum_set = generated.is_some_and(|set| !tally::is_quorum(group.validators, set, tally::stays));
+        let unmet = sets.iter().filter(|set| !is_met(set, |key| present.contains(key)));
+        let unmet = unmet.filter(|_| generated.is_none());
+        let lacks = names(group, unmet.flat_map(|set| keys_of(set, |key| !present.contains(key))));
+        let hash = hash(group);
+        Some(Self {
+            source,
+            newest,
+            forgets_votes,
+            has_followers,
+            is_lossless,
+            needs_person: !is_lossless
+                || group.is_asked()
+                || !lacks.is_empty()
+                || ((has_followers || replaces_quorum_set) && !group.is_automatic()),
+            is_confirmed: approval::is_given(group.validators, &hash),
+            status: RecoveryPlan {
+                hash,
+                source: source.validator.id.to_string(),
+                ledger: newest.number,
+                role: RecoveryRole::Continue,
+                lossless: is_lossless,
+                lost_up_to,
+                not_compared: not_compared.into_iter().take(MAX_NAMES).collect(),
+                needs_reset: consumers.into_iter().map(|(name, _)| name).take(MAX_NAMES).collect(),
+                lacks: lacks.into_iter().take(MAX_NAMES).collect(),
+                replaces_quorum_set,
+                original_runs: group.original_runs(),
+            },
+        })
+    }
+
+    pub(super) fn role(&self, member: &Participant<'_>) -> RecoveryRole {
+        match continues(member, self.newest, self.forgets_votes) {
+            true => RecoveryRole::Continue,
+            false if self.has_followers => RecoveryRole::Follow,
+            false => RecoveryRole::CatchUp,
+        }
+    }
+}
+
+/// Whether a validator goes on from its own ledger. Validators that stop together can be one ledger apart, and their saved
+/// votes then close the same one again.
+fn continues(member: &Participant<'_>, newest: Ledger, forgets_votes: bool) -> bool {
+    let is_one_behind = |own: Ledger| own.number.saturating_add(1) == newest.number;
+    let own = member.ledger();
+    own == Some(newest) || (!forgets_votes && member.is_intact() && own.is_some_and(is_one_behind))
+}
+
+/// Whether the present validators cannot meet the generated set with which one of them voted last.
+fn has_lost_its_quorum(group: &RecoveryGroup<'_>) -> bool {
+    let records = group.wanted().filter_map(|member| member.volume?.record.as_ref());
+    let mut sets = records
+        .filter_map(|record| record.quorum.as_ref())
+        .chain(group.generated());
+    sets.any(|set| !tally::is_quorum(group.validators, set, tally::stays))
+}
+
+/// If there is a choice, one that stays in the quorum set and has an archive of its own.
+fn source<'a, 'b>(group: &'b RecoveryGroup<'a>, newest: Ledger) -> Option<&'b Participant<'a>> {
+    let candidates = group.wanted().filter(|member| member.ledger() == Some(newest));
+    candidates.min_by_key(|member| {
+        let Participant { validator, .. } = member;
+        let history = validator.workload.as_ref().and_then(|workload| workload.history);
+        (group.has_left(member), history.is_none(), &validator.id)
+    })
+}
+
+/// The present and earlier keys of the validators that are to run and meet a condition. A volume that was copied from
+/// another validator does not stand for that one.
+fn keys_ever<'a>(group: &RecoveryGroup<'a>, counts: impl Fn(&Participant<'a>) -> bool) -> BTreeSet<&'a str> {
+    let in_use = group.keys(|_| true);
+    let counted = || group.wanted().filter(|member| counts(member));
+    let earlier = counted().flat_map(Participant::earlier_keys).map(String::as_str);
+    let earlier = earlier.filter(|key| !in_use.contains(key));
+    earlier.chain(counted().filter_map(Participant::key)).collect()
+}
+
+/// The members of the quorum sets whose volumes have not reported. Unless the newest ledger is certain, also each other
+/// claim that may hold one.
+fn not_compared(group: &RecoveryGroup<'_>, kept: &[&Volume], is_certain: bool) -> BTreeSet<String> {
+    let compared = keys_ever(group, |_| true);
+    let sets = group.sets().into_iter();
+    let missing: BTreeSet<&str> = sets
+        .flat_map(|set| keys_of(set, |key| !compared.contains(key)))
+        .collect();
+    let is_unread = |volume: &&&Volume| {
+        let owner = group.own().find(|member| member.validator.id.name == volume.node);
+        let is_named = |key: &str| missing.contains(key);
+        !is_certain && !owner.is_some_and(|owner| owner.validator.is_wanted() || owner.key().is_some_and(is_named))
+    };
+    let unread = kept.iter().filter(is_unread);
+    let unread = unread.map(|volume| format!("the claim {}", labels::pod_claim_name(&volume.node)));
+    unread.chain(names(group, missing.iter().copied())).collect()
+}
+
+/// Each key as the name of its validator, if that is known.
+fn names<'k>(group: &RecoveryGroup<'_>, keys: impl Iterator<Item = &'k str>) -> BTreeSet<String> {
+    let name = |key: &str| {
+        let owner = group.all.iter().find(|member| member.key() == Some(key));
+        owner.map_or_else(|| key.to_owned(), |owner| owner.validator.id.to_string())
+    };
+    keys.collect::<BTreeSet<_>>().into_iter().map(name).collect()
+}
+
+/// The Horizon and RPC nodes of this namespace and network that reported a higher ledger, each with its number.
+fn consumers_beyond(group: &RecoveryGroup<'_>, number: u32) -> BTreeSet<(String, u32)> {
+    let starts = group.input.starts;
+    let own = starts.consumers.iter().filter(|consumer| {
+        consumer.node.namespace == group.list.namespace && consumer.network == group.network.short_hash()
+    });
+    let heard =
+        own.filter_map(|consumer| Some((consumer.node.to_string(), starts.live.last.get(&consumer.uid)?.number)));
+    heard.filter(|(_, last)| *last > number).collect()
+}
+
+/// Identifies who goes on, on which claim and from which ledger. A new pod or a new quorum set keeps it. A resume
+/// changes the name of the volume, so a second restore of one snapshot needs a second confirmation.
+fn hash(group: &RecoveryGroup<'_>) -> String {
+    let state = |member: &Participant<'_>| {
+        let (claim, name) = (
+            member.volume.map(|volume| &volume.uid),
+            member.start.map(|start| &start.volume),
+        );
+        format!("{:?} {claim:?} {name:?} {:?}", member.key(), member.ledger())
+    };
+    let validators: Vec<_> = group.wanted().map(|member| member.validator).collect();
+    approval::hash(&validators, &group.wanted().map(state).collect::<Vec<_>>())
+}
