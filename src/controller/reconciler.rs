@@ -17,11 +17,12 @@ use super::node::decide::{Built, RETRY, Settings, conclude, decide};
 use super::node::horizon_rpc::without_upstream;
 use super::node::read::Reader;
 use super::node::volume::Retention;
+use super::observe::cached_node::CachedNode;
 use super::resources::BuildSettings;
 use super::status::events::Events;
 use super::status::node::NodeReport;
 use super::status::{self, cache::StatusCache};
-use crate::crd::{GuardedNode, StellarNode, StorageStatus};
+use crate::crd::{StellarNode, StorageStatus};
 use crate::peers::NodeId;
 use crate::util::clock;
 use crate::util::survive::survive;
@@ -48,10 +49,10 @@ pub(crate) struct Context {
 
 /// Reconciles one StellarNode. A panic concerns this node alone: the others go on. Fails when the API server does not
 /// answer, or an object changed after it was read. [`on_error`] decides when it is repeated.
-pub(crate) async fn reconcile(node: Arc<GuardedNode>, context: Arc<Context>) -> Result<Action, ApplyError> {
+pub(crate) async fn reconcile(node: Arc<CachedNode>, context: Arc<Context>) -> Result<Action, ApplyError> {
     let (name, namespace) = (node.meta().name.clone(), node.meta().namespace.clone());
     let work = Box::pin(async {
-        match &node.0 {
+        match &node.base.0 {
             Ok(node) => Box::pin(reconcile_one(node, &context)).await,
             Err(invalid) => reconcile_unreadable(invalid, &context).await,
         }
@@ -156,7 +157,7 @@ async fn retain(
 
 /// When a reconcile that failed is repeated.
 #[allow(clippy::needless_pass_by_value, reason = "the signature is kube's")]
-pub(crate) fn on_error(node: Arc<GuardedNode>, error: &ApplyError, _: Arc<Context>) -> Action {
+pub(crate) fn on_error(node: Arc<CachedNode>, error: &ApplyError, _: Arc<Context>) -> Action {
     let name = node.meta().name.clone().unwrap_or_default();
     let namespace = node.meta().namespace.clone().unwrap_or_default();
     let conflict = error.is_conflict();

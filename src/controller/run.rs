@@ -24,6 +24,7 @@ use super::node::apply::Writer;
 use super::node::decide::Settings;
 use super::node::read::Reader;
 use super::observe::api_of;
+use super::observe::cached_node::CachedNode;
 use super::observe::caches::Caches;
 use super::observe::catch_up::{Cache, IfForbidden};
 use super::observe::stores::wait_for_stores;
@@ -31,7 +32,6 @@ use super::resources::BuildSettings;
 use super::status::cache::StatusCache;
 use super::status::events::Events;
 use super::{ControllerConfig, reconciler};
-use crate::crd::GuardedNode;
 use crate::kubernetes::api::watched;
 use crate::labels;
 
@@ -81,7 +81,7 @@ async fn first_to_end(nodes: impl Future<Output = ()>, mut discovery: JoinSet<()
 }
 
 /// The node that an object belongs to by its label: a claim that is retained has no owner.
-fn node_of(object: &PartialObjectMeta<PersistentVolumeClaim>) -> Option<ObjectRef<GuardedNode>> {
+fn node_of(object: &PartialObjectMeta<PersistentVolumeClaim>) -> Option<ObjectRef<CachedNode>> {
     let node = object.labels().get(labels::INSTANCE)?;
     Some(ObjectRef::new(node).within(&object.namespace()?))
 }
@@ -90,7 +90,7 @@ fn node_of(object: &PartialObjectMeta<PersistentVolumeClaim>) -> Option<ObjectRe
 async fn reconcile_nodes(
     client: &Client,
     part: &ScopePart,
-    nodes: &Store<GuardedNode>,
+    nodes: &Store<CachedNode>,
     caches: &Arc<Caches>,
     settings: &BuildSettings,
     options: &Options,
@@ -110,7 +110,7 @@ async fn reconcile_nodes(
         patcher: StatusPatcher::new(client.clone()),
         events,
         claims: Claims::default(),
-        statuses: StatusCache::new(vec![nodes.clone()]),
+        statuses: StatusCache::in_front_of(vec![nodes.clone()]),
     });
     let owned = watched().labels(labels::OURS);
     let claims = watcher(

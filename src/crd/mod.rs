@@ -6,6 +6,7 @@
 #![warn(missing_docs)]
 
 mod bounds;
+pub(crate) mod complete;
 mod core;
 mod exclusive;
 // The derive of KubeSchema makes hidden copies of the structs that nobody can reach; so below.
@@ -24,6 +25,7 @@ mod storage;
 mod types;
 pub(crate) mod upgrades;
 
+pub use complete::{AddedFields, AddedSpec, AddedStatus, AddedValidatorConfig, CompleteNode, Lenient};
 pub use core::{DatabaseConfig, PeersAs, SecretKeyRef};
 pub use exclusive::SeedSource;
 pub use history::{HistoryCommands, HistoryConfig, Publish};
@@ -38,6 +40,7 @@ pub use types::{
     KeySource, KmsConfig, KnownPeersRef, NodeType, PeerGroup, StellarNode, StellarNodeSpec, ValidatorConfig,
     default_peer_port,
 };
+pub use upgrades::{LedgerStatus, Protocol, Upgrades};
 
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::{
     CustomResourceDefinition, JSON, JSONSchemaProps,
@@ -65,7 +68,7 @@ pub fn custom_resource_definition() -> CustomResourceDefinition {
         .iter_mut()
         .filter_map(|version| version.schema.as_mut());
     for schema in validations.filter_map(|validation| validation.open_api_v3_schema.as_mut()) {
-        upgrades::add(schema);
+        complete::add_schema(schema);
         bounds::add(schema);
         begin_unobserved(schema);
     }

@@ -51,7 +51,7 @@ pub struct StorageStatus {
 }
 
 /// A part of a status that cannot be read counts as absent: whoever wrote it must not make the whole node unreadable.
-fn readable<'de, D: serde::Deserializer<'de>, T: serde::de::DeserializeOwned + Default>(
+pub(super) fn readable<'de, D: serde::Deserializer<'de>, T: serde::de::DeserializeOwned + Default>(
     source: D,
 ) -> Result<T, D::Error> {
     let value = serde_json::Value::deserialize(source)?;

@@ -1,31 +1,43 @@
 //! `spec.validatorConfig.upgrades` and `status.ledger`.
-//!
-//! Other programs build the released structs, which therefore gain no field. These two are read beside them
-//! ([`Extension`]), and their schema is merged into the definition.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::{
-    CustomResourceColumnDefinition, JSONSchemaProps,
-};
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, Time};
+use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceColumnDefinition;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
-use kube::Resource;
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use serde_json::{Value, json};
 
-use super::{Network, StellarNode};
+use super::Network;
 
 /// The upgrades of its network that a validator votes for.
-#[derive(Clone, Debug, Default, Deserialize, PartialEq)]
+#[derive(Clone, Debug, Default, Deserialize, Serialize, JsonSchema, PartialEq)]
 #[serde(rename_all = "camelCase")]
-pub(crate) struct Upgrades {
-    pub(crate) protocol_version: Option<Protocol>,
-    pub(crate) base_fee: Option<u32>,
-    pub(crate) base_reserve: Option<u32>,
-    pub(crate) max_tx_set_size: Option<u32>,
-    pub(crate) soroban_settings_key: Option<String>,
-    pub(crate) time: Option<Time>,
+#[non_exhaustive]
+pub struct Upgrades {
+    /// The protocol version: a number, or on a private network Newest, the newest that all its nodes support. An upgrade cannot be undone.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "Option<IntOrString>")]
+    pub protocol_version: Option<Protocol>,
+    /// The least fee of an operation, in stroops.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 1), extend("format" = "int32"))]
+    pub base_fee: Option<u32>,
+    /// The reserve for each ledger entry, in stroops. Mainnet has 5000000.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 1), extend("format" = "int32"))]
+    pub base_reserve: Option<u32>,
+    /// The most operations in a ledger.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 1), extend("format" = "int32"))]
+    pub max_tx_set_size: Option<u32>,
+    /// The key of a Soroban settings upgrade in base64, as `stellar-core get-settings-upgrade-txs` prints it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 88))]
+    pub soroban_settings_key: Option<String>,
+    /// When the vote begins, such as 2027-01-20T17:00:00Z. Default on a private network: at once. Other networks need it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub time: Option<Time>,
 }
 
 impl Upgrades {
@@ -60,9 +72,12 @@ impl Upgrades {
     }
 }
 
-#[derive(Clone, Copy, Debug, Deserialize, PartialEq, Eq)]
-#[serde(try_from = "IntOrString")]
-pub(crate) enum Protocol {
+/// The protocol version that a validator votes for.
+#[derive(Clone, Copy, Debug, Deserialize, Serialize, PartialEq, Eq)]
+#[serde(try_from = "IntOrString", into = "IntOrString")]
+#[non_exhaustive]
+pub enum Protocol {
+    /// Exactly this one.
     Number(u32),
     /// The newest one that all nodes of a private network support.
     Newest,
@@ -82,89 +97,28 @@ impl TryFrom<IntOrString> for Protocol {
     }
 }
 
-/// What a validator's stellar-core last said of its ledger.
-#[derive(Clone, Debug, Deserialize, Serialize, PartialEq, Eq)]
-#[serde(rename_all = "camelCase")]
-pub(crate) struct LedgerStatus {
-    pub(crate) protocol_version: u32,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) armed: Option<String>,
-}
-
-/// The fields of a StellarNode that [`StellarNode`] lacks.
-#[derive(Clone, Debug, Default, Resource)]
-#[resource(inherit = "StellarNode")]
-pub(crate) struct Extension {
-    pub(crate) metadata: ObjectMeta,
-    /// `None` without the field; an error if it was stored while the webhook was down, and cannot be read.
-    pub(crate) upgrades: Option<Result<Upgrades, String>>,
-    pub(crate) ledger: Option<LedgerStatus>,
-}
-
-impl Extension {
-    pub(crate) fn of(node: &Value) -> Self {
-        let text = |field: &str| node["metadata"][field].as_str().map(str::to_owned);
-        let upgrades = Some(&node["spec"]["validatorConfig"]["upgrades"]).filter(|given| !given.is_null());
-        Self {
-            metadata: ObjectMeta {
-                name: text("name"),
-                namespace: text("namespace"),
-                ..ObjectMeta::default()
-            },
-            upgrades: upgrades.map(|given| Upgrades::deserialize(given).map_err(|error| error.to_string())),
-            ledger: LedgerStatus::deserialize(&node["status"]["ledger"]).ok(),
+impl From<Protocol> for IntOrString {
+    fn from(protocol: Protocol) -> Self {
+        match protocol {
+            Protocol::Number(number) => {
+                i32::try_from(number).map_or_else(|_| Self::String(number.to_string()), Self::Int)
+            }
+            Protocol::Newest => Self::String("Newest".to_owned()),
         }
     }
 }
 
-/// Adds both fields to the schema of the StellarNode.
-pub(super) fn add(schema: &mut JSONSchemaProps) {
-    let amount = |text: &str| json!({ "description": text, "type": "integer", "format": "int32", "minimum": 1 });
-    let upgrades = json!({
-        "description": "The upgrades of the network that this validator votes for. A change restarts nothing. With this field the operator replaces what was armed by hand; without it, it arms nothing.",
-        "type": "object",
-        "properties": {
-            "protocolVersion": {
-                "description": "The protocol version: a number, or on a private network Newest, the newest that all its nodes support. An upgrade cannot be undone.",
-                "x-kubernetes-int-or-string": true,
-            },
-            "baseFee": amount("The least fee of an operation, in stroops."),
-            "baseReserve": amount("The reserve for each ledger entry, in stroops. Mainnet has 5000000."),
-            "maxTxSetSize": amount("The most operations in a ledger."),
-            "sorobanSettingsKey": {
-                "description": "The key of a Soroban settings upgrade in base64, as `stellar-core get-settings-upgrade-txs` prints it.",
-                "type": "string",
-                "maxLength": 88,
-            },
-            "time": {
-                "description": "When the vote begins, such as 2027-01-20T17:00:00Z. Default on a private network: at once. Other networks need it.",
-                "type": "string",
-                "format": "date-time",
-            },
-        },
-    });
-    let ledger = json!({
-        "description": "What the validator's stellar-core last said of its ledger.",
-        "type": "object",
-        "properties": {
-            "protocolVersion": { "description": "The protocol version of the last closed ledger.", "type": "integer", "format": "int64" },
-            "armed": { "description": "The upgrades that stellar-core votes for, in its own words.", "type": "string" },
-        },
-    });
-    insert(schema, &["spec", "validatorConfig"], "upgrades", upgrades);
-    insert(schema, &["status"], "ledger", ledger);
-}
-
-fn insert(schema: &mut JSONSchemaProps, path: &[&str], name: &str, field: Value) {
-    let parent = path
-        .iter()
-        .try_fold(schema, |schema, step| schema.properties.as_mut()?.get_mut(*step));
-    if let (Some(fields), Ok(field)) = (
-        parent.and_then(|parent| parent.properties.as_mut()),
-        serde_json::from_value(field),
-    ) {
-        fields.insert(name.to_owned(), field);
-    }
+/// What a validator's stellar-core last said of its ledger.
+#[derive(Clone, Debug, Deserialize, Serialize, JsonSchema, PartialEq, Eq)]
+#[serde(rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct LedgerStatus {
+    /// The protocol version of the last closed ledger.
+    #[schemars(with = "Option<i64>")]
+    pub protocol_version: u32,
+    /// The upgrades that stellar-core votes for, in its own words.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub armed: Option<String>,
 }
 
 /// The column of `kubectl get -o wide`.
@@ -180,18 +134,9 @@ pub(super) fn column() -> CustomResourceColumnDefinition {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
+    use serde_json::json;
 
-    #[test]
-    fn the_definition_has_both_fields() {
-        let schema = json!(crate::crd::schema());
-        for field in [
-            "/properties/spec/properties/validatorConfig/properties/upgrades/properties/baseFee/maximum",
-            "/properties/status/properties/ledger/properties/protocolVersion",
-        ] {
-            assert!(schema.pointer(field).is_some(), "{field}");
-        }
-    }
+    use super::*;
 
     #[test]
     fn a_protocol_is_read_as_people_write_it() {
@@ -204,10 +149,7 @@ mod tests {
             (json!(-1), None),
             (json!("27.1.0"), None),
         ] {
-            let node = json!({ "spec": { "validatorConfig": { "upgrades": { "protocolVersion": given } } } });
-            let upgrades = Extension::of(&node).upgrades.unwrap();
-            assert_eq!(upgrades.ok().and_then(|one| one.protocol_version), read, "{given}");
+            assert_eq!(Protocol::deserialize(&given).ok(), read, "{given}");
         }
-        assert_eq!(Extension::of(&json!({ "spec": {} })).upgrades, None);
     }
 }

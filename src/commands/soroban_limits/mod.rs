@@ -12,14 +12,15 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use kube::api::{ApiResource, DynamicObject, ListParams, Patch, PatchParams};
+use kube::api::{ListParams, Patch, PatchParams};
+use kube::core::DeserializeGuard;
 use kube::{Api, ResourceExt as _};
 use serde_json::{Value, json};
 
 use crate::controller::model::conditions::ConditionType;
 use crate::controller::resources::horizon_rpc::endpoint;
 use crate::core_config::{ConfigError, Seed};
-use crate::crd::{Network, StellarNode};
+use crate::crd::{CompleteNode, Network, NodeType};
 use crate::kubernetes::api::{ApiError, deadline};
 use crate::labels;
 use crate::run::connection::{Connection, ConnectionError};
@@ -113,41 +114,39 @@ impl SorobanLimitsArgs {
             tokio::time::sleep(PERIOD).await;
         }
         // The proposal expires in the ledger. A validator that had no `upgrades` is left to its owner again.
-        let without_key = |before: &Value| json!(before.is_object().then(|| json!({ "sorobanSettingsKey": null })));
+        let without_key = |had_upgrades: bool| json!(had_upgrades.then(|| json!({ "sorobanSettingsKey": null })));
         group.patch(without_key).await
     }
 }
 
-/// The nodes of one private network. They are raw objects, because [`StellarNode`] lacks `upgrades`.
+/// The nodes of one private network.
 struct Group {
-    nodes: Api<DynamicObject>,
+    nodes: Api<DeserializeGuard<CompleteNode>>,
     network: Network,
-    validators: Vec<DynamicObject>,
+    validators: Vec<CompleteNode>,
     /// Its Horizon and SorobanRpc nodes that are ready.
-    servers: Vec<DynamicObject>,
+    servers: Vec<CompleteNode>,
     container: Container,
 }
 
 impl Group {
     async fn read(connection: &Connection, name: &str) -> Result<Self, LimitsError> {
         let (client, namespace) = connection.open().await?;
-        let nodes = Api::namespaced_with(client.clone(), &namespace, &ApiResource::erase::<StellarNode>(&()));
-        let all: Vec<DynamicObject> = deadline(nodes.list(&ListParams::default())).await?.items;
-        let network_of =
-            |node: &DynamicObject| Network::parse(node.data["spec"]["network"].as_str().unwrap_or_default());
-        let is_member = |node: &DynamicObject| {
-            let config = &node.data["spec"]["validatorConfig"];
-            let list = config["knownPeersRef"]["name"].as_str();
-            config.is_object() && list.unwrap_or(labels::DEFAULT_PEERS_CONFIG_MAP) == name
+        let nodes: Api<DeserializeGuard<CompleteNode>> = Api::namespaced(client.clone(), &namespace);
+        let listed = deadline(nodes.list(&ListParams::default())).await?;
+        let all: Vec<CompleteNode> = listed.into_iter().filter_map(|node| node.0.ok()).collect();
+        let network_of = |node: &CompleteNode| Network::parse(&node.base.spec.network);
+        let is_member = |node: &CompleteNode| {
+            let config = node.base.spec.validator_config.as_ref();
+            config.is_some_and(|config| config.known_peers_config_map() == name)
         };
-        let votes = |node: &&DynamicObject| {
-            is_member(node) && network_of(node).is_private() && has(node, ConditionType::Voting)
-        };
+        let votes =
+            |node: &&CompleteNode| is_member(node) && network_of(node).is_private() && has(node, ConditionType::Voting);
         let voter = all.iter().find(votes).ok_or(LimitsError::NoGroup)?;
         let (network, pod) = (network_of(voter), labels::pod_name(&voter.name_any()));
         let on_network = all.into_iter().filter(|node| network_of(node) == network);
         let (validators, mut servers): (Vec<_>, Vec<_>) = on_network.partition(is_member);
-        servers.retain(|node| node.data["spec"]["nodeType"] != "Validator" && has(node, ConditionType::Ready));
+        servers.retain(|node| node.base.spec.node_type != NodeType::Validator && has(node, ConditionType::Ready));
         let pods = Api::namespaced(client, &namespace);
         Ok(Self {
             nodes,
@@ -217,7 +216,7 @@ impl Group {
         for server in &self.servers {
             let url = endpoint(&server.name_any(), &server.namespace().unwrap_or_default());
             let answer =
-                match answers::account_request(account).filter(|_| server.data["spec"]["nodeType"] != "Horizon") {
+                match answers::account_request(account).filter(|_| server.base.spec.node_type != NodeType::Horizon) {
                     Some(request) => {
                         self.container
                             .curl(&["-H", "Content-Type: application/json", "-d", &request, &url])
@@ -232,10 +231,10 @@ impl Group {
         Ok(0)
     }
 
-    /// Merges a value into `upgrades` of each validator. `value` gets the field as it was read.
-    async fn patch(&self, value: impl Fn(&Value) -> Value) -> Result<(), LimitsError> {
+    /// Merges a value into `upgrades` of each validator. `value` gets whether it had the field when it was read.
+    async fn patch(&self, value: impl Fn(bool) -> Value) -> Result<(), LimitsError> {
         for validator in &self.validators {
-            let upgrades = value(&validator.data["spec"]["validatorConfig"]["upgrades"]);
+            let upgrades = value(validator.added.spec.validator_config.upgrades.is_some());
             let patch = Patch::Merge(json!({ "spec": { "validatorConfig": { "upgrades": upgrades } } }));
             deadline(self.nodes.patch(&validator.name_any(), &PatchParams::default(), &patch)).await?;
         }
@@ -243,7 +242,7 @@ impl Group {
     }
 }
 
-fn has(node: &DynamicObject, condition: ConditionType) -> bool {
-    let mut conditions = node.data["status"]["conditions"].as_array().into_iter().flatten();
-    conditions.any(|one| one["type"] == condition.as_str() && one["status"] == "True")
+fn has(node: &CompleteNode, condition: ConditionType) -> bool {
+    let mut conditions = node.base.status.iter().flat_map(|status| &status.conditions);
+    conditions.any(|stored| stored.r#type == condition.as_str() && stored.status == "True")
 }

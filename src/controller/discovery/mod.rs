@@ -173,7 +173,7 @@ async fn run_cycle(
     let (nodes, pods) = (executor.caches.nodes(), executor.caches.all_pods());
     let mut starts = starts::of(&nodes, &pods);
     starts.live.clone_from(&outputs.live.borrow());
-    let votes = votes::of(&nodes, &executor.caches.extensions(), &pods);
+    let votes = votes::of(&executor.caches.cached_nodes(), &pods);
     outputs.asked.send_replace(live::targets(&snapshot, &starts, &votes));
     let mut namespaces = first_quorum::namespaces(&snapshot);
     namespaces.extend(recovery::namespaces(&snapshot, &starts));

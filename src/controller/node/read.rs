@@ -22,7 +22,8 @@ use super::volume::Retention;
 use crate::controller::exclusivity::seeds::Present;
 use crate::controller::exclusivity::{self, Claims, Contest, Start};
 use crate::controller::model::upstream::{NoUpstream, Upstream, is_consumer};
-use crate::crd::{GuardedNode, NodeType, StellarNode};
+use crate::controller::observe::cached_node::{CachedNode, bases};
+use crate::crd::{NodeType, StellarNode};
 use crate::kubernetes::api::{ApiError, deadline};
 use crate::kubernetes::list::list_in_parts;
 use crate::kubernetes::watched;
@@ -32,13 +33,13 @@ use crate::util::together::Together;
 pub(crate) struct Reader {
     client: Client,
     /// The StellarNodes, as the stream that triggers the reconciles knows them: an older rival is always among them.
-    nodes: Store<GuardedNode>,
+    nodes: Store<CachedNode>,
     /// The readings of [`present`](Self::present), by namespace.
     readings: Mutex<HashMap<String, Arc<Together<Present>>>>,
 }
 
 impl Reader {
-    pub(crate) fn new(client: Client, nodes: Store<GuardedNode>) -> Self {
+    pub(crate) fn new(client: Client, nodes: Store<CachedNode>) -> Self {
         let readings = Mutex::default();
         Self {
             client,
@@ -102,7 +103,10 @@ impl Reader {
     /// The validators that a node follows; `None` if it is no consumer.
     pub(crate) fn upstream(&self, node: &StellarNode) -> Option<Result<Upstream, NoUpstream>> {
         let nodes = is_consumer(&node.spec).then(|| self.nodes.state())?;
-        Some(Upstream::of(node, nodes.iter().filter_map(|node| node.0.as_ref().ok())))
+        Some(Upstream::of(
+            node,
+            nodes.iter().filter_map(|node| node.base.0.as_ref().ok()),
+        ))
     }
 
     /// The Deployment of a Horizon or SorobanRpc.
@@ -150,7 +154,7 @@ impl Reader {
         let present = self.present(namespace).await?;
         self.refuse_if_changed(node, namespace)?;
         let mut contest = Contest {
-            nodes: self.nodes.state(),
+            nodes: bases(&self.nodes.state()),
             claimed: start.claimed(),
             present,
             ..Contest::default()

@@ -19,6 +19,7 @@ use kube::runtime::watcher::watcher;
 use kube::{Api, Client, Resource};
 
 use super::assemble::Objects;
+use super::cached_node::{CachedNode, bases};
 use super::catch_up::{Cache, IfForbidden};
 use super::conversions::Conversions;
 use super::namespaces::Namespaces;
@@ -26,12 +27,11 @@ use super::stores::{is_complete, wait_for_stores};
 use super::trim::Cached as _;
 use super::watches::Watches;
 use super::witness::Witness;
-use super::{api_of, extensions, votes};
+use super::{api_of, votes};
 use crate::admission::context::Context;
 use crate::controller::exclusivity::shared_keys::{self, SharedKey};
 use crate::controller::model::scope::{Scope, ScopePart};
 use crate::controller::model::snapshot::Snapshot;
-use crate::crd::upgrades::Extension;
 use crate::crd::{GuardedNode, NodeType, StellarNode};
 use crate::kubernetes::api::{ApiError, watched};
 use crate::kubernetes::list::list_in_parts;
@@ -67,8 +67,7 @@ pub enum OptionalKind {
 pub struct Caches {
     /// The scope of each store of a kind, in this order.
     parts: Vec<ScopePart>,
-    nodes: Vec<Store<GuardedNode>>,
-    extensions: Vec<Store<Extension>>,
+    nodes: Vec<Store<CachedNode>>,
     stateful_sets: Vec<Store<StatefulSet>>,
     pods: Vec<Store<Pod>>,
     lists: Vec<Store<ConfigMap>>,
@@ -100,11 +99,8 @@ impl Caches {
         let ours = all.clone().labels(labels::LISTS_AND_SLOTS).page_size(LISTS_PAGE);
         let of_groups = all.clone().labels(labels::BUDGETS);
         let parts = scope.parts();
-        let watch_nodes = |part: &ScopePart| {
-            let (extensions, nodes) = extensions::split(watcher(api_of(part, client), all.clone()));
-            (watches.start(&[], nodes), extensions)
-        };
-        let (nodes, extensions): (Vec<_>, _) = parts.iter().map(watch_nodes).unzip();
+        let watch_nodes = |part: &ScopePart| watches.start(&[], watcher(api_of(part, client), all.clone()));
+        let nodes: Vec<Store<CachedNode>> = parts.iter().map(watch_nodes).collect();
         let stateful_sets = watches.start_in(client, &parts, &nodes, &of_nodes);
         let pods = watches.start_in(client, &parts, &nodes, &of_nodes);
         let lists = watches.start_in(client, &parts, &nodes, &ours);
@@ -135,7 +131,6 @@ impl Caches {
         Self {
             parts,
             nodes,
-            extensions,
             stateful_sets,
             pods,
             lists,
@@ -236,12 +231,12 @@ impl Caches {
     }
 
     /// The cache of StellarNodes for each part of the scope, in the order of [`Scope::parts`].
-    pub(crate) fn node_stores(&self) -> &[Store<GuardedNode>] {
+    pub(crate) fn node_stores(&self) -> &[Store<CachedNode>] {
         &self.nodes
     }
 
     /// The nodes of one cache to reconcile: first all, then each that changed or whose StatefulSet did.
-    pub(crate) fn triggers(&self, nodes: Store<GuardedNode>) -> impl Stream<Item = ObjectRef<GuardedNode>> + use<> {
+    pub(crate) fn triggers(&self, nodes: Store<CachedNode>) -> impl Stream<Item = ObjectRef<CachedNode>> + use<> {
         self.watches.triggers.subscribe(nodes)
     }
 
@@ -252,12 +247,12 @@ impl Caches {
 
     /// All StellarNodes, parsed or not.
     pub fn nodes(&self) -> Vec<Arc<GuardedNode>> {
-        all(&self.nodes)
+        bases(&self.cached_nodes())
     }
 
-    /// The fields of the StellarNodes that [`nodes`](Self::nodes) lacks.
-    pub(crate) fn extensions(&self) -> Vec<Arc<Extension>> {
-        all(&self.extensions)
+    /// All StellarNodes, with every field.
+    pub(crate) fn cached_nodes(&self) -> Vec<Arc<CachedNode>> {
+        all(&self.nodes)
     }
 
     /// All pods with an instance label, of StellarNodes or not.
@@ -279,11 +274,16 @@ impl Caches {
 
     /// The validators whose pod reports the same public key as another pod.
     pub fn shared_keys(&self) -> BTreeMap<NodeId, SharedKey> {
-        shared_keys::find(&all(&self.nodes), &all(&self.stateful_sets), &all(&self.pods))
+        shared_keys::find(&self.nodes(), &all(&self.stateful_sets), &all(&self.pods))
     }
 
     /// The StellarNode of that name, parsed or not.
     pub fn guarded(&self, id: &NodeId) -> Option<Arc<GuardedNode>> {
+        self.cached_node(id).map(|node| Arc::clone(&node.base))
+    }
+
+    /// The StellarNode of that name, with every field.
+    pub(crate) fn cached_node(&self, id: &NodeId) -> Option<Arc<CachedNode>> {
         let reference = ObjectRef::new(&id.name).within(&id.namespace);
         self.nodes.iter().find_map(|store| store.get(&reference))
     }
@@ -320,8 +320,9 @@ impl Caches {
     }
 
     fn snapshot_with(&self, pods: Vec<Arc<Pod>>, now: Timestamp) -> Snapshot {
+        let nodes = self.cached_nodes();
         let objects = Objects {
-            nodes: all(&self.nodes),
+            nodes: bases(&nodes),
             stateful_sets: all(&self.stateful_sets),
             pods,
             lists: all(&self.lists),
@@ -333,7 +334,7 @@ impl Caches {
         };
         let mut snapshot = objects.snapshot(now);
         snapshot.paused_namespaces = self.namespaces.paused();
-        votes::outdate_templates(&mut snapshot, &self.extensions(), &objects.stateful_sets);
+        votes::outdate_templates(&mut snapshot, &nodes, &objects.stateful_sets);
         self.witness.update(&mut snapshot, Instant::now());
         snapshot
     }
@@ -356,7 +357,7 @@ impl Context for Caches {
             node.spec.node_type == NodeType::Validator && node.metadata.namespace.as_deref() == Some(namespace)
         };
         for node in self.nodes.iter().flat_map(Store::state) {
-            if let Some(node) = node.0.as_ref().ok().filter(|node| is_there(node)) {
+            if let Some(node) = node.base.0.as_ref().ok().filter(|node| is_there(node)) {
                 visit(node);
             }
         }

@@ -11,7 +11,7 @@
 //! | `instances` | the objects of each StellarNode, and which of them changed |
 //! | `conversions` | what earlier snapshots converted |
 //! | `blocked` | why the containers of a pod do not run |
-//! | `extensions` | the fields of a StellarNode that its released type lacks |
+//! | `cached_node` | a StellarNode as its cache holds it |
 //! | `votes` | what StellarNodes and pods say about upgrades |
 //! | `starts`, `volumes` | what pods and claims say about the ledger on each volume |
 //! | `witness` | how long this process has seen each pod vote |
@@ -23,11 +23,11 @@ use super::model::scope::ScopePart;
 
 pub mod assemble;
 pub(crate) mod blocked;
+pub(crate) mod cached_node;
 pub mod caches;
 pub(crate) mod catch_up;
 mod conversions;
 pub mod convert;
-mod extensions;
 mod instances;
 #[cfg(test)]
 mod memory_tests;

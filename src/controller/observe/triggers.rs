@@ -14,6 +14,7 @@ use kube::runtime::watcher::Event;
 use kube::{Resource as _, ResourceExt as _};
 use tokio::sync::broadcast::{self, error::RecvError};
 
+use super::cached_node::CachedNode;
 use crate::controller::model::quorum::awaits_release;
 use crate::controller::model::upstream::{is_consumer, public_key};
 use crate::crd::GuardedNode;
@@ -44,7 +45,7 @@ impl Triggers {
     }
 
     /// The nodes of this cache to reconcile: first all of them, then each that is triggered.
-    pub(super) fn subscribe(&self, nodes: Store<GuardedNode>) -> impl Stream<Item = ObjectRef<GuardedNode>> + use<> {
+    pub(super) fn subscribe(&self, nodes: Store<CachedNode>) -> impl Stream<Item = ObjectRef<CachedNode>> + use<> {
         // Subscribe before reading the cache, so that no event falls between the two.
         let receiver = self.0.subscribe();
         let first = nodes.state();
@@ -65,11 +66,11 @@ impl Triggers {
 }
 
 /// The node of this name, and the consumers that may follow it.
-fn concerned(id: &NodeId, nodes: &Store<GuardedNode>) -> Vec<Arc<GuardedNode>> {
+fn concerned(id: &NodeId, nodes: &Store<CachedNode>) -> Vec<Arc<CachedNode>> {
     let mut due = nodes.state();
     due.retain(|node| {
         let is_named = node.meta().name.as_ref() == Some(&id.name);
-        let follows = || node.0.as_ref().is_ok_and(|node| is_consumer(&node.spec));
+        let follows = || node.base.0.as_ref().is_ok_and(|node| is_consumer(&node.spec));
         node.meta().namespace.as_ref() == Some(&id.namespace) && (is_named || follows())
     });
     due
@@ -207,7 +208,7 @@ mod tests {
 
     #[test]
     fn a_controller_that_starts_or_falls_behind_reconciles_all() {
-        let (nodes, mut writer) = store::<GuardedNode>();
+        let (nodes, mut writer) = store::<CachedNode>();
         for name in ["a", "b"] {
             let node = json!({ "metadata": { "name": name, "namespace": "n" } });
             writer.apply_watcher_event(&Event::Apply(from_value(node).unwrap()));

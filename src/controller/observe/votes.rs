@@ -6,11 +6,11 @@ use std::sync::Arc;
 use kube::{Resource, ResourceExt as _};
 use strum::VariantArray as _;
 
+use super::cached_node::CachedNode;
 use crate::controller::model::snapshot::Snapshot;
 use crate::controller::model::votes::{CONDITION, Program, Standing, Upgraded, UpgradedReason, Votes};
 use crate::controller::resources::spec_hash;
-use crate::crd::upgrades::Extension;
-use crate::crd::{GuardedNode, Network, StellarNode};
+use crate::crd::{Lenient, Network, StellarNode};
 use crate::kubernetes::stored::StoredStatefulSet as _;
 use crate::kubernetes::watched::{Pod, StatefulSet};
 use crate::labels;
@@ -20,25 +20,24 @@ fn id(object: &impl Resource) -> NodeId {
     NodeId::new(object.namespace().unwrap_or_default(), object.name_any())
 }
 
-pub(crate) fn of(nodes: &[Arc<GuardedNode>], extensions: &[Arc<Extension>], pods: &[Arc<Pod>]) -> Votes {
+pub(crate) fn of(nodes: &[Arc<CachedNode>], pods: &[Arc<Pod>]) -> Votes {
     let mut votes = Votes::default();
-    let nodes = nodes.iter().filter_map(|node| node.0.as_ref().ok());
-    for extension in extensions {
-        if let Some(wish) = &extension.upgrades {
-            votes.wishes.insert(id(&**extension), wish.clone());
-        }
-        if extension.ledger.is_some() {
+    let nodes = nodes
+        .iter()
+        .filter_map(|node| Some((node.base.0.as_ref().ok()?, &node.added)));
+    for (node, added) in nodes.clone() {
+        if let Some(wish) = &added.spec.validator_config.upgrades {
             votes
-                .stored
-                .entry(id(&**extension))
-                .or_default()
-                .ledger
-                .clone_from(&extension.ledger);
+                .wishes
+                .insert(id(node), wish.read().map_err(|error| error.to_string()));
         }
-    }
-    for (node, condition) in nodes.clone().filter_map(|node| Some((node, condition(node)?))) {
-        let stored: &mut Standing = votes.stored.entry(id(node)).or_default();
-        stored.condition = Some(condition);
+        let stored = Standing {
+            ledger: added.status.ledger.clone(),
+            condition: condition(node),
+        };
+        if stored != Standing::default() {
+            votes.stored.insert(id(node), stored);
+        }
     }
     let able = pods
         .iter()
@@ -47,7 +46,7 @@ pub(crate) fn of(nodes: &[Arc<GuardedNode>], extensions: &[Arc<Extension>], pods
     votes.pods = annotated.collect();
     if !votes.wishes.is_empty() {
         let built = spec_hashes(pods);
-        votes.programs = nodes.filter_map(|node| program(node, &built)).collect();
+        votes.programs = nodes.filter_map(|(node, _)| program(node, &built)).collect();
     }
     votes
 }
@@ -99,8 +98,10 @@ fn program(node: &StellarNode, built: &BTreeMap<NodeId, BTreeSet<&String>>) -> O
 
 /// Marks the pod template of a validator with `upgrades` as outdated if its sidecar cannot vote. So a validator of an
 /// earlier release restarts once, in its slot, and only when it gets that field.
-pub(super) fn outdate_templates(snapshot: &mut Snapshot, extensions: &[Arc<Extension>], sets: &[Arc<StatefulSet>]) {
-    let voters = extensions.iter().filter(|one| matches!(one.upgrades, Some(Ok(_))));
+pub(super) fn outdate_templates(snapshot: &mut Snapshot, nodes: &[Arc<CachedNode>], sets: &[Arc<StatefulSet>]) {
+    let voters = nodes
+        .iter()
+        .filter(|node| matches!(node.added.spec.validator_config.upgrades, Some(Lenient::Valid(_))));
     let voters: BTreeSet<NodeId> = voters.map(|one| id(&**one)).collect();
     let can_vote = |set: &StatefulSet| {
         let annotations = set.template().and_then(|template| template.annotations.as_ref());

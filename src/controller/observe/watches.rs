@@ -17,12 +17,12 @@ use tokio::sync::{Notify, watch};
 use tokio::task::JoinSet;
 
 use super::api_of;
+use super::cached_node::CachedNode;
 use super::namespaces::{Pauses, follow_namespaces};
 use super::stores::wait_for_stores;
 use super::triggers::{Digests, Triggers, digest_of};
 use super::trim::Cached;
 use crate::controller::model::scope::ScopePart;
-use crate::crd::GuardedNode;
 use crate::labels;
 use crate::util::survive::survive;
 
@@ -50,7 +50,7 @@ impl Watches {
         &mut self,
         client: &Client,
         parts: &[ScopePart],
-        nodes: &[Store<GuardedNode>],
+        nodes: &[Store<CachedNode>],
         config: &watcher::Config,
     ) -> Vec<Store<K>>
     where
@@ -77,7 +77,7 @@ impl Watches {
     /// Starts a watch. Its events count if they concern one of these nodes.
     pub(crate) fn start<K>(
         &mut self,
-        nodes: &[Store<GuardedNode>],
+        nodes: &[Store<CachedNode>],
         events: impl Stream<Item = watcher::Result<Event<K>>> + Send + 'static,
     ) -> Store<K>
     where
@@ -118,7 +118,7 @@ impl Watches {
     }
 }
 
-fn trimmed<K: Cached>(mut event: Event<K>, nodes: &[Store<GuardedNode>]) -> Event<K> {
+fn trimmed<K: Cached>(mut event: Event<K>, nodes: &[Store<CachedNode>]) -> Event<K> {
     if let Event::Apply(object) | Event::InitApply(object) = &mut event {
         object.trim_for_nodes(nodes);
     }
@@ -132,7 +132,7 @@ struct Seen(HashMap<String, u64>);
 impl Seen {
     /// Whether an event can change a decision. Of a StellarNode's status only the verdict of its controller
     /// and the quorum set that was made can.
-    fn is_news<K: Cached>(&mut self, event: &Event<K>, nodes: &[Store<GuardedNode>]) -> bool {
+    fn is_news<K: Cached>(&mut self, event: &Event<K>, nodes: &[Store<CachedNode>]) -> bool {
         let object = match event {
             Event::Apply(object) => object,
             Event::Delete(object) => {

@@ -7,26 +7,40 @@ use std::borrow::Cow;
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError};
 
-use kube::Resource as _;
+use kube::Resource;
 use kube::core::ObjectMeta;
 use kube::runtime::reflector::{ObjectRef, Store};
 
 use crate::controller::apply::WrittenStatus;
+use crate::controller::observe::cached_node::CachedNode;
 use crate::crd::{GuardedNode, StellarNode};
 use crate::kubernetes::stored::version;
 
 /// The statuses that are newer than the watch cache.
 #[derive(Debug)]
 pub struct StatusCache {
-    nodes: Vec<Store<GuardedNode>>,
+    nodes: Stores,
     /// What the API server answered to our writes, by uid.
     written: Mutex<HashMap<String, WrittenStatus>>,
+}
+
+/// The watch caches of the operator, or those of another program.
+#[derive(Debug)]
+enum Stores {
+    Complete(Vec<Store<CachedNode>>),
+    Base(Vec<Store<GuardedNode>>),
 }
 
 impl StatusCache {
     /// A cache in front of these watch caches.
     pub fn new(nodes: Vec<Store<GuardedNode>>) -> Self {
-        let written = Mutex::default();
+        let (nodes, written) = (Stores::Base(nodes), Mutex::default());
+        Self { nodes, written }
+    }
+
+    /// A cache in front of the operator's own watch caches.
+    pub(crate) fn in_front_of(nodes: Vec<Store<CachedNode>>) -> Self {
+        let (nodes, written) = (Stores::Complete(nodes), Mutex::default());
         Self { nodes, written }
     }
 
@@ -69,10 +83,18 @@ impl StatusCache {
 
     /// The same node in the watch cache.
     fn watched(&self, node: &ObjectMeta) -> Option<Arc<GuardedNode>> {
-        let reference = ObjectRef::new(node.name.as_ref()?).within(node.namespace.as_ref()?);
-        let found = self.nodes.iter().find_map(|store| store.get(&reference));
+        let (name, namespace) = (node.name.as_ref()?, node.namespace.as_ref()?);
+        let found = match &self.nodes {
+            Stores::Complete(stores) => find(stores, namespace, name).map(|found| Arc::clone(&found.base)),
+            Stores::Base(stores) => find(stores, namespace, name),
+        };
         found.filter(|found| found.meta().uid == node.uid)
     }
+}
+
+fn find<K: Resource<DynamicType = ()> + Clone>(stores: &[Store<K>], namespace: &str, name: &str) -> Option<Arc<K>> {
+    let reference = ObjectRef::new(name).within(namespace);
+    stores.iter().find_map(|store| store.get(&reference))
 }
 
 #[cfg(test)]
@@ -100,7 +122,7 @@ mod tests {
     #[test]
     fn our_last_write_counts_until_the_cache_has_it() {
         let (nodes, mut watch) = store();
-        let cache = StatusCache::new(vec![nodes]);
+        let cache = StatusCache::in_front_of(vec![nodes]);
         let ready = || cache.freshest(&node(1, 9, 1)).status.clone().unwrap().ready_replicas;
         let write_deleted_nodes = || (100..200).for_each(|uid| cache.wrote(node(uid, 20, 0)));
         watch.apply_watcher_event(&Event::Apply(node(1, 9, 1)));

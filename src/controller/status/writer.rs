@@ -62,7 +62,7 @@ impl StatusWriter {
     pub fn new(patcher: StatusPatcher, caches: Arc<Caches>, events: Events) -> Self {
         Self {
             patcher,
-            writes: StatusCache::new(caches.node_stores().to_vec()),
+            writes: StatusCache::in_front_of(caches.node_stores().to_vec()),
             caches,
             events,
         }

@@ -10,6 +10,7 @@
 pub(crate) mod template;
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use k8s_openapi::api::coordination::v1::Lease;
 use k8s_openapi::api::core::v1::{ConfigMap, Event, Namespace, ObjectReference};
@@ -22,6 +23,7 @@ use kube::runtime::reflector::{ObjectRef, Store};
 use kube::{Resource, ResourceExt as _};
 
 use super::blocked::may_block;
+use super::cached_node::CachedNode;
 use super::starts::awaits_checkpoint;
 use super::triggers;
 use crate::controller::model::verdict::Verdict;
@@ -57,7 +59,7 @@ pub(crate) trait Cached: Resource<DynamicType = ()> {
     fn trim(&mut self);
 
     /// Drops the fields that no code reads, given these StellarNodes.
-    fn trim_for_nodes(&mut self, _nodes: &[Store<GuardedNode>]) {
+    fn trim_for_nodes(&mut self, _nodes: &[Store<CachedNode>]) {
         self.trim();
     }
 
@@ -77,7 +79,7 @@ pub(crate) trait Cached: Resource<DynamicType = ()> {
     }
 
     /// Whether a change of this object can affect a decision about these nodes.
-    fn concerns(&self, _nodes: &[Store<GuardedNode>]) -> bool {
+    fn concerns(&self, _nodes: &[Store<CachedNode>]) -> bool {
         true
     }
 }
@@ -114,7 +116,7 @@ fn shorten_annotations(metadata: &mut ObjectMeta) {
 
 /// Whether this object's instance label names an existing StellarNode. A StellarNode that is created later is an event
 /// of its own.
-fn is_of_a_node(object: &impl Resource, nodes: &[Store<GuardedNode>]) -> bool {
+fn is_of_a_node(object: &impl Resource, nodes: &[Store<CachedNode>]) -> bool {
     let instance = object.labels().get(labels::INSTANCE);
     let Some((instance, namespace)) = instance.zip(object.namespace()) else {
         return false;
@@ -122,7 +124,7 @@ fn is_of_a_node(object: &impl Resource, nodes: &[Store<GuardedNode>]) -> bool {
     is_node(instance, &namespace, nodes)
 }
 
-fn is_node(name: &str, namespace: &str, nodes: &[Store<GuardedNode>]) -> bool {
+fn is_node(name: &str, namespace: &str, nodes: &[Store<CachedNode>]) -> bool {
     let reference = ObjectRef::new(name).within(namespace);
     nodes.iter().any(|store| store.get(&reference).is_some())
 }
@@ -151,17 +153,23 @@ impl Cached for GuardedNode {
             }]
         });
     }
+}
+
+impl Cached for CachedNode {
+    fn trim(&mut self) {
+        Arc::make_mut(&mut self.base).trim();
+    }
 
     fn verdict(&self) -> Option<Verdict> {
-        self.0.as_ref().ok().map(Verdict::of)
+        self.base.0.as_ref().ok().map(Verdict::of)
     }
 
     fn made_quorum(&self) -> Option<(u8, &[String])> {
-        self.0.as_ref().ok()?.made_quorum()
+        self.base.0.as_ref().ok()?.made_quorum()
     }
 
     fn trigger(&self) -> Option<u64> {
-        Some(triggers::of_node(self))
+        Some(triggers::of_node(&self.base))
     }
 }
 
@@ -183,7 +191,7 @@ impl Cached for StatefulSet {
         triggers::of_stateful_set(self)
     }
 
-    fn concerns(&self, nodes: &[Store<GuardedNode>]) -> bool {
+    fn concerns(&self, nodes: &[Store<CachedNode>]) -> bool {
         is_of_a_node(self, nodes)
     }
 }
@@ -235,7 +243,7 @@ impl Cached for Pod {
         });
     }
 
-    fn concerns(&self, nodes: &[Store<GuardedNode>]) -> bool {
+    fn concerns(&self, nodes: &[Store<CachedNode>]) -> bool {
         is_of_a_node(self, nodes)
     }
 }
@@ -251,7 +259,7 @@ impl Cached for ConfigMap {
         self.binary_data = None;
     }
 
-    fn trim_for_nodes(&mut self, nodes: &[Store<GuardedNode>]) {
+    fn trim_for_nodes(&mut self, nodes: &[Store<CachedNode>]) {
         self.trim();
         let size =
             |data: &BTreeMap<String, String>| data.iter().map(|(key, text)| key.len() + text.len()).sum::<usize>();
@@ -265,11 +273,12 @@ impl Cached for ConfigMap {
 }
 
 /// Whether some node uses a list of this name.
-fn is_list_of_any(config_map: &impl Resource, nodes: &[Store<GuardedNode>]) -> bool {
+fn is_list_of_any(config_map: &impl Resource, nodes: &[Store<CachedNode>]) -> bool {
     let namespace = &config_map.meta().namespace;
     let name = config_map.name_any();
-    let is_list_of = |node: &GuardedNode| {
+    let is_list_of = |node: &CachedNode| {
         let config = node
+            .base
             .0
             .as_ref()
             .ok()
@@ -289,7 +298,7 @@ impl Cached for PartialObjectMeta<ConfigMap> {
     }
 
     /// Only ConfigMaps whose name some node uses for its list.
-    fn concerns(&self, nodes: &[Store<GuardedNode>]) -> bool {
+    fn concerns(&self, nodes: &[Store<CachedNode>]) -> bool {
         is_list_of_any(self, nodes)
     }
 }
@@ -340,7 +349,7 @@ impl Cached for Event {
     }
 
     /// Of an Event about another object only the name stays.
-    fn trim_for_nodes(&mut self, nodes: &[Store<GuardedNode>]) {
+    fn trim_for_nodes(&mut self, nodes: &[Store<CachedNode>]) {
         self.trim();
         if !self.concerns(nodes) {
             self.involved_object = ObjectReference::default();
@@ -349,7 +358,7 @@ impl Cached for Event {
     }
 
     /// Only those about a StatefulSet with the name of a node, or a pod that has a name after it.
-    fn concerns(&self, nodes: &[Store<GuardedNode>]) -> bool {
+    fn concerns(&self, nodes: &[Store<CachedNode>]) -> bool {
         let about = self.involved_object.name.as_deref();
         let Some((name, namespace)) = about.zip(self.metadata.namespace.as_deref()) else {
             return false;

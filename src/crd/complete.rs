@@ -1,0 +1,255 @@
+//! The StellarNode with every field.
+//!
+//! Other programs build [`StellarNode`] and its parts, which therefore gain no field. A new field goes into the struct
+//! here that has the name of its parent. Reading, writing and the schema follow from that.
+
+use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::JSONSchemaProps;
+use kube::core::schema::{OptionalEnum, OptionalIntOrString, StructuralSchemaRewriter};
+use schemars::JsonSchema;
+use schemars::generate::SchemaSettings;
+use schemars::transform::AddNullable;
+use serde::de::{DeserializeOwned, Error as _};
+use serde::ser::Error as _;
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use serde_json::Value;
+
+use super::status::readable;
+use super::{LedgerStatus, RecoveryStatus, StellarNode, Upgrades};
+
+/// A StellarNode with every field of its definition. Use it with `Api<CompleteNode>`: a `replace` drops nothing.
+#[derive(Clone, Debug, PartialEq)]
+#[non_exhaustive]
+pub struct CompleteNode {
+    /// The metadata, and most of spec and status.
+    pub base: StellarNode,
+    /// The other fields, each at its path in the object.
+    pub added: AddedFields,
+}
+
+/// The fields that [`StellarNode`] lacks.
+#[derive(Clone, Debug, Default, Deserialize, Serialize, JsonSchema, PartialEq)]
+#[non_exhaustive]
+pub struct AddedFields {
+    /// Those of `spec`.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub spec: AddedSpec,
+    /// Those of `status`.
+    #[serde(default, deserialize_with = "readable", skip_serializing_if = "is_default")]
+    pub status: AddedStatus,
+}
+
+/// The fields that [`StellarNodeSpec`](super::StellarNodeSpec) lacks.
+#[derive(Clone, Debug, Default, Deserialize, Serialize, JsonSchema, PartialEq)]
+#[serde(rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct AddedSpec {
+    /// Those of `validatorConfig`.
+    #[serde(default, deserialize_with = "readable", skip_serializing_if = "is_default")]
+    pub validator_config: AddedValidatorConfig,
+}
+
+/// The fields that [`ValidatorConfig`](super::ValidatorConfig) lacks.
+#[derive(Clone, Debug, Default, Deserialize, Serialize, JsonSchema, PartialEq)]
+#[serde(rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct AddedValidatorConfig {
+    /// The upgrades of the network that this validator votes for. A change restarts nothing. With this field the operator replaces what was armed by hand; without it, it arms nothing.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "Option<Upgrades>")]
+    pub upgrades: Option<Lenient<Upgrades>>,
+}
+
+/// The fields that [`StellarNodeStatus`](super::StellarNodeStatus) lacks. One that cannot be read counts as absent.
+#[derive(Clone, Debug, Default, Deserialize, Serialize, JsonSchema, PartialEq)]
+#[serde(rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct AddedStatus {
+    /// What the validator's stellar-core last said of its ledger.
+    #[serde(default, deserialize_with = "readable", skip_serializing_if = "Option::is_none")]
+    pub ledger: Option<LedgerStatus>,
+    /// What the operator knows of this validator's ledger on a private network, and what it plans.
+    #[serde(default, deserialize_with = "readable", skip_serializing_if = "Option::is_none")]
+    pub recovery: Option<RecoveryStatus>,
+}
+
+fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+    *value == T::default()
+}
+
+/// A field that may have been stored while the webhook was down. An invalid one leaves the node readable.
+#[derive(Clone, Debug, Deserialize, Serialize, PartialEq)]
+#[serde(untagged)]
+pub enum Lenient<T> {
+    /// It has its type.
+    Valid(T),
+    /// It is kept as it was written.
+    Invalid(Value),
+}
+
+impl<T: Clone + DeserializeOwned> Lenient<T> {
+    /// The value.
+    ///
+    /// # Errors
+    /// Says why an invalid one cannot be read.
+    pub fn read(&self) -> Result<T, serde_json::Error> {
+        match self {
+            Self::Valid(value) => Ok(value.clone()),
+            Self::Invalid(written) => T::deserialize(written),
+        }
+    }
+}
+
+impl From<StellarNode> for CompleteNode {
+    fn from(base: StellarNode) -> Self {
+        let added = AddedFields::default();
+        Self { base, added }
+    }
+}
+
+/// Reads an object as `Base`, and the fields that this lacks.
+pub(crate) fn read_both<'de, D: Deserializer<'de>, Base: DeserializeOwned>(
+    from: D,
+) -> Result<(Base, AddedFields), D::Error> {
+    let object = Value::deserialize(from)?;
+    let added = AddedFields::deserialize(&object).unwrap_or_default();
+    Ok((Base::deserialize(object).map_err(D::Error::custom)?, added))
+}
+
+impl<'de> Deserialize<'de> for CompleteNode {
+    fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
+        read_both(from).map(|(base, added)| Self { base, added })
+    }
+}
+
+impl Serialize for CompleteNode {
+    fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
+        let mut object = serde_json::to_value(&self.base).map_err(S::Error::custom)?;
+        let added = serde_json::to_value(&self.added).map_err(S::Error::custom)?;
+        json_patch::merge(&mut object, &added);
+        object.serialize(to)
+    }
+}
+
+/// Makes a type with the field `base` a resource of the kind StellarNode. kube's derive needs a field `metadata`.
+macro_rules! stellar_node_resource {
+    ($node:ty, $borrow_mut:path) => {
+        impl kube::Resource for $node {
+            type DynamicType = ();
+            type Scope = kube::core::NamespaceResourceScope;
+
+            fn kind((): &()) -> std::borrow::Cow<'_, str> {
+                $crate::crd::StellarNode::kind(&())
+            }
+
+            fn group((): &()) -> std::borrow::Cow<'_, str> {
+                $crate::crd::StellarNode::group(&())
+            }
+
+            fn version((): &()) -> std::borrow::Cow<'_, str> {
+                $crate::crd::StellarNode::version(&())
+            }
+
+            fn plural((): &()) -> std::borrow::Cow<'_, str> {
+                $crate::crd::StellarNode::plural(&())
+            }
+
+            fn meta(&self) -> &kube::core::ObjectMeta {
+                self.base.meta()
+            }
+
+            fn meta_mut(&mut self) -> &mut kube::core::ObjectMeta {
+                $borrow_mut(&mut self.base).meta_mut()
+            }
+        }
+    };
+}
+pub(crate) use stellar_node_resource;
+
+stellar_node_resource!(CompleteNode, std::convert::identity);
+
+/// Adds the schema of [`AddedFields`] to that of [`StellarNode`]. The settings are those of kube's derive.
+pub(super) fn add_schema(schema: &mut JSONSchemaProps) {
+    let generator = SchemaSettings::openapi3()
+        .with(|settings| (settings.inline_subschemas, settings.meta_schema) = (true, None))
+        .with_transform(AddNullable::default())
+        .with_transform(StructuralSchemaRewriter)
+        .with_transform(OptionalEnum)
+        .with_transform(OptionalIntOrString)
+        .into_generator();
+    if let Ok(mut added) = serde_json::from_value(generator.into_root_schema_for::<AddedFields>().to_value()) {
+        prune_nulls(&mut added);
+        merge(schema, added);
+    }
+}
+
+/// The API server removes a null from a field that is not nullable.
+fn prune_nulls(schema: &mut JSONSchemaProps) {
+    schema.nullable = None;
+    for (_, field) in schema.properties.iter_mut().flatten() {
+        prune_nulls(field);
+    }
+}
+
+fn merge(schema: &mut JSONSchemaProps, added: JSONSchemaProps) {
+    let fields = schema.properties.get_or_insert_default();
+    for (name, field) in added.properties.into_iter().flatten() {
+        match fields.get_mut(&name) {
+            Some(parent) => merge(parent, field),
+            None => _ = fields.insert(name, field),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    fn node(upgrades: &Value, status: &Value) -> Value {
+        json!({
+            "apiVersion": "stellar.org/v1alpha1", "kind": "StellarNode", "metadata": { "name": "a" },
+            "spec": { "nodeType": "Validator", "network": "A b", "version": "27", "validatorConfig": { "upgrades": upgrades } },
+            "status": status,
+        })
+    }
+
+    #[test]
+    fn a_replace_drops_nothing() {
+        let status = json!({ "replicas": 1, "ledger": { "protocolVersion": 27 }, "recovery": { "phase": "Halted" } });
+        for (upgrades, is_valid) in [
+            (json!({}), true),
+            (json!({ "protocolVersion": "Newest", "baseFee": 200 }), true),
+            (json!({ "protocolVersion": 27, "time": "2027-01-20T17:00:00Z" }), true),
+            (json!({ "protocolVersion": "27.1.0", "baseFee": 200 }), false),
+        ] {
+            let read: CompleteNode = serde_json::from_value(node(&upgrades, &status)).unwrap();
+            let written = json!(read);
+            assert_eq!(written["spec"]["validatorConfig"]["upgrades"], upgrades);
+            assert_eq!(written["status"], status);
+            let upgrades = read.added.spec.validator_config.upgrades.unwrap();
+            assert_eq!(upgrades.read().is_ok(), is_valid, "{upgrades:?}");
+        }
+    }
+
+    #[test]
+    fn an_unreadable_part_of_the_status_is_absent_and_nothing_is_invented() {
+        for status in [json!({ "ledger": 7, "recovery": { "phase": "Later" } }), Value::Null] {
+            let read: CompleteNode = serde_json::from_value(node(&Value::Null, &status)).unwrap();
+            assert_eq!(read.added, AddedFields::default());
+            assert_eq!(json!(read), json!(read.base));
+        }
+    }
+
+    #[test]
+    fn the_definition_has_the_added_fields() {
+        let schema = json!(crate::crd::schema());
+        for field in [
+            "/properties/spec/properties/validatorConfig/properties/upgrades/properties/baseFee/maximum",
+            "/properties/status/properties/ledger/properties/protocolVersion",
+            "/properties/status/properties/recovery/properties/phase/enum",
+        ] {
+            assert!(schema.pointer(field).is_some(), "{field}");
+        }
+    }
+}
