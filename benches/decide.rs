@@ -1,4 +1,4 @@
-//! The cost of one discovery cycle without its writes: caches → snapshot → plan, for groups at rest and after one
+//! The cost of one discovery cycle without its writes: caches → observation → plan, for groups at rest and after one
 //! change.
 
 #![allow(clippy::unwrap_used, missing_docs)]
@@ -7,7 +7,7 @@ mod groups;
 
 use divan::Bencher;
 use groups::{move_one, now, objects, options};
-use stellar_k8s::controller::discovery::decide::decide;
+use stellar_k8s::controller::discovery::decide::make_plan;
 use tikv_jemallocator::Jemalloc;
 
 /// As the program has it.
@@ -20,24 +20,24 @@ fn main() {
     divan::main();
 }
 
-/// A snapshot after one pod changed.
+/// An observation after one pod changed.
 #[divan::bench(args = SIZES, sample_count = 30)]
 fn observe(bencher: Bencher<'_, '_>, count: usize) {
     let mut objects = objects(count);
-    objects.snapshot(now());
+    objects.observe(now());
     bencher.bench_local(|| {
         move_one(&mut objects);
-        objects.snapshot(now())
+        objects.observe(now())
     });
 }
 
 #[divan::bench(args = SIZES, sample_count = 30)]
 fn plan(bencher: Bencher<'_, '_>, count: usize) {
-    let snapshot = objects(count).snapshot(now());
+    let observed = objects(count).observe(now());
     let options = options();
-    let plan = decide(&snapshot, &options);
+    let plan = make_plan(&observed, &options);
     assert!(plan.lists.is_empty() && plan.records.is_empty(), "the group is at rest");
-    bencher.bench_local(|| decide(&snapshot, &options));
+    bencher.bench_local(|| make_plan(&observed, &options));
 }
 
 /// A decision that makes a new list.
@@ -45,7 +45,7 @@ fn plan(bencher: Bencher<'_, '_>, count: usize) {
 fn plan_change(bencher: Bencher<'_, '_>, count: usize) {
     let mut objects = objects(count);
     move_one(&mut objects);
-    let (snapshot, options) = (objects.snapshot(now()), options());
-    assert_eq!(decide(&snapshot, &options).lists.len(), 1);
-    bencher.bench_local(|| decide(&snapshot, &options));
+    let (observed, options) = (objects.observe(now()), options());
+    assert_eq!(make_plan(&observed, &options).lists.len(), 1);
+    bencher.bench_local(|| make_plan(&observed, &options));
 }

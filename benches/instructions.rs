@@ -27,7 +27,7 @@ use callgrind::{Cost, allocated_bytes, mark, parts, whole};
 use goals::{Goal, Row, grouped};
 use stellar_k8s::admission::context::NoContext;
 use stellar_k8s::admission::reviewer::Rules;
-use stellar_k8s::controller::discovery::decide::decide;
+use stellar_k8s::controller::discovery::decide::make_plan;
 use stellar_k8s::webhook::reviewer::{Answer, Reviewer as _};
 
 const BUDGET: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/benches/budget");
@@ -147,15 +147,15 @@ fn run_cycles(size: &str) -> anyhow::Result<()> {
             groups::move_one(&mut objects);
         }
         mark();
-        let snapshot = black_box(objects.snapshot(groups::now()));
+        let observed = black_box(objects.observe(groups::now()));
         mark();
-        let plan = black_box(decide(&snapshot, &options));
+        let plan = black_box(make_plan(&observed, &options));
         ensure!(
             [plan.lists.len(), plan.records.len()] == [usize::from(changed); 2],
             "a change costs one list and one record, and rest costs none"
         );
         // The C library sorts freed memory at the next large allocation. That work belongs to the part that freed it.
-        drop((plan, snapshot));
+        drop((plan, observed));
         black_box(Vec::<u8>::with_capacity(1 << 16));
     }
     mark();

@@ -6,7 +6,7 @@ use jiff::Timestamp;
 use k8s_openapi::api::core::v1::ConfigMap;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
-use stellar_k8s::controller::discovery::decide::decide;
+use stellar_k8s::controller::discovery::decide::make_plan;
 use stellar_k8s::controller::observe::assemble::Objects;
 use stellar_k8s::controller::resources::{self, BuildSettings};
 use stellar_k8s::controller::{Options, RestartMode};
@@ -117,7 +117,7 @@ pub(crate) fn objects(count: usize) -> Objects {
     objects.pods = (0..count)
         .map(|number| of_kind::<Pod>(pod(&sets[number], number, &Report::of_nothing())))
         .collect();
-    let plan = decide(&objects.snapshot(now()), &options());
+    let plan = make_plan(&objects.observe(now()), &options());
     let write = &plan.lists[0];
     let list = PeerList::parse(&write.data[labels::PEERS_JSON]).unwrap();
     objects.lists = vec![of_kind::<ConfigMap>(json!({

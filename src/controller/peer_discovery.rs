@@ -11,23 +11,21 @@ use kube::api::ListParams;
 use kube::{Api, Client, ResourceExt as _};
 
 use super::apply::ApplyError;
-use super::discovery::decide::{decide, decide_with};
+use super::discovery::decide::make_plan;
 use super::discovery::{self, Executor, apply};
 use super::model::options::{Options, PodSecurity};
 use super::model::scope::Scope;
-use super::model::snapshot::{Cause, Snapshot, Validator};
-use super::model::starts::Starts;
-use super::model::volumes::Volumes;
+use super::model::snapshot::{Cause, Validator};
 use super::observe::assemble::Objects;
+use super::observe::cached_node::{CachedNode, bases};
 use super::observe::caches::Caches;
 use super::observe::namespaces::pauses;
-use super::observe::starts;
+use super::observe::observed::Observed;
 use super::peering::groups;
 use super::peering::lists::{ListAction, known_peers};
 use super::resources::BuildSettings;
 use super::rollout::plan::Step;
 use super::{ControllerConfig, DEFAULT_OPERATOR_IMAGE};
-use crate::crd::GuardedNode;
 use crate::kubernetes::api::{ApiError, deadline};
 use crate::kubernetes::watched::{Pod, StatefulSet};
 use crate::labels;
@@ -65,7 +63,7 @@ pub async fn discover_peers(
     namespace: &str,
     exclude: Option<&str>,
 ) -> Result<PeerDiscoveryResult, ApiError> {
-    let (snapshot, _) = read(client, namespace).await?;
+    let snapshot = read(client, namespace).await?.snapshot;
     let groups = groups::form(&snapshot, &Options::default());
     let mut groups = groups.iter();
     let Some(group) = groups.find(|group| group.id.name == labels::DEFAULT_PEERS_CONFIG_MAP) else {
@@ -96,8 +94,8 @@ pub async fn ensure_peers_config_map(
     if !result.changed {
         return Ok(false);
     }
-    let (snapshot, _) = read(client, namespace).await?;
-    let plan = decide(&snapshot, &Options::default());
+    let observed = read(client, namespace).await?;
+    let plan = make_plan(&observed, &Options::default());
     let Some(write) = plan
         .lists
         .iter()
@@ -105,7 +103,7 @@ pub async fn ensure_peers_config_map(
     else {
         return Ok(false);
     };
-    apply::list(client, write, snapshot.list(&write.id), None).await?;
+    apply::list(client, write, observed.snapshot.list(&write.id), None).await?;
     Ok(true)
 }
 
@@ -125,19 +123,26 @@ pub async fn trigger_rolling_update(client: &Client, namespace: &str) -> Result<
         no_node_controller: true,
         ..Options::default()
     };
-    let (snapshot, starts) = read_with_pause(client, namespace).await?;
-    for (network, slots) in decide_with(&snapshot, &starts, &Volumes::Ignored, &options).slots {
+    let observed = read_with_pause(client, namespace).await?;
+    for (network, slots) in make_plan(&observed, &options).slots {
         if let Some(write) = slots.write {
-            apply::slots(client, namespace, &network, snapshot.slots.get(&network), &write).await?;
+            apply::slots(
+                client,
+                namespace,
+                &network,
+                observed.snapshot.slots.get(&network),
+                &write,
+            )
+            .await?;
         }
     }
-    let (snapshot, starts) = read_with_pause(client, namespace).await?;
-    let plan = decide_with(&snapshot, &starts, &Volumes::Ignored, &options);
+    let observed = read_with_pause(client, namespace).await?;
+    let plan = make_plan(&observed, &options);
     let mut restarted = Vec::new();
     for step in plan.slots.values().flat_map(|slots| &slots.steps) {
         match step {
             Step::Restart(slot) => {
-                apply::restart(client, &snapshot, &plan, slot).await?;
+                apply::restart(client, &observed.snapshot, &plan, slot).await?;
                 restarted.push(slot.node.name.clone());
             }
             Step::DeletePod {
@@ -148,7 +153,7 @@ pub async fn trigger_rolling_update(client: &Client, namespace: &str) -> Result<
             } => apply::delete_pod(client, &node.namespace, name, uid, resource_version).await?,
             // This slot belongs to an operator.
             Step::GiveBack(slot) if slot.cause == Cause::SpecChanged => {}
-            Step::GiveBack(slot) => apply::give_back(client, &snapshot, slot).await?,
+            Step::GiveBack(slot) => apply::give_back(client, &observed.snapshot, slot).await?,
             Step::ApplyTemplate(_) => {}
         }
     }
@@ -156,8 +161,8 @@ pub async fn trigger_rolling_update(client: &Client, namespace: &str) -> Result<
 }
 
 /// Like [`read`], with the annotation of the Namespace that pauses restarts.
-async fn read_with_pause(client: &Client, namespace: &str) -> Result<(Snapshot, Starts), ApiError> {
-    let (mut snapshot, starts) = read(client, namespace).await?;
+async fn read_with_pause(client: &Client, namespace: &str) -> Result<Observed, ApiError> {
+    let mut observed = read(client, namespace).await?;
     let namespaces: Api<Namespace> = Api::all(client.clone());
     let is_paused = match deadline(namespaces.get_metadata(namespace)).await {
         Ok(found) => pauses(found.annotations().get(labels::PAUSE_RESTARTS)),
@@ -165,26 +170,28 @@ async fn read_with_pause(client: &Client, namespace: &str) -> Result<(Snapshot, 
         Err(error) if error.code() == Some(403) => false,
         Err(error) => return Err(error),
     };
-    snapshot
+    observed
+        .snapshot
         .paused_namespaces
         .extend(is_paused.then(|| namespace.to_owned()));
-    Ok((snapshot, starts))
+    Ok(observed)
 }
 
-/// Reads one namespace from the API server, with seven lists.
-async fn read(client: &Client, namespace: &str) -> Result<(Snapshot, Starts), ApiError> {
+/// Reads one namespace from the API server, with seven lists. It reads no claims: a program may lack that right.
+async fn read(client: &Client, namespace: &str) -> Result<Observed, ApiError> {
     let all = ListParams::default();
     let of_nodes = ListParams::default().labels(labels::INSTANCE);
     let ours = ListParams::default().labels(labels::LISTS_AND_SLOTS);
     let of_groups = ListParams::default().labels(labels::BUDGETS);
-    let nodes: Api<GuardedNode> = Api::namespaced(client.clone(), namespace);
+    let nodes: Api<CachedNode> = Api::namespaced(client.clone(), namespace);
     let stateful_sets: Api<StatefulSet> = Api::namespaced(client.clone(), namespace);
     let pods: Api<Pod> = Api::namespaced(client.clone(), namespace);
     let config_maps: Api<ConfigMap> = Api::namespaced(client.clone(), namespace);
     let budgets: Api<PodDisruptionBudget> = Api::namespaced(client.clone(), namespace);
     let leases: Api<Lease> = Api::namespaced(client.clone(), namespace);
+    let nodes = shared(deadline(nodes.list(&all)).await?);
     let objects = Objects {
-        nodes: shared(deadline(nodes.list(&all)).await?),
+        nodes: bases(&nodes),
         stateful_sets: shared(deadline(stateful_sets.list(&of_nodes)).await?),
         pods: shared(deadline(pods.list(&of_nodes)).await?),
         lists: shared(deadline(config_maps.list(&ours)).await?),
@@ -193,10 +200,7 @@ async fn read(client: &Client, namespace: &str) -> Result<(Snapshot, Starts), Ap
         leases: shared(deadline(leases.list(&ours)).await?),
         ..Objects::default()
     };
-    Ok((
-        objects.snapshot(clock::now()),
-        starts::of(&objects.nodes, &objects.pods),
-    ))
+    Ok(Observed::from_objects(&objects, &nodes, clock::now()))
 }
 
 fn shared<K: Clone>(list: kube::api::ObjectList<K>) -> Vec<Arc<K>> {

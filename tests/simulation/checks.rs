@@ -1,6 +1,6 @@
 //! Checks of every decision and of the end of every history.
 
-use stellar_k8s::controller::discovery::decide::{Plan, decide};
+use stellar_k8s::controller::discovery::decide::{Plan, make_plan};
 use stellar_k8s::controller::model::options::{Options, RestartMode};
 use stellar_k8s::controller::model::snapshot::{Cause, Slot, Snapshot, Validator};
 use stellar_k8s::controller::model::times;
@@ -31,7 +31,7 @@ pub(crate) fn check(snapshot: &Snapshot, plan: &Plan, options: &Options) {
 
 /// R1, R6: the same state gives the same plan.
 pub(crate) fn check_determinism(snapshot: &Snapshot, plan: &Plan, options: &Options) {
-    assert_eq!(*plan, decide(snapshot, options));
+    assert_eq!(*plan, make_plan(&snapshot.clone().into(), options));
 }
 
 /// R5: a running pod with an IP keeps its place however long it is not ready, and no list loses its last address.
@@ -182,7 +182,7 @@ pub(crate) fn is_idle(slots: &SlotPlan) -> bool {
 /// is left to do.
 pub(crate) fn assert_converged(world: &World) {
     let snapshot = world.snapshot();
-    let plan = decide(&snapshot, &world.options);
+    let plan = make_plan(&snapshot.clone().into(), &world.options);
     assert!(
         plan.lists.is_empty() && plan.records.is_empty() && plan.removals.is_empty(),
         "something is left to write: {plan:?}"

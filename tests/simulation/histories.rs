@@ -3,7 +3,7 @@
 
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
-use stellar_k8s::controller::discovery::decide::decide;
+use stellar_k8s::controller::discovery::decide::make_plan;
 use stellar_k8s::controller::model::options::{Options, RestartMode};
 
 use crate::checks::{assert_converged, check, check_determinism};
@@ -175,7 +175,7 @@ fn live(world: &mut World, seen: &mut Seen, moment: &Moment, cast: Cast) {
         let troubled = cycle < TROUBLED;
         let ages = if troubled { moment.ages } else { Ages::default() };
         let snapshot = seen.with(ages, world);
-        let plan = decide(&snapshot, &world.options);
+        let plan = make_plan(&snapshot.clone().into(), &world.options);
         check(&snapshot, &plan, &world.options);
         if cycle % TROUBLED == 1 {
             check_determinism(&snapshot, &plan, &world.options);

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use jiff::Timestamp;
-use stellar_k8s::controller::discovery::decide::{Plan, decide};
+use stellar_k8s::controller::discovery::decide::{Plan, make_plan};
 use stellar_k8s::controller::discovery::order::Write;
 use stellar_k8s::controller::model::conditions::ConditionType;
 use stellar_k8s::controller::model::snapshot::{LastRestart, ListId, PublishedList, Slot, SlotLease, Snapshot};
@@ -50,7 +50,7 @@ impl Writes {
 impl World {
     /// Runs one cycle of an operator that sees `snapshot`.
     pub(crate) fn operate(&mut self, snapshot: &Snapshot, fault: Fault) -> Plan {
-        let plan = decide(snapshot, &self.options);
+        let plan = make_plan(&snapshot.clone().into(), &self.options);
         self.carry_out(snapshot, &plan, fault);
         plan
     }
@@ -211,7 +211,7 @@ impl World {
             let same = present.iter().find(|other| other.uid == validator.uid);
             validator.pod = same.and_then(|other| other.pod.clone());
         }
-        let plan = decide(&now, &self.options);
+        let plan = make_plan(&now.clone().into(), &self.options);
         plan.slots.values().any(|slots| slots.steps.contains(step))
     }
 

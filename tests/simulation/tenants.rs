@@ -5,7 +5,7 @@ use std::time::Duration;
 use jiff::SignedDuration;
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
-use stellar_k8s::controller::discovery::decide::decide;
+use stellar_k8s::controller::discovery::decide::make_plan;
 use stellar_k8s::controller::model::options::RestartMode;
 use stellar_k8s::controller::model::snapshot::{LastRestart, MemberRecord};
 use stellar_k8s::labels;
@@ -188,7 +188,7 @@ impl World {
             self.now += 500;
             self.settle();
             let snapshot = self.snapshot();
-            let plan = decide(&snapshot, &self.options);
+            let plan = make_plan(&snapshot.clone().into(), &self.options);
             check(&snapshot, &plan, &self.options);
             for write in plan.lists.iter().filter(|write| write.id.namespace != TENANT) {
                 assert!(!write.data[labels::PEERS_JSON].contains(TENANT), "{write:?}");

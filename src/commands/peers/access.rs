@@ -140,6 +140,17 @@ pub(crate) fn other_slots(namespace: &str) -> String {
     )
 }
 
+/// The warning for claims that a decision needs.
+pub(crate) fn unread_claims(namespace: &str, error: &ApiError) -> String {
+    let cause = match error.code() {
+        Some(FORBIDDEN) => "your account may not list",
+        _ => "the API server did not list",
+    };
+    format!(
+        "{cause} persistentvolumeclaims in namespace {namespace}: a recovery is shown as the operator last reported it"
+    )
+}
+
 /// The warning for a skipped kind.
 pub(crate) fn left_out(what: OptionalKind, slots_in: &str) -> String {
     match what {

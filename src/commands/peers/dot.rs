@@ -23,8 +23,10 @@ use crate::controller::peering::links::Acquaintance;
 pub(crate) fn graph(parts: &[(Part, Plan)]) -> String {
     let mut text = "digraph peers {\n  node [shape=box, style=filled];\n".to_owned();
     let groups = parts.iter().flat_map(|(part, plan)| {
-        let groups = groups::form(&part.snapshot, &part.options);
-        groups.into_iter().map(move |group| (&part.snapshot, plan, group))
+        let groups = groups::form(&part.observed.snapshot, &part.options);
+        groups
+            .into_iter()
+            .map(move |group| (&part.observed.snapshot, plan, group))
     });
     for (number, (snapshot, plan, group)) in groups.enumerate() {
         let title = format!(

@@ -12,6 +12,7 @@ mod quorum;
 mod rows;
 mod select;
 mod settings;
+mod stored;
 mod table;
 mod view;
 
@@ -161,7 +162,7 @@ impl PeersArgs {
     }
 
     async fn show(&self, view: &View<'_>, out: &mut dyn Write) -> Result<ExitCode, PeersCommandError> {
-        let parts = view.decided();
+        let parts = view.decided().await;
         let unread_slots = || {
             for namespace in parts.iter().filter_map(|(part, _)| part.unread_slots.as_deref()) {
                 tracing::warn!("{}", access::other_slots(namespace));
@@ -179,7 +180,9 @@ impl PeersArgs {
                 );
             }
             out.write_all(dot::graph(&parts).as_bytes())?;
-            let is_unreadable = parts.iter().any(|(part, _)| !part.snapshot.unreadable.is_empty());
+            let is_unreadable = parts
+                .iter()
+                .any(|(part, _)| !part.observed.snapshot.unreadable.is_empty());
             return Ok(self.code(&rows(&parts), is_unreadable));
         }
         let labelled = self.selection.labelled(&view.client, &view.scope).await;
@@ -198,7 +201,7 @@ impl PeersArgs {
         table.timed = self.watch;
         table.live = self.live;
         self.print(&rows, &mut table, !self.no_headers, out)?;
-        let unreadable = parts.iter().flat_map(|(part, _)| &part.snapshot.unreadable);
+        let unreadable = parts.iter().flat_map(|(part, _)| &part.observed.snapshot.unreadable);
         let is_shown = |node: &&NodeId| self.selection.has(&node.namespace, &node.name, labelled.as_ref());
         let unreadable: Vec<&NodeId> = unreadable.filter(is_shown).collect();
         let missing = self.selection.missing(&rows, &unreadable);
@@ -246,7 +249,7 @@ impl PeersArgs {
             if let Ok(found) = self.selection.labelled(&view.client, &view.scope).await {
                 labelled = found;
             }
-            let present = rows(&view.decided());
+            let present = rows(&view.decided().await);
             let present = self.selection.of(present, labelled.as_ref());
             let changed = rows::changes(&shown, &present);
             if !changed.is_empty() {

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use super::settings::Part;
 use crate::controller::discovery::decide::{ListWrite, Plan};
+use crate::controller::model::ledger_note::LedgerReason;
 use crate::controller::model::snapshot::{Slot, Snapshot};
 use crate::controller::peering::budgets::BudgetStep;
 use crate::controller::rollout::plan::{SlotPlan, Step};
@@ -14,7 +15,7 @@ use crate::util::text::plain;
 pub(crate) fn text(parts: &[(Part, Plan)]) -> String {
     let mut lines: Vec<String> = parts
         .iter()
-        .flat_map(|(part, plan)| of_part(&part.snapshot, plan))
+        .flat_map(|(part, plan)| of_part(&part.observed.snapshot, plan))
         .collect();
     if lines.is_empty() {
         lines.push("nothing to write, and no restart waits".to_owned());
@@ -44,6 +45,15 @@ fn of_part(snapshot: &Snapshot, plan: &Plan) -> Vec<String> {
     for (network, slots) in &plan.slots {
         lines.extend(of_slots(snapshot, network, slots));
     }
+    let (orders, recalls) = (plan.recovery.orders.iter(), plan.recovery.recalls.iter());
+    lines.extend(orders.map(|order| format!("let the waiting pod of {} start", order.node)));
+    lines.extend(recalls.map(|recall| format!("replace the pod of {}, to compare its ledger", recall.node)));
+    let notes = snapshot
+        .validators
+        .iter()
+        .filter_map(|validator| plan.recovery.notes.get_key_value(&validator.id));
+    let notes = notes.filter(|(_, note)| note.reason != LedgerReason::NewSeed);
+    lines.extend(notes.map(|(node, note)| format!("{node}: {}: {}", note.reason.as_str(), note.message)));
     lines
 }
 

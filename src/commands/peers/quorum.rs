@@ -92,10 +92,10 @@ impl QuorumArgs {
 /// The rows of all validators, and what to warn of.
 fn judge(part: &Part) -> (Vec<Row>, Vec<String>) {
     let (mut rows, mut warnings) = (Vec::new(), Vec::new());
-    let groups = groups::form(&part.snapshot, &part.options);
+    let groups = groups::form(&part.observed.snapshot, &part.options);
     let networks: BTreeSet<&Network> = groups.iter().map(|group| &group.network).collect();
     for network in networks {
-        let quorums = Quorums::of_specs(&part.snapshot, &part.options, &groups, network, &[]);
+        let quorums = Quorums::of_specs(&part.observed.snapshot, &part.options, &groups, network, &[]);
         let standings = quorums.iter().flat_map(Quorums::standings);
         let standings: BTreeMap<&str, Standing<'_>> = standings
             .map(|(owner, standing)| (owner.uid.as_str(), standing))
@@ -275,7 +275,7 @@ mod tests {
         });
         let part = Part {
             options: Options::default(),
-            snapshot: snapshot(validators.collect()),
+            observed: snapshot(validators.collect()).into(),
             unread_slots: None,
         };
         judge(&part)

@@ -93,7 +93,7 @@ pub(crate) fn rows(parts: &[(Part, Plan)]) -> Vec<Row> {
     let mut rows: Vec<Row> = parts
         .iter()
         .flat_map(|(part, plan)| {
-            let validators = part.snapshot.validators.iter();
+            let validators = part.observed.snapshot.validators.iter();
             validators.map(|validator| row(validator, plan, &part.options).plain())
         })
         .collect();

@@ -8,7 +8,7 @@ use clap::{ArgMatches, Args, Command, FromArgMatches};
 
 use crate::controller::Options;
 use crate::controller::model::published_settings::PublishedSettings;
-use crate::controller::model::snapshot::Snapshot;
+use crate::controller::observe::observed::Observed;
 
 /// The options, and the flags among them that were given: all others come from the operator.
 #[derive(Clone, Debug)]
@@ -71,17 +71,17 @@ impl GivenOptions {
 #[derive(Debug)]
 pub(crate) struct Part {
     pub(crate) options: Options,
-    pub(crate) snapshot: Snapshot,
+    pub(crate) observed: Observed,
     /// The namespace of its operator, if its slots were not read.
     pub(crate) unread_slots: Option<String>,
 }
 
-/// Divides a snapshot by the settings on the lists of each namespace: each operator decides about its own namespaces. A
+/// Divides what was observed by the settings on the lists of each namespace: each operator decides about its own namespaces. A
 /// namespace without a list goes with the others, as a new one does that an operator for the whole cluster watches. The
 /// slots were read in the namespace `slots_in`; `None` where the user knows them to be everybody's.
-pub(crate) fn parts(snapshot: &Snapshot, given: &GivenOptions, slots_in: Option<&str>) -> Vec<Part> {
+pub(crate) fn parts(observed: &Observed, given: &GivenOptions, slots_in: Option<&str>) -> Vec<Part> {
     let mut of_namespaces: BTreeMap<&str, &str> = BTreeMap::new();
-    for (id, list) in snapshot.lists.iter().filter(|(_, list)| list.ours) {
+    for (id, list) in observed.snapshot.lists.iter().filter(|(_, list)| list.ours) {
         let settings = list.settings.as_deref();
         if let Some(settings) = settings.filter(|text| PublishedSettings::parse(text).is_some()) {
             of_namespaces.entry(&id.namespace).or_insert(settings);
@@ -94,7 +94,8 @@ pub(crate) fn parts(snapshot: &Snapshot, given: &GivenOptions, slots_in: Option<
         let published = PublishedSettings::parse(settings);
         let operator = published.as_ref().map(|settings| settings.operator_namespace.clone());
         let unread_slots = operator.filter(|namespace| slots_in.is_some_and(|read| read != namespace));
-        let mut part = snapshot.clone();
+        let mut observed = observed.clone();
+        let part = &mut observed.snapshot;
         part.validators.retain(|validator| is_here(&validator.id.namespace));
         part.unreadable.retain(|node| is_here(&node.namespace));
         part.lists.retain(|id, _| is_here(&id.namespace));
@@ -104,7 +105,7 @@ pub(crate) fn parts(snapshot: &Snapshot, given: &GivenOptions, slots_in: Option<
         }
         Part {
             options: given.over(&published.map(|settings| settings.options).unwrap_or_default()),
-            snapshot: part,
+            observed,
             unread_slots,
         }
     };
@@ -132,7 +133,7 @@ mod tests {
 
     use super::*;
     use crate::controller::RestartMode;
-    use crate::controller::model::snapshot::SlotLease;
+    use crate::controller::model::snapshot::{SlotLease, Snapshot};
     use crate::controller::samples::{list_id, member, published, snapshot};
 
     #[derive(Debug, Parser)]
@@ -181,10 +182,10 @@ mod tests {
             list.settings = Some(settings.clone());
             snapshot.lists.insert(list_id(namespace), list.into());
         }
-        let parts = parts(&snapshot, &given(&[]), Some("stellar"));
+        let parts = parts(&snapshot.into(), &given(&[]), Some("stellar"));
         let unread = parts
             .iter()
-            .map(|part| (part.unread_slots.as_deref(), part.snapshot.slots.len()));
+            .map(|part| (part.unread_slots.as_deref(), part.observed.snapshot.slots.len()));
         let unread: BTreeSet<_> = unread.collect();
         assert_eq!(
             unread,
@@ -194,7 +195,7 @@ mod tests {
         let mut found: Vec<_> = parts
             .iter()
             .map(|part| {
-                let validators = part.snapshot.validators.iter();
+                let validators = part.observed.snapshot.validators.iter();
                 let namespaces: Vec<&str> = validators.map(|one| one.id.namespace.as_str()).collect();
                 (part.options.restart == RestartMode::Unlinked, namespaces)
             })
@@ -207,7 +208,7 @@ mod tests {
     fn without_a_list_the_defaults_decide() {
         let mut snapshot = snapshot(vec![member("a", "10.0.0.1")]);
         let options = |snapshot: &Snapshot| {
-            let parts = parts(snapshot, &given(&[]), Some("stellar"));
+            let parts = parts(&snapshot.clone().into(), &given(&[]), Some("stellar"));
             assert_eq!(parts.len(), 1);
             parts[0].options.clone()
         };

@@ -1,15 +1,18 @@
 //! What the command reads from the API server, with the rights of the caller, and what each operator decides from it.
 
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Once;
 use std::time::Duration;
 
-use kube::Client;
+use kube::{Api, Client};
 use tokio::time::timeout;
 
 use super::settings::{self, GivenOptions, Part};
-use super::{PeersCommandError, access};
-use crate::controller::discovery::decide::{Plan, decide};
-use crate::controller::discovery::shared_seeds;
+use super::{PeersCommandError, access, stored};
+use crate::controller::discovery::decide::{Plan, claim_namespaces, make_plan};
+use crate::controller::model::volumes::{Volume, Volumes};
 use crate::controller::observe::caches::OptionalKind;
+use crate::controller::observe::volumes;
 use crate::controller::{Caches, Scope};
 use crate::run::connection::Connection;
 use crate::util::clock;
@@ -44,6 +47,7 @@ pub(crate) struct View<'a> {
     /// Whether the user named that namespace.
     is_named: bool,
     options: &'a GivenOptions,
+    claims_warning: Once,
 }
 
 impl Source {
@@ -82,20 +86,38 @@ impl Source {
             has_slots: !without.contains(&OptionalKind::Slots),
             is_named: self.operator_namespace.is_some(),
             options: &self.options,
+            claims_warning: Once::new(),
         })
     }
 }
 
 impl View<'_> {
     /// What each operator decides now.
-    pub(crate) fn decided(&self) -> Vec<(Part, Plan)> {
-        let shared = self.caches.shared_keys();
-        let decided = self.parts().into_iter().map(|part| {
-            let mut plan = decide(&part.snapshot, &part.options);
-            shared_seeds::report(&shared, &part.snapshot, &mut plan.reports, &mut plan.group_metrics);
-            (part, plan)
-        });
-        decided.collect()
+    pub(crate) async fn decided(&self) -> Vec<(Part, Plan)> {
+        let mut decided = Vec::new();
+        for mut part in self.parts() {
+            let (mut read, mut unread) = (BTreeMap::new(), BTreeSet::new());
+            for namespace in claim_namespaces(&part.observed, &part.options) {
+                match self.volumes(namespace).await {
+                    Some(volumes) => _ = read.insert(namespace.to_owned(), volumes),
+                    None => _ = unread.insert(namespace.to_owned()),
+                }
+            }
+            part.observed.volumes = Volumes::Read(read);
+            let mut plan = make_plan(&part.observed, &part.options);
+            stored::fill_in(&mut plan, &part.observed, &unread);
+            decided.push((part, plan));
+        }
+        decided
+    }
+
+    async fn volumes(&self, namespace: &str) -> Option<Vec<Volume>> {
+        let claims = Api::namespaced(self.client.clone(), namespace);
+        volumes::read(&claims).await.unwrap_or_else(|error| {
+            let warning = access::unread_claims(namespace, &error);
+            self.claims_warning.call_once(|| tracing::warn!("{warning}"));
+            None
+        })
     }
 
     /// All that was read, whatever operator it belongs to, with the settings of the first one.
@@ -103,15 +125,15 @@ impl View<'_> {
         let options = self.parts().into_iter().next().map(|part| part.options);
         Part {
             options: options.unwrap_or_default(),
-            snapshot: self.caches.snapshot(clock::now()),
+            observed: self.caches.observe(clock::now()),
             unread_slots: None,
         }
     }
 
     /// What each operator watches now.
     fn parts(&self) -> Vec<Part> {
-        let snapshot = self.caches.snapshot(clock::now());
+        let observed = self.caches.observe(clock::now());
         let slots_in = Some(self.slots_in.as_str()).filter(|_| !self.is_named);
-        settings::parts(&snapshot, self.options, slots_in)
+        settings::parts(&observed, self.options, slots_in)
     }
 }

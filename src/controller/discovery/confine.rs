@@ -9,6 +9,7 @@ use super::decide::Plan;
 use crate::controller::model::snapshot::Snapshot;
 use crate::controller::model::starts::Starts;
 use crate::controller::peering::budgets::BudgetStep;
+use crate::controller::upgrades::UpgradePlan;
 use crate::peers::NodeId;
 
 pub(super) fn leave_out(plan: &mut Plan, snapshot: &Snapshot, starts: &Starts, awaited: &BTreeSet<String>) {
@@ -17,13 +18,31 @@ pub(super) fn leave_out(plan: &mut Plan, snapshot: &Snapshot, starts: &Starts, a
     }
     let held = snapshot.joined_with(awaited.clone());
     let is_free = |node: &NodeId| !held.contains(&node.namespace);
-    plan.records.retain(|write| is_free(&write.node));
-    plan.lists.retain(|write| !held.contains(&write.id.namespace));
-    plan.removals.retain(|removal| !held.contains(&removal.id.namespace));
-    plan.budgets
-        .retain(|(BudgetStep::Write { id, .. } | BudgetStep::Remove { id, .. })| !held.contains(&id.namespace));
-    plan.reports.retain(|node, _| is_free(node));
-    plan.slots.retain(|network, _| {
+    // Without `..`, so that a new field does not compile until it is confined.
+    let Plan {
+        records,
+        lists,
+        removals,
+        budgets,
+        slots,
+        recovery,
+        upgrades,
+        reports,
+        views: _,
+        group_metrics: _,
+        wake: _,
+    } = plan;
+    let UpgradePlan {
+        parameters,
+        reminders,
+        statuses,
+    } = upgrades;
+    records.retain(|write| is_free(&write.node));
+    lists.retain(|write| !held.contains(&write.id.namespace));
+    removals.retain(|removal| !held.contains(&removal.id.namespace));
+    budgets.retain(|(BudgetStep::Write { id, .. } | BudgetStep::Remove { id, .. })| !held.contains(&id.namespace));
+    reports.retain(|node, _| is_free(node));
+    slots.retain(|network, _| {
         let validators = snapshot
             .validators
             .iter()
@@ -34,18 +53,18 @@ pub(super) fn leave_out(plan: &mut Plan, snapshot: &Snapshot, starts: &Starts, a
             .chain(holders.map(|slot| &slot.node))
             .all(is_free)
     });
-    let (recovery, upgrades) = (&mut plan.recovery, &mut plan.upgrades);
     recovery.orders.retain(|order| is_free(&order.node));
     recovery.recalls.retain(|recall| is_free(&recall.node));
     recovery.reminders.retain(is_free);
+    recovery.statuses.retain(|node, _| is_free(node));
     recovery.notes.retain(|node, _| is_free(node));
     let kept = starts.notes.iter().filter(|(node, _)| !is_free(node));
     recovery
         .notes
         .extend(kept.map(|(node, note)| (node.clone(), note.clone())));
-    upgrades.parameters.retain(|(node, _)| is_free(node));
-    upgrades.statuses.retain(|(node, _)| is_free(node));
-    upgrades.reminders.retain(is_free);
+    parameters.retain(|(node, _)| is_free(node));
+    statuses.retain(|(node, _)| is_free(node));
+    reminders.retain(is_free);
 }
 
 #[cfg(test)]

@@ -1,14 +1,15 @@
-//! The decision of one cycle: snapshot → plan.
+//! The decision of one cycle: what was observed → plan.
 //!
-//! Pure: no client, no clock, no memory (rule R1). It combines `peering`, `recovery`, `rollout` and `status::peers`.
+//! Pure: no client, no clock, no memory (rule R1). It combines `peering`, `recovery`, `rollout`, `upgrades` and
+//! `status::peers`.
 
 use std::borrow::Cow;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use jiff::Timestamp;
 
-use super::group_metrics;
+use super::{confine, group_metrics, probing, servers, shared_seeds};
 use crate::controller::model::conditions::{ConditionType, PeersReady, PodBlocked};
 use crate::controller::model::ledger_note::LedgerReason;
 use crate::controller::model::options::Options;
@@ -19,6 +20,7 @@ use crate::controller::model::snapshot::{
 use crate::controller::model::starts::Starts;
 use crate::controller::model::times;
 use crate::controller::model::volumes::Volumes;
+use crate::controller::observe::observed::Observed;
 use crate::controller::peering::budgets::{self, BudgetStep};
 use crate::controller::peering::first_quorum;
 use crate::controller::peering::groups::{self, Group};
@@ -30,12 +32,14 @@ use crate::controller::recovery::{self, Input, Recovery, restarts};
 use crate::controller::rollout::guard::Guard;
 use crate::controller::rollout::needs::{self, Need};
 use crate::controller::rollout::plan::{PlannedSlots, SlotPlan};
-use crate::controller::rollout::slots;
+use crate::controller::rollout::{older_sets, slots};
 use crate::controller::status::peers::{self, PeersReport};
-use crate::controller::upgrades::UpgradePlan;
+use crate::controller::upgrades::{self, UpgradePlan};
 use crate::crd::Network;
 use crate::metrics::GroupMetrics;
 use crate::peers::{NodeId, View, Views};
+
+pub use crate::controller::released::decide;
 
 /// Everything that one cycle writes, in order.
 #[derive(Debug, Default, PartialEq)]
@@ -47,7 +51,7 @@ pub struct Plan {
     /// Slots and what their holders need, by the network's short hash.
     pub slots: BTreeMap<String, SlotPlan>,
     /// The views of the members of each list.
-    views: BTreeMap<ListId, Arc<Views>>,
+    pub(super) views: BTreeMap<ListId, Arc<Views>>,
     pub(crate) recovery: Recovery,
     pub(crate) upgrades: UpgradePlan,
     pub reports: BTreeMap<NodeId, PeersReport>,
@@ -92,13 +96,47 @@ pub struct ListRemoval {
     pub uid: String,
 }
 
-/// Makes the plan for a snapshot, as if no volume of an earlier network existed and no pod waited for an order.
-pub fn decide(snapshot: &Snapshot, options: &Options) -> Plan {
-    decide_with(snapshot, &Starts::default(), &Volumes::Ignored, options)
+/// Makes the whole plan of one cycle.
+pub fn make_plan(observed: &Observed, options: &Options) -> Plan {
+    let Observed {
+        snapshot,
+        starts,
+        volumes,
+        upgrades,
+        probes,
+        shared_keys,
+        servers,
+        awaited,
+    } = observed;
+    let mut plan = plan_groups(snapshot, starts, volumes, options);
+    plan.upgrades = upgrades::plan(snapshot, upgrades, &starts.live);
+    shared_seeds::report(shared_keys, snapshot, &mut plan.reports, &mut plan.group_metrics);
+    if let Some(probes) = probes {
+        probing::report(probes, snapshot, &mut plan);
+    }
+    servers::report(servers, &mut plan);
+    confine::leave_out(&mut plan, snapshot, starts, awaited);
+    plan
 }
 
-/// Makes the plan for a snapshot, and for what pods and claims say about their ledgers.
+/// The namespaces whose volume claims [`make_plan`] needs.
+pub(crate) fn claim_namespaces<'a>(observed: &'a Observed, options: &Options) -> BTreeSet<&'a str> {
+    let mut namespaces = first_quorum::namespaces(&observed.snapshot);
+    namespaces.extend(recovery::namespaces(&observed.snapshot, &observed.starts));
+    namespaces.extend(older_sets::namespaces(&observed.snapshot, options));
+    namespaces
+}
+
+#[cfg(test)]
 pub(crate) fn decide_with(snapshot: &Snapshot, starts: &Starts, volumes: &Volumes, options: &Options) -> Plan {
+    make_plan(
+        &Observed::new(snapshot.clone(), starts.clone(), volumes.clone()),
+        options,
+    )
+}
+
+/// Plans the lists, ledgers, quorum sets and restarts of all groups.
+fn plan_groups(snapshot: &Snapshot, starts: &Starts, volumes: &Volumes, options: &Options) -> Plan {
     let leavers = Leavers::of(snapshot);
     let snapshot = &*leavers.still_running_in(snapshot);
     let groups = groups::form(snapshot, options);

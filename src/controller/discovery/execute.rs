@@ -16,7 +16,7 @@ use kube::Client;
 use kube::runtime::events::EventType;
 
 use super::apply;
-use super::decide::{ListRemoval, ListWrite, Plan, RecordWrite, decide_with, unpublished};
+use super::decide::{ListRemoval, ListWrite, Plan, RecordWrite, make_plan, unpublished};
 use super::order::{self, Write, all};
 use super::probing::Answers;
 use super::unwritten::{self, Subject, Unwritten, lines};
@@ -24,11 +24,10 @@ use crate::controller::ControllerConfig;
 use crate::controller::apply::{ApplyError, StatusPatcher, recorder};
 use crate::controller::model::budget::Expected;
 use crate::controller::model::published_settings::PublishedSettings;
-use crate::controller::model::snapshot::{Cause, ListId, PublishedList, Slot, Snapshot};
-use crate::controller::model::starts::Starts;
+use crate::controller::model::snapshot::{Cause, ListId, PublishedList, Slot};
 use crate::controller::model::template;
-use crate::controller::model::volumes::Volumes;
 use crate::controller::observe::caches::Caches;
+use crate::controller::observe::observed::Observed;
 use crate::controller::peering::budgets::BudgetStep;
 use crate::controller::peering::groups;
 use crate::controller::rollout::plan::{PlannedSlots, Step};
@@ -87,19 +86,17 @@ pub(super) struct Execution<'a> {
     pub(super) events: &'a Events,
     pub(super) failures: &'a Failures,
     pub(super) plan: &'a Plan,
-    /// The snapshot that the plan was made from.
-    pub(super) snapshot: &'a Snapshot,
-    pub(super) starts: &'a Starts,
-    pub(super) volumes: &'a Volumes,
+    /// What the plan was made from.
+    pub(super) observed: &'a Observed,
 }
 
 impl Execution<'_> {
     pub(super) async fn run(&self) {
         let plan = self.plan;
         if plan.lists.is_empty() {
-            tracing::debug!(lists = self.snapshot.lists.len(), "peers unchanged");
+            tracing::debug!(lists = self.observed.snapshot.lists.len(), "peers unchanged");
         }
-        let unpublished = unpublished(self.snapshot, plan, &self.executor.settings).into_iter();
+        let unpublished = unpublished(&self.observed.snapshot, plan, &self.executor.settings).into_iter();
         let settings = unpublished.map(|(id, list)| self.publish(id, list));
         let (patience, write) = (tokio::time::sleep(RECORDS_FIRST).boxed(), |write| self.write(write));
         tokio::join!(
@@ -133,7 +130,7 @@ impl Execution<'_> {
     async fn list(&self, write: &ListWrite) {
         let ListId { namespace, name } = &write.id;
         let config_map = format!("{namespace}/{name}");
-        let seen = self.snapshot.list(&write.id);
+        let seen = self.observed.snapshot.list(&write.id);
         let result = apply::list(&self.executor.client, write, seen, Some(&self.executor.settings)).await;
         let metrics = &self.executor.config.metrics;
         if let Err(error) = result {
@@ -183,7 +180,7 @@ impl Execution<'_> {
     async fn budget(&self, step: &BudgetStep) {
         let (BudgetStep::Write { id, .. } | BudgetStep::Remove { id, .. }) = step;
         let budget = format!("{}/{}", id.namespace, id.name);
-        let pods = Expected::of(&self.snapshot.validators).pods(id);
+        let pods = Expected::of(&self.observed.snapshot.validators).pods(id);
         match apply::budget_of(&self.executor.client, step, pods).await {
             Ok(()) => {}
             // A user's own budget of this name protects the validators as well.
@@ -202,7 +199,7 @@ impl Execution<'_> {
     }
 
     async fn slots(&self, network: &str, write: &PlannedSlots) {
-        let seen = self.snapshot.slots.get(network);
+        let seen = self.observed.snapshot.slots.get(network);
         let Executor { client, config, .. } = self.executor;
         match apply::slots(client, &config.own_namespace, network, seen, write).await {
             Ok(()) => log_slots(seen.map_or(&[], |lease| &lease.slots), &write.slots),
@@ -218,7 +215,10 @@ impl Execution<'_> {
         let client = &self.executor.client;
         let (node, result) = match step {
             Step::Restart(slot) | Step::ApplyTemplate(slot) => (&slot.node, self.take_down(step, slot).await),
-            Step::GiveBack(slot) => (&slot.node, apply::give_back(client, self.snapshot, slot).await),
+            Step::GiveBack(slot) => (
+                &slot.node,
+                apply::give_back(client, &self.observed.snapshot, slot).await,
+            ),
             Step::DeletePod {
                 node,
                 name,
@@ -269,23 +269,26 @@ impl Execution<'_> {
         let Executor {
             client, caches, config, ..
         } = self.executor;
-        let groups = groups::form(self.snapshot, &config.options);
+        let groups = groups::form(&self.observed.snapshot, &config.options);
         let its = groups.iter().filter(|group| group.includes(&slot.group));
         let namespaces = its
             .map(|group| group.id.namespace.as_str())
             .chain([slot.node.namespace.as_str()]);
-        let now = self.snapshot.now;
-        let mut seen = caches.snapshot_now(client, &namespaces.collect(), now).await?;
-        self.executor.answers.mark(&mut seen);
-        let decided = decide_with(&seen, self.starts, self.volumes, &config.options);
+        let now = self.observed.snapshot.now;
+        let mut seen = caches.observe_now(client, &namespaces.collect(), now).await?;
+        self.executor.answers.mark(&mut seen.snapshot);
+        seen.starts.live.clone_from(&self.observed.starts.live);
+        seen.volumes.clone_from(&self.observed.volumes);
+        seen.awaited.clone_from(&self.observed.awaited);
+        let decided = make_plan(&seen, &config.options);
         if !decided.slots.values().any(|slots| slots.steps.contains(step)) {
             return Err(ApplyError::Outdated);
         }
         if slot.cause != Cause::SpecChanged {
-            return apply::restart(client, self.snapshot, self.plan, slot).await;
+            return apply::restart(client, &self.observed.snapshot, self.plan, slot).await;
         }
         let node = caches.node(&slot.node).ok_or(ApplyError::Outdated)?;
-        apply::template(client, self.snapshot, slot, &node, &config.settings).await
+        apply::template(client, &self.observed.snapshot, slot, &node, &config.settings).await
     }
 
     /// Reason, action and note of the Event for a step that took a pod down. The actions differ, because Events with
@@ -310,7 +313,7 @@ impl Execution<'_> {
                 "the members of its group changed: restarting it to load the list".to_owned(),
             ),
             Step::ApplyTemplate(slot) => {
-                let mut validators = self.snapshot.validators.iter();
+                let mut validators = self.observed.snapshot.validators.iter();
                 let holder = validators.find(|validator| validator.uid == slot.uid)?;
                 let note = format!("{}: rolling out the new pod template", template::reason(holder));
                 ("RestartForSpec", note)

@@ -16,7 +16,7 @@ mod node_metrics;
 pub mod order;
 mod pace;
 mod probing;
-mod server_pods;
+mod servers;
 pub(crate) mod shared_seeds;
 mod unwritten;
 
@@ -33,20 +33,17 @@ use tracing::Instrument as _;
 use super::model::scope::ScopePart;
 use super::model::snapshot::Snapshot;
 use super::model::times::later;
+use super::observe::observed::Observed;
 use super::observe::volumes::VolumeReader;
-use super::observe::{starts, votes};
-use super::peering::first_quorum;
-use super::recovery;
-use super::rollout::older_sets;
 use super::status::events::Events;
 use super::status::writer::{Reports, StatusWriter};
-use super::upgrades::{self, UpgradePlan};
+use super::upgrades::UpgradePlan;
 use crate::labels;
 use crate::peers::NodeId;
 use crate::util::clock;
 use crate::util::retry::{Failures, RETRY, retry_after};
 use crate::util::survive::survive;
-use decide::decide_with;
+use decide::{claim_namespaces, make_plan};
 use execute::Execution;
 pub use execute::Executor;
 use probing::Target;
@@ -165,52 +162,22 @@ async fn run_cycle(
     logged: &mut Logged,
     outputs: &Outputs,
 ) -> Option<Timestamp> {
-    // Before the snapshot: a namespace that catches up meanwhile may be old in it.
-    let awaited = &outputs.awaited.borrow().clone();
-    let mut snapshot = executor.caches.snapshot(now);
-    executor.answers.mark(&mut snapshot);
-    log_observed(&snapshot, logged);
-    let (nodes, pods) = (executor.caches.nodes(), executor.caches.all_pods());
-    let mut starts = starts::of(&nodes, &pods);
-    starts.live.clone_from(&outputs.live.borrow());
-    let votes = votes::of(&executor.caches.cached_nodes(), &pods);
-    outputs.asked.send_replace(live::targets(&snapshot, &starts, &votes));
-    let mut namespaces = first_quorum::namespaces(&snapshot);
-    namespaces.extend(recovery::namespaces(&snapshot, &starts));
-    namespaces.extend(older_sets::namespaces(&snapshot, &executor.config.options));
-    let volumes = volumes.follow(&namespaces, &executor.client, &executor.caches);
-    let mut plan = decide_with(&snapshot, &starts, &volumes, &executor.config.options);
-    plan.upgrades = upgrades::plan(&snapshot, &votes, &starts.live.reports);
-    let shared = executor.caches.shared_keys();
-    shared_seeds::report(&shared, &snapshot, &mut plan.reports, &mut plan.group_metrics);
-    if executor.config.options.probe_interval().is_some() {
-        outputs.probed.send_replace(probing::targets(&snapshot));
-        let node = |id: &NodeId| executor.caches.guarded(id);
-        let (reports, metrics) = (&mut plan.reports, &mut plan.group_metrics);
-        executor.answers.report(&snapshot, node, reports, metrics);
-    }
-    let servers = server_pods::report(&nodes, &pods, &executor.caches.events());
-    plan.reports.extend(servers);
-    plan.recovery.notes.extend(server_pods::notes(&nodes, &pods));
-    confine::leave_out(&mut plan, &snapshot, &starts, awaited);
+    let observed = observe(executor, now, volumes, outputs);
+    log_observed(&observed.snapshot, logged);
+    let mut plan = make_plan(&observed, &executor.config.options);
     let reports = Arc::new(std::mem::take(&mut plan.reports));
-    let slots = snapshot.slots.values().map(|lease| lease.slots.len()).sum();
-    let metrics = std::mem::take(&mut plan.group_metrics);
-    executor.config.metrics.groups(metrics, slots);
-    executor.config.metrics.claims(node_metrics::claims(&nodes));
-    executor
-        .config
-        .metrics
-        .nodes(move || node_metrics::by_condition(&nodes));
+    let (metrics, nodes) = (&executor.config.metrics, executor.caches.nodes());
+    let slots = observed.snapshot.slots.values().map(|lease| lease.slots.len()).sum();
+    metrics.groups(std::mem::take(&mut plan.group_metrics), slots);
+    metrics.claims(node_metrics::claims(&nodes));
+    metrics.nodes(move || node_metrics::by_condition(&nodes));
     logged.failures.next();
     let execution = Execution {
         executor,
         events: &outputs.events,
         failures: &logged.failures,
         plan: &plan,
-        snapshot: &snapshot,
-        starts: &starts,
-        volumes: &volumes,
+        observed: &observed,
     };
     let mut writes = pin!(execution.run());
     let done = tokio::time::timeout(WRITES_FIRST, &mut writes).await.is_ok();
@@ -219,9 +186,29 @@ async fn run_cycle(
         writes.await;
     }
     // No watch tells of our own write to a status, and the next decision compares with it.
-    let has_written = !plan.recovery.changed_notes(&starts).is_empty() || plan.upgrades != UpgradePlan::default();
+    let has_written =
+        !plan.recovery.changed_notes(&observed.starts).is_empty() || plan.upgrades != UpgradePlan::default();
     let again = has_written.then(|| later(now, RETRY));
     plan.wake.into_iter().chain(again).min()
+}
+
+/// Reads the caches and the latest answers, and tells the tasks that ask what to ask next.
+fn observe(executor: &Executor, now: Timestamp, claims: &mut VolumeReader, outputs: &Outputs) -> Observed {
+    let (caches, options) = (&executor.caches, &executor.config.options);
+    // Before the caches: a namespace that catches up meanwhile may be old in what they say.
+    let awaited = outputs.awaited.borrow().clone();
+    let mut observed = caches.observe(now);
+    observed.awaited = awaited;
+    observed.starts.live.clone_from(&outputs.live.borrow());
+    if options.probe_interval().is_some() {
+        executor.answers.mark(&mut observed.snapshot);
+        observed.probes = Some(executor.answers.findings(&observed.snapshot, |id| caches.guarded(id)));
+        outputs.probed.send_replace(probing::targets(&observed.snapshot));
+    }
+    let running = live::targets(&observed.snapshot, &observed.starts, &observed.upgrades);
+    outputs.asked.send_replace(running);
+    let volumes = claims.follow(&claim_namespaces(&observed, options), &executor.client, caches);
+    Observed { volumes, ..observed }
 }
 
 /// Where the loop sends Events and what it reports to each validator.

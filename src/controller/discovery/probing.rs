@@ -12,11 +12,10 @@ use futures::{StreamExt as _, stream};
 use strum::VariantArray as _;
 use tokio::sync::watch;
 
+use super::decide::Plan;
 use crate::controller::model::conditions::{ConditionType, Finding, Joined, Reachable, Reason};
-use crate::controller::model::snapshot::{ListId, Pod, Snapshot, Validator};
-use crate::controller::status::peers::PeersReport;
+use crate::controller::model::snapshot::{Pod, Snapshot, Validator};
 use crate::crd::{GuardedNode, Network};
-use crate::metrics::GroupMetrics;
 use crate::overlay::{GreetError, greet};
 use crate::peers::NodeId;
 use crate::util::error_chain::on_one_line;
@@ -100,45 +99,20 @@ impl Answers {
         }
     }
 
-    /// Adds to each report whether its validator answers, and the number of those that do not to the metrics. What the
-    /// stored `node` says stays until its stellar-core was asked: a new leader knows nothing yet.
-    pub(super) fn report(
+    /// The condition of each validator that serves its peers. What the stored `node` says stays until its stellar-core
+    /// was asked: a new leader knows nothing yet.
+    pub(super) fn findings(
         &self,
         snapshot: &Snapshot,
         node: impl Fn(&NodeId) -> Option<Arc<GuardedNode>>,
-        reports: &mut BTreeMap<NodeId, PeersReport>,
-        metrics: &mut [GroupMetrics],
-    ) {
+    ) -> BTreeMap<NodeId, Finding> {
         let all = self.all();
-        let mut silent: HashMap<&ListId, usize> = HashMap::new();
-        for validator in &snapshot.validators {
-            let Some(report) = reports.get_mut(&validator.id) else {
-                continue;
-            };
-            let Some(pod) = validator.pod.as_ref().filter(|pod| pod.ready) else {
-                continue;
-            };
-            for one in &mut report.conditions {
-                if one.reason == Joined::NeverReady.into() {
-                    one.message =
-                        "its stellar-core has not answered the operator yet, see --probe-before-listing".into();
-                }
-            }
+        let findings = snapshot.validators.iter().filter_map(|validator| {
+            let pod = validator.pod.as_ref().filter(|pod| pod.ready)?;
             let heard = all.get(&pod.uid).and_then(Heard::finding);
-            if let Some(finding) = heard.or_else(|| stored(&*node(&validator.id)?)) {
-                if !finding.status {
-                    *silent.entry(&validator.list).or_default() += 1;
-                }
-                report.conditions.push(finding);
-            }
-        }
-        for group in metrics {
-            let id = ListId {
-                namespace: group.namespace.clone(),
-                name: group.config_map.clone(),
-            };
-            group.unreachable = Some(silent.get(&id).copied().unwrap_or_default());
-        }
+            Some((validator.id.clone(), heard.or_else(|| stored(&*node(&validator.id)?))?))
+        });
+        findings.collect()
     }
 
     /// At most [`AT_ONCE`] targets whose turn it is, and the time until the next one's. Those that were never asked
@@ -185,6 +159,32 @@ impl Answers {
             }
         }
         before != (heard.answers, heard.trouble.clone())
+    }
+}
+
+/// Adds to each report whether its validator answers, and the number of those that do not to the metrics. Pure.
+pub(super) fn report(findings: &BTreeMap<NodeId, Finding>, snapshot: &Snapshot, plan: &mut Plan) {
+    let mut silent: HashMap<(&String, &String), usize> = HashMap::new();
+    for validator in &snapshot.validators {
+        let serves = validator.pod.as_ref().is_some_and(|pod| pod.ready);
+        let Some(report) = plan.reports.get_mut(&validator.id).filter(|_| serves) else {
+            continue;
+        };
+        for finding in &mut report.conditions {
+            if finding.reason == Joined::NeverReady.into() {
+                finding.message =
+                    "its stellar-core has not answered the operator yet, see --probe-before-listing".into();
+            }
+        }
+        if let Some(finding) = findings.get(&validator.id) {
+            let list = (&validator.list.namespace, &validator.list.name);
+            *silent.entry(list).or_default() += usize::from(!finding.status);
+            report.conditions.push(finding.clone());
+        }
+    }
+    for group in &mut plan.group_metrics {
+        let count = silent.get(&(&group.namespace, &group.config_map)).copied();
+        group.unreachable = Some(count.unwrap_or_default());
     }
 }
 
@@ -263,8 +263,9 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::controller::discovery::decide::decide;
+    use crate::controller::discovery::decide::make_plan;
     use crate::controller::model::options::Options;
+    use crate::controller::observe::observed::Observed;
     use crate::controller::samples::{member, pod, snapshot};
     use crate::overlay::tests::stellar_core;
 
@@ -349,7 +350,7 @@ mod tests {
     fn a_new_leader_keeps_what_the_last_one_heard() {
         let snapshot = snapshot(vec![member("a", "10.0.0.1")]);
         let said = |answers: &Answers| {
-            let mut plan = decide(&snapshot, &Options::default());
+            let mut observed = Observed::from(snapshot.clone());
             let stored = json!({
                 "apiVersion": "stellar.org/v1alpha1", "kind": "StellarNode", "metadata": { "name": "a" },
                 "spec": { "nodeType": "Validator", "network": "testnet", "version": "26.0.1" },
@@ -358,7 +359,8 @@ mod tests {
                 ] },
             });
             let node = |_: &NodeId| serde_json::from_value(stored.clone()).ok().map(Arc::new);
-            answers.report(&snapshot, node, &mut plan.reports, &mut plan.group_metrics);
+            observed.probes = Some(answers.findings(&snapshot, node));
+            let plan = make_plan(&observed, &Options::default());
             let report = plan.reports.into_values().next().unwrap();
             let about = |one: &Finding| one.condition() == ConditionType::Reachable;
             let found = report.conditions.into_iter().find(about).unwrap();

@@ -18,20 +18,20 @@ use kube::runtime::reflector::{ObjectRef, Store};
 use kube::runtime::watcher::watcher;
 use kube::{Api, Client, Resource};
 
+use super::api_of;
 use super::assemble::Objects;
 use super::cached_node::{CachedNode, bases};
 use super::catch_up::{Cache, IfForbidden};
 use super::conversions::Conversions;
 use super::namespaces::Namespaces;
+use super::observed::Observed;
 use super::stores::{is_complete, wait_for_stores};
 use super::trim::Cached as _;
 use super::watches::Watches;
 use super::witness::Witness;
-use super::{api_of, votes};
 use crate::admission::context::Context;
 use crate::controller::exclusivity::shared_keys::{self, SharedKey};
 use crate::controller::model::scope::{Scope, ScopePart};
-use crate::controller::model::snapshot::Snapshot;
 use crate::crd::{GuardedNode, NodeType, StellarNode};
 use crate::kubernetes::api::{ApiError, watched};
 use crate::kubernetes::list::list_in_parts;
@@ -288,18 +288,19 @@ impl Caches {
         self.nodes.iter().find_map(|store| store.get(&reference))
     }
 
-    pub fn snapshot(&self, now: Timestamp) -> Snapshot {
-        self.snapshot_with(all(&self.pods), now)
+    /// What the caches say.
+    pub(crate) fn observe(&self, now: Timestamp) -> Observed {
+        self.observe_with(all(&self.pods), now)
     }
 
-    /// Takes a snapshot, but lists the pods of these namespaces now: a silent watch does not prove that nothing
+    /// The same, but it lists the pods of these namespaces now: a silent watch does not prove that nothing
     /// changed.
-    pub async fn snapshot_now(
+    pub(crate) async fn observe_now(
         &self,
         client: &Client,
         namespaces: &BTreeSet<&str>,
         now: Timestamp,
-    ) -> Result<Snapshot, ApiError> {
+    ) -> Result<Observed, ApiError> {
         let mut pods = all(&self.pods);
         pods.retain(|pod| {
             let namespace = pod.metadata.namespace.as_deref();
@@ -316,10 +317,10 @@ impl Caches {
             };
             list_in_parts(&api, of_nodes, take).await?;
         }
-        Ok(self.snapshot_with(pods, now))
+        Ok(self.observe_with(pods, now))
     }
 
-    fn snapshot_with(&self, pods: Vec<Arc<Pod>>, now: Timestamp) -> Snapshot {
+    fn observe_with(&self, pods: Vec<Arc<Pod>>, now: Timestamp) -> Observed {
         let nodes = self.cached_nodes();
         let objects = Objects {
             nodes: bases(&nodes),
@@ -332,11 +333,10 @@ impl Caches {
             refusals: all(&self.refusals),
             known: Arc::clone(&self.known),
         };
-        let mut snapshot = objects.snapshot(now);
-        snapshot.paused_namespaces = self.namespaces.paused();
-        votes::outdate_templates(&mut snapshot, &nodes, &objects.stateful_sets);
-        self.witness.update(&mut snapshot, Instant::now());
-        snapshot
+        let mut observed = Observed::from_objects(&objects, &nodes, now);
+        observed.snapshot.paused_namespaces = self.namespaces.paused();
+        self.witness.update(&mut observed.snapshot, Instant::now());
+        observed
     }
 }
 

@@ -2,6 +2,7 @@
 //!
 //! | module | what it is for |
 //! |---|---|
+//! | [`observed`] | all that one decision knows |
 //! | [`caches`], `watches` | the reflector caches, and the events that trigger a decision |
 //! | `triggers` | the events that trigger a reconcile |
 //! | `stores`, `catch_up` | the waits for a cache: until it is complete, and as new as the API server |
@@ -10,6 +11,7 @@
 //! | [`assemble`], [`convert`] | Kubernetes objects → a snapshot |
 //! | `instances` | the objects of each StellarNode, and which of them changed |
 //! | `conversions` | what earlier snapshots converted |
+//! | `server_pods` | what the pods of Horizon and SorobanRpc wait for |
 //! | `blocked` | why the containers of a pod do not run |
 //! | `cached_node` | a StellarNode as its cache holds it |
 //! | `votes` | what StellarNodes and pods say about upgrades |
@@ -32,6 +34,8 @@ mod instances;
 #[cfg(test)]
 mod memory_tests;
 pub(crate) mod namespaces;
+pub mod observed;
+pub(crate) mod server_pods;
 pub(crate) mod starts;
 pub(crate) mod stores;
 mod triggers;

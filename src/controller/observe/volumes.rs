@@ -16,6 +16,7 @@ use tokio::task::JoinSet;
 
 use super::caches::Caches;
 use crate::controller::model::volumes::{Volume, Volumes};
+use crate::kubernetes::api::ApiError;
 use crate::kubernetes::list::list_in_parts;
 
 /// Time between two readings of a namespace.
@@ -55,7 +56,11 @@ fn lock(reading: &Reading) -> MutexGuard<'_, Option<Vec<Volume>>> {
 
 async fn keep_reading(api: Api<PartialObjectMeta<PersistentVolumeClaim>>, reading: Reading, caches: Arc<Caches>) {
     loop {
-        let volumes = read(&api).await;
+        let volumes = read(&api).await.unwrap_or_else(|error| {
+            let (namespace, error) = (api.namespace(), &error as &dyn std::error::Error);
+            tracing::warn!(namespace, error, "volume claims not read; tried again");
+            None
+        });
         if *lock(&reading) != volumes {
             *lock(&reading) = volumes;
             caches.decide_again();
@@ -64,20 +69,13 @@ async fn keep_reading(api: Api<PartialObjectMeta<PersistentVolumeClaim>>, readin
     }
 }
 
-async fn read(api: &Api<PartialObjectMeta<PersistentVolumeClaim>>) -> Option<Vec<Volume>> {
+/// The volumes of one namespace; `None` if there are too many.
+pub(crate) async fn read(api: &Api<PartialObjectMeta<PersistentVolumeClaim>>) -> Result<Option<Vec<Volume>>, ApiError> {
     let mut volumes = Vec::new();
     let take = |claims: Vec<PartialObjectMeta<PersistentVolumeClaim>>| {
         let room = (MOST + 1).saturating_sub(volumes.len());
         volumes.extend(claims.iter().filter_map(|claim| Volume::of(&claim.metadata)).take(room));
     };
-    if let Err(error) = list_in_parts(api, ListParams::default(), take).await {
-        let error = &error as &dyn std::error::Error;
-        tracing::warn!(
-            namespace = api.namespace(),
-            error,
-            "volume claims not read; tried again"
-        );
-        return None;
-    }
-    (volumes.len() <= MOST).then_some(volumes)
+    list_in_parts(api, ListParams::default(), take).await?;
+    Ok((volumes.len() <= MOST).then_some(volumes))
 }

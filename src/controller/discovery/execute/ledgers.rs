@@ -15,7 +15,7 @@ use crate::util::clock;
 
 impl Execution<'_> {
     pub(super) async fn notes(&self) {
-        let notes = self.plan.recovery.changed_notes(self.starts).into_iter();
+        let notes = self.plan.recovery.changed_notes(&self.observed.starts).into_iter();
         all(notes.map(|(node, note)| self.note(node, note)).collect()).await;
     }
 
@@ -37,7 +37,7 @@ impl Execution<'_> {
 
     pub(super) async fn remind(&self, node: &NodeId) {
         if let Some(pod) = self.validator(node).and_then(|one| one.pod.as_ref()) {
-            let result = apply::remind(&self.executor.client, &node.namespace, pod, self.snapshot.now).await;
+            let result = apply::remind(&self.executor.client, &node.namespace, pod, self.observed.snapshot.now).await;
             self.succeeded(result, node, &lines::ORDER);
         }
     }
@@ -67,7 +67,7 @@ impl Execution<'_> {
         };
         let part = status::ledger_part(&node, note, clock::now());
         let result = self.executor.status_patcher().ledgers_part(&node.metadata, &part).await;
-        let before = self.starts.notes.get(id).map(|before| before.reason);
+        let before = self.observed.starts.notes.get(id).map(|before| before.reason);
         let is_news = |note: &&Note| note.reason.warns() && before != Some(note.reason);
         if let Some(note) = self.succeeded(result, id, &lines::NOTE).and(note.filter(is_news)) {
             let (reason, about) = (note.reason.as_str(), ledger_note::CONDITION);
@@ -77,7 +77,7 @@ impl Execution<'_> {
     }
 
     pub(super) fn validator(&self, id: &NodeId) -> Option<&Validator> {
-        let mut all = self.snapshot.validators.iter();
+        let mut all = self.observed.snapshot.validators.iter();
         all.find(|one| one.id == *id).map(|one| &**one)
     }
 

@@ -1,4 +1,4 @@
-//! What keeps the pods of a Horizon or SorobanRpc from running, for its status. Pure.
+//! What keeps the pods of a Horizon or SorobanRpc from running. Pure.
 //!
 //! Pods that the API server refuses are missing here: the Deployment says so in its own status, and the condition
 //! `Degraded` has its words.
@@ -9,95 +9,57 @@ use std::sync::Arc;
 use k8s_openapi::api::core::v1::Event;
 use kube::ResourceExt as _;
 
-use crate::controller::model::conditions::{Finding, PodBlocked};
-use crate::controller::model::ledger_note::{LedgerReason, Note};
+use super::blocked::{blocked, last_events, unmounted};
+use super::starts::awaits_checkpoint;
+use crate::controller::model::conditions::PodBlocked;
 use crate::controller::model::snapshot::Blocked;
-use crate::controller::observe::blocked::{blocked, last_events, unmounted};
-use crate::controller::observe::starts::awaits_checkpoint;
-use crate::controller::status::peers::PeersReport;
-use crate::crd::{GuardedNode, NodeType, PeersStatus};
+use crate::crd::{GuardedNode, NodeType};
 use crate::kubernetes::watched::Pod;
 use crate::labels;
 use crate::peers::NodeId;
 
-/// The report on each Horizon and SorobanRpc. Of several pods that do not run, it names the first.
-pub(super) fn report(
+/// The pods of one Horizon or SorobanRpc.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct ServerPods {
+    /// Generation of its spec.
+    pub(crate) generation: Option<i64>,
+    /// The first pod by name that does not run, and why.
+    pub(crate) blocked: Option<(String, Blocked)>,
+    /// Whether a pod waits for the first checkpoint.
+    pub(crate) awaits_checkpoint: bool,
+}
+
+pub(super) fn find(
     nodes: &[Arc<GuardedNode>],
     pods: &[Arc<Pod>],
     events: &[Arc<Event>],
-) -> BTreeMap<NodeId, PeersReport> {
-    let servers = nodes.iter().filter_map(|node| node.0.as_ref().ok());
-    let mut servers = servers
-        .filter(|node| node.spec.node_type != NodeType::Validator)
-        .peekable();
-    if servers.peek().is_none() {
-        return BTreeMap::new();
+) -> BTreeMap<NodeId, ServerPods> {
+    let mut servers: BTreeMap<NodeId, ServerPods> = BTreeMap::new();
+    let nodes = nodes.iter().filter_map(|node| node.0.as_ref().ok());
+    for node in nodes.filter(|node| node.spec.node_type != NodeType::Validator) {
+        let id = NodeId::new(node.namespace().unwrap_or_default(), node.name_any());
+        servers.entry(id).or_default().generation = node.metadata.generation;
+    }
+    if servers.is_empty() {
+        return servers;
     }
     let events = last_events(events);
-    // Sorted by name behind the node, so that the message stays the same.
-    let mut found: BTreeMap<(NodeId, String), Blocked> = BTreeMap::new();
     for pod in pods.iter().filter(|pod| is_of_a_server(pod)) {
         let instance = pod.labels().get(labels::INSTANCE).cloned();
         let id = NodeId::new(pod.namespace().unwrap_or_default(), instance.unwrap_or_default());
+        let Some(server) = servers.get_mut(&id) else { continue };
         // Only stellar-core needs IPv4.
         let why = blocked(pod).filter(|found| found.reason != PodBlocked::NoIpv4Address);
-        let why = why.or_else(|| unmounted(pod, &events));
-        found.extend(why.map(|why| ((id, pod.name_any()), why)));
-    }
-    let report = |id: &NodeId, generation: Option<i64>| {
-        let first = found.range((id.clone(), String::new())..).next();
-        let first = first.filter(|((node, _), _)| node == id);
-        let finding = first.map(
-            |(
-                (_, pod),
-                Blocked {
-                    reason,
-                    message,
-                    passes,
-                },
-            )| {
-                let finding = Finding::new(*reason, true, format!("{pod}: {message}"));
-                if *passes { finding } else { finding.warning() }
-            },
-        );
-        PeersReport {
-            peers: PeersStatus::default(),
-            conditions: finding.into_iter().collect(),
-            generation,
-            // The controller says whether a server is done.
-            tells_progress: false,
-            observed: None,
+        if let Some(why) = why.or_else(|| unmounted(pod, &events))
+            && server.blocked.as_ref().is_none_or(|(first, _)| pod.name_any() < *first)
+        {
+            server.blocked = Some((pod.name_any(), why));
         }
-    };
-    servers
-        .map(|node| {
-            let id = NodeId::new(node.namespace().unwrap_or_default(), node.name_any());
-            let report = report(&id, node.metadata.generation);
-            (id, report)
-        })
-        .collect()
-}
-
-/// The condition `Ledger` of each Horizon and SorobanRpc with a pod that waits for the first checkpoint.
-pub(super) fn notes(nodes: &[Arc<GuardedNode>], pods: &[Arc<Pod>]) -> BTreeMap<NodeId, Note> {
-    let waits = |pod: &&Arc<Pod>| {
         let statuses = pod.status.iter().flat_map(|status| &status.init_container_statuses);
-        is_of_a_server(pod) && pod.metadata.deletion_timestamp.is_none() && statuses.flatten().any(awaits_checkpoint)
-    };
-    let owner = |pod: &Arc<Pod>| Some(NodeId::new(pod.namespace()?, pod.labels().get(labels::INSTANCE)?));
-    let is_server = |id: &NodeId| {
-        let mut all = nodes.iter().filter_map(|node| node.0.as_ref().ok());
-        all.any(|node| {
-            (node.metadata.namespace.as_ref(), node.metadata.name.as_ref()) == (Some(&id.namespace), Some(&id.name))
-                && node.spec.node_type != NodeType::Validator
-        })
-    };
-    let message = "it starts once it reaches a validator that has published a checkpoint: the first one comes after 64 ledgers, \
-                   some five minutes, or after 8 with accelerated time";
-    let waiting = pods.iter().filter(waits).filter_map(owner).filter(is_server);
-    waiting
-        .map(|id| (id, Note::new(LedgerReason::AwaitingCheckpoint, message)))
-        .collect()
+        server.awaits_checkpoint |=
+            pod.metadata.deletion_timestamp.is_none() && statuses.flatten().any(awaits_checkpoint);
+    }
+    servers
 }
 
 /// Whether a pod belongs to a Horizon or SorobanRpc, and has not ended: Kubernetes keeps ended ones and replaces them.
@@ -118,7 +80,11 @@ mod tests {
     use serde_json::{Value, json};
 
     use super::*;
+    use crate::controller::discovery::decide::make_plan;
     use crate::controller::model::conditions::Reason;
+    use crate::controller::model::options::Options;
+    use crate::controller::observe::observed::Observed;
+    use crate::controller::samples::snapshot;
 
     fn node(node_type: &str, name: &str) -> Arc<GuardedNode> {
         let node = json!({
@@ -158,7 +124,9 @@ mod tests {
     /// The reason and the message of each reported condition.
     fn found(pods: &[Arc<Pod>], events: &[Arc<Event>]) -> Vec<(String, PodBlocked, String)> {
         let nodes = [node("Horizon", "a"), node("SorobanRpc", "b"), node("Validator", "c")];
-        let reports = report(&nodes, pods, events);
+        let mut observed = Observed::from(snapshot(Vec::new()));
+        observed.servers = find(&nodes, pods, events);
+        let reports = make_plan(&observed, &Options::default()).reports;
         assert_eq!(reports.len(), 2, "validators have reports of their own");
         let conditions = reports.into_iter().flat_map(|(id, report)| {
             let conditions = report.conditions.into_iter();

@@ -1,0 +1,85 @@
+//! All that one decision knows. Pure.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use jiff::Timestamp;
+use kube::ResourceExt as _;
+
+use super::assemble::Objects;
+use super::cached_node::CachedNode;
+use super::server_pods::{self, ServerPods};
+use super::{starts, votes};
+use crate::controller::exclusivity::shared_keys::{self, SharedKey};
+use crate::controller::model::conditions::Finding;
+use crate::controller::model::snapshot::Snapshot;
+use crate::controller::model::starts::Starts;
+use crate::controller::model::volumes::Volumes;
+use crate::controller::model::votes::Votes;
+use crate::peers::NodeId;
+
+/// The whole input of a decision.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Observed {
+    pub snapshot: Snapshot,
+    /// What pods and statuses say about ledgers, with the answers of running pods.
+    pub(crate) starts: Starts,
+    pub(crate) volumes: Volumes,
+    pub(crate) upgrades: Votes,
+    /// The condition `Reachable` of each validator that has one; `None` without `--probe-peers`.
+    pub(crate) probes: Option<BTreeMap<NodeId, Finding>>,
+    /// The validators whose pod reports the same public key as another pod.
+    pub(crate) shared_keys: BTreeMap<NodeId, SharedKey>,
+    /// The pods of each Horizon and SorobanRpc.
+    pub(crate) servers: BTreeMap<NodeId, ServerPods>,
+    /// The namespaces whose caches may be old or incomplete.
+    pub(crate) awaited: BTreeSet<String>,
+}
+
+impl Observed {
+    /// Validators with these pods and claims, and nothing else. It allocates nothing.
+    pub(crate) fn new(snapshot: Snapshot, starts: Starts, volumes: Volumes) -> Self {
+        Self {
+            snapshot,
+            starts,
+            volumes,
+            upgrades: Votes::default(),
+            probes: None,
+            shared_keys: BTreeMap::new(),
+            servers: BTreeMap::new(),
+            awaited: BTreeSet::new(),
+        }
+    }
+
+    /// What these objects say. `nodes` are their StellarNodes with every field. The caller adds claims and answers.
+    pub(crate) fn from_objects(objects: &Objects, nodes: &[Arc<CachedNode>], now: Timestamp) -> Self {
+        let mut snapshot = objects.snapshot(now);
+        votes::outdate_templates(&mut snapshot, nodes, &objects.stateful_sets);
+        let mut starts = starts::of(&objects.nodes, &objects.pods);
+        starts.statuses.extend(nodes.iter().filter_map(|node| {
+            let status = node.added.status.recovery.clone()?;
+            Some((NodeId::new(node.namespace()?, node.name_any()), status))
+        }));
+        Self {
+            upgrades: votes::of(nodes, &objects.pods),
+            shared_keys: shared_keys::find(&objects.nodes, &objects.stateful_sets, &objects.pods),
+            servers: server_pods::find(&objects.nodes, &objects.pods, &objects.refusals),
+            ..Self::new(snapshot, starts, Volumes::Ignored)
+        }
+    }
+}
+
+/// As if no volume of an earlier network existed, and no pod waited for an order.
+impl From<Snapshot> for Observed {
+    fn from(snapshot: Snapshot) -> Self {
+        Self::new(snapshot, Starts::default(), Volumes::Ignored)
+    }
+}
+
+impl Objects {
+    /// What these objects say, if no StellarNode has an added field.
+    pub fn observe(&self, now: Timestamp) -> Observed {
+        Observed::from_objects(self, &[], now)
+    }
+}
