@@ -229,9 +229,9 @@ pub const MANAGER_ROLLOUT: &str = "stellar-operator-rollout";
 pub const MANAGER_PEERS_STATUS: &str = "stellar-operator-peers-status";
 /// Field manager of the controller's part of a StellarNode's status.
 pub const MANAGER_NODE_STATUS: &str = "stellar-operator-node-status";
-/// Field manager of the condition `Ledger`.
+/// Former field manager of the condition `Ledger`.
 pub(crate) const MANAGER_LEDGER_STATUS: &str = "stellar-operator-ledger-status";
-/// Field manager of the condition `Upgraded` and of `status.ledger`.
+/// Former field manager of the condition `Upgraded` and of `status.ledger`.
 pub(crate) const MANAGER_UPGRADES_STATUS: &str = "stellar-operator-upgrades-status";
 /// Field manager of the leader's Lease.
 pub const MANAGER_LEADER: &str = "stellar-operator-leader";

@@ -3,14 +3,21 @@
 //! The operator uses none of them. Their modules re-export them under the released paths.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use jiff::Timestamp;
 use kube::Client;
+use serde_json::Value;
+use tokio::sync::watch;
 
 use super::discovery::decide::{Plan, make_plan};
 use super::model::options::Options;
 use super::model::snapshot::Snapshot;
 use super::observe::caches::Caches;
+use super::status::peers::PeersReport;
+use super::status::report::Report;
+use super::status::writer::{Reports, StatusWriter};
+use crate::crd::{AddedStatus, StellarNode};
 use crate::kubernetes::api::ApiError;
 
 /// Makes the plan for a snapshot, as if no volume of an earlier network existed and no pod waited for an order.
@@ -32,5 +39,27 @@ impl Caches {
         now: Timestamp,
     ) -> Result<Snapshot, ApiError> {
         Ok(self.observe_now(client, namespaces, now).await?.snapshot)
+    }
+}
+
+/// Discovery's part of the status; `None` if it is up to date.
+pub fn peers_part(node: &StellarNode, report: &PeersReport, now: Timestamp) -> Option<Value> {
+    let report = Report::from(report.clone());
+    (!report.is_stored(node, &AddedStatus::default())).then(|| report.part(node, now))
+}
+
+/// Whether discovery's part only has an old number of known peers.
+pub fn lacks_only_the_count(node: &StellarNode, report: &PeersReport, _now: Timestamp) -> bool {
+    Report::from(report.clone()).is_stored_but_for_the_count(node, &AddedStatus::default())
+}
+
+impl StatusWriter {
+    /// Writes each new set of reports until the sender is dropped.
+    pub async fn run(self, newest: watch::Receiver<Reports>) {
+        let complete = |reports: &Reports| {
+            let all = reports.iter().map(|(id, report)| (id.clone(), report.clone().into()));
+            Arc::new(all.collect())
+        };
+        self.write_each(newest, complete).await;
     }
 }

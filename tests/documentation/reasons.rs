@@ -23,7 +23,14 @@ fn documented_reasons_equal_those_of_the_code() {
         let condition = ConditionType::from(reason).as_str();
         (condition.to_owned(), reason.as_str().to_owned())
     });
-    assert_eq!(explained, given.collect());
+    // The released enums gain no variant.
+    let added = [
+        ("Reconciling", "Ledger"),
+        ("Stalled", "Ledger"),
+        ("Stalled", "Upgraded"),
+    ];
+    let added = added.map(|(condition, reason)| (condition.to_owned(), reason.to_owned()));
+    assert_eq!(explained, given.chain(added).collect());
 }
 
 /// The enum is private to the crate, so its variants come from the source.

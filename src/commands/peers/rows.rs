@@ -5,12 +5,12 @@ use serde::Serialize;
 
 use super::live::Live;
 use super::settings::Part;
-use crate::controller::Options;
 use crate::controller::discovery::decide::Plan;
 use crate::controller::model::conditions::{ConditionType, Finding, PeersReady};
 use crate::controller::model::snapshot::Validator;
 use crate::controller::rollout::needs::loaded_view;
-use crate::controller::status::peers::PeersReport;
+use crate::controller::status::conditions::Desired;
+use crate::controller::status::report::Report;
 use crate::util::text::plain;
 
 /// How a validator is, for `--check`.
@@ -94,18 +94,20 @@ pub(crate) fn rows(parts: &[(Part, Plan)]) -> Vec<Row> {
         .iter()
         .flat_map(|(part, plan)| {
             let validators = part.observed.snapshot.validators.iter();
-            validators.map(|validator| row(validator, plan, &part.options).plain())
+            validators.map(|validator| row(validator, plan, part).plain())
         })
         .collect();
     rows.sort_by(|a, b| (&a.namespace, &a.name).cmp(&(&b.namespace, &b.name)));
     rows
 }
 
-fn row(validator: &Validator, plan: &Plan, options: &Options) -> Row {
-    let report = plan.reports.get(&validator.id);
+fn row(validator: &Validator, plan: &Plan, part: &Part) -> Row {
+    let report = plan.reports.get(&validator.id).cloned();
+    let report = report.map(|base| plan.complete(&validator.id, base, &part.observed));
+    let report = report.as_ref();
     // Another operator has other rules for its StellarNodes.
-    let is_invalid = validator.spec_hash.is_none() && !options.no_node_controller;
-    let peers = report.map(|report| report.peers.clone()).unwrap_or_default();
+    let is_invalid = validator.spec_hash.is_none() && !part.options.no_node_controller;
+    let peers = report.map(|report| report.base.peers.clone()).unwrap_or_default();
     let (status, why) = if is_invalid && !validator.deleting {
         let why = "no objects can be built from its spec: its condition ConfigInvalid says why";
         ("ConfigInvalid".to_owned(), why.to_owned())
@@ -136,13 +138,16 @@ fn row(validator: &Validator, plan: &Plan, options: &Options) -> Row {
     }
 }
 
-fn health(validator: &Validator, report: Option<&PeersReport>) -> Health {
-    let conditions = report.map_or(&[][..], |report| &report.conditions[..]);
-    if conditions.iter().any(|finding| finding.warns) {
+fn health(validator: &Validator, report: Option<&Report>) -> Health {
+    let conditions = report.map_or(&[][..], |report| &report.base.conditions[..]);
+    let ledger = report.and_then(Report::ledger_progress).map(|(progress, _)| progress);
+    let is_stalled = ledger == Some(ConditionType::Stalled) || report.and_then(Report::refused_upgrade).is_some();
+    if is_stalled || conditions.iter().any(|finding| finding.warns) {
         Health::Wrong
     } else if validator.suspended && !validator.deleting {
         Health::Well
     } else if validator.deleting
+        || ledger.is_some()
         || conditions
             .iter()
             .any(|finding| finding.status == tells_of_a_wait(finding))
@@ -175,8 +180,8 @@ fn tells_of_a_wait(finding: &Finding) -> bool {
 }
 
 /// The first status that applies: problems come before normal states.
-fn status(validator: &Validator, report: Option<&PeersReport>) -> (String, String) {
-    let conditions = report.map_or(&[][..], |report| &report.conditions[..]);
+fn status(validator: &Validator, report: Option<&Report>) -> (String, String) {
+    let conditions = report.map_or(&[][..], |report| &report.base.conditions[..]);
     let said = |about: ConditionType, status: bool| {
         let found = conditions
             .iter()
@@ -198,8 +203,16 @@ fn status(validator: &Validator, report: Option<&PeersReport>) -> (String, Strin
             .any(|finding| finding.reason == PeersReady::NotReported.into());
         is_silent.then(|| (status.to_owned(), why.to_owned()))
     };
+    let ledger = |of: ConditionType| {
+        let (_, cause) = report?.ledger_progress().filter(|(progress, _)| *progress == of)?;
+        Some((cause.reason.to_owned(), cause.message.to_owned()))
+    };
+    let refused = |cause: Desired<'_>| ("UpgradeRefused".to_owned(), cause.message.to_owned());
     said(ConditionType::SeedInUse, true)
+        .or_else(|| ledger(ConditionType::Stalled))
         .or_else(|| said(ConditionType::PodBlocked, true))
+        .or_else(|| report?.refused_upgrade().map(refused))
+        .or_else(|| ledger(ConditionType::Reconciling))
         .or_else(|| said(ConditionType::RolloutStalled, true))
         .or_else(|| said(ConditionType::Joined, false))
         .or_else(between)
@@ -233,6 +246,41 @@ pub(crate) fn changes(before: &[Row], now: &[Row]) -> Vec<Row> {
 mod tests {
     use super::*;
     use crate::commands::peers::table::Table;
+    use crate::commands::peers::{next, stored};
+    use crate::controller::Options;
+    use crate::controller::discovery::decide::make_plan;
+    use crate::controller::model::ledger_note::{LedgerReason, Note};
+    use crate::controller::observe::observed::Observed;
+    use crate::controller::samples::{member, snapshot};
+
+    #[test]
+    fn a_stored_ledger_counts_where_the_command_cannot_know_better() {
+        for (reason, may_read_claims, expected) in [
+            (LedgerReason::Forked, true, Some(Health::Wrong)),
+            (LedgerReason::NeedsConfirmation, false, Some(Health::Wrong)),
+            (LedgerReason::Halted, false, Some(Health::Wrong)),
+            (LedgerReason::Recovering, false, Some(Health::Waits)),
+            (LedgerReason::Halted, true, None),
+        ] {
+            let validator = member("a", "10.0.0.1");
+            let (id, options) = (validator.id.clone(), Options::default());
+            let mut observed = Observed::from(snapshot(vec![validator]));
+            let unread = (!may_read_claims).then(|| id.namespace.clone());
+            observed.starts.notes.insert(id, Note::new(reason, "the cause"));
+            let mut plan = make_plan(&observed, &options);
+            stored::fill_in(&mut plan, &observed, &unread.into_iter().collect());
+            let part = Part {
+                options,
+                observed,
+                unread_slots: None,
+            };
+            let parts = [(part, plan)];
+            let row = rows(&parts).remove(0);
+            let is_shown = (row.status.as_str(), row.why.as_str()) == (reason.as_str(), "the cause");
+            assert_eq!(is_shown.then_some(row.health), expected, "{row:?}");
+            assert_eq!(next::text(&parts).contains("the cause"), is_shown);
+        }
+    }
 
     #[test]
     fn no_text_of_a_tenant_is_obeyed_by_a_terminal() {

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use crate::controller::discovery::decide::Plan;
 use crate::controller::model::ledger_note::LedgerReason;
-use crate::controller::model::votes::{Standing, UpgradedReason};
+use crate::controller::model::votes::{UpgradeStatus, UpgradedReason};
 use crate::controller::observe::observed::Observed;
 
 /// `unread` are the namespaces whose claims the plan lacked.
@@ -15,7 +15,7 @@ pub(super) fn fill_in(plan: &mut Plan, observed: &Observed, unread: &BTreeSet<St
         }
     }
     for (node, status) in &mut plan.upgrades.statuses {
-        let generation = |status: &Standing| status.condition.as_ref().map(|condition| condition.generation);
+        let generation = |status: &UpgradeStatus| status.condition.as_ref().map(|condition| condition.generation);
         let reason = status.condition.as_ref().map(|condition| condition.reason);
         if let Some(stored) = observed.upgrades.stored.get(node)
             && reason == Some(UpgradedReason::NotReported)

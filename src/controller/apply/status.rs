@@ -5,13 +5,15 @@ use std::fmt;
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::api::Patch;
+use kube::core::NamespaceResourceScope;
 use kube::runtime::events::{Recorder, Reporter};
 use kube::{Api, Client, Resource};
 use serde::Deserialize;
+use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
 use super::ApplyError;
-use crate::crd::{StellarNode, StellarNodeStatus};
+use crate::crd::{AddedStatus, StellarNode, StellarNodeStatus};
 use crate::kubernetes::api::{deadline, server_side};
 use crate::kubernetes::watched;
 use crate::labels;
@@ -23,6 +25,23 @@ pub struct WrittenStatus {
     #[serde(deserialize_with = "watched::metadata")]
     pub metadata: ObjectMeta,
     pub status: Option<StellarNodeStatus>,
+}
+
+/// The same with every field of the status.
+#[derive(Clone, Debug, Deserialize, Resource)]
+#[resource(inherit = "StellarNode")]
+struct CompleteAnswer {
+    #[serde(deserialize_with = "watched::metadata")]
+    metadata: ObjectMeta,
+    status: Option<CompleteStatus>,
+}
+
+#[derive(Clone, Debug, Deserialize)]
+struct CompleteStatus {
+    #[serde(flatten)]
+    base: StellarNodeStatus,
+    #[serde(flatten)]
+    added: AddedStatus,
 }
 
 #[derive(Clone)]
@@ -41,7 +60,7 @@ impl StatusPatcher {
 
     /// Writes the part of the StellarNode controller.
     pub async fn controllers_part(&self, node: &ObjectMeta, part: &Value) -> Result<WrittenStatus, ApplyError> {
-        self.patch(node, labels::MANAGER_NODE_STATUS, part, None).await
+        self.patch(node, labels::MANAGER_NODE_STATUS, Some(part), None).await
     }
 
     /// Writes the part of peer discovery. With `seen` it fails with a conflict if the node has another resourceVersion
@@ -52,35 +71,48 @@ impl StatusPatcher {
         part: &Value,
         seen: Option<&str>,
     ) -> Result<WrittenStatus, ApplyError> {
-        self.patch(node, labels::MANAGER_PEERS_STATUS, part, seen).await
+        self.patch(node, labels::MANAGER_PEERS_STATUS, Some(part), seen).await
     }
 
-    /// Writes the condition `Ledger`.
-    pub(crate) async fn ledgers_part(&self, node: &ObjectMeta, part: &Value) -> Result<WrittenStatus, ApplyError> {
-        self.patch(node, labels::MANAGER_LEDGER_STATUS, part, None).await
+    /// The same, and the answer has every field of the status.
+    pub(crate) async fn complete_part(
+        &self,
+        node: &ObjectMeta,
+        part: &Value,
+        seen: Option<&str>,
+    ) -> Result<(WrittenStatus, AddedStatus), ApplyError> {
+        let CompleteAnswer { metadata, status } =
+            self.patch(node, labels::MANAGER_PEERS_STATUS, Some(part), seen).await?;
+        let (status, added) = status.map(|status| (status.base, status.added)).unzip();
+        Ok((WrittenStatus { metadata, status }, added.unwrap_or_default()))
     }
 
-    /// Writes the condition `Upgraded` and `status.ledger`.
-    pub(crate) async fn upgrades_part(&self, node: &ObjectMeta, part: &Value) -> Result<WrittenStatus, ApplyError> {
-        self.patch(node, labels::MANAGER_UPGRADES_STATUS, part, None).await
+    /// Gives up all fields of a manager. The API server removes those that no other manager has.
+    pub(crate) async fn release(&self, node: &ObjectMeta, manager: &str) -> Result<WrittenStatus, ApplyError> {
+        self.patch(node, manager, None, None).await
     }
 
-    async fn patch(
+    async fn patch<Answer>(
         &self,
         node: &ObjectMeta,
         manager: &str,
-        part: &Value,
+        part: Option<&Value>,
         seen: Option<&str>,
-    ) -> Result<WrittenStatus, ApplyError> {
+    ) -> Result<Answer, ApplyError>
+    where
+        Answer: Resource<DynamicType = (), Scope = NamespaceResourceScope> + Clone + fmt::Debug + DeserializeOwned,
+    {
         let name = node.name.as_deref().unwrap_or_default();
         let namespace = node.namespace.as_deref().unwrap_or_default();
-        let api: Api<WrittenStatus> = Api::namespaced(self.0.clone(), namespace);
+        let api: Api<Answer> = Api::namespaced(self.0.clone(), namespace);
         let mut body = json!({
             "apiVersion": labels::API_VERSION,
             "kind": labels::KIND,
             "metadata": { "name": name, "uid": node.uid },
-            "status": part,
         });
+        if let Some(part) = part {
+            body["status"] = part.clone();
+        }
         if let Some(seen) = seen {
             body["metadata"]["resourceVersion"] = json!(seen);
         }

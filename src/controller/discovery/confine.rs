@@ -7,12 +7,11 @@ use std::collections::BTreeSet;
 
 use super::decide::Plan;
 use crate::controller::model::snapshot::Snapshot;
-use crate::controller::model::starts::Starts;
 use crate::controller::peering::budgets::BudgetStep;
 use crate::controller::upgrades::UpgradePlan;
 use crate::peers::NodeId;
 
-pub(super) fn leave_out(plan: &mut Plan, snapshot: &Snapshot, starts: &Starts, awaited: &BTreeSet<String>) {
+pub(super) fn leave_out(plan: &mut Plan, snapshot: &Snapshot, awaited: &BTreeSet<String>) {
     if awaited.is_empty() {
         return;
     }
@@ -58,12 +57,8 @@ pub(super) fn leave_out(plan: &mut Plan, snapshot: &Snapshot, starts: &Starts, a
     recovery.reminders.retain(is_free);
     recovery.statuses.retain(|node, _| is_free(node));
     recovery.notes.retain(|node, _| is_free(node));
-    let kept = starts.notes.iter().filter(|(node, _)| !is_free(node));
-    recovery
-        .notes
-        .extend(kept.map(|(node, note)| (node.clone(), note.clone())));
     parameters.retain(|(node, _)| is_free(node));
-    statuses.retain(|(node, _)| is_free(node));
+    statuses.retain(|node, _| is_free(node));
     reminders.retain(is_free);
 }
 
@@ -92,7 +87,7 @@ mod tests {
         let mut plan = decide(&snapshot, &Options::default());
         assert_eq!((plan.lists.len(), plan.slots.len()), (3, 1));
         snapshot.slots.insert("any".to_owned(), lease);
-        leave_out(&mut plan, &snapshot, &Starts::default(), &["awaited".to_owned()].into());
+        leave_out(&mut plan, &snapshot, &["awaited".to_owned()].into());
         let lists = plan.lists.iter().map(|write| &write.id.namespace);
         let reports = plan.reports.keys().map(|node| &node.namespace);
         assert_eq!(lists.chain(reports).collect::<Vec<_>>(), ["free", "free"]);

@@ -34,10 +34,12 @@ use crate::controller::rollout::needs::{self, Need};
 use crate::controller::rollout::plan::{PlannedSlots, SlotPlan};
 use crate::controller::rollout::{older_sets, slots};
 use crate::controller::status::peers::{self, PeersReport};
+use crate::controller::status::report::Report;
 use crate::controller::upgrades::{self, UpgradePlan};
-use crate::crd::Network;
+use crate::crd::{AddedStatus, Network};
 use crate::metrics::GroupMetrics;
 use crate::peers::{NodeId, View, Views};
+use crate::util::retry::RETRY;
 
 pub use crate::controller::released::decide;
 
@@ -115,7 +117,11 @@ pub fn make_plan(observed: &Observed, options: &Options) -> Plan {
         probing::report(probes, snapshot, &mut plan);
     }
     servers::report(servers, &mut plan);
-    confine::leave_out(&mut plan, snapshot, starts, awaited);
+    confine::leave_out(&mut plan, snapshot, awaited);
+    if !plan.upgrades.parameters.is_empty() || !plan.upgrades.reminders.is_empty() {
+        // No event tells whether a pod has read its parameters.
+        plan.wake = plan.wake.into_iter().chain([times::later(snapshot.now, RETRY)]).min();
+    }
     plan
 }
 
@@ -219,6 +225,31 @@ fn plan_groups(snapshot: &Snapshot, starts: &Starts, volumes: &Volumes, options:
 }
 
 impl Plan {
+    /// Completes one of `reports` with what the plan says about the ledger and the upgrades of that node.
+    pub(crate) fn complete(&self, node: &NodeId, base: PeersReport, observed: &Observed) -> Report {
+        let upgrades = self.upgrades.statuses.get(node).cloned().unwrap_or_default();
+        Report {
+            base,
+            ledger: self.recovery.notes.get(node).cloned(),
+            upgraded: upgrades.condition,
+            added: AddedStatus {
+                ledger: upgrades.ledger,
+                recovery: self.recovery.statuses.get(node).cloned(),
+            },
+            recovery_read: observed.starts.statuses.get(node).cloned(),
+        }
+    }
+
+    /// Takes the complete report of each node out of the plan.
+    pub(crate) fn take_reports(&mut self, observed: &Observed) -> BTreeMap<NodeId, Report> {
+        let reports = std::mem::take(&mut self.reports).into_iter();
+        let complete = reports.map(|(node, base)| {
+            let report = self.complete(&node, base, observed);
+            (node, report)
+        });
+        complete.collect()
+    }
+
     /// The view that a validator would load after a restart; `None` if it is no member.
     pub fn view(&self, validator: &Validator) -> Option<&View> {
         self.views.get(&validator.list)?.get(&validator.id)

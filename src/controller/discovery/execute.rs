@@ -3,8 +3,7 @@
 //! `order` has their order, and nothing is decided here. Before a validator goes down, the same function decides a
 //! second time, on pods that were read just before.
 
-mod ledgers;
-mod upgrades;
+mod pods;
 
 use std::error::Error;
 use std::sync::Arc;
@@ -102,7 +101,6 @@ impl Execution<'_> {
         tokio::join!(
             order::execute(plan, patience, &write),
             all(settings.collect()),
-            self.notes(),
             Box::pin(self.upgrades())
         );
     }

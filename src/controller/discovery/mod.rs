@@ -32,12 +32,10 @@ use tracing::Instrument as _;
 
 use super::model::scope::ScopePart;
 use super::model::snapshot::Snapshot;
-use super::model::times::later;
 use super::observe::observed::Observed;
 use super::observe::volumes::VolumeReader;
 use super::status::events::Events;
-use super::status::writer::{Reports, StatusWriter};
-use super::upgrades::UpgradePlan;
+use super::status::writer::{CompleteReports, StatusWriter};
 use crate::labels;
 use crate::peers::NodeId;
 use crate::util::clock;
@@ -54,12 +52,12 @@ pub use crate::aliases::controller_discovery::*;
 /// Runs the loop. Returns only after a panic in one of its tasks; the caller then restarts all of them.
 pub async fn run(executor: Executor) {
     let (events, reporting) = executor.events();
-    let (decided, reports) = watch::channel(Reports::default());
+    let (decided, reports) = watch::channel(CompleteReports::default());
     let caches = Arc::clone(&executor.caches);
     let writer = StatusWriter::new(executor.status_patcher(), caches, events.clone());
     // Their drop ends these tasks with the loop.
     let mut reporters = JoinSet::new();
-    reporters.spawn(writer.run(reports));
+    reporters.spawn(writer.write_each(reports, Arc::clone));
     reporters.spawn(reporting.run());
     let (probed, targets) = watch::channel(Vec::new());
     if let Some(interval) = executor.config.options.probe_interval() {
@@ -165,7 +163,7 @@ async fn run_cycle(
     let observed = observe(executor, now, volumes, outputs);
     log_observed(&observed.snapshot, logged);
     let mut plan = make_plan(&observed, &executor.config.options);
-    let reports = Arc::new(std::mem::take(&mut plan.reports));
+    let reports = Arc::new(plan.take_reports(&observed));
     let (metrics, nodes) = (&executor.config.metrics, executor.caches.nodes());
     let slots = observed.snapshot.slots.values().map(|lease| lease.slots.len()).sum();
     metrics.groups(std::mem::take(&mut plan.group_metrics), slots);
@@ -185,11 +183,7 @@ async fn run_cycle(
     if !done {
         writes.await;
     }
-    // No watch tells of our own write to a status, and the next decision compares with it.
-    let has_written =
-        !plan.recovery.changed_notes(&observed.starts).is_empty() || plan.upgrades != UpgradePlan::default();
-    let again = has_written.then(|| later(now, RETRY));
-    plan.wake.into_iter().chain(again).min()
+    plan.wake
 }
 
 /// Reads the caches and the latest answers, and tells the tasks that ask what to ask next.
@@ -216,7 +210,7 @@ struct Outputs {
     /// The namespaces whose caches have not caught up since this replica began to lead.
     awaited: watch::Receiver<BTreeSet<String>>,
     events: Events,
-    decided: watch::Sender<Reports>,
+    decided: watch::Sender<CompleteReports>,
     /// The stellar-cores to ask whether they answer.
     probed: watch::Sender<Vec<Target>>,
     /// The pods to ask for their ledgers, and their answers.

@@ -9,6 +9,7 @@ use strum::VariantArray as _;
 use crate::controller::model::conditions::{ConditionType, ConfigInvalid, Reason};
 use crate::controller::model::ledger_note::{self, LedgerReason};
 use crate::controller::model::votes::{self, UpgradedReason};
+use crate::controller::status::report::PROGRESS;
 use crate::crd::GuardedNode;
 use crate::kubernetes::names::SUBDOMAIN_LIMIT;
 use crate::metrics::NodeCondition;
@@ -44,6 +45,8 @@ pub(super) fn by_condition(nodes: &[Arc<GuardedNode>]) -> BTreeMap<NodeCondition
                 .iter()
                 .map(|reason| (votes::CONDITION, reason.as_str())),
         )
+        .chain(PROGRESS.map(|progress| (progress.as_str(), ledger_note::CONDITION)))
+        .chain([(ConditionType::Stalled.as_str(), votes::CONDITION)])
         .map(|names| (names, names))
         .collect();
     let mut counts: HashMap<_, usize> = HashMap::new();

@@ -17,7 +17,7 @@ pub(crate) struct Votes {
     /// The field `upgrades` of each validator that has it, or why it cannot be read.
     pub(crate) wishes: BTreeMap<NodeId, Result<Upgrades, String>>,
     /// What the status of each validator says now.
-    pub(crate) stored: BTreeMap<NodeId, Standing>,
+    pub(crate) stored: BTreeMap<NodeId, UpgradeStatus>,
     /// The pods whose `health` container arms upgrades, by uid, each with the annotation that it has.
     pub(crate) pods: BTreeMap<String, Option<String>>,
     /// The nodes of private networks, of any type. Empty while nobody wants an upgrade.
@@ -37,7 +37,7 @@ pub(crate) struct Program {
 
 /// The part of a status that concerns upgrades.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Standing {
+pub(crate) struct UpgradeStatus {
     pub(crate) ledger: Option<LedgerStatus>,
     pub(crate) condition: Option<Upgraded>,
 }

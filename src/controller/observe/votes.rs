@@ -8,7 +8,7 @@ use strum::VariantArray as _;
 
 use super::cached_node::CachedNode;
 use crate::controller::model::snapshot::Snapshot;
-use crate::controller::model::votes::{CONDITION, Program, Standing, Upgraded, UpgradedReason, Votes};
+use crate::controller::model::votes::{CONDITION, Program, UpgradeStatus, Upgraded, UpgradedReason, Votes};
 use crate::controller::resources::spec_hash;
 use crate::crd::{Lenient, Network, StellarNode};
 use crate::kubernetes::stored::StoredStatefulSet as _;
@@ -31,11 +31,11 @@ pub(crate) fn of(nodes: &[Arc<CachedNode>], pods: &[Arc<Pod>]) -> Votes {
                 .wishes
                 .insert(id(node), wish.read().map_err(|error| error.to_string()));
         }
-        let stored = Standing {
+        let stored = UpgradeStatus {
             ledger: added.status.ledger.clone(),
             condition: condition(node),
         };
-        if stored != Standing::default() {
+        if stored != UpgradeStatus::default() {
             votes.stored.insert(id(node), stored);
         }
     }

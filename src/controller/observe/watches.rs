@@ -130,8 +130,7 @@ fn trimmed<K: Cached>(mut event: Event<K>, nodes: &[Store<CachedNode>]) -> Event
 struct Seen(HashMap<String, u64>);
 
 impl Seen {
-    /// Whether an event can change a decision. Of a StellarNode's status only the verdict of its controller
-    /// and the quorum set that was made can.
+    /// Whether an event can change a decision. Most of a StellarNode's status cannot.
     fn is_news<K: Cached>(&mut self, event: &Event<K>, nodes: &[Store<CachedNode>]) -> bool {
         let object = match event {
             Event::Apply(object) => object,
@@ -151,8 +150,7 @@ impl Seen {
             &metadata.labels,
             &metadata.annotations,
             metadata.deletion_timestamp.is_some(),
-            object.verdict(),
-            object.made_quorum(),
+            object.status_digest(),
         ));
         self.0.insert(metadata.uid.clone().unwrap_or_default(), digest) != Some(digest)
     }
@@ -189,6 +187,7 @@ mod tests {
     use futures::future::ready;
     use futures::stream;
     use k8s_openapi::api::core::v1::ConfigMap;
+    use serde_json::json;
 
     #[tokio::test]
     async fn a_watch_that_panics_breaks_the_caches() {
@@ -207,6 +206,26 @@ mod tests {
         store.wait_until_ready().await.unwrap();
         let broken = tokio::time::timeout(Duration::from_millis(10), watches.broken.notified());
         assert!(broken.await.is_err());
+    }
+
+    #[test]
+    fn a_status_starts_a_decision_only_if_that_reads_it() {
+        let node = |status: &serde_json::Value| {
+            let spec = json!({ "nodeType": "Validator", "network": "A b", "version": "27" });
+            let node = json!({ "metadata": { "uid": "1" }, "spec": spec, "status": status });
+            Event::<CachedNode>::Apply(serde_json::from_value(node).unwrap())
+        };
+        let condition = |name: &str| json!({ "conditions": [{ "type": name, "status": "False" }] });
+        for (status, is_news) in [
+            (json!({ "recovery": { "phase": "Halted" } }), true),
+            (condition("Ledger"), true),
+            (condition("Upgraded"), true),
+            (condition("Voting"), false),
+        ] {
+            let mut seen = Seen::default();
+            seen.is_news(&node(&json!({})), &[]);
+            assert_eq!(seen.is_news(&node(&status), &[]), is_news, "{status}");
+        }
     }
 
     #[test]

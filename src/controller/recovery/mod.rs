@@ -142,16 +142,3 @@ pub(crate) fn namespaces<'a>(snapshot: &'a Snapshot, starts: &Starts) -> BTreeSe
     let all = all.map(|validator| validator.id.namespace.as_str());
     all.filter(|namespace| namespaces.contains(*namespace)).collect()
 }
-
-impl Recovery {
-    /// The conditions to write; `None` removes one.
-    pub(crate) fn changed_notes<'a>(&'a self, starts: &'a Starts) -> Vec<(&'a NodeId, Option<&'a Note>)> {
-        let changed = self
-            .notes
-            .iter()
-            .filter(|(id, note)| starts.notes.get(id) != Some(note));
-        let gone = starts.notes.keys().filter(|id| !self.notes.contains_key(id));
-        let changed = changed.map(|(id, note)| (id, Some(note)));
-        changed.chain(gone.map(|id| (id, None))).collect()
-    }
-}

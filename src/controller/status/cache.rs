@@ -13,7 +13,7 @@ use kube::runtime::reflector::{ObjectRef, Store};
 
 use crate::controller::apply::WrittenStatus;
 use crate::controller::observe::cached_node::CachedNode;
-use crate::crd::{GuardedNode, StellarNode};
+use crate::crd::{AddedStatus, GuardedNode, StellarNode};
 use crate::kubernetes::stored::version;
 
 /// The statuses that are newer than the watch cache.
@@ -21,7 +21,7 @@ use crate::kubernetes::stored::version;
 pub struct StatusCache {
     nodes: Stores,
     /// What the API server answered to our writes, by uid.
-    written: Mutex<HashMap<String, WrittenStatus>>,
+    written: Mutex<HashMap<String, (WrittenStatus, AddedStatus)>>,
 }
 
 /// The watch caches of the operator, or those of another program.
@@ -51,7 +51,7 @@ impl StatusCache {
         let watched = self.watched(&node.metadata);
         let watched = watched.as_ref().and_then(|watched| watched.0.as_ref().ok());
         let known = [
-            ours.map(|ours| (&ours.metadata, &ours.status)),
+            ours.map(|(ours, _)| (&ours.metadata, &ours.status)),
             watched.map(|watched| (&watched.metadata, &watched.status)),
         ];
         let mut node = Cow::Borrowed(node);
@@ -65,20 +65,33 @@ impl StatusCache {
         node
     }
 
+    /// The added fields of the newest known status: the node's own, or those of our last write.
+    pub(crate) fn freshest_added(&self, node: &CachedNode) -> AddedStatus {
+        let written = self.written.lock().unwrap_or_else(PoisonError::into_inner);
+        let ours = node.meta().uid.as_ref().and_then(|uid| written.get(uid));
+        let newer = ours.filter(|(ours, _)| version(&ours.metadata) > version(node.meta()));
+        newer.map_or(&node.added.status, |(_, added)| added).clone()
+    }
+
+    /// Records the answer to a write, for a writer that reads no added field.
+    pub fn wrote(&self, answer: WrittenStatus) {
+        self.record(answer, AddedStatus::default());
+    }
+
     /// Records the answer to a write. Forgets the answers that the watch cache has by now, and those of deleted nodes.
-    pub fn wrote(&self, mut answer: WrittenStatus) {
+    pub(crate) fn record(&self, mut answer: WrittenStatus, added: AddedStatus) {
         // A tenant decides their size.
         (answer.metadata.annotations, answer.metadata.labels) = (None, None);
         answer.metadata.owner_references = None;
         let mut written = self.written.lock().unwrap_or_else(PoisonError::into_inner);
         // Only a full map is searched. While a watch hangs, a search at each write would cost n × n.
         if written.len() == written.capacity() {
-            written.retain(|_, ours| {
+            written.retain(|_, (ours, _)| {
                 let watched = self.watched(&ours.metadata);
                 watched.is_some_and(|watched| version(watched.meta()) < version(&ours.metadata))
             });
         }
-        written.insert(answer.metadata.uid.clone().unwrap_or_default(), answer);
+        written.insert(answer.metadata.uid.clone().unwrap_or_default(), (answer, added));
     }
 
     /// The same node in the watch cache.

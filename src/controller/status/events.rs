@@ -10,9 +10,9 @@ use kube::{Resource as _, ResourceExt as _};
 use strum::{IntoStaticStr, VariantArray};
 use tokio::sync::mpsc;
 
+use super::conditions::Desired;
 use crate::controller::model::conditions::Finding;
 use crate::controller::observe::caches::Caches;
-use crate::controller::status;
 use crate::crd::StellarNode;
 use crate::kubernetes::api::deadline;
 use crate::peers::NodeId;
@@ -73,12 +73,17 @@ impl Events {
     /// Logs each new warning among these conditions and queues an Event for it. A warning is new unless the node's
     /// status already has its reason.
     pub fn warn_of(&self, node: &StellarNode, conditions: &[Finding]) {
+        self.warn(node, conditions.iter().map(Desired::from));
+    }
+
+    /// The same for conditions of any type.
+    pub(super) fn warn<'a>(&self, node: &StellarNode, conditions: impl IntoIterator<Item = Desired<'a>>) {
         let id = NodeId::new(node.namespace().unwrap_or_default(), node.name_any());
-        let new = |finding: &&Finding| finding.warns && !status::has_reason(node, finding.reason);
-        for finding in conditions.iter().filter(new) {
-            let (reason, about) = (finding.reason.as_str(), finding.condition().as_str());
-            tracing::warn!(validator = %id, reason, "{}", finding.message);
-            self.report(&id, EventType::Warning, reason, about, finding.message.clone());
+        let stored = &super::stored_status(node).conditions;
+        let is_news = |new: &Desired<'_>| new.warns && new.find(stored).is_none_or(|old| old.reason != new.reason);
+        for new in conditions.into_iter().filter(is_news) {
+            tracing::warn!(validator = %id, reason = new.reason, "{}", new.message);
+            self.report(&id, EventType::Warning, new.reason, new.r#type, new.message);
         }
     }
 

@@ -3,6 +3,7 @@
 //! It runs in its own task, so that a thousand status writes never delay the next peer list. It writes only the newest
 //! decision and skips reports that a newer one replaces. It makes no decisions.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
@@ -17,10 +18,10 @@ use super::cache::StatusCache;
 use super::events::Events;
 use super::peer_counts::{COUNTS_PAUSE, Quota};
 use super::peers::PeersReport;
+use super::report::Report;
 use crate::controller::apply::{ApplyError, StatusPatcher};
 use crate::controller::observe::caches::Caches;
-use crate::controller::status;
-use crate::crd::StellarNode;
+use crate::crd::{AddedStatus, StellarNode};
 use crate::peers::NodeId;
 use crate::util::clock;
 use crate::util::retry::retry_after;
@@ -43,6 +44,7 @@ enum Outcome {
 }
 
 pub type Reports = Arc<BTreeMap<NodeId, PeersReport>>;
+pub(crate) type CompleteReports = Arc<BTreeMap<NodeId, Report>>;
 
 /// Writes the discovery status of validators.
 pub struct StatusWriter {
@@ -68,14 +70,14 @@ impl StatusWriter {
         }
     }
 
-    /// Writes each new set of reports until the sender is dropped.
-    pub async fn run(self, mut newest: watch::Receiver<Reports>) {
+    /// Writes the `reports` of each new decision until the sender is dropped.
+    pub(crate) async fn write_each<T>(self, mut newest: watch::Receiver<T>, reports: fn(&T) -> CompleteReports) {
         let mut failed: u32 = 0;
         let (mut first, mut quota) = (0_usize, Quota::new(Instant::now()));
         loop {
-            let reports = Arc::clone(&newest.borrow_and_update());
+            let reports = reports(&newest.borrow_and_update());
             let begin = Instant::now();
-            let counts = quota.next_round(begin, reports.values().map(|report| report.peers.known));
+            let counts = quota.next_round(begin, reports.values().map(|report| report.base.peers.known));
             let outcome = self.write_all(&reports, first, counts, &newest).await;
             first = first.wrapping_add(counts);
             failed = if outcome == Outcome::Failed {
@@ -104,12 +106,12 @@ impl StatusWriter {
 
     /// Writes all reports, but at most `counts` that only have another number of known peers. The report at `first`
     /// comes first, so that all have their turn.
-    async fn write_all(
+    async fn write_all<T>(
         &self,
-        reports: &Reports,
+        reports: &CompleteReports,
         first: usize,
         counts: usize,
-        newest: &watch::Receiver<Reports>,
+        newest: &watch::Receiver<T>,
     ) -> Outcome {
         let counts = &AtomicUsize::new(counts);
         let first = first.checked_rem(reports.len()).unwrap_or_default();
@@ -135,19 +137,18 @@ impl StatusWriter {
     }
 
     /// Writes one report. `counts` is how many may still be written only for their number of known peers.
-    async fn write(&self, id: &NodeId, report: &PeersReport, counts: &AtomicUsize) -> Outcome {
-        let Some(guarded) = self.caches.guarded(id) else {
+    async fn write(&self, id: &NodeId, report: &Report, counts: &AtomicUsize) -> Outcome {
+        let Some(cached) = self.caches.cached_node(id) else {
             return Outcome::Kept;
         };
-        let Ok(node) = &guarded.0 else { return Outcome::Kept };
-        let node = &*self.writes.freshest(node);
-        let newest = with_newest_quorum(node, report);
-        let report = newest.as_ref().unwrap_or(report);
-        let now = clock::now();
-        let Some(part) = status::peers_part(node, report, now) else {
+        let Ok(node) = &cached.base.0 else { return Outcome::Kept };
+        let (node, added) = (&*self.writes.freshest(node), self.writes.freshest_added(&cached));
+        let report = with_newest_state(node, &added, report);
+        let is_ours_alone = cached.former_managers.is_empty();
+        if is_ours_alone && report.is_stored(node, &added) {
             return Outcome::Kept;
-        };
-        if status::lacks_only_the_count(node, report, now) {
+        }
+        if is_ours_alone && report.is_stored_but_for_the_count(node, &added) {
             let one_less = |left: usize| left.checked_sub(1);
             if counts
                 .fetch_update(Ordering::Relaxed, Ordering::Relaxed, one_less)
@@ -156,32 +157,70 @@ impl StatusWriter {
                 return Outcome::Postponed;
             }
         }
-        // A replica that led before may still decide from an old cache: its quorum set must not replace a newer one.
+        // A replica that led before may still decide from an old cache: its state must not replace a newer one.
         let config = node.spec.validator_config.as_ref();
-        let has_made_set = config.is_some_and(|config| config.quorum.is_some());
-        let seen = node.metadata.resource_version.as_deref().filter(|_| has_made_set);
-        match self.patcher.discoverys_part(&node.metadata, &part, seen).await {
-            Ok(answer) => self.writes.wrote(answer),
+        let has_state = config.is_some_and(|config| config.quorum.is_some())
+            || report.added.recovery.is_some()
+            || added.recovery.is_some();
+        let seen = node.metadata.resource_version.as_deref().filter(|_| has_state);
+        let part = report.part(node, clock::now());
+        let written = self
+            .patcher
+            .complete_part(&node.metadata, &part, seen)
+            .await
+            .map(|(answer, added)| {
+                self.writes.record(answer, added);
+                self.events.warn(node, report.conditions());
+            });
+        match self.release(node, &cached.former_managers, written).await {
+            Ok(()) => Outcome::Written,
             Err(error) => {
                 log_failure(&error, id);
-                return Outcome::Failed;
+                Outcome::Failed
             }
         }
-        self.events.warn_of(node, &report.conditions);
-        Outcome::Written
+    }
+
+    /// Releases the fields of former managers after our own write, so that a condition that stays is never missing.
+    ///
+    /// Also after a write that was invalid: it may have removed the fields of a condition whose key such a manager kept.
+    async fn release(
+        &self,
+        node: &StellarNode,
+        managers: &[&str],
+        written: Result<(), ApplyError>,
+    ) -> Result<(), ApplyError> {
+        let is_invalid = matches!(&written, Err(ApplyError::Api(error)) if error.code() == Some(422));
+        if written.is_ok() || is_invalid {
+            for manager in managers {
+                self.patcher.release(&node.metadata, manager).await?;
+            }
+        }
+        written
     }
 }
 
-/// The report with the stored quorum set, if that is newer: a cache may lag behind what was written.
-fn with_newest_quorum(node: &StellarNode, report: &PeersReport) -> Option<PeersReport> {
-    node.spec.validator_config.as_ref()?.quorum.as_ref()?;
-    let stored = node.status.as_ref()?.peers.as_ref()?.quorum.as_ref()?;
-    let made = report.peers.quorum.as_ref();
-    made.is_none_or(|made| made.since.0 < stored.since.0).then(|| {
-        let mut newest = report.clone();
-        newest.peers.quorum = Some(stored.clone());
-        newest
-    })
+/// The report with the stored quorum set and `status.recovery`, where those are newer than what the decision read: a
+/// cache may lag behind what was written. Its next change starts another decision.
+fn with_newest_state<'a>(node: &StellarNode, added: &AddedStatus, report: &'a Report) -> Cow<'a, Report> {
+    let mut report = Cow::Borrowed(report);
+    if added.recovery != report.recovery_read && added.recovery != report.added.recovery {
+        report.to_mut().added.recovery.clone_from(&added.recovery);
+    }
+    let config = node.spec.validator_config.as_ref();
+    let peers = node.status.as_ref().and_then(|status| status.peers.as_ref());
+    if config.is_some_and(|config| config.quorum.is_some())
+        && let Some(stored) = peers.and_then(|peers| peers.quorum.as_ref())
+        && report
+            .base
+            .peers
+            .quorum
+            .as_ref()
+            .is_none_or(|made| made.since.0 < stored.since.0)
+    {
+        report.to_mut().base.peers.quorum = Some(stored.clone());
+    }
+    report
 }
 
 fn log_failure(error: &ApplyError, node: &NodeId) {
@@ -234,12 +273,8 @@ mod tests {
         paths.filter(|path| path.ends_with("/status")).collect()
     }
 
-    #[tokio::test(start_paused = true)]
-    async fn a_longer_list_is_written_in_turn() {
-        let (client, calls) = api_server(answer);
-        let caches = Arc::new(Caches::start(&client, &Scope::All, "operator"));
-        caches.wait_until_complete().await;
-        let report = PeersReport {
+    fn report() -> PeersReport {
+        PeersReport {
             peers: PeersStatus {
                 known: GROUP - 1,
                 ..PeersStatus::default()
@@ -248,7 +283,55 @@ mod tests {
             generation: None,
             tells_progress: true,
             observed: None,
-        };
+        }
+    }
+
+    #[test]
+    fn a_decision_from_an_old_cache_keeps_the_stored_recovery() {
+        let phase =
+            |phase: &str| serde_json::from_value::<AddedStatus>(json!({ "recovery": { "phase": phase } })).unwrap();
+        let (node, stored) = (serde_json::from_value(node("a", "1", 3)).unwrap(), phase("Forked"));
+        for (read, written) in [(stored.recovery.clone(), "Halted"), (None, "Forked")] {
+            let report = Report {
+                added: phase("Halted"),
+                recovery_read: read,
+                ..report().into()
+            };
+            assert_eq!(with_newest_state(&node, &stored, &report).added, phase(written));
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn former_managers_are_released_after_the_own_write() {
+        let (client, calls) = api_server(|call| {
+            let mut node = node("a", "1", GROUP - 1);
+            node["metadata"]["managedFields"] =
+                json!([{ "manager": labels::MANAGER_LEDGER_STATUS, "operation": "Apply", "subresource": "status" }]);
+            match call.path.rsplit('/').next() {
+                Some("status") => node,
+                Some("stellarnodes") => json!({ "metadata": { "resourceVersion": "1" }, "items": [node] }),
+                _ => json!({ "metadata": { "resourceVersion": "1" }, "items": [] }),
+            }
+        });
+        let caches = Arc::new(Caches::start(&client, &Scope::All, "operator"));
+        caches.wait_until_complete().await;
+        let (events, _reporting) = Events::new(recorder(client.clone()), Arc::clone(&caches));
+        let writer = StatusWriter::new(StatusPatcher::new(client), caches, events);
+        let outcome = writer
+            .write(&NodeId::new("n", "a"), &report().into(), &AtomicUsize::new(0))
+            .await;
+        assert_eq!(outcome, Outcome::Written);
+        let calls = calls.all();
+        let managers: Vec<&str> = calls.iter().filter_map(|call| call.parameter("fieldManager")).collect();
+        assert_eq!(managers, [labels::MANAGER_PEERS_STATUS, labels::MANAGER_LEDGER_STATUS]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_longer_list_is_written_in_turn() {
+        let (client, calls) = api_server(answer);
+        let caches = Arc::new(Caches::start(&client, &Scope::All, "operator"));
+        caches.wait_until_complete().await;
+        let report = report();
         let reports = (0..GROUP).map(|number| (NodeId::new("n", format!("v{number}")), report.clone()));
         let (_decided, newest) = watch::channel(Arc::new(reports.collect()));
         let (events, _reporting) = Events::new(recorder(client.clone()), Arc::clone(&caches));

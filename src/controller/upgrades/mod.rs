@@ -11,7 +11,7 @@ mod tests;
 use std::collections::BTreeMap;
 
 use super::model::snapshot::{Snapshot, Validator};
-use super::model::votes::{Standing, Upgraded, UpgradedReason, Votes};
+use super::model::votes::{UpgradeStatus, Upgraded, UpgradedReason, Votes};
 use crate::crd::upgrades::{LedgerStatus, Protocol, Upgrades};
 use crate::ledger::live::Report;
 use crate::ledger::to_text;
@@ -30,8 +30,8 @@ pub(crate) struct UpgradePlan {
     pub(crate) parameters: Vec<(NodeId, Option<String>)>,
     /// The validators whose pods have not read their parameters yet.
     pub(crate) reminders: Vec<NodeId>,
-    /// The statuses that change.
-    pub(crate) statuses: Vec<(NodeId, Standing)>,
+    /// The status of each validator that is to have one.
+    pub(crate) statuses: BTreeMap<NodeId, UpgradeStatus>,
 }
 
 /// `live` has the reports by the uid of their pod.
@@ -54,7 +54,7 @@ pub(crate) fn plan(snapshot: &Snapshot, votes: &Votes, live: &BTreeMap<String, R
             support,
             report,
             stored: stored.cloned().unwrap_or_default(),
-            can_vote: pod.is_none() || annotation.is_some(),
+            sidecar_supports_upgrades: pod.is_none() || annotation.is_some(),
         };
         let parameters = wish
             .and_then(|wish| wish.as_ref().ok())
@@ -71,9 +71,9 @@ pub(crate) fn plan(snapshot: &Snapshot, votes: &Votes, live: &BTreeMap<String, R
         {
             plan.reminders.push(id.clone());
         }
-        let standing = voter.standing(wish);
-        if standing != voter.stored {
-            plan.statuses.push((id.clone(), standing));
+        let status = voter.status(wish);
+        if status != UpgradeStatus::default() {
+            plan.statuses.insert(id.clone(), status);
         }
     }
     plan
@@ -83,8 +83,8 @@ struct Voter<'a> {
     validator: &'a Validator,
     support: &'a Support,
     report: Option<&'a Report>,
-    stored: Standing,
-    can_vote: bool,
+    stored: UpgradeStatus,
+    sidecar_supports_upgrades: bool,
 }
 
 impl Voter<'_> {
@@ -110,7 +110,7 @@ impl Voter<'_> {
         Some(format!("upgrades.{field}: {message}"))
     }
 
-    fn standing(&self, wish: Option<&Result<Upgrades, String>>) -> Standing {
+    fn status(&self, wish: Option<&Result<Upgrades, String>>) -> UpgradeStatus {
         let reported = self.report.map(|report| LedgerStatus {
             protocol_version: report.protocol,
             armed: report.upgrades.armed.as_ref().map(|armed| cut(plain(armed), LONGEST)),
@@ -131,7 +131,7 @@ impl Voter<'_> {
         };
         let generation = self.validator.verdict.generation;
         let condition = finding.map(|(reason, message)| Upgraded::new(reason, &message, generation));
-        Standing { ledger, condition }
+        UpgradeStatus { ledger, condition }
     }
 
     fn stays_at_zero(&self, ledger: &LedgerStatus) -> bool {
@@ -152,7 +152,7 @@ impl Voter<'_> {
                 format!("upgrades.protocolVersion: {}", Upgrades::downgrade(wanted, protocol)),
             );
         }
-        if !self.can_vote {
+        if !self.sidecar_supports_upgrades {
             let message = "its pod has no sidecar that can vote, and gets one with its next template";
             return (UpgradedReason::Waiting, message.to_owned());
         }

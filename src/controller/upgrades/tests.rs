@@ -73,9 +73,12 @@ impl World {
         let first = plan(&self.snapshot, &self.votes, &self.live);
         let annotations = first.parameters.into_iter().map(|(_, text)| ("a-pod".to_owned(), text));
         self.votes.pods.extend(annotations);
-        self.votes.stored.extend(first.statuses);
+        self.votes.stored = first.statuses;
         let second = plan(&self.snapshot, &self.votes, &self.live);
-        assert!(second.parameters.is_empty() && second.statuses.is_empty(), "{second:?}");
+        assert!(
+            second.parameters.is_empty() && second.statuses == self.votes.stored,
+            "{second:?}"
+        );
         let condition = self.votes.stored.values().next()?.condition.clone()?;
         Some((condition.reason, condition.message))
     }
@@ -136,7 +139,7 @@ fn the_condition_follows_the_reports_and_outlives_a_restart() {
         world.reports(protocol, Some(progress));
         assert_eq!(world.settle().unwrap().0, reason);
     }
-    assert_eq!(plan(&world.snapshot, &world.votes, &world.live), UpgradePlan::default());
+    assert_eq!(plan(&world.snapshot, &world.votes, &world.live).reminders, []);
     world.live.clear();
     assert_eq!(world.settle().unwrap().0, UpgradedReason::Applied);
     world.snapshot.validators[0].verdict.generation = Some(99);

@@ -27,6 +27,7 @@ use super::cached_node::CachedNode;
 use super::starts::awaits_checkpoint;
 use super::triggers;
 use crate::controller::model::verdict::Verdict;
+use crate::controller::model::{ledger_note, votes};
 use crate::crd::GuardedNode;
 use crate::kubernetes::watched::{ClaimTemplate, Pod, PodStatus, StatefulSet, StatefulSetSpec};
 use crate::labels;
@@ -63,13 +64,8 @@ pub(crate) trait Cached: Resource<DynamicType = ()> {
         self.trim();
     }
 
-    /// What the StellarNode controller said in the status of a node.
-    fn verdict(&self) -> Option<Verdict> {
-        None
-    }
-
-    /// The quorum set that the operator made for a node.
-    fn made_quorum(&self) -> Option<(u8, &[String])> {
+    /// A digest of what discovery reads of the status of a node.
+    fn status_digest(&self) -> Option<u64> {
         None
     }
 
@@ -160,12 +156,14 @@ impl Cached for CachedNode {
         Arc::make_mut(&mut self.base).trim();
     }
 
-    fn verdict(&self) -> Option<Verdict> {
-        self.base.0.as_ref().ok().map(Verdict::of)
-    }
-
-    fn made_quorum(&self) -> Option<(u8, &[String])> {
-        self.base.0.as_ref().ok()?.made_quorum()
+    /// The verdict of the controller, and what a decision reads back of an earlier one.
+    fn status_digest(&self) -> Option<u64> {
+        let node = self.base.0.as_ref().ok()?;
+        let conditions = node.status.iter().flat_map(|status| &status.conditions);
+        let read_back =
+            conditions.filter(|stored| [ledger_note::CONDITION, votes::CONDITION].contains(&&*stored.r#type));
+        let read_back = serde_json::to_vec(&(Vec::from_iter(read_back), &self.added.status)).ok();
+        Some(triggers::digest_of((Verdict::of(node), node.made_quorum(), read_back)))
     }
 
     fn trigger(&self) -> Option<u64> {

@@ -1,22 +1,37 @@
-//! Executes what a plan does about ledgers: orders, recalls, and the condition `Ledger`.
+//! Executes what a plan does to pods: orders, recalls, and the upgrades that they vote for.
 
-use kube::runtime::events::EventType;
+use serde_json::json;
 
 use super::{Execution, all};
 use crate::controller::apply::ApplyError;
 use crate::controller::discovery::apply;
 use crate::controller::discovery::unwritten::{self, Lines, Subject, lines};
-use crate::controller::model::ledger_note::{self, LedgerReason, Note};
+use crate::controller::model::ledger_note::LedgerReason;
 use crate::controller::model::snapshot::Validator;
 use crate::controller::recovery::{Recall, Release};
-use crate::controller::status;
+use crate::labels;
 use crate::peers::NodeId;
-use crate::util::clock;
 
 impl Execution<'_> {
-    pub(super) async fn notes(&self) {
-        let notes = self.plan.recovery.changed_notes(&self.observed.starts).into_iter();
-        all(notes.map(|(node, note)| self.note(node, note)).collect()).await;
+    pub(super) async fn upgrades(&self) {
+        let plan = &self.plan.upgrades;
+        let parameters = plan
+            .parameters
+            .iter()
+            .map(|(node, text)| self.parameters(node, text.as_deref()));
+        let reminders = plan.reminders.iter().map(|node| self.remind(node));
+        tokio::join!(all(parameters.collect()), all(reminders.collect()));
+    }
+
+    async fn parameters(&self, node: &NodeId, text: Option<&str>) {
+        let Some(pod) = self.validator(node).and_then(|validator| validator.pod.as_ref()) else {
+            return;
+        };
+        let annotations = json!({ labels::UPGRADES: text });
+        let result = apply::annotate(&self.executor.client, &node.namespace, pod, annotations).await;
+        if self.succeeded(result, node, &lines::UPGRADES).is_some() {
+            tracing::info!(validator = %node, upgrades = text, "its pod has new upgrades to vote for");
+        }
     }
 
     pub(super) fn is_following(&self, node: &NodeId) -> bool {
@@ -58,21 +73,6 @@ impl Execution<'_> {
         .await;
         if self.succeeded(result, &recall.node, &lines::RECALL) == Some(true) {
             tracing::info!(validator = %recall.node, "its pod does not vote, and is replaced by one that reports its ledger");
-        }
-    }
-
-    async fn note(&self, id: &NodeId, note: Option<&Note>) {
-        let Some(node) = self.executor.caches.node(id) else {
-            return;
-        };
-        let part = status::ledger_part(&node, note, clock::now());
-        let result = self.executor.status_patcher().ledgers_part(&node.metadata, &part).await;
-        let before = self.observed.starts.notes.get(id).map(|before| before.reason);
-        let is_news = |note: &&Note| note.reason.warns() && before != Some(note.reason);
-        if let Some(note) = self.succeeded(result, id, &lines::NOTE).and(note.filter(is_news)) {
-            let (reason, about) = (note.reason.as_str(), ledger_note::CONDITION);
-            tracing::warn!(validator = %id, reason, "{}", note.message);
-            self.events.report(id, EventType::Warning, reason, about, &note.message);
         }
     }
 

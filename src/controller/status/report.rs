@@ -1,0 +1,219 @@
+//! All that discovery says in the status of one node. Pure.
+
+use jiff::Timestamp;
+use serde_json::{Value, json};
+
+use super::conditions::{Desired, are_stored, to_json};
+use super::peers::PeersReport;
+use super::stored_status;
+use crate::controller::model::conditions::{ConditionType, Owner};
+use crate::controller::model::ledger_note::{self, LedgerReason, Note};
+use crate::controller::model::votes::{self, Upgraded, UpgradedReason};
+use crate::crd::{AddedStatus, NodeType, PeersStatus, RecoveryStatus, StellarNode};
+
+/// The types that tell kstatus whether a node is done. Each reason is the condition that says more.
+pub(crate) const PROGRESS: [ConditionType; 2] = [ConditionType::Reconciling, ConditionType::Stalled];
+
+/// Discovery's whole part of a status. What it lacks is removed.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct Report {
+    pub(crate) base: PeersReport,
+    pub(crate) ledger: Option<Note>,
+    pub(crate) upgraded: Option<Upgraded>,
+    pub(crate) added: AddedStatus,
+    /// The `status.recovery` that the decision read.
+    pub(crate) recovery_read: Option<RecoveryStatus>,
+}
+
+impl From<PeersReport> for Report {
+    fn from(base: PeersReport) -> Self {
+        Self {
+            base,
+            ledger: None,
+            upgraded: None,
+            added: AddedStatus::default(),
+            recovery_read: None,
+        }
+    }
+}
+
+impl Report {
+    /// The condition `Ledger`, if it keeps the node from being done, and whether that is `Stalled` or `Reconciling`.
+    pub(crate) fn ledger_progress(&self) -> Option<(ConditionType, Desired<'_>)> {
+        use LedgerReason::{
+            AwaitingCheckpoint, Comparing, Following, Forked, Halted, NeedsConfirmation, NewSeed, Recovering,
+        };
+        let note = self.ledger.as_ref()?;
+        match note.reason {
+            NeedsConfirmation | Halted | Forked => Some((ConditionType::Stalled, note.into())),
+            Comparing | Recovering | Following => Some((ConditionType::Reconciling, note.into())),
+            NewSeed | AwaitingCheckpoint => None,
+        }
+    }
+
+    /// The condition `Upgraded`, if it needs a person.
+    pub(crate) fn refused_upgrade(&self) -> Option<Desired<'_>> {
+        let upgraded = self.upgraded.as_ref()?;
+        (upgraded.reason == UpgradedReason::Refused).then(|| upgraded.into())
+    }
+
+    /// The one condition among [`PROGRESS`]. `Stalled` comes first, and within each type the ledger does.
+    fn progress(&self) -> Option<Desired<'_>> {
+        let ledger = |of| {
+            let (r#type, cause) = self.ledger_progress().filter(|(r#type, _)| *r#type == of)?;
+            Some(because(r#type, cause))
+        };
+        let other = |of| {
+            let mut findings = self.base.conditions.iter();
+            findings.find(|finding| finding.condition() == of).map(Desired::from)
+        };
+        ledger(ConditionType::Stalled)
+            .or_else(|| other(ConditionType::Stalled))
+            .or_else(|| Some(because(ConditionType::Stalled, self.refused_upgrade()?)))
+            .or_else(|| ledger(ConditionType::Reconciling))
+            .or_else(|| other(ConditionType::Reconciling))
+    }
+
+    /// All conditions.
+    pub(crate) fn conditions(&self) -> Vec<Desired<'_>> {
+        let findings = self.base.conditions.iter();
+        let findings = findings.filter(|finding| !PROGRESS.contains(&finding.condition()));
+        findings
+            .map(Desired::from)
+            .chain(self.ledger.iter().map(Desired::from))
+            .chain(self.upgraded.iter().map(Desired::from))
+            .chain(self.progress().filter(|_| self.base.tells_progress))
+            .collect()
+    }
+
+    /// A Horizon or SorobanRpc has no peers.
+    fn peers(&self, node: &StellarNode) -> Option<&PeersStatus> {
+        (node.spec.node_type == NodeType::Validator).then_some(&self.base.peers)
+    }
+
+    /// Whether the status of a node says all this already.
+    pub(crate) fn is_stored(&self, node: &StellarNode, added: &AddedStatus) -> bool {
+        let stored = stored_status(node);
+        let owns = |name: &str| {
+            let is_left = !self.base.tells_progress && PROGRESS.map(ConditionType::as_str).contains(&name);
+            [ledger_note::CONDITION, votes::CONDITION].contains(&name)
+                || (!is_left && ConditionType::owner_of(name, node.spec.node_type) == Some(Owner::Discovery))
+        };
+        *added == self.added
+            && stored.peers.as_ref() == self.peers(node)
+            && (self.base.observed.is_none() || stored.observed_generation == self.base.observed)
+            && are_stored(&self.conditions(), &stored.conditions, self.base.generation, owns)
+    }
+
+    /// Whether the status only has an old number of known peers. That changes for a whole group with each validator
+    /// that joins.
+    pub(crate) fn is_stored_but_for_the_count(&self, node: &StellarNode, added: &AddedStatus) -> bool {
+        let stored = node.status.as_ref().and_then(|status| status.peers.as_ref());
+        stored.is_some_and(|stored| {
+            let mut without = self.clone();
+            without.base.peers.known = stored.known;
+            without.is_stored(node, added)
+        })
+    }
+
+    /// The status to apply.
+    pub(crate) fn part(&self, node: &StellarNode, now: Timestamp) -> Value {
+        let mut part = json!(self.added);
+        let stored = stored_status(node);
+        part["conditions"] = to_json(&self.conditions(), &stored.conditions, self.base.generation, now);
+        if let Some(peers) = self.peers(node) {
+            part["peers"] = json!(peers);
+        }
+        if let Some(observed) = self.base.observed {
+            part["observedGeneration"] = json!(observed);
+        }
+        part
+    }
+}
+
+fn because(progress: ConditionType, cause: Desired<'_>) -> Desired<'_> {
+    Desired {
+        r#type: progress.as_str(),
+        status: "True",
+        reason: cause.r#type,
+        message: cause.message,
+        warns: false,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::controller::model::conditions::{Finding, Reason, Reconciling, Stalled};
+    use crate::controller::samples::at;
+    use crate::crd::CompleteNode;
+
+    fn report(ledger: Option<LedgerReason>, upgraded: Option<UpgradedReason>, other: Option<Reason>) -> Report {
+        let base = PeersReport {
+            peers: PeersStatus::default(),
+            conditions: Vec::from_iter(other.map(|reason| Finding::new(reason, true, "other"))),
+            generation: Some(1),
+            tells_progress: true,
+            observed: Some(1),
+        };
+        Report {
+            ledger: ledger.map(|reason| Note::new(reason, "ledger")),
+            upgraded: upgraded.map(|reason| Upgraded::new(reason, "upgraded", Some(1))),
+            ..base.into()
+        }
+    }
+
+    #[test]
+    fn ledger_and_upgraded_tell_whether_a_person_is_needed() {
+        use LedgerReason::*;
+        let (refused, armed) = (Some(UpgradedReason::Refused), Some(UpgradedReason::Armed));
+        let (paused, rolls) = (Some(Stalled::PeersReady.into()), Some(Reconciling::PeersReady.into()));
+        for (ledger, upgraded, other, expected) in [
+            (Some(NeedsConfirmation), None, rolls, "Stalled Ledger"),
+            (Some(Halted), refused, paused, "Stalled Ledger"),
+            (Some(Forked), None, None, "Stalled Ledger"),
+            (Some(Comparing), None, None, "Reconciling Ledger"),
+            (Some(Recovering), None, None, "Reconciling Ledger"),
+            (Some(Following), None, rolls, "Reconciling Ledger"),
+            (Some(Following), None, paused, "Stalled PeersReady"),
+            (Some(Comparing), refused, rolls, "Stalled Upgraded"),
+            (Some(NewSeed), armed, None, ""),
+            (None, None, rolls, "Reconciling PeersReady"),
+        ] {
+            let mut report = report(ledger, upgraded, other);
+            let progress = |report: &Report| {
+                let mut all = report.conditions();
+                all.retain(|found| ["Stalled", "Reconciling"].contains(&found.r#type) && found.status == "True");
+                String::from_iter(all.iter().map(|found| format!("{} {}", found.r#type, found.reason)))
+            };
+            assert_eq!(progress(&report), expected, "{ledger:?} {upgraded:?}");
+            report.base.tells_progress = false;
+            assert_eq!(progress(&report), "", "another operator has the nodes");
+        }
+    }
+
+    #[test]
+    fn each_part_is_written_once_and_can_disappear() {
+        let node = |status: Value| -> CompleteNode {
+            let spec = json!({ "nodeType": "Validator", "network": "A b", "version": "27" });
+            serde_json::from_value(json!({ "metadata": {}, "spec": spec, "status": status })).unwrap()
+        };
+        let with = |added: Value| Report {
+            added: serde_json::from_value(added).unwrap(),
+            ..report(None, None, None)
+        };
+        let reports = [
+            report(None, None, None),
+            report(Some(LedgerReason::NewSeed), None, None),
+            report(None, Some(UpgradedReason::NotReported), None),
+            with(json!({ "ledger": { "protocolVersion": 27 } })),
+            with(json!({ "recovery": { "phase": "Halted" } })),
+        ];
+        for written in &reports {
+            let stored = node(written.part(&node(Value::Null).base, at(0)));
+            for next in &reports {
+                assert_eq!(next.is_stored(&stored.base, &stored.added.status), next == written);
+            }
+        }
+    }
+}
