@@ -10,7 +10,11 @@ use crate::controller::observe::observed::Observed;
 /// `unread` are the namespaces whose claims the plan lacked.
 pub(super) fn fill_in(plan: &mut Plan, observed: &Observed, unread: &BTreeSet<String>) {
     for (node, note) in &observed.starts.notes {
-        if note.reason == LedgerReason::Forked || unread.contains(&node.namespace) {
+        let needs_answers = matches!(
+            note.reason,
+            LedgerReason::Forked | LedgerReason::Halted | LedgerReason::NeedsConfirmation
+        );
+        if needs_answers || unread.contains(&node.namespace) {
             plan.recovery.notes.insert(node.clone(), note.clone());
         }
     }

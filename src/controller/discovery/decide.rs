@@ -111,7 +111,7 @@ pub fn make_plan(observed: &Observed, options: &Options) -> Plan {
         awaited,
     } = observed;
     let mut plan = plan_groups(snapshot, starts, volumes, options);
-    plan.upgrades = upgrades::plan(snapshot, upgrades, &starts.live);
+    plan.upgrades = upgrades::plan(snapshot, upgrades, &starts.live.reports);
     shared_seeds::report(shared_keys, snapshot, &mut plan.reports, &mut plan.group_metrics);
     if let Some(probes) = probes {
         probing::report(probes, snapshot, &mut plan);
@@ -428,12 +428,13 @@ fn wake(snapshot: &Snapshot, options: &Options, groups: &[Group<'_>], plan: &Pla
         end.into_iter().chain(behind)
     });
     let first_sets = first_quorum::wake(snapshot, options);
+    let changes_end = |group: &Group<'_>| changes_until(snapshot, options, &group.validators);
     let all = grace_ends
         .chain(slots)
         .chain(votes_at_last)
         .chain(caught_up)
         .chain(first_sets)
-        .chain((groups.iter()).filter_map(|group| changes_until(snapshot, options, &group.validators)))
+        .chain(groups.iter().filter_map(changes_end))
         .chain(plan.recovery.wake);
     all.filter(|time| *time > snapshot.now).min()
 }

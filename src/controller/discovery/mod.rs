@@ -32,6 +32,7 @@ use tracing::Instrument as _;
 
 use super::model::scope::ScopePart;
 use super::model::snapshot::Snapshot;
+use super::model::starts::Live;
 use super::observe::observed::Observed;
 use super::observe::volumes::VolumeReader;
 use super::status::events::Events;
@@ -65,7 +66,7 @@ pub async fn run(executor: Executor) {
         reporters.spawn(probing::run(answers, targets, interval, move || caches.decide_again()));
     }
     let (asked, running) = watch::channel(Vec::new());
-    let (answered, live) = watch::channel(Default::default());
+    let (answered, live) = watch::channel(Live::default());
     let caches = Arc::clone(&executor.caches);
     reporters.spawn(live::run(running, answered, move || caches.decide_again()));
     let parts = executor.config.scope.parts();
@@ -215,7 +216,7 @@ struct Outputs {
     probed: watch::Sender<Vec<Target>>,
     /// The pods to ask for their ledgers, and their answers.
     asked: watch::Sender<Vec<live::Target>>,
-    live: watch::Receiver<super::model::starts::Live>,
+    live: watch::Receiver<Live>,
 }
 
 fn until(now: Timestamp, time: Timestamp) -> Duration {
