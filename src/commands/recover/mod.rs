@@ -1,7 +1,7 @@
 //! `stellar-operator recover`: has the operator bring a halted private network back, and confirms its plan.
 //!
-//! The operator decides and acts. This command sets two annotations on StellarNodes, and shows their condition `Ledger`.
-//! So it can be interrupted and repeated at any time.
+//! The operator decides and acts. This command sets two annotations on StellarNodes, and shows their
+//! `status.recovery`. So it can be interrupted and repeated at any time.
 
 mod progress;
 
@@ -11,11 +11,14 @@ use std::time::Duration;
 
 use k8s_openapi::api::core::v1::Pod;
 use kube::api::{ListParams, Patch, PatchParams};
+use kube::core::DeserializeGuard;
 use kube::{Api, ResourceExt as _};
 use serde_json::json;
 use tokio::time::Instant;
 
-use crate::crd::{GuardedNode, Network, StellarNode};
+use crate::controller::model::plan_text;
+use crate::controller::model::starts::Request;
+use crate::crd::{CompleteNode, Network};
 use crate::kubernetes::api::{ApiError, deadline};
 use crate::labels;
 use crate::run::connection::{Connection, ConnectionError};
@@ -36,6 +39,9 @@ pub(crate) struct RecoverArgs {
     /// Confirm the plan without asking
     #[arg(long)]
     yes: bool,
+    /// After a fork or a halt, also stop validators that are Ready or close ledgers, without asking
+    #[arg(long)]
+    stop_voters: bool,
     /// How long to wait for the network to vote; the operator goes on after that
     #[arg(long, default_value = "15m", value_parser = duration)]
     timeout: Duration,
@@ -55,6 +61,10 @@ pub(crate) enum RecoverError {
     NoGroup { namespace: String, group: String },
     #[error("the network has not recovered within --timeout: the lines above say what it waits for")]
     Late,
+    #[error(
+        "the operator writes no status.recovery: upgrade it and its CustomResourceDefinition, or use its own version of this command"
+    )]
+    OldOperator,
     #[error("the terminal cannot be used")]
     Terminal(#[from] io::Error),
 }
@@ -68,69 +78,101 @@ impl RecoverArgs {
             namespace,
             name: &self.group,
         };
-        let first = group.rows().await?;
-        if first.iter().any(|row| row.votes) && Progress::of(&first) != Progress::Recovering {
-            progress::show(&first, out)?;
-            group.withdraw(&first).await?;
-            let is_done = Progress::of(&first) == Progress::Done;
+        let rows = group.rows().await?;
+        let is_live = rows.iter().any(Row::may_close_ledgers);
+        if Progress::of(&rows) == Progress::Recovering {
+            writeln!(out, "A recovery is under way.")?;
+        } else if is_live && !progress::needs_comparison(&rows) {
+            progress::show(&rows, out)?;
+            group.withdraw(&rows).await?;
             writeln!(
                 out,
                 "Validators are Ready, so nothing was changed. A halt shows after 35 s."
             )?;
+            let is_done = Progress::of(&rows) == Progress::Done;
             return Ok(if is_done { ExitCode::SUCCESS } else { ExitCode::FAILURE });
+        } else if is_live && !self.may_stop_voters(&rows, out)? {
+            writeln!(
+                out,
+                "Nothing was changed. To stop them without a question: --stop-voters"
+            )?;
+            return Ok(ExitCode::FAILURE);
+        } else {
+            group.request(&rows, is_live).await?;
+            let next = match rows.iter().all(|row| row.is_suspended) {
+                true => "All validators are suspended. Resume them now: they will wait for the plan.",
+                false => "The validators stop, and report their volumes.",
+            };
+            writeln!(out, "{next}")?;
         }
-        if !first.iter().any(|row| row.votes) {
-            group.request(&first).await?;
-            match first.iter().all(|row| row.is_suspended) {
-                true => writeln!(
-                    out,
-                    "All validators are suspended. Resume them now: they will wait for the plan."
-                )?,
-                false => writeln!(out, "Nobody votes. The validators stop, and report their volumes.")?,
-            }
-        }
+        self.follow(&group, out).await
+    }
+
+    /// `--yes` does not cover this: scripts rely on it to leave a network alone that votes.
+    fn may_stop_voters(&self, rows: &[Row], out: &mut dyn Write) -> io::Result<bool> {
+        progress::show(rows, out)?;
+        let live = rows.iter().filter(|row| row.may_close_ledgers());
+        let names: Vec<&str> = live.map(|row| row.name.as_str()).collect();
+        writeln!(
+            out,
+            "These may still close ledgers: {}. A comparison stops all validators until you confirm a plan.",
+            names.join(", ")
+        )?;
+        Ok(self.stop_voters || (!self.yes && is_confirmed("Stop them?", out)?))
+    }
+
+    /// Shows what the operator does, and confirms its plans, until the network votes or a person has to act.
+    async fn follow(&self, group: &Group<'_>, out: &mut dyn Write) -> Result<ExitCode, RecoverError> {
         let (mut end, mut confirmed) = (Instant::now() + self.timeout, None);
         let mut changes = Changes::default();
         while Instant::now() < end {
             tokio::time::sleep(PERIOD).await;
             let rows = group.rows().await?;
-            match Progress::of(&rows) {
+            let code = match Progress::of(&rows) {
                 Progress::Done => {
-                    group.withdraw(&rows).await?;
                     writeln!(out, "The network votes.")?;
-                    return Ok(ExitCode::SUCCESS);
+                    ExitCode::SUCCESS
                 }
                 Progress::Forked => {
-                    progress::show(&rows, out)?;
-                    return Ok(ExitCode::FAILURE);
+                    progress::show_fork(&rows, &group.namespace, out)?;
+                    ExitCode::FAILURE
                 }
                 // Before the confirmation the status may still show the old halt.
                 Progress::Halted if confirmed.is_some() => {
                     progress::show(&rows, out)?;
-                    group.withdraw(&rows).await?;
-                    return Ok(ExitCode::FAILURE);
+                    ExitCode::FAILURE
                 }
-                Progress::Asks(plan) if confirmed.as_ref() != Some(&plan) => {
-                    progress::show_plan(&rows, out)?;
-                    if !self.yes && !is_confirmed(out)? {
-                        group.withdraw(&rows).await?;
-                        writeln!(out, "Not confirmed. No volume was changed.")?;
-                        return Ok(ExitCode::FAILURE);
+                Progress::Asks(plan) if confirmed.as_ref() != Some(&plan.hash) => {
+                    progress::show_plan(&rows, plan, out)?;
+                    if let Some(lack) = plan_text::lack(plan) {
+                        writeln!(out, "Refused. {} Then run this command again.", plain(&lack))?;
+                    } else if self.yes || is_confirmed("Go on?", out)? {
+                        group.confirm(&rows, &plan.hash).await?;
+                        (end, confirmed) = (Instant::now() + self.timeout, Some(plan.hash.clone()));
+                        continue;
+                    } else {
+                        writeln!(
+                            out,
+                            "Not confirmed. No volume was changed. The validators wait until you confirm a plan."
+                        )?;
                     }
-                    group.confirm(&rows, &plan).await?;
-                    (end, confirmed) = (Instant::now() + self.timeout, Some(plan));
+                    ExitCode::FAILURE
                 }
-                Progress::Asks(_) => {}
-                Progress::Recovering | Progress::Halted | Progress::Waiting => changes.show(&rows, out)?,
-            }
+                Progress::Asks(_) | Progress::Recovering | Progress::Halted | Progress::Waiting => {
+                    changes.show(&rows, out)?;
+                    continue;
+                }
+            };
+            group.withdraw(&rows).await?;
+            return Ok(code);
         }
         Err(RecoverError::Late)
     }
 }
 
 /// The end of the input counts as no.
-fn is_confirmed(out: &mut dyn Write) -> io::Result<bool> {
-    write!(out, "Go on? [y/N] ")?;
+fn is_confirmed(question: &str, out: &mut dyn Write) -> io::Result<bool> {
+    write!(out, "{question} [y/N] ")?;
     out.flush()?;
     let mut answer = String::new();
     io::stdin().lock().read_line(&mut answer)?;
@@ -139,7 +181,7 @@ fn is_confirmed(out: &mut dyn Write) -> io::Result<bool> {
 
 /// The validators of one group.
 struct Group<'a> {
-    nodes: Api<GuardedNode>,
+    nodes: Api<DeserializeGuard<CompleteNode>>,
     pods: Api<Pod>,
     namespace: String,
     name: &'a str,
@@ -147,7 +189,8 @@ struct Group<'a> {
 
 impl Group<'_> {
     async fn rows(&self) -> Result<Vec<Row>, RecoverError> {
-        let is_member = |node: &&StellarNode| {
+        let is_member = |node: &&CompleteNode| {
+            let node = &node.base;
             let config = node.spec.validator_config.as_ref();
             config.is_some_and(|config| config.known_peers_config_map() == self.name)
                 && Network::parse(&node.spec.network).is_private()
@@ -156,6 +199,9 @@ impl Group<'_> {
         let all = deadline(self.nodes.list(&ListParams::default())).await?;
         let parsed = all.iter().filter_map(|node| node.0.as_ref().ok());
         let rows: Vec<Row> = parsed.filter(is_member).map(Row::of).collect();
+        if rows.iter().any(Row::is_untyped) {
+            return Err(RecoverError::OldOperator);
+        }
         let none = || RecoverError::NoGroup {
             namespace: plain(&self.namespace),
             group: plain(self.name),
@@ -163,13 +209,15 @@ impl Group<'_> {
         Some(rows).filter(|rows| !rows.is_empty()).ok_or_else(none)
     }
 
-    /// Asks to stop exactly the pods that exist now, so that the request has no later effect.
-    async fn request(&self, rows: &[Row]) -> Result<(), ApiError> {
+    /// Asks to stop exactly the pods that exist now, so that the request stops no later one.
+    async fn request(&self, rows: &[Row], stops_voters: bool) -> Result<(), ApiError> {
         for row in rows {
             let pod = deadline(self.pods.get_metadata_opt(&labels::pod_name(&row.name))).await?;
-            let request = pod
-                .and_then(|pod| pod.uid())
-                .unwrap_or_else(|| clock::now().to_string());
+            let pod = pod.and_then(|pod| pod.uid()).unwrap_or_else(|| "none".to_owned());
+            let mut request = format!("{pod} {}", clock::now());
+            if stops_voters {
+                request = format!("{request} {}", Request::STOPS_VOTERS);
+            }
             self.annotate(row, labels::RECOVER, Some(&request)).await?;
         }
         Ok(())
@@ -182,8 +230,9 @@ impl Group<'_> {
         }
     }
 
+    /// Removes the annotations. The operator keeps a request that is still open.
     async fn withdraw(&self, rows: &[Row]) -> Result<(), ApiError> {
-        for row in rows.iter().filter(|row| row.is_requested) {
+        for row in rows.iter().filter(|row| row.request.is_some()) {
             self.annotate(row, labels::RECOVER, None).await?;
         }
         Ok(())

@@ -1,4 +1,4 @@
-//! How far a recovery is, by the status of the validators, and what `recover` prints of it. Pure.
+//! How far a recovery is, by `status.recovery` of the validators, and what `recover` prints of it. Pure.
 
 use std::collections::BTreeMap;
 use std::io::{self, Write};
@@ -7,7 +7,9 @@ use kube::ResourceExt as _;
 
 use crate::controller::model::conditions::ConditionType;
 use crate::controller::model::ledger_note::{LedgerReason, Note};
-use crate::crd::StellarNode;
+use crate::controller::model::plan_text;
+use crate::controller::model::starts::Request;
+use crate::crd::{CompleteNode, RecoveryPhase, RecoveryPlan, RecoveryStatus};
 use crate::labels;
 use crate::util::text::plain;
 
@@ -15,83 +17,127 @@ use crate::util::text::plain;
 const LASTING: u32 = 45;
 
 /// One validator.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct Row {
     pub(super) name: String,
     pub(super) is_suspended: bool,
-    pub(super) is_requested: bool,
-    pub(super) votes: bool,
-    note: Option<Note>,
+    pub(super) request: Option<Request>,
+    votes: bool,
+    status: RecoveryStatus,
+    /// The message of its condition `Ledger`. It is only shown.
+    message: Option<String>,
 }
 
 impl Row {
-    pub(super) fn of(node: &StellarNode) -> Self {
-        let mut conditions = node.status.iter().flat_map(|status| &status.conditions);
+    pub(super) fn of(CompleteNode { base, added }: &CompleteNode) -> Self {
+        let mut conditions = base.status.iter().flat_map(|status| &status.conditions);
+        let note = Note::of(base).filter(|note| note.reason != LedgerReason::NewSeed);
         Self {
-            name: node.name_any(),
-            is_suspended: node.spec.suspended,
-            is_requested: node.annotations().contains_key(labels::RECOVER),
-            votes: conditions.any(|one| one.r#type == ConditionType::Voting.as_str() && one.status == "True"),
-            note: Note::of(node).filter(|note| note.reason != LedgerReason::NewSeed),
+            name: base.name_any(),
+            is_suspended: base.spec.suspended,
+            request: base.annotations().get(labels::RECOVER).map(|text| Request::parse(text)),
+            votes: conditions.any(|found| found.r#type == ConditionType::Voting.as_str() && found.status == "True"),
+            status: added.status.recovery.clone().unwrap_or_default(),
+            message: note.map(|note| plain(&note.message)),
         }
     }
 
-    fn has(&self, reason: LedgerReason) -> bool {
-        self.note.as_ref().is_some_and(|note| note.reason == reason)
+    /// Whether an operator without `status.recovery` wrote its status.
+    pub(super) fn is_untyped(&self) -> bool {
+        self.message.is_some() && self.status.phase.is_none()
     }
 
-    fn show(&self, out: &mut dyn Write) -> io::Result<()> {
-        writeln!(out, "  {}: {}", self.name, self.state())
+    pub(super) fn may_close_ledgers(&self) -> bool {
+        self.votes || self.status.may_close_ledgers
     }
 
-    fn state(&self) -> String {
-        match &self.note {
-            Some(note) => plain(&note.message),
-            None if self.is_suspended => "it is suspended".to_owned(),
-            None if self.votes => "it votes".to_owned(),
-            None => "it does not vote yet".to_owned(),
+    fn has(&self, phase: RecoveryPhase) -> bool {
+        self.status.phase == Some(phase)
+    }
+
+    /// Whether the operator has seen its request, so that its status is not from before that.
+    fn is_current(&self) -> bool {
+        let seen = self.status.request.as_ref().map(|seen| &seen.digest);
+        self.request.as_ref().is_none_or(|own| seen == Some(&own.digest))
+    }
+
+    fn state(&self) -> &str {
+        match &self.message {
+            Some(message) => message,
+            None if self.is_suspended => "it is suspended",
+            None if self.votes => "it votes",
+            None => "it does not vote yet",
+        }
+    }
+
+    fn holds(&self) -> String {
+        match &self.status.volume {
+            Some(ledger) if ledger.number <= 1 => "its volume is empty".to_owned(),
+            Some(ledger) => format!(
+                "its volume holds ledger {} (hash {})",
+                ledger.number,
+                plain(&ledger.hash)
+            ),
+            None => self.state().to_owned(),
         }
     }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Progress {
+pub(super) enum Progress<'a> {
     Waiting,
-    /// All show the plan with this hash.
-    Asks(String),
-    /// A confirmed plan is being carried out.
+    /// All show this plan, and it waits for a person.
+    Asks(&'a RecoveryPlan),
+    /// The operator carries out a plan.
     Recovering,
-    /// Nobody votes, and the operator does nothing.
+    /// No quorum votes, and the operator does nothing.
     Halted,
+    /// All have stopped, on volumes of different histories.
     Forked,
     Done,
 }
 
-impl Progress {
-    pub(super) fn of(rows: &[Row]) -> Self {
+impl<'a> Progress<'a> {
+    pub(super) fn of(rows: &'a [Row]) -> Self {
         let wanted = || rows.iter().filter(|row| !row.is_suspended);
-        let plan = |row: &Row| row.note.as_ref()?.plan().map(str::to_owned);
-        let Some(first) = wanted().next() else {
+        let any = |phase| wanted().any(|row| row.has(phase));
+        let Some(first) = wanted().next().filter(|_| wanted().all(Row::is_current)) else {
             return Self::Waiting;
         };
-        if wanted().any(|row| row.has(LedgerReason::Forked)) {
-            Self::Forked
-        } else if wanted().all(|row| row.votes && row.note.is_none()) {
+        let is_agreed = |plan: &&RecoveryPlan| {
+            wanted().all(|row| row.status.plan.as_ref().is_some_and(|own| own.hash == plan.hash))
+        };
+        if any(RecoveryPhase::Forked) {
+            match wanted().all(|row| row.status.volume.is_some()) {
+                true => Self::Forked,
+                false => Self::Waiting,
+            }
+        } else if wanted().all(|row| row.votes && row.status.phase.is_none()) {
             Self::Done
-        } else if wanted().any(|row| row.has(LedgerReason::Recovering) || row.has(LedgerReason::Following)) {
-            Self::Recovering
-        } else if wanted().all(|row| row.has(LedgerReason::Halted)) {
+        } else if let Some(plan) = first.status.plan.as_ref().filter(is_agreed)
+            && !any(RecoveryPhase::Recovering)
+        {
+            Self::Asks(plan)
+        } else if any(RecoveryPhase::Halted) {
             Self::Halted
+        } else if any(RecoveryPhase::Recovering) || any(RecoveryPhase::Following) {
+            Self::Recovering
         } else {
-            let agreed = plan(first).filter(|hash| wanted().all(|row| plan(row).as_ref() == Some(hash)));
-            agreed.map_or(Self::Waiting, Self::Asks)
+            Self::Waiting
         }
     }
 }
 
+/// Whether only a comparison helps, although validators may close ledgers.
+pub(super) fn needs_comparison(rows: &[Row]) -> bool {
+    let is_stuck = |row: &Row| row.has(RecoveryPhase::Halted) || row.has(RecoveryPhase::Forked);
+    rows.iter().any(is_stuck) || !rows.iter().any(|row| row.votes)
+}
+
 /// Prints the state of each validator.
 pub(super) fn show(rows: &[Row], out: &mut dyn Write) -> io::Result<()> {
-    rows.iter().try_for_each(|row| row.show(out))
+    rows.iter()
+        .try_for_each(|row| writeln!(out, "  {}: {}", row.name, row.state()))
 }
 
 /// Prints the changes of a recovery. A pod that is replaced passes through states whose advice is only right if they last.
@@ -110,59 +156,85 @@ impl Changes {
         for row in rows.iter().filter(|row| !row.is_suspended) {
             let (seen, state) = (self.0.entry(row.name.clone()).or_default(), row.state());
             seen.looks = if seen.state == state { seen.looks + 1 } else { 1 };
-            seen.state = state;
-            let may_pass = row.has(LedgerReason::Comparing) || (row.note.is_none() && !row.votes);
-            if seen.shown != seen.state && (!may_pass || seen.looks >= LASTING) {
+            state.clone_into(&mut seen.state);
+            let is_news = match row.status.phase {
+                Some(phase) => matches!(phase, RecoveryPhase::Recovering | RecoveryPhase::Following),
+                None => row.votes && row.request.is_some() && !seen.shown.is_empty(),
+            };
+            if seen.shown != seen.state && (is_news || seen.looks >= LASTING) {
                 seen.shown.clone_from(&seen.state);
-                row.show(out)?;
+                show(std::slice::from_ref(row), out)?;
             }
         }
         Ok(())
     }
 }
 
-/// Prints the first sentence of each validator, and once the risks that all of them name after it.
-pub(super) fn show_plan(rows: &[Row], out: &mut dyn Write) -> io::Result<()> {
+/// Prints what each validator holds and does, and what that may cost.
+pub(super) fn show_plan(rows: &[Row], plan: &RecoveryPlan, out: &mut dyn Write) -> io::Result<()> {
     writeln!(out, "The plan:")?;
-    let mut risks = String::new();
     for row in rows {
-        let state = row.state();
-        let plan = state.split_once(" To confirm: ").map_or(&*state, |(plan, _)| plan);
-        let (own, common) = plan.split_once(". ").unwrap_or((plan, ""));
-        writeln!(out, "  {}: {}", row.name, own.trim_end_matches('.'))?;
-        if !common.is_empty() {
-            common.clone_into(&mut risks);
-        }
+        let step = row.status.plan.as_ref().map(plan_text::step);
+        let step = step.map(|step| format!("; {}", plain(&step))).unwrap_or_default();
+        writeln!(out, "  {}: {}{step}", row.name, row.holds())?;
     }
-    match risks.is_empty() {
-        true => writeln!(out, "No ledger is lost."),
-        false => writeln!(out, "{risks}"),
+    if plan.lossless {
+        writeln!(out, "No ledger is lost.")?;
     }
+    let mut risks = plan_text::risks(plan).into_iter();
+    risks.try_for_each(|risk| writeln!(out, "{}", plain(&risk)))
+}
+
+/// Prints the sides of a fork, and how to give one up.
+pub(super) fn show_fork(rows: &[Row], namespace: &str, out: &mut dyn Write) -> io::Result<()> {
+    writeln!(out, "The volumes hold different histories:")?;
+    for row in rows {
+        let side = row.status.fork.as_ref();
+        let side = side.map(|side| format!("; its ledger {} has hash {}", side.number, plain(&side.hash)));
+        writeln!(out, "  {}: {}{}", row.name, row.holds(), side.unwrap_or_default())?;
+    }
+    let (claim, pod) = (labels::pod_claim_name("NAME"), labels::pod_name("NAME"));
+    writeln!(
+        out,
+        "The validators stay stopped. Take snapshots, wipe each volume of the history that you give up, and run this command \
+         again:\n  kubectl delete pvc/{claim} pod/{pod} --namespace {}",
+        plain(namespace)
+    )
 }
 
 #[cfg(test)]
 mod tests {
+    use serde_json::{Value, json};
+
     use super::*;
 
-    fn row(votes: bool, note: Option<Note>) -> Row {
+    fn row(votes: bool, status: Value) -> Row {
         Row {
             name: "a".to_owned(),
-            is_suspended: false,
-            is_requested: true,
             votes,
-            note,
+            status: serde_json::from_value(status).unwrap(),
+            ..Row::default()
         }
+    }
+
+    fn planned(phase: &str, plan: &Value) -> Row {
+        let volume = json!({ "number": 338, "hash": "ab" });
+        row(false, json!({ "phase": phase, "volume": volume, "plan": plan }))
     }
 
     #[test]
     fn a_wait_is_shown_only_if_it_lasts_and_each_state_once() {
-        let noted = |reason, message| [row(false, Some(Note::new(reason, message)))];
+        let told = |phase: &str, message: &str| {
+            let mut row = row(false, json!({ "phase": phase }));
+            row.message = Some(message.to_owned());
+            [row]
+        };
         let (mut changes, mut out) = (Changes::default(), Vec::new());
         for (rows, looks) in [
-            (noted(LedgerReason::Recovering, "it follows"), 2),
-            (noted(LedgerReason::Comparing, "it waits for b"), LASTING - 1),
-            (noted(LedgerReason::Recovering, "it follows"), 1),
-            (noted(LedgerReason::Comparing, "it waits for c"), 2 * LASTING),
+            (told("Recovering", "it follows"), 2),
+            (told("Comparing", "it waits for b"), LASTING - 1),
+            (told("Recovering", "it follows"), 1),
+            (told("Comparing", "it waits for c"), 2 * LASTING),
         ] {
             (0..looks).for_each(|_| changes.show(&rows, &mut out).unwrap());
         }
@@ -173,41 +245,59 @@ mod tests {
     }
 
     #[test]
-    fn a_plan_is_confirmed_only_when_all_show_the_same() {
-        let asking = |hash| {
-            row(
-                false,
-                Some(Note::asking("it goes on. Not compared: b. To confirm: x.", hash)),
-            )
-        };
-        let noted = |reason| row(true, Some(Note::new(reason, "")));
+    fn a_plan_is_confirmed_only_when_all_show_the_same_after_the_request() {
+        let asking = |hash: &str| planned("NeedsConfirmation", &json!({ "hash": hash }));
+        let in_phase = |votes, phase: &str| row(votes, json!({ "phase": phase }));
+        let (voting, plan) = (row(true, json!({})), asking("1").status.plan.unwrap());
         let suspended = Row {
             is_suspended: true,
-            ..row(false, None)
+            ..Row::default()
+        };
+        let unseen = Row {
+            request: Some(Request::parse("pod 1")),
+            ..asking("1")
         };
         for (rows, expected) in [
-            (
-                vec![asking("1"), asking("1"), suspended.clone()],
-                Progress::Asks("1".to_owned()),
-            ),
+            (vec![asking("1"), asking("1"), suspended.clone()], Progress::Asks(&plan)),
             (vec![asking("1"), asking("2")], Progress::Waiting),
-            (vec![asking("1"), row(false, None)], Progress::Waiting),
+            (vec![asking("1"), Row::default()], Progress::Waiting),
+            (vec![asking("1"), unseen], Progress::Waiting),
             (vec![suspended.clone()], Progress::Waiting),
-            (
-                vec![row(true, None), noted(LedgerReason::Following)],
-                Progress::Recovering,
-            ),
-            (vec![row(true, None), noted(LedgerReason::Forked)], Progress::Forked),
-            (vec![noted(LedgerReason::Halted)], Progress::Halted),
-            (vec![row(true, None), suspended], Progress::Done),
+            (vec![planned("Recovering", &json!({}))], Progress::Recovering),
+            (vec![voting.clone(), in_phase(true, "Following")], Progress::Recovering),
+            (vec![voting.clone(), in_phase(true, "Forked")], Progress::Waiting),
+            (vec![planned("Forked", &Value::Null)], Progress::Forked),
+            (vec![voting.clone(), in_phase(false, "Halted")], Progress::Halted),
+            (vec![voting, suspended], Progress::Done),
         ] {
             assert_eq!(Progress::of(&rows), expected, "{rows:?}");
         }
-        let mut out = Vec::new();
-        show_plan(&[asking("1")], &mut out).unwrap();
-        assert_eq!(
-            String::from_utf8(out).unwrap(),
-            "The plan:\n  a: it goes on\nNot compared: b.\n"
-        );
+    }
+
+    #[test]
+    fn no_loss_is_promised_only_where_it_is_proven() {
+        for (facts, said) in [
+            (json!({ "lossless": true }), "No ledger is lost.\n"),
+            (json!({}), "Ledgers from 339 on may have been closed."),
+            (
+                json!({ "lostUpTo": 352 }),
+                "Ledgers 339 to 352 were closed and are lost",
+            ),
+            (
+                json!({ "needsReset": ["stellar/rpc"] }),
+                "Reset afterwards: stellar/rpc.",
+            ),
+            (json!({ "notCompared": ["b\u{1b}[2J"] }), "Not compared: b"),
+        ] {
+            let mut plan = json!({ "ledger": 338 });
+            json_patch::merge(&mut plan, &facts);
+            let (rows, mut out) = ([planned("NeedsConfirmation", &plan)], Vec::new());
+            show_plan(&rows, rows[0].status.plan.as_ref().unwrap(), &mut out).unwrap();
+            let printed = String::from_utf8(out).unwrap();
+            let first = "The plan:\n  a: its volume holds ledger 338 (hash ab); it goes on from there\n";
+            assert!(printed.starts_with(first) && printed.contains(said), "{printed}");
+            assert_eq!(printed.contains("No ledger is lost"), facts["lossless"] == true);
+            assert!(!printed.contains('\u{1b}'));
+        }
     }
 }

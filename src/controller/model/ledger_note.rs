@@ -1,6 +1,6 @@
 //! The condition `Ledger` of a node on a private network. It is absent while there is nothing to say.
 //!
-//! It has its own type and field manager: other programs may match all variants of the released conditions.
+//! It has its own type: other programs may match all variants of the released conditions.
 
 use strum::{IntoStaticStr, VariantArray};
 
@@ -10,7 +10,7 @@ use crate::util::text::plain;
 /// The type of the condition.
 pub(crate) const CONDITION: &str = "Ledger";
 
-/// What stands before the hash of a plan in a message.
+/// What stands before the hash of a plan in a message. The `recover` of format 3 looks for it.
 const PLAN: &str = " Plan: ";
 
 /// Its reasons; the manual has a sentence for each.
@@ -61,12 +61,6 @@ impl Note {
     /// A plan that a person has to confirm, with the hash that does so.
     pub(crate) fn asking(message: &str, hash: &str) -> Self {
         Self::new(LedgerReason::NeedsConfirmation, &format!("{message}{PLAN}{hash}"))
-    }
-
-    /// The hash of the plan that waits for a person.
-    pub(crate) fn plan(&self) -> Option<&str> {
-        let (_, hash) = self.message.rsplit_once(PLAN)?;
-        (self.reason == LedgerReason::NeedsConfirmation).then_some(hash)
     }
 
     /// The condition in the status of a node.
