@@ -1,6 +1,6 @@
 # All targets. `make` alone prints them.
 .DEFAULT_GOAL := help
-.PHONY: help demo test ci test-all programs programs-e2e programs-all local mission check simulation e2e promises one-by-one rights quick one versions real-node real-payments node-images real-node-joins real-node-faults real-node-restores real-node-halts instructions image packaging installed compatibility upgrade control-plane-faults histories soak sbom release publish hostile bench fuzz faults leaders-killed scale generate up down
+.PHONY: help demo test ci test-all programs programs-e2e programs-all local mission check simulation e2e promises one-by-one rights quick one versions real-node real-payments node-images real-node-joins real-node-faults real-node-restores real-node-doubts real-node-halts real-node-growth instructions image packaging installed compatibility upgrade control-plane-faults histories soak sbom release publish hostile bench fuzz faults leaders-killed scale generate up down
 
 # Build everything before a cluster starts, so that progress is visible.
 BUILD = cargo build --workspace --bins
@@ -137,7 +137,7 @@ versions: ## The installs, a join and a suspension on the other versions of Kube
 # Two clusters at once, because their scenarios mostly wait.
 real-node: ## Three real nodes: containerd, kubelets, containers; STELLAR_CORE_IMAGE=FILE.tar instead of the stand-in
 	@tests/node/check || { [ $$? = 77 ]; exit; }; \
-	  $(MAKE) --no-print-directory node-images && $(MAKE) --no-print-directory -k -j 2 real-node-joins real-node-faults real-node-restores real-node-halts
+	  $(MAKE) --no-print-directory node-images && $(MAKE) --no-print-directory -k -j 2 real-node-joins real-node-faults real-node-restores real-node-doubts real-node-halts real-node-growth
 
 node-images:
 	@$(BUILD)
@@ -147,7 +147,7 @@ node-images:
 	@cd tests/node/ledgers && go test ./...
 	@rm -rf target/node && STELLAR_OPERATOR_BIN=$${STELLAR_OPERATOR_BIN:-target/debug/stellar-operator} tests/node/images target/node
 
-real-node-joins real-node-restores real-node-halts: real-node-%:
+real-node-joins real-node-restores real-node-doubts real-node-halts real-node-growth: real-node-%:
 	@NODE_IMAGES=target/node tests/node/with tests/node/run $*
 
 real-node-faults:
