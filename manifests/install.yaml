@@ -1728,6 +1728,161 @@ spec:
                 minimum: -2147483648.0
                 nullable: true
                 type: integer
+              recovery:
+                description: >-
+                  What the operator knows of this validator's ledger on a private network, and
+                  what it plans.
+                properties:
+                  follows:
+                    description: The public key of the only validator that its pod trusts.
+                    type: string
+                  fork:
+                    description: A ledger of this validator for which another validator has another hash.
+                    properties:
+                      hash:
+                        description: The first 16 digits of its hash.
+                        type: string
+                      number:
+                        description: Its number. An empty volume holds ledger 1.
+                        format: int64
+                        maximum: 9.223372036854775e+18
+                        minimum: 0.0
+                        type: integer
+                    required:
+                    - hash
+                    - number
+                    type: object
+                  lastReported:
+                    description: >-
+                      The last ledger that its running stellar-core reported. A volume that holds
+                      less was rolled back.
+                    properties:
+                      hash:
+                        description: The first 16 digits of its hash.
+                        type: string
+                      number:
+                        description: Its number. An empty volume holds ledger 1.
+                        format: int64
+                        maximum: 9.223372036854775e+18
+                        minimum: 0.0
+                        type: integer
+                    required:
+                    - hash
+                    - number
+                    type: object
+                  mayCloseLedgers:
+                    description: >-
+                      Whether its ledgers may still rise although its pod is not Ready. Only a person
+                      stops such a validator.
+                    type: boolean
+                  phase:
+                    description: How far a recovery is.
+                    enum:
+                    - Comparing
+                    - NeedsConfirmation
+                    - Recovering
+                    - Following
+                    - Halted
+                    - Forked
+                    type: string
+                  plan:
+                    description: The plan, once all volumes were compared.
+                    properties:
+                      hash:
+                        default: ""
+                        description: >-
+                          The value of the annotation stellar.org/approve-restart that confirms exactly
+                          this plan.
+                        type: string
+                      lacks:
+                        description: >-
+                          Validators that the written quorum sets need, and that do not take part. The
+                          plan cannot vote without them. At most ten are named.
+                        items:
+                          type: string
+                        type: array
+                      ledger:
+                        default: 0
+                        description: The number of that ledger. With 1 the network starts over.
+                        format: int64
+                        maximum: 9.223372036854775e+18
+                        minimum: 0.0
+                        type: integer
+                      lossless:
+                        default: false
+                        description: Whether it is proven that no ledger is lost.
+                        type: boolean
+                      lostUpTo:
+                        description: >-
+                          The highest ledger that a validator, Horizon or RPC reported, if it is above
+                          the plan's. The ledgers up to it are lost.
+                        format: int64
+                        maximum: 9.223372036854775e+18
+                        minimum: 0.0
+                        type: integer
+                      needsReset:
+                        description: >-
+                          The Horizon and RPC nodes that have lost ledgers, and need a reset. At most ten
+                          are named.
+                        items:
+                          type: string
+                        type: array
+                      notCompared:
+                        description: >-
+                          Validators and claims that were not compared, and may hold newer ledgers. At
+                          most ten are named.
+                        items:
+                          type: string
+                        type: array
+                      originalRuns:
+                        description: Whether a pod of another namespace runs with the key of one of these validators.
+                        type: boolean
+                      replacesQuorumSet:
+                        description: Whether the generated quorum set becomes that of the present validators.
+                        type: boolean
+                      role:
+                        default: Continue
+                        description: What this validator does.
+                        enum:
+                        - Continue
+                        - Follow
+                        - CatchUp
+                        type: string
+                      source:
+                        default: ""
+                        description: The validator with the newest ledger, as namespace/name.
+                        type: string
+                    type: object
+                  request:
+                    description: The last request for a comparison, by the annotation stellar.org/recover.
+                    properties:
+                      digest:
+                        description: A digest of the annotation's value.
+                        type: string
+                      open:
+                        description: Whether it still waits for its answer.
+                        type: boolean
+                    required:
+                    - digest
+                    - open
+                    type: object
+                  volume:
+                    description: The last ledger on its volume, as its pod reported it before its start.
+                    properties:
+                      hash:
+                        description: The first 16 digits of its hash.
+                        type: string
+                      number:
+                        description: Its number. An empty volume holds ledger 1.
+                        format: int64
+                        maximum: 9.223372036854775e+18
+                        minimum: 0.0
+                        type: integer
+                    required:
+                    - hash
+                    - number
+                    type: object
+                type: object
               replicas:
                 description: Number of pods.
                 format: int32
