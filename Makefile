@@ -67,12 +67,13 @@ mission:
 	  $(TEST) --test manifests -- --exact accepted::the_one_file || code=1; \
 	  tests/rights/record target/calls/mission && exit $$code'
 
-check: ## Format, lints, documentation, generated files
+check: ## Format, lints, licences, documentation, generated files
 	cargo fmt --all --check
 	cargo clippy --workspace --all-targets -- -D warnings
 	cargo clippy --workspace --test '*' -- -D warnings
 	RUSTDOCFLAGS="-D warnings" cargo doc --workspace --no-deps --document-private-items --quiet
 	tests/lint-scripts
+	tests/lint-project
 	@$(BUILD)
 	@tests/generated
 

@@ -1,0 +1,78 @@
+# Publishes a tag. docs/release.md names the variable and the secrets that it needs.
+name: Release
+
+on:
+  push:
+    tags: ["v*"]
+
+permissions:
+  contents: read
+
+env:
+  RELEASE_IMAGE: ${{ vars.RELEASE_IMAGE }}
+  RELEASE_URL: ${{ github.server_url }}/${{ github.repository }}/releases/download/${{ github.ref_name }}
+
+jobs:
+  build:
+    strategy:
+      matrix:
+        include:
+          - { architecture: amd64, runner: ubuntu-24.04 }
+          - { architecture: arm64, runner: ubuntu-24.04-arm }
+    runs-on: ${{ matrix.runner }}
+    timeout-minutes: 90
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - name: Check the tag and the name of the image
+        run: |
+          grep -qxF "version = \"${GITHUB_REF_NAME#v}\"" Cargo.toml || { echo "Cargo.toml has another version than the tag" >&2; exit 1; }
+          test -n "$RELEASE_IMAGE" || { echo "set the repository variable RELEASE_IMAGE" >&2; exit 1; }
+      - uses: actions/setup-go@v5
+        with:
+          go-version-file: tests/cluster/go.mod
+          cache: false
+      - uses: mamba-org/setup-micromamba@v2
+      - run: rustup toolchain install 1.95 --profile minimal && rustup default 1.95
+      - run: make release
+      - uses: actions/upload-artifact@v4
+        with:
+          name: ${{ matrix.architecture }}
+          path: dist
+
+  publish:
+    needs: build
+    runs-on: ubuntu-24.04
+    timeout-minutes: 20
+    permissions:
+      contents: write
+    steps:
+      - uses: actions/download-artifact@v4
+      - name: Push the image for both architectures, and the chart
+        env:
+          REGISTRY_USER: ${{ secrets.REGISTRY_USER }}
+          REGISTRY_PASSWORD: ${{ secrets.REGISTRY_PASSWORD }}
+        run: |
+          image=$RELEASE_IMAGE:${GITHUB_REF_NAME#v}
+          docker login "${RELEASE_IMAGE%%/*}" --username "$REGISTRY_USER" --password-stdin <<<"$REGISTRY_PASSWORD"
+          for architecture in amd64 arm64; do
+            (cd "$architecture" && sha256sum --check --strict --quiet SHA256SUMS)
+            docker load --input "$architecture"/*.image.tar
+            docker tag "$image" "$image-$architecture"
+            docker push "$image-$architecture"
+          done
+          docker manifest create "$image" "$image-amd64" "$image-arm64"
+          docker manifest push "$image"
+          helm push amd64/stellar-operator-*.tgz "oci://${RELEASE_IMAGE%/*}/charts"
+      - name: Publish the program and the manifests
+        env:
+          GH_TOKEN: ${{ github.token }}
+          GH_REPO: ${{ github.repository }}
+        run: |
+          cp arm64/*-linux-arm64.* amd64/
+          cp arm64/stellar-peers.yaml amd64/stellar-peers-arm64.yaml
+          cd amd64
+          rm SHA256SUMS
+          sha256sum -- * >../SHA256SUMS
+          gh release create "$GITHUB_REF_NAME" --verify-tag --generate-notes -- * ../SHA256SUMS
