@@ -71,6 +71,7 @@ pub mod overlay;
 #[doc(hidden)]
 pub mod peers;
 mod pod;
+mod released;
 #[doc(hidden)]
 pub mod run;
 #[doc(hidden)]

@@ -8,7 +8,6 @@
 //!
 //! | module | what it is for |
 //! |---|---|
-//! | `released` | released functions, as conversions to the present model |
 //! | [`discovery`] | the loop: what one cycle decides, and how it is carried out |
 //! | `reconciler`, [`node`] | one StellarNode → its objects: a validator's, and those of Horizon and Stellar RPC |
 //! | [`peer_discovery`] | single questions to peer discovery, for other programs |
@@ -42,7 +41,6 @@ pub mod peer_discovery;
 pub mod peering;
 pub(crate) mod reconciler;
 mod recovery;
-mod released;
 #[doc(hidden)]
 pub mod resources;
 #[doc(hidden)]

@@ -41,7 +41,7 @@ use crate::metrics::GroupMetrics;
 use crate::peers::{NodeId, View, Views};
 use crate::util::retry::RETRY;
 
-pub use crate::controller::released::decide;
+pub use crate::released::decide;
 
 /// Everything that one cycle writes, in order.
 #[derive(Debug, Default, PartialEq)]

@@ -32,6 +32,7 @@ use super::witness::Witness;
 use crate::admission::context::Context;
 use crate::controller::exclusivity::shared_keys::{self, SharedKey};
 use crate::controller::model::scope::{Scope, ScopePart};
+use crate::controller::model::snapshot::Snapshot;
 use crate::crd::{GuardedNode, NodeType, StellarNode};
 use crate::kubernetes::api::{ApiError, watched};
 use crate::kubernetes::list::list_in_parts;
@@ -318,6 +319,16 @@ impl Caches {
             list_in_parts(&api, of_nodes, take).await?;
         }
         Ok(self.observe_with(pods, now))
+    }
+
+    /// The snapshot alone of what the caches say, with the pods of these namespaces listed now.
+    pub async fn snapshot_now(
+        &self,
+        client: &Client,
+        namespaces: &BTreeSet<&str>,
+        now: Timestamp,
+    ) -> Result<Snapshot, ApiError> {
+        Ok(self.observe_now(client, namespaces, now).await?.snapshot)
     }
 
     fn observe_with(&self, pods: Vec<Arc<Pod>>, now: Timestamp) -> Observed {

@@ -30,7 +30,7 @@ use crate::labels;
 use conditions::Desired;
 use node::NodeReport;
 
-pub use super::released::{lacks_only_the_count, peers_part};
+pub use crate::released::{lacks_only_the_count, peers_part};
 
 /// The controller's part of the status; `None` if it is up to date.
 pub fn node_part(node: &StellarNode, report: &NodeReport, now: Timestamp) -> Option<Value> {

@@ -2,23 +2,20 @@
 //!
 //! The operator uses none of them. Their modules re-export them under the released paths.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use jiff::Timestamp;
-use kube::Client;
 use serde_json::Value;
 use tokio::sync::watch;
 
-use super::discovery::decide::{Plan, make_plan};
-use super::model::options::Options;
-use super::model::snapshot::Snapshot;
-use super::observe::caches::Caches;
-use super::status::peers::PeersReport;
-use super::status::report::Report;
-use super::status::writer::{Reports, StatusWriter};
+use crate::controller::discovery::decide::{Plan, make_plan};
+use crate::controller::model::options::Options;
+use crate::controller::model::snapshot::Snapshot;
+use crate::controller::observe::caches::Caches;
+use crate::controller::status::peers::PeersReport;
+use crate::controller::status::report::Report;
+use crate::controller::status::writer::{Reports, StatusWriter};
 use crate::crd::{AddedStatus, StellarNode};
-use crate::kubernetes::api::ApiError;
 
 /// Makes the plan for a snapshot, as if no volume of an earlier network existed and no pod waited for an order.
 pub fn decide(snapshot: &Snapshot, options: &Options) -> Plan {
@@ -29,16 +26,6 @@ impl Caches {
     /// The validators, lists and slots in the caches.
     pub fn snapshot(&self, now: Timestamp) -> Snapshot {
         self.observe(now).snapshot
-    }
-
-    /// Takes a snapshot, but lists the pods of these namespaces now.
-    pub async fn snapshot_now(
-        &self,
-        client: &Client,
-        namespaces: &BTreeSet<&str>,
-        now: Timestamp,
-    ) -> Result<Snapshot, ApiError> {
-        Ok(self.observe_now(client, namespaces, now).await?.snapshot)
     }
 }
 
