@@ -79,6 +79,9 @@ impl RecoverArgs {
             name: &self.group,
         };
         let rows = group.rows().await?;
+        if rows.iter().any(Row::is_untyped) {
+            return Err(RecoverError::OldOperator);
+        }
         let is_live = rows.iter().any(Row::may_close_ledgers);
         if Progress::of(&rows) == Progress::Recovering {
             writeln!(out, "A recovery is under way.")?;
@@ -128,6 +131,9 @@ impl RecoverArgs {
         while Instant::now() < end {
             tokio::time::sleep(PERIOD).await;
             let rows = group.rows().await?;
+            if rows.iter().all(|row| row.is_untyped() || row.is_suspended) && rows.iter().any(Row::is_untyped) {
+                return Err(RecoverError::OldOperator);
+            }
             let code = match Progress::of(&rows) {
                 Progress::Done => {
                     writeln!(out, "The network votes.")?;
@@ -199,9 +205,6 @@ impl Group<'_> {
         let all = deadline(self.nodes.list(&ListParams::default())).await?;
         let parsed = all.iter().filter_map(|node| node.0.as_ref().ok());
         let rows: Vec<Row> = parsed.filter(is_member).map(Row::of).collect();
-        if rows.iter().any(Row::is_untyped) {
-            return Err(RecoverError::OldOperator);
-        }
         let none = || RecoverError::NoGroup {
             namespace: plain(&self.namespace),
             group: plain(self.name),

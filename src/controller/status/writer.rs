@@ -20,6 +20,7 @@ use super::peer_counts::{COUNTS_PAUSE, Quota};
 use super::peers::PeersReport;
 use super::report::Report;
 use crate::controller::apply::{ApplyError, StatusPatcher};
+use crate::controller::model::ledger_note::Note;
 use crate::controller::observe::caches::Caches;
 use crate::crd::{AddedStatus, StellarNode};
 use crate::peers::NodeId;
@@ -205,7 +206,9 @@ impl StatusWriter {
 fn with_newest_state<'a>(node: &StellarNode, added: &AddedStatus, report: &'a Report) -> Cow<'a, Report> {
     let mut report = Cow::Borrowed(report);
     if added.recovery != report.recovery_read && added.recovery != report.added.recovery {
-        report.to_mut().added.recovery.clone_from(&added.recovery);
+        let report = report.to_mut();
+        // The condition says the same as the phase.
+        (report.added.recovery, report.ledger) = (added.recovery.clone(), Note::of(node));
     }
     let config = node.spec.validator_config.as_ref();
     let peers = node.status.as_ref().and_then(|status| status.peers.as_ref());
@@ -243,11 +246,30 @@ mod tests {
     use crate::controller::apply::recorder;
     use crate::controller::model::scope::Scope;
     use crate::controller::status::peer_counts::COUNTS_A_SECOND;
-    use crate::crd::PeersStatus;
+    use crate::crd::{CompleteNode, PeersStatus};
     use crate::kubernetes::played::{Call, Calls, api_server};
     use crate::labels;
 
     const GROUP: i32 = 30;
+
+    #[test]
+    fn a_report_from_an_old_cache_changes_neither_the_recovery_nor_its_condition() {
+        let mut stored = node("a", "1", 0);
+        stored["status"]["conditions"] = json!([{ "type": "Ledger", "status": "False", "reason": "Halted" }]);
+        stored["status"]["recovery"] = json!({ "phase": "Halted" });
+        let CompleteNode { base, added } = serde_json::from_value(stored).unwrap();
+        let mut report = Report::from(PeersReport {
+            peers: PeersStatus::default(),
+            conditions: Vec::new(),
+            generation: None,
+            tells_progress: true,
+            observed: None,
+        });
+        let kept = with_newest_state(&base, &added.status, &report).into_owned();
+        assert!(kept.added == added.status && kept.ledger.is_some(), "{kept:?}");
+        report.recovery_read.clone_from(&added.status.recovery);
+        assert_eq!(*with_newest_state(&base, &added.status, &report), report);
+    }
 
     fn node(name: &str, version: &str, known: i32) -> Value {
         json!({
