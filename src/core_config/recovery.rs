@@ -8,13 +8,13 @@ use super::render::peers_key;
 use super::{ConfigError, Seed, address, archives, document};
 use crate::crd::PeersAs;
 use crate::ledger::Ledger;
-use crate::ledger::start::Source;
+use crate::ledger::start::{Order, Role, Source};
 use crate::peers::{NodeId, PeerList};
 
 /// Ledgers of a checkpoint. The 8 of accelerated time divide it.
 const CHECKPOINT: u32 = 64;
 
-/// Most ledgers that a follower takes from its peers, which send at most 100 (`LEDGER_VALIDITY_BRACKET`).
+/// Most ledgers that a validator takes from its peers, which send at most 100 (`LEDGER_VALIDITY_BRACKET`).
 const FROM_PEERS: u32 = 90;
 
 /// A config that `render-config` wrote.
@@ -80,8 +80,27 @@ impl Rendered {
         config
     }
 
-    /// The config of `stellar-core catchup`, which reads the archive of the source alone if that has one.
-    pub(crate) fn catching_up_with(&self, source: &Source, cluster_domain: &str) -> Self {
+    /// The argument and the config of a `stellar-core catchup` before the start; `None` if the peers are enough.
+    ///
+    /// A halted network closes no further checkpoint, for which a running stellar-core would wait. And peers send their
+    /// oldest 100 slots, so stellar-core 27 can latch onto one that is too far below the present slot to hear that. It then
+    /// advances one slot in 35 s (`HerderImpl::sendSCPStateToPeer`, `recvSCPEnvelope`, `herderOutOfSync`).
+    pub(crate) fn catchup(&self, order: &Order, cluster_domain: &str) -> Option<(String, Self)> {
+        let own = order.ledger?;
+        let (newest, config) = match &order.role {
+            Role::Follow(
+                source @ Source {
+                    ledger: Some(newest), ..
+                },
+            ) => (*newest, self.catching_up_with(source, cluster_domain)),
+            _ => (order.reached.filter(|reached| is_far(own, *reached))?, self.clone()),
+        };
+        let is_complete = self.0.get("CATCHUP_COMPLETE").and_then(Value::as_bool) == Some(true);
+        Some((catchup_target(own, newest, is_complete)?, config))
+    }
+
+    /// The same config, which reads the archive of the source alone if that has one.
+    fn catching_up_with(&self, source: &Source, cluster_domain: &str) -> Self {
         let mut config = self.clone();
         if let Some(port) = source.history {
             archives::read_only_from(&mut config.0, &source.node, port, cluster_domain);
@@ -117,15 +136,22 @@ fn named(set: &Value, names: &mut Vec<String>) {
     }
 }
 
-/// The argument of `stellar-core catchup` for the checkpoint that a follower has to fetch from an archive first; `None`
-/// if its peers are enough. A halted network closes no further checkpoint, for which a running stellar-core would wait.
+fn is_far(own: Ledger, newest: u32) -> bool {
+    newest.saturating_sub(own.number) > FROM_PEERS
+}
+
+/// The argument of `stellar-core catchup` for the last checkpoint; `None` if the peers are enough.
 ///
 /// The first checkpoint is replayed. `new-db` has begun its files, and stellar-core does not start if those end before
 /// its last ledger (`CheckpointBuilder::cleanup`).
-pub(crate) fn catchup_target(own: Ledger, newest: u32) -> Option<String> {
+fn catchup_target(own: Ledger, newest: u32, is_complete: bool) -> Option<String> {
     let checkpoint = (newest.saturating_add(1) / CHECKPOINT * CHECKPOINT).checked_sub(1)?;
-    let is_far = own.is_genesis() || newest.saturating_sub(own.number) > FROM_PEERS;
-    let replayed = if checkpoint < CHECKPOINT { "max" } else { "0" };
+    let is_far = own.is_genesis() || is_far(own, newest);
+    let replayed = if is_complete || checkpoint < CHECKPOINT {
+        "max"
+    } else {
+        "0"
+    };
     (is_far && own.number < checkpoint).then(|| format!("{checkpoint}/{replayed}"))
 }
 
@@ -204,7 +230,7 @@ mod tests {
             (1, u32::MAX, Some("4294967231/0")),
         ] {
             let own = Ledger { number: own, hash: 0 };
-            assert_eq!(catchup_target(own, newest).as_deref(), target, "{own} {newest}");
+            assert_eq!(catchup_target(own, newest, false).as_deref(), target, "{own} {newest}");
         }
     }
 }

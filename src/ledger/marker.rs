@@ -95,6 +95,7 @@ mod tests {
             claim: Some("claim".to_owned()),
             role,
             request: None,
+            reached: None,
         };
         Marker::ordered(None, "first", &order)
     }

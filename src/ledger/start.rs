@@ -40,6 +40,9 @@ pub(crate) struct Order {
     /// The digest of the request for a comparison that this order answers.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) request: Option<String>,
+    /// The number of a ledger that the voting validators have reached, if they have told it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) reached: Option<u32>,
 }
 
 impl Order {

@@ -14,7 +14,7 @@ use serde_json::Value;
 use tokio::signal::unix::{SignalKind, signal};
 
 use super::render_config::{parse_peers_as, write_private};
-use crate::core_config::recovery::{Rendered, catchup_target};
+use crate::core_config::recovery::Rendered;
 use crate::core_config::{ConfigError, Seed, pod_paths};
 use crate::crd::PeersAs;
 use crate::ledger::marker::Marker;
@@ -193,12 +193,11 @@ impl AwaitLedger {
                 println!("{}: follows {}", self.node, source.node);
                 config.trust_only(&source.key);
                 started.follows = Some(source.key.clone());
-                if let Some(target) = order.ledger.and_then(|own| catchup_target(own, source.ledger?)) {
-                    let catching_up = config.catching_up_with(source, &self.cluster_domain);
-                    write(&self.beside(pod_paths::CATCHUP_CONFIG), &catching_up.text())?;
-                    write(&self.beside(pod_paths::CATCHUP_TARGET), &format!("{target}\n"))?;
-                }
             }
+        }
+        if let Some((target, catching_up)) = config.catchup(order, &self.cluster_domain) {
+            write(&self.beside(pod_paths::CATCHUP_CONFIG), &catching_up.text())?;
+            write(&self.beside(pod_paths::CATCHUP_TARGET), &format!("{target}\n"))?;
         }
         write(&self.config, &config.text())?;
         Ok(started)

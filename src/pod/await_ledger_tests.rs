@@ -60,6 +60,7 @@ impl Pod {
             claim: Some("claim".to_owned()),
             role,
             request: None,
+            reached: None,
         };
         fs::write(self.dir.path().join(pod_paths::ORDER_FILE), to_text(&order)).unwrap();
     }
@@ -157,6 +158,35 @@ async fn a_follower_has_its_own_set_only_after_a_new_ledger() {
     pod.holds(151);
     assert_eq!(pod.starts(), Started::default());
     assert_eq!(pod.read(pod_paths::CATCHUP_TARGET), None);
+}
+
+#[tokio::test]
+async fn a_validator_far_behind_a_running_network_fetches_its_last_checkpoint_first() {
+    for (own, reached, setting, target) in [
+        (1, Some(149), "", Some("127/0\n")),
+        (1, Some(110), "", Some("63/max\n")),
+        (20, Some(160), "", Some("127/0\n")),
+        (1, Some(149), "CATCHUP_COMPLETE=true\n", Some("127/max\n")),
+        (1, Some(80), "", None),
+        (140, Some(149), "", None),
+        (1, None, "", None),
+    ] {
+        let mut pod = Pod::new();
+        pod.command.step = Some(Step::Wait);
+        fs::write(
+            &pod.command.config,
+            setting.to_owned() + &pod.read("stellar-core.cfg").unwrap(),
+        )
+        .unwrap();
+        let order = json!({ "pod": "pod", "ledger": pod.holds(own), "role": "start", "reached": reached });
+        fs::write(pod.dir.path().join(pod_paths::ORDER_FILE), order.to_string()).unwrap();
+        pod.starts();
+        assert_eq!(
+            pod.read(pod_paths::CATCHUP_TARGET).as_deref(),
+            target,
+            "{own} {reached:?}"
+        );
+    }
 }
 
 #[tokio::test]

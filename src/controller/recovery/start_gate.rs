@@ -41,6 +41,8 @@ pub(super) fn pass<'a>(
         .all
         .iter()
         .any(|member| member.runs() && !member.validator.is_voting());
+    let voting = group.own().filter(|member| member.validator.is_voting());
+    let reached = voting.filter_map(|member| Some(member.live()?.ledger.number)).min();
     for member in waiting {
         let role = match grounds {
             Grounds::Voters(_) if group.has_left(member) => None,
@@ -61,6 +63,7 @@ pub(super) fn pass<'a>(
                 ledger: report.ledger,
                 claim: member.volume.map(|volume| volume.uid.clone()),
                 role,
+                reached,
                 request: member.last_request().map(|(digest, _)| digest.to_owned()),
             },
             peers: (*peers).clone(),
