@@ -142,3 +142,31 @@ fn health_reports_catching_up_false_synced_voting_and_stuck() {
     change(|core| core.peers = 1);
     program.says(200, "");
 }
+
+/// Sends `bytes` of a header, and not its end.
+fn unfinished_header(port: u16, bytes: usize) -> TcpStream {
+    let mut stream = TcpStream::connect((Ipv4Addr::LOCALHOST, port)).unwrap();
+    stream.set_read_timeout(Some(SOON)).unwrap();
+    let request = format!("GET /alive HTTP/1.1\r\nX-Long: {}", "x".repeat(bytes));
+    // The program may close the connection before it has all.
+    let _ = stream.write_all(request.as_bytes());
+    stream
+}
+
+#[test]
+fn a_large_header_is_refused_and_unfinished_ones_delay_no_probe() {
+    let program = Program::start(stand_in(Arc::new(Mutex::new(Core {
+        state: "Synced!",
+        ledger: 100,
+        step: 1,
+        age: 1,
+        peers: 3,
+    }))));
+    program.says(200, "");
+    let mut answer = String::new();
+    // A reset follows the answer, since the program leaves bytes unread.
+    let _ = unfinished_header(program.port, 40 * 1024).read_to_string(&mut answer);
+    assert!(answer.starts_with("HTTP/1.1 431 "), "{answer:?}");
+    let _held: Vec<TcpStream> = (0..100).map(|_| unfinished_header(program.port, 12 * 1024)).collect();
+    assert!(program.voting().unwrap().starts_with("HTTP/1.1 200 "));
+}

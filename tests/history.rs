@@ -367,7 +367,7 @@ fn clients_that_do_not_read_cost_little_memory() {
     }
     assert_eq!(program.get(&format!("/{CHECKPOINT}"), "").status, 200);
     let memory = program.memory();
-    assert!(memory < 96 * 1024, "{memory} KiB");
+    assert!(memory < 64 * 1024, "{memory} KiB");
     // The number of connections is limited: an extra one is closed, and all places are free again afterwards.
     let mut further: Vec<_> = (0..20)
         .filter_map(|_| TcpStream::connect((Ipv4Addr::LOCALHOST, program.port)).ok())
@@ -382,4 +382,26 @@ fn clients_that_do_not_read_cost_little_memory() {
     assert!(refused, "more connections are open than allowed");
     drop((crowd, further));
     program.until_it_answers();
+}
+
+/// Sends `bytes` of a header, and not its end.
+fn unfinished_header(port: u16, bytes: usize) -> TcpStream {
+    let mut stream = TcpStream::connect((Ipv4Addr::LOCALHOST, port)).unwrap();
+    stream.set_read_timeout(Some(SOON)).unwrap();
+    let request = format!("GET /alive HTTP/1.1\r\nX-Long: {}", "x".repeat(bytes));
+    // The program may close the connection before it has all.
+    let _ = stream.write_all(request.as_bytes());
+    stream
+}
+
+#[test]
+fn a_large_header_is_refused_and_unfinished_ones_delay_no_probe() {
+    let program = Program::with_archive();
+    let mut answer = String::new();
+    // A reset follows the answer, since the program leaves bytes unread.
+    let _ = unfinished_header(program.port, 40 * 1024).read_to_string(&mut answer);
+    assert!(answer.starts_with("HTTP/1.1 431 "), "{answer:?}");
+    let _held: Vec<TcpStream> = (0..100).map(|_| unfinished_header(program.port, 12 * 1024)).collect();
+    assert_eq!(program.get("/checkpoint", "").status, 503);
+    assert_eq!(program.get(&format!("/{CHECKPOINT}"), "").status, 200);
 }

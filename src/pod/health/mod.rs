@@ -32,7 +32,7 @@ use crate::core_config::pod_paths::{LISTENING_PATH, VOTING_PATH};
 use crate::crd::default_peer_port;
 use crate::ledger::live;
 use crate::metrics::Format;
-use crate::util::http::{listen, serve_plain};
+use crate::util::http::{PlainLimits, limit_socket_buffers, listen, serve_within};
 use crate::util::telemetry::LogFormat;
 use connect::{Connections, Connector};
 use ledgers::Ledgers;
@@ -162,9 +162,10 @@ impl Health {
                     ))
                 }),
             );
-        let handle = axum_server::Handle::new();
+        let (handle, limits) = (axum_server::Handle::new(), PlainLimits::default());
+        limit_socket_buffers(&listener, limits.buffer)?;
         tokio::select! {
-            result = serve_plain(listener, app, handle.clone()) => result?,
+            result = serve_within(listener, app, handle.clone(), limits) => result?,
             () = poll(&core, VotingJudge::new(self.alone), begin, sender) => handle.graceful_shutdown(Some(DRAIN)),
             () = connecting => {}
             () = arming => {}

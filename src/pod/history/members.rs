@@ -3,15 +3,24 @@
 //! stellar-core reads its archives from its config, once, and picks one at random for each attempt. The members change,
 //! and the archive of one that joined later or lost its volume has holes.
 
-use axum::http::{Method, StatusCode};
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::http::{Method, StatusCode, Uri};
 use axum::response::{IntoResponse as _, Redirect, Response};
+use axum::routing::get;
+use axum::{Extension, Router};
 use futures::stream::BoxStream;
 use futures::{StreamExt as _, stream};
 use serde_json::Value;
+use tokio::sync::Mutex;
+use tokio::time::Instant;
 
 use crate::core_config::archive_host;
+use crate::core_config::pod_paths::{CHECKPOINT_PATH, PEERS_ARCHIVE_PATH};
 use crate::peers::{NodeId, PeerList};
 use crate::pod::own_group::OwnGroup;
+use crate::util::http::Permit;
 use crate::util::http::client::request;
 
 /// The file that says how far an archive goes (stellar-core, `HistoryArchiveState::wellKnownRemoteName`).
@@ -24,11 +33,37 @@ const LARGEST_STATE: usize = 64 * 1024;
 const MOST_MEMBERS: usize = 32;
 const AT_ONCE: usize = 4;
 
+/// How long the answer of `/checkpoint` is reused. The kubelet asks once a second.
+const CHECKPOINT_TTL: Duration = Duration::from_millis(900);
+
 /// Host and port of an archive.
 type Server = (String, u16);
 
+/// The routes that ask other members. A client outside the pod must not multiply its requests through them.
+pub(super) fn router(group: OwnGroup) -> Router {
+    let (asked, published) = (group.clone(), Published::default());
+    let checkpoint = get(move || async move {
+        match published.get(has_checkpoint(asked)).await {
+            true => (StatusCode::OK, "published\n"),
+            false => (
+                StatusCode::SERVICE_UNAVAILABLE,
+                "no member has published a checkpoint\n",
+            ),
+        }
+    });
+    let files = get(move |Extension(permit): Extension<Permit>, uri: Uri| async move {
+        match permit.client().is_loopback() {
+            true => answer(&group, uri.path()).await,
+            false => (StatusCode::FORBIDDEN, "only this pod may ask\n").into_response(),
+        }
+    });
+    Router::new()
+        .route(CHECKPOINT_PATH, checkpoint)
+        .nest_service(PEERS_ARCHIVE_PATH, files)
+}
+
 /// The answer for a file of an archive, by its path with a leading slash.
-pub(super) async fn answer(group: &OwnGroup, path: &str) -> Response {
+async fn answer(group: &OwnGroup, path: &str) -> Response {
     let servers = listed(group).await.unwrap_or_default();
     match find(servers, path).await {
         Some((host, port)) => Redirect::temporary(&format!("http://{host}:{port}{path}")).into_response(),
@@ -36,14 +71,32 @@ pub(super) async fn answer(group: &OwnGroup, path: &str) -> Response {
     }
 }
 
-/// Answers whether a member has published a checkpoint. Horizon and Stellar RPC begin with one.
-pub(super) async fn checkpoint(group: &OwnGroup) -> (StatusCode, &'static str) {
-    match furthest(listed(group).await.unwrap_or_default()).await {
-        Some((Some(1..), _)) => (StatusCode::OK, "published\n"),
-        _ => (
-            StatusCode::SERVICE_UNAVAILABLE,
-            "no member has published a checkpoint\n",
-        ),
+/// Whether a member has published a checkpoint. Horizon and Stellar RPC begin with one.
+async fn has_checkpoint(group: OwnGroup) -> bool {
+    let servers = listed(&group).await.unwrap_or_default();
+    matches!(furthest(servers).await, Some((Some(1..), _)))
+}
+
+/// The last answer of `/checkpoint`, and when it was found. The kubelet's address is unknown, so any client may ask.
+#[derive(Clone, Default)]
+struct Published(Arc<Mutex<Option<(Instant, bool)>>>);
+
+impl Published {
+    /// Runs one `check` at a time, and none while the last answer is fresh.
+    async fn get(self, check: impl Future<Output = bool> + Send + 'static) -> bool {
+        let mut last = self.0.lock_owned().await;
+        if let Some((found, is_published)) = *last
+            && found.elapsed() < CHECKPOINT_TTL
+        {
+            return is_published;
+        }
+        // In a task: a client that hangs up must not end the check, or its next request would start another.
+        let checking = tokio::spawn(async move {
+            let is_published = check.await;
+            *last = Some((Instant::now(), is_published));
+            is_published
+        });
+        checking.await.unwrap_or(false)
     }
 }
 
@@ -104,12 +157,14 @@ fn is_file_of_archive(path: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use axum::Router;
-    use axum::routing::get;
+    use axum::body::Body;
+    use futures::FutureExt as _;
     use jiff::Timestamp;
+    use tower::ServiceExt as _;
 
     use super::*;
     use crate::peers::PeerRecord;
+    use crate::util::http::ConnectionLimit;
 
     const FILE: &str = "/ledger/00/00/00/ledger-0000003f.xdr.gz";
 
@@ -166,5 +221,36 @@ mod tests {
             servers(&list, &NodeId::new("stellar", "b"), "x"),
             expected.map(|(host, port)| (host.to_owned(), port))
         );
+    }
+
+    #[tokio::test]
+    async fn only_the_own_pod_is_sent_to_members() {
+        let group = OwnGroup {
+            node: None,
+            peers: None,
+            cluster_domain: None,
+        };
+        for (client, path, status) in [
+            ("127.0.0.1", PEERS_ARCHIVE_PATH, 404),
+            ("::1", PEERS_ARCHIVE_PATH, 404),
+            ("::ffff:127.0.0.1", PEERS_ARCHIVE_PATH, 404),
+            ("192.0.2.1", PEERS_ARCHIVE_PATH, 403),
+            ("2001:db8::1", "/peers/ledger/x", 403),
+            ("192.0.2.1", CHECKPOINT_PATH, 503),
+        ] {
+            let (permit, _) = ConnectionLimit::new(1, 1).take(client.parse().unwrap());
+            let request = axum::http::Request::get(path).extension(permit).body(Body::empty());
+            let answer = router(group.clone()).oneshot(request.unwrap()).await.unwrap();
+            assert_eq!(answer.status(), status, "{client} {path}");
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn clients_share_one_check_also_if_the_first_hangs_up() {
+        let published = Published::default();
+        assert_eq!(published.clone().get(async { true }).now_or_never(), None);
+        assert!(published.clone().get(async { false }).await);
+        tokio::time::advance(CHECKPOINT_TTL).await;
+        assert!(!published.get(async { false }).await);
     }
 }

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use axum::Router;
 use axum::extract::Request;
-use axum::http::{HeaderValue, Uri, header};
+use axum::http::{HeaderValue, header};
 use axum::middleware::{Next, from_fn};
 use axum::response::Response;
 use axum::routing::get;
@@ -20,24 +20,26 @@ use tower_http::services::ServeDir;
 use tracing::{debug, info};
 
 use super::own_group::OwnGroup;
-use crate::core_config::pod_paths::{CHECKPOINT_PATH, PEERS_ARCHIVE_PATH};
 use crate::util::http::{self, PlainLimits, serve_within};
 use crate::util::telemetry::LogFormat;
 use beneath::Beneath;
 
-/// Limits for the members of a group, each with a few `curl`s at once: at most 16 MiB of buffers if all are slow.
+/// Limits for the members of a group, each with a few `curl`s at once. If all are slow, their buffers in this process
+/// and in the kernel must fit into the container's 64Mi.
 const LIMITS: PlainLimits = PlainLimits {
     connections: 128,
     per_client: 32,
     // A `curl` sends one request.
     idle: Duration::from_secs(10),
-    buffer: 64 * 1024,
+    buffer: 16 * 1024,
     write_timeout: Duration::from_secs(30),
     // A large bucket may take any time. The write timeout ends a download that makes no progress.
     lifetime: None,
 };
 /// Bytes of one read.
 const CHUNK: usize = 32 * 1024;
+/// A download moves about this many bytes in each round trip.
+const SOCKET_BUFFER: usize = 48 * 1024;
 /// Time for open connections at shutdown.
 const DRAIN: Duration = Duration::from_secs(5);
 
@@ -82,12 +84,8 @@ impl History {
         let mut terminate = tokio::signal::unix::signal(tokio::signal::unix::SignalKind::terminate())?;
         info!(%address, dir = %dir.display(), "serving the history archive");
         let handle = axum_server::Handle::new();
-        let asked = group.clone();
-        let checkpoint = get(move || async move { members::checkpoint(&asked).await });
-        let of_members = get(move |uri: Uri| async move { members::answer(&group, uri.path()).await });
-        let app = router(dir)
-            .route(CHECKPOINT_PATH, checkpoint)
-            .nest_service(PEERS_ARCHIVE_PATH, of_members);
+        http::limit_socket_buffers(&listener, SOCKET_BUFFER)?;
+        let app = router(dir).merge(members::router(group));
         let mut serving = std::pin::pin!(serve_within(listener, app, handle.clone(), LIMITS));
         tokio::select! {
             result = &mut serving => return Ok(result?),

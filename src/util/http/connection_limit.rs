@@ -113,11 +113,11 @@ impl Table {
 /// The address that identifies a client: an IPv6 client controls a whole /64.
 fn client_key(client: IpAddr) -> IpAddr {
     match client.to_canonical() {
-        IpAddr::V6(address) => {
+        IpAddr::V6(address) if !address.is_loopback() => {
             let network = u128::from(address) & !u128::from(u64::MAX);
             IpAddr::V6(Ipv6Addr::from(network))
         }
-        address @ IpAddr::V4(_) => address,
+        address => address,
     }
 }
 
@@ -216,5 +216,6 @@ mod tests {
         assert_ne!(of("fd00::1"), of("fd00:0:0:1::1"));
         assert_eq!(of("::ffff:10.0.0.1"), of("10.0.0.1"));
         assert_ne!(of("10.0.0.2"), of("10.0.0.1"));
+        assert!(of("::1").is_loopback() && !of("::2").is_loopback());
     }
 }

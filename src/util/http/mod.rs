@@ -63,6 +63,15 @@ fn open(address: SocketAddr) -> io::Result<TcpListener> {
     socket.listen(BACKLOG)?.into_std()
 }
 
+/// Limits what the kernel buffers for each connection of a listener, in each direction, to twice `bytes` (socket(7)).
+///
+/// These buffers count against the container's memory, and grow to several MiB for a client that reads nothing.
+pub(crate) fn limit_socket_buffers(listener: &TcpListener, bytes: usize) -> io::Result<()> {
+    let socket = SockRef::from(listener);
+    socket.set_send_buffer_size(bytes)?;
+    socket.set_recv_buffer_size(bytes)
+}
+
 /// Limits of a server without TLS.
 #[derive(Clone, Copy, Debug)]
 pub struct PlainLimits {
@@ -89,8 +98,8 @@ impl Default for PlainLimits {
             per_client: 64,
             // Longer than the scrape interval of Prometheus.
             idle: Duration::from_secs(150),
-            // hyper's default.
-            buffer: 408 * 1024,
+            // A client can fill it with an unfinished header. hyper's default of 408 KiB would add up to 102 MiB.
+            buffer: 16 * 1024,
             write_timeout: Duration::from_secs(30),
             lifetime: None,
         }
@@ -231,6 +240,18 @@ mod tests {
             "named by a person"
         );
         assert!(or_ipv4(any, without_ipv6(io::ErrorKind::AddrInUse)).is_err());
+    }
+
+    #[tokio::test]
+    async fn a_connection_has_the_socket_buffers_of_its_listener() {
+        let listener = listen(([127, 0, 0, 1], 0).into()).unwrap();
+        limit_socket_buffers(&listener, 8192).unwrap();
+        let listener = tokio::net::TcpListener::from_std(listener).unwrap();
+        let _client = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
+        let (accepted, _) = listener.accept().await.unwrap();
+        let socket = SockRef::from(&accepted);
+        assert!(socket.send_buffer_size().unwrap() <= 2 * 8192);
+        assert!(socket.recv_buffer_size().unwrap() <= 2 * 8192);
     }
 
     async fn serving() -> SocketAddr {
