@@ -153,8 +153,12 @@ pub(crate) fn sidecar_url() -> String {
 }
 
 /// Name and commands of that archive.
+///
+/// curl follows the sidecar's redirect and no second one: a member could send it to stellar-core's command port, where
+/// a GET bans peers or arms upgrades. The other generated commands follow none.
 pub(super) fn by_sidecar() -> (String, Value) {
-    (PEERS.to_owned(), in_cluster(&format!("-L {}", sidecar_url())))
+    let url = format!("-L --max-redirs 1 {}", sidecar_url());
+    (PEERS.to_owned(), in_cluster(&url))
 }
 
 /// Replaces the read-only archives, from which stellar-core catches up, by that of one member.

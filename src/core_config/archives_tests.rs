@@ -286,3 +286,16 @@ fn a_published_file_replaces_the_old_one_in_one_step() {
     assert_eq!(std::fs::read_to_string(path("state.json")).unwrap(), "newer");
     assert_eq!(std::fs::read_dir(directory.path()).unwrap().count(), 2);
 }
+
+#[test]
+fn a_generated_command_follows_no_redirect_of_an_archive() {
+    let get = |archive: toml::Value| archive["get"].as_str().unwrap().to_owned();
+    assert!(get(super::by_sidecar().1).contains(" -L --max-redirs 1 http://127.0.0.1:11629/peers/{0} "));
+    for archive in [super::fetched_from("http://a"), super::in_cluster("http://a")] {
+        let command = get(archive);
+        assert!(
+            command.starts_with("curl -sf --") && !command.contains("-L"),
+            "{command}"
+        );
+    }
+}

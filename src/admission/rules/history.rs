@@ -21,6 +21,7 @@ pub(crate) fn check(spec: &Json<'_>, config: &ValidatorConfig, verdict: &mut Ver
         check_commands(history, verdict);
         check_credentials(history, verdict);
     }
+    warn_of_redirects(config, verdict);
     if core_config::publishes(config, &network) == Publish::Volume {
         if core_config::takes_name_of_volume(config) {
             verdict.error(FieldError::invalid(
@@ -88,6 +89,45 @@ fn check_commands(history: &HistoryConfig, verdict: &mut Verdict) {
         } else if let Some(warning) = pitfalls::of_command(text) {
             verdict.warn(format!("{field}.{name}: {warning}"));
         }
+    }
+}
+
+/// An archive can redirect a download to stellar-core's command port, which speaks plain HTTP on loopback.
+fn warn_of_redirects(config: &ValidatorConfig, verdict: &mut Verdict) {
+    let commands = config.history.as_ref().and_then(|history| history.commands.as_ref());
+    for (field, text) in [
+        ("quorumSet", config.quorum_set.as_ref()),
+        ("coreConfig", config.core_config.as_ref()),
+        ("history.commands.get", commands.map(|commands| &commands.get)),
+    ] {
+        let lines = text.into_iter().flat_map(|text| text.lines());
+        if let Some(fix) = lines.filter(|line| line.contains("{0}")).find_map(redirect_fix) {
+            verdict.warn(format!(
+                "spec.validatorConfig.{field}: a command follows the redirects of its archive, which can lead to \
+                 stellar-core's command port: {fix}"
+            ));
+        }
+    }
+}
+
+/// The fix for a command, or a line of TOML with one, that follows any redirect.
+fn redirect_fix(line: &str) -> Option<&'static str> {
+    let has_program = |name: &str| {
+        let mut words = line.split([' ', '"', '\'']);
+        words.any(|word| word.rsplit('/').next() == Some(name))
+    };
+    let is_location = |word: &str| {
+        let is_short = word.starts_with('-') && word[1..].bytes().all(|byte| byte.is_ascii_alphabetic());
+        word.starts_with("--location") || is_short && word.contains('L')
+    };
+    if line.trim_start().starts_with('#') {
+        None
+    } else if line.split([' ', '"', '\'']).any(is_location) && has_program("curl") {
+        let is_limited = line.contains("--proto-redir") || line.contains("--max-redirs 0");
+        (!is_limited).then_some("remove curl's -L, or add --proto-redir =https")
+    } else {
+        let follows = line.contains("wget") && has_program("wget") && !line.contains("--max-redirect");
+        follows.then_some("give wget --max-redirect=0")
     }
 }
 
@@ -160,5 +200,42 @@ fn warn_of_room(spec: &Json<'_>, verdict: &mut Verdict) {
             "spec.storage.size: {size} also holds the archive that this validator publishes, which only grows (some 2 GB a \
              year while the network is idle): {SMALL} or more is safe"
         ));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use crate::admission::context::NoContext;
+    use crate::admission::fixtures::{validate, validator, with};
+
+    #[test]
+    fn a_command_that_follows_any_redirect_is_warned_of() {
+        for (program, warned) in [
+            ("curl -sf", false),
+            ("curl -sfL", true),
+            ("/usr/bin/curl --location", true),
+            ("curl -L --max-redirs 1", true),
+            ("curl -L --proto-redir =https", false),
+            ("wget -q", true),
+            ("wget --max-redirect=0", false),
+            ("rsync -L", false),
+        ] {
+            let get = format!("{program} https://history.example/{{0}} -o {{1}}");
+            let commands = json!({ "publish": "Commands", "commands": { "get": get, "put": "store {0} {1}" } });
+            for (field, value) in [
+                ("coreConfig", json!(format!("[HISTORY.a]\nget=\"{get}\""))),
+                ("history", commands),
+            ] {
+                let node = with(validator("a"), &format!("/spec/validatorConfig/{field}"), &value);
+                let warnings = validate(&node, None, &NoContext).warnings.concat();
+                assert_eq!(
+                    warnings.contains("command port"),
+                    warned,
+                    "{program} in {field}: {warnings}"
+                );
+            }
+        }
     }
 }

@@ -108,7 +108,7 @@ fn it_gets_peers_quorum_set_and_archives_and_no_label_of_the_group() {
         config["HISTORY"]["peers"]["get"]
             .as_str()
             .unwrap()
-            .contains("-L http://127.0.0.1:11629/peers/{0}")
+            .contains("-L --max-redirs 1 http://127.0.0.1:11629/peers/{0}")
     );
     assert_eq!(
         variable(&objects, "HISTORY_ARCHIVE_URLS"),

@@ -22,15 +22,19 @@ const (
 	curlHTTP     = 22
 	curlWrite    = 23
 	curlTimeout  = 28
+	curlRedirect = 47
 	curlReceived = 56
 )
 
+var errRedirects = errors.New("maximum redirects followed")
+
 // curl fetches one URL over plain HTTP, with the options of archives' commands: -s -S -f -L -o FILE --max-time
-// --connect-timeout --speed-time --speed-limit. The files of a stand-in are tiny, so a download that takes longer than
-// --speed-time counts as one without progress.
+// --max-redirs --connect-timeout --speed-time --speed-limit. The files of a stand-in are tiny, so a download that takes
+// longer than --speed-time counts as one without progress.
 func curl(args []string) int {
 	var file, url string
 	var quiet, fails, follows bool
+	redirects := 50
 	whole, connect := time.Duration(0), 300*time.Second
 	number := func(text string) time.Duration {
 		seconds, _ := strconv.ParseFloat(text, 64)
@@ -50,6 +54,8 @@ func curl(args []string) int {
 			whole = number(value())
 		case arg == "--speed-limit":
 			value()
+		case arg == "--max-redirs":
+			redirects, _ = strconv.Atoi(value())
 		case arg == "--connect-timeout":
 			connect = number(value())
 		case arg == "--output":
@@ -85,14 +91,14 @@ func curl(args []string) int {
 			url = arg
 		}
 	}
-	code, err := curlGet(url, file, fails, follows, whole, connect)
+	code, err := curlGet(url, file, fails, follows, redirects, whole, connect)
 	if err != nil && !quiet {
 		fmt.Fprintf(os.Stderr, "curl: (%d) %v\n", code, err)
 	}
 	return code
 }
 
-func curlGet(url, file string, fails, follows bool, whole, connect time.Duration) (int, error) {
+func curlGet(url, file string, fails, follows bool, redirects int, whole, connect time.Duration) (int, error) {
 	if !strings.HasPrefix(url, "http://") {
 		return curlScheme, errors.New("protocol not supported")
 	}
@@ -114,7 +120,12 @@ func curlGet(url, file string, fails, follows bool, whole, connect time.Duration
 		Transport:     &http.Transport{DialContext: (&net.Dialer{Timeout: connect}).DialContext, DisableCompression: true},
 	}
 	if follows {
-		client.CheckRedirect = nil
+		client.CheckRedirect = func(_ *http.Request, via []*http.Request) error {
+			if len(via) > redirects {
+				return errRedirects
+			}
+			return nil
+		}
 	}
 	response, err := client.Do(request)
 	if err != nil {
@@ -144,6 +155,8 @@ func curlCode(err error) int {
 	var timeout net.Error
 	var operation *net.OpError
 	switch {
+	case errors.Is(err, errRedirects):
+		return curlRedirect
 	case errors.As(err, &timeout) && timeout.Timeout():
 		return curlTimeout
 	case errors.As(err, &lookup):

@@ -14,6 +14,10 @@ func TestCurlsExitCodes(t *testing.T) {
 		switch r.URL.Path {
 		case "/file":
 			_, _ = w.Write([]byte("content"))
+		case "/once":
+			http.Redirect(w, r, "/file", http.StatusTemporaryRedirect)
+		case "/twice":
+			http.Redirect(w, r, "/once", http.StatusTemporaryRedirect)
 		case "/slow":
 			select {
 			case <-release:
@@ -33,6 +37,8 @@ func TestCurlsExitCodes(t *testing.T) {
 		code int
 	}{
 		{[]string{"-sf", "--connect-timeout", "3", "--max-time", "120", server.URL + "/file", "-o", file}, 0},
+		{[]string{"-sf", "-L", "--max-redirs", "1", server.URL + "/once", "-o", file}, 0},
+		{[]string{"-sf", "-L", "--max-redirs", "1", server.URL + "/twice", "-o", file}, curlRedirect},
 		{[]string{"-s", "-f", server.URL + "/none", "-o", file + "2"}, curlHTTP},
 		{[]string{"-s", server.URL + "/none", "-o", file + "3"}, 0},
 		{[]string{"-sf", "--max-time", "0.1", server.URL + "/slow", "-o", file}, curlTimeout},
