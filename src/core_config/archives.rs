@@ -14,7 +14,7 @@ use super::captive::history_archives;
 use super::pod_paths::PEERS_ARCHIVE_PATH;
 use super::problems::Problems;
 use super::{Keys, document, pod_paths};
-use crate::crd::{HistoryCommands, Network, Publish, ValidatorConfig};
+use crate::crd::{HistoryCommands, HistoryConfig, Network, Publish, ValidatorConfig};
 use crate::kubernetes::names::is_dns_label;
 use crate::labels;
 use crate::peers::{NodeId, PeerList, PeerRecord};
@@ -24,7 +24,7 @@ const HISTORY: &str = "HISTORY";
 /// Name of the archive on the validator's own volume.
 pub const VOLUME: &str = "volume";
 /// Name of the archive that `history.commands` writes.
-const COMMANDS: &str = "commands";
+pub(crate) const COMMANDS: &str = "commands";
 /// Name of the archive that stands for those of all other members.
 const PEERS: &str = "peers";
 
@@ -75,12 +75,26 @@ pub fn published(config: &ValidatorConfig, network: &Network) -> Vec<String> {
     own.into_iter().chain(given.map(|(name, _)| name.clone())).collect()
 }
 
-/// Identifies the place of an archive that a validator writes, by its name and its commands.
-pub(crate) fn place_of(name: &str, config: &ValidatorConfig, network: &Network) -> String {
-    let (given, own) = (texts(config), of_settings(config, network));
-    let archive = tables(&given).chain(tables(&own)).find(|(other, _)| *other == name);
-    let command = |key: &str| archive.and_then(|(_, archive)| archive.get(key)?.as_str());
-    format!("{name:?} {:?} {:?}", command("get"), command("put"))
+/// The archives that a validator writes by the user's commands in `history` and `coreConfig`, each with its name.
+pub(crate) fn written_by(history: Option<&HistoryConfig>, core_config: Option<&str>) -> Vec<(String, HistoryCommands)> {
+    let history = history
+        .into_iter()
+        .filter(|history| history.publish == Publish::Commands);
+    let own = history.filter_map(|history| Some((COMMANDS.to_owned(), history.commands.clone()?)));
+    let text = core_config.filter(|text| text.contains("put"));
+    let given = text
+        .and_then(|text| document::parse_given("coreConfig", text).ok())
+        .unwrap_or_default();
+    let given = tables(&given).filter_map(|(name, archive)| {
+        let command = |key: &str| archive.get(key)?.as_str().map(str::to_owned);
+        let commands = HistoryCommands {
+            get: command("get")?,
+            put: command("put").filter(|put| !put.is_empty())?,
+            mkdir: command("mkdir").filter(|mkdir| !mkdir.is_empty()),
+        };
+        Some((name.clone(), commands))
+    });
+    own.chain(given).collect()
 }
 
 /// Whether `coreConfig` uses the name of the archive on the volume for another one.

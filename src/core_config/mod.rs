@@ -48,10 +48,10 @@ mod testing;
 pub(crate) mod upgrades;
 mod version;
 
+pub(crate) use archives::{COMMANDS as COMMANDS_ARCHIVE, host_of as archive_host, sidecar_url, written_by};
 pub use archives::{
     GroupArchives, NONE_READABLE, VOLUME as VOLUME_ARCHIVE, command_problem, published, publishes, takes_name_of_volume,
 };
-pub(crate) use archives::{host_of as archive_host, place_of as place_of_archive, sidecar_url};
 pub use base::{base_config, config_of};
 pub(crate) use captive::{Following, captive_warnings, completed, names_validators, peer_port_of};
 pub use captive::{archive_problem, captive_core_config, check_captive_core, history_archives, unlisted_keys};

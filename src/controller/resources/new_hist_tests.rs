@@ -8,7 +8,7 @@ use std::process::Command;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use super::quoted;
+use super::{FIRST_STATE, STATE, shell_words};
 use crate::controller::resources::{BuildSettings, build};
 use crate::core_config::pod_paths;
 use crate::crd::StellarNode;
@@ -19,6 +19,13 @@ const STELLAR_CORE: &str = "#!/bin/sh\n\
     echo \"$*\" >> calls\n\
     if test \"$EXIT\" != 0; then echo half > history/.well-known/stellar-history.json; echo \"$SAYS\"; exit \"$EXIT\"; fi\n\
     mkdir -p history/.well-known && echo state > history/.well-known/stellar-history.json\n";
+
+/// A `get` that fails for each file that a line of `failing` names; with `once` only once.
+const FETCH: &str = "#!/bin/sh\n\
+    if test -e failing && echo \"$1\" | grep -qf failing; then test -e once && rm failing; exit 22; fi\n\
+    cp \"$1\" \"$2\"\n";
+const STORE: &str = "#!/bin/sh\nmkdir -p \"${2%/*}\" && cp \"$1\" \"$2\"\n";
+const PUBLISHED: &str = r#"{"currentLedger": 6399}"#;
 
 const KEY: &str = "GDKXE2OZMJIPOSLNA6N6F2BVCI3O777I2OOC4BV7VOYUEHYX7RTRYA7Y";
 
@@ -33,9 +40,16 @@ impl Volume {
         for part in ["bin", "data", "config", "tmp"] {
             fs::create_dir(directory.path().join(part)).unwrap();
         }
-        let program = directory.path().join("bin/stellar-core");
-        fs::write(&program, STELLAR_CORE).unwrap();
-        fs::set_permissions(program, fs::Permissions::from_mode(0o755)).unwrap();
+        for (name, script) in [
+            ("stellar-core", STELLAR_CORE),
+            ("fetch", FETCH),
+            ("store", STORE),
+            ("sleep", "#!/bin/sh\n"),
+        ] {
+            let program = directory.path().join("bin").join(name);
+            fs::write(&program, script).unwrap();
+            fs::set_permissions(program, fs::Permissions::from_mode(0o755)).unwrap();
+        }
         Self::in_directory(directory, config)
     }
 
@@ -68,6 +82,11 @@ impl Volume {
 
     fn path(&self, file: &str) -> PathBuf {
         self.directory.path().join("data").join(file)
+    }
+
+    fn write(&self, file: &str, text: &str) {
+        fs::create_dir_all(self.path(file).parent().unwrap()).unwrap();
+        fs::write(self.path(file), text).unwrap();
     }
 
     fn state(&self) -> String {
@@ -112,7 +131,7 @@ fn container(config: &Value) -> Option<Value> {
 }
 
 fn elsewhere() -> Value {
-    json!({ "coreConfig": "[HISTORY.far]\nget=\"fetch {0} {1}\"\nput=\"store {0} {1}\"\n" })
+    json!({ "coreConfig": "[HISTORY.far]\nget=\"fetch history/{0} {1}\"\nput=\"store {0} history/{1}\"\n" })
 }
 
 #[test]
@@ -163,16 +182,45 @@ fn an_archive_elsewhere_is_initialised_once() {
         fresh.calls()
     );
 
-    let known = Volume::new(&elsewhere());
-    fs::create_dir_all(known.path("history/.well-known")).unwrap();
-    let says = "[History ERROR] History archive 'far' already initialized!";
-    assert!(known.start(1, says) && known.start(1, says));
-    assert_eq!(known.calls().len(), 1);
+    let interrupted = Volume::new(&elsewhere());
+    assert!(!interrupted.start(1, "access denied"));
+    interrupted.write(&format!("history/{FIRST_STATE}"), PUBLISHED);
+    assert!(interrupted.start(0, ""));
+    assert_eq!(interrupted.calls().len(), 2);
+}
 
-    let refused = Volume::new(&elsewhere());
-    fs::create_dir_all(refused.path("history/.well-known")).unwrap();
-    assert!(!refused.start(1, "access denied") && refused.start(0, ""));
-    assert_eq!(refused.calls().len(), 2);
+#[test]
+fn no_failed_download_resets_an_existing_archive() {
+    for (failing, once, starts) in [
+        (None, false, true),
+        (Some("."), true, true),
+        (Some("."), false, false),
+        (Some("stellar-history"), false, false),
+    ] {
+        let volume = Volume::new(&elsewhere());
+        for file in [STATE, FIRST_STATE] {
+            volume.write(&format!("history/{file}"), PUBLISHED);
+        }
+        failing.inspect(|files| volume.write("failing", files));
+        if once {
+            volume.write("once", "");
+        }
+        assert_eq!(volume.start(0, ""), starts, "{failing:?} {once}");
+        assert_eq!((volume.calls().len(), volume.state().as_str()), (0, PUBLISHED));
+    }
+    let commands = json!({ "get": "fetch typo/{0} {1}", "put": "store {0} history/{1}" });
+    let typo = Volume::new(&json!({ "history": { "publish": "Commands", "commands": commands } }));
+    typo.write(&format!("history/{STATE}"), PUBLISHED);
+    assert!(!typo.start(0, ""));
+    assert_eq!(typo.state(), PUBLISHED);
+}
+
+#[test]
+fn the_marker_of_an_earlier_release_still_counts() {
+    let volume = Volume::new(&elsewhere());
+    volume.write(".history-created-5a7b69f731", "");
+    volume.write("failing", ".");
+    assert!(volume.start(0, "") && volume.calls().is_empty());
 }
 
 #[test]
@@ -213,11 +261,18 @@ fn only_publishers_have_the_container_and_only_commands_get_credentials() {
 }
 
 #[test]
-fn a_name_is_one_word_for_the_shell() {
-    let word = "it's; touch $HOME";
+fn a_command_gets_the_words_that_stellar_core_would_give_it() {
+    let words = shell_words("printf  %s| it's; $(HOME) $$ `id` a/{0}.{1} {{0}} *");
+    assert!(
+        !words.contains("$(") && !words.contains("$$"),
+        "the kubelet expands {words}"
+    );
     let output = Command::new("sh")
-        .args(["-c", &format!("printf %s {}", quoted(word))])
+        .args(["-c", &words, "sh", "one", "two"])
         .output()
         .unwrap();
-    assert_eq!(String::from_utf8(output.stdout).unwrap(), word);
+    assert_eq!(
+        String::from_utf8(output.stdout).unwrap(),
+        "it's;|$(HOME)|$$|`id`|a/one.two|{0}|*|"
+    );
 }

@@ -56,12 +56,13 @@ fn fields(pod: &PodSettings) -> impl Iterator<Item = (&'static str, Value)> {
     all.into_iter().filter_map(|(field, value)| Some((field, value?)))
 }
 
-fn merge_environment(main: &mut Value, pod: &PodSettings) {
+/// Adds `spec.env` to a container.
+pub(super) fn merge_environment(container: &mut Value, pod: &PodSettings) {
     if pod.env.is_empty() {
         return;
     }
     let given = pod.env.iter().map(|variable| json!(variable));
-    match &mut main["env"] {
+    match &mut container["env"] {
         Value::Array(own) => own.extend(given),
         none => *none = given.collect(),
     }

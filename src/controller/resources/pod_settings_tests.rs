@@ -313,3 +313,27 @@ fn render_config_gets_the_name_of_its_pod() {
     let name = env.iter().find(|one| one["name"] == "POD_NAME").unwrap();
     assert_eq!(name["valueFrom"]["fieldRef"]["fieldPath"], "metadata.name");
 }
+
+#[test]
+fn the_commands_of_archives_get_a_writable_home_and_the_environment() {
+    let (role, home) = (
+        json!({ "name": "AWS_REGION", "value": "r" }),
+        |path: &str| json!({ "name": "HOME", "value": path }),
+    );
+    let commands = json!({ "publish": "Commands", "commands": { "get": "get {0} {1}", "put": "put {0} {1}" } });
+    for (given, expected) in [
+        (json!([role]), json!([home("/tmp"), role])),
+        (json!([home("/data")]), json!([home("/data")])),
+    ] {
+        let set = workload(
+            "Validator",
+            &json!({ "env": given, "validatorConfig": { "history": commands } }),
+        );
+        let pod = &set["spec"]["template"]["spec"];
+        assert_eq!(pod["initContainers"][2]["name"], crate::labels::NEW_HIST_CONTAINER);
+        assert_eq!(pod["initContainers"][2]["env"], expected);
+        let mut main = pod["containers"][0]["env"].as_array().unwrap().clone();
+        main.retain(|variable| variable["name"] != crate::labels::KNOWN_PEERS);
+        assert_eq!(json!(main), expected);
+    }
+}

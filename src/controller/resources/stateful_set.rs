@@ -298,9 +298,7 @@ fn core(subject: &Subject<'_>) -> Value {
         "httpGet": { "path": pod_paths::LISTENING_PATH, "port": labels::HEALTH_PORT },
         "periodSeconds": 5,
     });
-    if let Some(credentials) = new_hist::credentials(subject.config) {
-        container["envFrom"] = credentials;
-    }
+    new_hist::add_environment(&mut container, subject);
     container
 }
 

@@ -115,7 +115,7 @@ async fn settings_reach_the_pods_and_a_changed_field_restarts_its_validator_once
     );
     assert_eq!(template["metadata"]["labels"]["team"], "a");
     let main = &template["spec"]["containers"][0];
-    assert_eq!(main["env"][0], given["env"][0]);
+    assert!(main["env"].as_array().unwrap().contains(&given["env"][0]), "{main}");
     assert_holds(&main["startupProbe"], &given["probes"]["startup"]);
     assert_holds(&template["spec"]["containers"][1], &given["sidecars"][0]);
     let claim = env.get("persistentvolumeclaim/data-validator-1-0").expect("its claim");
