@@ -5,6 +5,7 @@
 
 pub(crate) mod disruption;
 pub(crate) mod exclusivity;
+mod exclusivity_archives;
 #[cfg(test)]
 mod exclusivity_tests;
 pub(crate) mod history;

@@ -7,8 +7,8 @@ use serde::Deserialize as _;
 
 use super::pod::{self, sidecars};
 use super::{
-    exclusivity, history, horizon_rpc, image, key_source, network, port, quorum, readable, storage, testing_keys,
-    upgrades,
+    exclusivity, exclusivity_archives, history, horizon_rpc, image, key_source, network, port, quorum, readable,
+    storage, testing_keys, upgrades,
 };
 use crate::admission::context::Context;
 use crate::admission::verdict::Verdict;
@@ -339,6 +339,7 @@ fn check_core_settings(node: &Json<'_>, context: &dyn Context, verdict: &mut Ver
             }
         }
         history::check(spec, &config, verdict);
+        exclusivity_archives::check(node, &config, context, verdict);
         for warning in core_config::quorum_warnings(&config) {
             verdict.warn(format!("spec.validatorConfig.quorumSet: {warning}"));
         }
