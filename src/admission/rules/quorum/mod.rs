@@ -11,6 +11,7 @@ use crate::util::json::Json;
 pub(crate) fn check(spec: &Json<'_>, verdict: &mut Verdict) {
     let config = &spec["validatorConfig"];
     if config["quorum"].is_null() {
+        warn_of_no_home_domains(spec, verdict);
         return;
     }
     let mut refuse = |message: String| verdict.error(FieldError::invalid("spec.validatorConfig.quorum", message));
@@ -29,6 +30,19 @@ pub(crate) fn check(spec: &Json<'_>, verdict: &mut Verdict) {
             "it is for private networks: on {} write quorumSet, with the validators that you trust",
             network.display_name()
         ));
+    }
+}
+
+fn warn_of_no_home_domains(spec: &Json<'_>, verdict: &mut Verdict) {
+    let names_one = |line: &str| line.split('#').next().is_some_and(|line| line.contains("HOME_DOMAIN"));
+    if let Some(set) = spec["validatorConfig"]["quorumSet"].as_str()
+        && Network::parse(spec["network"].as_str().unwrap_or_default()).is_public()
+        && !set.lines().any(names_one)
+    {
+        verdict.warn(
+            "spec.validatorConfig.quorumSet: it names no home domains, so it does not say which validators belong to one \
+             organisation: on mainnet write [[HOME_DOMAINS]] and [[VALIDATORS]]",
+        );
     }
 }
 
@@ -60,6 +74,20 @@ mod tests {
         );
         for public in ["mainnet", "testnet", "futurenet"] {
             assert_eq!(refused(public, json!({})), 1, "{public}");
+        }
+    }
+
+    #[test]
+    fn a_mainnet_set_without_home_domains_is_warned_of() {
+        for (network, set, warnings) in [
+            ("mainnet", "[QUORUM_SET] # no HOME_DOMAIN", 1),
+            ("mainnet", "[[VALIDATORS]]\nHOME_DOMAIN='a.example'", 0),
+            ("testnet", "[QUORUM_SET]", 0),
+        ] {
+            let mut verdict = Verdict::default();
+            let spec = json!({ "network": network, "validatorConfig": { "quorumSet": set } });
+            check(&Json::from(&spec), &mut verdict);
+            assert_eq!(verdict.warnings.len(), warnings, "{network} {set}");
         }
     }
 }
