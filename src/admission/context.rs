@@ -2,10 +2,12 @@
 
 use std::sync::Arc;
 
+use jiff::Timestamp;
 use kube::ResourceExt as _;
 use tokio::sync::SetOnce;
 
-use crate::crd::StellarNode;
+use crate::crd::{Network, StellarNode};
+use crate::util::clock;
 
 /// The known StellarNodes of the cluster. An unknown node never causes a refusal.
 pub trait Context: Send + Sync + 'static {
@@ -14,6 +16,14 @@ pub trait Context: Send + Sync + 'static {
     /// Calls `visit` for each StellarNode of a namespace with `nodeType: Validator`, without a copy: a tenant may have
     /// many large ones.
     fn each_validator(&self, namespace: &str, visit: &mut dyn FnMut(&StellarNode));
+    /// The newest protocol that a validator of this namespace reports for the ledger of this network.
+    fn ledger_protocol(&self, _namespace: &str, _network: &Network) -> Option<u32> {
+        None
+    }
+    /// The time of the review. Only warnings depend on it.
+    fn review_time(&self) -> Timestamp {
+        clock::now()
+    }
 }
 
 /// Contains nothing: for manifests that are checked without a cluster, and until the caches are complete.
@@ -76,5 +86,9 @@ impl<C: Context> Context for OnceComplete<C> {
         if let Some(caches) = self.0.get() {
             caches.each_validator(namespace, visit);
         }
+    }
+
+    fn ledger_protocol(&self, namespace: &str, network: &Network) -> Option<u32> {
+        self.0.get()?.ledger_protocol(namespace, network)
     }
 }

@@ -2,6 +2,7 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use jiff::Timestamp;
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceColumnDefinition;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
@@ -40,6 +41,14 @@ pub struct Upgrades {
     pub time: Option<Time>,
 }
 
+/// When a vote of this time expires, in seconds since 1970. `None` on a private network, where it is armed again.
+///
+/// stellar-core drops a vote after 15 minutes, so that an outdated validator does not try to change the network
+/// (`Upgrades::removeUpgrades`).
+pub(crate) fn expiry(time: i64, network: &Network) -> Option<i64> {
+    (!network.is_private()).then(|| time.saturating_add(15 * 60))
+}
+
 impl Upgrades {
     /// The fields that cannot work on this network, each with its fix.
     pub(crate) fn problems(&self, network: &Network) -> Vec<(&'static str, String)> {
@@ -64,6 +73,12 @@ impl Upgrades {
             problems.push(("sorobanSettingsKey", message.to_owned()));
         }
         problems
+    }
+
+    /// Whether stellar-core has dropped this vote for good.
+    pub(crate) fn has_expired(&self, network: &Network, now: Timestamp) -> bool {
+        let end = self.time.as_ref().and_then(|time| expiry(time.0.as_second(), network));
+        end.is_some_and(|end| end <= now.as_second())
     }
 
     /// The message about a protocol below that of the ledger.

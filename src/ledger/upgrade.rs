@@ -5,6 +5,10 @@ use serde::{Deserialize, Serialize};
 use super::to_text;
 use crate::util::digest;
 
+/// What an expired vote means, and the fix.
+pub(crate) const EXPIRED: &str = "the vote has expired, since stellar-core drops it 15 minutes after its time: remove \
+     upgrades, or write the next agreed time";
+
 /// The values to vote for (`Upgrades::UpgradeParameters` in stellar-core).
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
@@ -45,6 +49,9 @@ pub(crate) struct Vote {
     /// The digest of the parameters that it has read.
     pub(crate) parameters: String,
     pub(crate) progress: Progress,
+    /// The vote has expired without being applied. `progress` is then a refusal, for operators that lack this field.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) expired: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -55,4 +62,22 @@ pub(crate) enum Progress {
     Armed,
     /// Why stellar-core does not vote for one of them.
     Refused(String),
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::ledger::from_text;
+
+    #[test]
+    fn a_vote_keeps_the_form_of_earlier_releases() {
+        let earlier = r#"{"parameters":"ab","progress":{"Refused":"why"}}"#;
+        let mut vote: Vote = from_text(earlier).unwrap();
+        assert_eq!(to_text(&vote), earlier);
+        vote.expired = true;
+        assert_eq!(
+            to_text(&vote),
+            r#"{"parameters":"ab","progress":{"Refused":"why"},"expired":true}"#
+        );
+    }
 }

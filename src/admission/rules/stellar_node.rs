@@ -38,6 +38,7 @@ pub(crate) fn check(node: &Json<'_>, context: &dyn Context, verdict: &mut Verdic
     let helpers = &spec["validatorConfig"]["helperResources"];
     check_resources(helpers, "spec.validatorConfig.helperResources", verdict);
     image::check(spec, verdict);
+    upgrades::check_release(node, context, verdict);
     network::check(spec, verdict);
     storage::check(spec, verdict);
     pod::check(spec, verdict);
@@ -237,7 +238,7 @@ fn check_validator(node: &Json<'_>, context: &dyn Context, verdict: &mut Verdict
     check_peer_group(node, verdict);
     history::check_urls(config, verdict);
     exclusivity::check(node, context, verdict);
-    upgrades::check(&node["spec"], verdict);
+    upgrades::check(&node["spec"], context, verdict);
     testing_keys::check(node, context, verdict);
     check_core_settings(node, context, verdict);
 }

@@ -1,31 +1,63 @@
-//! The rules for `validatorConfig.upgrades`.
+//! The rules for `validatorConfig.upgrades`, and for a release that its network has left.
 
 use serde::Deserialize as _;
 
 use super::readable;
+use crate::admission::context::Context;
 use crate::admission::verdict::Verdict;
+use crate::core_config::protocol_of;
 use crate::crd::Network;
 use crate::crd::upgrades::{Protocol, Upgrades};
 use crate::kubernetes::field_error::FieldError;
+use crate::ledger::upgrade::EXPIRED;
 use crate::util::json::Json;
 
 const FIELD: &str = "spec.validatorConfig.upgrades";
 
-pub(super) fn check(spec: &Json<'_>, verdict: &mut Verdict) {
+pub(super) fn check(spec: &Json<'_>, context: &dyn Context, verdict: &mut Verdict) {
     let given = &spec["validatorConfig"]["upgrades"];
     if given.is_null() {
         return;
     }
     let network = Network::parse(spec["network"].as_str().unwrap_or_default());
-    for (field, message) in Upgrades::deserialize(given)
-        .iter()
-        .flat_map(|all| all.problems(&network))
-    {
-        verdict.error(FieldError::invalid(format!("{FIELD}.{field}"), message));
+    if let Ok(upgrades) = Upgrades::deserialize(given) {
+        for (field, message) in upgrades.problems(&network) {
+            verdict.error(FieldError::invalid(format!("{FIELD}.{field}"), message));
+        }
+        if upgrades.has_expired(&network, context.review_time()) {
+            verdict.warn(format!("{FIELD}.time: it has passed, and {EXPIRED}"));
+        }
+        warn_of_protocol(spec["version"].as_str().unwrap_or_default(), &upgrades, verdict);
     }
     if let Some((field, reason)) = readable::problem::<Upgrades>(given) {
         let field = format!("{FIELD}.{field}");
         verdict.error(FieldError::invalid(field.trim_end_matches('.'), reason));
+    }
+}
+
+fn warn_of_protocol(version: &str, upgrades: &Upgrades, verdict: &mut Verdict) {
+    if let (Some(Protocol::Number(wanted)), Some(supported)) = (upgrades.protocol_version, protocol_of(version))
+        && wanted > supported
+    {
+        verdict.warn(format!(
+            "{FIELD}.protocolVersion: stellar-core {version} supports protocol {supported} and cannot vote for protocol \
+             {wanted}: raise spec.version before the vote"
+        ));
+    }
+}
+
+/// Warns of a node of any type whose release cannot apply the ledgers of its network.
+pub(super) fn check_release(node: &Json<'_>, context: &dyn Context, verdict: &mut Verdict) {
+    let version = node["spec"]["version"].as_str().unwrap_or_default();
+    let namespace = node["metadata"]["namespace"].as_str().unwrap_or_default();
+    let network = Network::parse(node["spec"]["network"].as_str().unwrap_or_default());
+    if let Some(ledger) = context.ledger_protocol(namespace, &network)
+        && let Some(supported) = protocol_of(version).filter(|supported| *supported < ledger)
+    {
+        verdict.warn(format!(
+            "spec.version: {version} supports protocol {supported}, and the ledger of its network has protocol {ledger}, \
+             so this node cannot follow it: write a release of {ledger} or later"
+        ));
     }
 }
 
@@ -47,8 +79,9 @@ pub(super) fn check_change(spec: &Json<'_>, old: &Json<'_>, verdict: &mut Verdic
 mod tests {
     use serde_json::{Value, json};
 
-    use crate::admission::context::NoContext;
-    use crate::admission::fixtures::{validate, validator, with};
+    use crate::admission::context::{Context, NoContext, OnceComplete};
+    use crate::admission::fixtures::{horizon, validate, validator, with};
+    use crate::crd::{Network, StellarNode};
 
     fn voter(network: &str, upgrades: &Value) -> Value {
         let node = with(validator("a"), "/spec/network", &json!(network));
@@ -86,11 +119,81 @@ mod tests {
     }
 
     #[test]
+    fn a_vote_that_cannot_happen_is_warned_of() {
+        let (past, future) = ("2025-06-01T17:00:00Z", "2999-01-20T17:00:00Z");
+        for (network, upgrades, words) in [
+            (
+                "testnet",
+                json!({ "maxTxSetSize": 200, "time": past }),
+                Some("has passed"),
+            ),
+            ("testnet", json!({ "protocolVersion": 26, "time": future }), None),
+            ("A b", json!({ "maxTxSetSize": 200, "time": past }), None),
+            (
+                "testnet",
+                json!({ "protocolVersion": 27, "time": future }),
+                Some("protocol 26 and cannot vote for protocol 27"),
+            ),
+            (
+                "A b",
+                json!({ "protocolVersion": 270 }),
+                Some("cannot vote for protocol 270"),
+            ),
+            ("A b", json!({ "protocolVersion": "Newest" }), None),
+        ] {
+            let mut warnings = validate(&voter(network, &upgrades), None, &NoContext).warnings;
+            warnings.retain(|warning| warning.starts_with(super::FIELD));
+            assert_eq!(warnings.len(), usize::from(words.is_some()), "{upgrades}");
+            assert!(warnings.concat().contains(words.unwrap_or_default()), "{warnings:?}");
+        }
+    }
+
+    #[test]
     fn a_vote_can_be_taken_back_and_a_ledger_cannot() {
         let asking = |protocol: u32| voter("A b", &json!({ "protocolVersion": protocol }));
         let at_27 = |node| with(node, "/status/ledger/protocolVersion", &json!(27));
         assert_eq!(refused(&asking(26), Some(&at_27(asking(27)))), [".protocolVersion"]);
         assert_eq!(refused(&asking(27), Some(&at_27(asking(28)))), [""; 0]);
         assert_eq!(refused(&asking(26), Some(&at_27(asking(26)))), [""; 0]);
+    }
+
+    /// The ledger of testnet has protocol 27.
+    struct At27;
+
+    impl Context for At27 {
+        fn node(&self, _namespace: &str, _name: &str) -> Option<StellarNode> {
+            None
+        }
+
+        fn each_validator(&self, _namespace: &str, _visit: &mut dyn FnMut(&StellarNode)) {}
+
+        fn ledger_protocol(&self, _namespace: &str, network: &Network) -> Option<u32> {
+            network.is_testnet().then_some(27)
+        }
+    }
+
+    #[test]
+    fn a_release_below_the_ledger_is_warned_of_with_both_protocols() {
+        let context = OnceComplete::new();
+        context.complete(At27.into());
+        for node in [validator("a"), horizon()] {
+            for (version, network, warned) in [
+                ("23.0.4", "testnet", true),
+                ("27.0.0", "testnet", false),
+                ("latest", "testnet", false),
+                ("23.0.4", "futurenet", false),
+            ] {
+                let node = with(node.clone(), "/spec/version", &json!(version));
+                let warnings = validate(&with(node, "/spec/network", &json!(network)), None, &context)
+                    .warnings
+                    .concat();
+                let words = "supports protocol 23, and the ledger of its network has protocol 27";
+                assert_eq!(
+                    (warnings.contains(words), warnings.contains("cannot follow")),
+                    (warned, warned),
+                    "{warnings}"
+                );
+            }
+        }
     }
 }

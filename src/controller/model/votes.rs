@@ -68,6 +68,7 @@ pub(crate) enum UpgradedReason {
     Refused,
     ProtocolZero,
     NotReported,
+    Expired,
 }
 
 impl UpgradedReason {
@@ -79,7 +80,7 @@ impl UpgradedReason {
         match self {
             Self::Applied => "True",
             Self::NotReported => "Unknown",
-            Self::Armed | Self::Waiting | Self::Refused | Self::ProtocolZero => "False",
+            Self::Armed | Self::Waiting | Self::Refused | Self::ProtocolZero | Self::Expired => "False",
         }
     }
 }
@@ -87,10 +88,11 @@ impl UpgradedReason {
 impl Votes {
     /// The validators whose condition is expected to change soon.
     pub(crate) fn pending(&self) -> BTreeSet<&NodeId> {
-        let is_applied = |node: &NodeId| {
+        let is_settled = |node: &NodeId| {
             let condition = self.stored.get(node).and_then(|stored| stored.condition.as_ref());
-            condition.is_some_and(|condition| condition.reason == UpgradedReason::Applied)
+            condition
+                .is_some_and(|condition| matches!(condition.reason, UpgradedReason::Applied | UpgradedReason::Expired))
         };
-        self.wishes.keys().filter(|node| !is_applied(node)).collect()
+        self.wishes.keys().filter(|node| !is_settled(node)).collect()
     }
 }

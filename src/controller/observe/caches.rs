@@ -33,7 +33,7 @@ use crate::admission::context::Context;
 use crate::controller::exclusivity::shared_keys::{self, SharedKey};
 use crate::controller::model::scope::{Scope, ScopePart};
 use crate::controller::model::snapshot::Snapshot;
-use crate::crd::{GuardedNode, NodeType, StellarNode};
+use crate::crd::{GuardedNode, Network, NodeType, StellarNode};
 use crate::kubernetes::api::{ApiError, watched};
 use crate::kubernetes::list::list_in_parts;
 use crate::kubernetes::watched::{Pod, StatefulSet};
@@ -372,5 +372,14 @@ impl Context for Caches {
                 visit(node);
             }
         }
+    }
+
+    fn ledger_protocol(&self, namespace: &str, network: &Network) -> Option<u32> {
+        let reported = self.nodes.iter().flat_map(Store::state).filter_map(|node| {
+            let (ledger, base) = (node.added.status.ledger.as_ref()?, node.base.0.as_ref().ok()?);
+            let is_there = base.metadata.namespace.as_deref() == Some(namespace);
+            (is_there && Network::parse(&base.spec.network) == *network).then_some(ledger.protocol_version)
+        });
+        reported.max()
     }
 }

@@ -3,6 +3,9 @@
 //! Each validator votes for itself: the operator writes the parameters on its pod, and the `health` container arms
 //! stellar-core. An upgrade cannot be undone, so on a private network a protocol waits until every node supports it
 //! (`support`). No report is needed for any of that: reports only feed the status.
+//!
+//! The operator takes an expired vote off the pod. The sidecar of an earlier release would arm it for ever; without
+//! parameters, any sidecar withdraws only its own vote.
 
 mod support;
 #[cfg(test)]
@@ -10,18 +13,22 @@ mod tests;
 
 use std::collections::BTreeMap;
 
+use jiff::Timestamp;
+
 use super::model::snapshot::{Snapshot, Validator};
 use super::model::votes::{UpgradeStatus, Upgraded, UpgradedReason, Votes};
 use crate::crd::upgrades::{LedgerStatus, Protocol, Upgrades};
 use crate::ledger::live::Report;
 use crate::ledger::to_text;
-use crate::ledger::upgrade::{Parameters, Progress};
+use crate::ledger::upgrade::{EXPIRED, Parameters, Progress};
 use crate::peers::NodeId;
 use crate::util::text::{cut, plain};
 use support::Support;
 
 /// Most characters of a pod's words in a status.
 const LONGEST: usize = 300;
+
+const APPLIED: &str = "the ledger has its upgrades";
 
 /// What one cycle writes about upgrades.
 #[derive(Debug, Default, PartialEq)]
@@ -50,6 +57,7 @@ pub(crate) fn plan(snapshot: &Snapshot, votes: &Votes, live: &BTreeMap<String, R
             .entry((&id.namespace, &validator.network))
             .or_insert_with(|| Support::of(validator, snapshot, votes, live));
         let voter = Voter {
+            now: snapshot.now,
             validator,
             support,
             report,
@@ -58,6 +66,7 @@ pub(crate) fn plan(snapshot: &Snapshot, votes: &Votes, live: &BTreeMap<String, R
         };
         let parameters = wish
             .and_then(|wish| wish.as_ref().ok())
+            .filter(|wish| !voter.has_expired(wish))
             .map(|wish| voter.parameters(wish));
         let text = parameters.as_ref().map(to_text);
         // A field that cannot be read changes no vote.
@@ -80,6 +89,7 @@ pub(crate) fn plan(snapshot: &Snapshot, votes: &Votes, live: &BTreeMap<String, R
 }
 
 struct Voter<'a> {
+    now: Timestamp,
     validator: &'a Validator,
     support: &'a Support,
     report: Option<&'a Report>,
@@ -102,6 +112,10 @@ impl Voter<'_> {
             soroban_settings_key: wish.soroban_settings_key.clone(),
             time: wish.time.as_ref().map_or(0, |time| time.0.as_second()),
         }
+    }
+
+    fn has_expired(&self, wish: &Upgrades) -> bool {
+        wish.has_expired(&self.validator.network, self.now)
     }
 
     /// The webhook refuses these, but may have been down.
@@ -141,6 +155,9 @@ impl Voter<'_> {
 
     /// `protocol` is that of the ledger, if known.
     fn finding(&self, wish: &Upgrades, protocol: Option<u32>) -> (UpgradedReason, String) {
+        if self.has_expired(wish) {
+            return self.after_expiry(wish, protocol);
+        }
         if let Some(problem) = self.problem(wish) {
             return (UpgradedReason::Refused, problem);
         }
@@ -164,10 +181,11 @@ impl Voter<'_> {
             return (UpgradedReason::Waiting, held);
         }
         let vote = self.report.and_then(|report| report.upgrades.vote.as_ref());
-        match vote
-            .filter(|vote| vote.parameters == parameters.digest())
-            .map(|vote| &vote.progress)
-        {
+        let vote = vote.filter(|vote| vote.parameters == parameters.digest());
+        if vote.is_some_and(|vote| vote.expired) {
+            return self.after_expiry(wish, protocol);
+        }
+        match vote.map(|vote| &vote.progress) {
             Some(Progress::Refused(why)) => (UpgradedReason::Refused, cut(why.clone(), LONGEST)),
             Some(Progress::Armed) => {
                 let message =
@@ -176,23 +194,38 @@ impl Voter<'_> {
             }
             Some(Progress::Applied) => {
                 let rest = held.map(|held| format!("; {held}")).unwrap_or_default();
-                (UpgradedReason::Applied, format!("the ledger has its upgrades{rest}"))
+                (UpgradedReason::Applied, format!("{APPLIED}{rest}"))
             }
             None => self.unreported(),
         }
     }
 
-    /// A restart does not take back what was applied.
-    fn unreported(&self) -> (UpgradedReason, String) {
-        let generation = self.validator.verdict.generation;
-        match &self.stored.condition {
-            Some(before) if before.reason == UpgradedReason::Applied && before.generation == generation => {
-                (before.reason, before.message.clone())
-            }
-            _ => {
-                let message = "its pod has not reported on these upgrades yet; the operator asks it at port 11628";
-                (UpgradedReason::NotReported, message.to_owned())
-            }
+    /// The pod reports on no vote then. What it reported before stays true, and the ledger shows its protocol.
+    fn after_expiry(&self, wish: &Upgrades, protocol: Option<u32>) -> (UpgradedReason, String) {
+        let others = Parameters {
+            protocol_version: None,
+            ..self.parameters(wish)
+        };
+        let has_protocol = matches!(wish.protocol_version, Some(Protocol::Number(wanted)) if Some(wanted) <= protocol);
+        match self.applied_before() {
+            Some(applied) => applied,
+            None if has_protocol && others.is_empty() => (UpgradedReason::Applied, APPLIED.to_owned()),
+            None => (UpgradedReason::Expired, EXPIRED.to_owned()),
         }
+    }
+
+    fn unreported(&self) -> (UpgradedReason, String) {
+        self.applied_before().unwrap_or_else(|| {
+            let message = "its pod has not reported on these upgrades yet; the operator asks it at port 11628";
+            (UpgradedReason::NotReported, message.to_owned())
+        })
+    }
+
+    /// Neither a restart nor the expiry takes back what was applied.
+    fn applied_before(&self) -> Option<(UpgradedReason, String)> {
+        let before = self.stored.condition.as_ref()?;
+        let still_holds =
+            before.reason == UpgradedReason::Applied && before.generation == self.validator.verdict.generation;
+        still_holds.then(|| (before.reason, before.message.clone()))
     }
 }

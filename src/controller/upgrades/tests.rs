@@ -53,9 +53,11 @@ impl World {
     fn reports(&mut self, protocol: u32, progress: Option<Progress>) {
         self.settle();
         let parameters = self.parameters().map(|all| all.digest());
-        let vote = parameters
-            .zip(progress)
-            .map(|(parameters, progress)| Vote { parameters, progress });
+        let vote = parameters.zip(progress).map(|(parameters, progress)| Vote {
+            parameters,
+            progress,
+            expired: false,
+        });
         let report = Report {
             ledger: "9:ab".to_owned().try_into().unwrap(),
             protocol,
@@ -161,7 +163,7 @@ fn without_the_field_no_pod_is_written_and_protocol_zero_names_the_line() {
 
 #[test]
 fn a_public_network_needs_a_number_and_a_time() {
-    let time = "2027-01-20T17:00:00Z";
+    let time = "2999-01-20T17:00:00Z";
     for (wish, protocol) in [
         (json!({ "protocolVersion": 28, "time": time }), Some(28)),
         (json!({ "protocolVersion": 28 }), None),
@@ -172,6 +174,59 @@ fn a_public_network_needs_a_number_and_a_time() {
         assert_eq!(world.protocol(), protocol, "{wish}");
         assert_eq!(world.settle().unwrap().0 == UpgradedReason::Refused, protocol.is_none());
     }
+}
+
+#[test]
+fn an_expired_vote_is_taken_off_the_pod_and_an_applied_one_stays_applied() {
+    use UpgradedReason::{Applied, Expired};
+    let time = "2030-01-20T17:00:00Z";
+    for (mut wish, progress, reason) in [
+        (json!({ "baseFee": 200 }), Progress::Armed, Expired),
+        (json!({ "baseFee": 200 }), Progress::Applied, Applied),
+        (json!({ "protocolVersion": 28 }), Progress::Armed, Expired),
+        (json!({ "protocolVersion": 26 }), Progress::Armed, Applied),
+        (
+            json!({ "protocolVersion": 27, "baseFee": 200 }),
+            Progress::Armed,
+            Expired,
+        ),
+    ] {
+        wish["time"] = json!(time);
+        let mut world = World::new("mainnet", &wish);
+        world.snapshot.now = "2030-01-20T17:14:59Z".parse().unwrap();
+        world.reports(27, Some(progress));
+        world.settle();
+        assert!(world.parameters().is_some(), "{wish}");
+        world.snapshot.now = "2030-01-20T17:15:00Z".parse().unwrap();
+        assert_eq!(
+            (world.settle().unwrap().0, world.parameters()),
+            (reason, None),
+            "{wish}"
+        );
+        world.reports(27, None);
+        assert_eq!(world.settle().unwrap().0, reason, "{wish}");
+        assert!(plan(&world.snapshot, &world.votes, &world.live).reminders.is_empty());
+        assert!(world.votes.pending().is_empty());
+    }
+    let mut private = World::new(PRIVATE, &json!({ "protocolVersion": 27, "time": time }));
+    private.snapshot.now = "2031-01-01T00:00:00Z".parse().unwrap();
+    assert_eq!(private.protocol(), Some(27));
+}
+
+#[test]
+fn a_pod_whose_clock_is_ahead_reports_the_expiry_first() {
+    let mut world = World::new("mainnet", &json!({ "baseFee": 200, "time": "2999-01-20T17:00:00Z" }));
+    world.reports(27, Some(Progress::Refused(EXPIRED.to_owned())));
+    world
+        .live
+        .get_mut("a-pod")
+        .unwrap()
+        .upgrades
+        .vote
+        .as_mut()
+        .unwrap()
+        .expired = true;
+    assert_eq!(world.settle().unwrap().0, UpgradedReason::Expired);
 }
 
 #[test]

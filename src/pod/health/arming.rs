@@ -1,16 +1,40 @@
 //! Decides which upgrades stellar-core is told to vote for. Pure.
 //!
 //! The source is `Upgrades.cpp` and `CommandHandler::upgrades` of stellar-core. It forgets a value once the ledger has
-//! it, and all of them 15 minutes after their time. So the wanted values are compared with the ledger again and again.
+//! it, and all of them 15 minutes after their time. On a private network the wanted values are armed again until the
+//! ledger has them. On SDF's networks a vote has its agreed time, and ends when stellar-core drops it.
+
+use std::collections::HashSet;
 
 use jiff::Timestamp;
 use serde_json::Value;
 
+use crate::crd::Network;
+use crate::crd::upgrades::expiry;
 use crate::ledger::upgrade::{Parameters, Progress};
 use crate::util::http::client::encoded;
 
 /// The first protocol with Soroban. Before it, a settings key fails the whole command.
 const SOROBAN: u32 = 20;
+
+/// Nothing is armed in the last seconds of a vote: `/info` is a little old, and a ledger's close time may be ahead of
+/// this clock by 60 s (`Herder::MAX_TIME_SLIP_SECONDS`), so stellar-core may have dropped the vote already.
+const LAST_SECONDS: i64 = 75;
+
+/// The entries of CAP-77 that change a stored list and are not stored themselves (`ConfigUpgradeSetFrame::applyTo`):
+/// the JSON pointers of the list, of the additions and of the removals.
+const DELTAS: [[&str; 3]; 2] = [
+    [
+        "/frozenLedgerKeys/keys",
+        "/frozenLedgerKeysDelta/keysToFreeze",
+        "/frozenLedgerKeysDelta/keysToUnfreeze",
+    ],
+    [
+        "/freezeBypassTxs/txHashes",
+        "/freezeBypassTxsDelta/addTxs",
+        "/freezeBypassTxsDelta/removeTxs",
+    ],
+];
 
 /// The values in `/info` that upgrades change.
 #[derive(Clone, Debug)]
@@ -18,6 +42,9 @@ pub(super) struct Header {
     /// With the time at which the ledger closed: stellar-core compares with that, and not with its clock.
     values: Parameters,
     supported: u32,
+    network: Network,
+    /// Seconds since the ledger closed. The ledger of a validator that catches up is old.
+    age: i64,
 }
 
 impl Header {
@@ -34,7 +61,27 @@ impl Header {
                 time: ledger["closeTime"].as_i64().filter(|time| *time > 0)?,
             },
             supported: number(&info["protocol_version"])?,
+            network: Network::parse(info["network"].as_str().unwrap_or_default()),
+            age: number(&ledger["age"]).map_or(0, i64::from),
         })
+    }
+
+    /// Seconds until a vote expires; `None` if it does not. Parameters without any field withdraw, and always count.
+    fn seconds_left(&self, vote: &Parameters) -> Option<i64> {
+        let end = expiry(vote.time, &self.network).filter(|_| *vote != Parameters::default())?;
+        Some(end.saturating_sub(self.values.time.saturating_add(self.age)))
+    }
+
+    pub(super) fn has_expired(&self, vote: &Parameters) -> bool {
+        self.seconds_left(vote).is_some_and(|left| left <= 0)
+    }
+
+    /// The time to arm a vote with. A later one than the given one renews the vote.
+    fn time_of(&self, vote: &Parameters) -> i64 {
+        match self.network.is_private() {
+            true => vote.time.max(self.values.time),
+            false => vote.time,
+        }
     }
 
     pub(super) fn has_soroban(&self) -> bool {
@@ -69,15 +116,29 @@ impl Settings {
         };
         match (entries(proposed), entries(present).unwrap_or_default()) {
             (None, _) => Self::Missing,
-            (Some(proposed), present) if proposed.iter().all(|entry| present.contains(entry)) => Self::InForce,
+            (Some(proposed), present) if proposed.iter().all(|entry| is_in_force(entry, &present)) => Self::InForce,
             (Some(_), _) => Self::Proposed,
         }
     }
 }
 
+/// Whether a proposed entry would change none of the present ones.
+fn is_in_force(entry: &Value, present: &[Value]) -> bool {
+    let set = |list: &Value| Some(list.as_array()?.iter().cloned().collect::<HashSet<Value>>());
+    let by_delta = |[list, added, removed]: [&str; 3]| {
+        let (added, removed) = (set(entry.pointer(added)?)?, set(entry.pointer(removed)?)?);
+        let list = set(present.iter().find_map(|stored| stored.pointer(list))?)?;
+        Some(list.is_disjoint(&removed) && added.difference(&removed).all(|item| list.contains(item)))
+    };
+    DELTAS
+        .into_iter()
+        .find_map(by_delta)
+        .unwrap_or_else(|| present.contains(entry))
+}
+
 /// The parameters that stellar-core is to have now. They never hold a downgrade.
 pub(super) fn due(wanted: &Parameters, header: &Header, settings: Settings) -> (Parameters, Progress) {
-    let Header { values, supported } = header;
+    let Header { values, supported, .. } = header;
     let newer = wanted
         .protocol_version
         .filter(|_| wanted.protocol_version > values.protocol_version);
@@ -91,7 +152,7 @@ pub(super) fn due(wanted: &Parameters, header: &Header, settings: Settings) -> (
             .soroban_settings_key
             .clone()
             .filter(|_| settings == Settings::Proposed),
-        time: wanted.time.max(values.time),
+        time: header.time_of(wanted),
     };
     let progress = if let Some(protocol) = newer.filter(|protocol| protocol > supported) {
         Progress::Refused(format!(
@@ -126,12 +187,15 @@ pub(super) fn armed(answer: &str) -> Option<Parameters> {
 /// The command that withdraws all votes.
 pub(super) const CLEAR: &str = "/upgrades?mode=clear";
 
-/// The command that replaces `armed` by `due`; `None` if stellar-core votes the same with both.
+/// The command that replaces `armed` by `due`; `None` if stellar-core votes the same with both, or the vote ends.
 pub(super) fn command(due: &Parameters, armed: &Parameters, header: &Header) -> Option<String> {
+    if header.seconds_left(due).is_some_and(|left| left <= LAST_SECONDS) {
+        return None;
+    }
     if due.is_empty() {
         return (!armed.is_empty()).then(|| CLEAR.to_owned());
     }
-    if due.has_values_of(armed) && armed.time.max(header.values.time) == due.time {
+    if due.has_values_of(armed) && header.time_of(armed) == due.time {
         return None;
     }
     let time = Timestamp::from_second(due.time).ok()?.strftime("%Y-%m-%dT%H:%M:%SZ");
@@ -219,6 +283,70 @@ pub(super) mod tests {
                 command(&due, &parameters(&armed), &header),
                 expected,
                 "{wanted} {armed}"
+            );
+        }
+    }
+
+    #[test]
+    fn on_a_public_network_a_vote_has_only_its_own_time() {
+        let mut info = info("core-info-armed.json");
+        info["network"] = json!(Network::parse("mainnet").passphrase());
+        let vote = |time: i64| json!({ "baseFee": 200, "time": time });
+        let by_hand = json!({ "baseFee": 300, "time": CLOSED + 99 });
+        let earlier = "/upgrades?mode=set&upgradetime=2026-12-25T07:02:59Z&basefee=200";
+        for (wanted, armed, age, expected, has_expired) in [
+            (vote(CLOSED - 600), json!({}), 1, Some(earlier), false),
+            (vote(CLOSED - 600), vote(CLOSED - 600), 1, None, false),
+            (vote(CLOSED - 600), vote(CLOSED - 5), 1, Some(earlier), false),
+            // The next ledger may have dropped it.
+            (vote(CLOSED - 895), json!({}), 1, None, false),
+            (vote(CLOSED - 900), json!({}), 0, None, true),
+            (vote(CLOSED - 900), by_hand.clone(), 1, None, true),
+            (
+                json!({ "baseFee": 100, "time": CLOSED - 900 }),
+                by_hand.clone(),
+                1,
+                None,
+                true,
+            ),
+            // The validator catches up, and its ledger is from before the vote.
+            (vote(CLOSED + 60), by_hand.clone(), 3600, None, true),
+            (json!({}), by_hand.clone(), 1, Some(CLEAR), false),
+        ] {
+            info["ledger"]["age"] = json!(age);
+            let (header, wanted) = (Header::of(&info).unwrap(), parameters(&wanted));
+            let (due, _) = due(&wanted, &header, Settings::InForce);
+            let command = command(&due, &parameters(&armed), &header);
+            assert_eq!(
+                (command.as_deref(), header.has_expired(&wanted)),
+                (expected, has_expired),
+                "{wanted:?} {armed}"
+            );
+        }
+    }
+
+    #[test]
+    fn a_freeze_list_is_in_force_once_it_would_change_nothing() {
+        let entries = |entry: Value| json!({ "ConfigSettingsEntries": [entry] }).to_string();
+        let frozen = entries(json!({ "frozenLedgerKeys": { "keys": ["0a", "0b"] } }));
+        let bypass = entries(json!({ "freezeBypassTxs": { "txHashes": ["0a", "0b"] } }));
+        for (added, removed, expected) in [
+            (&["0a"][..], &["0c"][..], Settings::InForce),
+            (&["0c"], &["0c"], Settings::InForce),
+            (&["0a", "0c"], &[], Settings::Proposed),
+            (&[], &["0b"], Settings::Proposed),
+        ] {
+            let delta = json!({ "frozenLedgerKeysDelta": { "keysToFreeze": added, "keysToUnfreeze": removed } });
+            assert_eq!(
+                Settings::of(&entries(delta), &frozen),
+                expected,
+                "{added:?} {removed:?}"
+            );
+            let delta = json!({ "freezeBypassTxsDelta": { "addTxs": added, "removeTxs": removed } });
+            assert_eq!(
+                Settings::of(&entries(delta), &bypass),
+                expected,
+                "{added:?} {removed:?}"
             );
         }
     }

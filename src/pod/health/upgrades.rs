@@ -1,6 +1,6 @@
 //! Keeps the stellar-core in the same pod armed with the upgrades of a file. [`arming`] decides.
 //!
-//! Without that file it sends stellar-core no command, except that it withdraws a vote of its own.
+//! Without that file, and after its vote has expired, it changes no vote, except that it withdraws its own.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -13,7 +13,7 @@ use super::Latest;
 use super::arming::{self, CLEAR, Header, Settings};
 use super::stellar_core::{CommandError, StellarCore};
 use crate::ledger::from_text;
-use crate::ledger::upgrade::{Parameters, Progress, Vote};
+use crate::ledger::upgrade::{EXPIRED, Parameters, Progress, Vote};
 use crate::util::error_chain::on_one_line;
 use crate::util::http::client::encoded;
 use crate::util::text::{cut, plain};
@@ -51,18 +51,29 @@ impl Voter {
         // The kubelet leaves the file empty while the pod has no such annotation.
         let text = tokio::fs::read_to_string(&self.file).await;
         if text.as_deref().is_ok_and(str::is_empty) {
-            self.withdraw().await?;
+            self.withdraw(Parameters::has_values_of).await?;
         }
         let wanted: Option<Parameters> = text.ok().and_then(|text| from_text(&text));
         let Some((wanted, header)) = wanted.zip(Header::of(info)) else {
             return Ok(None);
         };
         let (due, progress) = arming::due(&wanted, &header, self.settings(&wanted, &header).await?);
-        self.own = Some(due.clone());
-        let refusal = self.arm(&due, &header).await?;
+        let has_expired = header.has_expired(&wanted);
+        let progress = if has_expired {
+            // The file may have had a later time before. A person may try the same values again at another time.
+            self.withdraw(Parameters::eq).await?;
+            match progress {
+                Progress::Applied => progress,
+                Progress::Armed | Progress::Refused(_) => Progress::Refused(EXPIRED.to_owned()),
+            }
+        } else {
+            self.own = Some(due.clone());
+            self.arm(&due, &header).await?.map_or(progress, Progress::Refused)
+        };
         Ok(Some(Vote {
             parameters: wanted.digest(),
-            progress: refusal.map_or(progress, Progress::Refused),
+            expired: has_expired && progress != Progress::Applied,
+            progress,
         }))
     }
 
@@ -93,9 +104,9 @@ impl Voter {
     }
 
     /// Clears what this process armed, unless a person has armed something else since.
-    async fn withdraw(&mut self) -> Result<(), CommandError> {
+    async fn withdraw(&mut self, is_same: fn(&Parameters, &Parameters) -> bool) -> Result<(), CommandError> {
         if let Some(own) = self.own.as_ref().filter(|own| !own.is_empty())
-            && self.armed().await?.is_some_and(|armed| armed.has_values_of(own))
+            && self.armed().await?.is_some_and(|armed| is_same(&armed, own))
         {
             self.core.command(CLEAR).await?;
             info!("the upgrades are withdrawn");
@@ -139,6 +150,7 @@ mod tests {
         answers: Arc<Mutex<VecDeque<String>>>,
         requests: Arc<Mutex<Vec<String>>>,
         file: tempfile::NamedTempFile,
+        info: Value,
     }
 
     /// Places in `core-upgrades-exchanges.json`.
@@ -172,6 +184,7 @@ mod tests {
                 answers,
                 requests,
                 file,
+                info: info("core-info-armed.json"),
             }
         }
 
@@ -183,7 +196,7 @@ mod tests {
                 .map(|place| exchanges[*place]["body"].as_str().unwrap().to_owned());
             *self.answers.lock().unwrap() = bodies.collect();
             std::fs::write(self.file.path(), file).unwrap();
-            let vote = self.voter.round(&info("core-info-armed.json")).await.unwrap();
+            let vote = self.voter.round(&self.info).await.unwrap();
             (
                 vote.map(|vote| vote.progress),
                 std::mem::take(&mut self.requests.lock().unwrap()),
@@ -211,6 +224,25 @@ mod tests {
         }
         pod.round(WANTED, &[ARMED]).await;
         assert_eq!(pod.round("", &[BY_HAND]).await.1, ["mode=get"]);
+    }
+
+    #[tokio::test]
+    async fn after_the_expiry_on_a_public_network_it_leaves_stellar_core_alone() {
+        let mut pod = Replay::start().await;
+        pod.info["network"] = crate::crd::Network::parse("testnet").passphrase().into();
+        assert_eq!(pod.round(WANTED, &[ARMED]).await.0, Some(Progress::Armed));
+        let expired = Some(Progress::Refused(EXPIRED.to_owned()));
+        let moved_back = WANTED.replace("1798186380", "1000");
+        let (progress, requests) = pod.round(&moved_back, &[ARMED, ACCEPTED]).await;
+        assert_eq!(progress, expired);
+        assert_eq!(requests, ["mode=get", "mode=clear"]);
+
+        pod.round(WANTED, &[ARMED]).await;
+        pod.info["ledger"]["closeTime"] = (1_798_186_380 + 900).into();
+        assert_eq!(pod.round(WANTED, &[BY_HAND]).await.1, ["mode=get"]);
+        assert_eq!(pod.round(WANTED, &[BY_HAND]).await, (expired, Vec::new()));
+        let applied = pod.round(r#"{"baseFee":100,"time":1000}"#, &[BY_HAND]).await;
+        assert_eq!(applied, (Some(Progress::Applied), Vec::new()));
     }
 
     #[tokio::test]
