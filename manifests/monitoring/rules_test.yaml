@@ -1,6 +1,6 @@
 # Each alert is tested once firing and once silent. tests/manifests runs this file with promtool.
 rule_files: [rules.yaml]
-evaluation_interval: 1m
+evaluation_interval: 30s
 tests:
   - name: at rest nothing fires
     interval: 1m
@@ -40,6 +40,7 @@ tests:
       - { alertname: StellarGroupToleratesNoFailure, eval_time: 170m, exp_alerts: [] }
       - { alertname: StellarQuorumAtRisk, eval_time: 170m, exp_alerts: [] }
       - { alertname: StellarQuorumsDoNotIntersect, eval_time: 170m, exp_alerts: [] }
+      - { alertname: StellarValidatorStoppedVoting, eval_time: 170m, exp_alerts: [] }
       - { alertname: StellarValidatorDoesNotVote, eval_time: 170m, exp_alerts: [] }
       - { alertname: StellarValidatorNotJoined, eval_time: 170m, exp_alerts: [] }
       - { alertname: StellarPodBlocked, eval_time: 170m, exp_alerts: [] }
@@ -261,6 +262,43 @@ tests:
               summary: "Validators in s report that not all quorums of n intersect."
               description: "The network can split into two that disagree."
               runbook_url: docs/operations.md#stellarquorumsdonotintersect
+  - name: a validator that is alone stops voting at 5m, another loses its pod, and a new one has never voted
+    interval: 30s
+    input_series:
+      - { series: 'stellar_health_voting{namespace="a", pod="v-0"}', values: "1x10 0x10" }
+      - { series: 'stellar_operator_members{namespace="b", configmap="p"}', values: "1x21" }
+      - { series: 'stellar_operator_voting_members{namespace="b", configmap="p"}', values: "1x11 0x9" }
+      - { series: 'stellar_health_voting{namespace="c", pod="v-0"}', values: "0x21" }
+    alert_rule_test:
+      - { alertname: StellarValidatorStoppedVoting, eval_time: 5m30s, exp_alerts: [] }
+      - alertname: StellarValidatorStoppedVoting
+        eval_time: 6m30s
+        exp_alerts:
+          - exp_labels: { severity: warning, namespace: a }
+            exp_annotations:
+              summary: "Validators in a that have stopped voting: 1."
+              description: Unless this is a planned restart, stop no other validator of the organisation.
+              runbook_url: docs/operations.md#stellarvalidatorstoppedvoting
+          - exp_labels: { severity: warning, namespace: b }
+            exp_annotations:
+              summary: "Validators in b that have stopped voting: 1."
+              description: Unless this is a planned restart, stop no other validator of the organisation.
+              runbook_url: docs/operations.md#stellarvalidatorstoppedvoting
+  - name: the uploads of one validator hang, and another publishes each checkpoint in time
+    interval: 1m
+    input_series:
+      - { series: 'stellar_core_history_publish_queue{namespace="a", pod="v1-0"}', values: "1x4 2x4 3x20" }
+      - { series: 'stellar_core_history_publish_queue{namespace="a", pod="v2-0"}', values: "1x30" }
+    alert_rule_test:
+      - { alertname: StellarArchiveFallsBehind, eval_time: 15m, exp_alerts: [] }
+      - alertname: StellarArchiveFallsBehind
+        eval_time: 21m
+        exp_alerts:
+          - exp_labels: { severity: warning, namespace: a, pod: v1-0 }
+            exp_annotations:
+              summary: "Checkpoints that a/v1-0 has not published yet: 3."
+              description: Only its volume has them. If the volume is lost now, they are missing in the archive.
+              runbook_url: docs/operations.md#stellararchivefallsbehind
   - name: one of four does not vote
     interval: 1m
     input_series:

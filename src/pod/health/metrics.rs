@@ -195,6 +195,8 @@ fn add_fields(registry: &mut Registry, info: &Value) {
             i64::from(state.starts_with(begins)),
         );
     }
+    let help = "Checkpoints that wait to be published to its history archives";
+    add("history_publish_queue", help, queued_checkpoints(info).unwrap_or(0));
     // The exporter has these meters as counters.
     for outcome in ["success", "failure"] {
         if let Some(count) = info["history"][format!("history.publish.{outcome}")]["count"].as_u64() {
@@ -204,6 +206,13 @@ fn add_fields(registry: &mut Registry, info: &Value) {
             registry.register(format!("history_publish_{outcome}"), help, family);
         }
     }
+}
+
+/// stellar-core has no metric for its queue, only a note in `/info` (`HistoryManagerImpl::logAndUpdatePublishStatus`).
+fn queued_checkpoints(info: &Value) -> Option<i64> {
+    let mut notes = info["status"].as_array()?.iter().filter_map(Value::as_str);
+    let (count, _) = notes.find_map(|note| note.strip_prefix("Publishing ")?.split_once(" queued checkpoints"))?;
+    count.parse().ok()
 }
 
 /// The labels of the exporter: the parts of the version, the whole of it, and the network.
@@ -252,6 +261,7 @@ mod tests {
             "history.publish.success": { "type": "meter", "count": 2 },
             "history.publish.failure": { "type": "meter", "count": 0 },
         });
+        answer["info"]["status"] = serde_json::json!(["Publishing 3 queued checkpoints [63-191]: Awaiting 0/0"]);
         answer
     }
 
@@ -266,6 +276,7 @@ mod tests {
             &format!("stellar_core_quorum_fail_at{labels} 2"),
             &format!("stellar_core_quorum_transitive_intersection{labels} 1"),
             &format!("stellar_core_history_publish_success_count{labels} 2"),
+            &format!("stellar_core_history_publish_queue{labels} 3"),
             &format!("stellar_core_synced{labels} 1"),
             &format!("stellar_core_catching_up{labels} 0"),
             "stellar_health_voting 1",
