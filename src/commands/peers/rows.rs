@@ -260,9 +260,12 @@ mod tests {
             (LedgerReason::NeedsConfirmation, false, Some(Health::Wrong)),
             (LedgerReason::Halted, false, Some(Health::Wrong)),
             (LedgerReason::Recovering, false, Some(Health::Waits)),
-            (LedgerReason::Halted, true, None),
+            (LedgerReason::Halted, true, Some(Health::Wrong)),
+            (LedgerReason::Recovering, true, None),
         ] {
-            let validator = member("a", "10.0.0.1");
+            let mut validator = member("a", "10.0.0.1");
+            validator.spec_hash = Some("built".to_owned());
+            crate::controller::samples::workload(&mut validator).spec_hash = validator.spec_hash.clone();
             let (id, options) = (validator.id.clone(), Options::default());
             let mut observed = Observed::from(snapshot(vec![validator]));
             let unread = (!may_read_claims).then(|| id.namespace.clone());
