@@ -19,6 +19,9 @@ pub struct RecoveryStatus {
     /// The last ledger that its running stellar-core reported. A volume that holds less was rolled back.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub last_reported: Option<ClosedLedger>,
+    /// Whether it has voted before, as its volume or its StatefulSet showed. Its network has begun, also if those are lost.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub has_voted: bool,
     /// A ledger of this validator for which another validator has another hash.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub fork: Option<ClosedLedger>,

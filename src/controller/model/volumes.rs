@@ -10,9 +10,11 @@ use kube::core::ObjectMeta;
 use serde::{Deserialize, Serialize};
 
 use super::quorum::MOST_VALIDATORS;
+use crate::core_config::QuorumSet;
 use crate::crd::QuorumStatus;
 use crate::kubernetes::stored::is_ours;
 use crate::labels;
+use crate::util::digest;
 
 /// Longest record that the operator writes: some 60 bytes for each public key.
 const LONGEST_RECORD: usize = 8 * 1024;
@@ -32,6 +34,16 @@ pub(crate) struct LedgerRecord {
     /// The uid of the claim with which it voted. A restore copies this record to another claim. Format 3 lacks it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) claim: Option<String>,
+    /// The [`set_digest`] of the written quorum set with which it voted last. Format 3 lacks it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) written: Option<String>,
+}
+
+/// Tells one sorted quorum set from another. Claims store it, so its input must stay as it is.
+pub(crate) fn set_digest(set: &QuorumSet) -> String {
+    let inner: Vec<String> = set.inner.iter().map(set_digest).collect();
+    let text = format!("{} {} {}", set.threshold, set.validators.join(","), inner.join(","));
+    digest::short_hex(text.as_bytes(), 16)
 }
 
 impl LedgerRecord {

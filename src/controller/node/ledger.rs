@@ -8,7 +8,8 @@ use serde_json::json;
 use super::write::Write;
 use crate::controller::model::quorum::MadeQuorum;
 use crate::controller::model::starts::volume_name;
-use crate::controller::model::volumes::LedgerRecord;
+use crate::controller::model::volumes::{LedgerRecord, set_digest};
+use crate::core_config::QuorumSet;
 use crate::crd::{Network, StellarNode};
 use crate::kubernetes::stored::{built_from, is_ours};
 use crate::labels;
@@ -32,14 +33,17 @@ pub(super) fn record(
         return None;
     }
     let network = Some(Network::parse(&node.spec.network)).filter(Network::is_private)?;
+    let public_key = node.status.as_ref()?.peers.as_ref()?.public_key.clone()?;
+    let (quorum, written) = match MadeQuorum::of(node) {
+        Some(made) => (Some(made.present?), None),
+        None => (None, QuorumSet::of_validator(&node.spec, &public_key)),
+    };
     let record = LedgerRecord {
         network: network.short_hash().to_owned(),
         list: node.spec.validator_config.as_ref()?.known_peers_config_map().to_owned(),
-        public_key: node.status.as_ref()?.peers.as_ref()?.public_key.clone()?,
-        quorum: match MadeQuorum::of(node) {
-            Some(made) => Some(made.present?),
-            None => None,
-        },
+        public_key,
+        quorum,
+        written: written.as_ref().map(set_digest),
         claim: claim.uid(),
     };
     let text = json!(record).to_string();
@@ -136,7 +140,8 @@ mod tests {
         assert!(recorded(&written, &stored).is_some());
         changed(&mut stored.claim, &annotated);
         let record = recorded(&written, &stored).unwrap();
-        assert!(record.as_str().is_some_and(|text| !text.contains("quorum")), "{record}");
+        let text = record.as_str().unwrap();
+        assert!(!text.contains("quorum") && text.contains("written"), "{text}");
     }
 
     #[test]

@@ -21,6 +21,7 @@ fn kept(names: &str, keys: Option<&str>) -> Vec<Volume> {
         is_labelled: true,
         record: keys.map(|keys| LedgerRecord {
             claim: None,
+            written: None,
             network: Network::parse("testnet").short_hash().to_owned(),
             list: labels::DEFAULT_PEERS_CONFIG_MAP.to_owned(),
             public_key: name.to_string(),

@@ -70,9 +70,14 @@ pub(super) fn plan(group: &RecoveryGroup<'_>, recovery: &mut Recovery) {
         role: plan.role(member),
         ..plan.status.clone()
     };
-    group.tell(recovery, |member| notes::of_plan(group, member, &status(member), waits));
-    for member in group.own().filter(|member| member.validator.is_wanted()) {
-        recovery.statuses.entry(member.validator.id.clone()).or_default().plan = Some(status(member));
+    // A plan that has brought no vote is a halt like any other, also while some wait to join.
+    if !waits && notes::is_halted(group, recovery) {
+        notes::of_halt(group, recovery);
+    } else {
+        group.tell(recovery, |member| notes::of_plan(group, member, &status(member), waits));
+        for member in group.own().filter(|member| member.validator.is_wanted()) {
+            recovery.statuses.entry(member.validator.id.clone()).or_default().plan = Some(status(member));
+        }
     }
     if waits {
         return;

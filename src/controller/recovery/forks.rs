@@ -40,7 +40,9 @@ pub(super) fn of<'a>(group: &'a RecoveryGroup<'a>) -> Forks<'a> {
 /// The ledger in its status, unless its volume was wiped, replaced or rolled back to before it.
 fn remembered(member: &Participant<'_>) -> Option<Ledger> {
     let stored = Ledger::of_status(member.stored()?.fork.as_ref()?)?;
-    let is_replaced = member.volume.is_some() && member.report().is_some_and(|report| report.claim.is_some());
+    // A marker keeps the name of another claim if its volume started unaided on this one.
+    let is_new = member.volume.is_some_and(|volume| !volume.has_voted());
+    let is_replaced = is_new && member.report().is_some_and(|report| report.claim.is_some());
     let is_gone = |own: Ledger| own.number < stored.number || (is_replaced && !member.has_its_claim());
     (!member.reported().is_some_and(is_gone)).then_some(stored)
 }

@@ -28,7 +28,7 @@ fn is_blank(group: &RecoveryGroup<'_>, member: &Participant<'_>) -> bool {
         return is_empty(member) || (!has_reported && !(member.runs() && member.has_voted()));
     }
     let has_closed = member.last_reported().is_some_and(|last| !last.is_genesis());
-    if member.has_voted() || has_closed || member.volume.is_some_and(|volume| volume.record.is_some()) {
+    if member.has_ever_voted() || has_closed || member.volume.is_some_and(|volume| volume.record.is_some()) {
         return false;
     }
     if has_reported {

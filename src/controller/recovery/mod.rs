@@ -74,6 +74,8 @@ pub(crate) struct Recovery {
     without_slot: BTreeSet<NodeId>,
     /// The followers that could not vote with their own quorum sets yet.
     keeps_following: BTreeSet<NodeId>,
+    /// The voters whose new quorum sets need validators that are about to join them.
+    keeps_voting: BTreeSet<NodeId>,
     pub(crate) wake: Option<Timestamp>,
 }
 
@@ -109,7 +111,7 @@ pub(crate) fn plan(input: Input<'_>, groups: &[Group<'_>]) -> Recovery {
                 let group = RecoveryGroup::new(input, &group.id, network, own, remote);
                 notes::of_running(&group, &mut recovery);
                 waiting::plan(&group, &mut recovery);
-                restarts::hold_followers(&group, &mut recovery);
+                restarts::hold_for_quorum(&group, &mut recovery);
                 status::report(&group, &mut recovery);
             }
         }
@@ -123,6 +125,7 @@ fn takes_part(validator: &Validator, starts: &Starts) -> bool {
         || validator.pod.as_ref().is_some_and(reports)
         || starts.requests.contains_key(&validator.id)
         || starts.statuses.contains_key(&validator.id)
+        || (validator.suspended && Participant::new(validator, starts).has_voted())
         || starts.live.last.contains_key(&validator.uid)
 }
 
@@ -130,8 +133,9 @@ fn takes_part(validator: &Validator, starts: &Starts) -> bool {
 pub(crate) fn namespaces<'a>(snapshot: &'a Snapshot, starts: &Starts) -> BTreeSet<&'a str> {
     let needs_claims = |participant: &Participant<'_>| {
         let is_silent = !participant.validator.is_voting();
-        participant.is_asked()
-            || (is_silent && (participant.waiting().is_some() || !participant.earlier_keys().is_empty()))
+        // A suspended validator waits too, while its generated set cannot spare it.
+        let waits = participant.report().is_some() && !participant.runs();
+        participant.is_asked() || (is_silent && (waits || !participant.earlier_keys().is_empty()))
     };
     let validators = snapshot.validators.iter();
     let needy = validators.filter(|validator| !validator.is_voting() || starts.requests.contains_key(&validator.id));

@@ -89,8 +89,24 @@ fn new_seed(member: &Participant<'_>) -> Option<Note> {
     Some(Note::new(LedgerReason::NewSeed, &message))
 }
 
-/// Names the way out for a network in which no quorum votes, and no pod waits.
-pub(super) fn of_halt(group: &RecoveryGroup<'_>, recovery: &mut Recovery) {
+/// Names the edit for each waiting validator whose quorum set has none of the voters. No comparison would start it.
+pub(super) fn of_unrelated_sets(group: &RecoveryGroup<'_>, voters: &Voters<'_>, recovery: &mut Recovery) {
+    for member in group.waiting().filter(|_| voters.any()) {
+        let set = member.validator.quorum_set.as_deref();
+        if set.is_some_and(|set| !set.keys().iter().any(|key| voters.is_ready(key))) {
+            let message = format!(
+                "{}; its quorum set has none of the validators that vote, so it would close other ledgers than they \
+                 do. Add them to spec.validatorConfig.quorumSet",
+                holds(member)
+            );
+            let note = Note::new(LedgerReason::Comparing, &message);
+            recovery.notes.entry(member.validator.id.clone()).or_insert(note);
+        }
+    }
+}
+
+/// Whether validators have run for a while, and no quorum votes.
+pub(super) fn is_halted(group: &RecoveryGroup<'_>, recovery: &mut Recovery) -> bool {
     let is_silent = |member: &Participant<'_>| member.runs() && !member.may_close_ledgers();
     // Nothing shows whether a Ready pod has a quorum of a set that is not known.
     let may_have_quorum = |member: &Participant<'_>| {
@@ -98,14 +114,16 @@ pub(super) fn of_halt(group: &RecoveryGroup<'_>, recovery: &mut Recovery) {
         member.validator.is_voting() && !is_known && member.follows().is_none()
     };
     if !group.wanted().any(is_silent) || group.all.iter().any(may_have_quorum) || Voters::of(group).any() {
-        return;
+        return false;
     }
     let pods = group.wanted().filter_map(|member| member.pod);
     let last_change = pods.filter_map(|pod| pod.silent_since.max(pod.rendered)).max();
-    if last_change.is_some_and(|since| group.is_over(since, HALTED_AFTER, recovery)) {
-        let message = way_out(group);
-        group.tell(recovery, |_| Note::new(LedgerReason::Halted, &message));
-    }
+    last_change.is_some_and(|since| group.is_over(since, HALTED_AFTER, recovery))
+}
+
+pub(super) fn of_halt(group: &RecoveryGroup<'_>, recovery: &mut Recovery) {
+    let message = way_out(group);
+    group.tell(recovery, |_| Note::new(LedgerReason::Halted, &message));
 }
 
 /// A follower replays the saved messages of its source. A new seed or a catch-up leaves a gap in those, which only a new

@@ -5,7 +5,7 @@ use jiff::Timestamp;
 use super::start_gate::Clause;
 use crate::controller::model::snapshot::{Pod, Validator};
 use crate::controller::model::starts::{Pace, Request, Start, Starts};
-use crate::controller::model::volumes::Volume;
+use crate::controller::model::volumes::{Volume, set_digest};
 use crate::crd::RecoveryStatus;
 use crate::ledger::Ledger;
 use crate::ledger::live::Report;
@@ -132,6 +132,15 @@ impl<'a> Participant<'a> {
         }
     }
 
+    /// Whether it follows a validator that went on meanwhile. Its next pod needs an order then.
+    pub(super) fn follows_a_voter(&self) -> bool {
+        let role = self
+            .start
+            .and_then(|start| start.order.as_ref())
+            .map(|order| &order.role);
+        matches!(role, Some(Role::Follow(source)) if source.ledger.is_none())
+    }
+
     /// The other public keys that ran with its volume.
     pub(super) fn earlier_keys(&self) -> &'a [String] {
         let started = self.started().map(|(started, _)| &started.earlier_keys);
@@ -146,7 +155,8 @@ impl<'a> Participant<'a> {
     }
 
     /// Whether it remembers all its votes, as far as anything shows: it has the claim with which it voted, and no less
-    /// than the ledger that it last reported.
+    /// than the ledger that it last reported. A request for a validator that does not run is how a person tells of a
+    /// rollback, which that ledger may be too old to show.
     pub(super) fn is_intact(&self) -> bool {
         if self.is_ephemeral() {
             return self.runs() && self.reported().is_none();
@@ -155,6 +165,10 @@ impl<'a> Participant<'a> {
             let last = self.last_reported().filter(|_| !self.runs()).or(self.stored_last());
             last.is_none_or(|last| last.number < own.number || last == own)
         };
+        let was_stopped = self.start.is_some_and(|start| !start.is_for_inspection());
+        if self.is_asked() && was_stopped && Clause::RequestShowsRollback.applies() {
+            return false;
+        }
         self.has_its_claim() && self.volume.is_some_and(Volume::has_voted) && self.reported().is_some_and(is_complete)
     }
 
@@ -210,6 +224,19 @@ impl<'a> Participant<'a> {
         let workload = self.validator.workload.as_ref();
         let record = workload.and_then(|workload| workload.member.as_ref());
         record.is_some_and(|record| !record.never_voted)
+    }
+
+    /// The same, or its status says so.
+    pub(super) fn has_ever_voted(&self) -> bool {
+        let is_stored = self.stored().is_some_and(|stored| stored.has_voted);
+        self.has_voted() || (is_stored && Clause::TraceLasts.applies())
+    }
+
+    /// Whether a person has changed its written quorum set since it last voted.
+    pub(super) fn has_edited_set(&self) -> bool {
+        let recorded = self.volume.and_then(|volume| volume.record.as_ref()?.written.as_ref());
+        let both = recorded.zip(self.validator.quorum_set.as_deref());
+        both.is_some_and(|(recorded, set)| *recorded != set_digest(set))
     }
 
     /// Whether its pod is not that of its spec, and a new one would be. The kubelet may forget the report of a waiting

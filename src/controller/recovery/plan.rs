@@ -5,8 +5,10 @@ use std::collections::BTreeSet;
 use super::group::{RecoveryGroup, is_blocked, is_met, keys_of};
 use super::participant::Participant;
 use super::start_gate::Clause;
+use crate::controller::model::quorum::MOST_VALIDATORS;
 use crate::controller::model::volumes::Volume;
 use crate::controller::peering::{approval, tally};
+use crate::core_config::QuorumSet;
 use crate::crd::{RecoveryPlan, RecoveryRole};
 use crate::labels;
 use crate::ledger::Ledger;
@@ -22,8 +24,8 @@ pub(super) struct Plan<'a, 'b> {
     /// Whether the saved votes for the open ledger are dropped. They may name a quorum set that cannot be met any more,
     /// and then no ledger closes.
     pub(super) forgets_votes: bool,
-    /// Whether the validators that continue are no quorum, so that the others have to follow the source.
-    has_followers: bool,
+    /// The keys of the validators that follow the source, because those that continue are no quorum.
+    followers: BTreeSet<&'a str>,
     /// Whether it is proven that no number of a closed ledger is used again.
     pub(super) is_lossless: bool,
     pub(super) needs_person: bool,
@@ -51,18 +53,21 @@ impl<'a, 'b> Plan<'a, 'b> {
         let (source, sets) = (source(group, newest)?, group.sets());
         let present = group.keys(|member| member.validator.is_wanted());
         let continuing = group.keys(|member| member.validator.is_wanted() && continues(member, newest, forgets_votes));
-        let has_followers =
-            continuing != present && !sets.iter().all(|set| is_met(set, |key| continuing.contains(key)));
 
         // 1. Each closed ledger is on an intact volume, or is the saved vote of one.
-        let intact = keys_ever(group, Participant::is_intact);
+        let is_intact = |member: &Participant<'_>| member.is_intact() || !Clause::IntactInEachQuorum.applies();
+        let intact = keys_ever(group, is_intact);
+        let is_edited = |member: &Participant<'_>| member.is_intact() && member.has_edited_set();
         let is_certain = !newest.is_genesis()
-            && (sets.iter().all(|set| is_blocked(set, |key| intact.contains(key)))
-                || !Clause::IntactInEachQuorum.applies());
-        // 2. A saved vote decides the next ledger as before, unless it is dropped or followers outvote it.
-        let keeps_next = is_certain && !forgets_votes && !has_followers;
+            && sets.iter().all(|set| is_blocked(set, |key| intact.contains(key)))
+            && (!group.own().any(is_edited) || !Clause::UneditedSets.applies());
+        // 2. A saved vote decides the next ledger as before, unless it is dropped or a quorum can do without it.
+        let has_votes = is_certain && !forgets_votes;
+        let followers = followers(&sets, &present, &continuing, has_votes);
+        let starts = |key: &str| continuing.contains(key) || followers.contains(key);
+        let keeps_next = has_votes && !sets.iter().any(|set| can_bypass(set, &starts, &intact));
         let safe = newest.number.saturating_add(keeps_next.into());
-        // 3. Nothing shows a ledger beyond that, and no volume that was left out can have applied a dropped vote.
+        // 3. Nothing shows a ledger beyond that, and no volume that is lost or left out can have applied a vote that is not kept.
         let consumers = consumers_beyond(group, safe);
         let validators = group
             .all
@@ -71,19 +76,21 @@ impl<'a, 'b> Plan<'a, 'b> {
         let highest = validators.chain(consumers.iter().map(|(_, number)| *number)).max();
         let lost_up_to = highest.filter(|highest| *highest > safe && Clause::NothingHigherReported.applies());
         let not_compared = not_compared(group, kept, is_certain);
-        let is_lossless = is_certain && lost_up_to.is_none() && (not_compared.is_empty() || !forgets_votes);
+        let are_all_intact = group.wanted().all(is_intact) || !Clause::NextLedgerKept.applies();
+        let is_lossless =
+            is_certain && lost_up_to.is_none() && (keeps_next || (not_compared.is_empty() && are_all_intact));
 
         let generated = group.generated();
         let replaces_quorum_set = generated.is_some_and(|set| !tally::is_quorum(group.validators, set, tally::stays));
         let unmet = sets.iter().filter(|set| !is_met(set, |key| present.contains(key)));
         let unmet = unmet.filter(|_| generated.is_none());
         let lacks = names(group, unmet.flat_map(|set| keys_of(set, |key| !present.contains(key))));
-        let hash = hash(group);
+        let (hash, has_followers) = (hash(group), !followers.is_empty());
         Some(Self {
             source,
             newest,
             forgets_votes,
-            has_followers,
+            followers,
             is_lossless,
             needs_person: !is_lossless
                 || group.is_asked()
@@ -109,7 +116,7 @@ impl<'a, 'b> Plan<'a, 'b> {
     pub(super) fn role(&self, member: &Participant<'_>) -> RecoveryRole {
         match continues(member, self.newest, self.forgets_votes) {
             true => RecoveryRole::Continue,
-            false if self.has_followers => RecoveryRole::Follow,
+            false if member.key().is_some_and(|key| self.followers.contains(key)) => RecoveryRole::Follow,
             false => RecoveryRole::CatchUp,
         }
     }
@@ -121,6 +128,44 @@ fn continues(member: &Participant<'_>, newest: Ledger, forgets_votes: bool) -> b
     let is_one_behind = |own: Ledger| own.number.saturating_add(1) == newest.number;
     let own = member.ledger();
     own == Some(newest) || (!forgets_votes && member.is_intact() && own.is_some_and(is_one_behind))
+}
+
+/// The present validators that have to follow for a quorum. Each is one more that knows nothing of the saved votes, so
+/// where those count, no more follow than a quorum needs.
+fn followers<'a>(
+    sets: &BTreeSet<&QuorumSet>,
+    present: &BTreeSet<&'a str>,
+    continuing: &BTreeSet<&'a str>,
+    has_votes: bool,
+) -> BTreeSet<&'a str> {
+    let are_enough = |followers: &BTreeSet<&str>| {
+        let starts = |key: &str| continuing.contains(key) || followers.contains(key);
+        sets.iter().all(|set| is_met(set, starts))
+    };
+    let mut followers = BTreeSet::new();
+    if are_enough(&followers) {
+        return followers;
+    }
+    followers.extend(present.difference(continuing));
+    // The bounds are those of a generated set. With any other a person confirms, and the votes are dropped.
+    if has_votes && sets.len() == 1 && present.len() <= MOST_VALIDATORS {
+        for key in followers.clone().into_iter().rev() {
+            followers.remove(key);
+            if !are_enough(&followers) {
+                followers.insert(key);
+            }
+        }
+    }
+    followers
+}
+
+/// Whether the validators that start have a slice of this set that shares no intact validator with some other slice.
+/// That other one may have decided the next ledger.
+fn can_bypass(set: &QuorumSet, starts: &impl Fn(&str) -> bool, intact: &BTreeSet<&str>) -> bool {
+    let keys = set.validators.iter().map(String::as_str);
+    let in_both = keys.filter(|key| starts(key) && !intact.contains(key)).count()
+        + (set.inner.iter().filter(|inner| can_bypass(inner, starts, intact))).count();
+    is_met(set, starts) && 2 * set.threshold <= set.entries() + in_both.min(set.threshold)
 }
 
 /// Whether the present validators cannot meet the generated set with which one of them voted last.

@@ -4,9 +4,10 @@
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::group::{RecoveryGroup, is_blocked};
+use super::group::{RecoveryGroup, is_blocked, is_met};
 use super::participant::Participant;
 use super::voters::Voters;
+use super::waiting::is_starting;
 use super::{Input, Recovery};
 use crate::controller::model::snapshot::{Cause, Slot, SlotLease, Validator};
 use crate::controller::peering::groups::Group;
@@ -32,6 +33,12 @@ pub(crate) fn adjust(
                 all.retain(|other| other.cause != need.cause);
                 all.push(need);
             }
+            if recovery.keeps_voting.contains(&validator.id) {
+                let why = "its new quorum set needs validators that can join only while it votes";
+                for need in needs.get_mut(&validator.id).into_iter().flatten() {
+                    need.wait.get_or_insert(Wait::For(why.into()));
+                }
+            }
             if let Some(all) = needs.get_mut(&validator.id).filter(|_| member.is_ephemeral())
                 && member.has_voted()
                 && member.runs()
@@ -44,14 +51,33 @@ pub(crate) fn adjust(
     needs.retain(|node, _| !recovery.without_slot.contains(node));
 }
 
-/// Notes the followers that the start gate would only let follow again.
-pub(super) fn hold_followers(group: &RecoveryGroup<'_>, recovery: &mut Recovery) {
+/// Notes the validators that could not vote after a restart, and will be able to later.
+pub(super) fn hold_for_quorum(group: &RecoveryGroup<'_>, recovery: &mut Recovery) {
     let voters = std::cell::LazyCell::new(|| Voters::of(group));
-    for follower in group.own().filter(|member| member.follows().is_some()) {
-        let is_other = |key: &str| voters.is_ready(key) && follower.key() != Some(key);
-        let set = follower.validator.quorum_set.as_deref();
-        if set.is_some_and(|set| set.keys().len() > 1 && !is_blocked(set, is_other)) {
-            recovery.keeps_following.insert(follower.validator.id.clone());
+    let joins = |member: &Participant<'_>| member.waiting().is_some() || is_starting(group, member);
+    let has_joiners = std::cell::LazyCell::new(|| group.wanted().any(joins));
+    for member in group.own() {
+        let Participant { validator, pod, .. } = member;
+        let Some(set) = validator.quorum_set.as_deref() else {
+            continue;
+        };
+        let is_other = |key: &str| voters.is_ready(key) && member.key() != Some(key);
+        if member.follows().is_some() {
+            // Where the gate would only let it follow again, the restarts would never end.
+            let can_vote = match member.follows_a_voter() {
+                true => is_met(set, is_other),
+                false => set.keys().len() == 1 || is_blocked(set, is_other),
+            };
+            recovery
+                .keeps_following
+                .extend((!can_vote).then(|| validator.id.clone()));
+        } else if validator.made_quorum.is_none()
+            && validator.is_voting()
+            && pod.is_some_and(|pod| pod.has_older_quorum_set)
+            && *has_joiners
+            && !is_met(set, |key| voters.is_ready(key))
+        {
+            recovery.keeps_voting.insert(validator.id.clone());
         }
     }
 }

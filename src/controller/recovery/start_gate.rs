@@ -45,7 +45,6 @@ pub(super) fn pass<'a>(
     let reached = voting.filter_map(|member| Some(member.live()?.ledger.number)).min();
     for member in waiting {
         let role = match grounds {
-            Grounds::Voters(_) if group.has_left(member) => None,
             Grounds::Voters(_) if is_of_format_2(member) => Some(Role::Start),
             Grounds::Voters(voters) => beside_voters(group, member, voters, has_unproven),
             Grounds::Genesis => Some(Role::Start),
@@ -126,7 +125,7 @@ fn source_of(source: &Participant<'_>, ledger: Option<u32>) -> Option<Source> {
 
 /// Whether nothing says that this validator has voted.
 fn is_newcomer(member: &Participant<'_>) -> bool {
-    member.reported().is_some_and(Ledger::is_genesis) && !member.has_voted() && member.stored_last().is_none()
+    member.reported().is_some_and(Ledger::is_genesis) && !member.has_ever_voted() && member.stored_last().is_none()
 }
 
 /// Whether its volume is not doubted, and only lacks the marker: a release without markers ran it without a pause.
@@ -152,12 +151,20 @@ pub(super) enum Clause {
     OwnKeysOnly,
     /// A genesis needs a network without any trace of a ledger.
     NeverBegan,
+    /// The status keeps such a trace when the volume or the member record is gone.
+    TraceLasts,
     /// A plan is lossless only if each quorum has an intact volume.
     IntactInEachQuorum,
+    /// That proves nothing for a written set other than the one with which the validator voted.
+    UneditedSets,
+    /// A plan is lossless only if no lost volume can have held the ledger after the newest.
+    NextLedgerKept,
     /// A plan is lossless only if no higher ledger was reported.
     NothingHigherReported,
     /// A request for a comparison outlasts its annotation.
     RequestLasts,
+    /// A volume that was stopped when a person asked for a comparison may have been rolled back.
+    RequestShowsRollback,
 }
 
 #[cfg(test)]

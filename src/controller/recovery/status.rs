@@ -19,6 +19,7 @@ pub(super) fn report(group: &RecoveryGroup<'_>, recovery: &mut Recovery) {
             phase,
             volume: member.ledger().filter(|_| phase.is_some()).map(Into::into),
             last_reported: last_reported(member).map(Into::into),
+            has_voted: has_voted(member),
             follows: member.follows().map(str::to_owned),
             may_close_ledgers: member.may_close_ledgers() && !member.validator.is_voting(),
             request,
@@ -40,6 +41,14 @@ fn last_reported(member: &Participant<'_>) -> Option<Ledger> {
         (true, false) => member.stored_last(),
         (false, _) => member.last_reported(),
     }
+}
+
+/// A suspension clears the member record of the StatefulSet, and a restored volume may be wiped before it votes. So the
+/// status keeps what they showed, until the validator votes again.
+fn has_voted(member: &Participant<'_>) -> bool {
+    let is_wanted = member.validator.is_wanted();
+    let is_shown = (!is_wanted && member.has_voted()) || member.reported().is_some_and(|own| !own.is_genesis());
+    (is_shown || member.stored().is_some_and(|stored| stored.has_voted)) && !(is_wanted && member.validator.is_voting())
 }
 
 fn phase(reason: LedgerReason) -> Option<RecoveryPhase> {

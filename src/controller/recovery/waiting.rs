@@ -23,10 +23,12 @@ pub(super) fn plan(group: &RecoveryGroup<'_>, recovery: &mut Recovery) {
     let has_ready_pod = group.has_ready_pod();
     let is_asked = group.is_told_to_stop() || (!has_ready_pod && group.is_asked());
     if group.waiting().next().is_none() {
-        return match is_asked || (!has_ready_pod && group.is_automatic() && has_new_seed(group)) {
-            true => comparison::plan(group, recovery),
-            false => notes::of_halt(group, recovery),
-        };
+        if is_asked || (!has_ready_pod && group.is_automatic() && has_new_seed(group)) {
+            comparison::plan(group, recovery);
+        } else if notes::is_halted(group, recovery) {
+            notes::of_halt(group, recovery);
+        }
+        return;
     }
     let mut waiting = Vec::new();
     let mut is_impatient = false;
@@ -65,6 +67,7 @@ pub(super) fn plan(group: &RecoveryGroup<'_>, recovery: &mut Recovery) {
     if is_asked {
         comparison::plan(group, recovery);
     } else if has_ready_pod && is_impatient {
+        notes::of_unrelated_sets(group, &voters, recovery);
         let why = format!(
             "too few of its quorum set are proven to vote, although pods are Ready. To stop all validators and compare \
              their volumes: {}",
@@ -109,7 +112,7 @@ fn report(group: &RecoveryGroup<'_>, reason: LedgerReason, why: &str, recovery: 
 }
 
 /// Whether its pod will report or start in a moment.
-fn is_starting(group: &RecoveryGroup<'_>, member: &Participant<'_>) -> bool {
+pub(super) fn is_starting(group: &RecoveryGroup<'_>, member: &Participant<'_>) -> bool {
     let (validator, input) = (member.validator, group.input);
     let is_made = match &validator.workload {
         Some(workload) => workload.ours,

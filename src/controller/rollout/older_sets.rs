@@ -65,6 +65,7 @@ mod tests {
             is_labelled: true,
             record: Some(LedgerRecord {
                 claim: None,
+                written: None,
                 network: String::new(),
                 list: String::new(),
                 public_key: name.to_string(),
