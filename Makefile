@@ -1,6 +1,6 @@
 # All targets. `make` alone prints them.
 .DEFAULT_GOAL := help
-.PHONY: help demo test ci test-all programs programs-e2e programs-all local mission check simulation e2e promises one-by-one rights quick one versions real-node real-payments node-images real-node-joins real-node-faults real-node-restores real-node-doubts real-node-halts real-node-growth instructions image packaging installed compatibility upgrade control-plane-faults histories soak sbom release publish hostile bench fuzz faults leaders-killed scale generate up down
+.PHONY: help demo test ci test-all programs programs-e2e programs-all local mission check simulation search e2e promises one-by-one rights quick one versions real-node real-payments node-images real-node-joins real-node-faults real-node-restores real-node-doubts real-node-halts real-node-growth instructions image packaging installed compatibility upgrade control-plane-faults histories soak sbom release publish hostile bench fuzz faults leaders-killed scale generate up down
 
 # Build everything before a cluster starts, so that progress is visible.
 BUILD = cargo build --workspace --bins
@@ -15,7 +15,7 @@ MISSION = $(shell grep -v '^\#' tests/mission)
 # The tiers. Each runs the steps of those before it, too.
 STEPS_OF_TEST = local mission
 STEPS_OF_CI = check simulation promises one-by-one rights
-STEPS_OF_ALL = compatibility instructions packaging installed image versions real-node upgrade control-plane-faults histories soak demo
+STEPS_OF_ALL = search compatibility instructions packaging installed image versions real-node upgrade control-plane-faults histories soak demo
 
 help: ## Print this list
 	@grep -hE '^[a-z0-9-]+:.*## ' $(MAKEFILE_LIST) | awk -F ':.*## ' '{ printf "  make %-20s %s\n", $$1, $$2 }'
@@ -78,9 +78,14 @@ check: ## Format, lints, licences, documentation, generated files
 	@tests/generated
 
 # Also runs each of these benchmarks once: a new rule may refuse its input.
-simulation: ## The long random histories on a simulated cluster; HISTORIES=N sets their number
+simulation: ## The search for forks, and long random histories on a simulated cluster; HISTORIES=N sets their number
 	$(TEST) --test simulation -- --ignored
+	$(TEST) --lib medium_search -- --ignored --nocapture
+	HISTORIES=$(or $(HISTORIES),200) $(TEST) --lib simulator::history_tests
 	$(TEST) --bench reviews --bench render_config
+
+search: ## The search for forks with wider bounds
+	$(TEST) --lib long_search -- --ignored --nocapture
 
 # The tests that share a control plane.
 promises:

@@ -1,4 +1,4 @@
-//! Runs the operator's executor with writes that take different times. The simulator of ledgers shares this file.
+//! Runs the operator's executor with writes that take different times.
 
 use std::sync::Mutex;
 

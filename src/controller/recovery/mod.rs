@@ -24,6 +24,8 @@ mod notes;
 mod participant;
 mod plan;
 pub(crate) mod restarts;
+#[cfg(test)]
+mod simulator;
 mod start_gate;
 mod status;
 mod voters;

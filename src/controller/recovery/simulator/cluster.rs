@@ -1,0 +1,190 @@
+//! Kubernetes, the StellarNode controller, and the init containers of a pod.
+
+use super::keys::{Key, Keys};
+use super::operator::network;
+use super::oracle::GENESIS;
+use super::world::{Claim, Core, Data, Kind, Place, Pod, Template, World};
+use crate::controller::model::starts::{Start, volume_name};
+use crate::controller::model::volumes::{LedgerRecord, set_digest};
+use crate::controller::samples::at;
+use crate::labels;
+use crate::ledger::marker::Marker;
+use crate::ledger::start::{Role, Started};
+
+/// How long a pod stays Ready after its last ledger.
+const STALE: i64 = 35;
+
+/// The number with which a tenant's own history begins. It claims to be far ahead.
+const TENANT_AHEAD: u32 = 100_000;
+
+impl Place {
+    /// The quorum set of its spec.
+    pub(super) fn set(&self) -> Option<Keys> {
+        let generated = || Some(Keys::parse(&self.node.as_ref()?.quorum.as_ref()?.validators));
+        self.written.or_else(generated)
+    }
+
+    /// The template of its spec.
+    pub(super) fn template(&self) -> Template {
+        let node = self.node.as_ref().unwrap();
+        let stored = node.template.as_ref();
+        Template {
+            set: self.set(),
+            version: node.version,
+            volume: stored.map(|stored| stored.volume.clone()).unwrap_or_default(),
+            restarts: stored.map_or(0, |stored| stored.restarts),
+        }
+    }
+}
+
+impl World {
+    pub(super) fn reconcile(&mut self, index: usize) {
+        let occasion = self.next_serial();
+        let place = &mut self.places[index];
+        if place.node.is_none() {
+            return;
+        }
+        let (mut wanted, is_stopped) = (place.template(), place.is_stopped());
+        let node = place.node.as_mut().unwrap();
+        if node.replicas == 0 && !node.suspended {
+            wanted.volume = volume_name(&occasion.to_string());
+            node.template = Some(wanted.clone());
+        }
+        if is_stopped || node.template.as_ref().is_none_or(|stored| stored.set.is_none()) {
+            node.template = Some(wanted.clone());
+        }
+        let awaits_release = node.quorum.is_some() && node.is_joined && node.replicas > 0;
+        node.replicas = i32::from(!node.suspended || awaits_release);
+        let pod = node.pod.as_ref();
+        if let (Some(claim), Some(key)) = (&mut place.claim, node.public_key)
+            && pod.is_some_and(|pod| pod.voting_since.is_some() && pod.template == wanted)
+        {
+            claim.record = Some(LedgerRecord {
+                network: network().short_hash().to_owned(),
+                list: labels::DEFAULT_PEERS_CONFIG_MAP.to_owned(),
+                public_key: key.to_string(),
+                quorum: node.quorum.clone(),
+                claim: Some(claim.uid.clone()),
+                written: place.written.map(|set| set_digest(&set.quorum_set())),
+            });
+        }
+    }
+
+    /// Takes one step in the life of a pod.
+    pub(super) fn run_pod(&mut self, index: usize) {
+        let Some(node) = &self.places[index].node else { return };
+        let template = node.template.as_ref().filter(|_| node.replicas > 0);
+        match &node.pod {
+            Some(pod) if pod.is_frozen => {}
+            pod if pod.as_ref().map(|pod| &pod.template) != template => self.replace_pod(index, template.cloned()),
+            Some(pod) if pod.core.is_none() => self.initialise(index),
+            Some(_) | None => {}
+        }
+    }
+
+    fn replace_pod(&mut self, index: usize, template: Option<Template>) {
+        let pod = template.map(|template| Pod {
+            uid: self.uid("pod"),
+            start: Start {
+                volume: template.volume.clone(),
+                ..Start::default()
+            },
+            template,
+            rendered: None,
+            core: None,
+            voting_since: None,
+            silent_since: self.now,
+            is_frozen: false,
+            watch: None,
+        });
+        self.pods_created += usize::from(pod.is_some());
+        let place = &mut self.places[index];
+        place.claim.take_if(|_| self.is_ephemeral);
+        place.node.as_mut().unwrap().pod = pod;
+    }
+
+    fn provision(&mut self, index: usize) {
+        let is_tenant = self.places[index].kind == Kind::Tenant;
+        let tip = if is_tenant {
+            self.oracle.add(GENESIS, TENANT_AHEAD)
+        } else {
+            GENESIS
+        };
+        self.places[index].claim = Some(Claim {
+            uid: self.uid("claim"),
+            created: self.now,
+            record: None,
+            data: Data { tip, ..Data::default() },
+        });
+    }
+
+    /// The init containers, up to the start of stellar-core or the wait for an order.
+    fn initialise(&mut self, index: usize) {
+        if self.places[index].claim.is_none() {
+            self.provision(index);
+        }
+        let (now, place) = (self.now, &mut self.places[index]);
+        let pod = place.node.as_mut().unwrap().pod.as_mut().unwrap();
+        let (key, _) = *pod.rendered.get_or_insert((place.key, now));
+        let Some(mut set) = pod.template.set else { return };
+        let (data, volume) = (&mut place.claim.as_mut().unwrap().data, &pod.template.volume);
+        let (ledger, name) = (self.oracle.ledger(data.tip), key.to_string());
+        let admitted = match place.kind {
+            Kind::Tenant => Some(Marker::default()),
+            _ => (data.marker.as_ref()).and_then(|marker| marker.admitting(volume, Some(ledger))),
+        };
+        let mut started = Started::default();
+        let mut marker = match (admitted, &pod.start.order) {
+            (Some(marker), _) => marker,
+            (None, Some(order)) => {
+                started.ledger = order.ledger;
+                match &order.role {
+                    Role::Start => {}
+                    Role::Resume => data.vote = None,
+                    Role::Follow(source) => {
+                        set = Keys::default().with(Key::parse(&source.key));
+                        started.follows = Some(source.key.clone());
+                    }
+                }
+                Marker::ordered(data.marker.clone(), volume, order)
+            }
+            (None, None) => {
+                let report = || (Marker::report(data.marker.as_ref(), Some(ledger), &name), at(now));
+                pod.start.report.get_or_insert_with(report);
+                return;
+            }
+        };
+        started.has_new_seed = marker.runs_with(&name);
+        started.earlier_keys = marker.earlier_keys(&name);
+        data.marker = Some(marker);
+        data.vote.take_if(|vote| vote.key != key);
+        pod.start.started = Some((started, at(now)));
+        pod.core = Some(Core {
+            set,
+            started: now,
+            first: ledger.number,
+            closed: None,
+        });
+    }
+
+    pub(super) fn probe(&mut self) {
+        let now = self.now;
+        let pods = self.places.iter_mut().filter_map(Place::pod_mut);
+        for pod in pods.filter(|pod| !pod.is_frozen) {
+            let closed = pod.core.and_then(|core| core.closed);
+            if closed.is_some_and(|closed| now - closed < STALE) {
+                pod.voting_since.get_or_insert(now);
+            } else if pod.voting_since.take().is_some() {
+                pod.silent_since = now;
+            }
+        }
+    }
+
+    /// When each pod that is Ready without closing ledgers ceases to be.
+    pub(super) fn ready_ends(&self) -> impl Iterator<Item = i64> {
+        let pods = self.places.iter().filter_map(Place::pod);
+        let ready = pods.filter(|pod| pod.voting_since.is_some() && !pod.is_frozen);
+        let closed = ready.filter_map(|pod| pod.core?.closed);
+        closed.filter(|closed| *closed < self.now).map(|closed| closed + STALE)
+    }
+}

@@ -1,0 +1,381 @@
+//! What goes wrong, and what people do without being asked by a status.
+
+use std::fmt;
+
+use super::keys::{Bits, Key, Keys};
+use super::oracle::{GENESIS, Unseen};
+use super::person::Task;
+use super::world::{Claim, Data, Kind, Node, Operator, Place, World};
+
+/// Seconds by which a clock may be wrong, and still count as normal.
+const SKEW: i64 = 60;
+
+/// A network has at most eight places, so a new seed has the number of the old one plus this.
+const NEXT_SEED: usize = 8;
+
+/// Some of the members.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Who {
+    First,
+    Last,
+    /// The first half, rounded down.
+    Half,
+    AllButLast,
+    All,
+    /// One bit for each place.
+    These(u64),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Disturbance {
+    LosePods(Who),
+    /// All pods are lost after a ledger was decided, which only the first of these has applied.
+    PowerCutInALedger(Who),
+    /// Their pods stay as they are in the API server, Ready included.
+    LoseMachines(Who),
+    LoseReports,
+    Wipe(Who),
+    Suspend(Who),
+    Resume(Who),
+    Delete(Who),
+    /// Deletes their StellarNodes and claims, and applies the StellarNodes again.
+    Replace(Who),
+    Create(Who),
+    NewSeeds(Who),
+    Restart,
+    TakeSnapshots(Who),
+    /// docs/backup.md, "Restore": new StellarNodes, and new claims from the snapshots.
+    Restore(Who),
+    /// Suspends them, makes new claims from the snapshots, and resumes them.
+    ReplaceClaims(Who),
+    /// Suspends all, rolls these back under their claims, and resumes all.
+    RollBack(Who),
+    /// The same in the safe order of docs/backup.md: `recover` runs before they resume.
+    RollBackAndRecover(Who),
+    /// Makes new claims from the snapshots, while the StatefulSets keep their templates.
+    SwapClaims(Who),
+    /// The spare validators are applied with the set of the grown network. The others keep theirs.
+    Grow,
+    GrowAndEditSets,
+    AddTenant,
+    RestoreACopy,
+    /// Runs `recover`, and lets it stop validators that may vote.
+    Recover,
+    Decline,
+    Interrupt,
+    Partition(Who),
+    StopOperator,
+    KillOperatorInAPlan,
+    SkewClock,
+    /// The port has been blocked for so long that the leader remembers no answer.
+    BlockReportPort,
+    PauseRestarts,
+    LoseSavedMessages,
+}
+
+impl fmt::Display for Who {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::First => f.write_str("the first validator"),
+            Self::Last => f.write_str("the last validator"),
+            Self::Half => f.write_str("half of the validators"),
+            Self::AllButLast => f.write_str("all validators but the last"),
+            Self::All => f.write_str("all validators"),
+            Self::These(mask) => write!(f, "the validators {:?}", Bits(*mask).collect::<Vec<_>>()),
+        }
+    }
+}
+
+impl fmt::Display for Disturbance {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::LosePods(who) => write!(f, "delete the pods of {who}"),
+            Self::PowerCutInALedger(who) => write!(f, "cut the power when only {who} has applied a decided ledger"),
+            Self::LoseMachines(who) => write!(f, "lose the machine of {who}, while the pod's status stays"),
+            Self::LoseReports => f.write_str("let the kubelet collect the dead containers of the waiting pods"),
+            Self::Wipe(who) => write!(f, "delete the claims and pods of {who}"),
+            Self::Suspend(who) => write!(f, "suspend {who}"),
+            Self::Resume(who) => write!(f, "resume {who}"),
+            Self::Delete(who) => write!(f, "delete the StellarNodes of {who}"),
+            Self::Replace(who) => write!(f, "delete the StellarNodes and claims of {who}, and apply them again"),
+            Self::Create(who) => write!(f, "apply the StellarNodes of {who}"),
+            Self::NewSeeds(who) => write!(f, "restart {who} with new seeds"),
+            Self::Restart => f.write_str("change the spec of all validators"),
+            Self::TakeSnapshots(who) => write!(f, "take snapshots of {who}"),
+            Self::Restore(who) => write!(f, "restore the StellarNodes and claims of {who} from older snapshots"),
+            Self::ReplaceClaims(who) => write!(f, "suspend {who}, restore their claims, and resume them"),
+            Self::RollBack(who) => write!(f, "suspend all, roll back {who} in place, and resume all"),
+            Self::RollBackAndRecover(who) => write!(f, "suspend all, roll back {who} in place, run recover, resume"),
+            Self::SwapClaims(who) => write!(f, "restore the claims of {who} under their StatefulSets"),
+            Self::Grow => f.write_str("add validators with the final quorum set"),
+            Self::GrowAndEditSets => f.write_str("add validators, and give all the final quorum set"),
+            Self::AddTenant => f.write_str("join a namespace whose validator trusts only itself"),
+            Self::RestoreACopy => f.write_str("restore the snapshots into a second namespace"),
+            Self::Recover => f.write_str("run recover"),
+            Self::Decline => f.write_str("answer no at the prompt of recover"),
+            Self::Interrupt => f.write_str("interrupt recover"),
+            Self::Partition(who) => write!(f, "cut {who} off from the others"),
+            Self::StopOperator => f.write_str("stop the operator"),
+            Self::KillOperatorInAPlan => f.write_str("kill the operator after the next order or recall"),
+            Self::SkewClock => write!(f, "set the operator's clock {SKEW} s ahead"),
+            Self::BlockReportPort => f.write_str("block port 11628"),
+            Self::PauseRestarts => f.write_str("pause restarts"),
+            Self::LoseSavedMessages => f.write_str("lose the saved messages that a follower replays"),
+        }
+    }
+}
+
+impl World {
+    fn select(&self, who: Who) -> u64 {
+        let members: Vec<usize> = self.members().collect();
+        let mask = |some: &[usize]| some.iter().fold(0, |mask, index| mask | 1 << index);
+        let last = members.len() - 1;
+        match who {
+            Who::First => mask(&members[..1]),
+            Who::Last => mask(&members[last..]),
+            Who::Half => mask(&members[..members.len() / 2]),
+            Who::AllButLast => mask(&members[..last]),
+            Who::All => mask(&members),
+            Who::These(these) => mask(&members) & these,
+        }
+    }
+
+    pub(super) fn to(&mut self, who: Who, action: impl Fn(&mut Self, usize)) {
+        Bits(self.select(who)).for_each(|index| action(self, index));
+    }
+
+    /// A disturbance that is not possible now changes nothing.
+    pub(super) fn disturb(&mut self, disturbance: Disturbance) {
+        use Disturbance as D;
+        match disturbance {
+            D::LosePods(who) => self.to(who, Self::lose_pod),
+            D::PowerCutInALedger(who) => {
+                if Bits(self.select(who))
+                    .next()
+                    .is_some_and(|index| self.close_only_on(index))
+                {
+                    self.each(Self::lose_pod);
+                }
+            }
+            D::LoseMachines(who) => self.to(who, Self::lose_machine),
+            D::LoseReports => self.each(Self::lose_report),
+            D::Wipe(who) => self.to(who, Self::wipe),
+            D::Suspend(who) => self.to(who, Self::suspend),
+            D::Resume(who) => self.to(who, Self::resume),
+            D::Delete(who) => self.to(who, Self::delete),
+            D::Replace(who) => {
+                self.to(who, Self::delete);
+                self.to(who, Self::wipe);
+                self.to(who, Self::create);
+            }
+            D::Create(who) => self.to(who, Self::create),
+            D::NewSeeds(who) => self.to(who, Self::new_seed),
+            D::Restart => self.each(Self::restart),
+            D::TakeSnapshots(who) => self.to(who, Self::take_snapshot),
+            D::Restore(who) => {
+                self.to(who, Self::delete);
+                self.to(who, Self::restore);
+                self.to(who, Self::create);
+            }
+            D::ReplaceClaims(who) => {
+                let these = Who::These(self.select(who));
+                self.begin(these, &[Task::ReplaceClaims(these), Task::Resume(these)]);
+            }
+            D::RollBack(who) | D::RollBackAndRecover(who) => {
+                let (these, all) = (Who::These(self.select(who)), Who::These(self.select(Who::All)));
+                match disturbance {
+                    D::RollBack(_) => self.begin(all, &[Task::RollBack(these), Task::Resume(all)]),
+                    _ => self.begin(all, &[Task::RollBack(these), Task::Recover, Task::Resume(all)]),
+                }
+            }
+            D::SwapClaims(who) => self.to(who, Self::swap_claim),
+            D::Grow => self.grow(),
+            D::GrowAndEditSets => {
+                self.grow();
+                self.edit_sets(self.members().map(|index| self.places[index].key).collect());
+            }
+            D::AddTenant => (self.indices(|place| place.kind == Kind::Tenant)).for_each(|index| self.create(index)),
+            D::RestoreACopy => self.restore_a_copy(),
+            D::Recover => self.run_recover(),
+            D::Decline if self.prompt().is_some() => self.end_recover(),
+            D::Decline => {}
+            D::Interrupt => self.is_recovering = false,
+            D::Partition(who) => self.to(who, |world, index| world.places[index].is_cut_off = true),
+            D::StopOperator => self.faults.operator = Operator::Down,
+            D::KillOperatorInAPlan => self.faults.operator = Operator::Dying,
+            D::SkewClock => self.faults.skew = SKEW,
+            D::BlockReportPort => {
+                self.faults.is_port_blocked = true;
+                self.forget_answers();
+            }
+            D::PauseRestarts => self.faults.is_paused = true,
+            D::LoseSavedMessages => self.faults.has_gaps = true,
+        }
+        self.notice_if_all_is_gone();
+    }
+
+    /// Suspends these, and notes what follows. A person follows one procedure at a time.
+    fn begin(&mut self, who: Who, tasks: &[Task]) {
+        if self.tasks.is_empty() {
+            self.to(who, Self::suspend);
+            self.tasks.push_back(Task::AwaitStop(self.select(who)));
+            self.tasks.extend(tasks);
+        }
+    }
+
+    /// Nothing is left of the network, so nobody can tell a new one from it.
+    fn notice_if_all_is_gone(&mut self) {
+        let is_blank = |claim: &Claim| claim.data.tip == GENESIS && claim.record.is_none();
+        let is_gone = |place: &Place| {
+            let is_new = place.node.as_ref().is_none_or(|node| !node.has_shown_a_ledger);
+            is_new && place.claim.as_ref().is_none_or(is_blank)
+        };
+        if self.members().all(|index| is_gone(&self.places[index])) {
+            self.oracle.is_forgotten = true;
+        }
+    }
+
+    fn edit(&mut self, index: usize, change: impl FnOnce(&mut Node)) {
+        if let Some(node) = &mut self.places[index].node {
+            change(node);
+            node.changed = self.now;
+        }
+    }
+
+    pub(super) fn create(&mut self, index: usize) {
+        let node = Node {
+            uid: self.uid("node"),
+            created: self.now,
+            changed: self.now,
+            ..Node::default()
+        };
+        self.places[index].node.get_or_insert(node);
+    }
+
+    /// The status goes with the StellarNode, and with it what shows a rollback.
+    fn delete(&mut self, index: usize) {
+        let place = &mut self.places[index];
+        place.node = None;
+        if let Some(claim) = place.claim.as_mut().filter(|claim| claim.data.is_rolled_back) {
+            claim.data.unseen = Some(Unseen::RolledBack);
+        }
+    }
+
+    pub(super) fn suspend(&mut self, index: usize) {
+        self.edit(index, |node| node.suspended = true);
+    }
+
+    pub(super) fn resume(&mut self, index: usize) {
+        self.edit(index, |node| node.suspended = false);
+    }
+
+    pub(super) fn lose_pod(&mut self, index: usize) {
+        if let Some(node) = &mut self.places[index].node {
+            node.pod = None;
+        }
+    }
+
+    fn lose_machine(&mut self, index: usize) {
+        if let Some(pod) = self.places[index].pod_mut() {
+            pod.is_frozen = true;
+        }
+    }
+
+    /// The kubelet runs an init container again whose status is gone.
+    fn lose_report(&mut self, index: usize) {
+        let pod = self.places[index].pod_mut();
+        if let Some(pod) = pod.filter(|pod| !pod.is_frozen && pod.start.order.is_none()) {
+            pod.start.report = None;
+        }
+    }
+
+    pub(super) fn wipe(&mut self, index: usize) {
+        self.lose_pod(index);
+        self.places[index].claim = None;
+    }
+
+    /// A person who writes quorum sets would have to change them, too.
+    fn new_seed(&mut self, index: usize) {
+        let place = &mut self.places[index];
+        if place.written.is_none() && place.key.0 + NEXT_SEED < 64 {
+            place.key = Key(place.key.0 + NEXT_SEED);
+            self.restart(index);
+        }
+    }
+
+    fn restart(&mut self, index: usize) {
+        self.edit(index, |node| node.version += 1);
+    }
+
+    pub(super) fn take_snapshot(&mut self, index: usize) {
+        let place = &mut self.places[index];
+        place.snapshot = place.claim.clone().or(place.snapshot.take());
+    }
+
+    /// Makes a new claim from the snapshot.
+    pub(super) fn restore(&mut self, index: usize) {
+        let (uid, created) = (self.uid("claim"), self.now - 1);
+        let place = &mut self.places[index];
+        if let Some(mut snapshot) = place.snapshot.clone() {
+            (snapshot.data.has_caught_up, snapshot.data.unseen) = (false, None);
+            place.claim = Some(Claim {
+                uid,
+                created,
+                ..snapshot
+            });
+        }
+    }
+
+    fn swap_claim(&mut self, index: usize) {
+        self.lose_pod(index);
+        self.restore(index);
+        if let Some(claim) = &mut self.places[index].claim {
+            claim.data.unseen = Some(Unseen::TemplateKept);
+        }
+    }
+
+    /// The volume holds the ledger of its snapshot again. `is_told` if a request of `recover` follows.
+    pub(super) fn roll_back(&mut self, index: usize, is_told: bool) {
+        let place = &mut self.places[index];
+        let tip = place.snapshot.as_ref().map_or(GENESIS, |snapshot| snapshot.data.tip);
+        let status = place.node.as_ref().and_then(|node| node.recovery.as_ref());
+        let recorded = status.and_then(|status| status.last_reported.as_ref());
+        let is_shown = is_told || recorded.is_some_and(|ledger| ledger.number > self.oracle.number(tip));
+        let Some(Claim { data, .. }) = &mut place.claim else {
+            return;
+        };
+        if tip != data.tip && self.oracle.leads_to(tip, data.tip) {
+            *data = Data {
+                tip,
+                marker: data.marker.take(),
+                is_rolled_back: true,
+                unseen: (!is_shown || place.node.is_none()).then_some(Unseen::RolledBack),
+                ..Data::default()
+            };
+        }
+    }
+
+    fn grow(&mut self) {
+        for index in self.indices(|place| place.kind == Kind::Spare) {
+            self.places[index].kind = Kind::Member;
+            self.create(index);
+        }
+    }
+
+    /// Writes this set into the manifest of each member that has one.
+    pub(super) fn edit_sets(&mut self, set: Keys) {
+        for index in self.indices(|place| place.kind == Kind::Member && place.written.is_some()) {
+            self.places[index].written = Some(set);
+            self.edit(index, |_| {});
+        }
+    }
+
+    fn restore_a_copy(&mut self) {
+        let copies = self.indices(|place| place.kind == Kind::Copy && place.node.is_none());
+        for (original, copy) in self.members().zip(copies) {
+            self.places[copy].snapshot = self.places[original].snapshot.clone();
+            self.restore(copy);
+            self.create(copy);
+        }
+    }
+}

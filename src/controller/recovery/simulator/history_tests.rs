@@ -1,0 +1,74 @@
+//! Tests: random histories, longer than those of the search and of larger groups, in which writes fail. `HISTORIES=N` sets
+//! their number, and draws new ones.
+
+use proptest::prelude::*;
+use proptest::test_runner::RngSeed;
+
+use super::disturbance::Disturbance::{self, *};
+use super::disturbance::Who;
+use super::search::{Course, Progress, Violation};
+use super::search_tests::{CORE, OTHERS};
+use super::world::{Sets, World};
+
+fn disturbance() -> impl Strategy<Value = Disturbance> {
+    let kinds: Vec<fn(Who) -> Disturbance> = vec![
+        LosePods,
+        PowerCutInALedger,
+        LoseMachines,
+        Wipe,
+        Suspend,
+        Resume,
+        Delete,
+        Create,
+        Replace,
+        NewSeeds,
+        TakeSnapshots,
+        Restore,
+        ReplaceClaims,
+        RollBack,
+        RollBackAndRecover,
+        Partition,
+    ];
+    let mask = prop_oneof![(0..7_u64).prop_map(|index| 1 << index), 0..128_u64];
+    let of_some = (prop::sample::select(kinds), mask).prop_map(|(kind, mask)| kind(Who::These(mask)));
+    prop_oneof![of_some, prop::sample::select([CORE, OTHERS].concat())]
+}
+
+/// Each disturbance comes with the number of steps until the next.
+fn live_through(world: World, history: &[(Disturbance, usize)]) -> Result<(), Box<Violation>> {
+    let mut course = Course::new(world);
+    for (disturbance, steps) in history {
+        course.disturb(*disturbance);
+        for _ in 0..*steps {
+            match course.step()? {
+                Progress::Changed => {}
+                Progress::AtRest => break,
+                Progress::Excused => return Ok(()),
+            }
+        }
+    }
+    course.world.faults.fails_every = None;
+    course.finish().map(drop)
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig {
+        cases: std::env::var("HISTORIES").map_or(30, |count| count.parse().unwrap()),
+        rng_seed: std::env::var("HISTORIES").map_or(RngSeed::Fixed(2026), |_| RngSeed::Random),
+        max_shrink_iters: 300,
+        failure_persistence: None,
+        ..ProptestConfig::default()
+    })]
+
+    #[test]
+    fn one_ledger_and_no_halt_without_a_way_out(
+        count in 3..=7_usize,
+        sets in prop::sample::select(vec![Sets::Generated, Sets::Written]),
+        fails_every in prop::option::of(3..9_usize),
+        history in prop::collection::vec((disturbance(), prop_oneof![0..4_usize, 0..30_usize]), 1..9),
+    ) {
+        let mut world = World::applied(count, sets).started();
+        world.faults.fails_every = fails_every;
+        live_through(world, &history).map_err(|violation| TestCaseError::fail(format!("\n{violation}")))?;
+    }
+}

@@ -1,0 +1,84 @@
+//! Public keys and quorum sets, as bits: the search compares them at each step.
+
+use std::fmt;
+
+use crate::core_config::QuorumSet;
+
+/// The threshold of every simulated quorum set.
+pub(super) const PERCENT: u8 = 67;
+
+/// The numbers below 64 whose bits are set.
+#[derive(Clone, Debug)]
+pub(super) struct Bits(pub(super) u64);
+
+impl Iterator for Bits {
+    type Item = usize;
+
+    fn next(&mut self) -> Option<usize> {
+        let bit = (self.0 != 0).then_some(self.0.trailing_zeros() as usize)?;
+        self.0 &= self.0 - 1;
+        Some(bit)
+    }
+}
+
+/// A public key, written `K00` to `K63`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Key(pub(super) usize);
+
+impl Key {
+    pub(super) fn parse(text: &str) -> Self {
+        let digits = text.as_bytes();
+        Self(usize::from((digits[1] - b'0') * 10 + digits[2] - b'0'))
+    }
+}
+
+impl fmt::Display for Key {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "K{:02}", self.0)
+    }
+}
+
+/// Some keys. As a quorum set, they have a threshold of [`PERCENT`].
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct Keys(pub(super) u64);
+
+impl Keys {
+    /// The keys with which the first validators begin.
+    pub(super) fn first(count: usize) -> Self {
+        Self((1 << count) - 1)
+    }
+
+    pub(super) fn parse(texts: &[String]) -> Self {
+        texts.iter().map(|text| Key::parse(text)).collect()
+    }
+
+    pub(super) fn with(self, key: Key) -> Self {
+        Self(self.0 | 1 << key.0)
+    }
+
+    fn threshold(self) -> usize {
+        QuorumSet::threshold(self.0.count_ones() as usize, PERCENT.into())
+    }
+
+    pub(super) fn is_met_by(self, present: Self) -> bool {
+        (self.0 & present.0).count_ones() as usize >= self.threshold()
+    }
+
+    pub(super) fn is_blocked_by(self, others: Self) -> bool {
+        !self.is_met_by(Self(!others.0))
+    }
+
+    pub(super) fn quorum_set(self) -> QuorumSet {
+        QuorumSet {
+            threshold: self.threshold(),
+            validators: Bits(self.0).map(|bit| Key(bit).to_string()).collect(),
+            inner: Vec::new(),
+        }
+    }
+}
+
+impl FromIterator<Key> for Keys {
+    fn from_iter<T: IntoIterator<Item = Key>>(keys: T) -> Self {
+        keys.into_iter().fold(Self::default(), Self::with)
+    }
+}

@@ -1,0 +1,293 @@
+//! Shows the simulated objects to the operator's decision, and makes the writes of its plan. Some of them fail.
+
+use std::sync::{Arc, LazyLock};
+
+use super::keys::{Key, Keys, PERCENT};
+use super::oracle::GENESIS;
+use super::world::{ABROAD, HOME, Kind, Node, Operator, Pod, Template, World};
+use crate::controller::discovery::decide::{Plan, claim_namespaces, make_plan};
+use crate::controller::model::conditions::{ConditionType, PodBlocked};
+use crate::controller::model::quorum::MadeQuorum;
+use crate::controller::model::snapshot::{self, Blocked, LastRestart, SlotLease, Snapshot, Validator, Workload};
+use crate::controller::model::starts::{Request, Starts};
+use crate::controller::model::volumes::{Volume, Volumes};
+use crate::controller::observe::observed::Observed;
+use crate::controller::rollout::plan::Step;
+use crate::controller::samples::{self, at, list_id};
+use crate::crd::{Network, PeerGroup};
+use crate::labels;
+use crate::peers::{NodeId, PeerList, View};
+
+pub(super) fn network() -> &'static Network {
+    static NETWORK: LazyLock<Network> = LazyLock::new(|| Network::parse("Simulated"));
+    &NETWORK
+}
+
+fn name(index: usize) -> String {
+    format!("v{index}")
+}
+
+/// The place of the validator `v3` or `stellar/v3`.
+pub(super) fn index_of(name: &str) -> usize {
+    usize::from(name.as_bytes()[name.len() - 1] - b'0')
+}
+
+fn spec_hash(set: Option<Keys>, version: u32) -> String {
+    format!("{}.{version}", set.unwrap_or_default().0)
+}
+
+fn revision(template: &Template) -> String {
+    let Template {
+        set,
+        version,
+        volume,
+        restarts,
+    } = template;
+    format!("{}.{version}.{volume}.{restarts}", set.unwrap_or_default().0)
+}
+
+impl World {
+    fn validator(&self, index: usize, node: &Node) -> Validator {
+        let place = &self.places[index];
+        let mut sample = samples::member(&name(index), &format!("10.0.0.{}", index + 1));
+        let (set, rendered) = (place.set(), node.pod.as_ref().and_then(|pod| pod.rendered));
+        let key = rendered.map(|(key, _)| key).or(node.public_key);
+        let workload = node.template.as_ref().map(|template| Workload {
+            replicas: node.replicas,
+            update_revision: Some(revision(template)),
+            spec_hash: Some(spec_hash(template.set, template.version)),
+            member: node.member.clone(),
+            last_restart: node.last_restart.clone(),
+            given_back: node.given_back,
+            ..sample.workload.take().unwrap()
+        });
+        let pod = (node.pod.as_ref()).map(|pod| self.pod(node, pod, set, sample.pod.take().unwrap()));
+        let is_joined = (self.places.iter()).any(|other| other.namespace == ABROAD && other.kind != Kind::Copy);
+        Validator {
+            id: NodeId::new(place.namespace, name(index)),
+            uid: node.uid.clone(),
+            created: at(node.created),
+            network: network().clone(),
+            list: list_id(place.namespace),
+            peer_group: is_joined.then(|| PeerGroup {
+                name: "joined".to_owned(),
+                namespaces: vec![if place.namespace == HOME { ABROAD } else { HOME }.to_owned()],
+            }),
+            suspended: node.suspended,
+            changed: Some(at(node.changed)),
+            paused: self.faults.is_paused,
+            approved: node.approved.clone(),
+            spec_hash: Some(spec_hash(set, node.version)),
+            quorum_set: key.and(set).map(|set| Arc::new(set.quorum_set())),
+            public_key: key.map(|key| key.to_string()),
+            made_quorum: place.written.is_none().then(|| MadeQuorum {
+                percent: PERCENT,
+                present: node.quorum.clone(),
+            }),
+            workload,
+            pod,
+            ..sample
+        }
+    }
+
+    fn pod(&self, node: &Node, pod: &Pod, wanted: Option<Keys>, sample: snapshot::Pod) -> snapshot::Pod {
+        let set = pod.core.map(|core| core.set).or(pod.template.set);
+        snapshot::Pod {
+            uid: pod.uid.clone(),
+            deleting: pod.is_frozen && (node.replicas == 0 || node.template.as_ref() != Some(&pod.template)),
+            running: pod.core.is_some(),
+            revision: Some(revision(&pod.template)),
+            has_older_quorum_set: set != wanted,
+            rendered: pod.template.set.and(pod.rendered).map(|(_, time)| at(time)),
+            started: pod.core.map(|core| at(core.started)),
+            ready: pod.serves(self.now),
+            voting_since: pod.voting_since.map(at),
+            silent_since: pod.voting_since.is_none().then(|| at(pod.silent_since)),
+            blocked: pod.template.set.is_none().then(|| Blocked {
+                reason: PodBlocked::AwaitsQuorumSet,
+                message: String::new(),
+                passes: true,
+            }),
+            ..sample
+        }
+    }
+
+    fn snapshot(&self) -> Snapshot {
+        let places = self.places.iter().enumerate();
+        let validators = places.filter_map(|(index, place)| Some(self.validator(index, place.node.as_ref()?)));
+        let lease = self
+            .lease
+            .clone()
+            .map(|lease| (network().short_hash().to_owned(), lease));
+        Snapshot {
+            now: at(self.now + self.faults.skew),
+            lists: self.lists.clone(),
+            slots: lease.into_iter().collect(),
+            ..samples::snapshot(validators.collect())
+        }
+    }
+
+    fn starts(&self) -> Starts {
+        let mut starts = Starts {
+            live: self.live(),
+            ..Starts::default()
+        };
+        for (index, place) in self.places.iter().enumerate() {
+            let Some(node) = &place.node else { continue };
+            let id = || NodeId::new(place.namespace, name(index));
+            starts
+                .requests
+                .extend(node.request.as_deref().map(|value| (id(), Request::parse(value))));
+            starts
+                .statuses
+                .extend(node.recovery.clone().map(|status| (id(), status)));
+            starts.notes.extend(node.note.clone().map(|note| (id(), note)));
+            starts.ephemeral.extend(self.is_ephemeral.then(id));
+            let Some(pod) = &node.pod else { continue };
+            starts.pods.insert(pod.uid.clone(), pod.start.clone());
+            starts.real.insert(pod.uid.clone());
+        }
+        starts
+    }
+
+    fn volumes(&self, namespace: &str) -> Vec<Volume> {
+        let places = self.indices(|place| place.namespace == namespace && !self.is_ephemeral);
+        let volume = |index: usize| {
+            self.places[index].claim.as_ref().map(|claim| Volume {
+                node: name(index),
+                uid: claim.uid.clone(),
+                created: at(claim.created),
+                is_labelled: true,
+                record: claim.record.clone(),
+            })
+        };
+        places.filter_map(volume).collect()
+    }
+
+    /// The decision, with only the claims that it asks for.
+    pub(super) fn plan(&self) -> Plan {
+        let mut observed = Observed::new(self.snapshot(), self.starts(), Volumes::Ignored);
+        let namespaces = claim_namespaces(&observed, &self.options).into_iter();
+        let volumes = namespaces.map(|namespace| (namespace.to_owned(), self.volumes(namespace)));
+        observed.volumes = Volumes::Read(volumes.collect());
+        make_plan(&observed, &self.options)
+    }
+
+    /// One cycle of the operator.
+    pub(super) fn operate(&mut self) {
+        self.wake = None;
+        if self.faults.operator == Operator::Down {
+            return;
+        }
+        let plan = self.plan();
+        self.wake = (plan.wake).map(|wake| wake.as_second() - at(self.faults.skew).as_second());
+        self.write_lists(&plan);
+        self.write_slots(&plan);
+        self.write_starts(&plan);
+        self.write_statuses(plan);
+    }
+
+    /// The node to write to; `None` if this write fails.
+    fn writable(&mut self, id: &NodeId) -> Option<&mut Node> {
+        let serial = self.next_serial();
+        // Scrambled, so that no write fails in each cycle.
+        let fails = (self.faults.fails_every).is_some_and(|every| (serial * serial / 7).is_multiple_of(every));
+        let node = self.places[index_of(&id.name)].node.as_mut();
+        node.filter(|_| !fails && self.faults.operator != Operator::Down)
+    }
+
+    fn write_lists(&mut self, plan: &Plan) {
+        for record in &plan.records {
+            if let Some(node) = self.writable(&record.node) {
+                node.member.clone_from(&record.member);
+            }
+        }
+        for write in &plan.lists {
+            let mut list = samples::published_as(PeerList::parse(&write.data[labels::PEERS_JSON]).unwrap());
+            (list.network, list.data) = (Some(write.network.short_hash().to_owned()), write.data.clone());
+            self.lists.insert(write.id.clone(), list.into());
+        }
+        for removal in &plan.removals {
+            self.lists.remove(&removal.id);
+        }
+    }
+
+    fn write_slots(&mut self, plan: &Plan) {
+        for slots in plan.slots.values() {
+            slots.steps.iter().for_each(|step| self.take_step(step));
+            let Some(write) = &slots.write else { continue };
+            self.lease = Some(SlotLease {
+                resource_version: Some("1".to_owned()),
+                readable: true,
+                created: Some(at(0)),
+                slots: write.slots.clone(),
+                served: write.served.clone(),
+                joined: write.joined.clone(),
+            });
+        }
+    }
+
+    fn take_step(&mut self, step: &Step) {
+        match step {
+            Step::ApplyTemplate(slot) => self.apply_template(&slot.node, None),
+            Step::Restart(slot) => {
+                let Some(node) = self.writable(&slot.node) else { return };
+                node.template.as_mut().unwrap().restarts += 1;
+                node.last_restart = Some(LastRestart {
+                    at: slot.since,
+                    view: View::empty(),
+                    pod_uid: slot.pod_uid.clone(),
+                });
+            }
+            Step::GiveBack(slot) => {
+                let Some(node) = self.writable(&slot.node) else { return };
+                node.given_back = Some(slot.since);
+            }
+            // The simulated StatefulSet controller replaces each outdated pod.
+            Step::DeletePod { .. } => {}
+        }
+    }
+
+    fn apply_template(&mut self, id: &NodeId, volume: Option<&str>) {
+        let mut template = self.places[index_of(&id.name)].template();
+        template.volume = volume.map_or(template.volume, str::to_owned);
+        if let Some(node) = self.writable(id) {
+            node.template = Some(template);
+        }
+    }
+
+    fn write_starts(&mut self, plan: &Plan) {
+        for permit in &plan.recovery.orders {
+            let pod = self.writable(&permit.node).and_then(|node| node.pod.as_mut());
+            if let Some(pod) = pod {
+                pod.start.order = Some(permit.order.clone());
+            }
+            self.die_if_due();
+        }
+        for recall in &plan.recovery.recalls {
+            self.apply_template(&recall.node, Some(&recall.volume));
+            self.die_if_due();
+        }
+    }
+
+    fn die_if_due(&mut self) {
+        if self.faults.operator == Operator::Dying {
+            self.faults.operator = Operator::Down;
+        }
+    }
+
+    fn write_statuses(&mut self, mut plan: Plan) {
+        for (id, report) in plan.reports {
+            let has_ledger = self.places[index_of(&id.name)].tip() != GENESIS;
+            let Some(node) = self.writable(&id) else { continue };
+            let shows = |pod: &Pod| pod.voting_since.is_some() || pod.start.report.is_some();
+            node.has_shown_a_ledger |= has_ledger && !node.suspended && node.pod.as_ref().is_some_and(shows);
+            let mut conditions = report.conditions.iter();
+            node.is_joined = conditions.any(|finding| finding.condition() == ConditionType::Joined && finding.status);
+            node.public_key = report.peers.public_key.as_deref().map(Key::parse);
+            (node.quorum, node.held) = (report.peers.quorum, report.peers.quorum_held);
+            node.note = plan.recovery.notes.remove(&id);
+            node.recovery = plan.recovery.statuses.remove(&id);
+        }
+    }
+}

@@ -1,0 +1,446 @@
+//! Tests: named situations, each with what a person has to do. The search checks only that they end well.
+
+use super::disturbance::Disturbance::{self, *};
+use super::disturbance::Who::{All, AllButLast, First, Half, Last, These};
+use super::keys::Keys;
+use super::oracle::{Fork, GENESIS, LedgerId, Unseen};
+use super::person::Remedy::{self, BringBack, EditSets, GiveUpAHistory, Repair, SuspendFollowers};
+use super::search::Course;
+use super::search_tests::Network::{Growing, Joined, New, Running, WithCopy, WithTenant};
+use super::world::Sets::{Generated, Written};
+use super::world::World;
+use crate::controller::model::ledger_note::LedgerReason;
+use crate::crd::{RecoveryPhase, RecoveryPlan};
+
+const RECOVER: Remedy = Remedy::Recover;
+const LOSSLESS: Remedy = Remedy::Confirm { lossless: true };
+const LOSSY: Remedy = Remedy::Confirm { lossless: false };
+
+impl World {
+    /// The world at rest after these disturbances, which come together.
+    #[track_caller]
+    fn after(mut self, disturbances: &[Disturbance]) -> Self {
+        disturbances.iter().for_each(|disturbance| self.disturb(*disturbance));
+        self.settle();
+        assert_eq!(self.oracle.fork, None, "{}", self.describe());
+        self
+    }
+
+    /// Asserts that all vote after exactly these remedies.
+    #[track_caller]
+    fn needs(self, remedies: &[Remedy]) -> Self {
+        let (before, mut course) = (self.describe(), Course::new(self));
+        let taken = course.finish().map_err(|violation| violation.to_string());
+        assert_eq!(taken, Ok(Some(remedies.to_vec())), "\n{before}");
+        course.world
+    }
+
+    #[track_caller]
+    fn keeps(self, ledger: LedgerId) -> Self {
+        assert!(self.oracle.counts(ledger), "{}", self.describe());
+        self
+    }
+
+    fn shown_plan(&self) -> &RecoveryPlan {
+        let plan = self.wanted().find_map(|node| node.recovery.as_ref()?.plan.as_ref());
+        plan.unwrap_or_else(|| panic!("{}", self.describe()))
+    }
+
+    fn generated_set(&self) -> Keys {
+        self.places
+            .iter()
+            .find(|place| place.wanted().is_some())
+            .unwrap()
+            .set()
+            .unwrap()
+    }
+
+    fn cores(&self) -> usize {
+        self.places.iter().filter_map(|place| place.pod()?.core).count()
+    }
+
+    /// The reasons of the condition `Ledger` during so many steps.
+    fn reasons(&mut self, ticks: usize) -> Vec<LedgerReason> {
+        let mut reasons = Vec::new();
+        for _ in 0..ticks {
+            self.tick();
+            reasons.extend(self.wanted().filter_map(|node| Some(node.note.as_ref()?.reason)));
+        }
+        reasons
+    }
+}
+
+#[test]
+fn a_new_network_starts_without_a_word() {
+    for sets in [Generated, Written] {
+        let mut world = New(4, sets).world();
+        assert_eq!(world.reasons(15), []);
+        assert!(world.all_vote());
+    }
+}
+
+#[test]
+fn a_first_start_survives_the_collection_of_dead_containers_at_any_step() {
+    for ticks in 0..10 {
+        let mut world = New(4, Generated).world();
+        world.run(ticks);
+        world.after(&[LoseReports]).needs(&[]);
+    }
+}
+
+#[test]
+fn a_power_cut_needs_no_operator() {
+    for cut in [LosePods(All), PowerCutInALedger(Last)] {
+        assert!(Running(4, Written).world().after(&[StopOperator, cut]).all_vote());
+    }
+}
+
+#[test]
+fn a_suspension_needs_no_person_and_changes_no_set() {
+    for (count, sets) in [(1, Generated), (1, Written), (4, Generated), (4, Written)] {
+        for first in [LoseReports, BlockReportPort, PowerCutInALedger(Last)] {
+            let world = Running(count, sets).world().after(&[first, Suspend(All)]);
+            let head = world.oracle.head;
+            let world = world.after(&[Resume(All)]).needs(&[]).keeps(head);
+            assert_eq!(world.generated_set(), Keys::first(count));
+        }
+    }
+}
+
+#[test]
+fn validators_that_are_suspended_one_by_one_keep_their_set() {
+    let mut world = Running(4, Generated).world();
+    world.options.change_window *= 2;
+    for index in 0..4 {
+        world.suspend(index);
+        world.tick();
+    }
+    let world = world.after(&[]);
+    assert!(world.places.iter().all(|place| place.set() == Some(Keys::first(4))));
+}
+
+#[test]
+fn one_volume_of_four_continues_its_ledger_once_a_person_agrees() {
+    for sets in [Generated, Written] {
+        let world = Running(4, sets).world();
+        let snapshot = world.places[3].snapshot.as_ref().unwrap().data.tip;
+        let world = world.after(&[Restore(All), Wipe(AllButLast)]);
+        assert_eq!((world.cores(), world.shown_plan().source.as_str()), (0, "stellar/v3"));
+        world.needs(&[RECOVER, LOSSY]).keeps(snapshot);
+    }
+}
+
+#[test]
+fn uneven_snapshots_go_on_from_the_newest_with_eight_pods_and_name_what_is_lost() {
+    for sets in [Generated, Written] {
+        let world = Running(4, sets).world();
+        let (snapshot, pods) = (world.places[3].snapshot.as_ref().unwrap().data.tip, world.pods_created);
+        let world = world.after(&[ReplaceClaims(All)]);
+        let (plan, number) = (world.shown_plan(), |id| world.oracle.number(id));
+        assert_eq!(
+            (plan.ledger, plan.lost_up_to),
+            (number(snapshot), Some(number(world.oracle.head)))
+        );
+        let world = world.needs(&[RECOVER, LOSSY]).keeps(snapshot);
+        assert!(world.pods_created - pods <= 8, "{}", world.pods_created - pods);
+    }
+}
+
+#[test]
+fn a_declined_or_interrupted_prompt_starts_nothing() {
+    for sets in [Generated, Written] {
+        for answer in [Decline, Interrupt] {
+            let world = Running(4, sets)
+                .world()
+                .after(&[BlockReportPort, RollBackAndRecover(AllButLast)]);
+            let world = world.after(&[answer]).after(&[StopOperator, LosePods(All)]);
+            let head = world.oracle.head;
+            assert_eq!(world.cores(), 0);
+            world.needs(&[Repair, RECOVER, LOSSY]).keeps(head);
+        }
+    }
+}
+
+#[test]
+fn a_withdrawn_request_ends_no_doubt() {
+    let world = Running(4, Written).world().after(&[Suspend(Half)]).after(&[Recover]);
+    assert_eq!(world.shown_plan().lacks, ["stellar/v0", "stellar/v1"]);
+    let world = world.after(&[Decline]).after(&[Resume(All)]);
+    assert_eq!(world.cores(), 0);
+    world.needs(&[RECOVER, LOSSY]);
+}
+
+#[test]
+fn a_plan_says_that_no_ledger_is_lost_if_all_volumes_are_intact() {
+    let world = Running(4, Written).world().after(&[Partition(Half)]).after(&[Recover]);
+    world.needs(&[LOSSLESS, Repair]);
+}
+
+#[test]
+fn a_rollback_of_suspended_validators_shows_by_their_last_ledgers() {
+    for count in [1, 4] {
+        let world = Running(count, Generated).world().after(&[RollBack(All)]);
+        assert!(world.shown_plan().lost_up_to.is_some());
+        world.needs(&[RECOVER, LOSSY]);
+    }
+}
+
+#[test]
+fn the_oldest_volume_that_comes_back_first_waits_for_the_others() {
+    for sets in [Generated, Written] {
+        let world = Running(4, sets).world().after(&[Delete(First)]);
+        let head = world.oracle.head;
+        let world = world.after(&[Delete(All), Create(First)]);
+        assert_eq!(world.cores(), 0);
+        let mut course = Course::new(world.after(&[Create(All)]));
+        assert!(course.finish().unwrap().is_some());
+        course.world.keeps(head);
+    }
+}
+
+#[test]
+fn lost_volumes_follow_a_survivor_if_each_quorum_has_one() {
+    for (count, lost) in [(3, First), (3, AllButLast), (4, Half), (5, Half)] {
+        let world = Running(count, Generated).world();
+        let head = world.oracle.head;
+        world.after(&[Wipe(lost)]).needs(&[]).keeps(head);
+    }
+}
+
+#[test]
+fn a_ledger_that_only_a_lost_volume_held_is_closed_again_from_the_saved_votes() {
+    for count in [3, 4] {
+        let world = Running(count, Generated).world();
+        world.after(&[PowerCutInALedger(First), Wipe(Half)]).needs(&[]);
+    }
+}
+
+#[test]
+fn a_lost_volume_among_four_stops_nobody() {
+    for port in [LoseReports, BlockReportPort] {
+        let mut world = Running(4, Written).world().after(&[port]);
+        world.wipe(0);
+        for _ in 0..8 {
+            world.tick();
+            assert!(world.wanted().filter(|node| world.closes(node)).count() >= 3);
+        }
+        assert!(world.all_vote());
+    }
+}
+
+#[test]
+fn no_stale_ready_clock_or_tenant_releases_empty_volumes() {
+    for (network, cause) in [
+        (Running(4, Generated), LoseMachines(Last)),
+        (Running(4, Written), SkewClock),
+        (WithTenant(Written), AddTenant),
+    ] {
+        let world = network.world().after(&[cause]).after(&[Wipe(All), cause]);
+        assert!(world.wanted().all(|node| !world.closes(node)));
+        let world = Running(4, Generated).world().after(&[cause]).after(&[Wipe(AllButLast)]);
+        assert!(world.places[..3].iter().all(|place| place.tip() == GENESIS));
+    }
+}
+
+#[test]
+fn three_newcomers_with_their_final_set_join_the_history_of_the_first() {
+    for (sets, growth) in [(Written, Grow), (Written, GrowAndEditSets), (Generated, Grow)] {
+        let world = Growing(sets).world();
+        let head = world.oracle.head;
+        world.after(&[growth]).needs(&[]).keeps(head);
+    }
+}
+
+#[test]
+fn followers_of_a_voter_are_not_restarted_while_their_set_lacks_a_validator() {
+    let world = Growing(Written).world();
+    let (pods, world) = (world.pods_created, world.after(&[Grow, Partition(Last)]));
+    assert_eq!(world.pods_created - pods, 3);
+    world.needs(&[Repair]);
+}
+
+#[test]
+fn a_validator_that_trusts_only_itself_is_told_to_name_those_that_went_on() {
+    let world = Growing(Written).world().after(&[Grow]).after(&[Wipe(First)]);
+    let note = world.places[0].wanted().unwrap().note.clone().unwrap();
+    assert!(note.message.ends_with("Add them to spec.validatorConfig.quorumSet"));
+    world.needs(&[EditSets]);
+}
+
+#[test]
+fn a_group_in_two_namespaces_is_recovered_in_each() {
+    let world = Joined.world().after(&[Restore(All)]);
+    world.needs(&[RECOVER, LOSSY, LOSSY]);
+}
+
+#[test]
+fn a_copy_waits_and_stops_no_pod_of_the_original() {
+    for sets in [Generated, Written] {
+        let world = WithCopy(3, sets).world();
+        let pods = |world: &World| -> Vec<String> { world.wanted().map(|it| it.pod.clone().unwrap().uid).collect() };
+        let (before, world) = (pods(&world), world.after(&[RestoreACopy]));
+        let status = world.places[3].node.as_ref().unwrap().recovery.clone().unwrap();
+        assert!(status.plan.unwrap().original_runs && world.all_vote());
+        assert_eq!((pods(&world), world.cores()), (before, 3));
+    }
+}
+
+#[test]
+fn after_the_deletion_of_one_of_three_the_named_command_ends_the_halt() {
+    let world = Running(3, Generated).world().after(&[Delete(Last)]);
+    assert_eq!(world.needs(&[RECOVER, LOSSY]).generated_set(), Keys::first(2));
+    let world = Running(3, Written).world().after(&[Delete(Last)]);
+    world.needs(&[RECOVER, EditSets, RECOVER, LOSSY]);
+}
+
+#[test]
+fn a_missing_member_is_named() {
+    let world = Running(4, Generated).world().after(&[Delete(All), Restore(AllButLast)]);
+    assert_eq!(world.shown_plan().not_compared[0], "K03");
+    world.needs(&[RECOVER, LOSSY]);
+}
+
+#[test]
+fn a_network_begins_again_only_when_a_person_says_so() {
+    let world = Running(4, Generated).world().after(&[BlockReportPort, StopOperator]);
+    let world = world.after(&[Wipe(All), Suspend(All)]);
+    world.needs(&[Repair, BringBack, RECOVER, LOSSY]);
+}
+
+#[test]
+fn empty_volumes_without_a_quorum_go_on_by_the_named_command() {
+    let mut world = Running(3, Generated).world();
+    [Delete(All), Create(All), Delete(First)]
+        .into_iter()
+        .for_each(|it| world.disturb(it));
+    world.run(2);
+    assert!(Course::new(world.after(&[Wipe(All)])).finish().is_ok());
+}
+
+#[test]
+fn new_seeds_end_by_themselves_and_are_told() {
+    for (count, changed) in [(4, First), (4, Half), (4, All), (3, First), (3, All), (1, All)] {
+        let mut world = Running(count, Generated).world();
+        let head = world.oracle.head;
+        world.disturb(NewSeeds(changed));
+        assert!(world.reasons(30).contains(&LedgerReason::NewSeed), "{count} {changed}");
+        let world = world.needs(&[]).keeps(head);
+        assert_eq!(
+            world.generated_set(),
+            world.places.iter().map(|place| place.key).collect()
+        );
+    }
+}
+
+/// Three validators fork from the last. Its history is the one that counts.
+#[test]
+fn a_fork_is_named_and_ends_with_the_history_of_the_minority() {
+    for sets in [Generated, Written] {
+        let mut world = Running(4, sets).world();
+        let minority = world.oracle.head;
+        world.disturb(SwapClaims(AllButLast));
+        world.settle();
+        assert_eq!(world.oracle.fork.take(), Some(Fork::Unseen(Unseen::TemplateKept)));
+        let is_named = |status: &crate::crd::RecoveryStatus| status.phase == Some(RecoveryPhase::Forked);
+        assert!(world.wanted().all(|node| node.recovery.as_ref().is_some_and(is_named)));
+        assert_eq!(world.remedy(), Some(RECOVER));
+        world.apply_remedy(RECOVER);
+        world.settle();
+        world.oracle.fork = None;
+        world.needs(&[GiveUpAHistory, RECOVER, LOSSY]).keeps(minority);
+    }
+}
+
+#[test]
+fn each_restore_on_the_named_list_can_fork() {
+    // The first keeps a set of itself alone, and the others go on without it.
+    let grown = Growing(Written).world().after(&[Grow]).after(&[Delete(First)]);
+    let mut left_out = grown.after(&[RollBackAndRecover(These(0b1110))]).needs(&[LOSSY]);
+    left_out.disturb(Delete(All));
+    let blocked = Running(4, Generated).world().after(&[BlockReportPort]);
+    for (mut world, restore, unseen) in [
+        (blocked, RollBack(All), Unseen::RolledBack),
+        (Running(4, Generated).world(), SwapClaims(All), Unseen::TemplateKept),
+        (left_out, Create(First), Unseen::LeftOut),
+        (Running(4, Generated).world(), Replace(All), Unseen::AllGone),
+    ] {
+        world.disturb(restore);
+        world.settle();
+        assert_eq!(world.oracle.fork, Some(Fork::Unseen(unseen)));
+    }
+}
+
+#[test]
+fn ephemeral_data_is_not_deleted_while_the_network_needs_it() {
+    let mut world = New(3, Generated).world();
+    world.is_ephemeral = true;
+    let world = world.after(&[]).after(&[Restart]);
+    let waits = world
+        .plan()
+        .slots
+        .into_values()
+        .flat_map(|slots| slots.waiting.into_values());
+    assert_eq!(
+        waits
+            .filter(|wait| wait.starts_with("a restart deletes its ledger"))
+            .count(),
+        3
+    );
+    assert!(world.all_vote());
+
+    let head = world.oracle.head;
+    let world = world.after(&[Wipe(First)]).keeps(head);
+    assert!(world.wanted().all(|node| world.closes(node)), "{}", world.describe());
+}
+
+#[test]
+fn a_recovery_does_not_wait_for_suspended_validators_to_get_the_new_set() {
+    let world = Running(5, Generated).world();
+    let world = world.after(&[NewSeeds(First), Suspend(These(0b10010))]).needs(&[]);
+    assert_eq!(world.cores(), 3);
+}
+
+#[test]
+fn suspended_validators_that_a_recovery_left_out_stop_and_hold_no_follower() {
+    let mut world = Running(5, Generated).world();
+    let head = world.oracle.head;
+    world.disturb(Suspend(These(0b00101)));
+    world.tick();
+    let mut course = Course::new(world.after(&[Wipe(These(0b01001))]));
+    assert!(course.finish().unwrap().is_some());
+    assert_eq!(course.world.keeps(head).cores(), 3);
+}
+
+#[test]
+fn followers_that_cannot_catch_up_are_named_and_join_again_later() {
+    let world = Running(3, Generated).world().after(&[LoseSavedMessages, Wipe(First)]);
+    let (head, note) = (
+        world.oracle.head,
+        world.places[1].wanted().unwrap().note.clone().unwrap(),
+    );
+    assert!(
+        note.message.contains("have not caught up: stellar/v0."),
+        "{}",
+        note.message
+    );
+    let world = world.needs(&[SuspendFollowers, LOSSY]).keeps(head);
+    assert_eq!(world.generated_set(), Keys::first(3));
+}
+
+#[test]
+fn a_pod_is_not_replaced_while_its_containers_start() {
+    let mut world = Running(3, Generated).world();
+    [LosePods(All), Wipe(First)]
+        .into_iter()
+        .for_each(|it| world.disturb(it));
+    let mut recalls = 0;
+    for _ in 0..60 {
+        let before = world.places[2].template().volume;
+        world.tick();
+        let place = &world.places[2];
+        let is_recalled = place.template().volume != before;
+        assert!(!is_recalled || place.pod().unwrap().serves(world.now));
+        recalls += usize::from(is_recalled);
+    }
+    assert!(recalls > 0 && world.all_vote());
+}
