@@ -100,6 +100,9 @@ pub(crate) const ARMS_UPGRADES: &str = "stellar.org/arms-upgrades";
 pub(crate) const UPSTREAM: &str = "stellar.org/upstream";
 /// Annotation of the same template: the quorum set of its captive core, see `Trusted`.
 pub(crate) const TRUSTED: &str = "stellar.org/trusted";
+/// Key of `spec.podAnnotations`: the ID that `init` gave the network. It is in the spec, because the API server sends only
+/// changes of that to the webhook.
+pub(crate) const NETWORK_ID: &str = "stellar.org/network-id";
 /// The annotations of the operator that a person may set on a StellarNode or a StatefulSet.
 pub const USER_ANNOTATIONS: [&str; 4] = [PEER_PORT, APPROVE_RESTART, PAUSE_RESTARTS, RESTART];
 

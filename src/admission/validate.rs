@@ -32,6 +32,8 @@ pub fn validate(object: &Json<'_>, old: Option<&Json<'_>>, context: &dyn Context
             suspension::check(object, old, context, &mut verdict);
             testing_keys::check_change(object, old, context, &mut verdict);
         }
+    } else if object["kind"] == labels::KIND {
+        stellar_node::check_new(object, context, &mut verdict);
     }
     if verdict.more > 0 {
         let message = format!("there are {} more problems: fix these first", verdict.more);

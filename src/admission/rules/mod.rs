@@ -8,6 +8,7 @@ pub(crate) mod exclusivity;
 mod exclusivity_archives;
 #[cfg(test)]
 mod exclusivity_tests;
+mod group;
 pub(crate) mod history;
 pub(crate) mod horizon_rpc;
 pub(super) mod image;
@@ -19,6 +20,7 @@ pub(crate) mod quorum;
 pub(crate) mod readable;
 #[cfg(test)]
 mod readable_tests;
+mod second_network;
 pub(crate) mod stellar_node;
 pub(crate) mod storage;
 pub(super) mod testing_keys;

@@ -8,7 +8,7 @@ use serde::Deserialize as _;
 use super::pod::{self, sidecars};
 use super::{
     exclusivity, exclusivity_archives, history, horizon_rpc, image, key_source, network, port, quorum, readable,
-    storage, testing_keys, upgrades,
+    second_network, storage, testing_keys, upgrades,
 };
 use crate::admission::context::Context;
 use crate::admission::verdict::Verdict;
@@ -21,7 +21,7 @@ use crate::labels;
 use crate::util::json::{Fields, Json};
 
 /// Longest name of a StatefulSet with pods: the revision label of a longer one would exceed 63 characters.
-const NAME_LIMIT: usize = 52;
+pub(crate) const NAME_LIMIT: usize = 52;
 /// The block of each `nodeType`, and the least that it holds.
 const BLOCKS: [(&str, &str, &str); 3] = [
     ("Validator", "validatorConfig", "{seedSecretRef: NAME}"),
@@ -52,6 +52,14 @@ pub(crate) fn check(node: &Json<'_>, context: &dyn Context, verdict: &mut Verdic
     readable::check(spec, verdict);
 }
 
+/// The rules for a create alone. A group can change one validator at a time only if these do not apply to updates.
+pub(crate) fn check_new(node: &Json<'_>, context: &dyn Context, verdict: &mut Verdict) {
+    if node["spec"]["nodeType"] == "Validator" {
+        second_network::check_new(node, context, verdict);
+        testing_keys::check_new(node, context, verdict);
+    }
+}
+
 pub(crate) fn check_change(node: &Json<'_>, old: &Json<'_>, verdict: &mut Verdict) {
     let (spec, before) = (&node["spec"], &old["spec"]);
     if spec["nodeType"] != before["nodeType"] {
@@ -63,19 +71,7 @@ pub(crate) fn check_change(node: &Json<'_>, old: &Json<'_>, verdict: &mut Verdic
             ),
         ));
     }
-    let network = |spec: &Json<'_>| spec["network"].as_str().map(Network::parse);
-    if let (Some(new), Some(was)) = (network(spec), network(before))
-        && new != was
-    {
-        verdict.error(FieldError::forbidden(
-            "spec.network",
-            format!(
-                "{} cannot become {}: keep it, and create another StellarNode",
-                was.display_name(),
-                new.display_name()
-            ),
-        ));
-    }
+    second_network::check_change(spec, before, verdict);
     image::check_change(spec, before, verdict);
     storage::check_change(spec, old, verdict);
     upgrades::check_change(spec, old, verdict);
@@ -297,6 +293,7 @@ fn check_core_settings(node: &Json<'_>, context: &dyn Context, verdict: &mut Ver
     let spec = &node["spec"];
     let network = Network::parse(spec["network"].as_str().unwrap_or_default());
     quorum::check(spec, verdict);
+    quorum::check_size(node, context, verdict);
     let has_quorum = ["quorumSet", "quorum"]
         .iter()
         .any(|field| !spec["validatorConfig"][field].is_null());

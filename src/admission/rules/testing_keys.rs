@@ -1,17 +1,16 @@
 //! The rules for accelerated time and high Soroban limits: all validators of a network have the same, from its first
 //! ledger on.
 
+use super::group;
 use crate::admission::context::Context;
 use crate::admission::verdict::Verdict;
 use crate::core_config::TestingKeys;
-use crate::crd::{Network, StellarNode};
 use crate::kubernetes::field_error::FieldError;
-use crate::labels;
 use crate::util::json::Json;
 
 const FIELD: &str = "spec.validatorConfig.coreConfig";
 /// Most other validators whose settings are parsed for one review.
-const MOST_COMPARED: usize = 3;
+const MAX_COMPARED: usize = 3;
 
 fn keys(node: &Json<'_>) -> TestingKeys {
     TestingKeys::of(node["spec"]["validatorConfig"]["coreConfig"].as_str())
@@ -19,12 +18,28 @@ fn keys(node: &Json<'_>) -> TestingKeys {
 
 /// Refuses a validator that differs from those of its group that have run.
 pub(super) fn check(node: &Json<'_>, context: &dyn Context, verdict: &mut Verdict) {
-    let others = of_others(node, context);
+    let others = of_others(node, context, true);
     if let Some(theirs) = others.first().filter(|_| !others.contains(&keys(node))) {
-        let lines = theirs.unlike(keys(node));
-        let message = format!("the other validators of its network have {lines}, and all must agree: write the same");
-        verdict.error(FieldError::invalid(FIELD, message));
+        refuse(*theirs, keys(node), verdict);
     }
+}
+
+/// Refuses a new validator that differs from another of a group in which none has run.
+pub(super) fn check_new(node: &Json<'_>, context: &dyn Context, verdict: &mut Verdict) {
+    let own = keys(node);
+    if let Some(theirs) = of_others(node, context, false)
+        .into_iter()
+        .find(|theirs| *theirs != own)
+        && of_others(node, context, true).is_empty()
+    {
+        refuse(theirs, own, verdict);
+    }
+}
+
+fn refuse(theirs: TestingKeys, own: TestingKeys, verdict: &mut Verdict) {
+    let lines = theirs.unlike(own);
+    let message = format!("other validators of its network have {lines}, and all must agree: write the same");
+    verdict.error(FieldError::invalid(FIELD, message));
 }
 
 /// Refuses a change once the validator has run, unless it ends a difference.
@@ -43,7 +58,7 @@ pub(in crate::admission) fn check_change(
         return;
     }
     let (new, was) = (keys(node), keys(old));
-    if new != was && of_others(node, context).is_empty() {
+    if new != was && of_others(node, context, true).is_empty() {
         let lines = was.unlike(new);
         let message =
             format!("its network has begun with {lines}, which never changes: keep that, or make a new network");
@@ -51,30 +66,15 @@ pub(in crate::admission) fn check_change(
     }
 }
 
-/// The keys of some other validators of its group that have run.
-fn of_others(node: &Json<'_>, context: &dyn Context) -> Vec<TestingKeys> {
-    let (metadata, spec) = (&node["metadata"], &node["spec"]);
-    let network = Network::parse(spec["network"].as_str().unwrap_or_default());
-    let list = spec["validatorConfig"]["knownPeersRef"]["name"].as_str();
+/// The keys of some other validators of its group: of those that have run, or of those that have not.
+fn of_others(node: &Json<'_>, context: &dyn Context, have_run: bool) -> Vec<TestingKeys> {
     let mut found = Vec::new();
-    let mut visit = |other: &StellarNode| {
+    group::each_in_private_group(node, context, |other, config| {
         let peers = other.status.as_ref().and_then(|status| status.peers.as_ref());
-        if let Some(config) = other
-            .spec
-            .validator_config
-            .as_ref()
-            .filter(|_| found.len() < MOST_COMPARED)
-            && peers.is_some_and(|peers| peers.public_key.is_some())
-            && other.metadata.name.as_deref() != metadata["name"].as_str()
-            && config.known_peers_config_map() == list.unwrap_or(labels::DEFAULT_PEERS_CONFIG_MAP)
-            && Network::parse(&other.spec.network) == network
-        {
+        if found.len() < MAX_COMPARED && peers.is_some_and(|peers| peers.public_key.is_some()) == have_run {
             found.push(TestingKeys::of(config.core_config.as_deref()));
         }
-    };
-    if network.is_private() {
-        context.each_validator(metadata["namespace"].as_str().unwrap_or_default(), &mut visit);
-    }
+    });
     found
 }
 
@@ -98,7 +98,11 @@ mod tests {
         for (new, old, other, passes) in [
             (FAST, None, None, true),
             (FAST, None, Some((FAST, true)), true),
-            (FAST, None, Some(("", false)), true),
+            (FAST, None, Some((FAST, false)), true),
+            (FAST, None, Some(("", false)), false),
+            ("", None, Some((HIGH, false)), false),
+            // A group that has not run changes one validator at a time.
+            (FAST, Some(("", false)), Some(("", false)), true),
             (FAST, None, Some(("", true)), false),
             ("", None, Some((HIGH, true)), false),
             (HIGH, Some(("", false)), None, true),

@@ -2,7 +2,10 @@
 
 pub(crate) mod suspension;
 
+use super::group;
+use crate::admission::context::Context;
 use crate::admission::verdict::Verdict;
+use crate::controller::model::quorum::MOST_VALIDATORS;
 use crate::crd::Network;
 use crate::kubernetes::field_error::FieldError;
 use crate::util::json::Json;
@@ -43,6 +46,22 @@ fn warn_of_no_home_domains(spec: &Json<'_>, verdict: &mut Verdict) {
             "spec.validatorConfig.quorumSet: it names no home domains, so it does not say which validators belong to one \
              organisation: on mainnet write [[HOME_DOMAINS]] and [[VALIDATORS]]",
         );
+    }
+}
+
+/// Refuses a generated set for a group that is too large for one.
+pub(super) fn check_size(node: &Json<'_>, context: &dyn Context, verdict: &mut Verdict) {
+    if node["spec"]["validatorConfig"]["quorum"].is_null() || node["spec"]["suspended"] == true {
+        return;
+    }
+    let mut count = 1;
+    group::each_in_private_group(node, context, |other, _| count += usize::from(!other.spec.suspended));
+    if count > MOST_VALIDATORS {
+        let message = format!(
+            "its group has more than {MOST_VALIDATORS} validators, and the operator generates no larger set: run fewer, or \
+             write quorumSet"
+        );
+        verdict.error(FieldError::invalid("spec.validatorConfig.quorum", message));
     }
 }
 
