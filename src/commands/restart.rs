@@ -2,11 +2,11 @@
 
 use std::io::{self, Write};
 
-use kube::Api;
-use kube::api::{Patch, PatchParams};
+use kube::api::{ListParams, Patch, PatchParams};
+use kube::{Api, Client};
 use serde_json::json;
 
-use crate::crd::{NodeType, StellarNode};
+use crate::crd::{GuardedNode, NodeType, StellarNode};
 use crate::kubernetes::api::{ApiError, deadline};
 use crate::labels;
 use crate::run::connection::{Connection, ConnectionError};
@@ -16,8 +16,11 @@ use crate::util::clock;
 #[derive(Clone, Debug, clap::Args)]
 pub struct RestartArgs {
     /// The validators
-    #[arg(value_name = "NAME", required = true)]
+    #[arg(value_name = "NAME", required_unless_present = "all")]
     names: Vec<String>,
+    /// Every validator of the namespace that is not suspended
+    #[arg(long, conflicts_with = "names")]
+    all: bool,
     #[command(flatten)]
     connection: Connection,
 }
@@ -45,10 +48,17 @@ impl RestartArgs {
     /// one. Stops at the first that cannot be asked for.
     pub async fn run(&self, out: &mut dyn Write) -> Result<(), RestartError> {
         let (client, namespace) = self.connection.open().await?;
+        let mut names = self.names.clone();
+        if self.all {
+            names = running_validators(client.clone(), &namespace).await?;
+        }
+        if names.is_empty() {
+            writeln!(out, "no validator runs in the namespace {namespace}")?;
+        }
         let api: Api<StellarNode> = Api::namespaced(client, &namespace);
         let patch = json!({ "metadata": { "annotations": { labels::RESTART: clock::now().to_string() } } });
         let (parameters, patch) = (PatchParams::default(), Patch::Merge(&patch));
-        for name in &self.names {
+        for name in &names {
             let failed = |source| RestartError::Api {
                 name: name.clone(),
                 source,
@@ -64,4 +74,16 @@ impl RestartArgs {
         }
         Ok(())
     }
+}
+
+async fn running_validators(client: Client, namespace: &str) -> Result<Vec<String>, RestartError> {
+    let api: Api<GuardedNode> = Api::namespaced(client, namespace);
+    let nodes = deadline(api.list(&ListParams::default())).await;
+    let nodes = nodes.map_err(|source| RestartError::Api {
+        name: "*".to_owned(),
+        source,
+    })?;
+    let nodes = nodes.into_iter().filter_map(|node| node.0.ok());
+    let running = nodes.filter(|node| node.spec.node_type == NodeType::Validator && !node.spec.suspended);
+    Ok(running.filter_map(|node| node.metadata.name).collect())
 }
