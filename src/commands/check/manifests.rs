@@ -16,6 +16,8 @@ use crate::webhook::wire::strict_json::Strict;
 
 /// The files of a directory that kubectl reads (`FileExtensions` of cli-runtime).
 const EXTENSIONS: [&str; 3] = ["json", "yaml", "yml"];
+/// The files that make a directory a kustomization (`RecognizedKustomizationFileNames` of kustomize).
+pub(crate) const KUSTOMIZATIONS: [&str; 3] = ["kustomization.yaml", "kustomization.yml", "Kustomization"];
 
 /// The files that an argument stands for: itself, or the manifests directly in a directory.
 pub(super) fn files_of(path: &Path) -> Result<Vec<PathBuf>, CheckError> {
@@ -35,10 +37,7 @@ pub(super) fn files_of(path: &Path) -> Result<Vec<PathBuf>, CheckError> {
                 .is_some_and(|end| EXTENSIONS.iter().any(|one| end == *one))
     });
     files.sort();
-    if files
-        .iter()
-        .any(|file| file.file_stem().is_some_and(|stem| stem == "kustomization"))
-    {
+    if KUSTOMIZATIONS.iter().any(|name| path.join(name).is_file()) {
         return Err(failed(io::Error::other(
             "it is a kustomization: pipe `kubectl kustomize` into `stellar-operator check -`",
         )));

@@ -1,6 +1,8 @@
 //! `stellar-operator init`: writes the kustomization of a new private network. It talks to no cluster.
 
 mod files;
+#[cfg(test)]
+mod init_tests;
 
 use std::fs::{self, OpenOptions};
 use std::io::{self, Write};
@@ -8,13 +10,19 @@ use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
+use super::check::manifests::KUSTOMIZATIONS;
 use super::manifests::NAMESPACE;
+use crate::admission::rules::stellar_node::NAME_LIMIT;
 use crate::core_config::{ConfigError, Seed};
 use crate::crd::Network;
-use crate::kubernetes::names::namespace;
+use crate::kubernetes::names::{is_dns_label, namespace};
 use crate::util::text::plain;
 use crate::util::{clock, digest};
 use files::{NewNetwork, SECRETS};
+
+/// The passphrase of stellar/quickstart's local network, and of `stellar --network local`.
+const QUICKSTART: &str = "Standalone Network ; February 2017";
+const MAX_NAME_LENGTH: usize = NAME_LIMIT - "-validator-100".len();
 
 /// Arguments of `init`.
 #[derive(Clone, Debug, clap::Args)]
@@ -30,9 +38,22 @@ pub(crate) struct InitArgs {
     /// A network for tests: a ledger each second, high Soroban limits, and volumes that are deleted with it
     #[arg(long)]
     throwaway: bool,
-    /// The namespace of the network
+    /// The namespace of the network; an operator must watch it
     #[arg(short, long, default_value = NAMESPACE, value_parser = namespace)]
     namespace: String,
+    /// Begin each object's name with this one, for a second network in a namespace
+    // Horizon and RPC find their validators by the passphrase, so networks in one namespace must differ in it.
+    #[arg(long, value_parser = name, conflicts_with_all = ["passphrase", "quickstart"])]
+    name: Option<String>,
+    /// The passphrase of the network, in place of a new one
+    #[arg(long, value_parser = passphrase, conflicts_with = "quickstart")]
+    passphrase: Option<String>,
+    /// Use the passphrase of stellar/quickstart's local network, which the SDKs' examples expect
+    #[arg(long)]
+    quickstart: bool,
+    /// The protocol that the validators vote for, in place of the newest that the images support
+    #[arg(long, value_name = "NUMBER", value_parser = clap::value_parser!(u16).range(1..))]
+    protocol_version: Option<u16>,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -51,31 +72,73 @@ impl InitArgs {
     pub(crate) fn run(&self, out: &mut dyn Write) -> Result<ExitCode, InitError> {
         let network = self.network()?;
         let files = network.files();
-        let mut paths = files.iter().map(|(name, _)| self.directory.join(name));
+        let names = KUSTOMIZATIONS.into_iter().chain(files.iter().map(|(name, _)| &**name));
+        let mut paths = names.map(|name| self.directory.join(name));
         if let Some(path) = paths.find(|path| path.symlink_metadata().is_ok()) {
             return Err(InitError::Exists(path));
         }
+        // First, so that git never sees a secret.
+        ignore_secrets(&self.directory)?;
         for (name, text) in &files {
             let path = self.directory.join(name);
             let mode = if name.starts_with(SECRETS) { 0o600 } else { 0o644 };
             create(&path, text, mode).map_err(|error| InitError::Write(path, error))?;
         }
-        write!(out, "{}", network.next_steps(&for_shell(&self.directory)))?;
+        write!(out, "{}", network.next_steps(&plain(&self.directory.to_string_lossy())))?;
         Ok(ExitCode::SUCCESS)
     }
 
     fn network(&self) -> Result<NewNetwork, ConfigError> {
-        let random = || Seed::random().map(|seed| digest::short_hex(seed.expose().as_bytes(), 32));
-        let passphrase = format!("Private Network {} ; {}", random()?, clock::now().strftime("%B %Y"));
+        let random = |length| Seed::random().map(|seed| digest::short_hex(seed.expose().as_bytes(), length));
+        let passphrase = match self.passphrase.as_deref().or(self.quickstart.then_some(QUICKSTART)) {
+            Some(given) => given.to_owned(),
+            None => format!("Private Network {} ; {}", random(32)?, clock::now().strftime("%B %Y")),
+        };
         Ok(NewNetwork {
+            id: random(12)?,
+            prefix: self.name.as_ref().map(|name| format!("{name}-")).unwrap_or_default(),
             namespace: self.namespace.clone(),
             root: Seed::of_root(&Network::parse(&passphrase))?,
             passphrase,
+            protocol: self.protocol_version,
             seeds: (0..self.validators).map(|_| Seed::random()).collect::<Result<_, _>>()?,
-            password: self.horizon.then(random).transpose()?,
+            password: self.horizon.then(|| random(32)).transpose()?,
             is_throwaway: self.throwaway,
         })
     }
+}
+
+fn name(text: &str) -> Result<String, String> {
+    let starts_with_letter = text.starts_with(|first: char| first.is_ascii_lowercase());
+    (is_dns_label(text) && starts_with_letter && text.len() <= MAX_NAME_LENGTH)
+        .then(|| text.to_owned())
+        .ok_or_else(|| format!("write at most {MAX_NAME_LENGTH} of a-z, 0-9 and -, first a letter, last no -"))
+}
+
+fn passphrase(text: &str) -> Result<String, &'static str> {
+    if text.is_empty() || text.trim() != text || plain(text) != text {
+        Err("write one line of visible text, without blanks around it")
+    } else if !Network::parse(text).is_private() {
+        Err("that is a public network, and init writes a private one: write a passphrase of your own")
+    } else {
+        Ok(text.to_owned())
+    }
+}
+
+/// Adds `secrets` to the directory's `.gitignore`. That file is committed, so it also protects each clone.
+fn ignore_secrets(directory: &Path) -> Result<(), InitError> {
+    let (path, line) = (directory.join(".gitignore"), format!("/{SECRETS}/\n"));
+    let written = match path.symlink_metadata() {
+        Err(_) => create(&path, &line, 0o644),
+        // Its last line may have no end.
+        Ok(found) if found.is_file() => OpenOptions::new()
+            .append(true)
+            .open(&path)
+            .and_then(|mut file| write!(file, "\n{line}")),
+        // git follows no link here.
+        Ok(_) => return Err(InitError::Exists(path)),
+    };
+    written.map_err(|error| InitError::Write(path, error))
 }
 
 fn create(path: &Path, text: &str, mode: u32) -> io::Result<()> {
@@ -83,86 +146,4 @@ fn create(path: &Path, text: &str, mode: u32) -> io::Result<()> {
     let mut file = OpenOptions::new().write(true).create_new(true).mode(mode).open(path)?;
     file.write_all(text.as_bytes())?;
     file.sync_all()
-}
-
-/// A path as one word of a shell.
-fn for_shell(path: &Path) -> String {
-    let text = plain(&path.to_string_lossy());
-    match text
-        .chars()
-        .all(|sign| sign.is_ascii_alphanumeric() || "/._-".contains(sign))
-    {
-        true => text,
-        false => format!("'{}'", text.replace('\'', r"'\''")),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use std::os::unix::fs::PermissionsExt as _;
-
-    use super::*;
-
-    fn init(directory: &Path) -> Result<String, InitError> {
-        let args = InitArgs {
-            directory: directory.to_owned(),
-            validators: 3,
-            horizon: true,
-            throwaway: false,
-            namespace: NAMESPACE.to_owned(),
-        };
-        let mut out = Vec::new();
-        args.run(&mut out)?;
-        Ok(String::from_utf8_lossy(&out).into_owned())
-    }
-
-    fn contents(directory: &Path) -> Vec<(PathBuf, String)> {
-        let files = fs::read_dir(directory).unwrap().map(|entry| entry.unwrap().path());
-        let mut all: Vec<_> = files
-            .filter_map(|path| Some((path.clone(), fs::read_to_string(path).ok()?)))
-            .collect();
-        all.sort();
-        all
-    }
-
-    #[test]
-    fn secrets_are_new_private_ignored_and_in_no_other_place() {
-        let scratch = tempfile::tempdir().unwrap();
-        let (one, other) = (scratch.path().join("it's mine"), scratch.path().join("other"));
-        let said = init(&one).unwrap();
-        assert!(said.contains(r"/it'\''s mine'") && !said.contains(['{', '#']), "{said}");
-        init(&other).unwrap();
-        let public = format!("{said}{:?}", contents(&one));
-        assert!(!public.contains("#if"), "{public}");
-        let secrets = contents(&one.join(SECRETS));
-        assert_eq!((secrets.len(), secrets[0].1.as_str()), (6, "*\n"));
-        for ((path, text), (_, others)) in secrets.iter().zip(contents(&other.join(SECRETS))).skip(1) {
-            assert_eq!(
-                fs::metadata(path).unwrap().permissions().mode() & 0o777,
-                0o600,
-                "{path:?}"
-            );
-            assert_ne!(*text, others);
-            let secret = text.lines().last().unwrap().split_once('=').unwrap().1;
-            assert!(!public.contains(secret.trim_matches([' ', '"'])), "{path:?}");
-        }
-    }
-
-    #[test]
-    fn it_overwrites_nothing() {
-        let scratch = tempfile::tempdir().unwrap();
-        fs::write(scratch.path().join("rpc.yaml"), "mine").unwrap();
-        assert!(matches!(init(scratch.path()), Err(InitError::Exists(_))));
-        assert_eq!(fs::read_dir(scratch.path()).unwrap().count(), 1);
-        assert_eq!(contents(scratch.path())[0].1, "mine");
-    }
-
-    #[test]
-    fn the_root_account_is_that_of_stellar_core() {
-        let root = Seed::of_root(&Network::parse("testnet")).unwrap();
-        assert_eq!(
-            root.public_key(),
-            "GBRPYHIL2CI3FNQ4BXLFMNDLFJUNPU2HY3ZMFSHONUCEOASW7QC7OX2H"
-        );
-    }
 }

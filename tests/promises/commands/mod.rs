@@ -2,6 +2,7 @@
 
 mod check_command;
 mod config_command;
+mod init_command;
 mod kubectl;
 mod library_functions;
 mod peers_command;

@@ -2,14 +2,14 @@
 apiVersion: apps/v1
 kind: Deployment
 metadata:
-  name: friendbot
+  name: {prefix}friendbot
 spec:
   strategy: { type: Recreate }
   selector:
-    matchLabels: { app.kubernetes.io/name: friendbot }
+    matchLabels: { app.kubernetes.io/name: {prefix}friendbot, stellar.org/network-id: "{id}" }
   template:
     metadata:
-      labels: { app.kubernetes.io/name: friendbot }
+      labels: { app.kubernetes.io/name: {prefix}friendbot, stellar.org/network-id: "{id}" }
     spec:
       automountServiceAccountToken: false
       securityContext:
@@ -20,12 +20,22 @@ spec:
         # Friendbot exits while it cannot pay. A Service accepts connections once a pod behind it is ready.
         - name: wait
           image: stellar/friendbot
+          env:
+            - { name: RPC_HOST, value: {prefix}rpc }
+            - { name: HORIZON_HOST, value: {prefix}horizon } #if horizon
           command:
             - bash
-            - -c
+            - -ec
             - |
-              until (: </dev/tcp/rpc/8000) 2>/dev/null; do sleep 1; done
-              until (: </dev/tcp/horizon/8000) 2>/dev/null; do sleep 1; done #if horizon
+              until (: </dev/tcp/$RPC_HOST/8000) 2>/dev/null; do sleep 1; done
+              until (: </dev/tcp/$HORIZON_HOST/8000) 2>/dev/null; do sleep 1; done #if horizon
+              # The Secret has no host, because kustomize cannot rename one there.
+              printf 'rpc_url = "http://%s:8000"\n%s\n' "$RPC_HOST" "$(</secret/friendbot.cfg)" >/etc/friendbot/friendbot.cfg
+          resources:
+            requests: { cpu: 10m, memory: 32Mi }
+          volumeMounts:
+            - { name: secret, mountPath: /secret, readOnly: true }
+            - { name: config, mountPath: /etc/friendbot }
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
@@ -44,12 +54,14 @@ spec:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
             capabilities: { drop: [ALL] }
-      volumes: [{ name: config, secret: { secretName: friendbot } }]
+      volumes:
+        - { name: secret, secret: { secretName: {prefix}friendbot } }
+        - { name: config, emptyDir: { medium: Memory } }
 ---
 apiVersion: v1
 kind: Service
 metadata:
-  name: friendbot
+  name: {prefix}friendbot
 spec:
-  selector: { app.kubernetes.io/name: friendbot }
+  selector: { app.kubernetes.io/name: {prefix}friendbot }
   ports: [{ name: http, port: 8004 }]

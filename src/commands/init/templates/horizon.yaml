@@ -2,12 +2,17 @@
 apiVersion: stellar.org/v1alpha1
 kind: StellarNode
 metadata:
-  name: horizon
+  name: {prefix}horizon
 spec:
   nodeType: Horizon
-  network: {passphrase}
-  horizonConfig: { databaseSecretRef: horizon-database }
+  network: {passphrase_yaml}
+  podAnnotations: { stellar.org/network-id: "{id}" }
+  resources:
+    requests: { cpu: 10m, memory: 256Mi }
+  horizonConfig: { databaseSecretRef: {prefix}horizon-database }
   env:
+    # The URL in the Secret has no host, because kustomize cannot rename one there.
+    - { name: PGHOST, value: {prefix}postgres }
     # Clients are sent to this URL, and reach it by a port-forward.
     - { name: FRIENDBOT_URL, value: "http://localhost:8004/" }
     # The database keeps this many ledgers: 30 days at one in five seconds.

@@ -2,15 +2,15 @@
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
-  name: postgres
+  name: {prefix}postgres
 spec:
-  serviceName: postgres
+  serviceName: {prefix}postgres
   persistentVolumeClaimRetentionPolicy: { whenDeleted: {retention} }
   selector:
-    matchLabels: { app.kubernetes.io/name: postgres }
+    matchLabels: { app.kubernetes.io/name: {prefix}postgres, stellar.org/network-id: "{id}" }
   template:
     metadata:
-      labels: { app.kubernetes.io/name: postgres }
+      labels: { app.kubernetes.io/name: {prefix}postgres, stellar.org/network-id: "{id}" }
     spec:
       automountServiceAccountToken: false
       # 70 is the user postgres of the Alpine images.
@@ -27,7 +27,7 @@ spec:
             - { name: POSTGRES_USER, value: horizon }
             - { name: PGDATA, value: /var/lib/postgresql/data/horizon }
             - name: POSTGRES_PASSWORD
-              valueFrom: { secretKeyRef: { name: horizon-database, key: POSTGRES_PASSWORD } }
+              valueFrom: { secretKeyRef: { name: {prefix}horizon-database, key: POSTGRES_PASSWORD } }
           ports: [{ name: postgres, containerPort: 5432 }]
           readinessProbe: { exec: { command: [pg_isready, --host=127.0.0.1, --username=horizon] }, periodSeconds: 5 }
           resources:
@@ -50,7 +50,7 @@ spec:
 apiVersion: v1
 kind: Service
 metadata:
-  name: postgres
+  name: {prefix}postgres
 spec:
-  selector: { app.kubernetes.io/name: postgres }
+  selector: { app.kubernetes.io/name: {prefix}postgres }
   ports: [{ name: postgres, port: 5432 }]

@@ -2,10 +2,13 @@
 apiVersion: stellar.org/v1alpha1
 kind: StellarNode
 metadata:
-  name: rpc
+  name: {prefix}rpc
 spec:
   nodeType: SorobanRpc
-  network: {passphrase}
+  network: {passphrase_yaml}
+  podAnnotations: { stellar.org/network-id: "{id}" }
+  resources:
+    requests: { cpu: 10m, memory: 256Mi }
   storage: { size: 10Gi, retentionPolicy: {retention} }
   sorobanConfig:
     # Clients call this URL, by a port-forward.

@@ -4,5 +4,5 @@ metadata:
   name: {validator}
 spec:
   nodeType: Validator
-  network: {passphrase}
+  network: {passphrase_yaml}
   validatorConfig: { seedSecretRef: {validator}-seed }

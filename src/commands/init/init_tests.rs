@@ -1,0 +1,163 @@
+//! Tests of `stellar-operator init`. Those that need kustomize or a cluster are in `tests/promises`.
+
+use std::os::unix::fs::PermissionsExt as _;
+use std::process::Command;
+
+use clap::Parser;
+
+use super::*;
+use crate::commands::check::manifests::documents;
+
+#[derive(Debug, Parser)]
+struct Init {
+    #[command(flatten)]
+    args: InitArgs,
+}
+
+fn parse(directory: &Path, flags: &[&str]) -> Result<Init, clap::Error> {
+    Init::try_parse_from([&["init", directory.to_str().unwrap(), "--horizon"], flags].concat())
+}
+
+fn init(directory: &Path, flags: &[&str]) -> Result<String, InitError> {
+    let mut out = Vec::new();
+    parse(directory, flags).unwrap().args.run(&mut out)?;
+    Ok(String::from_utf8_lossy(&out).into_owned())
+}
+
+fn contents(directory: &Path) -> Vec<(PathBuf, String)> {
+    let files = fs::read_dir(directory).unwrap().map(|entry| entry.unwrap().path());
+    let mut all: Vec<_> = files
+        .filter_map(|path| Some((path.clone(), fs::read_to_string(path).ok()?)))
+        .collect();
+    all.sort();
+    all
+}
+
+#[test]
+fn secrets_are_new_private_ignored_and_in_no_other_place() {
+    let scratch = tempfile::tempdir().unwrap();
+    let (one, other) = (scratch.path().join("it's mine"), scratch.path().join("other"));
+    let said = init(&one, &["--validators=3"]).unwrap();
+    assert!(said.contains(r"/it'\''s mine'") && !said.contains(['{', '#']), "{said}");
+    init(&other, &["--validators=3"]).unwrap();
+    let public = format!("{said}{:?}", contents(&one));
+    assert!(!public.contains("#if"), "{public}");
+    let secrets = contents(&one.join(SECRETS));
+    assert_eq!((secrets.len(), secrets[0].1.as_str()), (6, "*\n"));
+    for ((path, text), (_, others)) in secrets.iter().zip(contents(&other.join(SECRETS))).skip(1) {
+        assert_eq!(
+            fs::metadata(path).unwrap().permissions().mode() & 0o777,
+            0o600,
+            "{path:?}"
+        );
+        assert_ne!(*text, others);
+        let secret = text.lines().last().unwrap().split_once('=').unwrap().1;
+        assert!(!public.contains(secret.trim_matches([' ', '"'])), "{path:?}");
+    }
+}
+
+#[test]
+fn git_stages_no_secret_that_is_copied_into_a_clone() {
+    let script = "git init -q . && git add -A && git -c user.name=a -c user.email=a@example.org commit -qm net \
+        && git clone -q . ../clone && cd ../clone && mkdir net/secrets && cp ../original/net/secrets/* net/secrets/ \
+        && touch net/mine && git add -A && git ls-files";
+    for present in [None, Some("mine")] {
+        let scratch = tempfile::tempdir().unwrap();
+        let original = scratch.path().join("original");
+        if let Some(text) = present {
+            create(&original.join("net/.gitignore"), text, 0o644).unwrap();
+        }
+        init(&original.join("net"), &[]).unwrap();
+        let mut shell = Command::new("sh");
+        // A hook of git sets GIT_DIR, which would name the project's own repository.
+        shell.env_clear().env("PATH", std::env::var_os("PATH").unwrap());
+        let output = shell.args(["-c", script]).current_dir(original).output().unwrap();
+        let staged = String::from_utf8_lossy(&output.stdout);
+        assert!(
+            staged.contains("net/rpc.yaml") && !staged.contains(SECRETS),
+            "{output:?}"
+        );
+        assert_eq!(staged.contains("net/mine"), present.is_none(), "{staged}");
+    }
+}
+
+#[test]
+fn it_overwrites_nothing_and_writes_into_no_kustomization() {
+    for name in ["rpc.yaml", "kustomization.yaml", "kustomization.yml", "Kustomization"] {
+        let scratch = tempfile::tempdir().unwrap();
+        fs::write(scratch.path().join(name), "mine").unwrap();
+        assert!(matches!(init(scratch.path(), &[]), Err(InitError::Exists(_))), "{name}");
+        assert_eq!(fs::read_dir(scratch.path()).unwrap().count(), 1);
+        assert_eq!(contents(scratch.path())[0].1, "mine");
+    }
+}
+
+#[test]
+fn a_passphrase_stays_text() {
+    for text in [
+        QUICKSTART,
+        "2026",
+        "no",
+        "a: \"b\" #if c, it's \\ {root} {directory} ; é",
+    ] {
+        let scratch = tempfile::tempdir().unwrap();
+        let said = init(scratch.path(), &["--passphrase", text]).unwrap();
+        let read = |name: &str| fs::read_to_string(scratch.path().join(name)).unwrap();
+        for name in ["validators.yaml", "rpc.yaml", "horizon.yaml"] {
+            assert_eq!(documents(name, &read(name)).unwrap()[0]["spec"]["network"], text);
+        }
+        let config: toml::Table = read("secrets/friendbot.cfg").parse().unwrap();
+        assert_eq!(config["network_passphrase"].as_str(), Some(text));
+        let word = said.lines().find_map(|line| line.split_once("--network-passphrase "));
+        let script = format!("printf %s {}", word.unwrap().1);
+        let output = Command::new("sh").args(["-c", &script]).output().unwrap();
+        assert_eq!(String::from_utf8_lossy(&output.stdout), text);
+    }
+}
+
+#[test]
+fn the_flags_reach_the_files_and_the_next_steps() {
+    for (flags, words) in [
+        ("--quickstart", "network: Standalone Network ; February 2017"),
+        ("--protocol-version=25", "protocolVersion: 25,"),
+        ("--name=b", "knownPeersRef: { name: b-stellar-peers }"),
+        ("--name=b", "wait deployment/b-friendbot"),
+        ("--name=b", "soroban-limits --namespace stellar --group b-stellar-peers"),
+        ("--namespace=team-a", "An operator must watch the namespace team-a"),
+    ] {
+        for (flags, expected) in [(&[flags][..], true), (&[], false)] {
+            let scratch = tempfile::tempdir().unwrap();
+            let all = format!("{}{:?}", init(scratch.path(), flags).unwrap(), contents(scratch.path()));
+            assert_eq!(all.contains(words), expected, "{flags:?}: {words}");
+        }
+    }
+}
+
+#[test]
+fn flags_that_cannot_work_are_refused() {
+    let longest = "a".repeat(MAX_NAME_LENGTH);
+    assert!(parse(Path::new("net"), &["--name", &longest]).is_ok());
+    for flags in [
+        &["--name", &format!("{longest}a")][..],
+        &["--name=1a"],
+        &["--name=a.b"],
+        &["--name=a", "--quickstart"],
+        &["--name=a", "--passphrase=Ours ; 2026"],
+        &["--passphrase="],
+        &["--passphrase=Ours\n2026"],
+        &["--passphrase=Test SDF Network ; September 2015"],
+        &["--passphrase=mainnet"],
+        &["--protocol-version=0"],
+    ] {
+        assert!(parse(Path::new("net"), flags).is_err(), "{flags:?}");
+    }
+}
+
+#[test]
+fn the_root_account_is_that_of_stellar_core() {
+    let root = Seed::of_root(&Network::parse("testnet")).unwrap();
+    assert_eq!(
+        root.public_key(),
+        "GBRPYHIL2CI3FNQ4BXLFMNDLFJUNPU2HY3ZMFSHONUCEOASW7QC7OX2H"
+    );
+}

@@ -1,0 +1,14 @@
+# Tells kustomize where these files name objects and images, so that an overlay's namePrefix and images reach them.
+nameReference:
+  - kind: Secret
+    fieldSpecs:
+      - { kind: StellarNode, path: spec/validatorConfig/seedSecretRef }
+      - { kind: StellarNode, path: spec/horizonConfig/databaseSecretRef }
+  - kind: Service
+    fieldSpecs:
+      - { kind: StellarNode, path: spec/env/value }
+  - kind: StellarNode
+    fieldSpecs:
+      - { kind: Deployment, path: spec/template/spec/initContainers/env/value }
+images:
+  - { kind: StellarNode, path: spec/image }
