@@ -33,7 +33,7 @@ pub(crate) fn check(spec: &Json<'_>, verdict: &mut Verdict) {
         rest.is_some_and(|rest| rest.is_empty() || rest.starts_with(['.', '[']))
     };
     if field == "spec" || !verdict.errors.iter().any(is_reported) {
-        let message = format!("{CANNOT_BE_READ}: {reason}; see kubectl explain stellarnode.spec");
+        let message = format!("{reason}; see kubectl explain stellarnode.spec");
         verdict.error(FieldError::invalid(field, message));
     }
 }
@@ -41,5 +41,5 @@ pub(crate) fn check(spec: &Json<'_>, verdict: &mut Verdict) {
 /// The first field of a spec that does not parse as `T`, with the reason.
 pub(super) fn problem<'a, T: Deserialize<'a>>(spec: &'a Json<'a>) -> Option<(String, String)> {
     let error = serde_path_to_error::deserialize::<_, T>(spec).err()?;
-    Some((error.path().to_string(), error.inner().to_string()))
+    Some((error.path().to_string(), format!("{CANNOT_BE_READ}: {}", error.inner())))
 }

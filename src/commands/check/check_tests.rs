@@ -467,3 +467,69 @@ fn a_setting_without_its_effect_gets_a_warning_and_no_error() {
         assert!(said.contains(words) && !said.contains("error:"), "{said}");
     }
 }
+
+/// A validator of a private network with a generated quorum set, and with `more` in its `validatorConfig`.
+fn generated(number: usize, more: &str) -> String {
+    let node = node(
+        &format!("v{number}"),
+        &format!("11625, quorum: {{from: Group}}, {more}"),
+    );
+    let node = node.replace("testnet", "Ours ; 2026").replace("'1'", "27.1.0");
+    format!("---\n{}", node.replace("Ref: seed", &format!("Ref: seed-{number}")))
+}
+
+#[test]
+fn a_number_or_a_time_in_another_form_gets_its_unit_or_an_example() {
+    for (upgrades, words) in [
+        ("baseReserve: 0.5", "baseReserve: 0.5 is not a whole number of stroops"),
+        (
+            "baseFee: 100 stroops",
+            "a whole number of stroops (1 XLM is 10000000): write digits only",
+        ),
+        ("baseFee: '100'", "write it without quotes"),
+        ("baseFee: -1", "write 1 or more"),
+        ("maxTxSetSize: 1k", "a whole number of operations"),
+        ("time: '2037-01-20T17:00Z'", "write for example 2027-01-20T17:00:00Z"),
+        ("time: tomorrow", "write for example 2027-01-20T17:00:00Z"),
+    ] {
+        let text = generated(1, &format!("upgrades: {{{upgrades}}}"));
+        let said = printed(&text);
+        assert!(said.contains(words) && fields(&text)[0].len() == 1, "{said}");
+    }
+    for (there, written, unit) in [
+        ("from: Group", "from: Group, thresholdPercent: 67%", "percent"),
+        (
+            "nodeType:",
+            "terminationGracePeriodSeconds: 30s\n  nodeType:",
+            "seconds",
+        ),
+    ] {
+        let said = printed(&generated(1, "").replace(there, written));
+        assert!(said.contains(&format!("is not a whole number of {unit}")), "{said}");
+    }
+}
+
+#[test]
+fn new_validators_must_agree_on_the_testing_keys() {
+    let fast = "coreConfig: ARTIFICIALLY_ACCELERATE_TIME_FOR_TESTING=true";
+    for count in [2, 6] {
+        for choice in 0..1_usize << count {
+            let config = |number: usize| if choice >> number & 1 == 1 { fast } else { "" };
+            let text: String = (0..count).map(|number| generated(number, config(number))).collect();
+            let agree = choice == 0 || choice.count_ones() as usize == count;
+            assert_eq!(fields(&text).concat().is_empty(), agree, "{choice:b}");
+        }
+    }
+}
+
+#[test]
+fn a_generated_quorum_set_has_at_most_100_validators() {
+    let hundred: String = (1..=100).map(|number| generated(number, "")).collect();
+    let last = generated(101, "");
+    let suspended = last.replace("nodeType:", "suspended: true\n  nodeType:");
+    assert_eq!(fields(&format!("{hundred}{suspended}")).concat(), [""; 0]);
+    assert_eq!(
+        fields(&format!("{hundred}{last}"))[100],
+        ["spec.validatorConfig.quorum"]
+    );
+}

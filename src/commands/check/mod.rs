@@ -6,6 +6,7 @@
 
 #[cfg(test)]
 mod check_tests;
+mod formats;
 mod identity;
 pub(crate) mod manifests;
 mod report;

@@ -1,7 +1,7 @@
 //! Validates manifests against the CRD's schema, as the API server does.
 //!
 //! The schema is the one that `stellar-operator crd` prints, so the two cannot drift apart. Only the features that it
-//! uses are implemented: types, required fields, ranges, lengths, enums and unknown fields. The webhook's rules cover
+//! uses are implemented: types, formats, required fields, ranges, lengths, enums and unknown fields. The webhook's rules cover
 //! the CEL rules. The webhook itself does not use this module: the API server has validated the schema before it calls
 //! the webhook.
 
@@ -10,6 +10,7 @@ use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::{
 };
 use serde_json::{Map, Value};
 
+use super::formats;
 use crate::kubernetes::field_error::FieldError;
 use crate::kubernetes::names::distance;
 
@@ -134,10 +135,11 @@ fn check_value(schema: &JSONSchemaProps, value: &Value, path: &str, errors: &mut
     if value.is_null() && is_nullable(schema) {
         return;
     }
-    if let Some(expected) = wrong_type(schema, value) {
+    if let Some(expected) = wrong_type(schema, value, path) {
         errors.push(FieldError::invalid(path, format!("{} is not {expected}", shown(value))));
         return;
     }
+    let known = errors.len();
     check_choice(schema, value, path, errors);
     match value {
         Value::Number(number) => check_range(schema, number.as_f64(), value, path, errors),
@@ -152,6 +154,10 @@ fn check_value(schema: &JSONSchemaProps, value: &Value, path: &str, errors: &mut
         }
         Value::Object(fields) => check_fields(schema, fields, path, errors),
         Value::Null | Value::Bool(_) => {}
+    }
+    let format = schema.format.as_deref().filter(|_| errors.len() == known);
+    if let Some(expected) = format.and_then(|format| formats::expected(format, value)) {
+        errors.push(FieldError::invalid(path, format!("{} is not {expected}", shown(value))));
     }
 }
 
@@ -182,23 +188,23 @@ fn check_fields(schema: &JSONSchemaProps, fields: &Map<String, Value>, path: &st
 }
 
 /// The expected type, if the value has another one.
-fn wrong_type(schema: &JSONSchemaProps, value: &Value) -> Option<&'static str> {
+fn wrong_type(schema: &JSONSchemaProps, value: &Value, path: &str) -> Option<String> {
     if schema.x_kubernetes_int_or_string == Some(true) {
-        return (!value.is_i64() && !value.is_string()).then_some("a whole number or a text");
+        return (!value.is_i64() && !value.is_string()).then(|| "a whole number or a text".to_owned());
     }
     let (fits, expected) = match schema.type_.as_deref()? {
         "string" if value.is_object() || value.is_array() => {
             (false, "a text: write one value, or after | several lines")
         }
         "string" => (value.is_string(), "a text: put it in quotes"),
-        "integer" => (is_whole(value), "a whole number: write it without quotes"),
+        "integer" => return (!is_whole(value)).then(|| formats::whole_number(path, value)),
         "number" => (value.is_number(), "a number: write it without quotes"),
         "boolean" => (value.is_boolean(), "true or false, without quotes"),
         "array" => (value.is_array(), "a list"),
         "object" => (value.is_object(), "a map of fields"),
         _ => (true, ""),
     };
-    (!fits).then_some(expected)
+    (!fits).then(|| expected.to_owned())
 }
 
 /// A number without a fraction, including one written as `1.0`.

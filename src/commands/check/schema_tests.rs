@@ -232,13 +232,16 @@ fn every_keyword_of_our_schema_is_read() {
         "x-kubernetes-list-type",
         "x-kubernetes-validations",
     ];
-    const FORMATS: [&str; 3] = ["int32", "int64", "date-time"];
+    fn is_judged(format: &Value) -> bool {
+        let refuses = |value: Value| formats::expected(format.as_str().expect("a format"), &value).is_some();
+        refuses(json!("?")) || refuses(json!(1e30))
+    }
     fn visit(schema: &Value) {
         for (keyword, value) in schema.as_object().expect("a schema") {
             match keyword.as_str() {
                 "properties" => value.as_object().expect("properties").values().for_each(visit),
                 "items" | "additionalProperties" => visit(value),
-                "format" => assert!(FORMATS.contains(&value.as_str().expect("a format")), "{value}"),
+                "format" => assert!(is_judged(value), "{value}"),
                 "anyOf" if schema["x-kubernetes-int-or-string"] == true => {}
                 "x-kubernetes-list-map-keys" => {}
                 other => assert!(READ.contains(&other), "{other}"),

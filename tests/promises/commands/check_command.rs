@@ -8,7 +8,7 @@ const GOOD: &str = "apiVersion: stellar.org/v1alpha1\nkind: StellarNode\nmetadat
                     network: testnet\n  version: 27.1.0\n  validatorConfig: {seedSecretRef: seed}\n";
 
 /// A part of the good manifest, and what replaces it.
-const EDITS: [(&str, &str); 20] = [
+const EDITS: [(&str, &str); 25] = [
     (GOOD, ""),
     (GOOD, "# nothing\n---\n"),
     ("kind: StellarNode", "kind: Stellarnode"),
@@ -27,6 +27,11 @@ const EDITS: [(&str, &str); 20] = [
     ("name: a", "name: a, annotations: {Example.org/b: c d}"),
     ("name: a", "name: a, annotations: {b c: d}"),
     ("name: a", "name: a, annotations: {b: true}"),
+    ("seed}", "seed, upgrades: {time: '2037-01-20T17:00:00.5+01:00'}}"),
+    ("seed}", "seed, upgrades: {time: '2037-01-20t17:00:00z'}}"),
+    ("seed}", "seed, upgrades: {time: '2037-01-20T17:00Z'}}"),
+    ("seed}", "seed, upgrades: {time: '2037-01-20 17:00:00Z'}}"),
+    ("seed}", "seed, upgrades: {time: '2037-01-20T23:59:60Z'}}"),
     ("27.1.0", "27.1.0+build"),
     ("\n", "\r\n"),
 ];
@@ -53,5 +58,5 @@ async fn check_and_the_api_server_give_the_same_verdicts() {
         assert_eq!(check.status.success(), server.success, "{text}\n{check:?}\n{server:?}");
         accepted += usize::from(server.success);
     }
-    assert_eq!(accepted, 8);
+    assert_eq!(accepted, 10);
 }

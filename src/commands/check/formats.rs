@@ -1,0 +1,92 @@
+//! The formats of the CRD's schema, judged as the API server judges them, and the units of its numbers.
+
+use std::sync::LazyLock;
+
+use jiff::civil::Date;
+use regex::Regex;
+use serde_json::Value;
+
+/// The unit of a whole number, by the end of its field's name.
+const UNITS: [(&str, &str); 6] = [
+    ("baseFee", STROOPS),
+    ("baseReserve", STROOPS),
+    ("maxTxSetSize", "operations"),
+    ("maxEventsPerRequest", "events"),
+    ("Percent", "percent"),
+    ("Seconds", "seconds"),
+];
+const STROOPS: &str = "stroops (1 XLM is 10000000)";
+
+/// `IsDateTime` of kube-openapi's `strfmt`. It takes any sign before the fraction, and ignores all after a second `T`.
+static DATE_TIME: LazyLock<Result<Regex, regex::Error>> = LazyLock::new(|| {
+    let time = "([01][0-9]|2[0-3]):[0-5][0-9]:[0-5][0-9]([^Tt][0-9]+)?([Zz]|[+-][0-9]{2}:[0-9]{2})";
+    Regex::new(&format!("^([0-9]{{4}}-[0-9]{{2}}-[0-9]{{2}})[Tt]{time}($|[Tt])"))
+});
+
+/// What a value of this format must be, if this one is not.
+pub(super) fn expected(format: &str, value: &Value) -> Option<&'static str> {
+    let has_bits = |bits: i32| {
+        let bound = 2_f64.powi(bits - 1);
+        value.as_f64().is_none_or(|number| (-bound..bound).contains(&number))
+    };
+    let (fits, expected) = match format {
+        "date-time" => (
+            value.as_str().is_none_or(is_date_time),
+            "a time with seconds and a zone: write for example 2027-01-20T17:00:00Z",
+        ),
+        "int32" => (has_bits(32), "a number of 32 bits: write a smaller one"),
+        "int64" => (
+            value.is_i64() || has_bits(64),
+            "a number of 64 bits: write a smaller one",
+        ),
+        _ => return None,
+    };
+    (!fits).then_some(expected)
+}
+
+fn is_date_time(text: &str) -> bool {
+    let parts = DATE_TIME.as_ref().ok().and_then(|pattern| pattern.captures(text));
+    parts.is_some_and(|parts| parts[1].parse::<Date>().is_ok())
+}
+
+/// What to write in place of `value`, in the field for a whole number at `path`.
+pub(super) fn whole_number(path: &str, value: &Value) -> String {
+    let unit = UNITS.iter().find(|(end, _)| path.ends_with(end));
+    let unit = unit.map(|(_, unit)| format!(" of {unit}")).unwrap_or_default();
+    let fix = match value.as_str().map(str::parse::<i64>) {
+        Some(Ok(_)) => "write it without quotes",
+        _ => "write digits only",
+    };
+    format!("a whole number{unit}: {fix}")
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn formats_are_those_of_the_api_server() {
+        for (format, value, fits) in [
+            ("date-time", json!("2037-01-20T17:00:00Z"), true),
+            ("date-time", json!("2036-02-29t23:59:59.25-01:30"), true),
+            ("date-time", json!("2037-01-20T17:00Z"), false),
+            ("date-time", json!("2037-01-20T17:00:00"), false),
+            ("date-time", json!("2037-01-20 17:00:00Z"), false),
+            ("date-time", json!("2037-01-20T17:00:00+01"), false),
+            ("date-time", json!("2037-01-20T17:00:00+0100"), false),
+            ("date-time", json!("2037-01-20T17:00:00Z[UTC]"), false),
+            ("date-time", json!("20370120T170000Z"), false),
+            ("date-time", json!("2037-01-20T23:59:60Z"), false),
+            ("date-time", json!("2037-02-29T17:00:00Z"), false),
+            ("int32", json!(i32::MAX), true),
+            ("int32", json!(i32::MIN), true),
+            ("int32", json!(1_i64 << 31), false),
+            ("int64", json!(i64::MAX), true),
+            ("int64", json!(1_u64 << 63), false),
+        ] {
+            assert_eq!(expected(format, &value).is_none(), fits, "{value}");
+        }
+    }
+}
