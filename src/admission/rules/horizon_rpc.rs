@@ -313,6 +313,18 @@ mod tests {
                 json!("bot"),
                 format!("{s}.friendbotUrl"),
             ),
+            (
+                horizon(),
+                "/env",
+                json!([{ "name": "NETWORK", "value": "testnet" }]),
+                "spec.env[0].name".to_owned(),
+            ),
+            (
+                rpc(),
+                "/env",
+                json!([{ "name": "NETWORK", "value": "testnet" }]),
+                "spec.env[0].name".to_owned(),
+            ),
             (rpc(), "/minAvailable", json!("1"), "spec.minAvailable".to_owned()),
             (rpc(), "/minAvailable", json!("101%"), "spec.minAvailable".to_owned()),
             (rpc(), "/maxUnavailable", json!(-1), "spec.maxUnavailable".to_owned()),

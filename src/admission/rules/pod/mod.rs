@@ -155,6 +155,12 @@ fn check_environment(spec: &Json<'_>, verdict: &mut Verdict) {
                 field,
                 format!("{name} is set by the operator: remove it here; {instead}"),
             ));
+        } else if name == "NETWORK" && !block.is_empty() {
+            verdict.error(FieldError::forbidden(
+                field,
+                "NETWORK conflicts with the NETWORK_PASSPHRASE that the operator sets, and the program exits: remove it \
+                 here; write spec.network",
+            ));
         } else if spec["nodeType"] == "Validator" && name == labels::KNOWN_PEERS {
             verdict.warn(format!(
                 "{field}: stellar-core reads no {name} from its environment: list your own peers in \
