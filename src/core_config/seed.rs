@@ -8,6 +8,7 @@ use stellar_strkey::ed25519::{PrivateKey, PublicKey};
 use super::ConfigError;
 use crate::crd::Network;
 use crate::util::digest;
+use crate::util::text::bare_value;
 
 /// A secret seed (`S…`) and its public key (`G…`). `Debug` shows only the public key, and there is no `Display`.
 #[derive(Clone)]
@@ -17,12 +18,18 @@ pub struct Seed {
 }
 
 impl Seed {
-    /// Parses a seed from a Secret or a file; surrounding whitespace is ignored. Fails if the text is not a secret
-    /// seed. The error does not contain the text.
+    /// Parses a seed from a Secret or a file; whitespace and quotes around it are ignored. Fails if the text is not a
+    /// secret seed. The error does not contain the text.
     pub fn parse(text: &str) -> Result<Self, ConfigError> {
-        let text = text.trim();
+        let text = bare_value(text);
         if text.is_empty() {
             return Err(ConfigError::Seed("it is empty"));
+        }
+        if text.contains('=') {
+            return Err(ConfigError::Seed("it is a line NAME=VALUE; write the seed alone"));
+        }
+        if text.contains(['"', '\'', '`', '“', '”', '‘', '’']) {
+            return Err(ConfigError::Seed("it has stray quotes; write the seed alone"));
         }
         if text.starts_with('G') {
             return Err(ConfigError::Seed("it is a public key (G…), the seed starts with S"));
@@ -100,6 +107,18 @@ mod tests {
             shown.contains(seed.public_key()) && !shown.contains(seed.expose()),
             "{shown}"
         );
+    }
+
+    #[test]
+    fn a_seed_is_read_as_people_save_it() {
+        let seed = Seed::of_bytes(bytes(SECRET)).unwrap();
+        let parse = |form: &str| Seed::parse(&form.replace('S', seed.expose()));
+        for form in ["\"S\"", "'S'\r\n", "\u{feff}S\r\n", "\u{feff}\"S\" "] {
+            assert_eq!(parse(form).unwrap().expose(), seed.expose(), "{form}");
+        }
+        for (form, words) in [("\"S", "quotes"), ("“S”", "quotes"), ("KEY=\"S\"", "NAME=VALUE")] {
+            assert!(parse(form).unwrap_err().to_string().contains(words), "{form}");
+        }
     }
 
     #[test]

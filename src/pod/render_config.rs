@@ -17,6 +17,7 @@ use crate::core_config::{ConfigError, GroupArchives, Keys, Seed, foreign, networ
 use crate::crd::PeersAs;
 use crate::peers::{NodeId, PeerList, Report};
 use crate::util::error_chain::on_one_line;
+use crate::util::text::bare_value;
 
 /// Most dropped list entries that are named in warnings; the others are counted.
 const MOST_WARNINGS: usize = 10;
@@ -302,7 +303,7 @@ impl RenderConfig {
 /// Reads the connection string of the database from the environment: an argument would expose its password.
 fn read_database() -> Result<Option<String>, RenderError> {
     match std::env::var(pod_paths::DATABASE_ENV) {
-        Ok(text) => Ok(Some(text.trim().to_owned())),
+        Ok(text) => Ok(Some(bare_value(&text).to_owned())),
         Err(VarError::NotPresent) => Ok(None),
         // The error itself would quote the value.
         Err(VarError::NotUnicode(_)) => Err(RenderError::Database),

@@ -104,6 +104,14 @@ pub(crate) fn cut(mut text: String, most: usize) -> String {
     text
 }
 
+/// The value in a Secret or a file, without the byte order mark, blanks and pair of quotes around it. kustomize and
+/// kubectl keep the quotes of `KEY="value"` in an env file.
+pub(crate) fn bare_value(text: &str) -> &str {
+    let text = text.trim_start_matches('\u{feff}').trim();
+    let inside = |quote: char| text.strip_prefix(quote)?.strip_suffix(quote);
+    inside('"').or_else(|| inside('\'')).unwrap_or(text).trim()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
