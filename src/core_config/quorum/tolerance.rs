@@ -66,13 +66,17 @@ impl fmt::Display for Tolerance {
         for (key, more) in &self.while_down {
             alike.entry(*more).or_default().push(key);
         }
-        let one = alike.len() == 1;
+        let are_alike = alike.len() == 1;
         for (more, keys) in alike {
-            let who = if one { "any one".to_owned() } else { keys.join(" or ") };
+            let who = if are_alike {
+                "a validator".to_owned()
+            } else {
+                keys.join(" or ")
+            };
             match more {
-                None => write!(f, "; with {who} down it halts")?,
-                Some(0) => write!(f, "; with {who} down no more")?,
-                Some(more) => write!(f, "; with {who} down {more} more")?,
+                None => write!(f, ", and halts while {who} restarts")?,
+                Some(0) => write!(f, ", and none while {who} restarts")?,
+                Some(more) => write!(f, ", and {more} while {who} restarts")?,
             }
         }
         Ok(())
@@ -118,27 +122,27 @@ mod tests {
         for (set, said) in [
             (
                 set(3, &["a", "b", "c", "d"], Vec::new()),
-                "the quorum set of 4 tolerates 1 failure; with any one down no more",
+                "the quorum set of 4 tolerates 1 failure, and none while a validator restarts",
             ),
             (
                 set(3, &["a", "b", "c"], Vec::new()),
-                "the quorum set of 3 tolerates no failure; with any one down it halts",
+                "the quorum set of 3 tolerates no failure, and halts while a validator restarts",
             ),
             (
                 set(5, &["a", "b", "c", "d", "e", "f", "g"], Vec::new()),
-                "the quorum set of 7 tolerates 2 failures; with any one down 1 more",
+                "the quorum set of 7 tolerates 2 failures, and 1 while a validator restarts",
             ),
             (
                 // Three of four organisations of three: two organisations must lose two validators each.
                 set(3, &[], organisations()),
-                "the quorum set of 12 tolerates 3 failures; with any one down 2 more",
+                "the quorum set of 12 tolerates 3 failures, and 2 while a validator restarts",
             ),
             (
                 // All four: one organisation that loses two is enough, and so is a validator that is an organisation of
                 // its own.
                 set(5, &["self"], organisations()),
-                "the quorum set of 13 tolerates no failure; with self down it halts; with a1 or a2 or a3 or b1 or b2 or b3 or \
-                 c1 or c2 or c3 or d1 or d2 or d3 down no more",
+                "the quorum set of 13 tolerates no failure, and halts while self restarts, and none while a1 or a2 or a3 or \
+                 b1 or b2 or b3 or c1 or c2 or c3 or d1 or d2 or d3 restarts",
             ),
         ] {
             assert_eq!(Tolerance::of_set(&set).to_string(), said);
