@@ -3,13 +3,12 @@
 //! Those programs read the text, add their own keys and start stellar-core. This module checks the text, and completes it
 //! for a node that follows the validators of its namespace. It goes into a ConfigMap, so it must not contain a secret. The network passphrase and the archives are passed separately.
 
-use std::collections::BTreeSet;
 use std::path::Path;
 
 use toml::{Table, Value};
 
 use super::problems::Problems;
-use super::quorum::{key_problem, made, tables};
+use super::quorum::{made, tables, watcher_problems};
 use super::{ConfigError, Keys, TestingKeys, archives, base, document, keys, pod_paths};
 use crate::crd::Network;
 use crate::labels;
@@ -130,7 +129,7 @@ pub fn check_captive_core(text: &str, network: &Network) -> Vec<String> {
             _ => problems.extend(keys::problems(key, value, Keys::PerhapsMore)),
         }
     }
-    problems.extend(entry_problems(&table));
+    problems.extend(list_problems(&table));
     if !has_validators(&table) && !network.is_private() {
         problems.push(
             "captiveCoreConfig has neither [QUORUM_SET] nor [[VALIDATORS]]: name the validators that it trusts"
@@ -164,47 +163,24 @@ fn text_of<'a>(entry: &'a Table, key: &str) -> Option<&'a str> {
     entry.get(key)?.as_str().filter(|text| !text.is_empty())
 }
 
-/// The entries of `VALIDATORS` with which Horizon or Stellar RPC exits (`CaptiveCoreToml.validate`), or their
-/// stellar-core (`Config::verifyHistoryValidatorsBlocking`).
-fn entry_problems(config: &Table) -> Vec<String> {
-    let entries = tables(config, "VALIDATORS");
-    let domains: BTreeSet<_> = tables(config, "HOME_DOMAINS")
-        .iter()
-        .map(|one| text_of(one, "HOME_DOMAIN"))
-        .collect();
-    let (mut problems, mut names) = (Problems::default(), BTreeSet::new());
-    for (place, entry) in entries.iter().enumerate() {
-        let (name, domain) = (text_of(entry, "NAME"), text_of(entry, "HOME_DOMAIN"));
-        let missing = ["NAME", "HOME_DOMAIN", "PUBLIC_KEY"]
-            .into_iter()
-            .find(|key| text_of(entry, key).is_none());
-        let problem = if let Some(key) = missing {
-            Some(format!("{key} is absent or empty: write it"))
-        } else if !names.insert(name) {
-            Some("an earlier entry has the same NAME: give it another".to_owned())
-        } else if text_of(entry, "QUALITY").is_none() && !domains.contains(&domain) {
-            Some("it has no QUALITY: list its domain in [[HOME_DOMAINS]]".to_owned())
-        } else {
-            text_of(entry, "PUBLIC_KEY").and_then(key_problem)
-        };
-        let name = name.unwrap_or_default();
-        problems.extend(problem.map(|problem| format!("entry {} of VALIDATORS, {name:?}: {problem}", place + 1)));
+/// The problems of `VALIDATORS` and `HOME_DOMAINS`, by the rules of a validator's quorum set. Those of a `QUORUM_SET`
+/// without such a list are [warnings](captive_warnings).
+fn list_problems(config: &Table) -> Vec<String> {
+    let mut config = config.clone();
+    if !config.contains_key("VALIDATORS") {
+        config.remove("QUORUM_SET");
     }
-    let is_unsafe = config.get("UNSAFE_QUORUM").and_then(Value::as_bool) == Some(true);
-    let is_generated = !entries.is_empty() && !config.contains_key("QUORUM_SET");
-    if is_generated && !is_unsafe && !entries.iter().any(|entry| text_of(entry, "HISTORY").is_some()) {
-        problems.push(
-            "no entry of VALIDATORS has an archive, which stellar-core refuses as unsafe: write their HISTORY"
-                .to_owned(),
-        );
-    }
-    problems.into_vec()
+    watcher_problems(&config).into_vec()
 }
 
 /// Warnings about a config with which a captive core may never be in sync. `has_peers`: the operator adds some.
 pub(crate) fn captive_warnings(text: &str, has_peers: bool) -> Vec<String> {
     let config = document::parse_given("captiveCoreConfig", text).unwrap_or_default();
     let mut warnings = Vec::new();
+    if !config.contains_key("VALIDATORS") && list_problems(&config).is_empty() {
+        let problems = watcher_problems(&config).into_vec().into_iter();
+        warnings.extend(problems.map(|problem| format!("the captive core will not start: {problem}")));
+    }
     let has_address = tables(&config, "VALIDATORS")
         .iter()
         .any(|entry| text_of(entry, "ADDRESS").is_some());
@@ -346,19 +322,36 @@ mod tests {
     fn what_the_programs_exit_at_is_refused_and_what_never_syncs_is_told() {
         let key = "GBCCQFHZYQDVYC37WIWI7DFVI7KCSHIYMJTMNEFARJHTUK7EZ2PJZOHE";
         let entry = format!("[[VALIDATORS]]\nNAME='one'\nHOME_DOMAIN='a'\nQUALITY='LOW'\nPUBLIC_KEY='{key}'\n");
-        let sound = format!("EMIT_CLASSIC_EVENTS=true\n{entry}ADDRESS='one'\nHISTORY='curl a/{{0}} -o {{1}}'\n");
+        let domain = |quality: &str| format!("[[HOME_DOMAINS]]\nHOME_DOMAIN='a'\nQUALITY='{quality}'\n");
+        let reached = format!("{entry}ADDRESS='one'\nHISTORY='curl a/{{0}} -o {{1}}'\n");
+        let sound = format!("EMIT_CLASSIC_EVENTS=true\nUNSAFE_QUORUM=true\n{reached}");
+        let in_domain = |quality: &str| sound.replace("QUALITY='LOW'\n", "") + &domain(quality);
+        let set =
+            |key: &str| format!("UNSAFE_QUORUM=true\nPREFERRED_PEERS=['a:1']\n[QUORUM_SET]\nVALIDATORS=['{key}']\n");
         for (text, problem, warning) in [
             (sound.clone(), "", ""),
-            (
-                sound.replace(key, ""),
-                "entry 1 of VALIDATORS, \"one\": PUBLIC_KEY is absent",
-                "",
-            ),
+            (sound.replace(key, ""), "VALIDATORS \"one\": PUBLIC_KEY is missing", ""),
             (sound.replace(key, "GABC"), "not a public key", ""),
-            (sound.replace("QUALITY='LOW'\n", ""), "no QUALITY", ""),
-            (format!("{sound}{entry}"), "the same NAME", ""),
-            (entry.clone(), "no entry of VALIDATORS has an archive", "names no peer"),
+            (sound.replace("QUALITY='LOW'\n", ""), "no quality", ""),
+            (sound.replace("LOW", "BEST"), "write LOW, MEDIUM, HIGH or CRITICAL", ""),
+            (sound.replace("ADDRESS='one'", "ADDRESS='one:port'"), "ADDRESS", ""),
+            (format!("{sound}HISTROY='a'\n"), "has no key \"HISTROY\"", ""),
+            (format!("{sound}{entry}"), "is given twice", ""),
+            (in_domain("MEDIUM"), "", ""),
+            (in_domain("BEST"), "write LOW, MEDIUM, HIGH or CRITICAL", ""),
+            (in_domain("HIGH"), "need at least 3", ""),
+            (in_domain("LOW") + &domain("LOW"), "listed twice", ""),
+            (sound.clone() + &domain("LOW"), "here and in HOME_DOMAINS", ""),
+            (reached.clone(), "tolerates no failure", ""),
+            (
+                entry.clone(),
+                "without any validator that has an archive",
+                "names no peer",
+            ),
             (format!("UNSAFE_QUORUM=true\nPREFERRED_PEERS=['a:1']\n{entry}"), "", ""),
+            (set(key), "", ""),
+            (set(key) + &domain("BEST"), "write LOW, MEDIUM, HIGH or CRITICAL", ""),
+            (set("GABC"), "", "not a public key"),
             (
                 format!("DATABASE='postgresql://password=a'\n{sound}"),
                 "must be SQLite",

@@ -45,6 +45,13 @@ pub(crate) fn examine(document: &Table, own: Option<&str>) -> Consensus {
     as_members(document).next().unwrap_or(first)
 }
 
+/// The problems of a document as the config of a node that does not vote, such as a captive core. It may lack a quorum set.
+pub(crate) fn watcher_problems(document: &Table) -> Problems {
+    let mut reader = Reader::new(document, SELF);
+    reader.is_validator = false;
+    reader.read().problems
+}
+
 impl QuorumSet {
     /// The quorum set that the spec gives to the validator with this public key: its own, the default of its network,
     /// or the one that stellar-core generates. `None` if it is not a validator, or stellar-core would refuse its
@@ -209,6 +216,7 @@ impl Names {
 struct Reader<'a> {
     document: &'a Table,
     own: &'a str,
+    is_validator: bool,
     names: Names,
     problems: Problems,
 }
@@ -218,6 +226,7 @@ impl<'a> Reader<'a> {
         Self {
             document,
             own,
+            is_validator: true,
             names: Names::default(),
             problems: Problems::default(),
         }
@@ -235,7 +244,7 @@ impl<'a> Reader<'a> {
         let domains = self.domains();
         let mut entries = self.validators(&domains);
         let has_set = self.document.contains_key("QUORUM_SET");
-        if !(entries.is_empty() && has_set) {
+        if self.is_validator && !(entries.is_empty() && has_set) {
             self.add_self(&mut entries, &domains);
         }
         for key in ["PREFERRED_PEER_KEYS", "SURVEYOR_KEYS"] {
@@ -245,6 +254,13 @@ impl<'a> Reader<'a> {
         }
         let legible = self.problems.is_empty();
         let listed = !entries.is_empty();
+        if !self.is_validator && (!legible || !(listed || has_set)) {
+            return Consensus {
+                set: None,
+                problems: self.problems,
+                legible,
+            };
+        }
         let generated = if listed {
             QuorumSet::generate(&entries)
         } else {
@@ -367,7 +383,7 @@ impl<'a> Reader<'a> {
 }
 
 /// The problem of a public key, or `None`.
-pub(super) fn key_problem(key: &str) -> Option<String> {
+fn key_problem(key: &str) -> Option<String> {
     if key.starts_with('S') && key.len() == 56 {
         return Some("this is a secret seed and not a public key (G…): remove it, and create a new seed".to_owned());
     }

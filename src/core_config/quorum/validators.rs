@@ -169,7 +169,7 @@ impl Reader<'_> {
             self.problems
                 .push(format!("{} is in VALIDATORS twice: keep one", twice.key));
         }
-        if !entries.is_empty() && entries.iter().all(|entry| entry.quality == Quality::Low) {
+        if self.is_validator && !entries.is_empty() && entries.iter().all(|entry| entry.quality == Quality::Low) {
             self.problems
                 .push("every validator has QUALITY LOW: at least one needs MEDIUM or better".to_owned());
         }
