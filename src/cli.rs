@@ -57,8 +57,7 @@ enum Command {
     /// Raise the Soroban limits of a private network to those of testnet
     ///
     /// It submits the settings through a validator's pod, and has the validators vote for them. Your account needs to
-    /// list and patch stellarnodes, and to exec in pods. It does nothing where large contracts are already allowed, so it
-    /// can be repeated.
+    /// list and patch stellarnodes, and to exec in pods. It lowers no limit, and can be repeated.
     SorobanLimits(SorobanLimitsArgs),
     /// Show each validator's address, the peers that its pod loaded, and any pending restart with its reason
     ///

@@ -5,21 +5,8 @@ use base64::engine::general_purpose::STANDARD;
 use serde_json::{Value, json};
 use stellar_strkey::ed25519::PublicKey;
 
-/// A `ConfigUpgradeSet` with the limits of testnet: the preset for protocol 26 of stellar/quickstart (Apache-2.0). It
-/// lacks the two cost tables, with which it would not fit into a transaction of a new network.
-pub(super) const TESTNET_LIMITS: &str = "\
-    AAAADQAAAAAAAgAAAAAAAQAAAAAdzWUAAAAAAAX14QAAAAAAAAAAGQKAAAAAAAACAAAB9AA1Z+AAAAD6AAIwAAAAAGQAAw1AAAAAMgACBAAAAAAA\
-    AAAYagAAAAAAACcQAAAAAAAABvoAAAAAstBeAP///////72YAAAAAAAAJxAAABOIAAAAAwAAAAAAAD9rAAAABAAAQAAAAAAAAAAnEAAAAAUAAggA\
-    AAIEAAAAAAAAAAZYAAAACAAAAPoAAAAJAAEAAAAAAAoAL3YAAAAC0AAB2IAAAAAAAAAEvwAAAAAAAAl+AAAD6AAAAB4AAABAAAehIAAAAAcAAAAL\
-    AAAAZAAAAA4AAAABAAAADwAAAGQAAAAAAAANrAAAABAAABOIAAAD6AAAA+gAAAPoAAAD6A==";
-
-/// The first protocol that has all those settings.
+/// The first protocol that has all the settings of an upgrade.
 pub(super) const FIRST_PROTOCOL: u64 = 23;
-
-/// Whether the answer of `sorobaninfo` allows large contracts: testnet has 131,072 bytes, a throwaway network 128,000.
-pub(super) fn is_raised(answer: &str) -> bool {
-    parsed(answer)["max_contract_size"].as_u64() >= Some(128_000)
-}
 
 /// The protocol in the answer of `info`.
 pub(super) fn protocol(answer: &str) -> Option<u64> {
@@ -112,16 +99,7 @@ mod tests {
     }
 
     #[test]
-    fn recorded_limits() {
-        for (name, expected) in [("initial", false), ("raised", true), ("high-limit-override", true)] {
-            assert_eq!(
-                is_raised(&recorded(&format!("core-sorobaninfo-{name}.json"))),
-                expected,
-                "{name}"
-            );
-        }
-        assert!(!is_raised("Soroban is not active in current ledger version"));
-        assert_eq!(STANDARD.decode(TESTNET_LIMITS).unwrap().len(), 304);
+    fn recorded_protocol() {
         assert_eq!(protocol(&recorded("core-info-protocol27.json")), Some(27));
     }
 

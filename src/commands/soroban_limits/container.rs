@@ -1,6 +1,7 @@
 //! Runs programs in the core container of a validator's pod, where stellar-core's HTTP port can be reached.
 
 use k8s_openapi::api::core::v1::Pod;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Status;
 use kube::Api;
 use kube::api::AttachParams;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -8,6 +9,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use super::LimitsError;
 use crate::kubernetes::api::deadline;
 use crate::labels;
+use crate::util::text::{cut, plain};
 
 /// Most bytes of a program's output.
 const LARGEST: u64 = 1 << 20;
@@ -35,7 +37,22 @@ impl Container {
         if let Some(stdout) = process.stdout() {
             stdout.take(LARGEST).read_to_string(&mut output).await?;
         }
-        Ok(output)
+        let status = match process.take_status() {
+            Some(status) => status.await,
+            None => None,
+        };
+        match failure(status) {
+            None => Ok(output),
+            Some(reason) => Err(self.failed(command.first().copied().unwrap_or_default(), &reason)),
+        }
+    }
+
+    pub(super) fn failed(&self, program: &str, reason: &str) -> LimitsError {
+        LimitsError::Command {
+            program: program.to_owned(),
+            pod: self.pod.clone(),
+            reason: plain(&cut(reason.trim().to_owned(), 300)),
+        }
     }
 
     pub(super) async fn curl(&self, arguments: &[&str]) -> Result<String, LimitsError> {
@@ -46,5 +63,32 @@ impl Container {
     pub(super) async fn core(&self, command: &str) -> Result<String, LimitsError> {
         self.curl(&[&format!("http://127.0.0.1:{}/{command}", labels::HTTP_PORT)])
             .await
+    }
+}
+
+/// Why a command failed, by the status at the end of its stream; `None` if it succeeded.
+fn failure(status: Option<Status>) -> Option<String> {
+    match status {
+        Some(status) if status.status.as_deref() == Some("Success") => None,
+        Some(status) => Some(
+            status
+                .message
+                .unwrap_or_else(|| "its status gives no reason".to_owned()),
+        ),
+        None => Some("the connection ended without its exit status".to_owned()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_status_success_is_no_failure() {
+        let status = |text: &str| serde_json::from_str::<Status>(text).ok();
+        assert_eq!(failure(status(r#"{"status":"Success"}"#)), None);
+        let exited = status(r#"{"status":"Failure","message":"exit code 7"}"#);
+        assert_eq!(failure(exited).as_deref(), Some("exit code 7"));
+        assert!(failure(status(r#"{"status":"Failure"}"#)).is_some() && failure(None).is_some());
     }
 }

@@ -2,10 +2,12 @@
 //!
 //! Validators vote on settings that a contract has written into the ledger (stellar-core,
 //! `docs/software/soroban-settings.md`). So the command submits those transactions, and then names their key in
-//! `upgrades`. It keeps no state: after an interruption it proposes the same settings again.
+//! `upgrades`. It keeps no state: after an interruption it proposes what is still too low, and removes the key that
+//! it left.
 
 mod answers;
 mod container;
+mod settings;
 
 use std::io::{self, Write};
 use std::path::PathBuf;
@@ -20,15 +22,16 @@ use serde_json::{Value, json};
 use crate::controller::model::conditions::ConditionType;
 use crate::controller::resources::horizon_rpc::endpoint;
 use crate::core_config::{ConfigError, Seed};
-use crate::crd::{CompleteNode, Network, NodeType};
+use crate::crd::{CompleteNode, Network, NodeType, Upgrades};
 use crate::kubernetes::api::{ApiError, deadline};
 use crate::labels;
 use crate::run::connection::{Connection, ConnectionError};
 use crate::util::durations::duration;
 use crate::util::http::client::encoded;
 use crate::util::text::cut;
-use answers::{FIRST_PROTOCOL, Proposal, Submitted, TESTNET_LIMITS};
+use answers::{FIRST_PROTOCOL, Proposal, Submitted};
 use container::Container;
+use settings::Settings;
 
 const PERIOD: Duration = Duration::from_secs(1);
 /// Most sequence numbers that are tried. Without a Horizon or Stellar RPC, nothing tells an account's number.
@@ -62,6 +65,14 @@ pub(crate) enum LimitsError {
         "the network is below protocol {FIRST_PROTOCOL}: set validatorConfig.upgrades.protocolVersion, and wait for the condition Upgraded"
     )]
     Protocol,
+    #[error("the command {program} failed in the pod {pod}: {reason}")]
+    Command {
+        program: String,
+        pod: String,
+        reason: String,
+    },
+    #[error("{0} votes for other settings: remove its upgrades.sorobanSettingsKey, and repeat the command")]
+    OtherKey(String),
     #[error("--seed-file cannot be read")]
     SeedFile(#[source] io::Error),
     #[error("--seed-file cannot be used")]
@@ -86,17 +97,25 @@ impl SorobanLimitsArgs {
     pub(crate) async fn run(&self, out: &mut dyn Write) -> Result<ExitCode, LimitsError> {
         let raised = tokio::time::timeout(self.timeout, Box::pin(self.raise(out))).await;
         raised.unwrap_or(Err(LimitsError::Late))?;
-        writeln!(out, "The Soroban limits are raised.")?;
         Ok(ExitCode::SUCCESS)
     }
 
     async fn raise(&self, out: &mut dyn Write) -> Result<(), LimitsError> {
         let group = Group::read(&self.connection, &self.group).await?;
-        if answers::is_raised(&group.container.core("sorobaninfo").await?) {
+        let settings = group.settings().await?;
+        let Some(upgrade) = settings.upgrade() else {
+            writeln!(out, "No Soroban limit is below testnet's.")?;
+            for validator in &group.validators {
+                if key_of(validator).is_some_and(|key| settings.is_own_key(&key)) {
+                    group.patch(validator, without_key(upgrades_of(validator))).await?;
+                    writeln!(out, "Removed the key of an earlier run from {}.", validator.name_any())?;
+                }
+            }
             return Ok(());
-        }
-        if answers::protocol(&group.container.core("info").await?) < Some(FIRST_PROTOCOL) {
-            return Err(LimitsError::Protocol);
+        };
+        let has_other_key = |node: &&CompleteNode| key_of(node).is_some_and(|key| !settings.is_own_key(&key));
+        if let Some(validator) = group.validators.iter().find(has_other_key) {
+            return Err(LimitsError::OtherKey(validator.name_any()));
         }
         let seed = match &self.seed_file {
             Some(file) => Seed::parse(&std::fs::read_to_string(file).map_err(LimitsError::SeedFile)?)?,
@@ -107,15 +126,43 @@ impl SorobanLimitsArgs {
             "Account {} proposes the settings, in four ledgers.",
             seed.public_key()
         )?;
-        let key = group.propose(&seed).await?;
+        let key = group.propose(&seed, &upgrade).await?;
         writeln!(out, "The validators vote for the key {key}.")?;
-        group.patch(|_| json!({ "sorobanSettingsKey": key })).await?;
-        while !answers::is_raised(&group.container.core("sorobaninfo").await?) {
-            tokio::time::sleep(PERIOD).await;
+        for validator in &group.validators {
+            group.patch(validator, json!({ "sorobanSettingsKey": key })).await?;
         }
-        // The proposal expires in the ledger. A validator that had no `upgrades` is left to its owner again.
-        let without_key = |had_upgrades: bool| json!(had_upgrades.then(|| json!({ "sorobanSettingsKey": null })));
-        group.patch(without_key).await
+        let is_raised = |answer: &str| Settings::parse(answer).is_some_and(|now| now.upgrade().is_none());
+        group.poll("sorobaninfo", is_raised).await?;
+        writeln!(out, "The Soroban limits are raised:")?;
+        for limit in settings.low_limits() {
+            writeln!(out, "  {limit}")?;
+        }
+        // The proposal expires in the ledger, and stellar-core then refuses its key.
+        for validator in &group.validators {
+            group.patch(validator, without_key(upgrades_of(validator))).await?;
+        }
+        Ok(())
+    }
+}
+
+/// The `upgrades` of a validator. An invalid field counts as empty, so that it is never removed.
+fn upgrades_of(validator: &CompleteNode) -> Option<Upgrades> {
+    let given = validator.added.spec.validator_config.upgrades.as_ref()?;
+    Some(given.read().unwrap_or_default())
+}
+
+fn key_of(validator: &CompleteNode) -> Option<String> {
+    upgrades_of(validator)?.soroban_settings_key
+}
+
+/// The merge patch that removes the key from `upgrades`, given the field as it was read. A field that exists only for
+/// the key goes with it, which leaves the validator's votes to its owner again.
+fn without_key(read: Option<Upgrades>) -> Value {
+    let is_for_key =
+        read.is_none_or(|mut rest| rest.soroban_settings_key.take().is_some() && rest == Upgrades::default());
+    match is_for_key {
+        true => Value::Null,
+        false => json!({ "sorobanSettingsKey": null }),
     }
 }
 
@@ -157,23 +204,47 @@ impl Group {
         })
     }
 
-    /// Writes the settings into the ledger, and returns their key.
-    async fn propose(&self, seed: &Seed) -> Result<String, LimitsError> {
-        let Proposal { rest, key, .. } = self.begin(seed).await?;
+    async fn settings(&self) -> Result<Settings, LimitsError> {
+        let unexpected = |answer: &str| {
+            self.container
+                .failed("curl", &format!("stellar-core answers {answer:?}"))
+        };
+        let info = self.container.core("info").await?;
+        if answers::protocol(&info).ok_or_else(|| unexpected(&info))? < FIRST_PROTOCOL {
+            return Err(LimitsError::Protocol);
+        }
+        let answer = self.container.core("sorobaninfo").await?;
+        Settings::parse(&answer).ok_or_else(|| unexpected(&answer))
+    }
+
+    /// Repeats an HTTP command until its answer passes. A busy stellar-core may miss one.
+    async fn poll(&self, command: &str, passes: impl Fn(&str) -> bool) -> Result<(), LimitsError> {
+        loop {
+            match self.container.core(command).await {
+                Ok(answer) if passes(&answer) => return Ok(()),
+                Ok(_) | Err(LimitsError::Command { .. }) => {}
+                Err(error) => return Err(error),
+            }
+            tokio::time::sleep(PERIOD).await;
+        }
+    }
+
+    /// Writes an upgrade into the ledger, and returns its key.
+    async fn propose(&self, seed: &Seed, upgrade: &str) -> Result<String, LimitsError> {
+        let Proposal { rest, key, .. } = self.begin(seed, upgrade).await?;
         for transaction in &rest {
             while self.submit(transaction).await? != Submitted::Accepted {
                 tokio::time::sleep(PERIOD).await;
             }
         }
         let question = format!("dumpproposedsettings?blob={}", encoded(&key));
-        while !self.container.core(&question).await?.contains("ConfigSettingsEntries") {
-            tokio::time::sleep(PERIOD).await;
-        }
+        self.poll(&question, |answer| answer.contains("ConfigSettingsEntries"))
+            .await?;
         Ok(key)
     }
 
     /// Makes the transactions, and submits the first one.
-    async fn begin(&self, seed: &Seed) -> Result<Proposal, LimitsError> {
+    async fn begin(&self, seed: &Seed, upgrade: &str) -> Result<Proposal, LimitsError> {
         let known = self.sequence(seed.public_key()).await?;
         for sequence in known..known.saturating_add(MOST_GUESSES) {
             let command = [
@@ -184,7 +255,7 @@ impl Group {
             ];
             let command = [
                 &command[..],
-                &[self.network.passphrase(), "--xdr", TESTNET_LIMITS, "--signtxs"],
+                &[self.network.passphrase(), "--xdr", upgrade, "--signtxs"],
             ]
             .concat();
             let output = self.container.run(&command, Some(seed.expose())).await?;
@@ -220,24 +291,22 @@ impl Group {
                     Some(request) => {
                         self.container
                             .curl(&["-H", "Content-Type: application/json", "-d", &request, &url])
-                            .await?
+                            .await
                     }
-                    None => self.container.curl(&[&format!("{url}/accounts/{account}")]).await?,
+                    None => self.container.curl(&[&format!("{url}/accounts/{account}")]).await,
                 };
-            if let Some(sequence) = answers::sequence(&answer) {
+            // Another server may answer, and without any the number is guessed.
+            if let Some(sequence) = answer.ok().as_deref().and_then(answers::sequence) {
                 return Ok(sequence);
             }
         }
         Ok(0)
     }
 
-    /// Merges a value into `upgrades` of each validator. `value` gets whether it had the field when it was read.
-    async fn patch(&self, value: impl Fn(bool) -> Value) -> Result<(), LimitsError> {
-        for validator in &self.validators {
-            let upgrades = value(validator.added.spec.validator_config.upgrades.is_some());
-            let patch = Patch::Merge(json!({ "spec": { "validatorConfig": { "upgrades": upgrades } } }));
-            deadline(self.nodes.patch(&validator.name_any(), &PatchParams::default(), &patch)).await?;
-        }
+    /// Merges a value into `upgrades` of a validator.
+    async fn patch(&self, validator: &CompleteNode, upgrades: Value) -> Result<(), LimitsError> {
+        let patch = Patch::Merge(json!({ "spec": { "validatorConfig": { "upgrades": upgrades } } }));
+        deadline(self.nodes.patch(&validator.name_any(), &PatchParams::default(), &patch)).await?;
         Ok(())
     }
 }
@@ -245,4 +314,28 @@ impl Group {
 fn has(node: &CompleteNode, condition: ConditionType) -> bool {
     let mut conditions = node.base.status.iter().flat_map(|status| &status.conditions);
     conditions.any(|stored| stored.r#type == condition.as_str() && stored.status == "True")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_key_is_removed_and_the_owners_votes_stay() {
+        for (read, left) in [
+            (json!(null), json!(null)),
+            (json!({}), json!({})),
+            (json!({ "sorobanSettingsKey": "earlier" }), json!(null)),
+            (json!({ "baseFee": 200 }), json!({ "baseFee": 200 })),
+            (
+                json!({ "baseFee": 200, "sorobanSettingsKey": "earlier" }),
+                json!({ "baseFee": 200 }),
+            ),
+        ] {
+            let mut stored = read.clone();
+            json_patch::merge(&mut stored, &json!({ "sorobanSettingsKey": "key" }));
+            json_patch::merge(&mut stored, &without_key(serde_json::from_value(read).unwrap()));
+            assert_eq!(stored, left);
+        }
+    }
 }
