@@ -165,9 +165,10 @@ fn follows_group(spec: &Json<'_>, block: &str) -> bool {
                 .is_some_and(core_config::names_validators))
 }
 
-/// Warns of a node whose namespace has validators, and none of its network. Without any, they may still come.
+/// Warns of a node whose namespace has validators, and none of its network. Without any, they may still come. So do
+/// those of a directory of `init`, which kubectl applies after this node.
 fn check_group(node: &Json<'_>, block: &str, context: &dyn Context, verdict: &mut Verdict) {
-    if !follows_group(&node["spec"], block) {
+    if !follows_group(&node["spec"], block) || !node["spec"]["podAnnotations"][labels::NETWORK_ID].is_null() {
         return;
     }
     let network = Network::parse(node["spec"]["network"].as_str().unwrap_or_default());
