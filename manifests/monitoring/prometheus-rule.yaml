@@ -123,6 +123,16 @@ spec:
             summary: "{{ $labels.namespace }}/{{ $labels.pod }} fails to publish to its history archives."
             description: A validator that was away for long can only return with a published checkpoint.
             runbook_url: docs/operations.md#stellararchivenotpublished
+        - alert: StellarArchiveFallsBehind
+          # An upload that hangs or is slow counts no failure.
+          expr: max by (namespace, pod) (stellar_core_history_publish_queue) > 2
+          for: 10m
+          labels:
+            severity: warning
+          annotations:
+            summary: "Checkpoints that {{ $labels.namespace }}/{{ $labels.pod }} has not published yet: {{ $value }}."
+            description: Only its volume has them. If the volume is lost now, they are missing in the archive.
+            runbook_url: docs/operations.md#stellararchivefallsbehind
         - alert: StellarQuorumAtRisk
           # A set that never tolerates a failure stops once one is missing. Where all validators are in the cluster,
           # StellarGroupToleratesNoFailure covers this.
@@ -146,6 +156,18 @@ spec:
             summary: "Validators in {{ $labels.namespace }} report that not all quorums of {{ $labels.network }} intersect."
             description: The network can split into two that disagree.
             runbook_url: docs/operations.md#stellarquorumsdonotintersect
+        - alert: StellarValidatorStoppedVoting
+          # The sidecar knows first, and needs no operator. The second part is for a pod that is gone.
+          expr: >-
+            count by (namespace) (stellar_health_voting == 0 and max_over_time(stellar_health_voting[1h]) == 1)
+            or sum by (namespace) (max by (namespace, configmap) (stellar_operator_members) - max by (namespace, configmap) (stellar_operator_voting_members)) > 0
+          for: 30s
+          labels:
+            severity: warning
+          annotations:
+            summary: "Validators in {{ $labels.namespace }} that have stopped voting: {{ $value }}."
+            description: Unless this is a planned restart, stop no other validator of the organisation.
+            runbook_url: docs/operations.md#stellarvalidatorstoppedvoting
         - alert: StellarValidatorDoesNotVote
           expr: max by (namespace, configmap) (stellar_operator_members) - max by (namespace, configmap) (stellar_operator_voting_members) > 0
           for: 20m

@@ -1750,6 +1750,11 @@ spec:
                     - hash
                     - number
                     type: object
+                  hasVoted:
+                    description: >-
+                      Whether it has voted before, as its volume or its StatefulSet showed. Its
+                      network has begun, also if those are lost.
+                    type: boolean
                   lastReported:
                     description: >-
                       The last ledger that its running stellar-core reported. A volume that holds
