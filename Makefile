@@ -1,20 +1,20 @@
 # All targets. `make` alone prints them.
 .DEFAULT_GOAL := help
-.PHONY: help demo test ci test-all programs programs-e2e programs-all local mission check simulation search e2e promises one-by-one rights quick one versions real-node real-payments node-images real-node-joins real-node-faults real-node-restores real-node-doubts real-node-halts real-node-growth instructions image packaging installed compatibility upgrade control-plane-faults histories soak sbom release publish hostile bench fuzz faults leaders-killed scale generate up down
+.PHONY: help demo test ci test-all programs programs-e2e programs-all local smoke check simulation search e2e parallel serial rbac mission promises one-by-one rights quick one versions real-node real-payments node-images real-node-joins real-node-faults real-node-restores real-node-doubts real-node-halts real-node-growth instructions image packaging installed compatibility upgrade control-plane-faults histories soak sbom release publish hostile bench fuzz faults leaders-killed scale generate up down
 
 # Build everything before a cluster starts, so that progress is visible.
 BUILD = cargo build --workspace --bins
 TEST = cargo test --workspace
-# Runs a command with a control plane of its own, which logs the calls of each operator for `rights`.
+# Runs a command with a control plane of its own, which logs the calls of each operator for `rbac`.
 CLUSTER = CLUSTER_AUDIT=1 tests/cluster/with
 TOOLS = PATH=$$(tests/tools/build):$$PATH
 # How many tests share a control plane at a time. More would overload two processors.
 THREADS ?= 5
-MISSION = $(shell grep -v '^\#' tests/mission)
+SMOKE = $(shell grep -v '^\#' tests/smoke)
 
 # The tiers. Each runs the steps of those before it, too.
-STEPS_OF_TEST = local mission
-STEPS_OF_CI = check simulation promises one-by-one rights
+STEPS_OF_TEST = local smoke
+STEPS_OF_CI = check simulation parallel serial rbac
 STEPS_OF_ALL = search compatibility instructions packaging installed image versions real-node upgrade control-plane-faults histories soak demo
 
 help: ## Print this list
@@ -24,7 +24,7 @@ demo: ## Show the whole product on a control plane of its own
 	@$(BUILD)
 	@tests/cluster/with demo/run
 
-test: ## cargo test, and the mission on a real control plane
+test: ## cargo test, and the smoke tests on a real control plane
 	@tests/run programs $(STEPS_OF_TEST) -- $(STEPS_OF_CI) $(STEPS_OF_ALL)
 
 ci: ## What .ci/run runs: also lints, generated files, random histories, and the other tests on a control plane
@@ -34,16 +34,16 @@ test-all: ## Every test: also other versions of Kubernetes, real nodes, budgets,
 	@tests/run programs-all $(STEPS_OF_TEST) $(STEPS_OF_CI) $(STEPS_OF_ALL)
 
 e2e: ## Only the tests on a control plane that CI runs
-	@tests/run programs-e2e mission promises one-by-one rights
+	@tests/run programs-e2e smoke parallel serial rbac
 
 # What a tier needs is built before its first test, so that no compiler runs beside a test that waits.
 programs:
 	cargo build --workspace --bins --tests
-	cargo build --workspace --test promises --test manifests
+	cargo build --workspace --test e2e --test manifests
 	@tests/cluster/build >/dev/null
 
 programs-e2e: programs
-	cargo build --workspace --test webhook --test alone --test rights
+	cargo build --workspace --test webhook --test serial --test rbac
 	@tests/tools/build >/dev/null
 	@tests/readiness/build >/dev/null
 	@tests/packaging/build helm-docs >/dev/null
@@ -58,14 +58,14 @@ programs-all: programs-e2e
 local:
 	$(TEST) --no-fail-fast
 
-# A name in tests/mission that no test has would run nothing.
-mission:
-	@listed=$$($(TEST) --quiet --test promises -- --list) && for name in $(MISSION); do \
-	  echo "$$listed" | grep -qxF "$$name: test" || { echo "tests/mission: there is no test $$name" >&2; exit 1; }; done
+# A name in tests/smoke that no test has would run nothing.
+smoke:
+	@listed=$$($(TEST) --quiet --test e2e -- --list) && for name in $(SMOKE); do \
+	  echo "$$listed" | grep -qxF "$$name: test" || { echo "tests/smoke: there is no test $$name" >&2; exit 1; }; done
 	@$(CLUSTER) sh -c 'code=0; \
-	  $(TEST) --test promises -- --test-threads $(THREADS) --exact $(MISSION) || code=1; \
+	  $(TEST) --test e2e -- --test-threads $(THREADS) --exact $(SMOKE) || code=1; \
 	  $(TEST) --test manifests -- --exact accepted::the_one_file || code=1; \
-	  tests/rights/record target/calls/mission && exit $$code'
+	  tests/rbac/record target/calls/smoke && exit $$code'
 
 check: ## Format, lints, licences, documentation, generated files
 	cargo fmt --all --check
@@ -88,24 +88,30 @@ search: ## The search for forks with wider bounds
 	$(TEST) --lib long_search -- --ignored --nocapture
 
 # The tests that share a control plane.
-promises:
+parallel:
 	@$(TOOLS) $(CLUSTER) sh -c 'code=0; \
 	  $(TEST) --test webhook || code=1; \
-	  $(TEST) --test promises -- --test-threads $(THREADS) --skip two_replicas $(MISSION:%=--skip %) || code=1; \
-	  tests/rights/record target/calls/promises && exit $$code'
+	  $(TEST) --test e2e -- --test-threads $(THREADS) --skip two_replicas $(SMOKE:%=--skip %) || code=1; \
+	  tests/rbac/record target/calls/parallel && exit $$code'
 
 # The tests that need a control plane for themselves. Of the manifests' tests, those that install something wait for
 # each other; the rest run beside them.
-one-by-one:
+serial:
 	@$(TOOLS) $(CLUSTER) sh -c 'code=0; \
-	  $(TEST) --test promises -- --test-threads 1 two_replicas || code=1; \
-	  $(TEST) --test alone -- --test-threads 1 || code=1; \
+	  $(TEST) --test e2e -- --test-threads 1 two_replicas || code=1; \
+	  $(TEST) --test serial -- --test-threads 1 || code=1; \
 	  $(TEST) --test manifests -- --test-threads 4 --skip release:: --skip accepted::the_one_file || code=1; \
-	  tests/rights/record target/calls/one-by-one && exit $$code'
+	  tests/rbac/record target/calls/serial && exit $$code'
 
 # Compares the shipped RBAC with the calls that the three steps above recorded.
-rights:
-	STELLAR_TEST_CALLS=target/calls $(TEST) --test rights
+rbac:
+	STELLAR_TEST_CALLS=target/calls $(TEST) --test rbac
+
+# Their earlier names.
+mission: smoke
+promises: parallel
+one-by-one: serial
+rights: rbac
 
 quick: ## While you write: lints, unit tests, and the named situations of the simulation
 	cargo clippy --workspace --all-targets -- -D warnings
@@ -137,7 +143,7 @@ versions: ## The installs, a join and a suspension on the other versions of Kube
 	@$(BUILD)
 	@for version in $(VERSIONS); do \
 	  CLUSTER_KUBERNETES=$$version $(TOOLS) tests/cluster/with sh -c 'kubectl version 2>/dev/null | grep "Server Version: v$$CLUSTER_KUBERNETES" && \
-	    $(TEST) --test promises -- validator_joins validator_suspended ca_bundle_policy ordered_ready && \
+	    $(TEST) --test e2e -- validator_joins validator_suspended ca_bundle_policy ordered_ready && \
 	    $(TEST) --test manifests -- --test-threads 1 accepted lifecycle' || exit; done
 
 # Two clusters at once, because their scenarios mostly wait.
@@ -203,7 +209,7 @@ histories: ## Random histories on a control plane: HISTORIES of them (3), the fi
 	@$(BUILD)
 	@tests/cluster/with cargo test --workspace --test histories -- --nocapture
 
-leaders-killed: ## The promises with two replicas each, of which the leader is killed at random all the time
+leaders-killed: ## The end-to-end tests with two replicas each, of which the leader is killed at random all the time
 	@$(BUILD)
 	@tests/tools/build >/dev/null
 	@PATH=$$(tests/tools/build):$$PATH tests/cluster/with tests/leaders-killed

@@ -1,4 +1,4 @@
-//! Tests of `stellar-operator init`. Those that need kustomize or a cluster are in `tests/promises`.
+//! Tests of `stellar-operator init`. Those that need kustomize or a cluster are in `tests/e2e`.
 
 use std::os::unix::fs::PermissionsExt as _;
 use std::process::Command;

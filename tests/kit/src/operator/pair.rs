@@ -1,6 +1,6 @@
 //! Two replicas instead of one. The leader is killed repeatedly, as by a crash, and restarted.
 //!
-//! `make leaders-killed` runs all promises this way: they must hold nevertheless.
+//! `make leaders-killed` runs all end-to-end tests this way: they must hold nevertheless.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};

@@ -1,6 +1,6 @@
 //! The shipped rights are exactly those that the operator uses.
 //!
-//! This test reads the records that `tests/rights/record` makes of the API servers' audit logs, so it runs after the
+//! This test reads the records that `tests/rbac/record` makes of the API servers' audit logs, so it runs after the
 //! other tests (`make e2e`).
 
 #![allow(
