@@ -11,6 +11,7 @@
 //! | `plan` | from which ledger a halted network goes on, and what that may lose |
 //! | `genesis` | whether a network never began |
 //! | `voters` | which validators are proven to close ledgers |
+//! | `split` | whether a written quorum set would split its network |
 //! | `restarts` | what all that changes for restarts |
 //! | `notes`, `status` | the condition `Ledger`, and `status.recovery` |
 //! | `forks` | which validators hold different histories |
@@ -26,6 +27,7 @@ mod plan;
 pub(crate) mod restarts;
 #[cfg(test)]
 mod simulator;
+mod split;
 mod start_gate;
 mod status;
 mod voters;
@@ -74,8 +76,8 @@ pub(crate) struct Recovery {
     pub(crate) compared: BTreeSet<ListId>,
     /// The validators whose pods are replaced here, and so not in a slot.
     without_slot: BTreeSet<NodeId>,
-    /// The followers that could not vote with their own quorum sets yet.
-    keeps_following: BTreeSet<NodeId>,
+    /// The followers that are not to get their own quorum sets yet, and why.
+    keeps_following: BTreeMap<NodeId, String>,
     /// The voters whose new quorum sets need validators that are about to join them.
     keeps_voting: BTreeSet<NodeId>,
     pub(crate) wake: Option<Timestamp>,

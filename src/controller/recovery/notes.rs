@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::group::RecoveryGroup;
 use super::participant::Participant;
 use super::voters::Voters;
-use super::{Recovery, forks};
+use super::{Recovery, forks, split};
 use crate::controller::model::ledger_note::{LedgerReason, Note};
 use crate::controller::model::plan_text;
 use crate::crd::RecoveryPlan;
@@ -70,11 +70,14 @@ pub(super) fn of_running(group: &RecoveryGroup<'_>, recovery: &mut Recovery) {
     }
 }
 
-fn following(group: &RecoveryGroup<'_>, member: &Participant<'_>) -> Option<Note> {
+fn following<'a>(group: &RecoveryGroup<'a>, member: &Participant<'a>) -> Option<Note> {
     let key = member.follows().filter(|_| group.has_ready_pod())?;
     let source = group.all.iter().find(|other| other.key() == Some(key));
     let source = source.map_or_else(|| "another validator".to_owned(), |it| it.validator.id.to_string());
-    let message = format!("it trusts only {source}, and gets its quorum set back with a restart once it votes");
+    let message = match split::explain(group, member) {
+        Some(why) => format!("it trusts only {source}; {why}"),
+        None => format!("it trusts only {source}, and gets its quorum set back with a restart once it votes"),
+    };
     Some(Note::new(LedgerReason::Following, &message))
 }
 

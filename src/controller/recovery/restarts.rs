@@ -8,7 +8,7 @@ use super::group::{RecoveryGroup, is_blocked, is_met};
 use super::participant::Participant;
 use super::voters::Voters;
 use super::waiting::is_starting;
-use super::{Input, Recovery};
+use super::{Input, Recovery, split};
 use crate::controller::model::snapshot::{Cause, Slot, SlotLease, Validator};
 use crate::controller::peering::groups::Group;
 use crate::controller::rollout::wait::{Need, Wait, pause, pending_hash, restartable};
@@ -68,9 +68,11 @@ pub(super) fn hold_for_quorum(group: &RecoveryGroup<'_>, recovery: &mut Recovery
                 true => is_met(set, is_other),
                 false => set.keys().len() == 1 || is_blocked(set, is_other),
             };
+            let alone = || (!can_vote).then(|| "too few validators of its own quorum set vote".to_owned());
+            let why = split::explain(group, member).or_else(alone);
             recovery
                 .keeps_following
-                .extend((!can_vote).then(|| validator.id.clone()));
+                .extend(why.map(|why| (validator.id.clone(), why)));
         } else if validator.made_quorum.is_none()
             && validator.is_voting()
             && pod.is_some_and(|pod| pod.has_older_quorum_set)
@@ -88,14 +90,14 @@ fn for_its_own_set(input: Input<'_>, member: &Participant<'_>, recovery: &Recove
     let (workload, pod) = member.follows().and(restartable(validator))?;
     let by_hand = || Wait::ForPerson("the StatefulSet's updateStrategy leaves restarts to a person".into());
     let behind = || Wait::For("it has not caught up with the validator that it follows".into());
-    let alone = || Wait::For("too few validators of its own quorum set vote".into());
+    let held = recovery.keeps_following.get(&validator.id);
     Some(Need {
         cause: Cause::PeersChanged,
         hash: pending_hash("follower", &pod.uid),
         wait: pause(input.snapshot, validator)
             .or_else(|| workload.waits_for_person.then(by_hand))
             .or_else(|| (!validator.is_voting()).then(behind))
-            .or_else(|| recovery.keeps_following.contains(&validator.id).then(alone)),
+            .or_else(|| held.map(|why| Wait::For(why.clone().into()))),
     })
 }
 

@@ -4,7 +4,7 @@ use super::group::{RecoveryGroup, is_blocked, is_met};
 use super::participant::Participant;
 use super::plan::Plan;
 use super::voters::Voters;
-use super::{Recovery, Release};
+use super::{Recovery, Release, split};
 use crate::crd::RecoveryRole;
 use crate::ledger::Ledger;
 use crate::ledger::start::{Order, Role, Source};
@@ -23,7 +23,7 @@ pub(super) enum Grounds<'a, 'b> {
 /// A volume is doubted if it is empty, restored or resumed, or if a person asked for a comparison. **It starts with its
 /// own quorum set only if it can be in no quorum without a validator that votes now**: each slice of its set has one.
 /// That holds whoever else runs or can start unaided. Where too few vote for that, it follows one of them, which is then
-/// in each of its quorums. Otherwise it waits.
+/// in each of its quorums. So it does where its own set would split the network. Otherwise it waits.
 ///
 /// A validator votes now if it is Ready, and something shows that it does not depend on the waiting ones. They may have
 /// forgotten a ledger that they closed without it, and would close that number again with it.
@@ -71,9 +71,9 @@ pub(super) fn pass<'a>(
 }
 
 /// `has_unproven` says whether a validator runs that does not vote.
-fn beside_voters(
-    group: &RecoveryGroup<'_>,
-    member: &Participant<'_>,
+fn beside_voters<'a>(
+    group: &RecoveryGroup<'a>,
+    member: &Participant<'a>,
     voters: &Voters<'_>,
     has_unproven: bool,
 ) -> Option<Role> {
@@ -89,12 +89,13 @@ fn beside_voters(
         voters.is_ready(key) || (completes && member.key() == Some(key))
     });
     let votes = |key: &str| voters.is_proven(key) || (is_spared && voters.is_ready(key));
-    if is_blocked(set, votes) || (voters.any() && !Clause::VoterInEachSlice.applies()) {
+    let independent = split::independent_of(group, member);
+    if (is_blocked(set, votes) && independent.is_empty()) || (voters.any() && !Clause::VoterInEachSlice.applies()) {
         return Some(Role::Start);
     }
     let named = set.keys();
     let is_source = |key: &str| voters.is_proven(key) && named.contains(&key);
-    let mut sources = group.own().filter(|other| other.follows().is_none());
+    let mut sources = (independent.into_iter().chain(group.own())).filter(|other| other.follows().is_none());
     let source = sources.find(|other| other.key().is_some_and(is_source))?;
     source_of(source, None).map(Role::Follow)
 }

@@ -12,7 +12,7 @@ use crate::controller::model::starts::Pace;
 use crate::core_config::QuorumSet;
 
 /// Rounds in which validators may drop out of a quorum. A tenant chooses the sets, and with them the cost.
-const MAX_ROUNDS: usize = 8;
+pub(super) const MAX_ROUNDS: usize = 8;
 
 #[derive(Debug)]
 pub(super) struct Voters<'a> {

@@ -61,7 +61,7 @@ impl World {
     }
 
     /// The quorums that can close a ledger now. A vote names the set that its validator had when it first voted on that
-    /// ledger. Disjoint quorums of generated sets do not wait for each other.
+    /// ledger. Disjoint quorums do not wait for each other.
     fn quorums(&mut self) -> Vec<Vec<Voter>> {
         let mut voters = self.voters();
         for voter in &mut voters {
@@ -76,8 +76,7 @@ impl World {
         while let Some(&first) = voters.first() {
             let together = voters.extract_if(.., |voter| (voter.side, voter.tip) == (first.side, first.tip));
             let quorum = largest_quorum(together.collect());
-            let is_generated = self.places[first.index].written.is_none();
-            match is_generated.then(|| disjoint_quorums(&quorum)).flatten() {
+            match disjoint_quorums(&quorum) {
                 Some(halves) => quorums.extend(halves),
                 None => quorums.extend((!quorum.is_empty()).then_some(quorum)),
             }

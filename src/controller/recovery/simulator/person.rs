@@ -175,6 +175,11 @@ impl World {
         let nodes = self.members().filter_map(|index| self.places[index].node.as_ref());
         let shows = |wanted| nodes.clone().any(|node| phase(node) == Some(wanted));
         let names_recover = |node: &Node| node.held.as_ref().is_some_and(|held| held.contains("operator recover"));
+        let names_one_set = |node: &Node| {
+            node.note
+                .as_ref()
+                .is_some_and(|note| note.message.contains("the same spec."))
+        };
         let has_reported = |node: &Node| node.recovery.as_ref().is_some_and(|status| status.volume.is_some());
         let keys = |counts: &dyn Fn(&Place) -> bool| {
             let members = self
@@ -191,6 +196,7 @@ impl World {
                 lossless: plan.lossless,
             },
             _ if self.is_broken() => Remedy::Repair,
+            None if self.wanted().any(names_one_set) => Remedy::EditSets,
             Some(_) => Remedy::EditSets,
             None if self.wanted().next().is_none() => Remedy::BringBack,
             None if self.wanted().any(|node| first_set_hash(node).is_some()) => Remedy::ApproveFirstSet,

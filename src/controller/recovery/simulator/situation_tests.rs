@@ -244,7 +244,7 @@ fn no_stale_ready_clock_or_tenant_releases_empty_volumes() {
 
 #[test]
 fn three_newcomers_with_their_final_set_join_the_history_of_the_first() {
-    for (sets, growth) in [(Written, Grow), (Written, GrowAndEditSets), (Generated, Grow)] {
+    for (sets, growth) in [(Written, GrowAndEditSets), (Generated, Grow)] {
         let world = Growing(sets).world();
         let head = world.oracle.head;
         world.after(&[growth]).needs(&[]).keeps(head);
@@ -252,16 +252,31 @@ fn three_newcomers_with_their_final_set_join_the_history_of_the_first() {
 }
 
 #[test]
+fn newcomers_that_do_not_need_the_first_follow_it_until_it_needs_them() {
+    let world = Growing(Written).world();
+    let head = world.oracle.head;
+    let mut world = world.after(&[Grow]);
+    for index in 1..4 {
+        world = world.after(&[LosePods(These(1 << index))]);
+    }
+    assert!(world.wanted().all(|node| world.closes(node)));
+    let world = world.needs(&[EditSets]).keeps(head);
+    assert_eq!(world.oracle.fork, None);
+}
+
+#[test]
 fn followers_of_a_voter_are_not_restarted_while_their_set_lacks_a_validator() {
     let world = Growing(Written).world();
     let (pods, world) = (world.pods_created, world.after(&[Grow, Partition(Last)]));
     assert_eq!(world.pods_created - pods, 3);
-    world.needs(&[Repair]);
+    world.needs(&[Repair, EditSets]);
 }
 
 #[test]
 fn a_validator_that_trusts_only_itself_is_told_to_name_those_that_went_on() {
-    let world = Growing(Written).world().after(&[Grow]).after(&[Wipe(First)]);
+    let mut world = Growing(Written).world().after(&[GrowAndEditSets]);
+    world.places[0].written = Some(Keys::first(1));
+    let world = world.after(&[Wipe(First)]);
     let note = world.places[0].wanted().unwrap().note.clone().unwrap();
     assert!(note.message.ends_with("Add them to spec.validatorConfig.quorumSet"));
     world.needs(&[EditSets]);
@@ -354,7 +369,11 @@ fn a_fork_is_named_and_ends_with_the_history_of_the_minority() {
 #[test]
 fn each_restore_on_the_named_list_can_fork() {
     // The first keeps a set of itself alone, and the others go on without it.
-    let grown = Growing(Written).world().after(&[Grow]).after(&[Delete(First)]);
+    let mut grown = Growing(Written)
+        .world()
+        .after(&[GrowAndEditSets])
+        .after(&[Delete(First)]);
+    grown.places[0].written = Some(Keys::first(1));
     let mut left_out = grown.after(&[RollBackAndRecover(These(0b1110))]).needs(&[LOSSY]);
     left_out.disturb(Delete(All));
     let blocked = Running(4, Generated).world().after(&[BlockReportPort]);

@@ -1,0 +1,57 @@
+//! Whether a written quorum set would split its network.
+//!
+//! A validator that trusts only itself waits for nobody. Three newcomers that need three of the four do not wait for it
+//! either, and stellar-core then closes two histories.
+
+use super::group::{RecoveryGroup, is_met};
+use super::participant::Participant;
+use super::voters::MAX_ROUNDS;
+use crate::core_config::QuorumSet;
+
+/// The validators that this one names, that are a quorum by other sets, and that it would not need. Empty if there are
+/// none. A pod with an older set may be such a quorum, as long as this validator follows it.
+pub(super) fn independent_of<'a, 'b>(
+    group: &'b RecoveryGroup<'a>,
+    member: &Participant<'a>,
+) -> Vec<&'b Participant<'a>> {
+    let is_written = member.validator.made_quorum.is_none();
+    let Some(set) = member.validator.quorum_set.as_deref().filter(|_| is_written) else {
+        return Vec::new();
+    };
+    let named = set.keys();
+    let is_unknown = |other: &Participant<'_>| {
+        let is_older = other.pod.is_some_and(|pod| pod.has_older_quorum_set);
+        is_older && member.follows_a_voter() && other.key() == member.follows()
+    };
+    let differs = |other: &Participant<'_>| other.validator.quorum_set.as_deref().is_some_and(|it| it != set);
+    let is_candidate = |other: &&Participant<'_>| {
+        other.validator.is_wanted()
+            && other.follows().is_none()
+            && (is_unknown(other) || differs(other))
+            && other.key().is_some_and(|key| named.contains(&key))
+    };
+    let mut quorum: Vec<&Participant<'a>> = group.own().filter(is_candidate).collect();
+    for _ in 0..MAX_ROUNDS {
+        let keys: Vec<&str> = quorum.iter().filter_map(|other| other.key()).collect();
+        let is_inside = |set: &QuorumSet| is_met(set, |key| keys.contains(&key));
+        quorum.retain(|other| is_unknown(other) || other.validator.quorum_set.as_deref().is_some_and(is_inside));
+        if quorum.len() == keys.len() {
+            return if is_met(set, |key| !keys.contains(&key)) {
+                quorum
+            } else {
+                Vec::new()
+            };
+        }
+    }
+    Vec::new()
+}
+
+/// Why a follower does not get its own set, and what ends that; `None` if that set splits nothing.
+pub(super) fn explain<'a>(group: &RecoveryGroup<'a>, member: &Participant<'a>) -> Option<String> {
+    let quorum = independent_of(group, member);
+    let first = &quorum.first()?.validator.id;
+    Some(format!(
+        "with its own quorum set the network could fork, because that set and the one with which {first} runs need no \
+         validator in common. Give all of them the same spec.validatorConfig.quorumSet"
+    ))
+}
