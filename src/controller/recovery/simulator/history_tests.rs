@@ -51,6 +51,15 @@ fn live_through(world: World, history: &[(Disturbance, usize)]) -> Result<(), Bo
     course.finish().map(drop)
 }
 
+#[test]
+fn a_set_shrinks_although_writes_fail() {
+    for (every, steps) in (3..9).flat_map(|every| [(every, 4), (every, 8), (every, 12)]) {
+        let mut world = World::applied(3, Sets::Generated).started();
+        world.faults.fails_every = Some(every);
+        live_through(world, &[(ReplaceClaims(Who::Half), steps)]).unwrap();
+    }
+}
+
 proptest! {
     #![proptest_config(ProptestConfig {
         cases: std::env::var("HISTORIES").map_or(30, |count| count.parse().unwrap()),

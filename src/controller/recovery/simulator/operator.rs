@@ -192,6 +192,8 @@ impl World {
         let serial = self.next_serial();
         // Scrambled, so that no write fails in each cycle.
         let fails = (self.faults.fails_every).is_some_and(|every| (serial * serial / 7).is_multiple_of(every));
+        // The operator tries again.
+        self.wake = fails.then_some(self.now).or(self.wake);
         let node = self.places[index_of(&id.name)].node.as_mut();
         node.filter(|_| !fails && self.faults.operator != Operator::Down)
     }

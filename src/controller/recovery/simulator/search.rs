@@ -110,6 +110,10 @@ impl World {
             )
             .unwrap();
         }
+        let slots = self.plan().slots.into_values();
+        for (node, wait) in slots.flat_map(|slots| slots.waiting) {
+            writeln!(text, "          the restart of {node} waits: {wait}").unwrap();
+        }
         text
     }
 }
