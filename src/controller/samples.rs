@@ -112,7 +112,7 @@ pub(super) fn record(ip: &str) -> MemberRecord {
     }
 }
 
-pub(super) fn workload(validator: &mut Validator) -> &mut Workload {
+pub(crate) fn workload(validator: &mut Validator) -> &mut Workload {
     validator.workload.as_mut().unwrap()
 }
 
