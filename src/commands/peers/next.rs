@@ -45,9 +45,9 @@ fn of_part(snapshot: &Snapshot, plan: &Plan) -> Vec<String> {
     for (network, slots) in &plan.slots {
         lines.extend(of_slots(snapshot, network, slots));
     }
-    let (orders, recalls) = (plan.recovery.orders.iter(), plan.recovery.recalls.iter());
+    let (orders, stops) = (plan.recovery.orders.iter(), plan.recovery.stops.iter());
     lines.extend(orders.map(|order| format!("let the waiting pod of {} start", order.node)));
-    lines.extend(recalls.map(|recall| format!("replace the pod of {}, to compare its ledger", recall.node)));
+    lines.extend(stops.map(|stop| format!("replace the pod of {}, to compare its ledger", stop.node)));
     let notes = snapshot
         .validators
         .iter()

@@ -249,7 +249,7 @@ mod tests {
     use crate::commands::peers::{next, stored};
     use crate::controller::Options;
     use crate::controller::discovery::decide::make_plan;
-    use crate::controller::model::ledger_note::{LedgerReason, Note};
+    use crate::controller::model::ledger_note::{LedgerCondition, LedgerReason};
     use crate::controller::observe::observed::Observed;
     use crate::controller::samples::{member, snapshot};
 
@@ -269,7 +269,10 @@ mod tests {
             let (id, options) = (validator.id.clone(), Options::default());
             let mut observed = Observed::from(snapshot(vec![validator]));
             let unread = (!may_read_claims).then(|| id.namespace.clone());
-            observed.starts.notes.insert(id, Note::new(reason, "the cause"));
+            observed
+                .starts
+                .notes
+                .insert(id, LedgerCondition::new(reason, "the cause"));
             let mut plan = make_plan(&observed, &options);
             stored::fill_in(&mut plan, &observed, &unread.into_iter().collect());
             let part = Part {

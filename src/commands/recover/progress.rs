@@ -6,7 +6,7 @@ use std::io::{self, Write};
 use kube::ResourceExt as _;
 
 use crate::controller::model::conditions::ConditionType;
-use crate::controller::model::ledger_note::{LedgerReason, Note};
+use crate::controller::model::ledger_note::{LedgerCondition, LedgerReason};
 use crate::controller::model::plan_text;
 use crate::controller::model::starts::Request;
 use crate::crd::{CompleteNode, RecoveryPhase, RecoveryPlan, RecoveryStatus};
@@ -31,7 +31,7 @@ pub(super) struct Row {
 impl Row {
     pub(super) fn of(CompleteNode { base, added }: &CompleteNode) -> Self {
         let mut conditions = base.status.iter().flat_map(|status| &status.conditions);
-        let note = Note::of(base).filter(|note| note.reason != LedgerReason::NewSeed);
+        let note = LedgerCondition::of(base).filter(|note| note.reason != LedgerReason::NewSeed);
         Self {
             name: base.name_any(),
             is_suspended: base.spec.suspended,

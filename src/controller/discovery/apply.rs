@@ -23,7 +23,7 @@ use crate::controller::model::snapshot::{
 };
 use crate::controller::model::template::{self, wanted};
 use crate::controller::peering::budgets::BudgetStep;
-use crate::controller::recovery::{REMINDER, Release};
+use crate::controller::recovery::{REMINDER, StartPermit};
 use crate::controller::resources::{self, BuildSettings};
 use crate::controller::rollout::plan::PlannedSlots;
 use crate::crd::StellarNode;
@@ -313,7 +313,7 @@ async fn apply_template(
 
 /// Takes the next step to replace a pod that does not vote: its template, and then the pod itself, which Kubernetes may
 /// keep. Returns whether it wrote the template. Fails with a conflict if the pod changed since the snapshot.
-pub(super) async fn recall(
+pub(super) async fn stop_for_inspection(
     client: &Client,
     validator: &Validator,
     node: &StellarNode,
@@ -362,12 +362,12 @@ pub(super) async fn remind(
 }
 
 /// Writes an order on a waiting pod.
-pub(super) async fn order(client: &Client, pod: &snapshot::Pod, release: &Release) -> Result<(), ApplyError> {
+pub(super) async fn order(client: &Client, pod: &snapshot::Pod, permit: &StartPermit) -> Result<(), ApplyError> {
     let annotations = json!({
-        labels::START: annotation(Some(&release.order))?,
-        labels::START_PEERS: annotation(release.peers.as_ref())?,
+        labels::START: annotation(Some(&permit.order))?,
+        labels::START_PEERS: annotation(permit.peers.as_ref())?,
     });
-    annotate(client, &release.node.namespace, pod, annotations).await
+    annotate(client, &permit.node.namespace, pod, annotations).await
 }
 
 /// Changes annotations of the pod that was seen.

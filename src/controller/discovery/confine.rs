@@ -53,7 +53,7 @@ pub(super) fn leave_out(plan: &mut Plan, snapshot: &Snapshot, awaited: &BTreeSet
             .all(is_free)
     });
     recovery.orders.retain(|order| is_free(&order.node));
-    recovery.recalls.retain(|recall| is_free(&recall.node));
+    recovery.stops.retain(|stop| is_free(&stop.node));
     recovery.reminders.retain(is_free);
     recovery.statuses.retain(|node, _| is_free(node));
     recovery.notes.retain(|node, _| is_free(node));

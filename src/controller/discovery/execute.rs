@@ -113,9 +113,9 @@ impl Execution<'_> {
             Write::Budget(step) => self.budget(step).boxed(),
             Write::Step(step) => self.step(step).boxed(),
             Write::Slots(network, slots) => self.slots(network, slots).boxed(),
-            Write::Order(release) => self.release(release).boxed(),
+            Write::Order(permit) => self.permit(permit).boxed(),
             Write::Reminder(node) => self.remind(node).boxed(),
-            Write::Recall(recall) => self.recall(recall).boxed(),
+            Write::StopForInspection(stop) => self.stop_for_inspection(stop).boxed(),
         }
     }
 

@@ -12,7 +12,7 @@ use futures::{FutureExt as _, StreamExt as _, stream};
 
 use super::decide::{ListRemoval, ListWrite, Plan, RecordWrite};
 use crate::controller::peering::budgets::BudgetStep;
-use crate::controller::recovery::{Recall, Release};
+use crate::controller::recovery::{StartPermit, StopForInspection};
 use crate::controller::rollout::plan::{PlannedSlots, SlotPlan, Step};
 use crate::peers::NodeId;
 
@@ -31,9 +31,9 @@ pub enum Write<'a> {
     Step(&'a Step),
     /// The Lease of the network with this short hash.
     Slots(&'a str, &'a PlannedSlots),
-    Order(&'a Release),
+    Order(&'a StartPermit),
     Reminder(&'a NodeId),
-    Recall(&'a Recall),
+    StopForInspection(&'a StopForInspection),
 }
 
 /// Makes one write. It handles its own failure.
@@ -56,7 +56,7 @@ pub async fn execute<'a, 'w>(plan: &'a Plan, patience: BoxFuture<'w, ()>, write:
         slots,
         all(each(&plan.recovery.orders, Write::Order, write)),
         all(each(&plan.recovery.reminders, Write::Reminder, write)),
-        all(each(&plan.recovery.recalls, Write::Recall, write)),
+        all(each(&plan.recovery.stops, Write::StopForInspection, write)),
     );
 }
 

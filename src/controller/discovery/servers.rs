@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use super::decide::Plan;
 use crate::controller::model::conditions::Finding;
-use crate::controller::model::ledger_note::{LedgerReason, Note};
+use crate::controller::model::ledger_note::{LedgerCondition, LedgerReason};
 use crate::controller::observe::server_pods::ServerPods;
 use crate::controller::status::peers::PeersReport;
 use crate::crd::PeersStatus;
@@ -29,7 +29,7 @@ pub(super) fn report(servers: &BTreeMap<NodeId, ServerPods>, plan: &mut Plan) {
         };
         plan.reports.insert(id.clone(), report);
         if server.awaits_checkpoint {
-            let note = Note::new(LedgerReason::AwaitingCheckpoint, AWAITS_CHECKPOINT);
+            let note = LedgerCondition::new(LedgerReason::AwaitingCheckpoint, AWAITS_CHECKPOINT);
             plan.recovery.notes.insert(id.clone(), note);
         }
     }

@@ -45,12 +45,12 @@ impl LedgerReason {
 
 /// The condition without its timestamps.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Note {
+pub(crate) struct LedgerCondition {
     pub(crate) reason: LedgerReason,
     pub(crate) message: String,
 }
 
-impl Note {
+impl LedgerCondition {
     pub(crate) fn new(reason: LedgerReason, message: &str) -> Self {
         Self {
             reason,

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use jiff::Timestamp;
 
-use super::ledger_note::Note;
+use super::ledger_note::LedgerCondition;
 use crate::crd::RecoveryStatus;
 use crate::ledger::Ledger;
 use crate::ledger::live::Report;
@@ -27,7 +27,7 @@ pub(crate) struct Starts {
     /// The validators whose data is deleted with their pod.
     pub(crate) ephemeral: BTreeSet<NodeId>,
     /// The condition `Ledger` of each validator that has one.
-    pub(crate) notes: BTreeMap<NodeId, Note>,
+    pub(crate) notes: BTreeMap<NodeId, LedgerCondition>,
     /// The stored `status.recovery` of each validator that has one.
     pub(crate) statuses: BTreeMap<NodeId, RecoveryStatus>,
 }

@@ -7,7 +7,7 @@ use jiff::Timestamp;
 use k8s_openapi::api::core::v1::ContainerStateTerminated;
 use kube::ResourceExt as _;
 
-use crate::controller::model::ledger_note::Note;
+use crate::controller::model::ledger_note::LedgerCondition;
 use crate::controller::model::starts::{Consumer, Request, Start, Starts};
 use crate::crd::{GuardedNode, Network, NodeType, StellarNode, StorageConfig, StorageMode};
 use crate::kubernetes::watched::{ContainerStatus, Pod};
@@ -31,7 +31,7 @@ pub(crate) fn of(nodes: &[Arc<GuardedNode>], pods: &[Arc<Pod>]) -> Starts {
         let id = || NodeId::new(node.namespace().unwrap_or_default(), node.name_any());
         let request = node.annotations().get(labels::RECOVER);
         starts.requests.extend(request.map(|text| (id(), Request::parse(text))));
-        starts.notes.extend(Note::of(node).map(|note| (id(), note)));
+        starts.notes.extend(LedgerCondition::of(node).map(|note| (id(), note)));
         if node.spec.storage.as_ref().map(StorageConfig::mode) == Some(StorageMode::EmptyDir) {
             starts.ephemeral.insert(id());
         }

@@ -13,7 +13,7 @@ use super::participant::Participant;
 use super::plan::Plan;
 use super::start_gate::{self, Grounds};
 use super::{Recovery, forks, notes};
-use crate::controller::model::ledger_note::{self, LedgerReason, Note};
+use crate::controller::model::ledger_note::{self, LedgerCondition, LedgerReason};
 use crate::controller::model::snapshot::Validator;
 use crate::controller::peering::tally;
 use crate::crd::{RecoveryPlan, RecoveryRole};
@@ -21,7 +21,7 @@ use crate::crd::{RecoveryPlan, RecoveryRole};
 pub(super) fn plan(group: &RecoveryGroup<'_>, recovery: &mut Recovery) {
     let tell = |recovery: &mut Recovery, reason: LedgerReason, why: &str| {
         group.tell(recovery, |member| {
-            Note::new(reason, &format!("{}; {why}", notes::holds(member)))
+            LedgerCondition::new(reason, &format!("{}; {why}", notes::holds(member)))
         });
     };
     let Some(kept) = group.kept() else {

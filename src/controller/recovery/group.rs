@@ -7,8 +7,8 @@ use jiff::Timestamp;
 
 use super::participant::Participant;
 use super::start_gate::Clause;
-use super::{Input, Recall, Recovery};
-use crate::controller::model::ledger_note::{self, LedgerReason, Note};
+use super::{Input, Recovery, StopForInspection};
+use crate::controller::model::ledger_note::{self, LedgerCondition, LedgerReason};
 use crate::controller::model::options::{AddressMode, RestartMode};
 use crate::controller::model::quorum::MOST_VALIDATORS;
 use crate::controller::model::snapshot::{ListId, Validator};
@@ -174,13 +174,13 @@ impl<'a> RecoveryGroup<'a> {
     }
 
     /// Gives a condition to each validator of this namespace that is to run and is not Ready, unless it has one.
-    pub(super) fn tell(&self, recovery: &mut Recovery, note: impl Fn(&Participant<'a>) -> Note) {
+    pub(super) fn tell(&self, recovery: &mut Recovery, note: impl Fn(&Participant<'a>) -> LedgerCondition) {
         let silent = self.own().filter(|member| !member.validator.is_voting());
         for member in silent.filter(|member| member.validator.is_wanted()) {
             let id = member.validator.id.clone();
             // A new seed is told once, and then makes way.
             let is_first = !self.input.starts.notes.contains_key(&id);
-            let stays = |note: &&Note| match note.reason {
+            let stays = |note: &&LedgerCondition| match note.reason {
                 LedgerReason::NewSeed => is_first,
                 reason => reason == LedgerReason::Forked,
             };
@@ -243,7 +243,7 @@ impl<'a> RecoveryGroup<'a> {
             None => inspected_volume_name(&pod.uid),
         };
         let node = member.validator.id.clone();
-        recovery.recalls.push(Recall { node, volume });
+        recovery.stops.push(StopForInspection { node, volume });
     }
 }
 

@@ -37,7 +37,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use jiff::Timestamp;
 
-use super::model::ledger_note::Note;
+use super::model::ledger_note::LedgerCondition;
 use super::model::options::Options;
 use super::model::snapshot::{ListId, Pod, Snapshot, Validator};
 use super::model::starts::Starts;
@@ -64,12 +64,12 @@ pub(crate) struct Input<'a> {
 /// What one cycle does about ledgers.
 #[derive(Debug, Default, PartialEq)]
 pub(crate) struct Recovery {
-    pub(crate) orders: Vec<Release>,
+    pub(crate) orders: Vec<StartPermit>,
     /// The validators whose pods have not obeyed their orders yet.
     pub(crate) reminders: Vec<NodeId>,
-    pub(crate) recalls: Vec<Recall>,
+    pub(crate) stops: Vec<StopForInspection>,
     /// The condition `Ledger` of each validator that is to have one.
-    pub(crate) notes: BTreeMap<NodeId, Note>,
+    pub(crate) notes: BTreeMap<NodeId, LedgerCondition>,
     /// The `status.recovery` of each validator that is to have one.
     pub(crate) statuses: BTreeMap<NodeId, RecoveryStatus>,
     /// The groups whose generated quorum set is to consist of those that remain.
@@ -85,7 +85,7 @@ pub(crate) struct Recovery {
 
 /// An order for a waiting pod.
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) struct Release {
+pub(crate) struct StartPermit {
     pub(crate) node: NodeId,
     pub(crate) order: Order,
     /// The validators that start together.
@@ -94,7 +94,7 @@ pub(crate) struct Release {
 
 /// Replaces a pod by one of the present spec, which waits for an order.
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) struct Recall {
+pub(crate) struct StopForInspection {
     pub(crate) node: NodeId,
     /// The name of the volume in the new template.
     pub(crate) volume: String,

@@ -6,7 +6,7 @@ use super::group::RecoveryGroup;
 use super::participant::Participant;
 use super::voters::Voters;
 use super::{Recovery, forks, split};
-use crate::controller::model::ledger_note::{LedgerReason, Note};
+use crate::controller::model::ledger_note::{LedgerCondition, LedgerReason};
 use crate::controller::model::plan_text;
 use crate::crd::RecoveryPlan;
 use crate::labels;
@@ -26,10 +26,15 @@ pub(super) fn holds(member: &Participant<'_>) -> String {
 
 /// The `recover` of format 3 prints the first sentence for each validator, and what follows up to "To confirm" as the
 /// risks. Without any, it says that no ledger is lost.
-pub(super) fn of_plan(group: &RecoveryGroup<'_>, member: &Participant<'_>, plan: &RecoveryPlan, waits: bool) -> Note {
+pub(super) fn of_plan(
+    group: &RecoveryGroup<'_>,
+    member: &Participant<'_>,
+    plan: &RecoveryPlan,
+    waits: bool,
+) -> LedgerCondition {
     let step = format!("{}; {}", holds(member), plan_text::step(plan));
     if !waits {
-        return Note::new(LedgerReason::Recovering, &format!("the network is halted: {step}"));
+        return LedgerCondition::new(LedgerReason::Recovering, &format!("the network is halted: {step}"));
     }
     let command = group.command();
     if let Some(lack) = plan_text::lack(plan) {
@@ -39,10 +44,10 @@ pub(super) fn of_plan(group: &RecoveryGroup<'_>, member: &Participant<'_>, plan:
              annotate stellarnode {} --namespace {} --overwrite {annotation}={hash}",
             id.name, id.namespace
         );
-        return Note::new(LedgerReason::Halted, &message);
+        return LedgerCondition::new(LedgerReason::Halted, &message);
     }
     let risks: String = plan_text::risks(plan).iter().flat_map(|risk| [" ", risk]).collect();
-    Note::asking(&format!("{step}.{risks} To confirm: {command}."), &plan.hash)
+    LedgerCondition::asking(&format!("{step}.{risks} To confirm: {command}."), &plan.hash)
 }
 
 /// `other` names the validators with another hash.
@@ -64,13 +69,13 @@ pub(super) fn of_running(group: &RecoveryGroup<'_>, recovery: &mut Recovery) {
         }
         let fork = fork.filter(|(_, other)| member.validator.is_wanted() && other.validator.is_wanted());
         let fork = fork.map(|(ledger, other)| of_fork(group, &other.validator.id.to_string(), ledger.number));
-        let note = fork.map(|message| Note::new(LedgerReason::Forked, &message));
+        let note = fork.map(|message| LedgerCondition::new(LedgerReason::Forked, &message));
         let note = note.or_else(|| following(group, member)).or_else(|| new_seed(member));
         recovery.notes.extend(note.map(|note| (id.clone(), note)));
     }
 }
 
-fn following<'a>(group: &RecoveryGroup<'a>, member: &Participant<'a>) -> Option<Note> {
+fn following<'a>(group: &RecoveryGroup<'a>, member: &Participant<'a>) -> Option<LedgerCondition> {
     let key = member.follows().filter(|_| group.has_ready_pod())?;
     let source = group.all.iter().find(|other| other.key() == Some(key));
     let source = source.map_or_else(|| "another validator".to_owned(), |it| it.validator.id.to_string());
@@ -78,10 +83,10 @@ fn following<'a>(group: &RecoveryGroup<'a>, member: &Participant<'a>) -> Option<
         Some(why) => format!("it trusts only {source}; {why}"),
         None => format!("it trusts only {source}, and gets its quorum set back with a restart once it votes"),
     };
-    Some(Note::new(LedgerReason::Following, &message))
+    Some(LedgerCondition::new(LedgerReason::Following, &message))
 }
 
-fn new_seed(member: &Participant<'_>) -> Option<Note> {
+fn new_seed(member: &Participant<'_>) -> Option<LedgerCondition> {
     let key = member
         .key()
         .filter(|_| member.started().is_some_and(|(started, _)| started.has_new_seed))?;
@@ -89,7 +94,7 @@ fn new_seed(member: &Participant<'_>) -> Option<Note> {
         "its pod started with another seed than the one before: its public key is now {key}. A quorum set that names the \
          old key misses it, which can halt the network"
     );
-    Some(Note::new(LedgerReason::NewSeed, &message))
+    Some(LedgerCondition::new(LedgerReason::NewSeed, &message))
 }
 
 /// Names the edit for each waiting validator whose quorum set has none of the voters. No comparison would start it.
@@ -102,7 +107,7 @@ pub(super) fn of_unrelated_sets(group: &RecoveryGroup<'_>, voters: &Voters<'_>, 
                  do. Add them to spec.validatorConfig.quorumSet",
                 holds(member)
             );
-            let note = Note::new(LedgerReason::Comparing, &message);
+            let note = LedgerCondition::new(LedgerReason::Comparing, &message);
             recovery.notes.entry(member.validator.id.clone()).or_insert(note);
         }
     }
@@ -126,7 +131,7 @@ pub(super) fn is_halted(group: &RecoveryGroup<'_>, recovery: &mut Recovery) -> b
 
 pub(super) fn of_halt(group: &RecoveryGroup<'_>, recovery: &mut Recovery) {
     let message = way_out(group);
-    group.tell(recovery, |_| Note::new(LedgerReason::Halted, &message));
+    group.tell(recovery, |_| LedgerCondition::new(LedgerReason::Halted, &message));
 }
 
 /// A follower replays the saved messages of its source. A new seed or a catch-up leaves a gap in those, which only a new

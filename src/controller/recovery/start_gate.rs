@@ -4,7 +4,7 @@ use super::group::{RecoveryGroup, is_blocked, is_met};
 use super::participant::Participant;
 use super::plan::Plan;
 use super::voters::Voters;
-use super::{Recovery, Release, split};
+use super::{Recovery, StartPermit, split};
 use crate::crd::RecoveryRole;
 use crate::ledger::Ledger;
 use crate::ledger::start::{Order, Role, Source};
@@ -55,7 +55,7 @@ pub(super) fn pass<'a>(
             continue;
         };
         has_unproven = true;
-        recovery.orders.push(Release {
+        recovery.orders.push(StartPermit {
             node: member.validator.id.clone(),
             order: Order {
                 pod: pod.uid.clone(),

@@ -9,7 +9,7 @@ use super::participant::Participant;
 use super::start_gate::{self, Grounds};
 use super::voters::Voters;
 use super::{Recovery, comparison, genesis, notes};
-use crate::controller::model::ledger_note::{LedgerReason, Note};
+use crate::controller::model::ledger_note::{LedgerCondition, LedgerReason};
 use crate::controller::model::times::is_past;
 
 /// How long a pod waits for others to report or to vote. Validators that can vote by themselves have begun to by then.
@@ -106,7 +106,7 @@ fn report_if_still_waiting(group: &RecoveryGroup<'_>, why: &str, recovery: &mut 
 
 fn report(group: &RecoveryGroup<'_>, reason: LedgerReason, why: &str, recovery: &mut Recovery) {
     for member in group.waiting() {
-        let note = Note::new(reason, &format!("{}; {why}", notes::holds(member)));
+        let note = LedgerCondition::new(reason, &format!("{}; {why}", notes::holds(member)));
         recovery.notes.entry(member.validator.id.clone()).or_insert(note);
     }
 }

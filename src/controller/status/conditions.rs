@@ -4,7 +4,7 @@ use jiff::Timestamp;
 use serde_json::{Value, json};
 
 use crate::controller::model::conditions::Finding;
-use crate::controller::model::ledger_note::{self, Note};
+use crate::controller::model::ledger_note::{self, LedgerCondition};
 use crate::controller::model::votes::{self, Upgraded, UpgradedReason};
 use crate::crd::Condition;
 
@@ -31,8 +31,8 @@ impl<'a> From<&'a Finding> for Desired<'a> {
     }
 }
 
-impl<'a> From<&'a Note> for Desired<'a> {
-    fn from(Note { reason, message }: &'a Note) -> Self {
+impl<'a> From<&'a LedgerCondition> for Desired<'a> {
+    fn from(LedgerCondition { reason, message }: &'a LedgerCondition) -> Self {
         Self {
             r#type: ledger_note::CONDITION,
             status: reason.status(),

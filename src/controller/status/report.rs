@@ -7,7 +7,7 @@ use super::conditions::{Desired, are_stored, to_json};
 use super::peers::PeersReport;
 use super::stored_status;
 use crate::controller::model::conditions::{ConditionType, Owner};
-use crate::controller::model::ledger_note::{self, LedgerReason, Note};
+use crate::controller::model::ledger_note::{self, LedgerCondition, LedgerReason};
 use crate::controller::model::votes::{self, Upgraded, UpgradedReason};
 use crate::crd::{AddedStatus, NodeType, PeersStatus, RecoveryStatus, StellarNode};
 
@@ -18,7 +18,7 @@ pub(crate) const PROGRESS: [ConditionType; 2] = [ConditionType::Reconciling, Con
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Report {
     pub(crate) base: PeersReport,
-    pub(crate) ledger: Option<Note>,
+    pub(crate) ledger: Option<LedgerCondition>,
     pub(crate) upgraded: Option<Upgraded>,
     pub(crate) added: AddedStatus,
     /// The `status.recovery` that the decision read.
@@ -157,7 +157,7 @@ mod tests {
             observed: Some(1),
         };
         Report {
-            ledger: ledger.map(|reason| Note::new(reason, "ledger")),
+            ledger: ledger.map(|reason| LedgerCondition::new(reason, "ledger")),
             upgraded: upgraded.map(|reason| Upgraded::new(reason, "upgraded", Some(1))),
             ..base.into()
         }

@@ -20,7 +20,7 @@ use super::peer_counts::{COUNTS_PAUSE, Quota};
 use super::peers::PeersReport;
 use super::report::Report;
 use crate::controller::apply::{ApplyError, StatusPatcher};
-use crate::controller::model::ledger_note::Note;
+use crate::controller::model::ledger_note::LedgerCondition;
 use crate::controller::observe::caches::Caches;
 use crate::crd::{AddedStatus, StellarNode};
 use crate::peers::NodeId;
@@ -208,7 +208,7 @@ fn with_newest_state<'a>(node: &StellarNode, added: &AddedStatus, report: &'a Re
     if added.recovery != report.recovery_read && added.recovery != report.added.recovery {
         let report = report.to_mut();
         // The condition says the same as the phase.
-        (report.added.recovery, report.ledger) = (added.recovery.clone(), Note::of(node));
+        (report.added.recovery, report.ledger) = (added.recovery.clone(), LedgerCondition::of(node));
     }
     let config = node.spec.validator_config.as_ref();
     let peers = node.status.as_ref().and_then(|status| status.peers.as_ref());

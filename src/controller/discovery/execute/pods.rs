@@ -1,4 +1,4 @@
-//! Executes what a plan does to pods: orders, recalls, and the upgrades that they vote for.
+//! Executes what a plan does to pods: orders, stops, and the upgrades that they vote for.
 
 use serde_json::json;
 
@@ -8,7 +8,7 @@ use crate::controller::discovery::apply;
 use crate::controller::discovery::unwritten::{self, Lines, Subject, lines};
 use crate::controller::model::ledger_note::LedgerReason;
 use crate::controller::model::snapshot::Validator;
-use crate::controller::recovery::{Recall, Release};
+use crate::controller::recovery::{StartPermit, StopForInspection};
 use crate::labels;
 use crate::peers::NodeId;
 
@@ -39,14 +39,14 @@ impl Execution<'_> {
         note.is_some_and(|note| note.reason == LedgerReason::Following)
     }
 
-    pub(super) async fn release(&self, release: &Release) {
-        let Some(pod) = self.validator(&release.node).and_then(|one| one.pod.as_ref()) else {
+    pub(super) async fn permit(&self, permit: &StartPermit) {
+        let Some(pod) = self.validator(&permit.node).and_then(|one| one.pod.as_ref()) else {
             return;
         };
-        let result = apply::order(&self.executor.client, pod, release).await;
-        if self.succeeded(result, &release.node, &lines::ORDER).is_some() {
-            let (ledger, role) = (release.order.ledger.map(|one| one.number), &release.order.role);
-            tracing::info!(validator = %release.node, ledger, ?role, "its pod may start");
+        let result = apply::order(&self.executor.client, pod, permit).await;
+        if self.succeeded(result, &permit.node, &lines::ORDER).is_some() {
+            let (ledger, role) = (permit.order.ledger.map(|one| one.number), &permit.order.role);
+            tracing::info!(validator = %permit.node, ledger, ?role, "its pod may start");
         }
     }
 
@@ -57,22 +57,22 @@ impl Execution<'_> {
         }
     }
 
-    pub(super) async fn recall(&self, recall: &Recall) {
+    pub(super) async fn stop_for_inspection(&self, stop: &StopForInspection) {
         let executor = self.executor;
-        let Some((validator, node)) = self.validator(&recall.node).zip(executor.caches.node(&recall.node)) else {
+        let Some((validator, node)) = self.validator(&stop.node).zip(executor.caches.node(&stop.node)) else {
             return;
         };
         let settings = &executor.config.settings;
-        let result = Box::pin(apply::recall(
+        let result = Box::pin(apply::stop_for_inspection(
             &executor.client,
             validator,
             &node,
-            &recall.volume,
+            &stop.volume,
             settings,
         ))
         .await;
-        if self.succeeded(result, &recall.node, &lines::RECALL) == Some(true) {
-            tracing::info!(validator = %recall.node, "its pod does not vote, and is replaced by one that reports its ledger");
+        if self.succeeded(result, &stop.node, &lines::RECALL) == Some(true) {
+            tracing::info!(validator = %stop.node, "its pod does not vote, and is replaced by one that reports its ledger");
         }
     }
 

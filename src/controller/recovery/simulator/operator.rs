@@ -266,7 +266,7 @@ impl World {
             }
             self.die_if_due();
         }
-        for recall in &plan.recovery.recalls {
+        for recall in &plan.recovery.stops {
             self.apply_template(&recall.node, Some(&recall.volume));
             self.die_if_due();
         }

@@ -7,7 +7,7 @@ use super::keys::{Bits, Key, Keys};
 use super::leader::Watch;
 use super::oracle::{GENESIS, LedgerId, Oracle, Unseen};
 use super::person::Task;
-use crate::controller::model::ledger_note::Note;
+use crate::controller::model::ledger_note::LedgerCondition;
 use crate::controller::model::options::{Options, RestartMode};
 use crate::controller::model::snapshot::{LastRestart, ListId, MemberRecord, SharedList, SlotLease};
 use crate::controller::model::starts::Start;
@@ -108,7 +108,7 @@ pub(super) struct Node {
     /// `status.peers.quorumHeld`.
     pub(super) held: Option<String>,
     pub(super) is_joined: bool,
-    pub(super) note: Option<Note>,
+    pub(super) note: Option<LedgerCondition>,
     pub(super) recovery: Option<RecoveryStatus>,
     /// The last ledger that the leader has heard of it, and when.
     pub(super) heard: Option<(LedgerId, i64)>,
