@@ -119,7 +119,8 @@ impl Fingerprint<'_> {
             self.add(slot.cause as u64);
             let is_its_node = place.node.as_ref().is_some_and(|node| node.uid == slot.uid);
             let is_its_pod = place.pod().map(|pod| &pod.uid) == slot.pod_uid.as_ref();
-            self.flags(&[slot.voting, is_its_node, is_its_pod]);
+            let is_given_back = (place.node.as_ref()).is_some_and(|node| node.given_back == Some(slot.since));
+            self.flags(&[slot.voting, is_its_node, is_its_pod, is_given_back]);
         }
     }
 
