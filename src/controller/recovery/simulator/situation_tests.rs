@@ -369,11 +369,7 @@ fn a_fork_is_named_and_ends_with_the_history_of_the_minority() {
 #[test]
 fn each_restore_on_the_named_list_can_fork() {
     // The first keeps a set of itself alone, and the others go on without it.
-    let mut grown = Growing(Written)
-        .world()
-        .after(&[GrowAndEditSets])
-        .after(&[Delete(First)]);
-    grown.places[0].written = Some(Keys::first(1));
+    let grown = Growing(Written).world().after(&[Grow]).after(&[Delete(First)]);
     let mut left_out = grown.after(&[RollBackAndRecover(These(0b1110))]).needs(&[LOSSY]);
     left_out.disturb(Delete(All));
     let blocked = Running(4, Generated).world().after(&[BlockReportPort]);
