@@ -15,12 +15,16 @@ struct Init {
 }
 
 fn parse(directory: &Path, flags: &[&str]) -> Result<Init, clap::Error> {
-    Init::try_parse_from([&["init", directory.to_str().unwrap(), "--horizon"], flags].concat())
+    Init::try_parse_from([&["init", &directory.to_string_lossy(), "--horizon"], flags].concat())
+}
+
+fn parsed(directory: &Path, flags: &[&str]) -> Init {
+    parse(directory, flags).unwrap()
 }
 
 fn init(directory: &Path, flags: &[&str]) -> Result<String, InitError> {
     let mut out = Vec::new();
-    parse(directory, flags).unwrap().args.run(&mut out)?;
+    parsed(directory, flags).args.run(&mut out)?;
     Ok(String::from_utf8_lossy(&out).into_owned())
 }
 

@@ -44,7 +44,7 @@ impl Memory {
                 Some(report) => {
                     let highest = heard.entry(&target.node).or_insert(report.ledger);
                     *highest = report.ledger.max(*highest);
-                    Some(Watched::next(before, target, report.ledger.number, now))
+                    Some(Watched::next(before.as_ref(), target, report.ledger.number, now))
                 }
                 None => before,
             };
@@ -67,9 +67,9 @@ impl Memory {
 }
 
 impl Watched {
-    fn next(before: Option<Self>, target: &Target, number: u32, now: Instant) -> Self {
-        let same_wait = before.as_ref().filter(|before| before.covers(target));
-        let same_ledger = before.as_ref().filter(|before| before.number == number);
+    fn next(before: Option<&Self>, target: &Target, number: u32, now: Instant) -> Self {
+        let same_wait = before.filter(|before| before.covers(target));
+        let same_ledger = before.filter(|before| before.number == number);
         Self {
             number,
             changed: same_ledger.map_or(now, |before| before.changed),

@@ -25,7 +25,8 @@ fn is_blank(group: &RecoveryGroup<'_>, member: &Participant<'_>) -> bool {
     let has_reported = member.waiting().is_some() || member.reported().is_some();
     if member.is_ephemeral() {
         // Ephemeral data is meant to end with the last pod.
-        return is_empty(member) || (!has_reported && !(member.runs() && member.has_voted()));
+        let may_hold_ledgers = has_reported || (member.runs() && member.has_voted());
+        return is_empty(member) || !may_hold_ledgers;
     }
     let has_closed = member.last_reported().is_some_and(|last| !last.is_genesis());
     if member.has_ever_voted() || has_closed || member.volume.is_some_and(|volume| volume.record.is_some()) {

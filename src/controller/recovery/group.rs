@@ -267,7 +267,7 @@ fn named<'a>(own: &[&'a Validator], remote: &[&'a Validator]) -> Vec<&'a Validat
 }
 
 /// The keys of a set that meet a condition.
-pub(super) fn keys_of<'a>(set: &'a QuorumSet, counts: impl Fn(&str) -> bool) -> BTreeSet<&'a str> {
+pub(super) fn keys_of(set: &QuorumSet, counts: impl Fn(&str) -> bool) -> BTreeSet<&str> {
     set.keys().into_iter().filter(|key| counts(key)).collect()
 }
 

@@ -184,7 +184,11 @@ mod tests {
             let progress = |report: &Report| {
                 let mut all = report.conditions();
                 all.retain(|found| ["Stalled", "Reconciling"].contains(&found.r#type) && found.status == "True");
-                String::from_iter(all.iter().map(|found| format!("{} {}", found.r#type, found.reason)))
+                let said: Vec<_> = all
+                    .iter()
+                    .map(|found| format!("{} {}", found.r#type, found.reason))
+                    .collect();
+                said.concat()
             };
             assert_eq!(progress(&report), expected, "{ledger:?} {upgraded:?}");
             report.base.tells_progress = false;

@@ -162,7 +162,7 @@ impl Cached for CachedNode {
         let conditions = node.status.iter().flat_map(|status| &status.conditions);
         let read_back =
             conditions.filter(|stored| [ledger_note::CONDITION, votes::CONDITION].contains(&&*stored.r#type));
-        let read_back = serde_json::to_vec(&(Vec::from_iter(read_back), &self.added.status)).ok();
+        let read_back = serde_json::to_vec(&(read_back.collect::<Vec<_>>(), &self.added.status)).ok();
         Some(triggers::digest_of((Verdict::of(node), node.made_quorum(), read_back)))
     }
 
