@@ -3,9 +3,6 @@
 use super::conditions::ConditionType;
 use crate::crd::{QuorumStatus, StellarNode};
 
-/// Most validators of a generated set. The status of each StellarNode has all their keys.
-pub(crate) const MOST_VALIDATORS: usize = 100;
-
 /// The wish of a spec for a quorum set, and the set that was made for it.
 #[derive(Clone, Debug, PartialEq)]
 pub struct MadeQuorum {

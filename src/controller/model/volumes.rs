@@ -9,8 +9,8 @@ use jiff::Timestamp;
 use kube::core::ObjectMeta;
 use serde::{Deserialize, Serialize};
 
-use super::quorum::MOST_VALIDATORS;
 use crate::core_config::QuorumSet;
+use crate::core_config::quorum::made::MOST_VALIDATORS;
 use crate::crd::QuorumStatus;
 use crate::kubernetes::stored::is_ours;
 use crate::labels;

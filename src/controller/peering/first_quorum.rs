@@ -12,10 +12,10 @@ use super::approval;
 use super::groups::Group;
 use super::tally::{set_of, stays};
 use crate::controller::model::options::Options;
-use crate::controller::model::quorum::MOST_VALIDATORS;
 use crate::controller::model::snapshot::{ListId, Snapshot, Validator};
 use crate::controller::model::times::{is_credible, later};
 use crate::controller::model::volumes::{Volume, Volumes};
+use crate::core_config::quorum::made::MOST_VALIDATORS;
 use crate::crd::Network;
 use crate::labels;
 

@@ -20,11 +20,11 @@ use super::leavers::Leavers;
 use super::tally::{is_in, is_quorum, newest, runs_with, stays, threshold};
 use crate::controller::model::ledger_note;
 use crate::controller::model::options::Options;
-use crate::controller::model::quorum::MOST_VALIDATORS;
 use crate::controller::model::snapshot::{ListId, Snapshot, Validator};
 use crate::controller::model::times::{is_credible, later};
 use crate::controller::model::volumes::Volumes;
 use crate::core_config::QuorumSet;
+use crate::core_config::quorum::made::MOST_VALIDATORS;
 use crate::crd::QuorumStatus;
 use crate::peers::NodeId;
 

@@ -10,7 +10,6 @@ use super::start_gate::Clause;
 use super::{Input, Recovery, StopForInspection};
 use crate::controller::model::ledger_note::{self, LedgerCondition, LedgerReason};
 use crate::controller::model::options::{AddressMode, RestartMode};
-use crate::controller::model::quorum::MOST_VALIDATORS;
 use crate::controller::model::snapshot::{ListId, Validator};
 use crate::controller::model::starts::inspected_volume_name;
 use crate::controller::model::times::{is_credible, later};
@@ -19,6 +18,7 @@ use crate::controller::peering::groups::dns_address;
 use crate::controller::peering::{first_quorum, tally};
 use crate::controller::rollout::wait::pause;
 use crate::core_config::QuorumSet;
+use crate::core_config::quorum::made::MOST_VALIDATORS;
 use crate::crd::{Network, QuorumStatus};
 use crate::peers::{PeerList, PeerRecord};
 

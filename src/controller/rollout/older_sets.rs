@@ -4,10 +4,10 @@
 
 use super::quorums::{HALTS, has_older_set};
 use crate::controller::model::options::Options;
-use crate::controller::model::quorum::MOST_VALIDATORS;
 use crate::controller::model::snapshot::{Snapshot, Validator};
 use crate::controller::model::volumes::Volume;
 use crate::controller::peering::tally::{is_quorum, set_of, threshold};
+use crate::core_config::quorum::made::MOST_VALIDATORS;
 use crate::crd::QuorumStatus;
 
 /// The namespaces whose claims name such a set.

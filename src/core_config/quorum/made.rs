@@ -8,6 +8,9 @@ use crate::core_config::pod_paths;
 use crate::crd::GroupQuorum;
 use crate::util::digest;
 
+/// Most validators of a generated set. The status of each StellarNode has all their keys.
+pub(crate) const MOST_VALIDATORS: usize = 100;
+
 /// The settings of a quorum set of these validators. While there are none yet, that of a validator which trusts only
 /// itself: the rest of its config is checked with it.
 pub(crate) fn settings(quorum: &GroupQuorum) -> Table {

@@ -5,7 +5,7 @@ pub(crate) mod suspension;
 use super::group;
 use crate::admission::context::Context;
 use crate::admission::verdict::Verdict;
-use crate::controller::model::quorum::MOST_VALIDATORS;
+use crate::core_config::quorum::made::MOST_VALIDATORS;
 use crate::crd::Network;
 use crate::kubernetes::field_error::FieldError;
 use crate::util::json::Json;
