@@ -120,9 +120,10 @@ async fn controller_fills_in_the_webhook_defaults() {
         env.apply(&manifest);
         let node = env.get("stellarnode/validator-1").expect("it was stored");
         let stateful_set = wait_for("the StatefulSet", SOON, async || env.get("statefulset/validator-1")).await;
-        // Its template names the volume after the uid of the node.
-        let uid = node["metadata"]["uid"].as_str().expect("a uid");
-        let stateful_set: Value = serde_json::from_str(&stateful_set.to_string().replace(uid, "")).expect("JSON");
+        // Each new StatefulSet gives its volume a new name.
+        let annotations = &stateful_set["spec"]["template"]["metadata"]["annotations"];
+        let volume = annotations["stellar.org/volume"].as_str().expect("a name");
+        let stateful_set: Value = serde_json::from_str(&stateful_set.to_string().replace(volume, "")).expect("JSON");
         (node["spec"]["validatorConfig"]["peerPort"].clone(), stateful_set)
     };
     let (port, with_webhook) = stored(&env).await;
