@@ -12,7 +12,7 @@ use super::group::RecoveryGroup;
 use super::participant::Participant;
 use super::plan::Plan;
 use super::start_gate::{self, Grounds};
-use super::{Recovery, forks, notes};
+use super::{Recovery, forks, notes, split};
 use crate::controller::model::ledger_note::{self, LedgerCondition, LedgerReason};
 use crate::controller::model::snapshot::Validator;
 use crate::controller::peering::tally;
@@ -64,6 +64,9 @@ pub(super) fn plan(group: &RecoveryGroup<'_>, recovery: &mut Recovery) {
     };
     if let Some((other, number)) = forks::among_volumes(group) {
         return tell(recovery, LedgerReason::Forked, &notes::of_fork(group, &other, number));
+    }
+    if let Some(why) = group.wanted().find_map(|member| split::explain(group, member)) {
+        return tell(recovery, LedgerReason::Halted, &why);
     }
     let waits = plan.needs_person && !plan.is_confirmed;
     let status = |member: &Participant<'_>| RecoveryPlan {

@@ -46,12 +46,16 @@ pub(super) fn independent_of<'a, 'b>(
     Vec::new()
 }
 
-/// Why a follower does not get its own set, and what ends that; `None` if that set splits nothing.
+/// Why a validator does not get its own set, and what ends that; `None` if that set splits nothing.
 pub(super) fn explain<'a>(group: &RecoveryGroup<'a>, member: &Participant<'a>) -> Option<String> {
     let quorum = independent_of(group, member);
-    let first = &quorum.first()?.validator.id;
-    Some(format!(
-        "with its own quorum set the network could fork, because that set and the one with which {first} runs need no \
-         validator in common. Give all of them the same spec.validatorConfig.quorumSet"
-    ))
+    let first = quorum.first()?;
+    let (own, other) = (&member.validator.id, &first.validator.id);
+    Some(match first.pod.is_some_and(|pod| pod.has_older_quorum_set) {
+        true => format!("{other} still runs with an older quorum set, which may not need {own}"),
+        false => format!(
+            "the quorum sets of {own} and {other} need no validator in common, so the network could fork. Give all \
+             validators the same spec.validatorConfig.quorumSet"
+        ),
+    })
 }

@@ -265,6 +265,17 @@ fn newcomers_that_do_not_need_the_first_follow_it_until_it_needs_them() {
 }
 
 #[test]
+fn no_plan_starts_written_sets_that_split_the_network() {
+    let world = Growing(Written).world().after(&[Grow]);
+    let head = world.oracle.head;
+    let world = world.after(&[Suspend(All)]).after(&[Resume(All)]);
+    assert_eq!((world.cores(), world.remedy()), (0, Some(EditSets)));
+    let mut course = Course::new(world);
+    assert!(course.finish().unwrap().is_some());
+    course.world.keeps(head);
+}
+
+#[test]
 fn followers_of_a_voter_are_not_restarted_while_their_set_lacks_a_validator() {
     let world = Growing(Written).world();
     let (pods, world) = (world.pods_created, world.after(&[Grow, Partition(Last)]));
