@@ -22,7 +22,8 @@ fn program(text: &str) -> String {
 }
 
 fn is_test(file: &str) -> bool {
-    file.ends_with("tests.rs") || file.ends_with("samples.rs") || file.ends_with("/fixtures.rs")
+    let endings = ["tests.rs", "samples.rs", "/fixtures.rs"];
+    endings.iter().any(|ending| file.ends_with(ending)) || file.contains("/recovery/simulator/")
 }
 
 /// The path of a file's module as names: `src/tls/plan.rs` is `tls`, `plan`.
