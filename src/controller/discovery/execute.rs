@@ -115,7 +115,7 @@ impl Execution<'_> {
             Write::Slots(network, slots) => self.slots(network, slots).boxed(),
             Write::Order(permit) => self.permit(permit).boxed(),
             Write::Reminder(node) => self.remind(node).boxed(),
-            Write::StopForInspection(stop) => self.stop_for_inspection(stop).boxed(),
+            Write::Recall(stop) => self.stop_for_inspection(stop).boxed(),
         }
     }
 

@@ -33,7 +33,7 @@ pub enum Write<'a> {
     Slots(&'a str, &'a PlannedSlots),
     Order(&'a StartPermit),
     Reminder(&'a NodeId),
-    StopForInspection(&'a StopForInspection),
+    Recall(&'a StopForInspection),
 }
 
 /// Makes one write. It handles its own failure.
@@ -56,7 +56,7 @@ pub async fn execute<'a, 'w>(plan: &'a Plan, patience: BoxFuture<'w, ()>, write:
         slots,
         all(each(&plan.recovery.orders, Write::Order, write)),
         all(each(&plan.recovery.reminders, Write::Reminder, write)),
-        all(each(&plan.recovery.stops, Write::StopForInspection, write)),
+        all(each(&plan.recovery.stops, Write::Recall, write)),
     );
 }
 
