@@ -3,6 +3,9 @@
 //! A validator that trusts only itself waits for nobody. Three newcomers that need three of the four do not wait for it
 //! either, and stellar-core then closes two histories.
 
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
 use super::group::{RecoveryGroup, is_met};
 use super::participant::Participant;
 use super::voters::MAX_ROUNDS;
@@ -15,28 +18,32 @@ pub(super) fn independent_of<'a, 'b>(
     member: &Participant<'a>,
 ) -> Vec<&'b Participant<'a>> {
     let is_written = member.validator.made_quorum.is_none();
-    let Some(set) = member.validator.quorum_set.as_deref().filter(|_| is_written) else {
+    let Some(set) = member.validator.quorum_set.as_ref().filter(|_| is_written) else {
         return Vec::new();
     };
-    let named = set.keys();
+    let named: BTreeSet<&str> = set.keys().into_iter().collect();
     let is_unknown = |other: &Participant<'_>| {
         let is_older = other.pod.is_some_and(|pod| pod.has_older_quorum_set);
         is_older && member.follows_a_voter() && other.key() == member.follows()
     };
-    let differs = |other: &Participant<'_>| other.validator.quorum_set.as_deref().is_some_and(|it| it != set);
+    let differs = |other: &Participant<'_>| other.validator.quorum_set.as_ref().is_some_and(|it| it != set);
     let is_candidate = |other: &&Participant<'_>| {
         other.validator.is_wanted()
             && other.follows().is_none()
             && (is_unknown(other) || differs(other))
-            && other.key().is_some_and(|key| named.contains(&key))
+            && other.key().is_some_and(|key| named.contains(key))
     };
     let mut quorum: Vec<&Participant<'a>> = group.own().filter(is_candidate).collect();
     for _ in 0..MAX_ROUNDS {
-        let keys: Vec<&str> = quorum.iter().filter_map(|other| other.key()).collect();
-        let is_inside = |set: &QuorumSet| is_met(set, |key| keys.contains(&key));
-        quorum.retain(|other| is_unknown(other) || other.validator.quorum_set.as_deref().is_some_and(is_inside));
-        if quorum.len() == keys.len() {
-            return if is_met(set, |key| !keys.contains(&key)) {
+        let keys: BTreeSet<&str> = quorum.iter().filter_map(|other| other.key()).collect();
+        // Validators with equal sets share one, so each is judged once.
+        let (mut judged, before) = (BTreeMap::new(), quorum.len());
+        let mut is_inside = |set: &Arc<QuorumSet>| {
+            *(judged.entry(Arc::as_ptr(set))).or_insert_with(|| is_met(set, |key| keys.contains(key)))
+        };
+        quorum.retain(|other| is_unknown(other) || other.validator.quorum_set.as_ref().is_some_and(&mut is_inside));
+        if quorum.len() == before {
+            return if is_met(set, |key| !keys.contains(key)) {
                 quorum
             } else {
                 Vec::new()
