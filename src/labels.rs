@@ -96,6 +96,12 @@ pub(crate) const RECOVER: &str = "stellar.org/recover";
 pub(crate) const UPGRADES: &str = "stellar.org/upgrades";
 /// Annotation of a validator's pod template: its `health` container reads [`UPGRADES`].
 pub(crate) const ARMS_UPGRADES: &str = "stellar.org/arms-upgrades";
+/// Annotation of a validator's pod template: the public keys of its home domain, on which its `health` container reports.
+pub(crate) const ORGANISATION: &str = "stellar.org/organisation";
+/// Annotation of a StellarNode: lets the restart with this hash go ahead, whatever its organisation does.
+pub(crate) const RESTART_ANYWAY: &str = "stellar.org/restart-anyway";
+/// The policy of a PodDisruptionBudget that protects pods that are not Ready, too.
+pub(crate) const STRICT_EVICTION: &str = "IfHealthyBudget";
 /// Annotation of the pod template of a Horizon or SorobanRpc: hash of what it takes from its validators.
 pub(crate) const UPSTREAM: &str = "stellar.org/upstream";
 /// Annotation of the same template: the quorum set of its captive core, see `Trusted`.
@@ -115,7 +121,17 @@ pub const ANNOTATIONS: [&str; 17] = [
 
 /// Whether the operator decides by this annotation.
 pub(crate) fn is_annotation(name: &str) -> bool {
-    ANNOTATIONS.contains(&name) || [VOLUME, START, RECOVER, UPGRADES, ARMS_UPGRADES].contains(&name)
+    ANNOTATIONS.contains(&name)
+        || [
+            VOLUME,
+            START,
+            RECOVER,
+            UPGRADES,
+            ARMS_UPGRADES,
+            ORGANISATION,
+            RESTART_ANYWAY,
+        ]
+        .contains(&name)
 }
 
 /// Annotations with which Argo CD ("Sync Options") and Flux ("Kustomization", `prune`) keep an object that is no longer

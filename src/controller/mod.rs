@@ -15,6 +15,7 @@
 //! | `upgrades` | which upgrades each validator votes for. Pure |
 //! | `recovery` | which validator of a private network may start, and from which ledger. Pure |
 //! | [`rollout`] | who needs a restart, and who may go down now. Pure |
+//! | `organisation` | what the other validators of a home domain need, wherever they run. Pure |
 //! | [`peering`] | who belongs together, and what their list says. Pure |
 //! | [`apply`] | writes that any part makes, each with a deadline and a precondition |
 //! | [`observe`] | the reflector caches, and how objects become a snapshot |
@@ -36,6 +37,7 @@ pub mod model;
 pub mod node;
 #[doc(hidden)]
 pub mod observe;
+mod organisation;
 pub mod peer_discovery;
 #[doc(hidden)]
 pub mod peering;

@@ -14,7 +14,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use serde_json::Value;
 
 use super::status::readable;
-use super::{LedgerStatus, RecoveryStatus, StellarNode, Upgrades};
+use super::{LedgerStatus, OrganisationStatus, RecoveryStatus, StellarNode, Upgrades};
 
 /// A StellarNode with every field of its definition. Use it with `Api<CompleteNode>`: a `replace` drops nothing.
 #[derive(Clone, Debug, PartialEq)]
@@ -70,6 +70,9 @@ pub struct AddedStatus {
     /// What the operator knows of this validator's ledger on a private network, and what it plans.
     #[serde(default, deserialize_with = "readable", skip_serializing_if = "Option::is_none")]
     pub recovery: Option<RecoveryStatus>,
+    /// What the operator knows of the other validators of its home domain.
+    #[serde(default, deserialize_with = "readable", skip_serializing_if = "Option::is_none")]
+    pub organisation: Option<OrganisationStatus>,
 }
 
 fn is_default<T: Default + PartialEq>(value: &T) -> bool {

@@ -2,12 +2,13 @@
 //!
 //! stellar-core proposes the next ledger from whatever its volume holds. So on a private network a pod whose volume is
 //! doubted reports it ([`start::VolumeReport`]) and waits for an order ([`start::Order`]). A [`marker`] on the volume
-//! lets it start alone from then on. While it runs, it answers with a [`live::Report`], and votes for the
-//! [`upgrade::Parameters`] that the operator gives it.
+//! lets it start alone from then on. While it runs, it answers with a [`live::Report`] and a [`maintenance::MaintenanceReport`], and
+//! votes for the [`upgrade::Parameters`] that the operator gives it.
 //!
 //! Both sides share this module, so the formats cannot drift apart. They only ever gain fields.
 
 pub(crate) mod live;
+pub(crate) mod maintenance;
 pub(crate) mod marker;
 pub(crate) mod start;
 pub(crate) mod upgrade;

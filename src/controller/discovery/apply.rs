@@ -140,11 +140,16 @@ pub async fn remove_list(client: &Client, removal: &ListRemoval) -> Result<(), A
 
 /// Writes or removes the PodDisruptionBudget of a group.
 pub async fn budget(client: &Client, step: &BudgetStep) -> Result<(), ApplyError> {
-    budget_of(client, step, 0).await
+    budget_of(client, step, 0, false).await
 }
 
 /// The same for a group that should have `pods` pods.
-pub(super) async fn budget_of(client: &Client, step: &BudgetStep, pods: u32) -> Result<(), ApplyError> {
+pub(super) async fn budget_of(
+    client: &Client,
+    step: &BudgetStep,
+    pods: u32,
+    is_strict: bool,
+) -> Result<(), ApplyError> {
     match step {
         BudgetStep::Write {
             id,
@@ -152,7 +157,10 @@ pub(super) async fn budget_of(client: &Client, step: &BudgetStep, pods: u32) -> 
             seen,
         } => {
             let api: Api<PodDisruptionBudget> = Api::namespaced(client.clone(), &id.namespace);
-            let mut body = resources::disruption_budget_of(&id.name, *max_unavailable, pods);
+            let mut body = match is_strict {
+                true => resources::strict_disruption_budget(&id.name, *max_unavailable, pods),
+                false => resources::disruption_budget_of(&id.name, *max_unavailable, pods),
+            };
             if let Some(version) = seen {
                 body["metadata"]["resourceVersion"] = json!(version);
                 // The two exclude each other: a null removes the one that we do not set.

@@ -28,6 +28,9 @@ pub(super) fn leave_out(plan: &mut Plan, snapshot: &Snapshot, awaited: &BTreeSet
         upgrades,
         reports,
         views: _,
+        // The reports and the budgets carry these two.
+        organisations: _,
+        strict_budgets: _,
         group_metrics: _,
         wake: _,
     } = plan;

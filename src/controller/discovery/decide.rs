@@ -1,7 +1,7 @@
 //! The decision of one cycle: what was observed → plan.
 //!
-//! Pure: no client, no clock, no memory (rule R1). It combines `peering`, `recovery`, `rollout`, `upgrades` and
-//! `status::peers`.
+//! Pure: no client, no clock, no memory (rule R1). It combines `peering`, `recovery`, `rollout`, `organisation`,
+//! `upgrades` and `status::peers`.
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
@@ -17,10 +17,13 @@ use crate::controller::model::published_settings::PublishedSettings;
 use crate::controller::model::snapshot::{
     AssumedLoad, ListId, MemberRecord, PublishedList, SlotLease, Snapshot, Validator,
 };
+#[cfg(test)]
 use crate::controller::model::starts::Starts;
 use crate::controller::model::times;
+#[cfg(test)]
 use crate::controller::model::volumes::Volumes;
 use crate::controller::observe::observed::Observed;
+use crate::controller::organisation::{OrganisationGuard, OrganisationPlan};
 use crate::controller::peering::budgets::{self, BudgetStep};
 use crate::controller::peering::first_quorum;
 use crate::controller::peering::groups::{self, Group};
@@ -50,12 +53,15 @@ pub struct Plan {
     pub lists: Vec<ListWrite>,
     pub removals: Vec<ListRemoval>,
     pub budgets: Vec<BudgetStep>,
+    /// The budgets that protect pods that are not Ready, too.
+    pub(crate) strict_budgets: BTreeSet<ListId>,
     /// Slots and what their holders need, by the network's short hash.
     pub slots: BTreeMap<String, SlotPlan>,
     /// The views of the members of each list.
     pub(super) views: BTreeMap<ListId, Arc<Views>>,
     pub(crate) recovery: Recovery,
     pub(crate) upgrades: UpgradePlan,
+    pub(crate) organisations: OrganisationPlan,
     pub reports: BTreeMap<NodeId, PeersReport>,
     pub group_metrics: Vec<GroupMetrics>,
     /// When something may change without an event.
@@ -103,14 +109,15 @@ pub fn make_plan(observed: &Observed, options: &Options) -> Plan {
     let Observed {
         snapshot,
         starts,
-        volumes,
+        volumes: _,
+        organisations: _,
         upgrades,
         probes,
         shared_keys,
         servers,
         awaited,
     } = observed;
-    let mut plan = plan_groups(snapshot, starts, volumes, options);
+    let mut plan = plan_groups(observed, options);
     plan.upgrades = upgrades::plan(snapshot, upgrades, &starts.live.reports);
     shared_seeds::report(shared_keys, snapshot, &mut plan.reports, &mut plan.group_metrics);
     if let Some(probes) = probes {
@@ -142,7 +149,14 @@ pub(crate) fn decide_with(snapshot: &Snapshot, starts: &Starts, volumes: &Volume
 }
 
 /// Plans the lists, ledgers, quorum sets and restarts of all groups.
-fn plan_groups(snapshot: &Snapshot, starts: &Starts, volumes: &Volumes, options: &Options) -> Plan {
+fn plan_groups(observed: &Observed, options: &Options) -> Plan {
+    let Observed {
+        snapshot,
+        starts,
+        volumes,
+        organisations,
+        ..
+    } = observed;
     let leavers = Leavers::of(snapshot);
     let snapshot = &*leavers.still_running_in(snapshot);
     let groups = groups::form(snapshot, options);
@@ -178,13 +192,18 @@ fn plan_groups(snapshot: &Snapshot, starts: &Starts, volumes: &Volumes, options:
             uid: list.uid.clone(),
         })
         .collect();
-    plan.budgets = budgets::plan(snapshot, options, &groups);
+    let organisation_guard = OrganisationGuard::new(snapshot, organisations);
+    plan.organisations = organisation_guard.plan();
+    let (evictions, strict) = (&plan.organisations.evictions, &organisations.strict_budgets);
+    (plan.budgets, plan.strict_budgets) = budgets::plan_with(snapshot, options, &groups, evictions, strict);
     let unseen = SlotLease {
         resource_version: None,
         readable: true,
         ..SlotLease::default()
     };
-    let guard = Guard::new(snapshot, options, &groups).with_volumes(volumes);
+    let guard = Guard::new(snapshot, options, &groups)
+        .with_volumes(volumes)
+        .with_organisations(&organisation_guard);
     for network in groups::networks(snapshot, &groups) {
         let lease = snapshot.slots.get(network).unwrap_or(&unseen);
         let lease = restarts::without_void_slots(lease, &groups, &recovery);
@@ -217,7 +236,7 @@ fn plan_groups(snapshot: &Snapshot, starts: &Starts, volumes: &Volumes, options:
     for group in &groups {
         report_quorum(group, generator.next(group).as_ref(), &leavers, &mut plan.reports);
     }
-    report_ledgers(&recovery, &mut plan.reports);
+    report_ledgers(&recovery, observed, &mut plan.reports);
     plan.recovery = recovery;
     plan.wake = wake(snapshot, options, &groups, &plan);
     plan.views = groups.into_iter().map(|group| (group.id, group.views)).collect();
@@ -235,6 +254,7 @@ impl Plan {
             added: AddedStatus {
                 ledger: upgrades.ledger,
                 recovery: self.recovery.statuses.get(node).cloned(),
+                organisation: self.organisations.statuses.get(node).cloned(),
             },
             recovery_read: observed.starts.statuses.get(node).cloned(),
         }
@@ -327,7 +347,7 @@ fn report_quorum(
 }
 
 /// Lets the other conditions of a validator agree with its condition `Ledger`.
-fn report_ledgers(recovery: &Recovery, reports: &mut BTreeMap<NodeId, PeersReport>) {
+fn report_ledgers(recovery: &Recovery, observed: &Observed, reports: &mut BTreeMap<NodeId, PeersReport>) {
     for (node, note) in &recovery.notes {
         let conditions = reports
             .get_mut(node)
@@ -335,6 +355,8 @@ fn report_ledgers(recovery: &Recovery, reports: &mut BTreeMap<NodeId, PeersRepor
             .flat_map(|report| &mut report.conditions);
         for finding in conditions {
             let is_explained = match note.reason {
+                // Its restart may wait for its organisation, and that message names a command.
+                LedgerReason::Following if observed.organisations.affiliations.contains_key(node) => false,
                 LedgerReason::Following => finding.reason == PeersReady::RestartPending.into(),
                 LedgerReason::Halted | LedgerReason::NewSeed => false,
                 _ => finding.condition() == ConditionType::Voting && !finding.status,

@@ -13,12 +13,13 @@ use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use kube::Client;
 use kube::runtime::events::EventType;
+use tokio::time::Instant;
 
-use super::apply;
 use super::decide::{ListRemoval, ListWrite, Plan, RecordWrite, make_plan, unpublished};
 use super::order::{self, Write, all};
 use super::probing::Answers;
 use super::unwritten::{self, Subject, Unwritten, lines};
+use super::{apply, maintenance};
 use crate::controller::ControllerConfig;
 use crate::controller::apply::{ApplyError, StatusPatcher, recorder};
 use crate::controller::model::budget::Expected;
@@ -179,7 +180,7 @@ impl Execution<'_> {
         let (BudgetStep::Write { id, .. } | BudgetStep::Remove { id, .. }) = step;
         let budget = format!("{}/{}", id.namespace, id.name);
         let pods = Expected::of(&self.observed.snapshot.validators).pods(id);
-        match apply::budget_of(&self.executor.client, step, pods).await {
+        match apply::budget_of(&self.executor.client, step, pods, self.plan.strict_budgets.contains(id)).await {
             Ok(()) => {}
             // A user's own budget of this name protects the validators as well.
             Err(error) if error.is_conflict() => {
@@ -261,8 +262,8 @@ impl Execution<'_> {
         }
     }
 
-    /// Takes the holder of a slot down if a second decision, on pods read now, agrees. The caches alone may be old:
-    /// while a watch is broken, a validator that went down still votes there.
+    /// Takes the holder of a slot down if a second decision, on pods and a report read now, agrees. The caches may be
+    /// old: while a watch is broken, a validator that went down still votes there.
     async fn take_down(&self, step: &Step, slot: &Slot) -> Result<(), ApplyError> {
         let Executor {
             client, caches, config, ..
@@ -278,10 +279,28 @@ impl Execution<'_> {
         seen.starts.live.clone_from(&self.observed.starts.live);
         seen.volumes.clone_from(&self.observed.volumes);
         seen.awaited.clone_from(&self.observed.awaited);
+        seen.organisations
+            .reports
+            .clone_from(&self.observed.organisations.reports);
+        let asked = Instant::now();
+        let has_answered = maintenance::ask_again(&mut seen, &slot.uid).await;
         let decided = make_plan(&seen, &config.options);
         if !decided.slots.values().any(|slots| slots.steps.contains(step)) {
             return Err(ApplyError::Outdated);
         }
+        let write = Box::pin(self.restart(slot));
+        if !has_answered || !decided.organisations.reporters.contains(&slot.node) {
+            return write.await;
+        }
+        maintenance::in_time(asked, write)
+            .await
+            .unwrap_or(Err(ApplyError::Outdated))
+    }
+
+    async fn restart(&self, slot: &Slot) -> Result<(), ApplyError> {
+        let Executor {
+            client, caches, config, ..
+        } = self.executor;
         if slot.cause != Cause::SpecChanged {
             return apply::restart(client, &self.observed.snapshot, self.plan, slot).await;
         }

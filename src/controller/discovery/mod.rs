@@ -11,6 +11,7 @@ mod decide_tests;
 mod execute;
 pub mod group_metrics;
 mod live;
+mod maintenance;
 mod node_metrics;
 #[doc(hidden)]
 pub mod order;
@@ -30,6 +31,7 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tracing::Instrument as _;
 
+use super::model::organisation::MaintenanceReports;
 use super::model::scope::ScopePart;
 use super::model::snapshot::Snapshot;
 use super::model::starts::Live;
@@ -69,12 +71,18 @@ pub async fn run(executor: Executor) {
     let (answered, live) = watch::channel(Live::default());
     let caches = Arc::clone(&executor.caches);
     reporters.spawn(live::run(running, answered, move || caches.decide_again()));
+    let (questioned, to_question) = watch::channel(Vec::new());
+    let (reported, maintenance) = watch::channel(MaintenanceReports::new());
+    let caches = Arc::clone(&executor.caches);
+    reporters.spawn(maintenance::run(to_question, reported, move || caches.decide_again()));
     let parts = executor.config.scope.parts();
     let (caught_up, awaited) = watch::channel(parts.iter().map(name_of).collect());
     let outputs = Outputs {
         awaited,
         asked,
         live,
+        questioned,
+        maintenance,
         events,
         decided,
         probed,
@@ -164,6 +172,7 @@ async fn run_cycle(
     let observed = observe(executor, now, volumes, outputs);
     log_observed(&observed.snapshot, logged);
     let mut plan = make_plan(&observed, &executor.config.options);
+    outputs.questioned.send_replace(maintenance::targets(&observed, &plan));
     let reports = Arc::new(plan.take_reports(&observed));
     let (metrics, nodes) = (&executor.config.metrics, executor.caches.nodes());
     let slots = observed.snapshot.slots.values().map(|lease| lease.slots.len()).sum();
@@ -195,6 +204,7 @@ fn observe(executor: &Executor, now: Timestamp, claims: &mut VolumeReader, outpu
     let mut observed = caches.observe(now);
     observed.awaited = awaited;
     observed.starts.live.clone_from(&outputs.live.borrow());
+    observed.organisations.reports.clone_from(&outputs.maintenance.borrow());
     if options.probe_interval().is_some() {
         executor.answers.mark(&mut observed.snapshot);
         observed.probes = Some(executor.answers.findings(&observed.snapshot, |id| caches.guarded(id)));
@@ -217,6 +227,9 @@ struct Outputs {
     /// The pods to ask for their ledgers, and their answers.
     asked: watch::Sender<Vec<live::Target>>,
     live: watch::Receiver<Live>,
+    /// The pods to ask for their organisation and their uploads, and their answers.
+    questioned: watch::Sender<Vec<maintenance::Target>>,
+    maintenance: watch::Receiver<MaintenanceReports>,
 }
 
 fn until(now: Timestamp, time: Timestamp) -> Duration {

@@ -3,13 +3,15 @@
 //! [`records`] are the annotations that the operator keeps on StatefulSets, `volumes` those on volume claims.
 //! `starts` is what pods say about their ledgers, and `ledger_note` the condition that follows from it.
 //! `votes` is what validators want of upgrades. `upstream` is what a Horizon or SorobanRpc takes from its validators.
-//! `budget` counts the pods that a disruption budget should find.
+//! `budget` counts the pods that a disruption budget should find. `organisation` is what is known of the other
+//! validators of a home domain.
 //! [`published_settings`] lets `stellar-operator peers` decide as the operator does.
 
 pub(crate) mod budget;
 pub mod conditions;
 pub(crate) mod ledger_note;
 pub mod options;
+pub(crate) mod organisation;
 pub(crate) mod plan_text;
 pub mod published_settings;
 pub mod quorum;

@@ -1,10 +1,11 @@
 //! A StellarNode as its cache holds it.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use kube::ResourceExt as _;
 use serde::{Deserialize, Deserializer};
 
+use crate::core_config::quorum::organisation::{Members, members};
 use crate::crd::complete::{read_both, stellar_node_resource};
 use crate::crd::{AddedFields, GuardedNode};
 use crate::labels;
@@ -17,6 +18,18 @@ pub(crate) struct CachedNode {
     pub(crate) added: AddedFields,
     /// The field managers of an earlier release that still own parts of its status. The cache drops `managedFields`.
     pub(crate) former_managers: Vec<&'static str>,
+    organisation: OnceLock<Arc<Members>>,
+}
+
+impl CachedNode {
+    /// The validators of its home domain. The first call parses its quorum set.
+    pub(super) fn organisation(&self) -> &Arc<Members> {
+        self.organisation.get_or_init(|| {
+            let spec = self.base.0.as_ref().ok().map(|node| &node.spec);
+            let config = spec.and_then(|spec| spec.validator_config.as_ref());
+            Arc::new(config.map(members).unwrap_or_default())
+        })
+    }
 }
 
 stellar_node_resource!(CachedNode, Arc::make_mut);
@@ -36,6 +49,7 @@ impl<'de> Deserialize<'de> for CachedNode {
             base: Arc::new(base),
             added,
             former_managers,
+            organisation: OnceLock::new(),
         })
     }
 }

@@ -364,6 +364,20 @@ pub fn published_budget(object: &PodDisruptionBudget) -> PublishedBudget {
 
 /// The same for a group that should have `pods` pods.
 pub(crate) fn published_budget_of(object: &PodDisruptionBudget, pods: u32) -> PublishedBudget {
+    PublishedBudget {
+        uid: object.uid().unwrap_or_default(),
+        resource_version: object.resource_version().unwrap_or_default(),
+        max_unavailable: evictions(object, pods, resources::disruption_budget_of),
+    }
+}
+
+/// The evictions that a budget allows, if it is as we write a strict one.
+pub(super) fn strict_budget(object: &PodDisruptionBudget, pods: u32) -> Option<u32> {
+    evictions(object, pods, resources::strict_disruption_budget)
+}
+
+/// The evictions that a budget allows; `None` if it differs from what `build` makes.
+fn evictions(object: &PodDisruptionBudget, pods: u32, build: fn(&str, u32, u32) -> serde_json::Value) -> Option<u32> {
     let most = object
         .spec
         .as_ref()
@@ -373,13 +387,9 @@ pub(crate) fn published_budget_of(object: &PodDisruptionBudget, pods: u32) -> Pu
             _ => None,
         });
     let list = object.name_any();
-    let desired = |most| resources::disruption_budget_of(&list, most, pods)["spec"].take();
+    let desired = |most| build(&list, most, pods)["spec"].take();
     let is_ours = |most: &u32| resources::holds(&serde_json::json!(object.spec), &desired(*most));
-    PublishedBudget {
-        uid: object.uid().unwrap_or_default(),
-        resource_version: object.resource_version().unwrap_or_default(),
-        max_unavailable: most.filter(is_ours),
-    }
+    most.filter(is_ours)
 }
 
 /// Parses an annotation that only the operator writes. It grows with the number of namespaces, so its length has no

@@ -15,6 +15,7 @@
 //! | `blocked` | why the containers of a pod do not run |
 //! | `cached_node` | a StellarNode as its cache holds it |
 //! | `votes` | what StellarNodes and pods say about upgrades |
+//! | `organisations` | what StellarNodes, pods and budgets say about organisations |
 //! | `starts`, `volumes` | what pods and claims say about the ledger on each volume |
 //! | `witness` | how long this process has seen each pod vote |
 
@@ -35,6 +36,7 @@ mod instances;
 mod memory_tests;
 pub(crate) mod namespaces;
 pub mod observed;
+mod organisations;
 pub(crate) mod server_pods;
 pub(crate) mod starts;
 pub(crate) mod stores;

@@ -9,9 +9,10 @@ use kube::ResourceExt as _;
 use super::assemble::Objects;
 use super::cached_node::CachedNode;
 use super::server_pods::{self, ServerPods};
-use super::{starts, votes};
+use super::{organisations, starts, votes};
 use crate::controller::exclusivity::shared_keys::{self, SharedKey};
 use crate::controller::model::conditions::Finding;
+use crate::controller::model::organisation::Organisations;
 use crate::controller::model::snapshot::Snapshot;
 use crate::controller::model::starts::Starts;
 use crate::controller::model::volumes::Volumes;
@@ -27,6 +28,7 @@ pub struct Observed {
     pub(crate) starts: Starts,
     pub(crate) volumes: Volumes,
     pub(crate) upgrades: Votes,
+    pub(crate) organisations: Organisations,
     /// The condition `Reachable` of each validator that has one; `None` without `--probe-peers`.
     pub(crate) probes: Option<BTreeMap<NodeId, Finding>>,
     /// The validators whose pod reports the same public key as another pod.
@@ -45,6 +47,7 @@ impl Observed {
             starts,
             volumes,
             upgrades: Votes::default(),
+            organisations: Organisations::default(),
             probes: None,
             shared_keys: BTreeMap::new(),
             servers: BTreeMap::new(),
@@ -63,6 +66,7 @@ impl Observed {
         }));
         Self {
             upgrades: votes::of(nodes, &objects.pods),
+            organisations: organisations::of(&snapshot, objects, nodes),
             shared_keys: shared_keys::find(&objects.nodes, &objects.stateful_sets, &objects.pods),
             servers: server_pods::find(&objects.nodes, &objects.pods, &objects.refusals),
             ..Self::new(snapshot, starts, Volumes::Ignored)

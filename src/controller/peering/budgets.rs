@@ -2,9 +2,11 @@
 //!
 //! Pure. The budget has the name of the group's ConfigMap, and selects the pods by the label that names this ConfigMap.
 
-use std::collections::BTreeMap;
+use std::cell::LazyCell;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::groups::Group;
+use crate::controller::model::budget::Expected;
 use crate::controller::model::options::Options;
 use crate::controller::model::snapshot::{ListId, Snapshot};
 
@@ -25,15 +27,39 @@ pub enum BudgetStep {
 
 /// Plans the changes of all budgets. While some StellarNode cannot be parsed, budgets of missing groups stay.
 pub fn plan(snapshot: &Snapshot, options: &Options, groups: &[Group<'_>]) -> Vec<BudgetStep> {
+    plan_with(snapshot, options, groups, &Limits::new(), &Limits::new()).0
+}
+
+/// The evictions that some groups allow.
+type Limits = BTreeMap<ListId, u32>;
+
+/// The same, where organisations limit the `evictions` of some groups, and some stored budgets are `strict`. It also
+/// returns the budgets that are to be strict.
+///
+/// Kubernetes evicts a pod that is not Ready under a strict budget only while another pod is. So a single validator that
+/// may go gets an ordinary one.
+pub(crate) fn plan_with(
+    snapshot: &Snapshot,
+    options: &Options,
+    groups: &[Group<'_>],
+    evictions: &Limits,
+    strict: &Limits,
+) -> (Vec<BudgetStep>, BTreeSet<ListId>) {
+    let expected = LazyCell::new(|| Expected::of(&snapshot.validators));
+    let strictly = evictions.iter().filter(|(id, most)| expected.pods(id) > **most);
+    let strictly: BTreeSet<ListId> = strictly.map(|(id, _)| id.clone()).collect();
     let wanted: BTreeMap<&ListId, u32> = groups
         .iter()
         .filter(|_| !options.no_disruption_budgets)
-        .map(|group| (&group.id, options.max_unavailable))
+        .map(|group| (&group.id, *evictions.get(&group.id).unwrap_or(&options.max_unavailable)))
         .collect();
     let writes = wanted.iter().filter_map(|(id, most)| {
         let seen = snapshot.budgets.get(*id);
-        let is_right = seen.is_some_and(|seen| seen.max_unavailable == Some(*most));
-        (!is_right).then(|| BudgetStep::Write {
+        let allows = match strictly.contains(*id) {
+            true => strict.get(*id).copied(),
+            false => seen.and_then(|seen| seen.max_unavailable),
+        };
+        (allows != Some(*most)).then(|| BudgetStep::Write {
             id: (*id).clone(),
             max_unavailable: *most,
             seen: seen.map(|seen| seen.resource_version.clone()),
@@ -48,5 +74,5 @@ pub fn plan(snapshot: &Snapshot, options: &Options, groups: &[Group<'_>]) -> Vec
             id: id.clone(),
             uid: budget.uid.clone(),
         });
-    writes.chain(removals).collect()
+    (writes.chain(removals).collect(), strictly)
 }

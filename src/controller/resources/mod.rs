@@ -201,6 +201,13 @@ pub(crate) fn disruption_budget_of(list: &str, max_unavailable: u32, pods: u32) 
     budget
 }
 
+/// The same, but a pod that is not Ready goes only while enough others are: it may still vote.
+pub(crate) fn strict_disruption_budget(list: &str, max_unavailable: u32, pods: u32) -> Value {
+    let mut budget = disruption_budget_of(list, max_unavailable, pods);
+    budget["spec"]["unhealthyPodEvictionPolicy"] = json!(labels::STRICT_EVICTION);
+    budget
+}
+
 /// An apply of a StatefulSet's `replicas` alone, for the field manager that scales.
 pub fn scale(name: &str, namespace: &str, replicas: i32) -> Value {
     json!({

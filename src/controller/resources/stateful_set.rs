@@ -10,6 +10,7 @@ use super::{
 use crate::core_config::{self, GroupArchives, pod_paths};
 use crate::crd::{KeySource, Publish, StellarNodeSpec, StorageConfig, StorageMode};
 use crate::labels::{self, BASE_VOLUME, CONFIG_VOLUME, DATA_VOLUME, PEERS_VOLUME, SEED_VOLUME, TMP_VOLUME};
+use crate::ledger::maintenance;
 
 /// stellar-core's official image, without a tag.
 pub(super) const CORE_IMAGE: &str = "stellar/stellar-core";
@@ -63,6 +64,7 @@ fn template(subject: &Subject<'_>) -> Value {
     annotations.insert(labels::SPEC_HASH.to_owned(), spec_hash(subject.spec));
     annotations.insert(labels::QUORUM_SET.to_owned(), quorum_hash(subject.spec));
     annotations.insert(labels::ARMS_UPGRADES.to_owned(), "true".to_owned());
+    annotations.extend(organisation(subject).map(|keys| (labels::ORGANISATION.to_owned(), keys)));
     annotations.extend(
         subject
             .restart
@@ -240,7 +242,7 @@ fn health(subject: &Subject<'_>) -> Value {
     );
     let upgrades = format!("{}/{}", pod_paths::UPGRADES_DIR, pod_paths::UPGRADES_FILE);
     args.extend(["--upgrades".to_owned(), upgrades]);
-    json!({
+    let mut container = json!({
         "name": labels::HEALTH_CONTAINER,
         "image": subject.settings.operator_image,
         "restartPolicy": "Always",
@@ -258,7 +260,16 @@ fn health(subject: &Subject<'_>) -> Value {
         },
         "resources": compute::of_helper(subject.config.helper_resources.as_ref()),
         "securityContext": container_security(),
-    })
+    });
+    if let Some(keys) = organisation(subject) {
+        container["env"] = json!([{ "name": maintenance::MEMBERS_ENV, "value": keys }]);
+    }
+    container
+}
+
+/// The public keys of its home domain, on which the `health` container reports.
+fn organisation(subject: &Subject<'_>) -> Option<String> {
+    maintenance::members_text(core_config::quorum::organisation::members(subject.config).keys())
 }
 
 /// A native sidecar that serves the archive on the validator's volume to the others of its group. It mounts only that

@@ -16,6 +16,7 @@ use crate::controller::model::options::{Options, QuorumGuard};
 use crate::controller::model::snapshot::{Cause, ListId, Slot, Snapshot, Validator};
 use crate::controller::model::times::{is_credible, later};
 use crate::controller::model::volumes::Volumes;
+use crate::controller::organisation::OrganisationGuard;
 use crate::controller::peering::groups::Group;
 use crate::crd::Network;
 use crate::peers::NodeId;
@@ -27,6 +28,7 @@ pub struct Guard<'a> {
     options: &'a Options,
     groups: &'a [Group<'a>],
     volumes: &'a Volumes,
+    organisations: Option<&'a OrganisationGuard<'a>>,
     known: RefCell<Known<'a>>,
 }
 
@@ -56,6 +58,7 @@ impl<'a> Guard<'a> {
             options,
             groups,
             volumes: &Volumes::Ignored,
+            organisations: None,
             known: RefCell::default(),
         }
     }
@@ -63,6 +66,18 @@ impl<'a> Guard<'a> {
     /// The same, with the claims that name the sets of running pods.
     pub(crate) fn with_volumes(self, volumes: &'a Volumes) -> Self {
         Self { volumes, ..self }
+    }
+
+    /// The same, with what organisations and archives need of their validators.
+    pub(crate) fn with_organisations(self, organisations: &'a OrganisationGuard<'a>) -> Self {
+        Self {
+            organisations: Some(organisations),
+            ..self
+        }
+    }
+
+    pub(super) fn organisations(&self) -> Option<&'a OrganisationGuard<'a>> {
+        self.organisations
     }
 
     /// Whether a voting validator may go down while the holders of the slots in `others` are down.

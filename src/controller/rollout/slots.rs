@@ -166,7 +166,7 @@ impl<'a> Planner<'a, '_> {
     fn judge_used(&mut self, slot: &Slot, validator: &Validator, workload: &Workload) -> Option<Slot> {
         // A StatefulSet that is no longer ours is no concern of the slot.
         if !workload.ours
-            || is_done(slot, validator, self.snapshot.now, self.options)
+            || (is_done(slot, validator, self.snapshot.now, self.options) && !self.waits_for_uploads(validator))
             || is_left_to_a_person(slot, validator, self.snapshot.now, self.options)
             || self.waits_for_links(slot, validator)
             || self.waits_for_quorum_sets(slot, validator)
@@ -201,6 +201,23 @@ impl<'a> Planner<'a, '_> {
         }
         self.watch_deadline(slot);
         Some(slot.clone())
+    }
+
+    /// Whether the holder still owes its archive a checkpoint. A changed spec may be what repairs its uploads, and needs
+    /// a new slot.
+    fn waits_for_uploads(&self, holder: &Validator) -> bool {
+        let uploads = self.guard.organisations().is_some_and(|guard| guard.uploads(holder));
+        uploads && self.ready_need(holder, Cause::SpecChanged).is_none()
+    }
+
+    /// The holder of a slot, for a message.
+    fn holder(&self, slot: &Slot) -> String {
+        let mut validators = self.snapshot.validators.iter();
+        let holder = validators.find(|holder| holder.uid == slot.uid);
+        match holder.is_some_and(|holder| self.waits_for_uploads(holder)) {
+            true => format!("{} (it has checkpoints to publish)", slot.node),
+            false => slot.node.to_string(),
+        }
     }
 
     /// Whether the holder's new pod serves and cannot vote until other members of its split group are linked. The slot
@@ -255,7 +272,7 @@ impl<'a> Planner<'a, '_> {
             return None;
         }
         let others: Vec<&Slot> = all.iter().filter(|other| other.uid != slot.uid).collect();
-        if self.refuses(validator, slot.cause, &others).is_some() {
+        if self.refuses(validator, need, &others).is_some() {
             return None;
         }
         Some(match slot.cause {
@@ -282,7 +299,7 @@ impl<'a> Planner<'a, '_> {
                     continue;
                 }
                 let others: Vec<&Slot> = slots.iter().collect();
-                match self.refuses(validator, need.cause, &others) {
+                match self.refuses(validator, need, &others) {
                     None => {
                         given = Some(self.slot_for(validator, group.id.clone(), need));
                         break;
@@ -322,7 +339,15 @@ impl<'a> Planner<'a, '_> {
     }
 
     /// The reason why a validator may not go down while others hold these slots; `None` if it may.
-    fn refuses(&self, validator: &Validator, cause: Cause, others: &[&Slot]) -> Option<String> {
+    ///
+    /// The organisation comes last: its reason names a command, which works only if nothing else holds the restart back.
+    fn refuses(&self, validator: &Validator, need: &Need, others: &[&Slot]) -> Option<String> {
+        self.network_refuses(validator, need.cause, others)
+            .or_else(|| self.guard.organisations()?.holds(validator, &need.hash, others))
+    }
+
+    /// The same, by the slots, members and quorum sets that this operator knows.
+    fn network_refuses(&self, validator: &Validator, cause: Cause, others: &[&Slot]) -> Option<String> {
         let limit = self.options.max_unavailable as usize;
         let is_over = |slot: &Slot| deadline(slot, self.snapshot, self.options) <= self.snapshot.now;
         let group = self.groups.iter().find(|group| group.id == validator.list);
@@ -334,7 +359,7 @@ impl<'a> Planner<'a, '_> {
         if let Some(slot) = stalled.filter(|_| !links) {
             return Some(format!(
                 "the restart of {} has not ended within its deadline",
-                slot.node
+                self.holder(slot)
             ));
         }
         let active: Vec<&Slot> = others.iter().copied().filter(|slot| !is_over(slot)).collect();
@@ -345,7 +370,7 @@ impl<'a> Planner<'a, '_> {
             Cause::PeersChanged | Cause::SpecChanged => None,
         };
         if let Some(first) = first.or(active.first().filter(|_| active.len() >= limit)) {
-            return Some(format!("it is the slot of {}", first.node));
+            return Some(format!("it is the slot of {}", self.holder(first)));
         }
         if !validator.is_voting() && cause != Cause::PeersChanged {
             return None;

@@ -4,6 +4,7 @@
 //! This file has the parts that both forms share; each form has a file of its own.
 
 pub(crate) mod made;
+pub(crate) mod organisation;
 #[cfg(test)]
 pub(super) mod quorum_tests;
 pub(crate) mod set;

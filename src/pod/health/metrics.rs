@@ -209,7 +209,7 @@ fn add_fields(registry: &mut Registry, info: &Value) {
 }
 
 /// stellar-core has no metric for its queue, only a note in `/info` (`HistoryManagerImpl::logAndUpdatePublishStatus`).
-fn queued_checkpoints(info: &Value) -> Option<i64> {
+pub(super) fn queued_checkpoints(info: &Value) -> Option<i64> {
     let mut notes = info["status"].as_array()?.iter().filter_map(Value::as_str);
     let (count, _) = notes.find_map(|note| note.strip_prefix("Publishing ")?.split_once(" queued checkpoints"))?;
     count.parse().ok()

@@ -9,6 +9,7 @@ mod connect;
 mod dialling;
 mod ledgers;
 pub(crate) mod metrics;
+mod organisation;
 mod stellar_core;
 mod upgrades;
 mod voting;
@@ -30,12 +31,13 @@ use tokio::time::{Instant, MissedTickBehavior};
 use super::own_group::OwnGroup;
 use crate::core_config::pod_paths::{LISTENING_PATH, VOTING_PATH};
 use crate::crd::default_peer_port;
-use crate::ledger::live;
+use crate::ledger::{live, maintenance};
 use crate::metrics::Format;
 use crate::util::http::{PlainLimits, limit_socket_buffers, listen, serve_within};
 use crate::util::telemetry::LogFormat;
 use connect::{Connections, Connector};
 use ledgers::Ledgers;
+use organisation::Organisation;
 use stellar_core::StellarCore;
 use upgrades::Voter;
 
@@ -51,7 +53,7 @@ const CONNECTION: Duration = Duration::from_millis(500);
 const DRAIN: Duration = Duration::from_secs(1);
 
 /// Report over HTTP whether the stellar-core in the same pod takes part in consensus, GET /voting (200 or 503), and
-/// whether it accepts its peers, GET /listening; and GET /ledger, GET /metrics, GET /alive. Tell it of peers that join or move.
+/// whether it accepts its peers, GET /listening; and GET /ledger, GET /maintenance, GET /metrics, GET /alive. Tell it of peers that join or move.
 #[derive(Debug, Clone, clap::Args)]
 pub struct Health {
     /// Address to listen on.
@@ -69,6 +71,9 @@ pub struct Health {
     /// A file with the upgrades that stellar-core is to vote for.
     #[arg(long, env = "HEALTH_UPGRADES")]
     upgrades: Option<PathBuf>,
+    /// The public keys of the validators of its home domain, separated by commas.
+    #[arg(long, env = maintenance::MEMBERS_ENV)]
+    organisation: Option<String>,
     #[command(flatten)]
     group: OwnGroup,
     /// Format of the log. RUST_LOG sets the levels
@@ -116,6 +121,8 @@ impl Health {
         let (probed, scraped) = (latest.clone(), latest.clone());
         let ledgers = Arc::new(Ledgers::default());
         let (seen, asked, followed) = (Arc::clone(&ledgers), latest.clone(), latest.clone());
+        let members = maintenance::members_of(self.organisation.as_deref().unwrap_or_default());
+        let (organisation, judged) = (Arc::new(Organisation::new(core.clone(), members)), latest.clone());
         let (voted, vote) = watch::channel(None);
         let voter = self
             .upgrades
@@ -148,6 +155,13 @@ impl Health {
                         vote.borrow().clone(),
                         uri.query().unwrap_or_default(),
                     ))
+                }),
+            )
+            .route(
+                maintenance::PATH,
+                get(move || {
+                    let (voting, uploads) = judged.borrow().duties(begin.elapsed());
+                    async move { organisation.answer(voting, uploads).await }
                 }),
             )
             .route(
@@ -198,6 +212,13 @@ impl Latest {
     fn info(&self) -> Option<Value> {
         let mut answer: Value = serde_json::from_str(self.answer.as_deref()?).ok()?;
         answer.get_mut("info").map(Value::take)
+    }
+
+    /// The last ledger if the validator votes, and whether a checkpoint waits to be published.
+    fn duties(&self, now: Duration) -> (Option<u32>, bool) {
+        let ledger = self.verdict.at(now).ok().and_then(|ledger| ledger.try_into().ok());
+        let queued = self.info().as_ref().and_then(metrics::queued_checkpoints);
+        (ledger, queued.is_some_and(|queued| queued > 0))
     }
 }
 

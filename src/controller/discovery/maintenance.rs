@@ -1,0 +1,227 @@
+//! Asks the `health` containers of validators for their organisation and their uploads.
+//!
+//! An answer is a claim of bounded size and time, and counts for its own validator alone.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use axum::http::Method;
+use futures::{StreamExt as _, stream};
+use tokio::sync::watch;
+use tokio::time::{Instant, MissedTickBehavior};
+
+use super::decide::Plan;
+use crate::controller::model::organisation::MaintenanceReports;
+use crate::controller::model::snapshot::Validator;
+use crate::controller::observe::observed::Observed;
+use crate::controller::organisation::window;
+use crate::labels;
+use crate::ledger::from_text;
+use crate::ledger::maintenance::{MaintenanceReport, PATH};
+use crate::util::http::client::request;
+
+/// Time between two questions to a validator that waits for a slot or has one.
+const PERIOD: Duration = Duration::from_secs(1);
+
+/// The others are asked in each fifth round, for their disruption budget.
+const CALM: u32 = 5;
+
+/// Pods that are asked at once. Many, so that silent ones do not make another miss its window.
+const AT_ONCE: usize = 128;
+
+/// Most bytes of an answer.
+const LARGEST: usize = 2048;
+
+/// A pod to ask.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Target {
+    pod: String,
+    server: (String, u16),
+    is_urgent: bool,
+}
+
+/// A simulated pod is never asked.
+fn target(observed: &Observed, validator: &Validator, is_urgent: bool) -> Option<Target> {
+    let pod = validator.pod.as_ref()?;
+    let is_there = pod.running && !pod.deleting && observed.starts.real.contains(&pod.uid);
+    Some(Target {
+        server: (pod.ip.clone().filter(|_| is_there)?, labels::HEALTH_PORT),
+        pod: pod.uid.clone(),
+        is_urgent,
+    })
+}
+
+fn reports_on_colleagues(observed: &Observed, validator: &Validator) -> bool {
+    let affiliation = observed.organisations.affiliations.get(&validator.id);
+    affiliation.is_some_and(|affiliation| affiliation.running.is_some())
+}
+
+/// The pods whose answers the next plan needs.
+pub(super) fn targets(observed: &Observed, plan: &Plan) -> Vec<Target> {
+    let slots = observed.snapshot.slots.values().flat_map(|lease| &lease.slots);
+    let holders: BTreeSet<&String> = slots.map(|slot| &slot.uid).collect();
+    let targets = observed.snapshot.validators.iter().filter_map(|validator| {
+        let waits = || {
+            plan.slots
+                .values()
+                .any(|slots| slots.waiting.contains_key(&validator.id))
+        };
+        let is_urgent = holders.contains(&validator.uid) || (reports_on_colleagues(observed, validator) && waits());
+        let is_asked = is_urgent || plan.organisations.reporters.contains(&validator.id);
+        is_asked.then(|| target(observed, validator, is_urgent))?
+    });
+    targets.collect()
+}
+
+/// Replaces the last answer of the validator with this uid by a new one. Returns whether the pod answered.
+pub(super) async fn ask_again(observed: &mut Observed, uid: &str) -> bool {
+    let validator = observed.snapshot.validators.iter().find(|one| one.uid == uid);
+    let validator = validator.filter(|one| reports_on_colleagues(observed, one));
+    let Some(target) = validator.and_then(|one| target(observed, one, true)) else {
+        return false;
+    };
+    let (pod, answer) = ask(target).await;
+    let has_answered = answer.is_some();
+    observed.organisations.reports.insert(pod, answer);
+    has_answered
+}
+
+/// Makes a write that rests on an answer to a question at `asked`; `None` if the answer got too old for that.
+pub(super) async fn in_time<T>(asked: Instant, write: impl Future<Output = T>) -> Option<T> {
+    tokio::select! {
+        // The time comes first, so that a late write does not even begin.
+        biased;
+        () = tokio::time::sleep_until(asked + window::FRESH) => None,
+        written = write => Some(written),
+    }
+}
+
+/// Asks the newest targets again and again, and calls `changed` when the answers may change a decision.
+pub(super) async fn run(
+    mut targets: watch::Receiver<Vec<Target>>,
+    heard: watch::Sender<MaintenanceReports>,
+    changed: impl Fn(),
+) {
+    let mut ticks = tokio::time::interval(PERIOD);
+    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    for round in (0..CALM).cycle() {
+        ticks.tick().await;
+        let (asked, before) = (targets.borrow().clone(), heard.borrow().clone());
+        let after = answers(&asked, &before, round == 0).await;
+        let is_news = asked.iter().any(|target| gist(target, &before) != gist(target, &after));
+        heard.send_replace(after);
+        if is_news {
+            changed();
+        }
+        if asked.is_empty() && targets.wait_for(|targets| !targets.is_empty()).await.is_err() {
+            return;
+        }
+    }
+}
+
+/// The answers after one round. Calm targets keep their last one, unless `all` are asked.
+async fn answers(targets: &[Target], before: &MaintenanceReports, all: bool) -> MaintenanceReports {
+    let (mut answers, mut questions) = (MaintenanceReports::new(), Vec::new());
+    for target in targets {
+        match before.get(&target.pod).filter(|_| !all && !target.is_urgent) {
+            Some(last) => _ = answers.insert(target.pod.clone(), last.clone()),
+            None => questions.push(ask(target.clone())),
+        }
+    }
+    let new: Vec<_> = stream::iter(questions).buffer_unordered(AT_ONCE).collect().await;
+    answers.extend(new);
+    answers
+}
+
+/// An answer without what no decision depends on: the ledger counts only where a window opens or closes.
+fn gist(target: &Target, answers: &MaintenanceReports) -> Vec<Option<MaintenanceReport>> {
+    let coarse = |ledger: u32| if target.is_urgent { ledger / window::OPEN } else { 0 };
+    let answer = answers.get(&target.pod).into_iter().cloned().map(|answer| {
+        answer.map(|report| MaintenanceReport {
+            ledger: report.ledger.map(coarse),
+            uploads: report.uploads && target.is_urgent,
+            ..report
+        })
+    });
+    answer.collect()
+}
+
+async fn ask(Target { pod, server, .. }: Target) -> (String, Option<MaintenanceReport>) {
+    let answer = request(Method::GET, (&server.0, server.1), PATH, LARGEST).await;
+    (pod, answer.ok().and_then(|text| from_text(&text)))
+}
+
+#[cfg(test)]
+mod tests {
+    use axum::Router;
+    use axum::routing::get;
+
+    use super::*;
+    use crate::controller::discovery::decide::make_plan;
+    use crate::controller::model::options::Options;
+    use crate::controller::model::snapshot::SlotLease;
+    use crate::controller::samples::{member, slot, snapshot};
+
+    async fn pod(name: &str, answer: String, is_urgent: bool) -> Target {
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let port = listener.local_addr().unwrap().port();
+        let app = Router::new().route(PATH, get(async move || answer.clone()));
+        tokio::spawn(async move { axum::serve(listener, app).await });
+        Target {
+            pod: name.to_owned(),
+            server: ("127.0.0.1".to_owned(), port),
+            is_urgent,
+        }
+    }
+
+    fn at(ledger: u32) -> Option<MaintenanceReport> {
+        Some(MaintenanceReport {
+            ledger: Some(ledger),
+            ..MaintenanceReport::default()
+        })
+    }
+
+    #[tokio::test]
+    async fn an_answer_is_replaced_in_its_time_and_a_bad_one_is_none() {
+        let answer = r#"{"ledger":9}"#.to_owned();
+        let targets = [
+            pod("calm", answer.clone(), false).await,
+            pod("talkative", answer.clone() + &" ".repeat(LARGEST), true).await,
+            pod("urgent", answer, true).await,
+        ];
+        let before: MaintenanceReports = ["calm", "gone", "talkative", "urgent"]
+            .map(|pod| (pod.to_owned(), at(1)))
+            .into();
+        let after = async |all| answers(&targets, &before, all).await.into_values().collect::<Vec<_>>();
+        assert_eq!(after(false).await, [at(1), None, at(9)]);
+        assert_eq!(after(true).await, [at(9), None, at(9)]);
+        let said = |target: &Target, ledger| gist(target, &[(target.pod.clone(), at(ledger))].into());
+        assert_eq!(said(&targets[0], 3), said(&targets[0], 4));
+        assert_eq!(said(&targets[2], 0), said(&targets[2], 3));
+        assert_ne!(said(&targets[2], 3), said(&targets[2], 4));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn nothing_is_written_on_an_old_answer() {
+        let asked = Instant::now();
+        assert_eq!(in_time(asked, async { "at once" }).await, Some("at once"));
+        assert_eq!(in_time(asked, tokio::time::sleep(window::FRESH * 2)).await, None);
+        assert_eq!(in_time(asked, async { "late" }).await, None);
+    }
+
+    #[test]
+    fn the_holder_of_a_slot_is_asked_unless_its_pod_is_simulated() {
+        let (holder, other) = (member("a", "10.0.0.1"), member("b", "10.0.0.2"));
+        let lease = SlotLease {
+            slots: vec![slot(&holder)],
+            ..SlotLease::default()
+        };
+        let mut observed = Observed::from(snapshot(vec![holder, other]));
+        observed.snapshot.slots.insert("any".to_owned(), lease);
+        let plan = make_plan(&observed, &Options::default());
+        assert_eq!(targets(&observed, &plan), []);
+        observed.starts.real = ["a-pod".to_owned(), "b-pod".to_owned()].into();
+        let asked = targets(&observed, &plan);
+        assert_eq!(asked.iter().map(|one| &one.pod).collect::<Vec<_>>(), ["a-pod"]);
+    }
+}

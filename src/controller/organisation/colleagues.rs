@@ -1,0 +1,152 @@
+//! Where each other validator of an organisation runs, and whether it takes part in consensus.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::controller::model::organisation::{Affiliation, Heard, Organisations};
+use crate::controller::model::snapshot::{Snapshot, Validator};
+use crate::crd::Network;
+use crate::ledger::maintenance::Presence;
+use crate::util::text::{cut, plain};
+
+/// Longest name of a validator in a message.
+const LONGEST_NAME: usize = 64;
+
+/// Another validator of the same home domain.
+#[derive(Debug)]
+pub(super) struct Colleague<'a> {
+    pub(super) key: &'a str,
+    /// The `NAME` in the spec.
+    name: Option<&'a String>,
+    pub(super) place: Place<'a>,
+    /// What the validator's stellar-core sees of it; `None` without a report on it.
+    pub(super) seen: Option<Presence>,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Place<'a> {
+    /// A StellarNode of the same namespace, or of a joined group.
+    Near(&'a Validator),
+    /// Anywhere else. If a StellarNode of another namespace has its key, that is a claim (rule R10).
+    Distant(Option<&'a Validator>),
+    /// A suspended or deleted StellarNode of a private network.
+    Retired,
+}
+
+impl Colleague<'_> {
+    pub(super) fn name(&self) -> String {
+        match (self.place, self.name.filter(|name| !name.is_empty())) {
+            (Place::Near(node), _) => node.id.to_string(),
+            (_, Some(name)) => cut(plain(name), LONGEST_NAME),
+            (_, None) => self.key.to_owned(),
+        }
+    }
+
+    pub(super) fn is_distant(&self) -> bool {
+        matches!(self.place, Place::Distant(_))
+    }
+
+    /// The StellarNode that stands for it. One of another namespace does so only where no report says more.
+    pub(super) fn node(&self) -> Option<&Validator> {
+        match self.place {
+            Place::Near(node) => Some(node),
+            Place::Distant(claimed) => claimed.filter(|_| self.seen.is_none()),
+            Place::Retired => None,
+        }
+    }
+
+    /// Whether it takes part in consensus; `None` if that is not known.
+    pub(super) fn takes_part(&self) -> Option<bool> {
+        if matches!(self.place, Place::Retired) {
+            return Some(true);
+        }
+        let by_pod = self.node().map(|node| node.is_wanted() && node.is_voting());
+        let by_report = self.seen.map(|seen| seen != Presence::Missing);
+        by_pod.into_iter().chain(by_report).min()
+    }
+}
+
+/// Finds the colleagues of validators.
+#[derive(Debug)]
+pub(super) struct Directory<'a> {
+    snapshot: &'a Snapshot,
+    /// The StellarNodes by network and public key.
+    nodes: BTreeMap<(&'a Network, &'a str), Vec<&'a Validator>>,
+    /// Network, namespace and key of each validator that a status records as a StellarNode.
+    hosted: BTreeSet<(&'a Network, &'a str, &'a str)>,
+}
+
+impl<'a> Directory<'a> {
+    pub(super) fn new(snapshot: &'a Snapshot, organisations: &'a Organisations) -> Self {
+        let (mut nodes, mut hosted) = (BTreeMap::<_, Vec<_>>::new(), BTreeSet::new());
+        let all = snapshot.validators.iter();
+        for validator in all.take_while(|_| !organisations.affiliations.is_empty()) {
+            let validator: &Validator = validator;
+            let (network, namespace) = (&validator.network, validator.id.namespace.as_str());
+            if let Some(key) = &validator.public_key {
+                nodes.entry((network, key.as_str())).or_default().push(validator);
+            }
+            let recorded = organisations.affiliations.get(&validator.id).into_iter();
+            let recorded = recorded.flat_map(|affiliation| &affiliation.stored.hosted);
+            hosted.extend(recorded.map(|key| (network, namespace, key.as_str())));
+        }
+        Self {
+            snapshot,
+            nodes,
+            hosted,
+        }
+    }
+
+    /// The colleagues of a validator: those that its pod trusts, and the distant ones that its spec adds. A newcomer
+    /// beside it is no colleague until this validator has restarted.
+    pub(super) fn of(
+        &self,
+        validator: &Validator,
+        affiliation: &'a Affiliation,
+        heard: Heard<'_>,
+    ) -> Vec<Colleague<'a>> {
+        let Affiliation { wanted, running, .. } = affiliation;
+        let keys: BTreeSet<&String> = wanted.keys().chain(running.iter().flatten()).collect();
+        let others = keys
+            .into_iter()
+            .filter(|key| validator.public_key.as_ref() != Some(key));
+        let colleagues = others.filter_map(|key| {
+            let colleague = Colleague {
+                key,
+                name: wanted.get(key),
+                place: self.place(validator, key),
+                seen: heard.report().and_then(|report| report.colleagues.get(key).copied()),
+            };
+            let is_trusted = running.as_ref().is_none_or(|running| running.contains(key));
+            (is_trusted || colleague.is_distant()).then_some(colleague)
+        });
+        colleagues.collect()
+    }
+
+    fn place(&self, validator: &Validator, key: &str) -> Place<'a> {
+        let network = &validator.network;
+        let nodes: &BTreeMap<(&Network, &str), Vec<&'a Validator>> = &self.nodes;
+        let nodes = nodes.get(&(network, key)).into_iter().flatten().copied();
+        let best = nodes.map(|node| (self.are_near(validator, node), node));
+        let best = best.max_by_key(|(is_near, node)| (*is_near, node.is_wanted(), node.is_voting()));
+        let hosted: &BTreeSet<(&Network, &str, &str)> = &self.hosted;
+        let was_hosted = || hosted.contains(&(network, validator.id.namespace.as_str(), key));
+        match best {
+            Some((true, node)) if network.is_private() && !node.is_wanted() => Place::Retired,
+            Some((true, node)) => Place::Near(node),
+            None if network.is_private() && was_hosted() => Place::Retired,
+            elsewhere => Place::Distant(elsewhere.map(|(_, node)| node)),
+        }
+    }
+
+    fn are_near(&self, one: &Validator, other: &Validator) -> bool {
+        let are_joined = || {
+            let pair = (
+                (&one.list).min(&other.list).clone(),
+                (&one.list).max(&other.list).clone(),
+            );
+            let lease = self.snapshot.slots.get(one.network.short_hash());
+            lease.is_some_and(|lease| lease.joined.contains(&pair))
+        };
+        one.id.namespace == other.id.namespace || are_joined()
+    }
+}

@@ -1,0 +1,194 @@
+//! The organisation keeps its vote (rule R15): others need two of its three validators. Pure.
+//!
+//! `colleagues` finds the other validators of a home domain, wherever they run, and `window` keeps operators apart that
+//! know nothing of each other. This file says what follows for restarts, evictions and the status.
+
+mod colleagues;
+#[cfg(test)]
+mod tests;
+pub(crate) mod window;
+#[cfg(test)]
+mod window_tests;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::model::organisation::{Affiliation, Heard, Organisations};
+use super::model::snapshot::{ListId, Slot, Snapshot, Validator};
+use crate::crd::OrganisationStatus;
+use crate::labels;
+use crate::ledger::maintenance::{MAX_MEMBERS, Presence};
+use crate::peers::NodeId;
+use crate::util::digest;
+use colleagues::{Colleague, Directory, Place};
+
+/// Short enough to type.
+const HASH_LENGTH: usize = 12;
+
+/// What a cycle does for organisations, apart from the restarts that it holds back.
+#[derive(Debug, Default, PartialEq)]
+pub(crate) struct OrganisationPlan {
+    pub(crate) statuses: BTreeMap<NodeId, OrganisationStatus>,
+    /// The validators with colleagues that only their own stellar-core can tell of.
+    pub(crate) reporters: BTreeSet<NodeId>,
+    /// The groups with validators of an organisation, and how many of their pods a drain may evict.
+    pub(crate) evictions: BTreeMap<ListId, u32>,
+}
+
+/// Judges the restarts and evictions of validators by their organisations.
+#[derive(Debug)]
+pub(crate) struct OrganisationGuard<'a> {
+    snapshot: &'a Snapshot,
+    organisations: &'a Organisations,
+    directory: Directory<'a>,
+}
+
+impl<'a> OrganisationGuard<'a> {
+    pub(crate) fn new(snapshot: &'a Snapshot, organisations: &'a Organisations) -> Self {
+        Self {
+            snapshot,
+            organisations,
+            directory: Directory::new(snapshot, organisations),
+        }
+    }
+
+    /// Why a validator may not go down for the change with this hash, while others hold these slots.
+    pub(crate) fn holds(&self, validator: &Validator, change: &str, slots: &[&Slot]) -> Option<String> {
+        let affiliation = self.organisations.affiliations.get(&validator.id)?;
+        let heard = self.organisations.heard(validator);
+        let ledger = heard.report().and_then(|report| report.ledger);
+        // A pod can look unready and still vote.
+        let pod = validator
+            .pod
+            .as_ref()
+            .filter(|_| validator.is_voting() || ledger.is_some())?;
+        // With the pod's uid, an approval that is in Git approves nothing in another cluster, or later.
+        let hash = digest::short_hex(format!("anyway {} {change}", pod.uid).as_bytes(), HASH_LENGTH);
+        if affiliation.anyway.as_ref() == Some(&hash) {
+            return None;
+        }
+        let colleagues = self.directory.of(validator, affiliation, heard);
+        let Some(obstacle) = obstacle(validator, affiliation, &colleagues, heard, slots) else {
+            return outside_window(validator, &colleagues, ledger?);
+        };
+        let NodeId { namespace, name } = &validator.id;
+        let annotation = labels::RESTART_ANYWAY;
+        Some(format!(
+            "{obstacle}; to restart it anyway: kubectl annotate stellarnode {name} --namespace {namespace} --overwrite \
+             {annotation}={hash}"
+        ))
+    }
+
+    /// Whether the pod of a validator says that a checkpoint waits to be published.
+    pub(crate) fn uploads(&self, validator: &Validator) -> bool {
+        let report = self.organisations.heard(validator).report();
+        report.is_some_and(|report| report.uploads)
+    }
+
+    pub(crate) fn plan(&self) -> OrganisationPlan {
+        let mut plan = OrganisationPlan::default();
+        for validator in &self.snapshot.validators {
+            let Some(affiliation) = self.organisations.affiliations.get(&validator.id) else {
+                continue;
+            };
+            let heard = self.organisations.heard(validator);
+            let colleagues = self.directory.of(validator, affiliation, heard);
+            let is_reporter = affiliation.running.is_some() && colleagues.iter().any(Colleague::is_distant);
+            plan.reporters.extend(is_reporter.then(|| validator.id.clone()));
+            let hosted = colleagues.iter().filter(|one| !one.is_distant());
+            let hosted = hosted.filter(|_| validator.network.is_private());
+            let status = OrganisationStatus {
+                missing: match heard {
+                    _ if !may_vote(validator, heard) => Vec::new(),
+                    // A new leader goes on with what the last one knew.
+                    Heard::NotAsked if is_reporter => affiliation.stored.missing.clone(),
+                    _ => missing_outside_group(validator, affiliation, &colleagues),
+                },
+                hosted: hosted.map(|one| one.key.to_owned()).collect(),
+            };
+            if validator.is_wanted() && colleagues.iter().any(|one| !matches!(one.place, Place::Retired)) {
+                let most = plan.evictions.entry(validator.list.clone()).or_insert(1);
+                *most = u32::from(status.missing.is_empty()).min(*most);
+            }
+            if status != OrganisationStatus::default() {
+                plan.statuses.insert(validator.id.clone(), status);
+            }
+        }
+        plan
+    }
+}
+
+/// What keeps a voting validator up until it passes, or until a person overrules it.
+fn obstacle(
+    validator: &Validator,
+    affiliation: &Affiliation,
+    colleagues: &[Colleague<'_>],
+    heard: Heard<'_>,
+    slots: &[&Slot],
+) -> Option<String> {
+    let first = |test: &dyn Fn(&Colleague<'_>) -> bool| colleagues.iter().find(|one| test(one)).map(Colleague::name);
+    let restarts = |node: &Validator| node.is_about_to_go() || slots.iter().any(|slot| slot.uid == node.uid);
+    if let Some(name) = first(&|one| one.takes_part() == Some(false)) {
+        return Some(format!(
+            "it waits for {name} of its organisation, which takes no part in consensus"
+        ));
+    }
+    if let Some(name) = first(&|one| one.node().is_some_and(restarts)) {
+        return Some(format!("it waits for {name} of its organisation, which restarts"));
+    }
+    let own = validator.public_key.iter();
+    let wanted: BTreeSet<&String> = affiliation.wanted.keys().chain(own.clone()).collect();
+    let running = affiliation.running.as_ref();
+    let keeps_members = running.is_none_or(|running| running.iter().chain(own).collect::<BTreeSet<_>>() == wanted);
+    let needs_window = colleagues.iter().any(|one| one.is_distant() && one.node().is_none());
+    if needs_window && !keeps_members {
+        return Some("the members of its organisation change, so two of them could have one window".to_owned());
+    }
+    if let Some(name) = first(&|one| one.takes_part().is_none()) {
+        let why = match heard {
+            _ if running.is_none() => "its pod is of an earlier release, or has no list of its organisation",
+            Heard::NotAsked => "its pod has not been asked yet",
+            Heard::Nothing => "its pod does not answer the operator",
+            Heard::Report(_) => "its pod reports nothing of it",
+        };
+        return Some(format!(
+            "it is not known whether {name} of its organisation takes part in consensus: {why}"
+        ));
+    }
+    let differs = |one: &Colleague<'_>| one.seen == Some(Presence::OtherMembers) && one.is_distant();
+    first(&differs).map(|name| {
+        format!("{name} is not known to count the same validators as its organisation, so both could have one window")
+    })
+}
+
+/// Validators beside each other share slots, and need no windows.
+fn outside_window(validator: &Validator, colleagues: &[Colleague<'_>], ledger: u32) -> Option<String> {
+    colleagues.iter().find(|one| one.is_distant() && one.seen.is_some())?;
+    let Some(own) = validator.public_key.as_deref() else {
+        return Some("it waits for its pod to report its public key, which gives it a window".to_owned());
+    };
+    let rank = colleagues.iter().filter(|one| one.key < own).count();
+    let ledgers = window::next(ledger, rank, colleagues.len() + 1);
+    let (first, last) = (ledgers.start(), ledgers.end());
+    (!ledgers.contains(&ledger.into()))
+        .then(|| format!("it waits for its window in its organisation, the ledgers {first} to {last}"))
+}
+
+/// Whether an eviction of its pod may cost a vote.
+fn may_vote(validator: &Validator, heard: Heard<'_>) -> bool {
+    let runs = validator.pod.as_ref().is_some_and(|pod| pod.running && !pod.deleting);
+    runs && (validator.is_voting() || heard.report().is_none_or(|report| report.ledger.is_some()))
+}
+
+/// The colleagues that the budget of the group cannot count, and that are not known to take part. A pod that cannot
+/// report on a colleague holds up no drain for it.
+fn missing_outside_group(
+    validator: &Validator,
+    affiliation: &Affiliation,
+    colleagues: &[Colleague<'_>],
+) -> Vec<String> {
+    let is_counted = |node: &Validator| node.list == validator.list && node.is_wanted();
+    let is_reported = |key: &str| affiliation.running.as_ref().is_some_and(|keys| keys.contains(key));
+    let outside = colleagues.iter().filter(|one| !one.node().is_some_and(is_counted));
+    let missing = outside.filter(|one| !one.takes_part().unwrap_or_else(|| !is_reported(one.key)));
+    missing.take(MAX_MEMBERS).map(Colleague::name).collect()
+}

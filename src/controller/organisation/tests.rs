@@ -1,0 +1,383 @@
+use std::sync::Arc;
+
+use super::*;
+use crate::controller::discovery::decide::{Plan, make_plan};
+use crate::controller::model::options::Options;
+use crate::controller::model::snapshot::{PublishedBudget, SlotLease};
+use crate::controller::observe::observed::Observed;
+use crate::controller::peering::budgets::BudgetStep;
+use crate::controller::rollout::plan::Step;
+use crate::controller::samples::{at, list_id, member, pod, slot, snapshot, workload};
+use crate::crd::Network;
+use crate::ledger::maintenance::MaintenanceReport;
+
+const PRIVATE: &str = "Ours ; 2026";
+
+fn key(name: char) -> String {
+    format!("G{}", name.to_ascii_uppercase())
+}
+
+/// What one operator sees of an organisation whose validators have names of one letter.
+pub(super) struct Cluster(pub(super) Observed);
+
+impl Cluster {
+    /// It runs the validators `here`. All vote, and the first has a changed spec.
+    pub(super) fn new(network: &str, here: &str, members: &str) -> Self {
+        let validators = here.chars().map(|name| {
+            let mut validator = member(&name.to_string(), &format!("10.0.0.{}", u32::from(name)));
+            (validator.network, validator.public_key) = (Network::parse(network), Some(key(name)));
+            validator.spec_hash = Some(if here.starts_with(name) { "new" } else { "old" }.to_owned());
+            workload(&mut validator).spec_hash = Some("old".to_owned());
+            pod(&mut validator).voting_since = Some(at(10));
+            pod(&mut validator).list = Some(labels::DEFAULT_PEERS_CONFIG_MAP.to_owned());
+            validator
+        });
+        let mut observed = Observed::from(snapshot(validators.collect()));
+        let affiliation = Affiliation {
+            wanted: Arc::new(
+                members
+                    .chars()
+                    .map(|name| (key(name), format!("core-{name}")))
+                    .collect(),
+            ),
+            running: Some(members.chars().map(key).collect()),
+            ..Affiliation::default()
+        };
+        let ids = observed.snapshot.validators.iter().map(|one| one.id.clone());
+        observed.organisations.affiliations = ids.map(|id| (id, affiliation.clone())).collect();
+        Self(observed)
+    }
+
+    /// The pod of the first validator reports this ledger, and that all others are present but `absent`.
+    pub(super) fn reports(&mut self, ledger: u32, absent: &[(char, Presence)]) -> &mut Self {
+        let own = self.validator(0).public_key.clone();
+        let keys = self.affiliation().running.clone().unwrap();
+        let others = keys.into_iter().filter(|key| Some(key) != own.as_ref());
+        let mut colleagues: BTreeMap<_, _> = others.map(|key| (key, Presence::Present)).collect();
+        colleagues.extend(absent.iter().map(|(name, presence)| (key(*name), *presence)));
+        self.answers(Some(MaintenanceReport {
+            ledger: Some(ledger),
+            colleagues,
+            uploads: false,
+        }))
+    }
+
+    pub(super) fn answers(&mut self, answer: Option<MaintenanceReport>) -> &mut Self {
+        let uid = pod(self.validator(0)).uid.clone();
+        self.0.organisations.reports.insert(uid, answer);
+        self
+    }
+
+    fn validator(&mut self, index: usize) -> &mut Validator {
+        &mut self.0.snapshot.validators[index]
+    }
+
+    pub(super) fn affiliation(&mut self) -> &mut Affiliation {
+        let id = self.0.snapshot.validators[0].id.clone();
+        self.0.organisations.affiliations.get_mut(&id).unwrap()
+    }
+
+    /// Why the organisation holds the first validator; empty if it may go.
+    pub(super) fn holds(&self) -> String {
+        let Observed {
+            snapshot,
+            organisations,
+            ..
+        } = &self.0;
+        let reason = OrganisationGuard::new(snapshot, organisations).holds(&snapshot.validators[0], "change", &[]);
+        reason.unwrap_or_default()
+    }
+
+    fn plan(&self) -> Plan {
+        make_plan(&self.0, &Options::default())
+    }
+
+    /// Stores what a plan says, as the status writer would.
+    fn store(&mut self) {
+        let mut statuses = self.plan().organisations.statuses;
+        for (id, affiliation) in &mut self.0.organisations.affiliations {
+            affiliation.stored = statuses.remove(id).unwrap_or_default();
+        }
+    }
+
+    fn with_slots(&mut self, slots: Vec<Slot>) {
+        let network = self.validator(0).network.short_hash().to_owned();
+        let lease = SlotLease {
+            readable: true,
+            slots,
+            ..SlotLease::default()
+        };
+        self.0.snapshot.slots.insert(network, lease);
+    }
+
+    /// The evictions that the group's budget is to allow, and whether it is strict.
+    fn budget(&self) -> (u32, bool) {
+        let (plan, list) = (self.plan(), list_id("stellar"));
+        let most = plan.budgets.iter().find_map(|step| match step {
+            BudgetStep::Write {
+                id, max_unavailable, ..
+            } if *id == list => Some(*max_unavailable),
+            _ => None,
+        });
+        (most.unwrap(), plan.strict_budgets.contains(&list))
+    }
+}
+
+type Change = fn(&mut Cluster);
+
+/// An empty `expected` means that the validator may go.
+fn assert_holds(what: &str, cluster: &Cluster, expected: &str) {
+    let reason = cluster.holds();
+    assert!(
+        reason.contains(expected) && reason.is_empty() == expected.is_empty(),
+        "{what}: {reason}"
+    );
+}
+
+#[test]
+fn alone_in_its_cluster_it_goes_early_in_its_window_while_the_others_take_part() {
+    let cases: [(&str, Change, &str); 12] = [
+        ("its first ledger", |it| _ = it.reports(48, &[]), ""),
+        ("its fourth", |it| _ = it.reports(51, &[]), ""),
+        ("its fifth", |it| _ = it.reports(52, &[]), "the ledgers 84 to 87"),
+        ("another's window", |it| _ = it.reports(36, &[]), "the ledgers 48 to 51"),
+        (
+            "one is missing",
+            |it| _ = it.reports(48, &[('c', Presence::Missing)]),
+            "waits for core-c",
+        ),
+        (
+            "another list",
+            |it| _ = it.reports(48, &[('a', Presence::OtherMembers)]),
+            "core-a is not known to count",
+        ),
+        ("a new leader", |_| {}, "has not been asked"),
+        ("a blocked port", |it| _ = it.answers(None), "does not answer"),
+        (
+            "an earlier release",
+            |it| it.affiliation().running = None,
+            "earlier release",
+        ),
+        (
+            "a spec that drops them",
+            |it| it.reports(48, &[]).affiliation().wanted = Arc::default(),
+            "members of its organisation change",
+        ),
+        ("it does not vote", |it| pod(it.validator(0)).voting_since = None, ""),
+        (
+            "it only looks unready",
+            |it| pod(it.reports(36, &[]).validator(0)).voting_since = None,
+            "its window",
+        ),
+    ];
+    for network in ["mainnet", PRIVATE] {
+        for (what, change, expected) in cases {
+            let mut cluster = Cluster::new(network, "b", "abc");
+            change(&mut cluster);
+            assert_holds(what, &cluster, expected);
+        }
+    }
+}
+
+#[test]
+fn validators_of_one_operator_need_no_report_and_no_window() {
+    let delete: Change = |it| {
+        it.store();
+        it.0.snapshot.validators.pop();
+        it.store();
+    };
+    let add_newcomer: Change = |it| {
+        it.affiliation().running.as_mut().unwrap().remove("GC");
+        it.validator(2).pod = None;
+    };
+    let cases: [(&str, Change, &str, &str); 8] = [
+        ("all vote", |_| {}, "", ""),
+        ("outside of its window", |it| _ = it.reports(47, &[]), "", ""),
+        ("an earlier release", |it| it.affiliation().running = None, "", ""),
+        ("one is down", |it| it.validator(2).pod = None, "stellar/c", "stellar/c"),
+        (
+            "a stale Ready",
+            |it| _ = it.reports(47, &[('c', Presence::Missing)]),
+            "stellar/c",
+            "stellar/c",
+        ),
+        (
+            "one is suspended",
+            |it| it.validator(2).suspended = true,
+            "stellar/c",
+            "",
+        ),
+        ("one is deleted", delete, "whether core-c", ""),
+        ("a newcomer is on its way", add_newcomer, "", ""),
+    ];
+    for (what, change, on_mainnet, on_private) in cases {
+        for (network, expected) in [("mainnet", on_mainnet), (PRIVATE, on_private)] {
+            let mut cluster = Cluster::new(network, "abc", "abc");
+            change(&mut cluster);
+            assert_holds(what, &cluster, expected);
+        }
+    }
+}
+
+#[test]
+fn a_stellar_node_of_another_namespace_counts_only_where_no_report_says_more() {
+    let mut cluster = Cluster::new("mainnet", "abc", "abc");
+    for index in [1, 2] {
+        let other = cluster.validator(index);
+        (other.id.namespace, other.list.namespace) = ("tenant".to_owned(), "tenant".to_owned());
+    }
+    assert_holds("no report", &cluster, "");
+    assert_holds(
+        "a claim to vote",
+        cluster.reports(36, &[('b', Presence::Missing)]),
+        "core-b",
+    );
+    assert_holds("a claim to need no window", cluster.reports(40, &[]), "its window");
+    cluster.validator(1).pod = None;
+    assert_holds("a claim to be down", cluster.reports(36, &[]), "");
+}
+
+#[test]
+fn the_named_command_restarts_this_pod_for_this_change_alone() {
+    let mut cluster = Cluster::new("mainnet", "b", "abc");
+    cluster.reports(7, &[('c', Presence::Missing)]);
+    let slots = |cluster: &Cluster| cluster.plan().slots.into_values().next().unwrap();
+    let reason = slots(&cluster).waiting.into_values().next().unwrap();
+    let command = "kubectl annotate stellarnode b --namespace stellar --overwrite stellar.org/restart-anyway=";
+    cluster.affiliation().anyway = Some(reason.split_once(command).unwrap().1.to_owned());
+    assert_eq!(slots(&cluster).write.unwrap().slots.len(), 1);
+    cluster.validator(0).spec_hash = Some("newer".to_owned());
+    assert_eq!(slots(&cluster).waiting.len(), 1);
+    cluster.validator(0).spec_hash = Some("new".to_owned());
+    pod(cluster.validator(0)).uid = "in another cluster".to_owned();
+    assert_eq!(slots(&cluster).waiting.len(), 1);
+}
+
+#[test]
+fn a_slot_that_outlasts_the_window_is_given_back() {
+    let mut cluster = Cluster::new("mainnet", "b", "abc");
+    let given = cluster.reports(51, &[]).plan().slots.into_values().next().unwrap();
+    let slots = given.write.unwrap().slots;
+    cluster.with_slots(slots.clone());
+    let steps = |cluster: &Cluster| cluster.plan().slots.into_values().next().unwrap().steps;
+    assert_eq!(steps(&cluster), [Step::ApplyTemplate(slots[0].clone())]);
+    assert_eq!(steps(cluster.reports(52, &[])), [Step::GiveBack(slots[0].clone())]);
+}
+
+#[test]
+fn more_slots_take_no_two_of_one_organisation_down() {
+    let mut cluster = Cluster::new("mainnet", "abc", "abc");
+    cluster.validator(1).spec_hash = Some("new".to_owned());
+    let options = Options {
+        max_unavailable: 3,
+        ..Options::default()
+    };
+    let slots = make_plan(&cluster.0, &options).slots.into_values().next().unwrap();
+    assert_eq!(slots.write.unwrap().slots.len(), 1);
+    assert!(slots.waiting.values().all(|reason| reason.contains("which restarts")));
+}
+
+#[test]
+fn a_slot_ends_only_when_no_upload_is_pending() {
+    let mut cluster = Cluster::new("mainnet", "a", "a");
+    let holder = cluster.validator(0);
+    workload(holder).spec_hash = Some("new".to_owned());
+    (workload(holder).update_revision, pod(holder).revision) = (Some("2".to_owned()), Some("2".to_owned()));
+    let slots = vec![slot(holder)];
+    cluster.with_slots(slots);
+    let mut ends = |uploads: Option<bool>, spec: &str| {
+        cluster.validator(0).spec_hash = Some(spec.to_owned());
+        let answer = uploads.map(|uploads| MaintenanceReport {
+            uploads,
+            ..MaintenanceReport::default()
+        });
+        let slots = cluster.answers(answer).plan().slots.into_values().next().unwrap();
+        slots.write.is_some()
+    };
+    assert!(!ends(Some(true), "new"));
+    assert!(ends(Some(false), "new") && ends(None, "new"));
+    assert!(ends(Some(true), "with other credentials"));
+}
+
+#[test]
+fn no_drain_evicts_a_validator_while_another_is_missing() {
+    let stopped: Change = |it| pod(it.answers(Some(MaintenanceReport::default())).validator(0)).voting_since = None;
+    let new_leader: Change = |it| {
+        it.reports(1, &[('c', Presence::Missing)]).store();
+        it.0.organisations.reports.clear();
+    };
+    let cases: [(&str, &str, Change, (u32, bool)); 10] = [
+        ("all take part", "a", |it| _ = it.reports(1, &[]), (1, false)),
+        (
+            "one is missing",
+            "a",
+            |it| _ = it.reports(1, &[('c', Presence::Missing)]),
+            (0, true),
+        ),
+        (
+            "and it looks unready",
+            "a",
+            |it| pod(it.reports(1, &[('c', Presence::Missing)]).validator(0)).voting_since = None,
+            (0, true),
+        ),
+        (
+            "its sidecar is flooded",
+            "a",
+            |it| pod(it.answers(None).validator(0)).voting_since = None,
+            (0, true),
+        ),
+        ("its stellar-core is stopped", "a", stopped, (1, false)),
+        ("a new leader", "a", new_leader, (0, true)),
+        (
+            "an earlier release",
+            "a",
+            |it| it.affiliation().running = None,
+            (1, false),
+        ),
+        (
+            "the budget counts all three",
+            "abc",
+            |it| it.validator(2).pod = None,
+            (1, true),
+        ),
+        (
+            "it does not count a suspended one",
+            "abc",
+            |it| it.validator(2).suspended = true,
+            (0, true),
+        ),
+        (
+            "no organisation",
+            "ab",
+            |it| it.0.organisations.affiliations.clear(),
+            (1, false),
+        ),
+    ];
+    for (what, here, change, expected) in cases {
+        let mut cluster = Cluster::new("mainnet", here, "abc");
+        change(&mut cluster);
+        assert_eq!(cluster.budget(), expected, "{what}");
+    }
+}
+
+#[test]
+fn a_strict_budget_is_written_once_and_taken_back() {
+    let mut cluster = Cluster::new("mainnet", "a", "abc");
+    let stored = PublishedBudget {
+        uid: "budget".to_owned(),
+        resource_version: "1".to_owned(),
+        max_unavailable: None,
+    };
+    cluster.0.snapshot.budgets.insert(list_id("stellar"), stored);
+    cluster.0.organisations.strict_budgets.insert(list_id("stellar"), 0);
+    assert_eq!(cluster.reports(1, &[('c', Presence::Missing)]).plan().budgets, []);
+    assert_eq!(cluster.reports(1, &[]).budget(), (1, false));
+}
+
+#[test]
+fn the_name_of_a_colleague_stays_short_text() {
+    let mut cluster = Cluster::new("mainnet", "a", "ab");
+    Arc::make_mut(&mut cluster.affiliation().wanted).insert(key('b'), "\u{1b}[2J\n".repeat(999));
+    let reason = cluster.reports(0, &[('b', Presence::Missing)]).holds();
+    assert!(reason.len() < 400 && !reason.contains(char::is_control), "{reason}");
+}

@@ -1,0 +1,17 @@
+//! `status.organisation`: what the operator knows of the other validators of a validator's home domain.
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+/// What the operator knows of the other validators of its home domain.
+#[derive(Clone, Debug, Default, Deserialize, Serialize, JsonSchema, PartialEq)]
+#[serde(rename_all = "camelCase", default)]
+#[non_exhaustive]
+pub struct OrganisationStatus {
+    /// Those outside its group that are not known to take part in consensus. While there is one, the disruption budget allows no eviction.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub missing: Vec<String>,
+    /// On a private network, the public keys of those that are or were StellarNodes beside it. No restart waits for a deleted one.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub hosted: Vec<String>,
+}
