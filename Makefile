@@ -1,6 +1,6 @@
 # All targets. `make` alone prints them.
 .DEFAULT_GOAL := help
-.PHONY: help demo test ci test-all programs programs-e2e programs-all local smoke check simulation search e2e parallel serial rbac mission promises one-by-one rights quick one versions real-node real-payments node-images real-node-joins real-node-faults real-node-restores real-node-doubts real-node-halts real-node-growth instructions image packaging installed compatibility upgrade control-plane-faults histories soak sbom release publish hostile bench fuzz faults leaders-killed scale generate up down
+.PHONY: help demo test ci test-all programs programs-e2e programs-all local smoke check simulation search e2e parallel serial rbac mission promises one-by-one rights quick one versions real-node real-payments node-images real-node-joins real-node-faults real-node-restores real-node-doubts real-node-halts real-node-growth real-node-organisation instructions image packaging installed compatibility minimum-rust upgrade control-plane-faults histories soak sbom release publish hostile bench fuzz faults leaders-killed scale generate up down
 
 # Build everything before a cluster starts, so that progress is visible.
 BUILD = cargo build --workspace --bins
@@ -15,7 +15,7 @@ SMOKE = $(shell grep -v '^\#' tests/smoke)
 # The tiers. Each runs the steps of those before it, too.
 STEPS_OF_TEST = local smoke
 STEPS_OF_CI = check simulation parallel serial rbac
-STEPS_OF_ALL = search compatibility instructions packaging installed image versions real-node upgrade control-plane-faults histories soak demo
+STEPS_OF_ALL = search compatibility minimum-rust instructions packaging installed image versions real-node upgrade control-plane-faults histories soak demo
 
 help: ## Print this list
 	@grep -hE '^[a-z0-9-]+:.*## ' $(MAKEFILE_LIST) | awk -F ':.*## ' '{ printf "  make %-20s %s\n", $$1, $$2 }'
@@ -127,6 +127,9 @@ compatibility: ## Flags, fields, reasons, metrics and the Rust API, compared wit
 	@$(BUILD)
 	@tests/compatibility/run || [ $$? = 77 ]
 
+minimum-rust: ## Check the program with the oldest Rust that Cargo.toml allows
+	@tests/minimum-rust
+
 packaging: ## The content of the image, and the files of a release
 	$(TEST) --test image
 	$(TOOLS):$$(tests/cluster/build) $(TEST) --test manifests -- release::
@@ -149,7 +152,7 @@ versions: ## The installs, a join and a suspension on the other versions of Kube
 # Two clusters at once, because their scenarios mostly wait.
 real-node: ## Three real nodes: containerd, kubelets, containers; STELLAR_CORE_IMAGE=FILE.tar instead of the stand-in
 	@tests/node/check || { [ $$? = 77 ]; exit; }; \
-	  $(MAKE) --no-print-directory node-images && $(MAKE) --no-print-directory -k -j 2 real-node-joins real-node-faults real-node-restores real-node-doubts real-node-halts real-node-growth
+	  $(MAKE) --no-print-directory node-images && $(MAKE) --no-print-directory -k -j 2 real-node-joins real-node-faults real-node-restores real-node-doubts real-node-halts real-node-growth real-node-organisation
 
 node-images:
 	@$(BUILD)
@@ -162,8 +165,8 @@ node-images:
 real-node-joins real-node-restores real-node-doubts real-node-halts real-node-growth: real-node-%:
 	@NODE_IMAGES=target/node tests/node/with tests/node/run $*
 
-real-node-faults:
-	@NODE_IMAGES=target/node PATH=$$(tests/tools/build):$$PATH tests/node/with tests/node/run faults
+real-node-faults real-node-organisation: real-node-%:
+	@NODE_IMAGES=target/node PATH=$$(tests/tools/build):$$PATH tests/node/with tests/node/run $*
 
 # One cluster at a time: the real programs are busy. tests/node/README.md names the variables with their images.
 real-payments: ## From `init` to payments and contracts, with the real stellar-core, RPC, Horizon, friendbot and PostgreSQL
@@ -174,7 +177,7 @@ real-payments: ## From `init` to payments and contracts, with the real stellar-c
 	@for lane in throwaway lasting; do \
 	  PYTHON=target/sdk/bin/python NODE_IMAGES=target/node tests/node/with tests/node/run $$lane || exit; done
 
-image: ## The image, with docker, podman or buildah, where one of them runs
+image: ## The image, with docker, podman or buildah; with buildah and debootstrap also without a registry
 	@image/build || [ $$? = 77 ]
 
 sbom: ## What the program is made of, as CycloneDX: target/stellar-operator.cdx.json

@@ -78,7 +78,7 @@ func (n *node) info() object {
 		"ledger":           header,
 		"peers":            object{"pending_count": len(n.pending), "authenticated_count": len(n.peers)},
 		"network":          n.c.passphrase,
-		"quorum":           n.quorumSummary(false),
+		"quorum":           n.quorumSummary(false, false),
 	}
 	var status []string
 	for _, subject := range sortedKeys(n.status) {
@@ -134,7 +134,7 @@ func (n *node) split() (agree, delayed, missing []string) {
 }
 
 // quorumSummary is the part about the quorum in `/info`, or with names that in `/quorum`.
-func (n *node) quorumSummary(named bool) object {
+func (n *node) quorumSummary(named, full bool) object {
 	agree, delayed, missing := n.split()
 	phase := "EXTERNALIZE"
 	if !n.tracking || n.catchingUp {
@@ -143,11 +143,11 @@ func (n *node) quorumSummary(named bool) object {
 	failAt := n.c.quorum.blocking(func(id string) bool { return slices.Contains(agree, id) })
 	qset := object{"fail_at": failAt, "hash": n.c.quorum.hash()[:6], "ledger": n.s.LCL.Seq, "phase": phase, "validated": n.c.validator}
 	if named {
-		names := func(ids []string) any { return n.displayAll(ids, false) }
+		names := func(ids []string) any { return n.displayAll(ids, full) }
 		qset["agree"], qset["delayed"], qset["missing"], qset["disagree"] = names(agree), names(delayed), names(missing), nil
 		qset["cost"], qset["lag_ms"] = object{}, object{}
-		qset["fail_with"] = n.displayAll(agree[:min(failAt, len(agree))], false)
-		qset["value"] = n.qsetObject(n.c.quorum, false)
+		qset["fail_with"] = n.displayAll(agree[:min(failAt, len(agree))], full)
+		qset["value"] = n.qsetObject(n.c.quorum, full)
 	} else {
 		qset["agree"], qset["delayed"], qset["missing"], qset["disagree"] = len(agree), len(delayed), len(missing), 0
 		qset["cost"], qset["lag_ms"] = 4048*len(n.peers), 20
@@ -155,7 +155,7 @@ func (n *node) quorumSummary(named bool) object {
 	}
 	return object{
 		"maybe_dead_nodes": []string{},
-		"node":             n.c.display(n.c.id, false),
+		"node":             n.c.display(n.c.id, full),
 		"qset":             qset,
 		"transitive": object{
 			"critical": nil, "intersection": true, "last_check_ledger": min(2, n.s.LCL.Seq), "node_count": len(n.c.quorum.members()),
@@ -186,17 +186,34 @@ func (n *node) qsetObject(q quorumSet, full bool) object {
 	return object{"t": q.Threshold, "v": members}
 }
 
+// quorumOf is `/quorum` for one node. The lists are always those of this node; the set is the other's, if it has a ballot.
+func (n *node) quorumOf(id string, full bool) object {
+	answer := n.quorumSummary(true, full)
+	if id == n.c.id {
+		return answer
+	}
+	qset := answer["qset"].(object)
+	if agree, _, _ := n.split(); slices.Contains(agree, id) {
+		qset["value"] = n.qsetObject(n.statements[id].QSet, full)
+	} else {
+		qset["phase"] = "expired"
+		delete(qset, "value")
+	}
+	return object{"node": n.c.display(id, full), "qset": qset}
+}
+
 // quorumAnswer answers `/quorum`, with `transitive=true` also with what is known about each node of the quorum.
 func (n *node) quorumAnswer(q query) string {
+	subject, full := n.c.id, q.is("fullkeys")
 	if name, given := q.get("node"); given {
-		if _, known := n.c.resolve(name); !known {
+		var known bool
+		if subject, known = n.c.resolve(name); !known {
 			return `{"exception": "unknown name"}`
 		}
 	}
 	if !q.is("transitive") {
-		return styled(n.quorumSummary(true))
+		return styled(n.quorumOf(subject, full))
 	}
-	full := q.is("fullkeys")
 	own := n.c.quorum.members()
 	if !slices.Contains(own, n.c.id) {
 		own = append(own, n.c.id)
@@ -216,7 +233,7 @@ func (n *node) quorumAnswer(q query) string {
 		nodes = append(nodes, line)
 	}
 	answer := object{"nodes": nodes, "maybe_dead_nodes": []string{}}
-	for key, value := range n.quorumSummary(false)["transitive"].(object) {
+	for key, value := range n.quorumSummary(false, false)["transitive"].(object) {
 		answer[key] = value
 	}
 	return styled(answer)
