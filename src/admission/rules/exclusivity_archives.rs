@@ -52,7 +52,7 @@ pub(super) fn check(node: &Json<'_>, config: &ValidatorConfig, context: &dyn Con
 ///
 /// These are the word with `{1}` and the URLs, such as that of an endpoint. Where that word names no place, as in
 /// `upload {0} {1}`, any word may.
-fn destination(put: &str) -> Option<Vec<&str>> {
+pub(crate) fn destination(put: &str) -> Option<Vec<&str>> {
     let words: Vec<&str> = put.split_ascii_whitespace().collect();
     let target = words
         .iter()

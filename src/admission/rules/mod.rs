@@ -5,7 +5,7 @@
 
 pub(crate) mod disruption;
 pub(crate) mod exclusivity;
-mod exclusivity_archives;
+pub(crate) mod exclusivity_archives;
 #[cfg(test)]
 mod exclusivity_tests;
 mod group;
