@@ -219,6 +219,7 @@ fn the_exit_code_says_which() {
         for output in [Output::Text, Output::Json, Output::Github] {
             let args = CheckArgs {
                 files: vec![file.clone()],
+                kustomize: false,
                 output,
                 strict: false,
             };
@@ -242,6 +243,7 @@ fn strict_counts_a_warning_as_an_error() {
     for (strict, code) in [(false, 0), (true, REFUSED)] {
         let args = CheckArgs {
             files: vec![file.clone(), directory.path().join("g.yaml")],
+            kustomize: false,
             output: Output::Text,
             strict,
         };
@@ -348,6 +350,7 @@ fn run_on(files: &[(&str, &[u8])], as_directory: bool) -> (ExitCode, String) {
         } else {
             paths
         },
+        kustomize: false,
         output: Output::Text,
         strict: false,
     };

@@ -5,6 +5,7 @@
 use std::fs;
 use std::io::{self, Read as _};
 use std::path::{Path, PathBuf};
+use std::process::Command;
 
 use serde::Deserialize as _;
 use serde_json::Value;
@@ -12,6 +13,7 @@ use serde_json::Value;
 use super::CheckError;
 use crate::admission::context::Context;
 use crate::crd::{Network, NodeType, StellarNode};
+use crate::util::text::without_seeds;
 use crate::webhook::wire::strict_json::Strict;
 
 /// The files of a directory that kubectl reads (`FileExtensions` of cli-runtime).
@@ -30,6 +32,7 @@ pub(super) fn files_of(path: &Path) -> Result<Vec<PathBuf>, CheckError> {
     };
     let entries = fs::read_dir(path).and_then(|all| all.map(|entry| Ok(entry?.path())).collect());
     let mut files: Vec<PathBuf> = entries.map_err(failed)?;
+    let has_overlays = files.iter().any(|file| kustomization_of(file).is_some());
     files.retain(|file| {
         !file.is_dir()
             && file
@@ -37,17 +40,52 @@ pub(super) fn files_of(path: &Path) -> Result<Vec<PathBuf>, CheckError> {
                 .is_some_and(|end| EXTENSIONS.iter().any(|one| end == *one))
     });
     files.sort();
-    if KUSTOMIZATIONS.iter().any(|name| path.join(name).is_file()) {
+    if kustomization_of(path).is_some() {
         return Err(failed(io::Error::other(
-            "it is a kustomization: pipe `kubectl kustomize` into `stellar-operator check -`",
+            "it is a kustomization: add -k, or pipe `kubectl kustomize` into `stellar-operator check -`",
         )));
     }
     match files.is_empty() {
+        true if has_overlays => Err(failed(io::Error::other(
+            "its directories are kustomizations: add -k, and name those that you apply",
+        ))),
         true => Err(failed(io::Error::other(
             "it has no file that ends in .yaml, .yml or .json",
         ))),
         false => Ok(files),
     }
+}
+
+/// The file that makes this directory a kustomization.
+pub(crate) fn kustomization_of(directory: &Path) -> Option<PathBuf> {
+    let mut files = KUSTOMIZATIONS.iter().map(|name| directory.join(name));
+    files.find(|file| file.is_file())
+}
+
+/// Name and rendered text of a kustomization.
+pub(super) fn kustomized(directory: &Path) -> Result<(String, String), CheckError> {
+    let file = directory.display().to_string();
+    let failed = |reason: String| CheckError::Read {
+        file: file.clone(),
+        source: io::Error::other(reason),
+    };
+    // kubectl would take any other argument for a URL.
+    if kustomization_of(directory).is_none() {
+        return Err(failed(
+            "it has no kustomization.yaml: name a directory that has one".to_owned(),
+        ));
+    }
+    let output = Command::new("kubectl")
+        .args(["kustomize", "--"])
+        .arg(directory)
+        .output();
+    let output = output.map_err(|error| failed(format!("-k needs kubectl, which does not start: {error}")))?;
+    if !output.status.success() {
+        return Err(failed(without_seeds(
+            String::from_utf8_lossy(&output.stderr).trim().to_owned(),
+        )));
+    }
+    Ok((file, String::from_utf8_lossy(&output.stdout).into_owned()))
 }
 
 /// Name and text of a file; `-` is standard input.

@@ -3,14 +3,20 @@
 //! Each object first gets the webhook's additions, and is then checked against the CRD's schema and the rules. The
 //! other objects of the same call serve as context, so a duplicate seed is found here as well. Objects of kinds without
 //! rules pass unchecked.
+//!
+//! Two things go beyond the webhook: `placeholders` finds what is left to fill in, and `organisation` compares the
+//! validators of several clusters.
 
 #[cfg(test)]
 mod check_tests;
 mod formats;
 mod identity;
 pub(crate) mod manifests;
+mod organisation;
+pub(crate) mod placeholders;
 mod report;
 pub(crate) mod schema;
+mod secrets;
 
 use std::collections::HashSet;
 use std::io::Write;
@@ -25,16 +31,16 @@ use serde_json::{Value, json};
 use crate::admission::mutate::mutate;
 use crate::admission::rules::readable::CANNOT_BE_READ;
 use crate::admission::stateful_set::ValidatorSet;
-use crate::admission::validate::validate;
+use crate::admission::validate::{Verdict, validate};
 use crate::core_config::Tolerance;
 use crate::core_config::quorum::made::MOST_VALIDATORS;
-use crate::crd::{self, StellarNodeSpec};
+use crate::crd::{self, StellarNode, StellarNodeSpec};
 use crate::kubernetes::field_error::{FieldError, Reason};
 use crate::labels;
 use crate::util::json::Json;
 use crate::util::text::{plain, without_seeds};
 use crate::webhook::wire::response::{bounded_errors, bounded_warnings};
-use manifests::{Manifests, documents, files_of, items, read};
+use manifests::{Manifests, documents, files_of, items, kustomized, read};
 
 /// Exit code if a manifest would be refused.
 pub(crate) const REFUSED: u8 = 1;
@@ -49,6 +55,9 @@ pub struct CheckArgs {
     /// Manifests in YAML or JSON, with one or more documents each, or directories of them; - for standard input
     #[arg(required = true)]
     pub(crate) files: Vec<PathBuf>,
+    /// Take each argument as a kustomization, and render it with `kubectl kustomize`
+    #[arg(short, long)]
+    pub(crate) kustomize: bool,
     /// Output format
     #[arg(short, long, value_enum, default_value_t)]
     pub(crate) output: Output,
@@ -113,6 +122,10 @@ impl CheckArgs {
         let mut unreadable = Vec::new();
         let mut files = Vec::new();
         for path in &self.files {
+            if self.kustomize {
+                files.extend(kustomized(path).map_err(|error| unreadable.push(error)));
+                continue;
+            }
             let paths = files_of(path).map_err(|error| unreadable.push(error));
             for path in paths.unwrap_or_default() {
                 files.extend(read(&path).map_err(|error| unreadable.push(error)));
@@ -173,15 +186,13 @@ pub fn check(files: &[(String, String)]) -> (Vec<Report>, Vec<CheckError>) {
             }
         }
     }
-    let nodes = found.iter().map(|found| &found.object);
-    let context = Manifests(
-        nodes
-            .filter(|object| RuleSet::of(object) == RuleSet::StellarNode)
-            .filter_map(|object| serde_json::from_value(object.clone()).ok())
-            .collect(),
-    );
+    let context = Manifests(found.iter().filter_map(SourceObject::node).collect());
     let schema = crd::schema();
-    let reports = found.into_iter().map(|found| found.judge(&context, schema.as_ref()));
+    let comparisons = organisation::verdicts(&found);
+    let reports = found.into_iter().zip(comparisons).map(|(found, comparison)| {
+        let unfilled = placeholders::errors(&found.object);
+        found.judge(&context, schema.as_ref()).with(comparison, unfilled)
+    });
     (reports.collect(), unreadable)
 }
 
@@ -213,6 +224,12 @@ impl RuleSet {
 }
 
 impl SourceObject<'_> {
+    /// `None` for another kind, and for a StellarNode that does not parse.
+    fn node(&self) -> Option<StellarNode> {
+        let is_node = RuleSet::of(&self.object) == RuleSet::StellarNode;
+        is_node.then(|| serde_json::from_value(self.object.clone()).ok())?
+    }
+
     fn judge(self, context: &Manifests, schema: Option<&JSONSchemaProps>) -> Report {
         let Self {
             file,
@@ -262,9 +279,24 @@ impl SourceObject<'_> {
             merge(&mut report.errors, schema::check(schema, &object));
         }
         merge(&mut report.errors, identity::of_metadata(&object["metadata"]));
-        report.errors = bounded_errors(report.errors);
-        report.warnings = bounded_warnings(report.warnings);
         report
+    }
+}
+
+impl Report {
+    /// Adds what the webhook cannot find. A field that is not filled in gets no other error.
+    fn with(mut self, comparison: Verdict, unfilled: Vec<FieldError>) -> Self {
+        self.judged |= !unfilled.is_empty();
+        let mut errors = self.errors;
+        errors.extend(comparison.errors);
+        errors.retain(|error| unfilled.iter().all(|open| open.field != error.field));
+        errors.extend(unfilled);
+        self.warnings.extend(comparison.warnings);
+        Self {
+            errors: bounded_errors(errors),
+            warnings: bounded_warnings(self.warnings),
+            ..self
+        }
     }
 }
 

@@ -1,0 +1,178 @@
+//! Compares validators that run in different clusters or namespaces, which no webhook sees together.
+
+use std::collections::BTreeSet;
+
+use serde_json::Value;
+use toml::Table;
+
+use super::{QUORUM_SET, SourceObject, secrets};
+use crate::admission::rules::exclusivity_archives::destination;
+use crate::admission::validate::Verdict;
+use crate::core_config::{self, Seed};
+use crate::crd::{Network, SeedSource, StellarNode, ValidatorConfig};
+use crate::kubernetes::field_error::FieldError;
+
+/// A validator among the manifests that is not suspended.
+struct Validator<'a> {
+    source: &'a SourceObject<'a>,
+    network: Network,
+    config: ValidatorConfig,
+    /// Its public key, if its Secret is among the manifests.
+    key: Option<String>,
+    /// The `[[VALIDATORS]]` of its own home domain in its quorum set.
+    listed: Vec<Member>,
+    /// The commands that write its archives.
+    puts: Vec<String>,
+}
+
+#[derive(serde::Deserialize)]
+#[serde(rename_all = "SCREAMING_SNAKE_CASE")]
+struct Member {
+    home_domain: String,
+    public_key: String,
+    address: Option<String>,
+    history: Option<String>,
+}
+
+/// What the comparison finds, for each object in its order.
+pub(super) fn verdicts(objects: &[SourceObject<'_>]) -> Vec<Verdict> {
+    let validators: Vec<_> = objects.iter().map(|source| Validator::of(source, objects)).collect();
+    let verdict = |own: &Validator<'_>| {
+        let mut verdict = Verdict::default();
+        own.check_entries(&mut verdict);
+        let others = validators.iter().flatten();
+        for other in others.filter(|other| !std::ptr::eq(own.source, other.source) && other.network == own.network) {
+            own.compare(other, &mut verdict);
+        }
+        verdict
+    };
+    let verdicts = validators.iter().map(|own| own.as_ref().map(verdict));
+    verdicts.map(Option::unwrap_or_default).collect()
+}
+
+impl<'a> Validator<'a> {
+    fn of(source: &'a SourceObject<'a>, objects: &[SourceObject<'_>]) -> Option<Self> {
+        let node: StellarNode = source.node().filter(|node| !node.spec.suspended)?;
+        let config = node.spec.validator_config?;
+        let archives = core_config::written_by(config.history.as_ref(), config.core_config.as_deref());
+        Some(Self {
+            source,
+            network: Network::parse(&node.spec.network),
+            key: public_key(source, &config, objects),
+            listed: members(&config).unwrap_or_default(),
+            puts: archives.into_iter().map(|(_, commands)| commands.put).collect(),
+            config,
+        })
+    }
+
+    fn metadata(&self, field: &str) -> &Value {
+        &self.source.object["metadata"][field]
+    }
+
+    fn check_entries(&self, verdict: &mut Verdict) {
+        let addresses = self.listed.iter().filter_map(|member| member.address.as_deref());
+        let archives = self.listed.iter().filter_map(|member| member.history.as_deref());
+        for (key, repeats) in [("ADDRESS", repeats(addresses)), ("HISTORY", repeats(archives))] {
+            if repeats {
+                verdict.warnings.push(format!(
+                    "{QUORUM_SET}: two validators of its home domain have the same {key}: give each its own"
+                ));
+            }
+        }
+        let is_own = |member: &&Member| Some(&member.public_key) == self.key.as_ref();
+        let promises_archive = self.listed.iter().filter(is_own).any(|own| own.history.is_some());
+        if promises_archive && core_config::published(&self.config, &self.network).is_empty() {
+            verdict.warnings.push(
+                "spec.validatorConfig.history: its entry in VALIDATORS names an archive, and it publishes none: write \
+                 publish: Commands, with the commands"
+                    .to_owned(),
+            );
+        }
+    }
+
+    fn compare(&self, other: &Self, verdict: &mut Verdict) {
+        let name = format!("validator {} in {}", other.metadata("name"), other.source.file);
+        // The webhook's rules have compared the references and archives of these two.
+        let are_neighbours = self.metadata("namespace") == other.metadata("namespace")
+            && self.metadata("name") != other.metadata("name");
+        let shares_secret = are_neighbours && self.config.seed_source() == other.config.seed_source();
+        if self.key.is_some() && self.key == other.key && !shares_secret {
+            verdict.errors.push(FieldError::duplicate(
+                "spec.validatorConfig.seedSecretRef",
+                format!("{name} has the same seed, and two nodes with one seed harm consensus: give each its own"),
+            ));
+        }
+        if self.config.home_domain.is_none() || self.config.home_domain != other.config.home_domain {
+            return;
+        }
+        if !are_neighbours && self.archives().any(|own| other.archives().any(|theirs| own == theirs)) {
+            verdict.errors.push(FieldError::duplicate(
+                "spec.validatorConfig.history.commands.put",
+                format!(
+                    "{name} writes to the same archive, and two publishers can lose history: give each its own path"
+                ),
+            ));
+        }
+        if let Some(missing) = self.misses(other) {
+            verdict.warnings.push(format!(
+                "{QUORUM_SET}: it lacks {missing}, which {name} runs or lists in their home domain: list the same \
+                 VALIDATORS of it in both, with the public keys of their seeds"
+            ));
+        }
+    }
+
+    fn archives(&self) -> impl Iterator<Item = Vec<&str>> {
+        self.puts.iter().filter_map(|put| destination(put))
+    }
+
+    /// The keys that it counts to its organisation.
+    fn members(&self) -> BTreeSet<&str> {
+        let listed = self.listed.iter().map(|member| member.public_key.as_str());
+        listed.chain(self.key.as_deref()).collect()
+    }
+
+    /// The keys that the other counts to their organisation, and this one does not.
+    fn misses(&self, other: &Self) -> Option<String> {
+        // A set without its own organisation says nothing about the members.
+        if self.listed.is_empty() {
+            return None;
+        }
+        let missing: Vec<&str> = other.members().difference(&self.members()).copied().collect();
+        // A set need not list its own validator, so one of them may be the unknown own key.
+        (missing.len() > usize::from(self.key.is_none())).then(|| missing.join(" and "))
+    }
+}
+
+/// The key of the seed in the validator's own file, or else in the only Secret of that name.
+fn public_key(node: &SourceObject<'_>, config: &ValidatorConfig, objects: &[SourceObject<'_>]) -> Option<String> {
+    let SeedSource::Secret(reference) = config.seed_source()? else {
+        return None;
+    };
+    let is_named = |secret: &&SourceObject<'_>| {
+        let metadata = &secret.object["metadata"];
+        secret.object["kind"] == "Secret"
+            && metadata["name"] == *reference.name
+            && metadata["namespace"] == node.object["metadata"]["namespace"]
+    };
+    let (near, far): (Vec<_>, Vec<_>) = objects
+        .iter()
+        .filter(is_named)
+        .partition(|secret| secret.file == node.file);
+    let (([secret], _) | ([], [secret])) = (&near[..], &far[..]) else {
+        return None;
+    };
+    let entry = secrets::entries(&secret.object).find(|entry| entry.key == reference.key)?;
+    Some(Seed::parse(&entry.value).ok()?.public_key().to_owned())
+}
+
+fn members(config: &ValidatorConfig) -> Option<Vec<Member>> {
+    let mut set: Table = config.quorum_set.as_ref()?.parse().ok()?;
+    let mut members: Vec<Member> = set.remove("VALIDATORS")?.try_into().ok()?;
+    members.retain(|member| Some(&member.home_domain) == config.home_domain.as_ref());
+    Some(members)
+}
+
+fn repeats<'a>(mut texts: impl Iterator<Item = &'a str>) -> bool {
+    let mut seen = BTreeSet::new();
+    texts.any(|text| !text.is_empty() && !seen.insert(text))
+}
