@@ -1,10 +1,13 @@
 //! Tests of `stellar-operator init`. Those that need kustomize or a cluster are in `tests/e2e`.
 
+use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
+use std::path::Path;
 use std::process::Command;
 
 use clap::Parser;
 
+use super::write::{SECRETS, create};
 use super::*;
 use crate::commands::check::manifests::documents;
 
@@ -28,7 +31,15 @@ fn init(directory: &Path, flags: &[&str]) -> Result<String, InitError> {
     Ok(String::from_utf8_lossy(&out).into_owned())
 }
 
-fn contents(directory: &Path) -> Vec<(PathBuf, String)> {
+/// Runs `init` with exactly these flags.
+pub(super) fn run(directory: &Path, flags: &[&str]) -> anyhow::Result<String> {
+    let mut out = Vec::new();
+    let parsed = Init::try_parse_from([&["init", &directory.to_string_lossy()], flags].concat())?;
+    parsed.args.run(&mut out)?;
+    Ok(String::from_utf8(out)?)
+}
+
+pub(super) fn contents(directory: &Path) -> Vec<(PathBuf, String)> {
     let files = fs::read_dir(directory).unwrap().map(|entry| entry.unwrap().path());
     let mut all: Vec<_> = files
         .filter_map(|path| Some((path.clone(), fs::read_to_string(path).ok()?)))

@@ -1,28 +1,50 @@
-//! `stellar-operator init`: writes the kustomization of a new private network. It talks to no cluster.
+//! `stellar-operator init`: writes the kustomizations of a new private network, or of an organisation on a public one, or
+//! adds a validator to a private network. It talks to no cluster.
 
-mod files;
+mod images;
 #[cfg(test)]
 mod init_tests;
+mod organisation;
+#[cfg(test)]
+mod organisation_tests;
+mod private;
+mod template;
+mod trust;
+mod write;
 
-use std::fs::{self, OpenOptions};
 use std::io::{self, Write};
-use std::os::unix::fs::OpenOptionsExt as _;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::ExitCode;
 
-use super::check::manifests::KUSTOMIZATIONS;
+use super::check::CheckError;
+use super::check::manifests::read;
 use super::manifests::NAMESPACE;
 use crate::admission::rules::stellar_node::NAME_LIMIT;
 use crate::core_config::{ConfigError, Seed};
 use crate::crd::Network;
-use crate::kubernetes::names::{is_dns_label, namespace};
+use crate::kubernetes::names::{is_dns_label, is_subdomain, namespace};
 use crate::util::text::plain;
 use crate::util::{clock, digest};
-use files::{NewNetwork, SECRETS};
+use images::Images;
+use organisation::NewOrganisation;
+use private::NewNetwork;
+use trust::{Trust, TrustError};
 
 /// The passphrase of stellar/quickstart's local network, and of `stellar --network local`.
 const QUICKSTART: &str = "Standalone Network ; February 2017";
 const MAX_NAME_LENGTH: usize = NAME_LIMIT - "-validator-100".len();
+/// An account holds its home domain as a `string32`.
+const MAX_HOME_DOMAIN_LENGTH: usize = 32;
+/// The flags that describe a private network.
+const PRIVATE: [&str; 7] = [
+    "validators",
+    "horizon",
+    "throwaway",
+    "name",
+    "passphrase",
+    "quickstart",
+    "protocol_version",
+];
 
 /// Arguments of `init`.
 #[derive(Clone, Debug, clap::Args)]
@@ -54,6 +76,15 @@ pub(crate) struct InitArgs {
     /// The protocol that the validators vote for, in place of the newest that the images support
     #[arg(long, value_name = "NUMBER", value_parser = clap::value_parser!(u16).range(1..))]
     protocol_version: Option<u16>,
+    /// Write an organisation of three validators on this network, each for a cluster of its own
+    #[arg(long, value_parser = ["mainnet", "testnet"], requires = "home_domain", conflicts_with_all = PRIVATE)]
+    network: Option<String>,
+    /// The domain that serves the organisation's stellar.toml
+    #[arg(long, value_name = "DOMAIN", value_parser = home_domain, requires = "network", conflicts_with_all = PRIVATE)]
+    home_domain: Option<String>,
+    /// A stellar-core.cfg whose HOME_DOMAINS and VALIDATORS name the other organisations to trust; - for standard input
+    #[arg(long, value_name = "FILE", requires = "network", conflicts_with_all = PRIVATE)]
+    trust: Option<PathBuf>,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -62,6 +93,12 @@ pub(crate) enum InitError {
     Exists(PathBuf),
     #[error("{} cannot be written", .0.display())]
     Write(PathBuf, #[source] io::Error),
+    #[error("{0}")]
+    Read(CheckError),
+    #[error("{0} cannot be used, so nothing was written")]
+    Trust(String, #[source] TrustError),
+    #[error("the program's list of images cannot be read")]
+    Images(#[from] toml::de::Error),
     #[error("no seed can be made")]
     Seed(#[from] ConfigError),
     #[error("the next steps cannot be printed")]
@@ -70,42 +107,64 @@ pub(crate) enum InitError {
 
 impl InitArgs {
     pub(crate) fn run(&self, out: &mut dyn Write) -> Result<ExitCode, InitError> {
-        let network = self.network()?;
-        let files = network.files();
-        let names = KUSTOMIZATIONS.into_iter().chain(files.iter().map(|(name, _)| &**name));
-        let mut paths = names.map(|name| self.directory.join(name));
-        if let Some(path) = paths.find(|path| path.symlink_metadata().is_ok()) {
-            return Err(InitError::Exists(path));
-        }
-        // First, so that git never sees a secret.
-        ignore_secrets(&self.directory)?;
-        for (name, text) in &files {
-            let path = self.directory.join(name);
-            let mode = if name.starts_with(SECRETS) { 0o600 } else { 0o644 };
-            create(&path, text, mode).map_err(|error| InitError::Write(path, error))?;
-        }
-        write!(out, "{}", network.next_steps(&plain(&self.directory.to_string_lossy())))?;
+        let shown = plain(&self.directory.to_string_lossy());
+        let next_steps = if let Some((network, home_domain)) = self.network.as_ref().zip(self.home_domain.as_ref()) {
+            let organisation = self.organisation(network, home_domain)?;
+            write::new_directory(&self.directory, &organisation.files())?;
+            organisation.next_steps(&shown)
+        } else {
+            let network = self.private_network()?;
+            write::new_directory(&self.directory, &network.files())?;
+            network.next_steps(&shown)
+        };
+        write!(out, "{next_steps}")?;
         Ok(ExitCode::SUCCESS)
     }
 
-    fn network(&self) -> Result<NewNetwork, ConfigError> {
-        let random = |length| Seed::random().map(|seed| digest::short_hex(seed.expose().as_bytes(), length));
+    fn organisation(&self, network: &str, home_domain: &str) -> Result<NewOrganisation, InitError> {
+        let mut organisation = NewOrganisation {
+            id: random_hex(12)?,
+            namespace: self.namespace.clone(),
+            network: network.to_owned(),
+            home_domain: home_domain.to_owned(),
+            seeds: [Seed::random()?, Seed::random()?, Seed::random()?],
+            trust: None,
+            images: Images::read()?,
+        };
+        if let Some(path) = &self.trust {
+            let (file, text) = read(path).map_err(InitError::Read)?;
+            let trusted = Trust::parse(&text, home_domain).and_then(|trust| organisation.trust(trust));
+            trusted.map_err(|error| InitError::Trust(file, error))?;
+        }
+        Ok(organisation)
+    }
+
+    fn private_network(&self) -> Result<NewNetwork, InitError> {
         let passphrase = match self.passphrase.as_deref().or(self.quickstart.then_some(QUICKSTART)) {
             Some(given) => given.to_owned(),
-            None => format!("Private Network {} ; {}", random(32)?, clock::now().strftime("%B %Y")),
+            None => format!(
+                "Private Network {} ; {}",
+                random_hex(32)?,
+                clock::now().strftime("%B %Y")
+            ),
         };
         Ok(NewNetwork {
-            id: random(12)?,
+            id: random_hex(12)?,
             prefix: self.name.as_ref().map(|name| format!("{name}-")).unwrap_or_default(),
             namespace: self.namespace.clone(),
             root: Seed::of_root(&Network::parse(&passphrase))?,
             passphrase,
             protocol: self.protocol_version,
             seeds: (0..self.validators).map(|_| Seed::random()).collect::<Result<_, _>>()?,
-            password: self.horizon.then(|| random(32)).transpose()?,
+            password: self.horizon.then(|| random_hex(32)).transpose()?,
             is_throwaway: self.throwaway,
+            images: Images::read()?,
         })
     }
+}
+
+fn random_hex(length: usize) -> Result<String, ConfigError> {
+    Seed::random().map(|seed| digest::short_hex(seed.expose().as_bytes(), length))
 }
 
 fn name(text: &str) -> Result<String, String> {
@@ -119,31 +178,19 @@ fn passphrase(text: &str) -> Result<String, &'static str> {
     if text.is_empty() || text.trim() != text || plain(text) != text {
         Err("write one line of visible text, without blanks around it")
     } else if !Network::parse(text).is_private() {
-        Err("that is a public network, and init writes a private one: write a passphrase of your own")
+        Err("that is a public network, so write --network and --home-domain, or a passphrase of your own")
     } else {
         Ok(text.to_owned())
     }
 }
 
-/// Adds `secrets` to the directory's `.gitignore`. That file is committed, so it also protects each clone.
-fn ignore_secrets(directory: &Path) -> Result<(), InitError> {
-    let (path, line) = (directory.join(".gitignore"), format!("/{SECRETS}/\n"));
-    let written = match path.symlink_metadata() {
-        Err(_) => create(&path, &line, 0o644),
-        // Its last line may have no end.
-        Ok(found) if found.is_file() => OpenOptions::new()
-            .append(true)
-            .open(&path)
-            .and_then(|mut file| write!(file, "\n{line}")),
-        // git follows no link here.
-        Ok(_) => return Err(InitError::Exists(path)),
-    };
-    written.map_err(|error| InitError::Write(path, error))
-}
-
-fn create(path: &Path, text: &str, mode: u32) -> io::Result<()> {
-    path.parent().map_or(Ok(()), fs::create_dir_all)?;
-    let mut file = OpenOptions::new().write(true).create_new(true).mode(mode).open(path)?;
-    file.write_all(text.as_bytes())?;
-    file.sync_all()
+fn home_domain(text: &str) -> Result<String, String> {
+    let is_domain = is_subdomain(text) && text.contains('.') && text.parse::<std::net::Ipv4Addr>().is_err();
+    (is_domain && text.len() <= MAX_HOME_DOMAIN_LENGTH)
+        .then(|| text.to_owned())
+        .ok_or_else(|| {
+            format!(
+                "write a domain such as example.org, in lower case and of at most {MAX_HOME_DOMAIN_LENGTH} characters"
+            )
+        })
 }

@@ -124,3 +124,39 @@ async fn an_overlay_renames_each_reference_and_image_of_init() {
         assert!(rendered.lines().any(|found| found.trim() == line), "{line}: {rendered}");
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_overlays_of_an_organisation_pass_once_they_are_filled_in() {
+    let env = TestEnv::start("init-organisation", Options::default()).await;
+    let scratch = tempfile::tempdir().expect("a directory");
+    let (root, trust) = (scratch.path().join("org"), scratch.path().join("trust.cfg"));
+    let sample = include_str!("../../../manifests/samples/mainnet-validator.yaml");
+    let (_, others) = sample.split_once("quorumSet: |").expect("a quorum set");
+    fs::write(&trust, others).expect("it is written");
+    let text = |path: &Path| path.to_str().expect("UTF-8").to_owned();
+    let flags = ["--network=mainnet", "--home-domain=example.org", "--trust"];
+    run(&env, &[&["init", &text(&root)][..], &flags, &[&text(&trust)]].concat());
+    let overlays = [1, 2, 3].map(|number| root.join(format!("cluster-{number}")));
+    let check = || {
+        let mut program = Command::new(test_kit::operator_binary());
+        program.args(["check", "-k"]).args(&overlays).output().expect("it runs")
+    };
+    assert_eq!(check().status.code(), Some(1), "{:?}", check());
+    for overlay in &overlays {
+        for file in ["validator.yaml", "secrets/archive.env"].map(|file| overlay.join(file)) {
+            let filled = fs::read_to_string(&file).expect("a file").replace("FILL_IN", "mine");
+            fs::write(file, filled).expect("it is written");
+        }
+    }
+    assert!(check().status.success(), "{:?}", check());
+    let dry_run = ["apply", "--dry-run=server", "-o", "yaml", "-k", &text(&overlays[1])];
+    let stored = env.kubectl(&dry_run).ok("the second overlay");
+    for line in [
+        "seedSecretRef: validator-seed-2",
+        "credentialsSecretRef: validator-archive-2",
+        "app.kubernetes.io/instance: validator-2",
+        "put: aws s3 cp {0} s3://mine/validator-2/{1}",
+    ] {
+        assert!(stored.lines().any(|found| found.trim() == line), "{line}: {stored}");
+    }
+}

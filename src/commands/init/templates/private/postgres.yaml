@@ -22,7 +22,7 @@ spec:
         seccompProfile: { type: RuntimeDefault }
       containers:
         - name: postgres
-          image: postgres
+          image: {private.postgres.image}
           env:
             - { name: POSTGRES_USER, value: horizon }
             - { name: PGDATA, value: /var/lib/postgresql/data/horizon }

@@ -12,21 +12,21 @@ configurations: [references.yaml]
 
 # All images are named here.
 images:
-  - { name: stellar/friendbot, newTag: d1b3f79d1fba39e503ab302e26a390ddc268cf75 }
-  - { name: postgres, newTag: 16-alpine } #if horizon
+  - { name: {private.friendbot.image}, newTag: {private.friendbot.tag} }
+  - { name: {private.postgres.image}, newTag: {private.postgres.tag} } #if horizon
 patches:
   - target: { kind: StellarNode, name: {prefix}validator-.* }
     patch: |
-      - { op: add, path: /spec/image, value: stellar/stellar-core }
-      - { op: add, path: /spec/version, value: "27.1.0" }
+      - { op: add, path: /spec/image, value: {private.core.image} }
+      - { op: add, path: /spec/version, value: "{private.core.tag}" }
   - target: { kind: StellarNode, name: {prefix}rpc }
     patch: |
-      - { op: add, path: /spec/image, value: stellar/stellar-rpc }
-      - { op: add, path: /spec/version, value: "27.0.0" }
+      - { op: add, path: /spec/image, value: {private.rpc.image} }
+      - { op: add, path: /spec/version, value: "{private.rpc.tag}" }
   - target: { kind: StellarNode, name: {prefix}horizon } #if horizon
     patch: | #if horizon
-      - { op: add, path: /spec/image, value: stellar/stellar-horizon } #if horizon
-      - { op: add, path: /spec/version, value: "27.0.0" } #if horizon
+      - { op: add, path: /spec/image, value: {private.horizon.image} } #if horizon
+      - { op: add, path: /spec/version, value: "{private.horizon.tag}" } #if horizon
 
   # What all validators share.
   - target: { kind: StellarNode, name: {prefix}validator-.* }

@@ -19,7 +19,7 @@ spec:
       initContainers:
         # Friendbot exits while it cannot pay. A Service accepts connections once a pod behind it is ready.
         - name: wait
-          image: stellar/friendbot
+          image: {private.friendbot.image}
           env:
             - { name: RPC_HOST, value: {prefix}rpc }
             - { name: HORIZON_HOST, value: {prefix}horizon } #if horizon
@@ -42,7 +42,7 @@ spec:
             capabilities: { drop: [ALL] }
       containers:
         - name: friendbot
-          image: stellar/friendbot
+          image: {private.friendbot.image}
           args: [--conf, /etc/friendbot/friendbot.cfg]
           ports: [{ name: http, containerPort: 8004 }]
           # It has no health path, and listens only once it can pay.

@@ -1,0 +1,33 @@
+//! The images of `manifests/images.toml`, as placeholders of the templates.
+
+use std::collections::BTreeMap;
+
+use serde::Deserialize;
+
+#[derive(Debug, Deserialize)]
+struct Image {
+    image: String,
+    tag: String,
+}
+
+/// The images by kind of network, and by program.
+#[derive(Debug, Deserialize)]
+pub(super) struct Images(BTreeMap<String, BTreeMap<String, Image>>);
+
+impl Images {
+    pub(super) fn read() -> Result<Self, toml::de::Error> {
+        toml::from_str(include_str!("../../../manifests/images.toml"))
+    }
+
+    /// Replaces placeholders such as `{private.core.image}` and `{private.core.tag}`.
+    pub(super) fn fill(&self, template: &str) -> String {
+        let mut text = template.to_owned();
+        for (kind, programs) in &self.0 {
+            for (program, Image { image, tag }) in programs {
+                text = text.replace(&format!("{{{kind}.{program}.image}}"), image);
+                text = text.replace(&format!("{{{kind}.{program}.tag}}"), tag);
+            }
+        }
+        text
+    }
+}

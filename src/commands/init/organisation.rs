@@ -1,0 +1,138 @@
+//! The files of a new organisation on a public network: a base, and an overlay for each of three clusters. Pure.
+
+use serde_json::json;
+
+use super::images::Images;
+use super::template::{Values, for_shell};
+use super::trust::{Trust, TrustError};
+use super::write::{SECRETS, seed_file};
+use crate::commands::check::placeholders::FILL_IN;
+use crate::commands::manifests::NAMESPACE;
+use crate::core_config::{self, ConfigError, Seed};
+
+/// SEP-1 allows an alias of 16 characters, and a validator's number takes two.
+const MAX_ALIAS_LENGTH: usize = 14;
+
+/// All that differs between two organisations.
+#[derive(Debug)]
+pub(super) struct NewOrganisation {
+    /// Tells it from a directory with the same names.
+    pub(super) id: String,
+    pub(super) namespace: String,
+    pub(super) network: String,
+    pub(super) home_domain: String,
+    pub(super) seeds: [Seed; 3],
+    /// `None` if that is left to fill in.
+    pub(super) trust: Option<Trust>,
+    pub(super) images: Images,
+}
+
+impl NewOrganisation {
+    /// Adds others to the quorum set. Fails if stellar-core would refuse the result.
+    pub(super) fn trust(&mut self, trust: Trust) -> Result<(), TrustError> {
+        self.trust = Some(trust);
+        let config = json!({ "homeDomain": self.home_domain, "quorumSet": self.quorum_set() });
+        let config = serde_json::from_value(config).map_err(|_| ConfigError::NoValidator)?;
+        core_config::config_of(&config, &self.network, &self.images.fill("{public.core.tag}"))?;
+        Ok(())
+    }
+
+    /// Path and content of each file.
+    pub(super) fn files(&self) -> Vec<(String, String)> {
+        let indent = |line: &str| format!("      {line}").trim_end().to_owned();
+        let quorum_set = self.quorum_set().lines().map(indent).collect::<Vec<_>>().join("\n");
+        let validators = self.for_each_validator(include_str!("templates/organisation/stellar-validator.toml"));
+        let shared = [
+            ("stellar.toml", include_str!("templates/organisation/stellar.toml")),
+            (
+                "base/kustomization.yaml",
+                include_str!("templates/organisation/base.yaml"),
+            ),
+            (
+                "base/references.yaml",
+                include_str!("templates/organisation/references.yaml"),
+            ),
+            (
+                "base/validator.yaml",
+                include_str!("templates/organisation/validator.yaml"),
+            ),
+            ("base/peers.yaml", include_str!("templates/organisation/peers.yaml")),
+        ];
+        let more = [("{quorum_set}", &*quorum_set), ("{validators}", &validators)];
+        let mut files = Vec::from(shared.map(|(path, template)| (path.to_owned(), self.fill(template, &more))));
+        for (number, seed) in self.numbered() {
+            let fill = |template| self.fill(template, &[("{number}", &number)]);
+            let own = [
+                (
+                    "kustomization.yaml".to_owned(),
+                    fill(include_str!("templates/organisation/overlay.yaml")),
+                ),
+                (
+                    "validator.yaml".to_owned(),
+                    fill(include_str!("templates/organisation/own.yaml")),
+                ),
+                (
+                    format!("{SECRETS}/archive.env"),
+                    fill(include_str!("templates/organisation/archive.txt")),
+                ),
+                (format!("{SECRETS}/seed.env"), seed_file(seed)),
+            ];
+            files.extend(own.map(|(path, text)| (format!("cluster-{number}/{path}"), text)));
+        }
+        files
+    }
+
+    /// What to do next.
+    pub(super) fn next_steps(&self, directory: &str) -> String {
+        let template = include_str!("templates/organisation/next.txt");
+        self.fill(template, &[("{directory}", &for_shell(directory))])
+    }
+
+    /// One text serves all three, because each pod leaves out its own entry.
+    fn quorum_set(&self) -> String {
+        let others = self.trust.as_ref().map_or("", |trust| trust.toml.trim());
+        let own = self.for_each_validator(include_str!("templates/organisation/quorum-validator.toml"));
+        let template = include_str!("templates/organisation/quorum.toml");
+        self.fill(template, &[("{others}", others), ("{validators}", &own)])
+    }
+
+    fn numbered(&self) -> impl Iterator<Item = (String, &Seed)> {
+        (1_u8..).map(|number| number.to_string()).zip(&self.seeds)
+    }
+
+    fn for_each_validator(&self, template: &str) -> String {
+        let entries = self
+            .numbered()
+            .map(|(number, seed)| self.fill(template, &[("{number}", &number), ("{key}", seed.public_key())]));
+        entries.collect::<Vec<_>>().join("\n").trim_end().to_owned()
+    }
+
+    fn fill(&self, template: &str, more: &[(&str, &str)]) -> String {
+        let name = self.home_domain.replace('.', "-");
+        let alias: String = name.chars().take(MAX_ALIAS_LENGTH).collect();
+        let texts: [(&str, &str); _] = [
+            ("{id}", &self.id),
+            ("{namespace}", &self.namespace),
+            ("{network}", &self.network),
+            ("{domain}", &self.home_domain),
+            ("{name}", &name),
+            ("{alias}", alias.trim_end_matches('-')),
+            ("{fill_in}", FILL_IN),
+        ];
+        let values = Values {
+            images: &self.images,
+            conditions: &[
+                ("namespace", self.namespace != NAMESPACE),
+                ("trust", self.trust.is_some()),
+                ("no trust", self.trust.is_none()),
+                (
+                    "unrated",
+                    !self.trust.as_ref().is_some_and(|trust| trust.rates_own_domain),
+                ),
+            ],
+            validators: &[],
+            texts: &[&texts[..], more].concat(),
+        };
+        values.fill(template)
+    }
+}

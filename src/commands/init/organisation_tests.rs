@@ -1,0 +1,274 @@
+//! Tests of `init --network`, and of `check` on its overlays. A test in `tests/e2e` renders them with kustomize.
+
+use std::fs;
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::Path;
+
+use base64::prelude::{BASE64_STANDARD, Engine as _};
+use serde_json::{Value, json};
+use tempfile::TempDir;
+
+use super::init_tests::run;
+use crate::commands::check::check;
+use crate::commands::check::manifests::documents;
+use crate::core_config::Seed;
+
+const MAINNET: [&str; 2] = ["--network=mainnet", "--home-domain=example.org"];
+const CONFIG: &str = "/spec/validatorConfig";
+
+fn key(number: u8) -> String {
+    Seed::of_bytes([number; 32]).unwrap().public_key().to_owned()
+}
+
+/// The config of a stellar-core that trusts this many organisations of three.
+fn others(count: u8) -> String {
+    let mut text = String::new();
+    for one in 0..count {
+        text += &format!("[[HOME_DOMAINS]]\nHOME_DOMAIN='o{one}.example'\nQUALITY='HIGH'\n");
+        for number in one * 3..one * 3 + 3 {
+            text += &format!(
+                "[[VALIDATORS]]\nNAME='v{number}'\nHOME_DOMAIN='o{one}.example'\nPUBLIC_KEY='{}'\n\
+                 HISTORY='curl -sf https://o{one}.example/{number}/{{0}} -o {{1}}'\n",
+                key(number)
+            );
+        }
+    }
+    text
+}
+
+fn init(trust: Option<&str>) -> (TempDir, anyhow::Result<String>) {
+    let (directory, file) = (tempfile::tempdir().unwrap(), tempfile::NamedTempFile::new().unwrap());
+    fs::write(&file, trust.unwrap_or_default()).unwrap();
+    let flag = trust.map(|_| format!("--trust={}", file.path().display()));
+    let flags: Vec<&str> = MAINNET.into_iter().chain(flag.as_deref()).collect();
+    let said = run(directory.path(), &flags);
+    (directory, said)
+}
+
+fn read(directory: &TempDir, path: &str) -> String {
+    fs::read_to_string(directory.path().join(path)).unwrap()
+}
+
+/// An overlay's StellarNode and Secrets, without the suffix of their names.
+struct Overlay {
+    node: Value,
+    seed: Value,
+    archive: Value,
+}
+
+fn overlays(directory: &TempDir, bucket: &str) -> [Overlay; 3] {
+    ["cluster-1", "cluster-2", "cluster-3"].map(|cluster| {
+        let read = |path: &str| read(directory, &format!("{cluster}/{path}")).replace("FILL_IN", bucket);
+        let object = |path: &str| documents(path, &read(path)).unwrap().remove(0);
+        let secret = |name: &str| {
+            let mut secret = json!({ "kind": "Secret", "metadata": { "name": format!("validator-{name}") } });
+            for line in read(&format!("secrets/{name}.env")).lines() {
+                let (key, value) = line.split_once('=').unwrap();
+                secret["data"][key] = json!(BASE64_STANDARD.encode(value));
+            }
+            secret
+        };
+        let mut node = object("../base/validator.yaml");
+        json_patch::merge(&mut node, &object("validator.yaml"));
+        Overlay {
+            node,
+            seed: secret("seed"),
+            archive: secret("archive"),
+        }
+    })
+}
+
+/// What `check` finds: the number of the overlay, and the field or the warning.
+fn findings(overlays: &[Overlay]) -> Vec<String> {
+    let file = |(number, one): (u8, &Overlay)| (number.to_string(), format!("{}{}{}", one.node, one.seed, one.archive));
+    let (reports, unreadable) = check(&(1..).zip(overlays).map(file).collect::<Vec<_>>());
+    assert!(unreadable.is_empty(), "{unreadable:?}");
+    let mut found = Vec::new();
+    for report in reports {
+        let texts = report
+            .errors
+            .into_iter()
+            .map(|error| error.field)
+            .chain(report.warnings);
+        found.extend(texts.map(|text| format!("{} {}", report.file, text.replace("spec.validatorConfig.", ""))));
+    }
+    found
+}
+
+fn edit(overlay: &mut Overlay, field: &str, from: &str, to: &str) {
+    let value = overlay.node.pointer_mut(&format!("{CONFIG}/{field}")).unwrap();
+    assert!(value.as_str().unwrap().contains(from), "{value}");
+    *value = json!(value.as_str().unwrap().replace(from, to));
+}
+
+#[test]
+fn check_names_all_that_is_left_to_fill_in() {
+    let (directory, said) = init(None);
+    assert!(!said.unwrap().contains(['{', '#']));
+    let mut found = findings(&overlays(&directory, "FILL_IN")[..1]);
+    found.sort();
+    assert_eq!(
+        found,
+        [
+            "1 data[AWS_ACCESS_KEY_ID]",
+            "1 data[AWS_DEFAULT_REGION]",
+            "1 data[AWS_SECRET_ACCESS_KEY]",
+            "1 history.commands.get",
+            "1 history.commands.put",
+            "1 quorumSet",
+        ]
+    );
+    // The webhook does not know the placeholder, and must not start an organisation that trusts only itself.
+    assert_eq!(findings(&overlays(&directory, "other")[..1]), ["1 quorumSet"]);
+}
+
+#[test]
+fn each_seed_is_private_and_has_its_key_in_the_public_files() {
+    let (directory, said) = init(Some(&others(3)));
+    let published: toml::Table = read(&directory, "stellar.toml").parse().unwrap();
+    let base = read(&directory, "base/validator.yaml");
+    let public = format!("{}{published}{base}", said.unwrap());
+    for (number, entry) in (1..).zip(published["VALIDATORS"].as_array().unwrap()) {
+        let path = format!("cluster-{number}/secrets/seed.env");
+        let seed = Seed::parse(read(&directory, &path).split_once('=').unwrap().1).unwrap();
+        let mode = directory.path().join(path).metadata().unwrap().permissions().mode();
+        assert_eq!(mode & 0o777, 0o600);
+        assert_eq!(read(&directory, &format!("cluster-{number}/.gitignore")), "/secrets/\n");
+        assert_eq!(entry["PUBLIC_KEY"].as_str(), Some(seed.public_key()));
+        for field in ["PUBLIC_KEY", "HOST", "HISTORY"] {
+            assert!(base.contains(entry[field].as_str().unwrap()), "{field}");
+        }
+        assert!(!public.contains(seed.expose()));
+    }
+    let again = run(directory.path(), &MAINNET).unwrap_err().to_string();
+    assert!(again.contains("exists") && read(&directory, "base/validator.yaml") == base);
+}
+
+#[test]
+fn check_compares_the_overlays() {
+    type Mistake = fn(&mut [Overlay; 3]);
+    let cases: [(Mistake, &[&str]); _] = [
+        (|_| (), &[]),
+        (|all| all.iter_mut().for_each(|one| one.seed["data"] = json!({})), &[]),
+        (
+            |all| all[1].seed = all[0].seed.clone(),
+            &["1 seedSecretRef", "2 seedSecretRef"],
+        ),
+        (
+            |all| {
+                all[1].seed = all[0].seed.clone();
+                all[1].node["spec"]["suspended"] = json!(true);
+            },
+            &[],
+        ),
+        (
+            |all| edit(&mut all[2], "history/commands/put", "validator-3", "validator-2"),
+            &["2 history.commands.put", "3 history.commands.put"],
+        ),
+        (
+            |all| all[0].seed["stringData"]["STELLAR_CORE_SEED"] = json!(Seed::random().unwrap().expose()),
+            &["2 quorumSet: it lacks G", "3 quorumSet: it lacks G"],
+        ),
+        (
+            |all| {
+                edit(
+                    &mut all[0],
+                    "quorumSet",
+                    "\"o0.example\"\nPUBLIC",
+                    "\"example.org\"\nPUBLIC",
+                )
+            },
+            &["2 quorumSet: it lacks G", "3 quorumSet: it lacks G"],
+        ),
+        (
+            |all| edit(&mut all[0], "quorumSet", "core-2.", "core-3."),
+            &["1 quorumSet: two validators of its home domain have the same ADDRESS"],
+        ),
+        (
+            |all| edit(&mut all[0], "quorumSet", "/validator-2/", "/validator-3/"),
+            &["1 quorumSet: two validators of its home domain have the same HISTORY"],
+        ),
+        (
+            |all| all[2].node["spec"]["validatorConfig"]["history"] = json!({ "publish": "None" }),
+            &["3 history: its entry in VALIDATORS names an archive"],
+        ),
+    ];
+    let (directory, _) = init(Some(&others(4)));
+    for (mistake, expected) in cases {
+        let mut overlays = overlays(&directory, "bucket");
+        mistake(&mut overlays);
+        let found = findings(&overlays);
+        let agree = found
+            .iter()
+            .zip(expected)
+            .all(|(found, start)| found.starts_with(start));
+        assert!(agree && found.len() == expected.len(), "{expected:?}: {found:#?}");
+    }
+}
+
+#[test]
+fn only_the_quorum_of_a_trusted_config_is_copied() {
+    let seed = Seed::random().unwrap();
+    let own = "[[HOME_DOMAINS]]\nHOME_DOMAIN='example.org'\nQUALITY='MEDIUM'\n";
+    let secrets = format!("NODE_SEED='{0}'\nDATABASE='password=x'\n# {0}\n", seed.expose());
+    for (text, words) in [
+        (format!("{secrets}{}", others(3)), key(8)),
+        (
+            format!("\u{feff}{}", others(3).replace('\n', "\r\n").trim_end()),
+            key(8),
+        ),
+        (format!("{own}{}", others(3)), "MEDIUM".to_owned()),
+        (format!("UNSAFE_QUORUM=true\n{}", others(1)), "UNSAFE_QUORUM".to_owned()),
+        (others(3).replace("'v1'", "'{id}#if'"), "{id}#if".to_owned()),
+    ] {
+        let (directory, said) = init(Some(&text));
+        said.unwrap();
+        let base = read(&directory, "base/validator.yaml");
+        assert!(base.contains(&words), "{base}");
+        assert!(!base.contains(seed.expose()) && !base.contains("password"), "{base}");
+        let found = findings(&overlays(&directory, "bucket"));
+        assert!(found.iter().all(|text| text.contains("quorumSet: ")), "{found:?}");
+    }
+}
+
+#[test]
+fn a_trusted_config_that_cannot_work_writes_nothing() {
+    let seed = Seed::random().unwrap();
+    for (text, words) in [
+        (String::new(), "no validator of another"),
+        (
+            others(1).replace("o0.example", "example.org"),
+            "no validator of another",
+        ),
+        (format!("\nNODE_SEED={}", seed.expose()), "line 2 is not TOML"),
+        (others(3).replace(&key(1), seed.expose()), "secret seed"),
+        (others(3).replace("v1", "v\u{2028}1"), "invisible"),
+        (others(3).replace("HIGH", "BEST"), "QUALITY"),
+        (others(1), "UNSAFE_QUORUM"),
+    ] {
+        let (directory, said) = init(Some(&text));
+        let error = format!("{:#}", said.unwrap_err());
+        assert!(error.contains(words) && !error.contains(seed.expose()), "{error}");
+        assert_eq!(fs::read_dir(&directory).unwrap().count(), 0);
+    }
+}
+
+#[test]
+fn flags_that_describe_no_organisation_are_refused() {
+    for flags in [
+        &["--network=mainnet"][..],
+        &["--home-domain=example.org"],
+        &["--home-domain=example.org", "--horizon"],
+        &["--trust=file"],
+        &["--network=futurenet", "--home-domain=example.org"],
+        &["--network=mainnet", "--home-domain=example.org", "--throwaway"],
+        &["--network=mainnet", "--home-domain=example.org", "--validators=3"],
+        &["--network=mainnet", "--home-domain=https://example.org"],
+        &["--network=mainnet", "--home-domain=example"],
+        &["--network=mainnet", "--home-domain=192.0.2.1"],
+        &["--network=mainnet", "--home-domain=more-than-an-account-holds.example"],
+    ] {
+        let error = run(Path::new("/dev/null/org"), flags).unwrap_err();
+        assert!(error.is::<clap::Error>(), "{flags:?}: {error}");
+    }
+}

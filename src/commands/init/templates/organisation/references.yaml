@@ -1,0 +1,11 @@
+# Tells kustomize where these files name objects and images, so that an overlay's nameSuffix and images reach them.
+nameReference:
+  - kind: Secret
+    fieldSpecs:
+      - { kind: StellarNode, path: spec/validatorConfig/seedSecretRef }
+      - { kind: StellarNode, path: spec/validatorConfig/history/credentialsSecretRef }
+  - kind: StellarNode
+    fieldSpecs:
+      - { kind: Service, path: spec/selector/app.kubernetes.io\/instance }
+images:
+  - { kind: StellarNode, path: spec/image }

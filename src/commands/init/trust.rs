@@ -1,0 +1,61 @@
+//! Whom an organisation trusts besides itself, from a file of the user. Pure.
+
+use toml::{Table, Value};
+
+use crate::core_config::ConfigError;
+use crate::util::text::{plain, without_seeds};
+
+/// The keys that are copied. The file may be a whole stellar-core.cfg, with a seed and the password of a database.
+const KEYS: [&str; 4] = ["UNSAFE_QUORUM", "FAILURE_SAFETY", "HOME_DOMAINS", "VALIDATORS"];
+
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum TrustError {
+    #[error("line {line} is not TOML: {reason}")]
+    Toml { line: usize, reason: String },
+    #[error(
+        "it names no validator of another organisation: write [[HOME_DOMAINS]] and [[VALIDATORS]], as in a stellar-core.cfg"
+    )]
+    NoOthers,
+    #[error("a name, address or command in it has an invisible character or a secret seed: remove that")]
+    Unfit,
+    #[error(transparent)]
+    Refused(#[from] ConfigError),
+}
+
+/// The part of a quorum set that the user chose.
+#[derive(Debug)]
+pub(super) struct Trust {
+    pub(super) toml: String,
+    /// Whether it gives the organisation's own domain a quality.
+    pub(super) rates_own_domain: bool,
+}
+
+impl Trust {
+    pub(super) fn parse(text: &str, home_domain: &str) -> Result<Self, TrustError> {
+        // The parser's own message quotes the line, which may be that of the seed.
+        let mut config: Table = text.parse().map_err(|error: toml::de::Error| {
+            let before = error.span().and_then(|span| text.get(..span.start));
+            TrustError::Toml {
+                line: before.unwrap_or_default().matches('\n').count() + 1,
+                reason: error.message().to_owned(),
+            }
+        })?;
+        config.retain(|key, _| KEYS.contains(&key));
+        let domains = |key: &str| {
+            let entries = config.get(key).and_then(Value::as_array).into_iter().flatten();
+            entries.filter_map(|entry| entry.get("HOME_DOMAIN")?.as_str())
+        };
+        if domains("VALIDATORS").all(|domain| domain == home_domain) {
+            return Err(TrustError::NoOthers);
+        }
+        let toml = config.to_string();
+        // YAML ends a line at some invisible characters, and the text is committed.
+        if toml.lines().any(|line| without_seeds(plain(line)) != line) {
+            return Err(TrustError::Unfit);
+        }
+        Ok(Self {
+            toml,
+            rates_own_domain: domains("HOME_DOMAINS").any(|domain| domain == home_domain),
+        })
+    }
+}
