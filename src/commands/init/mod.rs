@@ -1,9 +1,13 @@
 //! `stellar-operator init`: writes the kustomizations of a new private network, or of an organisation on a public one, or
 //! adds a validator to a private network. It talks to no cluster.
 
+mod add_validator;
+#[cfg(test)]
+mod add_validator_tests;
 mod images;
 #[cfg(test)]
 mod init_tests;
+mod list_edit;
 mod organisation;
 #[cfg(test)]
 mod organisation_tests;
@@ -25,6 +29,7 @@ use crate::crd::Network;
 use crate::kubernetes::names::{is_dns_label, is_subdomain, namespace};
 use crate::util::text::plain;
 use crate::util::{clock, digest};
+use add_validator::AddError;
 use images::Images;
 use organisation::NewOrganisation;
 use private::NewNetwork;
@@ -76,6 +81,9 @@ pub(crate) struct InitArgs {
     /// The protocol that the validators vote for, in place of the newest that the images support
     #[arg(long, value_name = "NUMBER", value_parser = clap::value_parser!(u16).range(1..))]
     protocol_version: Option<u16>,
+    /// Add one validator to the private network that init wrote to the directory
+    #[arg(long, conflicts_with_all = PRIVATE, conflicts_with_all = ["namespace", "network", "home_domain", "trust"])]
+    add_validator: bool,
     /// Write an organisation of three validators on this network, each for a cluster of its own
     #[arg(long, value_parser = ["mainnet", "testnet"], requires = "home_domain", conflicts_with_all = PRIVATE)]
     network: Option<String>,
@@ -97,6 +105,8 @@ pub(crate) enum InitError {
     Read(CheckError),
     #[error("{0} cannot be used, so nothing was written")]
     Trust(String, #[source] TrustError),
+    #[error("no validator was added to {}", .0.display())]
+    Add(PathBuf, #[source] AddError),
     #[error("the program's list of images cannot be read")]
     Images(#[from] toml::de::Error),
     #[error("no seed can be made")]
@@ -108,7 +118,9 @@ pub(crate) enum InitError {
 impl InitArgs {
     pub(crate) fn run(&self, out: &mut dyn Write) -> Result<ExitCode, InitError> {
         let shown = plain(&self.directory.to_string_lossy());
-        let next_steps = if let Some((network, home_domain)) = self.network.as_ref().zip(self.home_domain.as_ref()) {
+        let next_steps = if self.add_validator {
+            add_validator::add(&self.directory, &shown)?
+        } else if let Some((network, home_domain)) = self.network.as_ref().zip(self.home_domain.as_ref()) {
             let organisation = self.organisation(network, home_domain)?;
             write::new_directory(&self.directory, &organisation.files())?;
             organisation.next_steps(&shown)

@@ -45,6 +45,20 @@ pub(super) fn new_file(root: &Path, name: &str, text: &str) -> Result<(), InitEr
     create(&path, text, if is_secret { 0o600 } else { 0o644 }).map_err(|error| InitError::Write(path, error))
 }
 
+/// Replaces the content of a file, so that a reader and a crash find the old text or the new one.
+pub(super) fn replace(path: &Path, text: &str) -> io::Result<()> {
+    // A link stays a link.
+    let path = path.canonicalize()?;
+    let draft = path.with_file_name(format!(
+        ".kustomization-{}",
+        super::random_hex(12).map_err(io::Error::other)?
+    ));
+    let replaced = create(&draft, text, 0o600)
+        .and_then(|()| fs::set_permissions(&draft, path.metadata()?.permissions()))
+        .and_then(|()| fs::rename(&draft, &path));
+    replaced.inspect_err(|_| drop(fs::remove_file(&draft)))
+}
+
 /// Adds `secrets` to a `.gitignore`. That file is committed, so it also protects each clone.
 fn ignore_in_clones(path: &Path) -> Result<(), InitError> {
     let line = format!("/{SECRETS}/\n");

@@ -1,0 +1,190 @@
+//! `init --add-validator`: one more validator in the directory of a private network.
+//!
+//! The validator and its seed go into new files. Then one rename replaces the kustomization by one that lists them, so an
+//! interruption leaves the network as it was.
+
+use std::fs::{self, File};
+use std::io;
+use std::path::Path;
+
+use serde_json::{Map, Value, json};
+
+use super::template::{for_shell, quoted};
+use super::write::{self, SECRETS};
+use super::{InitError, list_edit};
+use crate::commands::check::CheckError;
+use crate::commands::check::manifests::{documents, items, kustomization_of, read};
+use crate::core_config::Seed;
+use crate::core_config::quorum::made::MOST_VALIDATORS;
+use crate::crd::Network;
+use crate::kubernetes::names::is_dns_label;
+use crate::labels;
+
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum AddError {
+    #[error("it has no kustomization.yaml: name the directory of a private network that init wrote")]
+    NoKustomization,
+    #[error("its kustomization cannot be read as UTF-8 text")]
+    Kustomization(#[from] io::Error),
+    #[error("{0}")]
+    Read(CheckError),
+    #[error(
+        "its resources have no validator of a private network with a name such as validator-1: name the directory that \
+         init wrote, and not an overlay"
+    )]
+    NoValidator,
+    #[error("it has {MOST_VALIDATORS} validators, the most for a generated quorum set")]
+    Full,
+    #[error("secretGenerator does not make the seed of {0}: make the new seed in the way that you made that one")]
+    NoGenerator(String),
+    #[error(
+        "{0} of its kustomization is not a plain list: write `{0}:` on a line of its own, and a dash before each item"
+    )]
+    Layout(&'static str),
+    #[error("the validator cannot be written as YAML")]
+    Yaml(#[from] serde_saphyr::ser::Error),
+}
+
+/// All that a new validator changes, but for its seed.
+struct Addition {
+    name: String,
+    manifest: String,
+    kustomization: String,
+}
+
+/// Adds a validator, and returns what to do next.
+pub(super) fn add(directory: &Path, shown: &str) -> Result<String, InitError> {
+    let refused = |error| InitError::Add(directory.to_owned(), error);
+    let path = kustomization_of(directory).ok_or_else(|| refused(AddError::NoKustomization))?;
+    // Of two runs at once, the later would undo the earlier. Not each file system has locks.
+    let _lock = File::open(directory).inspect(|directory| drop(directory.lock()));
+    let addition = Addition::of(directory, &path).map_err(refused)?;
+    let (name, seed) = (&addition.name, Seed::random()?);
+    let [manifest_file, seed_file] = files_of(name);
+    write::ignore_here(&directory.join(SECRETS))?;
+    write::new_file(directory, &seed_file, &write::seed_file(&seed))?;
+    write::new_file(directory, &manifest_file, &addition.manifest)?;
+    write::replace(&path, &addition.kustomization).map_err(|error| InitError::Write(path, error))?;
+    Ok(format!(
+        "Added {name}, with the public key {}.\n\
+         Its seed is only in {seed_file}, and git ignores it: keep a copy.\n\n\
+         Start it. A generated quorum set takes it in once it votes; add its key to a set that you wrote:\n  \
+         kubectl apply -k {}\n",
+        seed.public_key(),
+        for_shell(shown)
+    ))
+}
+
+fn files_of(name: &str) -> [String; 2] {
+    [format!("{name}.yaml"), format!("{SECRETS}/{name}.env")]
+}
+
+impl Addition {
+    fn of(directory: &Path, path: &Path) -> Result<Self, AddError> {
+        let text = fs::read_to_string(path)?;
+        let kustomization = objects(path)?.into_iter().next().unwrap_or_default();
+        let mut validators = Vec::new();
+        let resources = list(&kustomization["resources"]).filter_map(|name| Some(directory.join(name.as_str()?)));
+        for file in resources.filter(|file| file.is_file()) {
+            validators.extend(objects(&file)?.into_iter().filter(is_private_validator));
+        }
+        if validators.len() >= MOST_VALIDATORS {
+            return Err(AddError::Full);
+        }
+        let numbered = validators
+            .iter()
+            .filter_map(|node| Some((number_and_stem(node)?, node)));
+        let ((number, stem), last) = numbered.max_by_key(|(place, _)| *place).ok_or(AddError::NoValidator)?;
+        // A file of that name may hold the seed of a removed validator, whose volume may still exist.
+        let is_free = |name: &String| {
+            let is_absent = |file: &String| directory.join(file).symlink_metadata().is_err();
+            files_of(name).iter().all(is_absent) && !text.contains(&format!("{name}-seed"))
+        };
+        let mut names = (u32::from(number) + 1..).map(|number| format!("{stem}-{number}"));
+        let name = names.find(is_free).ok_or(AddError::Full)?;
+
+        let secret = &last["spec"]["validatorConfig"]["seedSecretRef"];
+        let generator = list(&kustomization["secretGenerator"]).find(|generator| generator["name"] == *secret);
+        let generator = generator.ok_or_else(|| AddError::NoGenerator(format!("{stem}-{number}")))?;
+        let [manifest_file, _] = files_of(&name);
+        let edit = |text: &str, key, item: &str| list_edit::with_item(text, key, item).ok_or(AddError::Layout(key));
+        let text = edit(&text, "resources", &manifest_file)?;
+        Ok(Self {
+            kustomization: edit(&text, "secretGenerator", &generator_like(generator, &name))?,
+            manifest: manifest(&validators, &name)?,
+            name,
+        })
+    }
+}
+
+fn objects(path: &Path) -> Result<Vec<Value>, AddError> {
+    let documents = read(path).and_then(|(file, text)| documents(&file, &text));
+    Ok(documents.map_err(AddError::Read)?.into_iter().flat_map(items).collect())
+}
+
+fn list(value: &Value) -> impl Iterator<Item = &Value> {
+    value.as_array().into_iter().flatten()
+}
+
+fn is_private_validator(object: &Value) -> bool {
+    let spec = &object["spec"];
+    let is_public = spec["network"]
+        .as_str()
+        .is_some_and(|network| !Network::parse(network).is_private());
+    object["kind"] == labels::KIND && spec["nodeType"] == "Validator" && !is_public
+}
+
+/// `(3, "b-validator")` for `b-validator-3`.
+fn number_and_stem(node: &Value) -> Option<(u16, &str)> {
+    let name = node["metadata"]["name"].as_str().filter(|name| is_dns_label(name))?;
+    let (stem, number) = name.rsplit_once('-')?;
+    Some((number.parse().ok()?, stem)).filter(|_| stem.ends_with("validator"))
+}
+
+/// The entry of `secretGenerator` for a new seed. It keeps the other's `type`, which holds the ID of the network.
+fn generator_like(other: &Value, name: &str) -> String {
+    let [_, seed_file] = files_of(name);
+    let kept = ["namespace", "type", "options"].into_iter().filter_map(|key| {
+        let value = other.get(key)?;
+        Some(format!(
+            "{key}: {}, ",
+            value.as_str().map_or_else(|| value.to_string(), quoted)
+        ))
+    });
+    format!(
+        "{{ name: {name}-seed, {}envs: [{seed_file}] }}",
+        kept.collect::<String>()
+    )
+}
+
+/// A validator with the settings that all present ones share, and a seed of its own.
+fn manifest(validators: &[Value], name: &str) -> Result<String, AddError> {
+    let mut node = validators.iter().cloned().reduce(shared).unwrap_or_default();
+    let own = json!({
+        "metadata": { "name": name },
+        "spec": {
+            "suspended": null,
+            "validatorConfig": {
+                "seedSecretRef": format!("{name}-seed"), "seedSecretKey": null, "keySource": null, "kmsConfig": null,
+            },
+        },
+    });
+    json_patch::merge(&mut node, &own);
+    Ok(serde_saphyr::to_string(&node)?)
+}
+
+/// The fields in which two objects agree; null if there is none.
+fn shared(one: Value, other: Value) -> Value {
+    match (one, other) {
+        (one, other) if one == other => one,
+        (Value::Object(one), Value::Object(mut other)) => {
+            let both = one.into_iter().filter_map(|(key, value)| {
+                let value = shared(value, other.remove(&key)?);
+                (!value.is_null()).then_some((key, value))
+            });
+            let both: Map<_, _> = both.collect();
+            (!both.is_empty()).then_some(both).into()
+        }
+        _ => Value::Null,
+    }
+}
