@@ -7,8 +7,8 @@ metadata:
 spec:
   nodeType: Horizon
   network: testnet
-  # Testnet needs release 28. This tag is assumed: look it up before you apply.
-  version: "28.0.0"
+  # This tag is assumed: look it up before you apply.
+  version: "30.0.1"
   replicas: 2
   minAvailable: 1
   horizonConfig: { databaseSecretRef: horizon-database }

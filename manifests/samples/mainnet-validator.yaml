@@ -1,4 +1,5 @@
 # A validator of mainnet. Replace the home domain, and choose the organisations that you trust.
+# For three validators with archives, see docs/organisation.md.
 # Needs a Secret `mainnet-1-seed` whose key STELLAR_CORE_SEED holds the validator's secret seed (S…).
 apiVersion: stellar.org/v1alpha1
 kind: StellarNode
@@ -7,7 +8,7 @@ metadata:
 spec:
   nodeType: Validator
   network: mainnet
-  version: 28.0.1-3508.947aad841.noble
+  version: 30.0.0-3642.0e49751aa.noble
   storage: { size: 100Gi }
   resources:
     requests: { cpu: "2", memory: 8Gi }

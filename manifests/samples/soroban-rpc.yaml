@@ -7,6 +7,6 @@ metadata:
 spec:
   nodeType: SorobanRpc
   network: testnet
-  version: "28.0.0"
+  version: "30.0.1"
   storage: { size: 100Gi, retentionPolicy: Retain }
   sorobanConfig: { maxEventsPerRequest: 1000 }

@@ -14,6 +14,7 @@ mod commands;
 mod completion;
 #[path = "../../benches/figures/mod.rs"]
 mod figures;
+mod images;
 mod links;
 mod quorum;
 mod reasons;

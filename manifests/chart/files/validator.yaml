@@ -6,5 +6,5 @@ metadata:
 spec:
   nodeType: Validator
   network: testnet
-  version: 28.0.1-3508.947aad841.noble
+  version: 30.0.0-3642.0e49751aa.noble
   validatorConfig: { seedSecretRef: validator-1-seed }
