@@ -5,7 +5,7 @@
 
 use std::ops::RangeInclusive;
 
-use super::version::Release;
+use super::version::{Release, protocol_of};
 
 /// Releases with the same ranges, up to the next series.
 #[derive(Debug, PartialEq, Eq)]
@@ -85,9 +85,14 @@ impl Series {
     }
 }
 
-/// The warning about an upgrade that cannot roll, or cannot be taken back. The arguments are image tags.
+/// The warning about an upgrade that cannot roll, cannot be taken back, or cannot be judged. The arguments are image tags.
 pub(crate) fn warning(was: &str, new: &str) -> Option<String> {
-    let (from, to) = Series::of(was).zip(Series::of(new))?;
+    let (before, after) = Release::of(was).zip(Release::of(new))?;
+    let Some(to) = Series::of(new) else {
+        let is_unknown = after >= UNKNOWN && after > before && protocol_of(new).is_some();
+        return is_unknown.then(|| of_unknown(was, new))?;
+    };
+    let from = Series::of(was)?;
     let way = from.way_to(to);
     if from.first >= to.first {
         None
@@ -101,6 +106,15 @@ pub(crate) fn warning(was: &str, new: &str) -> Option<String> {
             way.join(", and then ")
         ))
     }
+}
+
+/// The warning about an upgrade to a release after those in [`SERIES`].
+fn of_unknown(was: &str, new: &str) -> Option<String> {
+    let newest = SERIES.last()?.name;
+    Some(format!(
+        "this operator knows stellar-core up to release {newest}, so it cannot tell whether {new} connects to {was} and opens \
+         its database: read the release notes, and take a snapshot of the volume first"
+    ))
 }
 
 #[cfg(test)]
@@ -125,7 +139,11 @@ mod tests {
             ("26.0.1", "27.1.0", None),
             ("27.1.0", "28.0.1", None),
             ("27.1.0", "23.0.1", None),
-            ("26.0.1", "29.0.0", None),
+            ("26.0.1", "29.0.0", Some("up to release 28, so it cannot tell")),
+            ("30.0.0-3642.0e49751aa.noble", "30.0.1", Some("cannot tell")),
+            ("30.0.0", "30.0.0-3642.0e49751aa.noble", None),
+            ("30.0.0", "29.0.0", None),
+            ("27.1.0", "2026.12.1", None),
             ("20.4.0", "27.1.0", None),
             ("22.0.0", "latest", None),
         ] {
