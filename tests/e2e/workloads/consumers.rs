@@ -29,6 +29,20 @@ fn template(env: &TestEnv, server: &str) -> Option<Value> {
     Some(env.get(&format!("deployment/{server}"))?["spec"]["template"].clone())
 }
 
+/// What one pod of each workload requests, with its sidecars.
+fn requested_millicores(env: &TestEnv) -> u32 {
+    let query = "jsonpath={range .items[*].spec.template.spec}{.containers[*].resources.requests.cpu} \
+                 {.initContainers[?(@.restartPolicy)].resources.requests.cpu} {end}";
+    let amounts = env
+        .kubectl(&["get", "statefulsets,deployments", "-o", query])
+        .ok("the requests");
+    let millicores = |amount: &str| amount.strip_suffix('m')?.parse::<u32>().ok();
+    amounts
+        .split_whitespace()
+        .map(|amount| millicores(amount).expect(amount))
+        .sum()
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn the_network_of_init_starts_and_its_servers_follow_the_validators() {
     let env = TestEnv::start("init", Options::default()).await;
@@ -53,6 +67,7 @@ async fn the_network_of_init_starts_and_its_servers_follow_the_validators() {
     env.settled(&FOUR).await;
     let (rpc, horizon) = (follows(&env, "rpc", 4).await, follows(&env, "horizon", 4).await);
     assert_eq!(Some(env.peers()), env.addresses(&FOUR), "no server is on the list");
+    assert_eq!(requested_millicores(&env), 560, "as docs/first-network.md says");
     let budget = wait_for("the budget", SOON, async || {
         env.get("poddisruptionbudget/stellar-peers")
             .filter(|one| one["status"]["currentHealthy"] == 4)

@@ -4,8 +4,13 @@ metadata:
   name: every-validator
 spec:
   podAnnotations: { stellar.org/network-id: "{id}" }
+  # Small requests, so that the network fits a cluster with two CPUs. Raise them for a load.
+  resources:
+    requests: { cpu: 50m, memory: 256Mi }
   storage: { size: 10Gi, retentionPolicy: {retention} }
   validatorConfig:
+    helperResources:
+      requests: { cpu: 10m }
     knownPeersRef: { name: {group} } #if name
     # The operator generates the quorum set from the public keys that the pods report.
     quorum: { from: Group }
