@@ -136,7 +136,8 @@ fn the_flags_reach_the_files_and_the_next_steps() {
         ("--quickstart", "network: Standalone Network ; February 2017"),
         ("--protocol-version=25", "protocolVersion: 25,"),
         ("--name=b", "knownPeersRef: { name: b-stellar-peers }"),
-        ("--name=b", "wait deployment/b-friendbot"),
+        ("--name=b", "wait --namespace stellar --name b\n"),
+        ("--name=b", "forward --namespace stellar --name b "),
         ("--name=b", "soroban-limits --namespace stellar --group b-stellar-peers"),
         ("--namespace=team-a", "An operator must watch the namespace team-a"),
     ] {

@@ -83,6 +83,7 @@ impl NewNetwork {
         let texts: [(&str, &str); _] = [
             ("{id}", &self.id),
             ("{prefix}", &self.prefix),
+            ("{name}", self.prefix.trim_end_matches('-')),
             (
                 "{group}",
                 &format!("{}{}", self.prefix, labels::DEFAULT_PEERS_CONFIG_MAP),

@@ -11,5 +11,5 @@ spec:
     requests: { cpu: 10m, memory: 256Mi }
   storage: { size: 10Gi, retentionPolicy: {retention} }
   sorobanConfig:
-    # Clients call this URL, by a port-forward.
-    friendbotUrl: http://localhost:8004/
+    # Clients are sent to this URL. `stellar-operator forward` names its own port instead.
+    friendbotUrl: http://localhost:8000/friendbot
