@@ -89,8 +89,9 @@ impl Series {
 pub(crate) fn warning(was: &str, new: &str) -> Option<String> {
     let (before, after) = Release::of(was).zip(Release::of(new))?;
     let Some(to) = Series::of(new) else {
+        // A date is no release.
         let is_unknown = after >= UNKNOWN && after > before && protocol_of(new).is_some();
-        return is_unknown.then(|| of_unknown(was, new))?;
+        return of_unknown(was, new).filter(|_| is_unknown);
     };
     let from = Series::of(was)?;
     let way = from.way_to(to);

@@ -536,3 +536,14 @@ fn a_generated_quorum_set_has_at_most_100_validators() {
         ["spec.validatorConfig.quorum"]
     );
 }
+
+#[test]
+fn the_parent_of_overlays_is_no_kustomization() {
+    let parent = tempfile::tempdir().expect("a directory");
+    std::fs::create_dir(parent.path().join("one")).expect("a directory");
+    std::fs::write(parent.path().join("one/Kustomization"), "").expect("written");
+    let plainly = files_of(parent.path()).expect_err("it has no manifest");
+    assert!(plainly.to_string().contains("add -k"), "{plainly}");
+    let rendered = kustomized(parent.path()).expect_err("it is no kustomization");
+    assert!(rendered.to_string().contains("no kustomization.yaml"), "{rendered}");
+}

@@ -42,7 +42,7 @@ use crate::util::text::{plain, without_seeds};
 use crate::webhook::wire::response::{bounded_errors, bounded_warnings};
 use manifests::{Manifests, documents, files_of, items, kustomized, read};
 
-/// Exit code if a manifest would be refused.
+/// Exit code if a manifest has an error.
 pub(crate) const REFUSED: u8 = 1;
 /// Exit code if a file or document is not a manifest.
 pub(crate) const UNREADABLE: u8 = 2;
@@ -106,7 +106,7 @@ pub struct Report {
     pub kind: String,
     /// The name; empty if it has none.
     pub name: String,
-    /// Errors: the webhook would refuse the object.
+    /// Errors: the webhook would refuse the object, it is not filled in, or it conflicts with one of another cluster.
     pub errors: Vec<FieldError>,
     /// Warnings: the webhook would accept the object.
     pub warnings: Vec<String>,
@@ -116,7 +116,7 @@ pub struct Report {
 }
 
 impl CheckArgs {
-    /// Checks and prints. The exit code is 0 if all objects pass, 1 if the webhook would refuse one, 2 if a file or
+    /// Checks and prints. The exit code is 0 if all objects pass, 1 if one has an error, 2 if a file or
     /// document is not a manifest. The others are checked all the same.
     pub fn run(&self, out: &mut dyn Write, err: &mut dyn Write) -> Result<ExitCode, CheckError> {
         let mut unreadable = Vec::new();
