@@ -251,6 +251,8 @@ fn health(subject: &Subject<'_>) -> Value {
         "volumeMounts": [
             { "name": PEERS_VOLUME, "mountPath": pod_paths::PEERS_DIR, "readOnly": true },
             { "name": labels::UPGRADES_VOLUME, "mountPath": pod_paths::UPGRADES_DIR, "readOnly": true },
+            // To measure the room that is left.
+            { "name": DATA_VOLUME, "mountPath": pod_paths::DATA_DIR, "readOnly": true },
         ],
         "ports": [{ "name": "health", "containerPort": labels::HEALTH_PORT, "protocol": "TCP" }],
         "readinessProbe": {
