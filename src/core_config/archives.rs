@@ -161,15 +161,16 @@ pub(super) fn add_of_group(config: &mut Table, group: GroupArchives<'_>, members
     }
 }
 
-/// The URL at which the `history` sidecar redirects to the archives of the members.
+/// The URL at which the `history` sidecar serves the archives of the members.
 pub(crate) fn sidecar_url() -> String {
     format!("http://127.0.0.1:{}{PEERS_ARCHIVE_PATH}", labels::HISTORY_PORT)
 }
 
 /// Name and commands of that archive.
 ///
-/// curl follows the sidecar's redirect and no second one: a member could send it to stellar-core's command port, where
-/// a GET bans peers or arms upgrades. The other generated commands follow none.
+/// The sidecar of an earlier release redirects to a member, and a captive core beside it reads this command. curl follows
+/// no second redirect: the member could send it to stellar-core's command port, where a GET bans peers or arms upgrades.
+/// The other generated commands follow none.
 pub(super) fn by_sidecar() -> (String, Value) {
     let url = format!("-L --max-redirs 1 {}", sidecar_url());
     (PEERS.to_owned(), in_cluster(&url))

@@ -1,4 +1,4 @@
-//! One archive for those of all other members: each request is redirected to a present member that has the file.
+//! One archive for those of all other members: each file comes from a present member that has it.
 //!
 //! stellar-core reads its archives from its config, once, and picks one at random for each attempt. The members change,
 //! and the archive of one that joined later or lost its volume has holes.
@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::http::{Method, StatusCode, Uri};
-use axum::response::{IntoResponse as _, Redirect, Response};
+use axum::response::{IntoResponse as _, Response};
 use axum::routing::get;
 use axum::{Extension, Router};
 use futures::stream::BoxStream;
@@ -16,18 +16,13 @@ use serde_json::Value;
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 
+use super::{LARGEST_STATE, STATE, relay};
 use crate::core_config::archive_host;
 use crate::core_config::pod_paths::{CHECKPOINT_PATH, PEERS_ARCHIVE_PATH};
 use crate::peers::{NodeId, PeerList};
 use crate::pod::own_group::OwnGroup;
 use crate::util::http::Permit;
 use crate::util::http::client::request;
-
-/// The file that says how far an archive goes (stellar-core, `HistoryArchiveState::wellKnownRemoteName`).
-const STATE: &str = "/.well-known/stellar-history.json";
-
-/// Most bytes of that file, which has some 6,000.
-const LARGEST_STATE: usize = 64 * 1024;
 
 /// Most members that are asked for one file, and how many at once.
 const MOST_MEMBERS: usize = 32;
@@ -51,22 +46,23 @@ pub(super) fn router(group: OwnGroup) -> Router {
             ),
         }
     });
-    let files = get(move |Extension(permit): Extension<Permit>, uri: Uri| async move {
-        match permit.client().is_loopback() {
-            true => answer(&group, uri.path()).await,
-            false => (StatusCode::FORBIDDEN, "only this pod may ask\n").into_response(),
-        }
-    });
+    let files = get(
+        move |Extension(permit): Extension<Permit>, method: Method, uri: Uri| async move {
+            match permit.client().is_loopback() {
+                true => answer(listed(&group).await.unwrap_or_default(), method, uri.path()).await,
+                false => (StatusCode::FORBIDDEN, "only this pod may ask\n").into_response(),
+            }
+        },
+    );
     Router::new()
         .route(CHECKPOINT_PATH, checkpoint)
         .nest_service(PEERS_ARCHIVE_PATH, files)
 }
 
 /// The answer for a file of an archive, by its path with a leading slash.
-async fn answer(group: &OwnGroup, path: &str) -> Response {
-    let servers = listed(group).await.unwrap_or_default();
+async fn answer(servers: Vec<Server>, method: Method, path: &str) -> Response {
     match find(servers, path).await {
-        Some((host, port)) => Redirect::temporary(&format!("http://{host}:{port}{path}")).into_response(),
+        Some((host, port)) => relay::file(method, (&host, port), path).await,
         None => StatusCode::NOT_FOUND.into_response(),
     }
 }
@@ -170,13 +166,17 @@ mod tests {
 
     /// An archive on loopback that goes up to a ledger, and has `FILE` or not.
     async fn archive(newest: u32, has_file: bool) -> Server {
-        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let port = listener.local_addr().unwrap().port();
         let state = get(move || async move { format!("{{\"currentLedger\": {newest}}}") });
         let mut app = Router::new().route(STATE, state).route("/alive", get(|| async {}));
         if has_file {
             app = app.route(FILE, get(|| async { "content" }));
         }
+        serve(app).await
+    }
+
+    async fn serve(app: Router) -> Server {
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let port = listener.local_addr().unwrap().port();
         tokio::spawn(async move { axum::serve(listener, app).await });
         ("127.0.0.1".to_owned(), port)
     }
@@ -194,6 +194,29 @@ mod tests {
         for other in ["/ledger/none", "/alive", "/ledger/../alive", "/peers/ledger/x", ""] {
             assert_eq!(find(all(), other).await, None, "{other}");
         }
+    }
+
+    #[tokio::test]
+    async fn a_file_is_passed_on_with_its_length() {
+        let member = archive(63, true).await;
+        for (method, content) in [(Method::GET, "content"), (Method::HEAD, "")] {
+            let (head, body) = answer(vec![member.clone()], method, FILE).await.into_parts();
+            assert_eq!(
+                (head.status, &head.headers["content-length"]),
+                (StatusCode::OK, &7.into())
+            );
+            assert_eq!(axum::body::to_bytes(body, 100).await.unwrap(), content);
+        }
+    }
+
+    #[tokio::test]
+    async fn a_redirect_of_a_member_is_neither_followed_nor_passed_on() {
+        let (host, port) = archive(63, true).await;
+        let redirect = axum::response::Redirect::temporary(&format!("http://{host}:{port}{FILE}"));
+        let member = serve(Router::new().route(FILE, get(|| async { redirect }).head(|| async {}))).await;
+        let answer = answer(vec![member], Method::GET, FILE).await;
+        assert_eq!(answer.status(), StatusCode::BAD_GATEWAY);
+        assert_eq!(answer.headers().get("location"), None);
     }
 
     #[test]

@@ -5,6 +5,7 @@
 
 mod beneath;
 mod members;
+mod relay;
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -36,6 +37,10 @@ const LIMITS: PlainLimits = PlainLimits {
     // A large bucket may take any time. The write timeout ends a download that makes no progress.
     lifetime: None,
 };
+/// The file that says how far an archive goes (stellar-core, `HistoryArchiveState::wellKnownRemoteName`).
+const STATE: &str = "/.well-known/stellar-history.json";
+/// Most bytes of such a state, which has some 6,000.
+const LARGEST_STATE: usize = 64 * 1024;
 /// Bytes of one read.
 const CHUNK: usize = 32 * 1024;
 /// A download moves about this many bytes in each round trip.
