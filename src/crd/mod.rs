@@ -29,6 +29,7 @@ pub(crate) mod upgrades;
 pub use complete::{AddedFields, AddedSpec, AddedStatus, AddedValidatorConfig, CompleteNode, Lenient};
 pub use core::{DatabaseConfig, PeersAs, SecretKeyRef};
 pub use exclusive::SeedSource;
+pub(crate) use history::LEAST_KEPT_LEDGERS;
 pub use history::{HistoryCommands, HistoryConfig, Publish};
 pub use horizon_rpc::{HorizonConfig, SorobanConfig};
 pub use network::Network;

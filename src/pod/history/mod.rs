@@ -2,9 +2,11 @@
 //!
 //! Read-only: GET and HEAD of regular files, with ranges, without listings, and confined to the directory (`beneath`).
 //! The directory may appear later; until then every file is 404. The sidecar has no rights at the API server.
+//! It changes the directory only with `--keep-ledgers` (`prune`).
 
 mod beneath;
 mod members;
+mod prune;
 mod relay;
 
 use std::net::SocketAddr;
@@ -21,6 +23,7 @@ use tower_http::services::ServeDir;
 use tracing::{debug, info};
 
 use super::own_group::OwnGroup;
+use crate::crd::LEAST_KEPT_LEDGERS;
 use crate::util::http::{self, PlainLimits, serve_within};
 use crate::util::telemetry::LogFormat;
 use beneath::Beneath;
@@ -57,6 +60,9 @@ pub struct History {
     /// Directory of the archive; it need not exist yet.
     #[arg(long, env = "HISTORY_DIR", default_value = "/data/history")]
     dir: PathBuf,
+    /// Keep this many of the newest ledgers, and delete older checkpoints every hour. Without it, nothing is deleted.
+    #[arg(long, env = "HISTORY_KEEP_LEDGERS", value_parser = clap::value_parser!(u32).range(i64::from(LEAST_KEPT_LEDGERS)..))]
+    keep_ledgers: Option<u32>,
     #[command(flatten)]
     group: OwnGroup,
     /// Format of the log. RUST_LOG sets the levels; stellar_k8s=debug logs each request
@@ -90,6 +96,9 @@ impl History {
         info!(%address, dir = %dir.display(), "serving the history archive");
         let handle = axum_server::Handle::new();
         http::limit_socket_buffers(&listener, SOCKET_BUFFER)?;
+        if let Some(ledgers) = self.keep_ledgers {
+            prune::start(dir.clone(), ledgers)?;
+        }
         let app = router(dir).merge(members::router(group));
         let mut serving = std::pin::pin!(serve_within(listener, app, handle.clone(), LIMITS));
         tokio::select! {
