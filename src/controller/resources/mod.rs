@@ -3,6 +3,7 @@
 //!
 //! Pure: a spec in, JSON for server-side apply out, with exactly the fields that the operator sets.
 
+mod architecture;
 mod await_ledger;
 mod claim;
 mod compute;

@@ -85,7 +85,9 @@ fn all_settings() -> Value {
 #[test]
 fn all_settings_reach_the_pods_of_every_type_unchanged() {
     for node_type in TYPES {
-        let given = all_settings();
+        let mut given = all_settings();
+        // With Stellar's own, the affinity gets a preference for amd64.
+        given["image"] = json!("example.org/own");
         let workload = workload(node_type, &given);
         let template = &workload["spec"]["template"];
         let pod = &template["spec"];

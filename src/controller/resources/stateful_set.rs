@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 
 use super::await_ledger::annotation_file;
 use super::{
-    Subject, await_ledger, compute, container_security, new_db, new_hist, pod_security, pod_settings, quorum_hash,
+    Subject, architecture, await_ledger, compute, container_security, new_db, new_hist, pod_security, pod_settings, quorum_hash,
     selector, spec_hash,
 };
 use crate::core_config::{self, GroupArchives, pod_paths};
@@ -110,6 +110,7 @@ fn template(subject: &Subject<'_>) -> Value {
         await_ledger::add_to(&mut template, subject);
     }
     pod_settings::merge_into(&mut template, &subject.spec.pod);
+    architecture::prefer(&mut template, subject.spec);
     template
 }
 

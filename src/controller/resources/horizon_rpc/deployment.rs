@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use super::{CONFIG_DIR, DATA_DIR, Kind, Server, horizon, rpc};
 use crate::controller::model::options::PodSecurity;
 use crate::controller::resources::{
-    BuildError, claim, container_security, pod_security, pod_settings, selector, spec_hash,
+    BuildError, architecture, claim, container_security, pod_security, pod_settings, selector, spec_hash,
 };
 use crate::core_config::peer_port_of;
 use crate::labels::{self, CONFIG_VOLUME, DATA_VOLUME, TMP_VOLUME};
@@ -83,6 +83,7 @@ fn template(server: &Server<'_>, security: PodSecurity) -> Result<Value, BuildEr
         },
     });
     pod_settings::merge_into(&mut template, &server.spec.pod);
+    architecture::prefer(&mut template, server.spec);
     Ok(template)
 }
 
