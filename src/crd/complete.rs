@@ -3,6 +3,7 @@
 //! Other programs build [`StellarNode`] and its parts, which therefore gain no field. A new field goes into the struct
 //! here that has the name of its parent. Reading, writing and the schema follow from that.
 
+use k8s_openapi::api::core::v1::ResourceRequirements;
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::JSONSchemaProps;
 use kube::core::schema::{OptionalEnum, OptionalIntOrString, StructuralSchemaRewriter};
 use schemars::JsonSchema;
@@ -14,7 +15,10 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use serde_json::Value;
 
 use super::status::readable;
-use super::{LedgerStatus, OrganisationStatus, RecoveryStatus, StellarNode, Upgrades};
+use super::{
+    LEAST_KEPT_LEDGERS, LedgerStatus, MOST_VOLUMES, Mount, OrganisationStatus, RecoveryStatus, StellarNode, Upgrades,
+    carried, volumes,
+};
 
 /// A StellarNode with every field of its definition. Use it with `Api<CompleteNode>`: a `replace` drops nothing.
 #[derive(Clone, Debug, PartialEq)]
@@ -46,6 +50,30 @@ pub struct AddedSpec {
     /// Those of `validatorConfig`.
     #[serde(default, deserialize_with = "readable", skip_serializing_if = "is_default")]
     pub validator_config: AddedValidatorConfig,
+    /// Those of `horizonConfig`.
+    #[serde(default, deserialize_with = "readable", skip_serializing_if = "is_default")]
+    pub(crate) horizon_config: AddedServerConfig,
+    /// Those of `sorobanConfig`.
+    #[serde(default, deserialize_with = "readable", skip_serializing_if = "is_default")]
+    pub(crate) soroban_config: AddedServerConfig,
+    /// Further volumes of the pods, as in a pod's spec. Each is a secret, configMap, projected, downwardAPI, emptyDir or csi.
+    #[serde(default, deserialize_with = "readable", skip_serializing_if = "Vec::is_empty")]
+    #[schemars(schema_with = "volumes::schema")]
+    pub(crate) volumes: Vec<Value>,
+    /// Where the main container mounts those volumes. A validator's containers new-db and new-hist mount them too.
+    #[serde(default, deserialize_with = "readable", skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = MOST_VOLUMES))]
+    pub(crate) volume_mounts: Vec<Mount>,
+}
+
+/// The fields that [`HorizonConfig`](super::HorizonConfig) and [`SorobanConfig`](super::SorobanConfig) lack.
+#[derive(Clone, Debug, Default, Deserialize, Serialize, JsonSchema, PartialEq)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct AddedServerConfig {
+    /// Resources of each of the operator's sidecars, which a server has that follows the validators of its namespace. Default: 50m of CPU and 64Mi of memory, as request and as limit.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "Option<ResourceRequirements>")]
+    pub(crate) helper_resources: Option<Lenient<ResourceRequirements>>,
 }
 
 /// The fields that [`ValidatorConfig`](super::ValidatorConfig) lacks.
@@ -57,6 +85,19 @@ pub struct AddedValidatorConfig {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(with = "Option<Upgrades>")]
     pub upgrades: Option<Lenient<Upgrades>>,
+    /// Those of `history`.
+    #[serde(default, deserialize_with = "readable", skip_serializing_if = "is_default")]
+    pub(crate) history: AddedHistory,
+}
+
+/// The fields that [`HistoryConfig`](super::HistoryConfig) lacks.
+#[derive(Clone, Debug, Default, Deserialize, Serialize, JsonSchema, PartialEq)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct AddedHistory {
+    /// With publish: Volume, how many of the newest ledgers the archive keeps. Older checkpoints are deleted for good, and a node that was away for longer needs an empty volume. Default: nothing is deleted.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = LEAST_KEPT_LEDGERS), extend("format" = "int32"))]
+    pub(crate) keep_ledgers: Option<u32>,
 }
 
 /// The fields that [`StellarNodeStatus`](super::StellarNodeStatus) lacks. One that cannot be read counts as absent.
@@ -109,18 +150,23 @@ impl From<StellarNode> for CompleteNode {
     }
 }
 
-/// Reads an object as `Base`, and the fields that this lacks.
+/// Reads an object for the controllers: as `Base`, and the fields that this lacks. The base [carries](carried) those that
+/// determine its pods, so it must not be written back.
 pub(crate) fn read_both<'de, D: Deserializer<'de>, Base: DeserializeOwned>(
     from: D,
 ) -> Result<(Base, AddedFields), D::Error> {
-    let object = Value::deserialize(from)?;
+    let mut object = Value::deserialize(from)?;
     let added = AddedFields::deserialize(&object).unwrap_or_default();
+    carried::pack(&mut object, &added.spec);
     Ok((Base::deserialize(object).map_err(D::Error::custom)?, added))
 }
 
 impl<'de> Deserialize<'de> for CompleteNode {
     fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
-        read_both(from).map(|(base, added)| Self { base, added })
+        let object = Value::deserialize(from)?;
+        let added = AddedFields::deserialize(&object).unwrap_or_default();
+        let base = StellarNode::deserialize(object).map_err(D::Error::custom)?;
+        Ok(Self { base, added })
     }
 }
 
@@ -249,6 +295,10 @@ mod tests {
         let schema = json!(crate::crd::schema());
         for field in [
             "/properties/spec/properties/validatorConfig/properties/upgrades/properties/baseFee/maximum",
+            "/properties/spec/properties/validatorConfig/properties/history/properties/keepLedgers/minimum",
+            "/properties/spec/properties/sorobanConfig/properties/helperResources/properties/limits",
+            "/properties/spec/properties/volumes/maxItems",
+            "/properties/spec/properties/volumeMounts/items/properties/mountPath",
             "/properties/status/properties/ledger/properties/protocolVersion",
             "/properties/status/properties/recovery/properties/phase/enum",
         ] {

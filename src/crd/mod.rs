@@ -6,6 +6,7 @@
 #![warn(missing_docs)]
 
 mod bounds;
+pub(crate) mod carried;
 pub(crate) mod complete;
 mod core;
 mod exclusive;
@@ -25,6 +26,7 @@ mod storage;
 #[allow(unreachable_pub)]
 mod types;
 pub(crate) mod upgrades;
+mod volumes;
 
 pub use complete::{AddedFields, AddedSpec, AddedStatus, AddedValidatorConfig, CompleteNode, Lenient};
 pub use core::{DatabaseConfig, PeersAs, SecretKeyRef};
@@ -44,6 +46,7 @@ pub use types::{
     default_peer_port,
 };
 pub use upgrades::{LedgerStatus, Protocol, Upgrades};
+pub(crate) use volumes::{MOST_VOLUMES, Mount};
 
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::{
     CustomResourceDefinition, JSON, JSONSchemaProps,

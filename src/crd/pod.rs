@@ -25,7 +25,7 @@ pub struct PodSettings {
     /// Taints of machines that the pods tolerate.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub tolerations: Vec<Toleration>,
-    /// Affinity of the pods, as in a pod's spec; it replaces the default, by which the operator keeps nodes off each other's machines. An empty one switches that off.
+    /// Affinity of the pods, as in a pod's spec; it replaces the default, by which the operator keeps nodes off each other's machines. With Stellar's own images, a preference for amd64 is added unless it names an architecture. An empty one switches both off.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "preserved")]
     pub affinity: Option<Value>,
@@ -45,13 +45,13 @@ pub struct PodSettings {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 86400))]
     pub termination_grace_period_seconds: Option<i64>,
-    /// Further environment of the main container; names that the operator sets are refused.
+    /// Further environment of the main container, and of the commands of archives; names that the operator sets are refused.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub env: Vec<EnvVar>,
     /// Probes of the main container, each in place of the operator's own.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub probes: Option<Box<Probes>>,
-    /// Further containers of the pods, as in a pod's spec; they may mount the volumes data and tmp. The pod is Ready only while each of them is.
+    /// Further containers of the pods, as in a pod's spec; they may mount the volumes data and tmp, and those of spec.volumes. The pod is Ready only while each of them is.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(schema_with = "containers")]
     pub sidecars: Vec<Value>,

@@ -4,14 +4,14 @@ use super::stellar_node::amount_of;
 use super::storage;
 use crate::admission::verdict::Verdict;
 use crate::core_config::{self, VOLUME_ARCHIVE, pitfalls};
-use crate::crd::{HistoryConfig, Network, Publish, ValidatorConfig};
+use crate::crd::{HistoryConfig, LEAST_KEPT_LEDGERS, Network, Publish, ValidatorConfig};
 use crate::kubernetes::field_error::FieldError;
 use crate::kubernetes::names::{is_subdomain, not_a_name};
 use crate::kubernetes::quantity::Quantity;
 use crate::labels;
 use crate::util::json::Json;
 
-/// A smaller volume causes a warning: the archive is never pruned, and an idle network writes some 2 GB a year.
+/// A smaller volume causes a warning if nothing prunes its archive (docs/archives.md has the measurements).
 const SMALL: &str = "10Gi";
 
 /// Checks `history`, or its default.
@@ -20,6 +20,7 @@ pub(crate) fn check(spec: &Json<'_>, config: &ValidatorConfig, verdict: &mut Ver
     if let Some(history) = &config.history {
         check_commands(history, verdict);
         check_credentials(history, verdict);
+        check_pruning(&spec["validatorConfig"], history, verdict);
     }
     warn_of_redirects(config, verdict);
     if core_config::publishes(config, &network) == Publish::Volume {
@@ -146,6 +147,27 @@ fn check_credentials(history: &HistoryConfig, verdict: &mut Verdict) {
     }
 }
 
+fn check_pruning(config: &Json<'_>, history: &HistoryConfig, verdict: &mut Verdict) {
+    let field = "spec.validatorConfig.history.keepLedgers";
+    let kept = &config["history"]["keepLedgers"];
+    let allowed = i64::from(LEAST_KEPT_LEDGERS)..=i64::from(i32::MAX);
+    if kept.is_null() {
+        return;
+    }
+    if history.publish != Publish::Volume {
+        let message = "the operator prunes only the archive of publish: Volume: write that, or remove it";
+        verdict.error(FieldError::forbidden(field, message));
+    } else if !kept.as_i64().is_some_and(|kept| allowed.contains(&kept)) {
+        let message = format!("{kept} is out of range: write {} to {}", allowed.start(), allowed.end());
+        verdict.error(FieldError::invalid(field, message));
+    } else if config["catchupComplete"] == true {
+        verdict.warn(format!(
+            "{field}: with catchupComplete an empty volume replays all history, so another archive must keep it: remove one \
+             of the two"
+        ));
+    }
+}
+
 fn check_port(spec: &Json<'_>, verdict: &mut Verdict) {
     if spec["validatorConfig"]["peerPort"] == i64::from(labels::HISTORY_PORT) {
         verdict.error(FieldError::invalid(
@@ -195,10 +217,11 @@ fn warn_of_room(spec: &Json<'_>, verdict: &mut Verdict) {
     let size = &spec["storage"]["size"];
     if let (Some(given), Some(least)) = (amount_of(size), Quantity::parse(SMALL))
         && given < least
+        && spec["validatorConfig"]["history"]["keepLedgers"].is_null()
     {
         verdict.warn(format!(
-            "spec.storage.size: {size} also holds the archive that this validator publishes, which only grows (some 2 GB a \
-             year while the network is idle): {SMALL} or more is safe"
+            "spec.storage.size: {size} also holds the archive that this validator publishes, which only grows (an idle \
+             network uses the inodes of {SMALL} in three months): write more, or validatorConfig.history.keepLedgers"
         ));
     }
 }
@@ -209,6 +232,26 @@ mod tests {
 
     use crate::admission::context::NoContext;
     use crate::admission::fixtures::{validate, validator, with};
+
+    #[test]
+    fn only_an_archive_on_the_volume_is_pruned_and_never_to_less_than_a_catch_up_needs() {
+        for (publish, kept, is_complete, expected) in [
+            ("Volume", json!(1000), false, None),
+            ("Volume", json!(999), false, Some("write 1000 to 2147483647")),
+            ("Volume", json!(1_i64 << 32), false, Some("out of range")),
+            ("Volume", json!("1d"), false, Some("out of range")),
+            ("None", json!(1000), false, Some("only the archive of publish: Volume")),
+            ("Volume", json!(1000), true, Some("replays all history")),
+        ] {
+            let mut node = with(validator("a"), "/spec/storage", &json!({ "size": "1Gi" }));
+            node["spec"]["validatorConfig"]["history"] = json!({ "publish": publish, "keepLedgers": kept });
+            node["spec"]["validatorConfig"]["catchupComplete"] = json!(is_complete);
+            let verdict = validate(&node, None, &NoContext);
+            assert_eq!(verdict.passes(), expected.is_none() || is_complete, "{verdict:?}");
+            let said = format!("{verdict:?}");
+            assert!(said.contains(expected.unwrap_or("warnings: []")), "{said}");
+        }
+    }
 
     #[test]
     fn a_command_that_follows_any_redirect_is_warned_of() {

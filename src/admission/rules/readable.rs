@@ -3,6 +3,7 @@
 //! The API server checks the schema, and the other rules check raw JSON, but the controller parses a type. A node that
 //! passes both and fails to parse would have no controller.
 
+use k8s_openapi::api::core::v1::ResourceRequirements;
 use serde::Deserialize;
 
 use crate::admission::verdict::Verdict;
@@ -16,11 +17,11 @@ pub(crate) const CANNOT_BE_READ: &str = "cannot be read";
 /// Refuses a spec that cannot be parsed and names the first bad field. If another rule already reports that field, its
 /// error stays alone.
 pub(crate) fn check(spec: &Json<'_>, verdict: &mut Verdict) {
-    if StellarNodeSpec::deserialize(spec).is_ok() {
-        return;
-    }
-    // serde gives no path inside a flattened struct, so `PodSettings` is parsed separately.
-    let found = problem::<PodSettings>(spec).or_else(|| problem::<StellarNodeSpec>(spec));
+    let found = match StellarNodeSpec::deserialize(spec) {
+        Ok(_) => problem_of_helpers(spec),
+        // serde gives no path inside a flattened struct, so `PodSettings` is parsed separately.
+        Err(_) => problem::<PodSettings>(spec).or_else(|| problem::<StellarNodeSpec>(spec)),
+    };
     let Some((path, reason)) = found else {
         return;
     };
@@ -36,6 +37,16 @@ pub(crate) fn check(spec: &Json<'_>, verdict: &mut Verdict) {
         let message = format!("{reason}; see kubectl explain stellarnode.spec");
         verdict.error(FieldError::invalid(field, message));
     }
+}
+
+/// The `helperResources` of a server are no part of [`StellarNodeSpec`].
+fn problem_of_helpers(spec: &Json<'_>) -> Option<(String, String)> {
+    ["horizonConfig", "sorobanConfig"].into_iter().find_map(|block| {
+        let given = Some(&spec[block]["helperResources"]).filter(|given| !given.is_null())?;
+        let (path, reason) = problem::<ResourceRequirements>(given)?;
+        let field = format!("{block}.helperResources.{path}");
+        Some((field.trim_end_matches('.').to_owned(), reason))
+    })
 }
 
 /// The first field of a spec that does not parse as `T`, with the reason.

@@ -35,8 +35,12 @@ pub(crate) fn check(node: &Json<'_>, context: &dyn Context, verdict: &mut Verdic
     check_name(node, verdict);
     check_blocks(spec, verdict);
     check_resources(&spec["resources"], "spec.resources", verdict);
-    let helpers = &spec["validatorConfig"]["helperResources"];
-    check_resources(helpers, "spec.validatorConfig.helperResources", verdict);
+    for (_, block, _) in BLOCKS {
+        let helpers = &spec[block]["helperResources"];
+        if !helpers.is_null() {
+            check_resources(helpers, &format!("spec.{block}.helperResources"), verdict);
+        }
+    }
     image::check(spec, verdict);
     upgrades::check_release(node, context, verdict);
     network::check(spec, verdict);

@@ -28,7 +28,7 @@ const OF_CORE: [&str; 3] = [
     labels::CORE_CONTAINER,
 ];
 
-/// The resources of this program's containers in a stellar-core pod: what the spec does not name keeps its default.
+/// The resources of this program's containers in a node's pod: what the spec does not name keeps its default.
 ///
 /// The default requests and limits are equal: a quota refuses a pod with a container that lacks one of them, and a
 /// validator with guaranteed resources keeps this class.

@@ -3,6 +3,8 @@
 //!
 //! Pure: a spec in, JSON for server-side apply out, with exactly the fields that the operator sets.
 
+#[cfg(test)]
+mod added_fields_tests;
 mod architecture;
 mod await_ledger;
 mod claim;
@@ -31,7 +33,7 @@ use crate::admission::{mutate, validate};
 use crate::controller::model::options::PodSecurity;
 use crate::controller::model::template::requested_restart;
 use crate::core_config::{self, ConfigError};
-use crate::crd::{Network, NodeType, Publish, StellarNode, StellarNodeSpec, ValidatorConfig};
+use crate::crd::{Network, NodeType, Publish, StellarNode, StellarNodeSpec, ValidatorConfig, carried};
 use crate::labels;
 use crate::peers::NodeId;
 use crate::util::json::Json;
@@ -114,6 +116,7 @@ pub fn check(node: &StellarNode) -> Result<(), BuildError> {
 
 fn check_admission(node: &StellarNode) -> Result<(), BuildError> {
     let mut object = serde_json::to_value(node)?;
+    carried::unpack(&mut object);
     mutate::apply(&mut object, &NoContext)?;
     let verdict = validate::validate(&Json::from(&object), None, &NoContext);
     if !verdict.passes() {

@@ -5,10 +5,11 @@
 
 use serde_json::{Map, Value, json};
 
-use crate::crd::{PodSettings, Probes};
+use crate::crd::{PodSettings, Probes, StellarNodeSpec};
 
 /// Merges the settings into a pod template whose first container is the main one.
-pub(super) fn merge_into(template: &mut Value, pod: &PodSettings) {
+pub(super) fn merge_into(template: &mut Value, node: &StellarNodeSpec) {
+    let pod = &node.pod;
     if let (Some(labels), Some(own)) = (&pod.pod_labels, template["metadata"]["labels"].as_object_mut()) {
         for (name, value) in labels {
             // The operator's own labels win: it selects its pods by them.
@@ -18,6 +19,9 @@ pub(super) fn merge_into(template: &mut Value, pod: &PodSettings) {
     let spec = &mut template["spec"];
     for (field, value) in fields(pod) {
         spec[field] = value;
+    }
+    if let Some(volumes) = spec["volumes"].as_array_mut() {
+        volumes.extend(node.carried().volumes);
     }
     let Some(containers) = spec["containers"].as_array_mut() else {
         return;
@@ -54,6 +58,13 @@ fn fields(pod: &PodSettings) -> impl Iterator<Item = (&'static str, Value)> {
         ),
     ];
     all.into_iter().filter_map(|(field, value)| Some((field, value?)))
+}
+
+/// Adds `spec.volumeMounts` to a container that has mounts.
+pub(super) fn merge_mounts(container: &mut Value, node: &StellarNodeSpec) {
+    if let Some(own) = container["volumeMounts"].as_array_mut() {
+        own.extend(node.carried().volume_mounts.iter().map(|mount| json!(mount)));
+    }
 }
 
 /// Adds `spec.env` to a container.

@@ -4,8 +4,8 @@ use serde_json::{Value, json};
 
 use super::await_ledger::annotation_file;
 use super::{
-    Subject, architecture, await_ledger, compute, container_security, new_db, new_hist, pod_security, pod_settings, quorum_hash,
-    selector, spec_hash,
+    Subject, architecture, await_ledger, compute, container_security, new_db, new_hist, pod_security, pod_settings,
+    quorum_hash, selector, spec_hash,
 };
 use crate::core_config::{self, GroupArchives, pod_paths};
 use crate::crd::{KeySource, Publish, StellarNodeSpec, StorageConfig, StorageMode};
@@ -58,7 +58,7 @@ pub(super) fn replicas(spec: &StellarNodeSpec) -> i32 {
 }
 
 fn template(subject: &Subject<'_>) -> Value {
-    let mut annotations = subject.spec.pod.pod_annotations.clone().unwrap_or_default();
+    let mut annotations = subject.spec.given_pod_annotations();
     // The operator decides by these, and sets them itself.
     annotations.retain(|name, _| !labels::is_annotation(name) && name != labels::START_PEERS);
     annotations.insert(labels::SPEC_HASH.to_owned(), spec_hash(subject.spec));
@@ -109,7 +109,7 @@ fn template(subject: &Subject<'_>) -> Value {
     if subject.network().is_private() {
         await_ledger::add_to(&mut template, subject);
     }
-    pod_settings::merge_into(&mut template, &subject.spec.pod);
+    pod_settings::merge_into(&mut template, subject.spec);
     architecture::prefer(&mut template, subject.spec);
     template
 }
@@ -276,7 +276,8 @@ fn organisation(subject: &Subject<'_>) -> Option<String> {
 }
 
 /// A native sidecar that serves the archive on the validator's volume to the others of its group. It mounts only that
-/// directory of the volume. It has no probe: an unreadable archive says nothing about the validator's vote.
+/// directory of the volume, and may write there only to prune. It has no probe: an unreadable archive says nothing about
+/// the validator's vote.
 fn history(subject: &Subject<'_>) -> Value {
     let node = subject.node().to_string();
     let members = [
@@ -286,6 +287,8 @@ fn history(subject: &Subject<'_>) -> Value {
     ];
     let mut args = pod_paths::history_args();
     args.extend(members.as_flattened().iter().copied().map(str::to_owned));
+    let kept = subject.spec.carried().validator_config.history.keep_ledgers;
+    args.extend(kept.map(|ledgers| format!("--keep-ledgers={ledgers}")));
     json!({
         "name": labels::HISTORY_CONTAINER,
         "image": subject.settings.operator_image,
@@ -294,7 +297,8 @@ fn history(subject: &Subject<'_>) -> Value {
         "args": args,
         "ports": [{ "name": labels::HISTORY_CONTAINER, "containerPort": labels::HISTORY_PORT, "protocol": "TCP" }],
         "volumeMounts": [{
-            "name": DATA_VOLUME, "mountPath": pod_paths::HISTORY_DIR, "subPath": pod_paths::HISTORY_SUBDIR, "readOnly": true,
+            "name": DATA_VOLUME, "mountPath": pod_paths::HISTORY_DIR, "subPath": pod_paths::HISTORY_SUBDIR,
+            "readOnly": kept.is_none(),
         }, { "name": PEERS_VOLUME, "mountPath": pod_paths::PEERS_DIR, "readOnly": true }],
         "resources": compute::of_helper(subject.config.helper_resources.as_ref()),
         "securityContext": container_security(),
@@ -334,6 +338,7 @@ pub(super) fn core_container(subject: &Subject<'_>, name: &str) -> Value {
     if let Some(resources) = &subject.spec.resources {
         container["resources"] = json!(resources);
     }
+    pod_settings::merge_mounts(&mut container, subject.spec);
     container
 }
 

@@ -108,11 +108,8 @@ async fn settings_reach_the_pods_and_a_changed_field_restarts_its_validator_once
     let set = env.get("statefulset/validator-1").expect("its StatefulSet");
     let template = &set["spec"]["template"];
     assert_holds(&template["spec"], &of_the_pod());
-    assert_eq!(
-        template["spec"]["affinity"],
-        of_the_pod()["affinity"],
-        "in place of the default"
-    );
+    let affinity = &template["spec"]["affinity"];
+    assert!(affinity["podAntiAffinity"].is_null(), "it replaces the default");
     assert_eq!(template["metadata"]["labels"]["team"], "a");
     let main = &template["spec"]["containers"][0];
     assert!(main["env"].as_array().unwrap().contains(&given["env"][0]), "{main}");
@@ -132,7 +129,9 @@ async fn settings_reach_the_pods_and_a_changed_field_restarts_its_validator_once
     // Nothing may happen in this time, so there is no condition to wait for.
     tokio::time::sleep(CALM).await;
     let before = env.recorder().history().lives();
-    let patch = json!({ "spec": { "tolerations": [{ "key": "late", "operator": "Exists" }] } });
+    // Fields that `StellarNodeSpec` lacks: both loops must see them.
+    let mount = json!({ "name": "late", "mountPath": "/late" });
+    let patch = json!({ "spec": { "volumes": [{ "name": "late", "emptyDir": {} }], "volumeMounts": [mount] } });
     env.kubectl(&[
         "patch",
         "stellarnode/validator-2",
@@ -143,11 +142,10 @@ async fn settings_reach_the_pods_and_a_changed_field_restarts_its_validator_once
     .ok("patch");
     wait_for("it to have the field and to vote", SOON, async || {
         let pod = env.get("pod/validator-2-0")?;
-        let tolerated = pod["spec"]["tolerations"]
+        let is_mounted = pod["spec"]["containers"][0]["volumeMounts"]
             .as_array()?
-            .iter()
-            .any(|one| one["key"] == "late");
-        (tolerated && env.recorder().history().voting().contains("validator-2")).then_some(())
+            .contains(&mount);
+        (is_mounted && env.recorder().history().voting().contains("validator-2")).then_some(())
     })
     .await;
     env.all_slots_free().await;

@@ -7,6 +7,7 @@ pub(crate) mod scheduling;
 #[cfg(test)]
 mod settings_tests;
 pub(crate) mod sidecars;
+mod volumes;
 
 use std::collections::HashSet;
 use std::hash::Hash;
@@ -60,6 +61,7 @@ pub(crate) fn check(spec: &Json<'_>, verdict: &mut Verdict) {
     check_names(spec, verdict);
     scheduling::check(spec, verdict);
     check_environment(spec, verdict);
+    volumes::check(spec, verdict);
     for name in ["liveness", "readiness", "startup"] {
         check_probe(spec, name, verdict);
     }

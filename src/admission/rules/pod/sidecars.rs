@@ -4,7 +4,7 @@ use std::collections::HashMap;
 
 use k8s_openapi::api::core::v1::Container;
 
-use super::{check_shape, repeated};
+use super::{check_shape, repeated, volumes};
 use crate::admission::verdict::Verdict;
 use crate::kubernetes::field_error::FieldError;
 use crate::kubernetes::names::is_dns_label;
@@ -91,7 +91,8 @@ fn own_ports(spec: &Json<'_>) -> HashMap<i64, String> {
     ])
 }
 
-fn own_volumes(spec: &Json<'_>) -> Vec<&'static str> {
+/// The volumes that a sidecar can mount.
+fn mountable<'a>(spec: &'a Json<'a>) -> Vec<&'a str> {
     let mut volumes = vec![labels::DATA_VOLUME, labels::TMP_VOLUME, labels::CONFIG_VOLUME];
     if spec["nodeType"] == "Validator" {
         volumes.extend([labels::BASE_VOLUME, labels::PEERS_VOLUME]);
@@ -99,13 +100,14 @@ fn own_volumes(spec: &Json<'_>) -> Vec<&'static str> {
             volumes.push(labels::SEED_VOLUME);
         }
     }
+    volumes.extend(volumes::names(spec));
     volumes
 }
 
 /// Checks the volume mounts. The API server validates the pod template of a Deployment but not that of a StatefulSet,
 /// whose pods may get further volumes from another webhook, such as a secrets agent's.
 fn check_mounts(spec: &Json<'_>, sidecar: &Json<'_>, field: &str, verdict: &mut Verdict) {
-    let volumes = own_volumes(spec);
+    let volumes = mountable(spec);
     let mounts = sidecar["volumeMounts"].as_array().into_iter().flatten().enumerate();
     let names = mounts.filter_map(|(place, mount)| Some((place, mount["name"].as_str()?)));
     for (place, name) in names.filter(|(_, name)| !volumes.contains(name)) {

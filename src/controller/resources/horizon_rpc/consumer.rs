@@ -135,6 +135,10 @@ fn complete(node: &StellarNode, upstream: &Upstream, domain: &str) -> Result<(St
 
 /// A native sidecar that runs the subcommand of its name.
 fn sidecar(name: &str, port: u16, node: &StellarNode, settings: &BuildSettings) -> Value {
+    let added = node.spec.carried();
+    let given = (added.horizon_config.helper_resources).or(added.soroban_config.helper_resources);
+    // Admission refuses resources that cannot be read.
+    let resources = given.and_then(|given| given.read().ok());
     json!({
         "name": name,
         "image": settings.operator_image,
@@ -149,7 +153,7 @@ fn sidecar(name: &str, port: u16, node: &StellarNode, settings: &BuildSettings) 
         ],
         "ports": [{ "name": name, "containerPort": port, "protocol": "TCP" }],
         "volumeMounts": [{ "name": CONFIG_VOLUME, "mountPath": CONFIG_DIR, "readOnly": true }],
-        "resources": compute::of_helper(None),
+        "resources": compute::of_helper(resources.as_ref()),
         "securityContext": container_security(),
     })
 }

@@ -1,6 +1,7 @@
 use super::*;
 use crate::controller::model::options::PodSecurity;
 use crate::controller::model::upstream::{NoUpstream, is_consumer};
+use crate::crd::complete::read_both;
 
 const NETWORK: &str = "Orchard ; 2026";
 
@@ -20,7 +21,7 @@ fn node(name: &str, mut rest: Value, more: &Value) -> StellarNode {
         }),
     );
     json_patch::merge(&mut rest, more);
-    serde_json::from_value(rest).unwrap()
+    read_both(rest).unwrap().0
 }
 
 /// Validators with a generated quorum set of all of them.
@@ -253,5 +254,26 @@ fn whom_it_follows() {
             found.map(|one| (one.trusted.threshold_percent, one.trusted.validators.len())),
             expected
         );
+    }
+}
+
+/// A LimitRange with a minimum above their defaults refuses the whole pod.
+#[test]
+fn the_sidecars_have_the_helper_resources_of_the_spec() {
+    let amount = json!({ "cpu": "100m", "memory": "128Mi" });
+    let resources = json!({ "requests": amount, "limits": amount });
+    let horizon = |resources: &Value| {
+        let config = json!({ "databaseSecretRef": "db", "helperResources": resources });
+        let spec = json!({ "spec": { "nodeType": "Horizon", "horizonConfig": config } });
+        node("horizon", spec, &json!({}))
+    };
+    for server in [rpc(&json!({ "helperResources": resources })), horizon(&resources)] {
+        let deployment = built(&server, &validators(4, &json!({}))).deployment;
+        let sidecars = &deployment["spec"]["template"]["spec"]["initContainers"];
+        assert_eq!([&sidecars[0]["resources"], &sidecars[1]["resources"]], [&resources; 2]);
+    }
+    for wrong in [json!({ "limits": { "cpu": "much" } }), json!({ "limits": [] })] {
+        let error = check_admission(&horizon(&wrong)).unwrap_err().to_string();
+        assert!(error.contains("spec.horizonConfig.helperResources.limits"), "{error}");
     }
 }

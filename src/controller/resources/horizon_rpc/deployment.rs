@@ -55,7 +55,7 @@ fn strategy(server: &Server<'_>) -> Value {
 }
 
 fn template(server: &Server<'_>, security: PodSecurity) -> Result<Value, BuildError> {
-    let mut annotations = server.spec.pod.pod_annotations.clone().unwrap_or_default();
+    let mut annotations = server.spec.given_pod_annotations();
     annotations.insert(labels::SPEC_HASH.to_owned(), spec_hash(server.spec));
     let safe_to_evict = annotations.entry(labels::SAFE_TO_EVICT.to_owned());
     safe_to_evict.or_insert_with(|| TMP_VOLUME.to_owned());
@@ -82,7 +82,7 @@ fn template(server: &Server<'_>, security: PodSecurity) -> Result<Value, BuildEr
             "volumes": volumes,
         },
     });
-    pod_settings::merge_into(&mut template, &server.spec.pod);
+    pod_settings::merge_into(&mut template, server.spec);
     architecture::prefer(&mut template, server.spec);
     Ok(template)
 }
@@ -139,6 +139,7 @@ fn container(server: &Server<'_>) -> Result<Value, BuildError> {
     if let Some(resources) = &server.spec.resources {
         container["resources"] = json!(resources);
     }
+    pod_settings::merge_mounts(&mut container, server.spec);
     Ok(container)
 }
 

@@ -1,0 +1,40 @@
+//! `spec.volumes` and `spec.volumeMounts`.
+
+use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
+use serde::{Deserialize, Serialize};
+
+/// Most volumes of a spec, and most mounts.
+pub(crate) const MOST_VOLUMES: usize = 32;
+
+/// Where a container mounts a volume.
+#[derive(Clone, Debug, Deserialize, Serialize, JsonSchema, PartialEq)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct Mount {
+    /// Name of a volume in spec.volumes.
+    pub(crate) name: String,
+    /// Absolute path in the container, outside of the operator's own mounts.
+    pub(crate) mount_path: String,
+    /// The file or directory of the volume that is mounted. Default: all of it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) sub_path: Option<String>,
+    /// Whether the container may only read it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) read_only: Option<bool>,
+}
+
+/// A list of volumes, of which only the name is described: the whole schema of a volume would be longer than all of ours.
+pub(super) fn schema(_: &mut SchemaGenerator) -> Schema {
+    json_schema!({
+        "type": "array",
+        "maxItems": MOST_VOLUMES,
+        "items": {
+            "type": "object",
+            "description": "A volume, as in a pod's spec.",
+            "x-kubernetes-preserve-unknown-fields": true,
+            "required": ["name"],
+            "properties": {
+                "name": { "type": "string", "description": "Name of the volume; none that the operator uses." },
+            },
+        },
+    })
+}
