@@ -22,7 +22,7 @@ impl Ledgers {
     pub(super) async fn follow(&self, mut latest: watch::Receiver<Latest>) {
         while latest.changed().await.is_ok() {
             let info = latest.borrow_and_update().info();
-            if let Some(ledger) = info.as_ref().and_then(Ledger::of_info) {
+            if let Some(ledger) = info.as_deref().and_then(Ledger::of_info) {
                 self.0.lock().unwrap_or_else(PoisonError::into_inner).note(ledger);
             }
         }
@@ -71,7 +71,7 @@ mod tests {
         let (ledgers, (sender, latest)) = (Ledgers::default(), watch::channel(Latest::default()));
         let mut following = Box::pin(ledgers.follow(latest));
         for number in [5, 6] {
-            sender.send_modify(|latest| latest.answer = Some(json!({ "info": info(number) }).to_string()));
+            sender.send_modify(|latest| latest.info = Some(info(number).into()));
             assert_eq!((&mut following).now_or_never(), None);
         }
         assert_eq!(

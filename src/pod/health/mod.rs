@@ -2,7 +2,7 @@
 //! also tells stellar-core of peers that join or move, and of the upgrades to vote for.
 //!
 //! Probes get the last verdict while it is valid, so more probes cause no more load on stellar-core. [`VotingJudge`]
-//! makes the verdict.
+//! makes the verdict. No request parses or renders what another has: the container has a twentieth of a processor.
 
 mod arming;
 mod connect;
@@ -16,10 +16,11 @@ mod voting;
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use axum::Router;
+use axum::body::Bytes;
 use axum::http::{HeaderMap, StatusCode, Uri, header};
 use axum::response::IntoResponse;
 use axum::routing::get;
@@ -151,7 +152,7 @@ impl Health {
                 get(move |uri: Uri| {
                     let info = asked.borrow().info();
                     std::future::ready(seen.answer(
-                        info.as_ref(),
+                        info.as_deref(),
                         vote.borrow().clone(),
                         uri.query().unwrap_or_default(),
                     ))
@@ -194,24 +195,49 @@ impl Health {
 #[derive(Debug)]
 struct Latest {
     verdict: Verdict,
-    /// The answer; `None` without one.
-    answer: Option<String>,
+    /// The object `info` of the answer; `None` while stellar-core boots or does not answer.
+    info: Option<Arc<Value>>,
+    /// The metrics in each format, once somebody has asked for them.
+    open_metrics: OnceLock<Bytes>,
+    prometheus: OnceLock<Bytes>,
 }
 
 impl Default for Latest {
     fn default() -> Self {
-        Self {
-            verdict: Verdict::NotVoting("stellar-core was not asked yet".to_owned()),
-            answer: None,
-        }
+        Self::new(Verdict::NotVoting("stellar-core was not asked yet".to_owned()), None)
     }
 }
 
 impl Latest {
-    /// The object `info` of the answer; `None` while stellar-core boots or does not answer.
-    fn info(&self) -> Option<Value> {
-        let mut answer: Value = serde_json::from_str(self.answer.as_deref()?).ok()?;
-        answer.get_mut("info").map(Value::take)
+    fn new(verdict: Verdict, answer: Option<&str>) -> Self {
+        let answer = answer.and_then(|answer| serde_json::from_str::<Value>(answer).ok());
+        let info = answer.and_then(|mut answer| answer.get_mut("info").map(Value::take));
+        Self {
+            verdict,
+            info: info.map(Arc::new),
+            open_metrics: OnceLock::new(),
+            prometheus: OnceLock::new(),
+        }
+    }
+
+    fn info(&self) -> Option<Arc<Value>> {
+        self.info.clone()
+    }
+
+    /// Renders the metrics once, however many ask. The next poll replaces them.
+    fn metrics(&self, format: Format, history: &Value, connections: Connections, now: Duration) -> Bytes {
+        let rendered = match format {
+            Format::OpenMetrics => &self.open_metrics,
+            Format::Prometheus => &self.prometheus,
+        };
+        let render = || {
+            let mut info = self.info.as_deref().cloned();
+            if let Some(Value::Object(info)) = &mut info {
+                info.insert("history".to_owned(), history.clone());
+            }
+            metrics::text(info.as_ref(), self.verdict.at(now).is_ok(), connections, format).into()
+        };
+        rendered.get_or_init(render).clone()
     }
 
     /// The last ledger if the validator votes, and whether a checkpoint waits to be published.
@@ -238,12 +264,7 @@ fn scrape(
 ) -> impl IntoResponse + use<> {
     let accept = headers.get(header::ACCEPT).and_then(|value| value.to_str().ok());
     let format = Format::accepted(accept.unwrap_or_default());
-    let is_voting = latest.verdict.at(now).is_ok();
-    let mut info = latest.info();
-    if let Some(Value::Object(info)) = &mut info {
-        info.insert("history".to_owned(), history.clone());
-    }
-    let text = metrics::text(info.as_ref(), is_voting, connections, format);
+    let text = latest.metrics(format, history, connections, now);
     ([(header::CONTENT_TYPE, format.content_type())], text)
 }
 
@@ -311,14 +332,8 @@ async fn poll(core: &StellarCore, mut judge: VotingJudge, begin: Instant, latest
         let heard = match core.info().await {
             // The reported age was correct at some time between the request and now; the time of the request makes the
             // ledger older, never younger.
-            Ok(answer) => Latest {
-                verdict: judge.answer(asked, &answer),
-                answer: Some(answer),
-            },
-            Err(silence) => Latest {
-                verdict: judge.silence(begin.elapsed(), silence),
-                answer: None,
-            },
+            Ok(answer) => Latest::new(judge.answer(asked, &answer), Some(&answer)),
+            Err(silence) => Latest::new(judge.silence(begin.elapsed(), silence), None),
         };
         if latest.send(heard).is_err() {
             return;
@@ -341,6 +356,20 @@ mod tests {
         assert!(PeerPort::new(port).is_open().await);
         drop(listener);
         assert!(!PeerPort::new(port).is_open().await);
+    }
+
+    #[test]
+    fn all_requests_between_two_polls_share_one_parse_and_one_rendering() {
+        let latest = Latest::new(Verdict::NotVoting(String::new()), Some(&info("Synced!", 100, 1, 2)));
+        assert!(Arc::ptr_eq(&latest.info().unwrap(), &latest.info().unwrap()));
+        let ask = |format| latest.metrics(format, &Value::Null, Connections::default(), Duration::ZERO);
+        let formats = [Format::OpenMetrics, Format::Prometheus];
+        let (first, second) = (formats.map(ask), formats.map(ask));
+        assert_eq!(
+            first.each_ref().map(|text| text.as_ptr()),
+            second.each_ref().map(|text| text.as_ptr())
+        );
+        assert_eq!(first.map(|text| text.ends_with(b"# EOF\n")), [true, false]);
     }
 
     #[tokio::test]
