@@ -11,6 +11,7 @@ use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::routing::get;
 use axum::{Router, response::IntoResponse};
+use tokio::sync::Mutex;
 use tracing::{info, warn};
 
 use super::{Format, Metrics};
@@ -68,17 +69,23 @@ pub fn router(readiness: Readiness, metrics: Arc<Metrics>) -> Router {
     Router::new()
         .route("/healthz", get(|| async { "ok\n" }))
         .route("/readyz", get(ready).with_state(readiness.clone()))
-        .route("/metrics", get(scrape).with_state((readiness, metrics)))
+        .route(
+            "/metrics",
+            get(scrape).with_state((readiness, Arc::new(Mutex::new(metrics)))),
+        )
 }
 
+/// Renders for one client at a time, on a thread that answers no probe and no review.
 async fn scrape(
-    State((readiness, metrics)): State<(Readiness, Arc<Metrics>)>,
+    State((readiness, metrics)): State<(Readiness, Arc<Mutex<Arc<Metrics>>>)>,
     headers: HeaderMap,
 ) -> impl IntoResponse {
     let accept = headers.get(header::ACCEPT).and_then(|value| value.to_str().ok());
     let format = Format::accepted(accept.unwrap_or_default());
-    let text = metrics.text(format, readiness.is_ready());
-    ([(header::CONTENT_TYPE, format.content_type())], text)
+    let metrics = metrics.lock_owned().await;
+    let text = tokio::task::spawn_blocking(move || metrics.text(format, readiness.is_ready())).await;
+    text.map(|text| ([(header::CONTENT_TYPE, format.content_type())], text))
+        .map_err(|_| StatusCode::INTERNAL_SERVER_ERROR)
 }
 
 async fn ready(State(readiness): State<Readiness>) -> impl IntoResponse {
@@ -107,6 +114,26 @@ mod tests {
         let status = response.status().as_u16();
         let body = to_bytes(response.into_body(), 65_536).await.unwrap();
         (status, String::from_utf8(body.to_vec()).unwrap())
+    }
+
+    /// The test has one thread, and the rendering lasts until the probe has its answer.
+    #[tokio::test]
+    async fn a_probe_is_answered_while_the_metrics_are_rendered() {
+        let (begins, begun) = tokio::sync::oneshot::channel();
+        let (answered, answer) = std::sync::mpsc::channel();
+        let metrics = Arc::new(Metrics::default());
+        metrics.nodes(move || {
+            begins.send(()).unwrap();
+            answer.recv_timeout(std::time::Duration::from_secs(30)).unwrap();
+            BTreeMap::new()
+        });
+        let router = router(Readiness::default(), metrics);
+        let ask = |path: &str| router.clone().oneshot(Request::get(path).body(Body::empty()).unwrap());
+        let scrape = tokio::spawn(ask("/metrics"));
+        begun.await.unwrap();
+        assert_eq!(ask("/readyz").await.unwrap().status(), StatusCode::OK);
+        answered.send(()).unwrap();
+        assert_eq!(scrape.await.unwrap().unwrap().status(), StatusCode::OK);
     }
 
     #[tokio::test]
