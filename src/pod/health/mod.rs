@@ -10,8 +10,10 @@ mod dialling;
 mod ledgers;
 pub(crate) mod metrics;
 mod organisation;
+mod protocols;
 mod stellar_core;
 mod upgrades;
+mod volume;
 mod voting;
 
 use std::net::{Ipv4Addr, SocketAddr};
@@ -30,9 +32,10 @@ use tokio::sync::{Mutex, watch};
 use tokio::time::{Instant, MissedTickBehavior};
 
 use super::own_group::OwnGroup;
-use crate::core_config::pod_paths::{LISTENING_PATH, VOTING_PATH};
+use crate::core_config::pod_paths::{DATA_DIR, LISTENING_PATH, VOTING_PATH};
 use crate::crd::default_peer_port;
-use crate::ledger::{live, maintenance};
+use crate::ledger::checkup::{self, Checkup};
+use crate::ledger::{live, maintenance, to_text};
 use crate::metrics::Format;
 use crate::util::http::{PlainLimits, limit_socket_buffers, listen, serve_within};
 use crate::util::telemetry::LogFormat;
@@ -54,7 +57,8 @@ const CONNECTION: Duration = Duration::from_millis(500);
 const DRAIN: Duration = Duration::from_secs(1);
 
 /// Report over HTTP whether the stellar-core in the same pod takes part in consensus, GET /voting (200 or 503), and
-/// whether it accepts its peers, GET /listening; and GET /ledger, GET /maintenance, GET /metrics, GET /alive. Tell it of peers that join or move.
+/// whether it accepts its peers, GET /listening; and GET /ledger, GET /checkup, GET /maintenance, GET /metrics, GET /alive.
+/// Tell it of peers that join or move.
 #[derive(Debug, Clone, clap::Args)]
 pub struct Health {
     /// Address to listen on.
@@ -75,6 +79,9 @@ pub struct Health {
     /// The public keys of the validators of its home domain, separated by commas.
     #[arg(long, env = maintenance::MEMBERS_ENV)]
     organisation: Option<String>,
+    /// A directory on the validator's volume, whose free bytes and inodes it reports.
+    #[arg(long, env = "HEALTH_DATA_DIR", default_value = DATA_DIR)]
+    data_dir: PathBuf,
     #[command(flatten)]
     group: OwnGroup,
     /// Format of the log. RUST_LOG sets the levels
@@ -124,6 +131,8 @@ impl Health {
         let (seen, asked, followed) = (Arc::clone(&ledgers), latest.clone(), latest.clone());
         let members = maintenance::members_of(self.organisation.as_deref().unwrap_or_default());
         let (organisation, judged) = (Arc::new(Organisation::new(core.clone(), members)), latest.clone());
+        let (examined, checked) = watch::channel(Checkup::default());
+        let following_protocols = protocols::follow(&core, latest.clone(), &examined);
         let (voted, vote) = watch::channel(None);
         let voter = self
             .upgrades
@@ -166,6 +175,15 @@ impl Health {
                 }),
             )
             .route(
+                checkup::PATH,
+                get(move || {
+                    std::future::ready((
+                        [(header::CONTENT_TYPE, "application/json")],
+                        to_text(&*checked.borrow()),
+                    ))
+                }),
+            )
+            .route(
                 "/metrics",
                 get(move |headers: HeaderMap| {
                     std::future::ready(scrape(
@@ -185,6 +203,8 @@ impl Health {
             () = connecting => {}
             () = arming => {}
             () = ledgers.follow(followed) => {}
+            () = following_protocols => {}
+            () = volume::follow(self.data_dir, &examined) => {}
             () = follow_history(&core, published) => {}
         }
         Ok(())
@@ -388,7 +408,7 @@ mod tests {
                 .parse()
                 .unwrap(),
         );
-        let line = <Line as clap::Parser>::parse_from(["health", "--info-url", &url]);
+        let line = <Line as clap::Parser>::parse_from(["health", "--info-url", &url, "--data-dir", "."]);
         let running = tokio::spawn(line.health.serve(listener));
         let ask = async |path: &str| sidecar.command(path).await.map_err(|error| error.to_string());
         let until = async |wanted: &str| {
@@ -414,6 +434,11 @@ mod tests {
         assert!(ask("/metrics").await.unwrap().contains("stellar_health_voting 1"));
         *answer.lock().unwrap() = ok("garbage");
         tokio::time::timeout(wait, until("503")).await.unwrap();
+        let checkup: Checkup = crate::ledger::from_text(&ask(checkup::PATH).await.unwrap()).unwrap();
+        assert!(
+            checkup.bytes.is_some() && checkup.protocols.is_some(),
+            "it outlasts stellar-core: {checkup:?}"
+        );
         running.abort();
     }
 }

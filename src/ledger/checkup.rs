@@ -1,0 +1,41 @@
+//! What the `health` container says of the room on its volume, and of the protocols of its stellar-core.
+//!
+//! It answers also while stellar-core does not. The container of an earlier release has no such path.
+
+use serde::{Deserialize, Serialize};
+
+pub(crate) const PATH: &str = "/checkup";
+
+/// An absent part is unknown.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Checkup {
+    pub(crate) bytes: Option<Room>,
+    pub(crate) inodes: Option<Room>,
+    /// From the last answer that stellar-core gave.
+    pub(crate) protocols: Option<Protocols>,
+}
+
+/// Bytes or inodes of a file system, without those that only root may use.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Room {
+    pub(crate) free: u64,
+    pub(crate) total: u64,
+}
+
+impl Room {
+    /// The free part, rounded down; `None` for a file system that sets no limit.
+    pub(crate) fn percent_free(self) -> Option<u128> {
+        (u128::from(self.free) * 100).checked_div(self.total.into())
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Protocols {
+    /// The newest that stellar-core supports.
+    pub(crate) supported: u32,
+    /// That of its last closed ledger.
+    pub(crate) ledger: u32,
+    /// The newest that most of its peers claim to support. Only once stellar-core has given up catching up.
+    pub(crate) peers: Option<u32>,
+}
