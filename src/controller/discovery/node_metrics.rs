@@ -8,6 +8,7 @@ use strum::VariantArray as _;
 
 use crate::controller::model::conditions::{ConditionType, ConfigInvalid, Reason};
 use crate::controller::model::ledger_note::{self, LedgerReason};
+use crate::controller::model::troubles::TroubleReason;
 use crate::controller::model::votes::{self, UpgradedReason};
 use crate::controller::status::report::PROGRESS;
 use crate::crd::GuardedNode;
@@ -44,6 +45,11 @@ pub(super) fn by_condition(nodes: &[Arc<GuardedNode>]) -> BTreeMap<NodeCondition
             UpgradedReason::VARIANTS
                 .iter()
                 .map(|reason| (votes::CONDITION, reason.as_str())),
+        )
+        .chain(
+            TroubleReason::VARIANTS
+                .iter()
+                .map(|reason| (reason.condition(), reason.as_str())),
         )
         .chain(PROGRESS.map(|progress| (progress.as_str(), ledger_note::CONDITION)))
         .chain([(ConditionType::Stalled.as_str(), votes::CONDITION)])
@@ -119,6 +125,7 @@ mod tests {
                 &[
                     ("Degraded", "False", "AsExpected"),
                     ("Ready", "True", "WrittenByATenant"),
+                    ("StorageHealthy", "False", "InodesLow"),
                 ],
             ),
             node("Computer", &[]),
@@ -132,6 +139,7 @@ mod tests {
                 ("Horizon", "Degraded", "True", "Refused", 2),
                 ("Horizon", "Ready", "False", "Degraded", 1),
                 ("Validator", "Degraded", "False", "AsExpected", 1),
+                ("Validator", "StorageHealthy", "False", "InodesLow", 1),
                 ("unknown", "ConfigInvalid", "True", "Unreadable", 1),
             ]
         );

@@ -26,13 +26,27 @@ const LONGEST_WORDS: usize = 300;
 const FAILS_AGAIN: i32 = 2;
 /// The exit code that a kubelet reports for a container that it lost, after a power cut for example.
 const LOST: i32 = 255;
+/// What begins the reason in the line with which stellar-core ends.
+const FATAL: [&str; 3] = ["Got an exception: ", "current exception: ", "fatal error "];
+/// Our containers that write to a validator's volume.
+const WRITERS: [&str; 4] = [
+    labels::NEW_DB_CONTAINER,
+    labels::AWAIT_CONTAINER,
+    labels::NEW_HIST_CONTAINER,
+    labels::CORE_CONTAINER,
+];
+
+pub(super) fn is_ready(pod: &Pod) -> bool {
+    let mut conditions = pod.status.iter().flat_map(|status| &status.conditions).flatten();
+    conditions.any(|one| one.type_ == "Ready" && one.status == "True")
+}
 
 /// What keeps a pod from running; `None` for a pod that is Ready, terminates, or only starts.
 pub(crate) fn blocked(pod: &Pod) -> Option<Blocked> {
     let status = pod.status.as_ref()?;
     let conditions = status.conditions.as_deref().unwrap_or_default();
     let is = |kind: &str, value: &str| conditions.iter().find(|one| one.type_ == kind && one.status == value);
-    if pod.metadata.deletion_timestamp.is_some() || is("Ready", "True").is_some() {
+    if pod.metadata.deletion_timestamp.is_some() || is_ready(pod) {
         return None;
     }
     if let Some(unscheduled) = is("PodScheduled", "False") {
@@ -46,6 +60,30 @@ pub(crate) fn blocked(pod: &Pod) -> Option<Blocked> {
     let inits = status.init_container_statuses.iter().flatten();
     let mut all = inits.chain(status.container_statuses.iter().flatten());
     all.find_map(container).or_else(|| without_ipv4(status))
+}
+
+/// The termination message of a container that writes to a validator's volume, and keeps failing.
+pub(crate) fn last_words_on_the_volume(pod: &Pod) -> Option<String> {
+    let status = pod.status.as_ref()?;
+    let all = [&status.init_container_statuses, &status.container_statuses]
+        .into_iter()
+        .flatten()
+        .flatten();
+    let mut writers = all.filter(|one| !one.ready && WRITERS.contains(&one.name.as_str()));
+    writers.find_map(|one| Some(words(said(&one.name, ended(one, one.state.as_ref()?)?))))
+}
+
+/// The line with which stellar-core ended, if a termination message is the end of its log. Else the whole message.
+pub(super) fn gist(message: &str) -> &str {
+    let fatal = |line| FATAL.iter().find_map(|mark| str::get(line, str::find(line, mark)?..));
+    message.lines().rev().find_map(fatal).unwrap_or(message)
+}
+
+/// What a container said of its end. Other lines of stellar-core's log explain nothing, and may quote a command.
+fn said<'a>(name: &str, ended: &'a ContainerStateTerminated) -> &'a str {
+    let said = gist(ended.message.as_deref().unwrap_or_default());
+    let is_log = name == labels::CORE_CONTAINER && said.trim().contains('\n');
+    if is_log { "" } else { said }
 }
 
 fn without_ipv4(status: &PodStatus) -> Option<Blocked> {
@@ -210,7 +248,7 @@ fn failure(name: &str, ended: &ContainerStateTerminated) -> String {
     let reason = ended.reason.as_deref().filter(|reason| *reason != "Error");
     let reason = reason.map(|reason| format!(" ({reason})")).unwrap_or_default();
     let code = ended.exit_code;
-    let words = match words(ended.message.as_deref().unwrap_or_default()) {
+    let words = match words(said(name, ended)) {
         none if none.is_empty() => format!("`kubectl logs` with `-c {name} --previous` says why"),
         words => words,
     };
@@ -402,6 +440,22 @@ mod tests {
         )]);
         let (_, message) = of(&json!({ "containerStatuses": all })).unwrap();
         assert!(message.contains("secret key: (a secret seed, not shown)"), "{message}");
+    }
+
+    #[test]
+    fn of_a_log_only_the_fatal_line_is_repeated() {
+        let told = |log: &str| {
+            let all = json!([status("stellar-core", &ended(1, "Error", log), &json!({}), 0)]);
+            of(&json!({ "containerStatuses": all })).unwrap().1
+        };
+        let log = "[Process WARNING] process 7 exited 1: curl https://a:b@c\n[Ledger INFO] Ledger close complete: 12\n";
+        assert!(told(log).ends_with("--previous` says why"));
+        assert_eq!(
+            told(&format!(
+                "{log}[default FATAL] Got an exception: no\n[default FATAL] Please report this bug\n"
+            )),
+            "container stellar-core ended with exit code 1: Got an exception: no"
+        );
     }
 
     #[test]

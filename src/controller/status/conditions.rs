@@ -5,6 +5,7 @@ use serde_json::{Value, json};
 
 use crate::controller::model::conditions::Finding;
 use crate::controller::model::ledger_note::{self, LedgerCondition};
+use crate::controller::model::troubles::Trouble;
 use crate::controller::model::votes::{self, Upgraded, UpgradedReason};
 use crate::crd::Condition;
 
@@ -51,6 +52,18 @@ impl<'a> From<&'a Upgraded> for Desired<'a> {
             reason: reason.as_str(),
             message,
             warns: matches!(reason, UpgradedReason::Refused | UpgradedReason::ProtocolZero),
+        }
+    }
+}
+
+impl<'a> From<&'a Trouble> for Desired<'a> {
+    fn from(Trouble { reason, message }: &'a Trouble) -> Self {
+        Self {
+            r#type: reason.condition(),
+            status: "False",
+            reason: reason.as_str(),
+            message,
+            warns: true,
         }
     }
 }

@@ -9,6 +9,7 @@ use kube::ResourceExt as _;
 use super::node::NodeReport;
 use crate::controller::model::conditions::{Degraded, Finding, Progressing, Ready};
 use crate::controller::model::quorum::awaits_release;
+use crate::controller::model::troubles::TroubleReason;
 use crate::controller::observe::convert;
 use crate::crd::{Network, Publish, StellarNode};
 use crate::kubernetes::stored::{built_from, runs};
@@ -79,12 +80,20 @@ impl Running<'_> {
             let message = "it is suspended: its StatefulSet is scaled to 0, Service and storage stay";
             Finding::new(Ready::Suspended, is_rolled_out, message)
         } else if self.ready_replicas() < self.replicas {
-            Finding::new(Ready::PodNotReady, false, "its pod is not Ready")
+            Finding::new(Ready::PodNotReady, false, self.why_not_ready())
         } else if is_rolled_out {
             Finding::new(Ready::PodReady, true, "its pod is Ready")
         } else {
             let message = "its pod is Ready, and is still to be replaced by that of its spec";
             Finding::new(Ready::NotRolledOut, false, message)
+        }
+    }
+
+    fn why_not_ready(&self) -> String {
+        let trouble = TroubleReason::that_stops(self.node);
+        match trouble.and_then(|reason| Some((reason.as_cause()?, reason.condition()))) {
+            Some((cause, condition)) => format!("{cause}: the condition {condition} has the way out"),
+            None => "its pod is not Ready".to_owned(),
         }
     }
 
@@ -300,6 +309,24 @@ mod tests {
         );
         let public = node(false);
         assert_eq!(degraded(&public, &resources::spec_hash(&public.spec), &none), None);
+    }
+
+    #[test]
+    fn a_pod_that_is_not_ready_has_the_cause_that_discovery_found() {
+        for (reason, expected) in [
+            (
+                "VolumeFull",
+                "its volume is full: the condition StorageHealthy has the way out",
+            ),
+            ("BytesLow", "its pod is not Ready"),
+            ("OfALaterRelease", "its pod is not Ready"),
+        ] {
+            let mut node = node(false);
+            let conditions = json!([{ "type": "StorageHealthy", "status": "False", "reason": reason }]);
+            node.status = serde_json::from_value(json!({ "conditions": conditions })).unwrap();
+            let stored = stored_with("", &json!({ "replicas": 1 }));
+            assert_eq!(report(&node, 1, &stored).conditions[0].message, expected);
+        }
     }
 
     #[test]

@@ -1,0 +1,182 @@
+use TroubleReason::*;
+use serde_json::json;
+
+use super::*;
+use crate::controller::discovery::decide::make_plan;
+use crate::controller::model::options::Options;
+use crate::controller::observe::blocked::last_words_on_the_volume;
+use crate::controller::observe::observed::Observed;
+use crate::controller::observe::trim::Cached as _;
+use crate::controller::samples::{member, pod, snapshot};
+use crate::crd::Network;
+use crate::kubernetes::quantity::Quantity;
+use crate::kubernetes::watched::Pod;
+use crate::util::recorded::recorded;
+
+fn examined(name: &str, is_ready: bool) -> Examined {
+    Examined {
+        node: NodeId::new("stellar", name),
+        network: Network::parse("mainnet"),
+        release: Some(26),
+        size: Quantity::parse("1000"),
+        stored: Vec::new(),
+        pod: name.to_owned(),
+        is_ready,
+        sidecar: Some((String::new(), 0)),
+        last_words: None,
+    }
+}
+
+/// A volume of 1000 bytes and inodes, with so many free.
+fn room(bytes: u64, inodes: u64) -> Checkup {
+    let [bytes, inodes] = [bytes, inodes].map(|free| Some(Room { free, total: 1000 }));
+    Checkup {
+        bytes,
+        inodes,
+        protocols: None,
+    }
+}
+
+fn protocols(supported: u32, ledger: u32, peers: Option<u32>) -> Option<Checkup> {
+    Some(Checkup {
+        protocols: Some(Protocols {
+            supported,
+            ledger,
+            peers,
+        }),
+        ..Checkup::default()
+    })
+}
+
+fn reason(found: Option<Trouble>) -> Option<TroubleReason> {
+    found.map(|trouble| trouble.reason)
+}
+
+#[test]
+fn a_volume_warns_before_it_is_full() {
+    for (bytes, inodes, is_ready, before, expected) in [
+        (200, 200, true, None, None),
+        (199, 900, true, None, Some(BytesLow)),
+        (990, 199, true, None, Some(InodesLow)),
+        (249, 900, true, Some(BytesLow), Some(BytesLow)),
+        (900, 249, true, Some(BytesLow), None),
+        (250, 900, true, Some(BytesLow), None),
+        (0, 900, true, None, Some(BytesLow)),
+        (10, 900, false, None, Some(BytesLow)),
+        (9, 100, false, None, Some(VolumeFull)),
+        (990, 5, false, None, Some(VolumeFull)),
+        (u64::MAX, u64::MAX, false, Some(VolumeFull), None),
+    ] {
+        let mut one = examined("a", is_ready);
+        one.stored.extend(before.map(|reason| Trouble::new(reason, "")));
+        assert_eq!(reason(storage(&one, room(bytes, inodes))), expected, "{bytes} {inodes}");
+    }
+}
+
+#[test]
+fn on_a_shared_disk_the_size_of_the_spec_counts() {
+    for (free, expected) in [(200, None), (199, Some(BytesLow))] {
+        let checkup = Checkup {
+            bytes: Some(Room { free, total: 1 << 40 }),
+            inodes: Some(Room { free: 0, total: 0 }),
+            protocols: None,
+        };
+        assert_eq!(reason(storage(&examined("a", true), checkup)), expected);
+    }
+}
+
+#[test]
+fn the_end_of_a_real_log_names_the_fault() {
+    let endings: BTreeMap<String, String> = serde_json::from_str(&recorded("core-endings.json")).unwrap();
+    let found = |container: &str, case: &str| {
+        let state = json!({ "terminated": { "exitCode": 1, "message": endings[case] } });
+        let pod = json!({ "status": { "containerStatuses": [{ "name": container, "state": state }] } });
+        let mut pod: Pod = serde_json::from_value(pod).unwrap();
+        pod.trim();
+        reason(last_words_on_the_volume(&pod).as_deref().and_then(failure))
+    };
+    for (case, expected) in [
+        ("no bytes", Some(VolumeFull)),
+        ("no bytes, started again", Some(VolumeFull)),
+        ("no inodes", Some(VolumeFull)),
+        ("database with a damaged header", Some(DataCorrupt)),
+        ("database with damaged pages", Some(DataCorrupt)),
+        ("bucket missing", Some(DataCorrupt)),
+        ("bucket cut off", Some(DataCorrupt)),
+        ("ledger of a newer protocol", None),
+    ] {
+        assert_eq!(found("stellar-core", case), expected, "{case}");
+        assert_eq!(found("exporter", case), None, "it has a volume of its own");
+    }
+}
+
+#[test]
+fn only_a_node_that_does_not_vote_is_too_old() {
+    for (is_ready, own, network, expected) in [
+        (false, protocols(26, 27, None), None, Some(ReleaseTooOld)),
+        (false, protocols(26, 26, None), Some(27), Some(ReleaseTooOld)),
+        (false, protocols(26, 0, Some(27)), None, Some(PeersAreNewer)),
+        (false, protocols(26, 26, Some(26)), None, None),
+        (false, protocols(26, 26, Some(27)), Some(26), None),
+        (false, protocols(27, 26, None), Some(27), None),
+        (false, None, Some(27), Some(ReleaseTooOld)),
+        (false, None, Some(26), None),
+        (false, None, None, None),
+        (true, protocols(26, 26, Some(27)), Some(27), None),
+    ] {
+        let found = release(&examined("a", is_ready), own.and_then(|own| own.protocols), network);
+        let names_both = |found: &Trouble| {
+            ["protocol 26", "protocol 27"]
+                .iter()
+                .all(|one| found.message.contains(one))
+        };
+        assert!(found.as_ref().is_none_or(names_both), "{found:?}");
+        assert_eq!(reason(found), expected, "{own:?} {network:?}");
+    }
+}
+
+#[test]
+fn only_a_voter_of_its_namespace_and_network_tells_the_protocol() {
+    type Change = fn(&mut Examined);
+    let changes: [(Change, usize); 4] = [
+        (|_| {}, 1),
+        (|other| other.is_ready = false, 0),
+        (|other| other.node.namespace = "other".to_owned(), 0),
+        (|other| other.network = Network::parse("testnet"), 0),
+    ];
+    for (change, expected) in changes {
+        let mut all = [examined("a", false), examined("b", true)];
+        change(&mut all[1]);
+        let checkups = Checkups::from([("b".to_owned(), protocols(27, 27, None))]);
+        assert_eq!(find(&all, &checkups).len(), expected);
+    }
+}
+
+#[test]
+fn a_new_leader_keeps_a_warning_until_it_has_asked() {
+    let mut one = examined("a", true);
+    one.stored = vec![Trouble::new(InodesLow, "low"), Trouble::new(PeersAreNewer, "old")];
+    let all = [one];
+    assert_eq!(find(&all, &Checkups::new())[&all[0].node], all[0].stored[..1]);
+    assert!(find(&all, &Checkups::from([("a".to_owned(), None)])).is_empty());
+}
+
+#[test]
+fn a_trouble_changes_the_status_and_nothing_else() {
+    let mut validator = member("a", "10.0.0.1");
+    pod(&mut validator).voting_since = None;
+    let mut observed = Observed::from(snapshot(vec![validator]));
+    let without = make_plan(&observed, &Options::default());
+    observed.examined = vec![examined("a", false)];
+    observed.checkups = Checkups::from([("a".to_owned(), Some(room(900, 0)))]);
+    let mut plan = make_plan(&observed, &Options::default());
+    let reports = plan.take_reports(&observed);
+    let conditions = reports[&NodeId::new("stellar", "a")].conditions();
+    let message = "its volume is full, with less than 1 % of its inodes free: raise spec.storage.size";
+    let told = conditions.iter().filter(|one| one.message == message);
+    let told: Vec<_> = told.map(|one| (one.r#type, one.status, one.warns)).collect();
+    assert_eq!(told, [("Voting", "False", false), ("StorageHealthy", "False", true)]);
+    plan.troubles.clear();
+    plan.reports.clone_from(&without.reports);
+    assert_eq!(plan, without);
+}

@@ -1,0 +1,121 @@
+//! The conditions `StorageHealthy` and `ProtocolSupported`, and what they are made from. Each is False, or absent.
+//!
+//! They have their own type: other programs may match all variants of the released conditions. No other decision reads
+//! them, so a false claim restarts nobody.
+
+use std::collections::BTreeMap;
+
+use strum::{IntoStaticStr, VariantArray};
+
+use crate::crd::{Condition, Network, StellarNode};
+use crate::kubernetes::quantity::Quantity;
+use crate::ledger::checkup::Checkup;
+use crate::peers::NodeId;
+use crate::util::text::{cut, plain};
+
+const STORAGE: &str = "StorageHealthy";
+const PROTOCOL: &str = "ProtocolSupported";
+
+/// The types of the conditions.
+pub(crate) const CONDITIONS: [&str; 2] = [STORAGE, PROTOCOL];
+
+/// Most characters of a message. A stored one may be anybody's.
+const LONGEST_MESSAGE: usize = 700;
+
+/// Their reasons; `docs/status.md` has a sentence for each.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, IntoStaticStr, VariantArray)]
+pub(crate) enum TroubleReason {
+    BytesLow,
+    InodesLow,
+    VolumeFull,
+    DataCorrupt,
+    ReleaseTooOld,
+    PeersAreNewer,
+}
+
+impl TroubleReason {
+    pub(crate) fn as_str(self) -> &'static str {
+        self.into()
+    }
+
+    pub(crate) fn condition(self) -> &'static str {
+        match self {
+            Self::BytesLow | Self::InodesLow | Self::VolumeFull | Self::DataCorrupt => STORAGE,
+            Self::ReleaseTooOld | Self::PeersAreNewer => PROTOCOL,
+        }
+    }
+
+    /// Why it keeps a pod from being Ready; `None` if it only warns.
+    pub(crate) fn as_cause(self) -> Option<&'static str> {
+        match self {
+            Self::BytesLow | Self::InodesLow => None,
+            Self::VolumeFull => Some("its volume is full"),
+            Self::DataCorrupt => Some("its data is corrupt"),
+            Self::ReleaseTooOld => Some("its release is too old"),
+            Self::PeersAreNewer => Some("its release is probably too old"),
+        }
+    }
+
+    /// The reason in the status of a node that keeps its pod from being Ready.
+    pub(crate) fn that_stops(node: &StellarNode) -> Option<Self> {
+        let mut reasons = stored(node).map(|(reason, _)| reason);
+        reasons.find(|reason| reason.as_cause().is_some())
+    }
+}
+
+/// One of the conditions, without its timestamp.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Trouble {
+    pub(crate) reason: TroubleReason,
+    pub(crate) message: String,
+}
+
+impl Trouble {
+    pub(crate) fn new(reason: TroubleReason, message: &str) -> Self {
+        Self {
+            reason,
+            message: cut(plain(message), LONGEST_MESSAGE),
+        }
+    }
+
+    /// Those in the status of a node.
+    pub(crate) fn of(node: &StellarNode) -> Vec<Self> {
+        let all = stored(node).map(|(reason, condition)| Self::new(reason, &condition.message));
+        all.collect()
+    }
+}
+
+fn stored(node: &StellarNode) -> impl Iterator<Item = (TroubleReason, &Condition)> {
+    let conditions = node.status.iter().flat_map(|status| &status.conditions);
+    conditions
+        .filter(|one| CONDITIONS.contains(&&*one.r#type))
+        .filter_map(|one| {
+            let mut reasons = TroubleReason::VARIANTS.iter().copied();
+            let reason =
+                reasons.find(|reason| (reason.condition(), reason.as_str()) == (&*one.r#type, &*one.reason))?;
+            Some((reason, one))
+        })
+}
+
+/// A node and one of its pods, in which there may be trouble.
+#[derive(Clone, Debug)]
+pub(crate) struct Examined {
+    pub(crate) node: NodeId,
+    pub(crate) network: Network,
+    /// The protocol that `spec.version` names.
+    pub(crate) release: Option<u32>,
+    /// The size of the volume that a validator asks for.
+    pub(crate) size: Option<Quantity>,
+    /// What its status says now.
+    pub(crate) stored: Vec<Trouble>,
+    /// The uid of the pod.
+    pub(crate) pod: String,
+    pub(crate) is_ready: bool,
+    /// Where its `health` container answers; `None` for a pod that may be simulated.
+    pub(crate) sidecar: Option<(String, u16)>,
+    /// What a container that uses the volume said when it failed.
+    pub(crate) last_words: Option<String>,
+}
+
+/// The answer of each pod that was asked, by its uid; `None` if it gives none.
+pub(crate) type Checkups = BTreeMap<String, Option<Checkup>>;
