@@ -16,6 +16,8 @@ use crate::labels::{self, CONFIG_VOLUME, DATA_VOLUME, START_VOLUME, TMP_VOLUME};
 
 /// Seconds after which the run that replaces the saved vote is given up. It takes two or three.
 const FORGET_SECONDS: u32 = 120;
+/// What `offline-info` printed after a crash.
+const OFFLINE_LOG: &str = "/tmp/offline-info.log";
 
 /// Adds it all to a pod template without the user's settings.
 pub(super) fn add_to(template: &mut Value, subject: &Subject<'_>) {
@@ -121,10 +123,13 @@ fn then_read_ledger(new_db: &str) -> String {
 /// The script of the core container. A step that fails leaves a halt and no fork, so stellar-core starts all the same.
 ///
 /// The meter `scp.envelope.emit` counts a vote once stellar-core has saved it (`HerderImpl::emitEnvelope`).
+///
+/// In a pod with so many containers, the kubelet cuts the last lines off the log that it takes for a termination
+/// message. So after a crash, `offline-info` leaves there what is wrong with the volume.
 fn prepare_and_run() -> String {
     format!(
-        "if test ! -e {PREPARED}; then\n\
-         trap 'kill $!; wait; exit 143' TERM\n\
+        "trap 'kill $!; wait; exit 143' TERM\n\
+         if test ! -e {PREPARED}; then\n\
          if test -e {CONFIG_DIR}/{CATCHUP_TARGET}; then\n\
          read target <{CONFIG_DIR}/{CATCHUP_TARGET}\n\
          stellar-core catchup \"$target\" --conf {CONFIG_DIR}/{CATCHUP_CONFIG} --console & wait\n\
@@ -139,8 +144,12 @@ fn prepare_and_run() -> String {
          kill $!; wait\n\
          fi\n\
          : >{PREPARED}\n\
+         else\n\
+         stellar-core offline-info --conf {CONFIG_FILE} --console >{OFFLINE_LOG} 2>&1 & wait\n\
+         grep -F 'Got an exception' {OFFLINE_LOG} >{report}\n\
          fi\n\
          exec stellar-core \"$@\"",
         port = labels::HTTP_PORT,
+        report = pod_paths::REPORT_FILE,
     )
 }

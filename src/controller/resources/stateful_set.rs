@@ -309,6 +309,8 @@ fn core(subject: &Subject<'_>) -> Value {
     let mut container = core_container(subject, labels::CORE_CONTAINER);
     container["command"] = json!(["stellar-core"]);
     container["args"] = json!(["run", "--conf", pod_paths::CONFIG_FILE, "--console"]);
+    // Its last lines name a full disk or a corrupt database. Not for `new-db`, which prints the root account's seed.
+    container["terminationMessagePolicy"] = json!("FallbackToLogsOnError");
     let port = subject.config.peer_port();
     container["ports"] = json!([{ "name": labels::PEER_PORT_NAME, "containerPort": port, "protocol": "TCP" }]);
     // It accepts its peers on IPv4 alone, and a kubelet probes the first address of a pod, which can be an IPv6 one.
