@@ -30,6 +30,11 @@ impl Quantity {
         (1..NANO << 20).contains(&self.0)
     }
 
+    /// The whole units, such as bytes, as far as they fit.
+    pub(crate) fn whole(self) -> u64 {
+        u64::try_from(self.0 / NANO).unwrap_or(u64::MAX)
+    }
+
     pub(crate) fn is_zero(self) -> bool {
         self.0 == 0
     }

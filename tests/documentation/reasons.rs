@@ -33,15 +33,27 @@ fn documented_reasons_equal_those_of_the_code() {
     assert_eq!(explained, given.chain(added).collect());
 }
 
-/// The enum is private to the crate, so its variants come from the source.
-#[test]
-fn documented_reasons_of_upgraded_equal_those_of_the_code() {
-    let source = read("src/controller/model/votes.rs");
-    let (_, rest) = source.split_once("enum UpgradedReason {").expect("the enum");
+/// The variants of an enum that is private to the crate, from its source.
+fn variants(file: &str, name: &str) -> BTreeSet<String> {
+    let source = read(file);
+    let (_, rest) = source.split_once(&format!("enum {name} {{")).expect("the enum");
     let (variants, _) = rest.split_once('}').expect("its end");
     let variants = variants.lines().filter(|line| !line.contains("//"));
     let given = variants.filter_map(|line| line.trim().strip_suffix(','));
-    let given: BTreeSet<String> = given.map(str::to_owned).collect();
+    given.map(str::to_owned).collect()
+}
+
+#[test]
+fn documented_reasons_of_troubles_equal_those_of_the_code() {
+    let text = read("docs/status.md");
+    let table = rows(section(&text, "## Volumes and releases")).into_iter().skip(1);
+    let explained: BTreeSet<String> = table.flat_map(|row| code(&row[1])).collect();
+    assert_eq!(explained, variants("src/controller/model/troubles.rs", "TroubleReason"));
+}
+
+#[test]
+fn documented_reasons_of_upgraded_equal_those_of_the_code() {
+    let given = variants("src/controller/model/votes.rs", "UpgradedReason");
     let text = read("docs/network-upgrades.md");
     let table = rows(section(&text, "## Follow a vote")).into_iter().skip(1);
     let explained: BTreeSet<String> = table.flat_map(|row| code(&row[0])).collect();

@@ -27,6 +27,7 @@ pub(super) fn leave_out(plan: &mut Plan, snapshot: &Snapshot, awaited: &BTreeSet
         recovery,
         upgrades,
         reports,
+        troubles: _,
         views: _,
         // The reports and the budgets carry these two.
         organisations: _,

@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use jiff::Timestamp;
 
-use super::{confine, group_metrics, probing, servers, shared_seeds};
+use super::{confine, group_metrics, probing, servers, shared_seeds, troubles};
 use crate::controller::model::conditions::{ConditionType, PeersReady, PodBlocked};
 use crate::controller::model::ledger_note::LedgerReason;
 use crate::controller::model::options::Options;
@@ -20,6 +20,7 @@ use crate::controller::model::snapshot::{
 #[cfg(test)]
 use crate::controller::model::starts::Starts;
 use crate::controller::model::times;
+use crate::controller::model::troubles::Trouble;
 #[cfg(test)]
 use crate::controller::model::volumes::Volumes;
 use crate::controller::observe::observed::Observed;
@@ -62,6 +63,8 @@ pub struct Plan {
     pub(crate) recovery: Recovery,
     pub(crate) upgrades: UpgradePlan,
     pub(crate) organisations: OrganisationPlan,
+    /// They are written with `reports`.
+    pub(crate) troubles: BTreeMap<NodeId, Vec<Trouble>>,
     pub reports: BTreeMap<NodeId, PeersReport>,
     pub group_metrics: Vec<GroupMetrics>,
     /// When something may change without an event.
@@ -115,6 +118,8 @@ pub fn make_plan(observed: &Observed, options: &Options) -> Plan {
         probes,
         shared_keys,
         servers,
+        examined,
+        checkups,
         awaited,
     } = observed;
     let mut plan = plan_groups(observed, options);
@@ -124,6 +129,8 @@ pub fn make_plan(observed: &Observed, options: &Options) -> Plan {
         probing::report(probes, snapshot, &mut plan);
     }
     servers::report(servers, &mut plan);
+    plan.troubles = troubles::find(examined, checkups);
+    troubles::explain(&plan.troubles, &mut plan.reports);
     confine::leave_out(&mut plan, snapshot, awaited);
     if !plan.upgrades.parameters.is_empty() || !plan.upgrades.reminders.is_empty() {
         // No event tells whether a pod has read its parameters.
@@ -251,6 +258,7 @@ impl Plan {
             base,
             ledger: self.recovery.notes.get(node).cloned(),
             upgraded: upgrades.condition,
+            troubles: self.troubles.get(node).cloned().unwrap_or_default(),
             added: AddedStatus {
                 ledger: upgrades.ledger,
                 recovery: self.recovery.statuses.get(node).cloned(),

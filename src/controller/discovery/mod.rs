@@ -4,6 +4,7 @@
 //! plan of a cycle and `execute` carries it out; this file only calls them.
 
 pub mod apply;
+mod checkups;
 mod confine;
 pub mod decide;
 #[cfg(test)]
@@ -19,6 +20,7 @@ mod pace;
 mod probing;
 mod servers;
 pub(crate) mod shared_seeds;
+mod troubles;
 mod unwritten;
 
 use std::collections::BTreeSet;
@@ -75,6 +77,9 @@ pub async fn run(executor: Executor) {
     let (reported, maintenance) = watch::channel(MaintenanceReports::new());
     let caches = Arc::clone(&executor.caches);
     reporters.spawn(maintenance::run(to_question, reported, move || caches.decide_again()));
+    let caches = Arc::clone(&executor.caches);
+    let (checkups, asking) = checkups::Asker::new(move || caches.decide_again());
+    reporters.spawn(asking);
     let parts = executor.config.scope.parts();
     let (caught_up, awaited) = watch::channel(parts.iter().map(name_of).collect());
     let outputs = Outputs {
@@ -83,6 +88,7 @@ pub async fn run(executor: Executor) {
         live,
         questioned,
         maintenance,
+        checkups,
         events,
         decided,
         probed,
@@ -205,6 +211,7 @@ fn observe(executor: &Executor, now: Timestamp, claims: &mut VolumeReader, outpu
     observed.awaited = awaited;
     observed.starts.live.clone_from(&outputs.live.borrow());
     observed.organisations.reports.clone_from(&outputs.maintenance.borrow());
+    observed.checkups = outputs.checkups.exchange(&observed.examined);
     if options.probe_interval().is_some() {
         executor.answers.mark(&mut observed.snapshot);
         observed.probes = Some(executor.answers.findings(&observed.snapshot, |id| caches.guarded(id)));
@@ -230,6 +237,7 @@ struct Outputs {
     /// The pods to ask for their organisation and their uploads, and their answers.
     questioned: watch::Sender<Vec<maintenance::Target>>,
     maintenance: watch::Receiver<MaintenanceReports>,
+    checkups: checkups::Asker,
 }
 
 fn until(now: Timestamp, time: Timestamp) -> Duration {

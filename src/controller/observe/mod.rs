@@ -13,6 +13,7 @@
 //! | `conversions` | what earlier snapshots converted |
 //! | `server_pods` | what the pods of Horizon and SorobanRpc wait for |
 //! | `blocked` | why the containers of a pod do not run |
+//! | `troubles` | the nodes to examine for a volume that fills, corrupt data or an old release |
 //! | `cached_node` | a StellarNode as its cache holds it |
 //! | `votes` | what StellarNodes and pods say about upgrades |
 //! | `organisations` | what StellarNodes, pods and budgets say about organisations |
@@ -42,6 +43,7 @@ pub(crate) mod starts;
 pub(crate) mod stores;
 mod triggers;
 pub(crate) mod trim;
+mod troubles;
 pub(crate) mod volumes;
 pub(crate) mod votes;
 pub(crate) mod watches;

@@ -9,12 +9,13 @@ use kube::ResourceExt as _;
 use super::assemble::Objects;
 use super::cached_node::CachedNode;
 use super::server_pods::{self, ServerPods};
-use super::{organisations, starts, votes};
+use super::{organisations, starts, troubles, votes};
 use crate::controller::exclusivity::shared_keys::{self, SharedKey};
 use crate::controller::model::conditions::Finding;
 use crate::controller::model::organisation::Organisations;
 use crate::controller::model::snapshot::Snapshot;
 use crate::controller::model::starts::Starts;
+use crate::controller::model::troubles::{Checkups, Examined};
 use crate::controller::model::volumes::Volumes;
 use crate::controller::model::votes::Votes;
 use crate::peers::NodeId;
@@ -35,6 +36,9 @@ pub struct Observed {
     pub(crate) shared_keys: BTreeMap<NodeId, SharedKey>,
     /// The pods of each Horizon and SorobanRpc.
     pub(crate) servers: BTreeMap<NodeId, ServerPods>,
+    /// The nodes whose volume or release may be in trouble, and what their pods answered.
+    pub(crate) examined: Vec<Examined>,
+    pub(crate) checkups: Checkups,
     /// The namespaces whose caches may be old or incomplete.
     pub(crate) awaited: BTreeSet<String>,
 }
@@ -51,6 +55,8 @@ impl Observed {
             probes: None,
             shared_keys: BTreeMap::new(),
             servers: BTreeMap::new(),
+            examined: Vec::new(),
+            checkups: Checkups::new(),
             awaited: BTreeSet::new(),
         }
     }
@@ -69,6 +75,7 @@ impl Observed {
             organisations: organisations::of(&snapshot, objects, nodes),
             shared_keys: shared_keys::find(&objects.nodes, &objects.stateful_sets, &objects.pods),
             servers: server_pods::find(&objects.nodes, &objects.pods, &objects.refusals),
+            examined: troubles::find(&objects.nodes, &objects.pods, &starts.real),
             ..Self::new(snapshot, starts, Volumes::Ignored)
         }
     }

@@ -16,6 +16,7 @@ use tokio::sync::broadcast::{self, error::RecvError};
 
 use super::cached_node::CachedNode;
 use crate::controller::model::quorum::awaits_release;
+use crate::controller::model::troubles::TroubleReason;
 use crate::controller::model::upstream::{is_consumer, public_key};
 use crate::crd::GuardedNode;
 use crate::kubernetes::watched::StatefulSet;
@@ -111,12 +112,19 @@ impl Digests {
     }
 }
 
-/// The digest of a StellarNode. Of its status only quorum set and public key count, and the release of a suspended one.
-/// Any annotation does: users set one to ask for a reconcile.
+/// The digest of a StellarNode. Of its status only quorum set and public key count, the release of a suspended one,
+/// and what stops its pod. Any annotation does: users set one to ask for a reconcile.
 pub(super) fn of_node(node: &GuardedNode) -> u64 {
     let parsed = node.0.as_ref().ok();
     let made = parsed.map(|node| (node.made_quorum(), public_key(node), awaits_release(node)));
-    digest_of((&node.meta().uid, node.meta().generation, node.annotations(), made))
+    let trouble = parsed.and_then(TroubleReason::that_stops);
+    digest_of((
+        &node.meta().uid,
+        node.meta().generation,
+        node.annotations(),
+        made,
+        trouble,
+    ))
 }
 
 /// The digest of a StatefulSet that a StellarNode owns. The content of discovery's member record does not count: it

@@ -8,6 +8,7 @@ use super::peers::PeersReport;
 use super::stored_status;
 use crate::controller::model::conditions::{ConditionType, Owner};
 use crate::controller::model::ledger_note::{self, LedgerCondition, LedgerReason};
+use crate::controller::model::troubles::{self, Trouble};
 use crate::controller::model::votes::{self, Upgraded, UpgradedReason};
 use crate::crd::{AddedStatus, NodeType, PeersStatus, RecoveryStatus, StellarNode};
 
@@ -20,6 +21,7 @@ pub(crate) struct Report {
     pub(crate) base: PeersReport,
     pub(crate) ledger: Option<LedgerCondition>,
     pub(crate) upgraded: Option<Upgraded>,
+    pub(crate) troubles: Vec<Trouble>,
     pub(crate) added: AddedStatus,
     /// The `status.recovery` that the decision read.
     pub(crate) recovery_read: Option<RecoveryStatus>,
@@ -31,6 +33,7 @@ impl From<PeersReport> for Report {
             base,
             ledger: None,
             upgraded: None,
+            troubles: Vec::new(),
             added: AddedStatus::default(),
             recovery_read: None,
         }
@@ -82,6 +85,7 @@ impl Report {
             .map(Desired::from)
             .chain(self.ledger.iter().map(Desired::from))
             .chain(self.upgraded.iter().map(Desired::from))
+            .chain(self.troubles.iter().map(Desired::from))
             .chain(self.progress().filter(|_| self.base.tells_progress))
             .collect()
     }
@@ -97,6 +101,7 @@ impl Report {
         let owns = |name: &str| {
             let is_left = !self.base.tells_progress && PROGRESS.map(ConditionType::as_str).contains(&name);
             [ledger_note::CONDITION, votes::CONDITION].contains(&name)
+                || troubles::CONDITIONS.contains(&name)
                 || (!is_left && ConditionType::owner_of(name, node.spec.node_type) == Some(Owner::Discovery))
         };
         *added == self.added
@@ -210,6 +215,10 @@ mod tests {
             report(None, None, None),
             report(Some(LedgerReason::NewSeed), None, None),
             report(None, Some(UpgradedReason::NotReported), None),
+            Report {
+                troubles: vec![Trouble::new(troubles::TroubleReason::BytesLow, "")],
+                ..report(None, None, None)
+            },
             with(json!({ "ledger": { "protocolVersion": 27 } })),
             with(json!({ "recovery": { "phase": "Halted" } })),
         ];

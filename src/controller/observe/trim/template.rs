@@ -8,7 +8,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 
 use super::{LONGEST_ANNOTATION, MAX_ENTRIES};
 use crate::controller::exclusivity::{self, seeds};
-use crate::controller::observe::blocked::may_block;
+use crate::controller::observe::blocked::{gist, may_block};
 use crate::controller::observe::starts::failed_report;
 use crate::kubernetes::watched::{Container, ContainerStatus, PodSpec, PodTemplateSpec};
 use crate::labels;
@@ -153,7 +153,7 @@ fn with_short_messages(mut state: ContainerState) -> ContainerState {
         waiting.message = waiting.message.as_deref().map(shortened);
     }
     if let Some(ended) = &mut state.terminated {
-        ended.message = ended.message.as_deref().map(shortened);
+        ended.message = ended.message.as_deref().map(gist).map(shortened);
         ended.container_id = None;
     }
     state
