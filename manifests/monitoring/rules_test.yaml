@@ -646,3 +646,65 @@ tests:
               summary: The volume a/full is nearly full.
               description: A node stops when its volume is full. Raise spec.storage.size of its StellarNode.
               runbook_url: docs/operations.md#stellarvolumefills
+  - name: inodes that run out while bytes are free, and a file system that counts none
+    interval: 1m
+    input_series:
+      - { series: 'stellar_operator_volume_claim{namespace="a",persistentvolumeclaim="few"}', values: 1x30 }
+      - { series: 'kubelet_volume_stats_inodes{namespace="a",persistentvolumeclaim="few"}', values: 1000x30 }
+      - { series: 'kubelet_volume_stats_inodes_free{namespace="a",persistentvolumeclaim="few"}', values: 50x30 }
+      - { series: 'stellar_operator_volume_claim{namespace="a",persistentvolumeclaim="falls"}', values: 1x30 }
+      - { series: 'kubelet_volume_stats_inodes{namespace="a",persistentvolumeclaim="falls"}', values: 1000x30 }
+      - { series: 'kubelet_volume_stats_inodes_free{namespace="a",persistentvolumeclaim="falls"}', values: 290-1x30 }
+      - { series: 'stellar_operator_volume_claim{namespace="a",persistentvolumeclaim="steady"}', values: 1x30 }
+      - { series: 'kubelet_volume_stats_inodes{namespace="a",persistentvolumeclaim="steady"}', values: 1000x30 }
+      - { series: 'kubelet_volume_stats_inodes_free{namespace="a",persistentvolumeclaim="steady"}', values: 200x30 }
+      - { series: 'stellar_operator_volume_claim{namespace="a",persistentvolumeclaim="btrfs"}', values: 1x30 }
+      - { series: 'kubelet_volume_stats_inodes{namespace="a",persistentvolumeclaim="btrfs"}', values: 0x30 }
+      - { series: 'kubelet_volume_stats_inodes_free{namespace="a",persistentvolumeclaim="btrfs"}', values: 0x30 }
+      - { series: 'stellar_operator_nodes{namespace="a", node_type="Validator", condition="StorageHealthy", status="False", reason="InodesLow"}', values: "1x30" }
+    alert_rule_test:
+      - { eval_time: 10m, alertname: StellarVolumeRunsOutOfInodes, exp_alerts: [] }
+      - { eval_time: 20m, alertname: StellarStorageUnhealthy, exp_alerts: [] }
+      - eval_time: 20m
+        alertname: StellarVolumeRunsOutOfInodes
+        exp_alerts:
+          - exp_labels: { severity: warning, namespace: a, persistentvolumeclaim: few }
+            exp_annotations:
+              summary: "The volume a/few has few inodes left."
+              description: A node stops when it cannot create a file, however many bytes are free. Raise spec.storage.size of its StellarNode.
+              runbook_url: docs/operations.md#stellarvolumerunsoutofinodes
+          - exp_labels: { severity: warning, namespace: a, persistentvolumeclaim: falls }
+            exp_annotations:
+              summary: "The volume a/falls has few inodes left."
+              description: A node stops when it cannot create a file, however many bytes are free. Raise spec.storage.size of its StellarNode.
+              runbook_url: docs/operations.md#stellarvolumerunsoutofinodes
+  - name: a local path runs low, a corrupt validator keeps starting, and a release is too old
+    interval: 1m
+    input_series:
+      - { series: 'stellar_operator_nodes{namespace="a", node_type="Validator", condition="StorageHealthy", status="False", reason="BytesLow"}', values: "2x10" }
+      - { series: 'stellar_operator_nodes{namespace="b", node_type="Validator", condition="StorageHealthy", status="False", reason="DataCorrupt"}', values: "1 1 stale 1 1 stale 1x5" }
+      - { series: 'stellar_operator_nodes{namespace="c", node_type="Horizon", condition="ProtocolSupported", status="False", reason="ReleaseTooOld"}', values: "1x10" }
+    alert_rule_test:
+      - { eval_time: 4m, alertname: StellarStorageUnhealthy, exp_alerts: [] }
+      - { eval_time: 4m, alertname: StellarReleaseTooOld, exp_alerts: [] }
+      - eval_time: 6m
+        alertname: StellarStorageUnhealthy
+        exp_alerts:
+          - exp_labels: { severity: warning, namespace: a, reason: BytesLow }
+            exp_annotations:
+              summary: "Validators in a whose volume needs attention (BytesLow): 2."
+              description: The condition StorageHealthy of each has the way out.
+              runbook_url: docs/operations.md#stellarstorageunhealthy
+          - exp_labels: { severity: warning, namespace: b, reason: DataCorrupt }
+            exp_annotations:
+              summary: "Validators in b whose volume needs attention (DataCorrupt): 1."
+              description: The condition StorageHealthy of each has the way out.
+              runbook_url: docs/operations.md#stellarstorageunhealthy
+      - eval_time: 6m
+        alertname: StellarReleaseTooOld
+        exp_alerts:
+          - exp_labels: { severity: critical, namespace: c, node_type: Horizon, reason: ReleaseTooOld }
+            exp_annotations:
+              summary: "StellarNodes in c of type Horizon that are too old for their network (ReleaseTooOld): 1."
+              description: They follow no further ledger. The condition ProtocolSupported of each names both protocols.
+              runbook_url: docs/operations.md#stellarreleasetooold
