@@ -263,7 +263,7 @@ impl Latest {
     /// The last ledger if the validator votes, and whether a checkpoint waits to be published.
     fn duties(&self, now: Duration) -> (Option<u32>, bool) {
         let ledger = self.verdict.at(now).ok().and_then(|ledger| ledger.try_into().ok());
-        let queued = self.info().as_ref().and_then(metrics::queued_checkpoints);
+        let queued = self.info().as_deref().and_then(metrics::queued_checkpoints);
         (ledger, queued.is_some_and(|queued| queued > 0))
     }
 }
