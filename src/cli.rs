@@ -15,6 +15,7 @@ use clap_complete::Shell;
 use crate::commands::check::{CheckArgs, CheckError};
 use crate::commands::config::{ShowConfig, ShowError};
 use crate::commands::crd::{CrdArgs, CrdError};
+use crate::commands::forward::ForwardArgs;
 use crate::commands::init::InitArgs;
 use crate::commands::manifests::ManifestsArgs;
 use crate::commands::peers::{PeersArgs, PeersCommandError};
@@ -22,6 +23,7 @@ use crate::commands::probe::ProbeArgs;
 use crate::commands::recover::RecoverArgs;
 use crate::commands::restart::{RestartArgs, RestartError};
 use crate::commands::soroban_limits::SorobanLimitsArgs;
+use crate::commands::wait::WaitArgs;
 use crate::pod::await_ledger::AwaitLedger;
 use crate::pod::health::{Health, HealthError};
 use crate::pod::history::{History, HistoryError};
@@ -54,6 +56,16 @@ enum Command {
     ///
     /// It makes new seeds and a passphrase on this machine, overwrites nothing, and prints the next commands.
     Init(InitArgs),
+    /// Wait until a network is usable, and show each stage with its time
+    ///
+    /// A stage that takes long says why. Your account needs to list stellarnodes, deployments and pods.
+    /// Exit code: 0 once the network is usable, or else 1.
+    Wait(WaitArgs),
+    /// Serve a network at one local port, with the paths of stellar/quickstart
+    ///
+    /// Horizon is at /, RPC at /rpc and friendbot at /friendbot. A request waits up to a minute for a pod that is
+    /// replaced, and is never sent twice. Your account needs to list pods, and to get and create pods/portforward.
+    Forward(ForwardArgs),
     /// Raise the Soroban limits of a private network to those of testnet
     ///
     /// It submits the settings through a validator's pod, and has the validators vote for them. Your account needs to
@@ -224,6 +236,14 @@ impl Cli {
             Command::Recover(args) => Ok(printed(Box::pin(args.run(&mut std::io::stdout())).await)),
             Command::Manifests(args) => Ok(printed(args.run(&mut std::io::stdout().lock()))),
             Command::Init(args) => Ok(printed(args.run(&mut std::io::stdout().lock()))),
+            Command::Wait(args) => {
+                let _log = telemetry::start(LogFormat::Pretty);
+                Ok(printed(Box::pin(args.run(&mut std::io::stdout())).await))
+            }
+            Command::Forward(args) => {
+                let _log = telemetry::start(LogFormat::Pretty);
+                Ok(printed(Box::pin(args.run(&mut std::io::stdout())).await))
+            }
             Command::SorobanLimits(args) => Ok(printed(Box::pin(args.run(&mut std::io::stdout())).await)),
             Command::AwaitLedger(command) => Ok(printed(command.run().await)),
             Command::Probe(args) => Ok(args.run(&mut std::io::stdout().lock()).await?),

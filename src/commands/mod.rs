@@ -3,13 +3,16 @@
 pub mod check;
 pub mod config;
 pub mod crd;
+pub(crate) mod forward;
 pub(crate) mod init;
 pub(crate) mod manifests;
+mod network;
 pub mod peers;
 pub mod probe;
 pub(crate) mod recover;
 pub mod restart;
 pub(crate) mod soroban_limits;
+pub(crate) mod wait;
 
 #[doc(hidden)]
 pub use crate::pod::{health, history, render_config};

@@ -1,0 +1,121 @@
+//! Finds the pods of a network, and opens port-forwards to them.
+//!
+//! It lists the pods whenever it needs a new connection. A watch would be stale after a laptop has slept.
+
+use std::collections::BTreeSet;
+use std::sync::PoisonError;
+
+use k8s_openapi::api::core::v1 as core;
+use kube::api::ListParams;
+use kube::{Api, Client, ResourceExt as _};
+use tokio::io::DuplexStream;
+use tokio::sync::Mutex;
+use tokio::time::{Instant, timeout};
+
+use super::ForwardError;
+use super::tunnels::{RETRY, Servers, Unreached};
+use crate::commands::network::{self, Choice, Member, Role};
+use crate::kubernetes::api::{ApiError, DEADLINE, deadline};
+use crate::kubernetes::watched::Pod;
+use crate::labels;
+
+const FORBIDDEN: Option<u16> = Some(403);
+
+/// The pods of one network.
+#[derive(Debug)]
+pub(super) struct Pods {
+    lists: Api<Pod>,
+    forwards: Api<core::Pod>,
+    network: String,
+    /// The last list and its time. Requests that wait together share it.
+    listed: Mutex<(Instant, Vec<(Member, Pod)>)>,
+    /// The servers that ever had a pod: one that is replaced has none for a moment.
+    seen: std::sync::Mutex<BTreeSet<Role>>,
+}
+
+impl Pods {
+    /// Fails if there is no such network, or the account lacks a right.
+    pub(super) async fn find(client: Client, namespace: &str, choice: &Choice) -> Result<Self, ForwardError> {
+        let lists = Api::namespaced(client.clone(), namespace);
+        let all = list(&lists).await.map_err(|error| match error.code() {
+            FORBIDDEN => ForwardError::Forbidden(error),
+            _ => ForwardError::Api(error),
+        })?;
+        let members: Vec<Member> = all.iter().map(|(member, _)| member.clone()).collect();
+        let network = choice.among(&members, namespace, "pod of RPC, Horizon or friendbot")?;
+        let own = network::only(&network, all);
+        let pods = Self {
+            lists,
+            forwards: Api::namespaced(client, namespace),
+            network,
+            seen: std::sync::Mutex::new(own.iter().map(|(member, _)| member.role).collect()),
+            listed: Mutex::new((Instant::now(), own.clone())),
+        };
+        // The API server checks the right first, so a pod that does not run yet will do.
+        if let Some((_, pod)) = own.first()
+            && let Err(Unreached::Api(error)) = pods.forward(pod).await
+            && error.code() == FORBIDDEN
+        {
+            return Err(ForwardError::Forbidden(error));
+        }
+        Ok(pods)
+    }
+
+    async fn ready(&self, role: Role) -> Result<Pod, Unreached> {
+        let mut listed = self.listed.lock().await;
+        if listed.0.elapsed() >= RETRY {
+            let own = network::only(&self.network, list(&self.lists).await?);
+            let roles = own.iter().map(|(member, _)| member.role);
+            self.seen.lock().unwrap_or_else(PoisonError::into_inner).extend(roles);
+            *listed = (Instant::now(), own);
+        }
+        let mut own = listed.1.iter();
+        match own.find(|(member, pod)| member.role == role && serves(pod)) {
+            Some((_, pod)) => Ok(pod.clone()),
+            None if self.has(role) => Err(Unreached::NotReady),
+            None => Err(Unreached::Absent),
+        }
+    }
+
+    async fn forward(&self, pod: &Pod) -> Result<DuplexStream, Unreached> {
+        let port = port_of(pod);
+        let mut forward = Box::pin(deadline(self.forwards.portforward(&pod.name_any(), &[port]))).await?;
+        forward.take_stream(port).ok_or(Unreached::Silent)
+    }
+}
+
+impl Servers for Pods {
+    type Stream = DuplexStream;
+
+    fn has(&self, role: Role) -> bool {
+        self.seen.lock().unwrap_or_else(PoisonError::into_inner).contains(&role)
+    }
+
+    async fn open(&self, role: Role) -> Result<DuplexStream, Unreached> {
+        // Requests queue for the list, so the limit of each call alone would not bound their wait.
+        let pod = timeout(DEADLINE, self.ready(role)).await;
+        self.forward(&pod.map_err(|_| ApiError::Deadline)??).await
+    }
+}
+
+/// The pods of RPC, Horizon and friendbot, of all networks.
+async fn list(pods: &Api<Pod>) -> Result<Vec<(Member, Pod)>, ApiError> {
+    let selector = format!("{},{}!={}", labels::NAME, labels::COMPONENT, labels::VALIDATOR);
+    let pods = deadline(pods.list(&ListParams::default().labels(&selector))).await?;
+    let members = pods.into_iter().filter_map(|pod| Some((Member::of_pod(&pod)?, pod)));
+    Ok(members.collect())
+}
+
+/// Whether a Service would send it a request.
+fn serves(pod: &Pod) -> bool {
+    let mut conditions = pod.status.iter().flat_map(|status| &status.conditions).flatten();
+    pod.metadata.deletion_timestamp.is_none() && conditions.any(|one| one.type_ == "Ready" && one.status == "True")
+}
+
+fn port_of(pod: &Pod) -> u16 {
+    let containers = pod.spec.iter().flat_map(|spec| &spec.containers);
+    let mut ports = containers.flat_map(|container| &container.ports).flatten();
+    let port = ports.find(|port| port.name.as_deref() == Some(labels::API_PORT_NAME));
+    let port = port.and_then(|port| port.container_port.try_into().ok());
+    port.unwrap_or(labels::API_PORT)
+}

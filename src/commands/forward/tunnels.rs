@@ -1,0 +1,140 @@
+//! Connections to the servers of a network, each handed out only after it has answered a harmless question.
+//!
+//! A port-forward succeeds before anything has connected to the pod, and one to a pod that is gone may look open. A
+//! request that fails there cannot be told from one that arrived, so it must not be repeated. The question can.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::body::Body;
+use axum::http::{Request, header};
+use http_body_util::BodyExt as _;
+use hyper::client::conn::http1::{self, SendRequest};
+use hyper_util::rt::TokioIo;
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::sync::Mutex;
+use tokio::time::{Instant, sleep, timeout};
+
+use crate::commands::network::Role;
+use crate::kubernetes::api::ApiError;
+
+/// Time between two attempts to reach a server.
+pub(super) const RETRY: Duration = Duration::from_millis(500);
+/// Time limit for the answer to the question.
+const QUESTION: Duration = Duration::from_secs(5);
+/// Most unused connections to a server. A new one costs handshakes with the API server and the kubelet.
+const MOST_IDLE: usize = 16;
+
+pub(super) type Tunnel = SendRequest<Body>;
+
+/// The way to the servers: pods in the program, listeners on the loopback in its tests.
+pub(super) trait Servers: Send + Sync + 'static {
+    type Stream: AsyncRead + AsyncWrite + Send + Unpin + 'static;
+
+    /// Whether the network has such a server, ready or not.
+    fn has(&self, role: Role) -> bool;
+
+    /// Tries once to open a stream to one.
+    fn open(&self, role: Role) -> impl Future<Output = Result<Self::Stream, Unreached>> + Send;
+}
+
+/// Why there is no connection to a server.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum Unreached {
+    #[error("this network has no pod of it. Horizon is at /, RPC at /rpc and friendbot at /friendbot")]
+    Absent,
+    #[error("it has no ready pod: `stellar-operator wait` says why")]
+    NotReady,
+    #[error("its pod does not answer")]
+    Silent,
+    #[error(transparent)]
+    Api(#[from] ApiError),
+}
+
+impl Unreached {
+    /// Whether a new pod would change nothing.
+    fn is_final(&self) -> bool {
+        match self {
+            Self::Absent => true,
+            Self::Api(error) => matches!(error.code(), Some(401 | 403)),
+            Self::NotReady | Self::Silent => false,
+        }
+    }
+}
+
+#[derive(Debug)]
+pub(super) struct Tunnels<S> {
+    pub(super) servers: S,
+    /// How long [`Self::take`] tries.
+    patience: Duration,
+    idle: Mutex<BTreeMap<Role, Vec<Tunnel>>>,
+}
+
+impl<S: Servers> Tunnels<S> {
+    pub(super) fn new(servers: S, patience: Duration) -> Self {
+        let idle = Mutex::default();
+        Self {
+            servers,
+            patience,
+            idle,
+        }
+    }
+
+    /// A connection that has just answered. Waits for the next pod if there is none.
+    pub(super) async fn take(&self, role: Role) -> Result<Tunnel, Unreached> {
+        let end = Instant::now() + self.patience;
+        let idle = self.idle.lock().await.get_mut(&role).and_then(Vec::pop);
+        if let Some(tunnel) = idle {
+            if let Some(tunnel) = answering(tunnel).await {
+                return Ok(tunnel);
+            }
+            // The others are older, and each could cost the time limit.
+            self.idle.lock().await.remove(&role);
+        }
+        loop {
+            match self.open(role).await {
+                Err(why) if !why.is_final() && Instant::now() < end => sleep(RETRY).await,
+                result => return result,
+            }
+        }
+    }
+
+    /// Keeps a connection for another request, once the answer on it has been read to its end.
+    pub(super) fn give_back(self: &Arc<Self>, role: Role, mut tunnel: Tunnel) {
+        let tunnels = Arc::clone(self);
+        tokio::spawn(async move {
+            if tunnel.ready().await.is_ok() {
+                let mut idle = tunnels.idle.lock().await;
+                let idle = idle.entry(role).or_default();
+                if idle.len() < MOST_IDLE {
+                    idle.push(tunnel);
+                }
+            }
+        });
+    }
+
+    async fn open(&self, role: Role) -> Result<Tunnel, Unreached> {
+        let stream = TokioIo::new(self.servers.open(role).await?);
+        let (tunnel, connection) = http1::handshake(stream).await.map_err(|_| Unreached::Silent)?;
+        // It ends with the tunnel, whose requests get its errors.
+        tokio::spawn(connection);
+        answering(tunnel).await.ok_or(Unreached::Silent)
+    }
+}
+
+/// Asks `OPTIONS *`, the ping of HTTP (RFC 9110, 9.3.7). All three servers are written in Go, whose library answers it
+/// without calling or logging a handler.
+async fn answering(mut tunnel: Tunnel) -> Option<Tunnel> {
+    let question = Request::options("*").header(header::HOST, "localhost");
+    let question = question.body(Body::empty()).ok()?;
+    let exchange = async {
+        tunnel.ready().await?;
+        let mut answer = tunnel.send_request(question).await?.into_body();
+        while answer.frame().await.transpose()?.is_some() {}
+        // A server that is shutting down closes the connection now.
+        tunnel.ready().await
+    };
+    timeout(QUESTION, exchange).await.ok()?.ok()?;
+    Some(tunnel)
+}

@@ -1,0 +1,247 @@
+//! The stages of a network's start, and what each waits for. Pure.
+
+use k8s_openapi::api::apps::v1::Deployment;
+use kube::ResourceExt as _;
+use strum::VariantArray as _;
+
+use crate::commands::network::{self, Member, Role};
+use crate::controller::model::conditions::ConditionType;
+use crate::controller::model::ledger_note::{self, LedgerCondition, LedgerReason};
+use crate::controller::model::votes;
+use crate::controller::observe::blocked::blocked;
+use crate::crd::{CompleteNode, Condition, NodeType};
+use crate::kubernetes::watched::Pod;
+use crate::labels;
+
+const NO_POD: &str = "it has no ready pod yet";
+
+/// What was read of a namespace, which may have several networks.
+#[derive(Debug, Default)]
+pub(super) struct Namespace {
+    pub(super) name: String,
+    pub(super) nodes: Vec<CompleteNode>,
+    /// The names of the StellarNodes that cannot be parsed.
+    pub(super) unreadable: Vec<String>,
+    pub(super) deployments: Vec<Deployment>,
+    pub(super) pods: Vec<Pod>,
+}
+
+/// What must become true. A network has only the goals of its parts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Goal {
+    Operator,
+    Consensus,
+    Protocol,
+    Serves(Role),
+}
+
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct Stage {
+    pub(super) goal: Goal,
+    /// `None` once the goal is reached.
+    pub(super) waits: Option<Wait>,
+}
+
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct Wait {
+    pub(super) why: String,
+    /// Whether it would wait even if the earlier stages were done.
+    pub(super) is_fault: bool,
+}
+
+impl Wait {
+    fn usual(object: &str, why: &str) -> Self {
+        let why = format!("{object}: {why}");
+        Self { why, is_fault: false }
+    }
+
+    fn fault(object: &str, why: &str) -> Self {
+        let why = format!("{object}: {why}");
+        Self { why, is_fault: true }
+    }
+}
+
+impl Namespace {
+    pub(super) fn members(&self) -> Vec<Member> {
+        let nodes = self.nodes.iter().map(|node| Member::of_node(&node.base));
+        nodes.chain(self.deployments.iter().filter_map(as_friendbot)).collect()
+    }
+}
+
+fn as_friendbot(deployment: &Deployment) -> Option<Member> {
+    let pod = deployment.spec.as_ref()?.template.metadata.as_ref()?;
+    Member::of_friendbot(&deployment.name_any(), pod.labels.as_ref()?)
+}
+
+/// The stages of the network with this name, in the order of a start. It is usable when none waits.
+pub(super) fn of(namespace: &Namespace, name: &str) -> Vec<Stage> {
+    let nodes = namespace.nodes.iter().map(|node| (Member::of_node(&node.base), node));
+    let nodes = network::only(name, nodes.collect());
+    let friendbots = namespace.deployments.iter();
+    let friendbots = friendbots.filter_map(|deployment| Some((as_friendbot(deployment)?, deployment)));
+    let friendbots = network::only(name, friendbots.collect());
+    let with = |role: Role| -> Vec<&CompleteNode> {
+        let nodes = nodes.iter().filter(|(member, _)| member.role == role);
+        nodes.map(|(_, node)| *node).collect()
+    };
+
+    let mut stages = Vec::new();
+    let mut add = |goal, waits| stages.push(Stage { goal, waits });
+    let all: Vec<&CompleteNode> = nodes.iter().map(|(_, node)| *node).collect();
+    add(Goal::Operator, operator(namespace, name, &all));
+    let validators = with(Role::Validator);
+    if !validators.is_empty() {
+        add(Goal::Consensus, consensus(&validators, &namespace.pods));
+    }
+    if validators.iter().any(|node| tells_protocol(node)) {
+        add(Goal::Protocol, protocol(&validators));
+    }
+    for role in [Role::Rpc, Role::Horizon] {
+        let servers = with(role);
+        if !servers.is_empty() {
+            add(Goal::Serves(role), unless_any(&servers, &namespace.pods, serves));
+        }
+    }
+    if let Some((_, deployment)) = friendbots.first() {
+        add(Goal::Serves(Role::Friendbot), friendbot(deployment, &namespace.pods));
+    }
+    stages
+}
+
+/// The status of a node says nothing of a spec that the operator has not seen.
+fn operator(namespace: &Namespace, name: &str, nodes: &[&CompleteNode]) -> Option<Wait> {
+    let is_own = |node: &&String| Role::VARIANTS.iter().any(|role| role.network_of(node) == name);
+    if let Some(node) = namespace.unreadable.iter().find(is_own) {
+        let why = "it cannot be parsed, and its condition ConfigInvalid says why";
+        return Some(Wait::fault(node, why));
+    }
+    let Some(first) = nodes.first() else {
+        return Some(Wait::fault(&namespace.name, "the network has no StellarNode there"));
+    };
+    if nodes.iter().all(|node| network::is_unseen(&node.base)) {
+        return Some(Wait::fault(&first.name_any(), &network::unseen_in(&namespace.name)));
+    }
+    let observed = |node: &CompleteNode| node.base.status.as_ref()?.observed_generation;
+    let behind = nodes
+        .iter()
+        .find(|node| observed(node) < node.base.metadata.generation)?;
+    let why = "no operator has seen its last change: check that one runs";
+    Some(Wait::usual(&behind.name_any(), why))
+}
+
+/// One validator that votes shows that a quorum does, so a network that lacks a spare one is usable.
+fn consensus(validators: &[&CompleteNode], pods: &[Pod]) -> Option<Wait> {
+    let broken = validators.iter().find_map(|node| {
+        let note = LedgerCondition::of(&node.base)?;
+        // In these states a validator may still be Ready.
+        let is_broken = matches!(note.reason, LedgerReason::Halted | LedgerReason::Forked);
+        is_broken.then(|| Wait::fault(&node.name_any(), &note.message))
+    });
+    let votes = |node: &CompleteNode| holds(node, ConditionType::Voting.as_str(), "True").is_some();
+    broken.or_else(|| unless_any(validators, pods, votes))
+}
+
+fn tells_protocol(node: &CompleteNode) -> bool {
+    node.added.spec.validator_config.upgrades.is_some() || condition(node, votes::CONDITION).is_some()
+}
+
+/// A new network has protocol 0, which takes no transaction of an SDK. A vote for a later upgrade is no reason to wait.
+fn protocol(validators: &[&CompleteNode]) -> Option<Wait> {
+    let has_protocol = |node: &&CompleteNode| match &node.added.status.ledger {
+        Some(ledger) => ledger.protocol_version > 0,
+        None => holds(node, votes::CONDITION, "True").is_some(),
+    };
+    if validators.iter().any(has_protocol) {
+        return None;
+    }
+    let node = validators.iter().find(|node| tells_protocol(node))?;
+    let said = condition(node, votes::CONDITION).map(|upgraded| upgraded.message.as_str());
+    let why = said.unwrap_or("it has not reported its protocol yet");
+    Some(Wait::usual(&node.name_any(), why))
+}
+
+/// `Ready` alone would also be true of a server that is suspended.
+fn serves(node: &CompleteNode) -> bool {
+    let pods = node.base.status.as_ref().and_then(|status| status.ready_replicas);
+    pods > Some(0) && holds(node, ConditionType::Ready.as_str(), "True").is_some()
+}
+
+/// `None` if one of the nodes is done. Otherwise what one waits for; a fault comes first.
+fn unless_any(nodes: &[&CompleteNode], pods: &[Pod], is_done: impl Fn(&CompleteNode) -> bool) -> Option<Wait> {
+    if nodes.iter().any(|node| is_done(node)) {
+        return None;
+    }
+    let waits = nodes.iter().map(|node| (node.base.spec.suspended, cause(node, pods)));
+    let first = waits.min_by_key(|(is_suspended, wait)| (*is_suspended, !wait.is_fault));
+    first.map(|(_, wait)| wait)
+}
+
+/// Why a node does not vote or serve, in the words of its most telling condition.
+fn cause(node: &CompleteNode, pods: &[Pod]) -> Wait {
+    let (name, spec) = (node.name_any(), &node.base.spec);
+    if spec.suspended {
+        return Wait::fault(&name, "spec.suspended is true");
+    }
+    if spec.node_type != NodeType::Validator && spec.replicas == 0 {
+        return Wait::fault(&name, "spec.replicas is 0");
+    }
+    if let Some(stalled) = holds(node, ConditionType::Stalled.as_str(), "True") {
+        // Its reason is the condition that says more.
+        return Wait::fault(&name, &condition(node, &stalled.reason).unwrap_or(stalled).message);
+    }
+    // Some causes pass by themselves. `Stalled` of a Horizon or RPC does not follow this condition.
+    if let Some(blocked) = holds(node, ConditionType::PodBlocked.as_str(), "True") {
+        return match spec.node_type {
+            NodeType::Validator => Wait::usual(&name, &blocked.message),
+            NodeType::Horizon | NodeType::SorobanRpc => Wait::fault(&name, &blocked.message),
+        };
+    }
+    if let Some(ledger) = holds(node, ledger_note::CONDITION, "False") {
+        return Wait::usual(&name, &ledger.message);
+    }
+    let is_own = |pod: &&Pod| pod.labels().get(labels::INSTANCE) == Some(&name);
+    let container = pods.iter().filter(is_own).find_map(unready_container);
+    let ready = holds(node, ConditionType::Ready.as_str(), "False").map(|ready| ready.message.as_str());
+    Wait::usual(&name, container.as_deref().or(ready).unwrap_or(NO_POD))
+}
+
+/// Names the container that a pod waits for. `health` comes last: it is not ready while any other one is not.
+fn unready_container(pod: &Pod) -> Option<String> {
+    let status = pod.status.as_ref().filter(|_| !pod.has_ended())?;
+    let all = status.init_container_statuses.iter().chain(&status.container_statuses);
+    let unready = all.flatten().filter(|one| !one.ready).map(|one| one.name.as_str());
+    let container = unready.min_by_key(|name| *name == labels::HEALTH_CONTAINER)?;
+    let (namespace, pod) = (pod.namespace()?, pod.name_any());
+    Some(format!(
+        "container {container} is not ready: see `kubectl logs -n {namespace} {pod} -c {container}`"
+    ))
+}
+
+fn friendbot(deployment: &Deployment, pods: &[Pod]) -> Option<Wait> {
+    let (name, status) = (deployment.name_any(), deployment.status.as_ref());
+    if status.and_then(|status| status.available_replicas) > Some(0) {
+        return None;
+    }
+    if deployment.spec.as_ref().and_then(|spec| spec.replicas) == Some(0) {
+        return Some(Wait::fault(&name, "spec.replicas is 0"));
+    }
+    let mut conditions = status.iter().flat_map(|status| &status.conditions).flatten();
+    let refused = conditions.find(|one| one.type_ == "ReplicaFailure" && one.status == "True");
+    let is_own = |pod: &&Pod| !pod.has_ended() && network::deployment_of(pod) == Some(name.as_str());
+    let pod = pods.iter().find(is_own);
+    let refused = refused.and_then(|one| one.message.clone());
+    Some(match refused.or_else(|| Some(blocked(pod?)?.message)) {
+        Some(fault) => Wait::fault(&name, &fault),
+        None => Wait::usual(&name, pod.and_then(unready_container).as_deref().unwrap_or(NO_POD)),
+    })
+}
+
+fn condition<'a>(node: &'a CompleteNode, r#type: &str) -> Option<&'a Condition> {
+    let conditions = &node.base.status.as_ref()?.conditions;
+    conditions.iter().find(|one| one.r#type == r#type)
+}
+
+/// The condition, if it has this status.
+fn holds<'a>(node: &'a CompleteNode, r#type: &str, status: &str) -> Option<&'a Condition> {
+    condition(node, r#type).filter(|one| one.status == status)
+}
