@@ -187,7 +187,7 @@ impl PeersArgs {
         }
         let labelled = self.selection.labelled(&view.client, &view.scope).await;
         let labelled = labelled.map_err(PeersCommandError::Selector)?;
-        let mut rows = self.selection.of(rows(&parts), labelled.as_ref());
+        let mut rows = self.selection.of(view.rows(&parts), labelled.as_ref());
         if self.live {
             live::ask(&view.client, &mut rows).await;
         }
@@ -249,7 +249,7 @@ impl PeersArgs {
             if let Ok(found) = self.selection.labelled(&view.client, &view.scope).await {
                 labelled = found;
             }
-            let present = rows(&view.decided().await);
+            let present = view.rows(&view.decided().await);
             let present = self.selection.of(present, labelled.as_ref());
             let changed = rows::changes(&shown, &present);
             if !changed.is_empty() {

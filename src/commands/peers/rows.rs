@@ -1,16 +1,21 @@
 //! One row per validator, with the operator's data about it. Pure.
 
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
 use jiff::Timestamp;
 use serde::Serialize;
 
 use super::live::Live;
 use super::settings::Part;
+use crate::commands::network;
 use crate::controller::discovery::decide::Plan;
 use crate::controller::model::conditions::{ConditionType, Finding, PeersReady};
 use crate::controller::model::snapshot::Validator;
 use crate::controller::rollout::needs::loaded_view;
 use crate::controller::status::conditions::Desired;
 use crate::controller::status::report::Report;
+use crate::crd::GuardedNode;
 use crate::util::text::plain;
 
 /// How a validator is, for `--check`.
@@ -99,6 +104,20 @@ pub(crate) fn rows(parts: &[(Part, Plan)]) -> Vec<Row> {
         .collect();
     rows.sort_by(|a, b| (&a.namespace, &a.name).cmp(&(&b.namespace, &b.name)));
     rows
+}
+
+/// Says of each validator that waits for its first pod whether an operator has seen it. The decision assumes one.
+pub(crate) fn name_unseen(rows: &mut [Row], nodes: &[Arc<GuardedNode>]) {
+    let nodes = nodes.iter().filter_map(|node| node.0.as_ref().ok());
+    let unseen: BTreeSet<(&str, &str)> = nodes
+        .filter(|node| network::is_unseen(node))
+        .filter_map(|node| node.metadata.namespace.as_deref().zip(node.metadata.name.as_deref()))
+        .collect();
+    for row in rows {
+        if row.pod.is_none() && row.health == Health::Waits && unseen.contains(&(&*row.namespace, &*row.name)) {
+            (row.status, row.why) = ("NotSeen".to_owned(), network::unseen_in(&row.namespace));
+        }
+    }
 }
 
 fn row(validator: &Validator, plan: &Plan, part: &Part) -> Row {
@@ -244,6 +263,8 @@ pub(crate) fn changes(before: &[Row], now: &[Row]) -> Vec<Row> {
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
     use crate::commands::peers::table::Table;
     use crate::commands::peers::{next, stored};
@@ -285,6 +306,34 @@ mod tests {
             let is_shown = (row.status.as_str(), row.why.as_str()) == (reason.as_str(), "the cause");
             assert_eq!(is_shown.then_some(row.health), expected, "{row:?}");
             assert_eq!(next::text(&parts).contains("the cause"), is_shown);
+        }
+    }
+
+    #[test]
+    fn a_namespace_that_no_operator_watches_is_named() {
+        let mut validator = member("a", "10.0.0.1");
+        (validator.pod, validator.workload) = (None, None);
+        validator.spec_hash = Some("built".to_owned());
+        let (namespace, options) = (validator.id.namespace.clone(), Options::default());
+        let observed = Observed::from(snapshot(vec![validator]));
+        let plan = make_plan(&observed, &options);
+        let part = Part {
+            options,
+            observed,
+            unread_slots: None,
+        };
+        let parts = [(part, plan)];
+        let seen = json!({ "conditions": [{ "type": "Joined", "status": "False" }] });
+        for (status, is_named) in [(json!({ "observedGeneration": -1 }), true), (seen, false)] {
+            let node = json!({
+                "apiVersion": "stellar.org/v1alpha1", "kind": "StellarNode",
+                "metadata": { "name": "a", "namespace": namespace }, "status": status,
+                "spec": { "nodeType": "Validator", "network": "A b", "version": "27" },
+            });
+            let mut rows = rows(&parts);
+            name_unseen(&mut rows, &[Arc::new(serde_json::from_value(node).unwrap())]);
+            let words = format!("an operator must watch the namespace {namespace}");
+            assert_eq!(rows[0].why.ends_with(&words), is_named, "{rows:?}");
         }
     }
 

@@ -7,6 +7,7 @@ use std::time::Duration;
 use kube::{Api, Client};
 use tokio::time::timeout;
 
+use super::rows::{self, Row};
 use super::settings::{self, GivenOptions, Part};
 use super::{PeersCommandError, access, stored};
 use crate::controller::discovery::decide::{Plan, claim_namespaces, make_plan};
@@ -109,6 +110,13 @@ impl View<'_> {
             decided.push((part, plan));
         }
         decided
+    }
+
+    /// The rows of these decisions.
+    pub(crate) fn rows(&self, parts: &[(Part, Plan)]) -> Vec<Row> {
+        let mut rows = rows::rows(parts);
+        rows::name_unseen(&mut rows, &self.caches.nodes());
+        rows
     }
 
     async fn volumes(&self, namespace: &str) -> Option<Vec<Volume>> {
