@@ -57,7 +57,17 @@ func handler(ready func() bool) http.Handler {
 	return mux
 }
 
-// captiveCore answers `/info` with the state alone, in stellar-core's layout.
+const info = `{
+   "info" : {
+      "ledger" : { "age" : 0, "num" : %d },
+      "peers" : { "authenticated_count" : 1 },
+      "state" : %q
+   }
+}
+`
+
+// captiveCore answers `/info` in stellar-core's layout, with what the container `health` reads: a ledger each second,
+// and a peer.
 func captiveCore(ready func() bool) http.Handler {
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /info", func(w http.ResponseWriter, _ *http.Request) {
@@ -65,7 +75,7 @@ func captiveCore(ready func() bool) http.Handler {
 		if ready() {
 			state = "Synced!"
 		}
-		fmt.Fprintf(w, "{\n   \"info\" : {\n      \"state\" : %q\n   }\n}\n", state)
+		fmt.Fprintf(w, info, time.Now().Unix(), state)
 	})
 	return mux
 }
