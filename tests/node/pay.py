@@ -111,7 +111,9 @@ def contract(size):
 
 
 def horizon(url):
-    pair = funded(f"{url}/friendbot")
+    friendbot = Server(url).root().call()["_links"]["friendbot"]["href"].removesuffix("{?addr}")
+    assert friendbot == own_friendbot() == f"{url}/friendbot", friendbot
+    pair = funded(friendbot)
     account = until(lambda: Server(url).accounts().account_id(pair.public_key).call())
     assert account["balances"][0]["balance"] == "10000.0000000", account
 
