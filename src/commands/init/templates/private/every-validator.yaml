@@ -7,13 +7,17 @@ spec:
   # Small requests, so that the network fits a cluster with two CPUs. Raise them for a load.
   resources:
     requests: { cpu: 50m, memory: 256Mi }
-  storage: { size: 10Gi, retentionPolicy: {retention} }
+  # An idle archive needs inodes more than bytes: docs/archives.md has the sizes.
+  storage: { size: 20Gi, retentionPolicy: {retention} } #if throwaway
+  storage: { size: 100Gi, retentionPolicy: {retention} } #if lasting
   validatorConfig:
     helperResources:
       requests: { cpu: 10m }
     knownPeersRef: { name: {group} } #if name
     # The operator generates the quorum set from the public keys that the pods report.
     quorum: { from: Group }
+    # The archive keeps one day. #if throwaway
+    history: { publish: Volume, keepLedgers: 86400 } #if throwaway
     # A new network has protocol 0. The reserve is that of mainnet, 0.5 XLM.
     upgrades: { protocolVersion: {protocol}, baseReserve: 5000000 }
     # A ledger each second, and high Soroban limits. Neither can be changed later. #if throwaway
