@@ -224,7 +224,11 @@ mod tests {
         let members: Vec<_> = all.iter().map(|(member, _)| member.clone()).collect();
         let name = name.map(str::to_owned);
         match (Choice { name }).among(&members, "a", "pod") {
-            Ok(name) => Vec::from_iter(only(&name, all).into_iter().map(|(_, object)| object)).join(" "),
+            Ok(name) => only(&name, all)
+                .into_iter()
+                .map(|(_, object)| object)
+                .collect::<Vec<_>>()
+                .join(" "),
             Err(error) => error.to_string(),
         }
     }

@@ -194,6 +194,7 @@ async fn a_request_waits_for_the_next_pod() {
 
     // As a port-forward to a pod without its server: it opens, and then closes.
     let stopping = network.listen(Role::Rpc).await;
+    #[expect(clippy::async_yields_async, reason = "the test awaits the pod's request later")]
     let replace = async {
         drop(stopping.accept().await);
         network.pods.lock().unwrap().insert(Role::Rpc, None);

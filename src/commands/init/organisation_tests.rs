@@ -176,7 +176,7 @@ fn check_compares_the_overlays() {
                     "quorumSet",
                     "\"o0.example\"\nPUBLIC",
                     "\"example.org\"\nPUBLIC",
-                )
+                );
             },
             &["2 quorumSet: it lacks G", "3 quorumSet: it lacks G"],
         ),
