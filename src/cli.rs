@@ -52,9 +52,10 @@ enum Command {
     ///
     /// stellar-operator manifests --image IMAGE | kubectl apply --server-side -f -
     Manifests(ManifestsArgs),
-    /// Write a kustomization of a new private network: validators, Stellar RPC and friendbot
+    /// Write the kustomizations of a private network, or of an organisation on mainnet or testnet
     ///
-    /// It makes new seeds and a passphrase on this machine, overwrites nothing, and prints the next commands.
+    /// It makes new seeds on this machine, overwrites nothing, and prints the next commands. With --add-validator it
+    /// extends a private network that it wrote.
     Init(InitArgs),
     /// Wait until a network is usable, and show each stage with its time
     ///
@@ -100,7 +101,7 @@ enum Command {
     Probe(ProbeArgs),
     /// Check manifests against the rules of the webhook, without a cluster
     ///
-    /// Exit code: 0 if all objects pass, 1 if the webhook would refuse one (with --strict, also if it would warn), 2 if
+    /// Exit code: 0 if all objects pass, 1 if one has an error (with --strict, also a warning), 2 if
     /// a file or document is not a manifest. The other files and documents are checked all the same.
     Check(CheckArgs),
     /// Print the stellar-core.cfg that a validator's pod would write now, without secrets

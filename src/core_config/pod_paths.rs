@@ -66,7 +66,7 @@ pub(crate) const VOLUME_ENV: &str = "STELLAR_VOLUME";
 pub(crate) const POD_UID_ENV: &str = "POD_UID";
 /// Flag of `render-config` in a pod whose `history` sidecar serves [`PEERS_ARCHIVE_PATH`].
 pub(crate) const PEERS_ARCHIVE_FLAG: &str = "--peers-archive";
-/// Path on the `history` sidecar below which it redirects to a member that has the file.
+/// Path on the `history` sidecar below which it serves the files of the members.
 pub(crate) const PEERS_ARCHIVE_PATH: &str = "/peers";
 /// Path on the `history` sidecar that returns 200 once a member has published a checkpoint.
 pub(crate) const CHECKPOINT_PATH: &str = "/checkpoint";
