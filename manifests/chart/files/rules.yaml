@@ -56,6 +56,43 @@ groups:
           summary: "The volume {{ $labels.namespace }}/{{ $labels.persistentvolumeclaim }} is nearly full."
           description: A node stops when its volume is full. Raise spec.storage.size of its StellarNode.
           runbook_url: docs/operations.md#stellarvolumefills
+      - alert: StellarVolumeRunsOutOfInodes
+        # As for bytes. A file system without a limit reports 0 for both.
+        expr: >-
+          (kubelet_volume_stats_inodes_free < 0.1 * kubelet_volume_stats_inodes
+          or (kubelet_volume_stats_inodes_free < 0.3 * kubelet_volume_stats_inodes
+          and predict_linear(kubelet_volume_stats_inodes_free[6h], 4 * 24 * 3600) < 0))
+          and on (namespace, persistentvolumeclaim) stellar_operator_volume_claim
+        for: 15m
+        keep_firing_for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The volume {{ $labels.namespace }}/{{ $labels.persistentvolumeclaim }} has few inodes left."
+          description: A node stops when it cannot create a file, however many bytes are free. Raise spec.storage.size of its StellarNode.
+          runbook_url: docs/operations.md#stellarvolumerunsoutofinodes
+      - alert: StellarStorageUnhealthy
+        # A kubelet has no metrics of a local path or an emptyDir. The range bridges the restarts of a container that fails.
+        expr: >-
+          max by (namespace, reason) (max_over_time(stellar_operator_nodes{condition="StorageHealthy", reason!~".*Low"}[2m])) > 0
+          or (max by (namespace, reason) (max_over_time(stellar_operator_nodes{condition="StorageHealthy", reason=~".*Low"}[2m])) > 0
+          unless on (namespace) ALERTS{alertname=~"StellarVolumeFills|StellarVolumeRunsOutOfInodes"})
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Validators in {{ $labels.namespace }} whose volume needs attention ({{ $labels.reason }}): {{ $value }}."
+          description: The condition StorageHealthy of each has the way out.
+          runbook_url: docs/operations.md#stellarstorageunhealthy
+      - alert: StellarReleaseTooOld
+        expr: max by (namespace, node_type, reason) (max_over_time(stellar_operator_nodes{condition="ProtocolSupported"}[2m])) > 0
+        for: 5m
+        labels:
+          severity: critical
+        annotations:
+          summary: "StellarNodes in {{ $labels.namespace }} of type {{ $labels.node_type }} that are too old for their network ({{ $labels.reason }}): {{ $value }}."
+          description: They follow no further ledger. The condition ProtocolSupported of each names both protocols.
+          runbook_url: docs/operations.md#stellarreleasetooold
       - alert: StellarSeedInUse
         expr: max by (namespace, configmap) (stellar_operator_shared_seeds) > 0
         # A new leader has no metrics of groups before its first decision.
