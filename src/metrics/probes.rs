@@ -122,6 +122,7 @@ mod tests {
         let (begins, begun) = tokio::sync::oneshot::channel();
         let (answered, answer) = std::sync::mpsc::channel();
         let metrics = Arc::new(Metrics::default());
+        metrics.leading(true);
         metrics.nodes(move || {
             begins.send(()).unwrap();
             answer.recv_timeout(std::time::Duration::from_secs(30)).unwrap();
