@@ -112,3 +112,20 @@ mod tests { one.route("/test", get(a)) }`
 	}
 	expect(t, all, facts{"route GET /a (on 1 of the servers)": "", "route GET /a (on 2 of the servers)": "", "variable SEED": ""})
 }
+
+func TestSourceTellsConstantsOfOneNameApart(t *testing.T) {
+	dir := t.TempDir()
+	for name, code := range map[string]string{
+		"a.rs": `const PATH: &str = "/a";`,
+		"b.rs": `const PATH: &str = "/b"; one.route(crate::a::PATH, get(a)).route(b::PATH, get(b))`,
+	} {
+		if err := os.WriteFile(filepath.Join(dir, name), []byte(code), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	all := facts{}
+	if err := source(all, dir+"/"); err != nil {
+		t.Fatal(err)
+	}
+	expect(t, all, facts{"route GET /a (on 1 of the servers)": "", "route GET /b (on 1 of the servers)": ""})
+}

@@ -6,6 +6,7 @@ import (
 	"io/fs"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
@@ -122,19 +123,25 @@ func schema(all facts, text string) {
 
 var (
 	constant = regexp.MustCompile(`const (\w+): &str = "([^"]*)";`)
-	route    = regexp.MustCompile(`\.route\(\s*(?:"([^"]*)"|(?:\w+::)*(\w+)),\s*(\w+)\(`)
-	variable = regexp.MustCompile(`env::var(?:_os)?\((?:"([^"]*)"|(?:\w+::)*(\w+))\)`)
+	route    = regexp.MustCompile(`\.route\(\s*(?:"([^"]*)"|(?:\w+::)*?((?:\w+::)?\w+)),\s*(\w+)\(`)
+	variable = regexp.MustCompile(`env::var(?:_os)?\((?:"([^"]*)"|(?:\w+::)*?((?:\w+::)?\w+))\)`)
 )
 
 // source reads the routes, and the variables that belong to no flag. The program has no way to list them.
 func source(all facts, dir string) error {
 	var code strings.Builder
+	// By their names, and by module and name: several modules have a PATH.
+	constants := map[string]string{}
 	err := fs.WalkDir(os.DirFS(dir), ".", func(path string, _ fs.DirEntry, err error) error {
 		if err != nil || !strings.HasSuffix(path, ".rs") || strings.HasSuffix(path, "tests.rs") || strings.HasSuffix(path, "fixtures.rs") {
 			return err
 		}
 		text, err := os.ReadFile(dir + path)
 		program, _, _ := strings.Cut(string(text), "#[cfg(test)]\nmod tests {")
+		module := strings.TrimSuffix(filepath.Base(path), ".rs")
+		for _, found := range constant.FindAllStringSubmatch(program, -1) {
+			constants[found[1]], constants[module+"::"+found[1]] = found[2], found[2]
+		}
 		for line := range strings.Lines(program) {
 			if !strings.HasPrefix(strings.TrimSpace(line), "//") {
 				code.WriteString(line)
@@ -142,19 +149,19 @@ func source(all facts, dir string) error {
 		}
 		return err
 	})
-	constants := map[string]string{}
-	for _, found := range constant.FindAllStringSubmatch(code.String(), -1) {
-		constants[found[1]] = found[2]
+	value := func(literal, path string) string {
+		name := path[strings.LastIndex(path, ":")+1:]
+		return cmp.Or(literal, constants[path], constants[name], name)
 	}
 	servers := map[string]int{}
 	for _, found := range route.FindAllStringSubmatch(code.String(), -1) {
 		// Several servers have /metrics and /alive. Each must keep its own.
-		name := strings.ToUpper(found[3]) + " " + cmp.Or(found[1], constants[found[2]], found[2])
+		name := strings.ToUpper(found[3]) + " " + value(found[1], found[2])
 		servers[name]++
 		all[fmt.Sprintf("route %s (on %d of the servers)", name, servers[name])] = ""
 	}
 	for _, found := range variable.FindAllStringSubmatch(code.String(), -1) {
-		all["variable "+cmp.Or(found[1], constants[found[2]], found[2])] = ""
+		all["variable "+value(found[1], found[2])] = ""
 	}
 	return err
 }
