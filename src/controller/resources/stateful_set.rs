@@ -33,7 +33,9 @@ pub(super) fn build(subject: &Subject<'_>) -> Value {
             "serviceName": labels::headless_service_name(&subject.name),
             // Under OrderedReady Kubernetes never replaces a pod that is not Ready.
             "podManagementPolicy": "Parallel",
-            "updateStrategy": { "type": "RollingUpdate" },
+            // Without `rollingUpdate`, Kubernetes picks a new pod's revision by the StatefulSet's status, which may be
+            // stale, and brings the old one back (`newVersionedStatefulSetPod`). The partition stays a person's.
+            "updateStrategy": { "type": "RollingUpdate", "rollingUpdate": {} },
             "selector": { "matchLabels": selector(&subject.name) },
             // With Delete, deleting the StatefulSet by hand would delete the claim.
             "persistentVolumeClaimRetentionPolicy": { "whenDeleted": "Retain", "whenScaled": "Retain" },

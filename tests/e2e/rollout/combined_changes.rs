@@ -66,6 +66,9 @@ async fn five_new_members_cost_one_restart_each() {
     }
     env.settled(&EIGHT[..3]).await;
     env.all_slots_free().await;
+    // Without a partition, Kubernetes now and then gives a new pod the old template, which costs a second restart.
+    let stored = env.get("statefulset/validator-1").expect("it is there");
+    assert_eq!(stored["spec"]["updateStrategy"]["rollingUpdate"]["partition"], 0);
     let before = env.recorder().history().lives();
     env.apply(&validators.manifests(4..=8));
     env.settled(&EIGHT).await;
