@@ -1,30 +1,21 @@
 //! Asks the `health` container of each examined pod for its [`Checkup`], on any network.
-//!
-//! An answer is a claim of bounded size and time. No answer means unknown.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use axum::http::Method;
-use futures::{StreamExt as _, stream};
 use tokio::sync::watch;
 
+use super::sidecars::{self, Sidecar};
 use crate::controller::model::troubles::{Checkups, Examined};
 use crate::ledger::checkup::{Checkup, PATH, Room};
-use crate::ledger::from_text;
-use crate::util::http::client::request;
 
 /// Time between two rounds.
 const INTERVAL: Duration = Duration::from_secs(15);
 /// Rounds for which the last answer stands in for a missing one, so that a condition does not come and go.
 const KEPT_FOR: u32 = 4;
-/// Pods that are asked at once.
-const AT_ONCE: usize = 16;
-/// Most bytes of an answer.
-const LARGEST: usize = 4096;
 
-/// Host and port of each pod to ask, by its uid.
-type Targets = BTreeMap<String, (String, u16)>;
+/// The pods to ask, by their uids.
+type Targets = BTreeMap<String, Sidecar>;
 
 /// The end of the task that a decision holds.
 #[derive(Debug)]
@@ -91,13 +82,11 @@ async fn round(targets: Targets, before: &BTreeMap<String, Heard>) -> BTreeMap<S
         let before = before.get(&pod).copied().unwrap_or_default();
         async move { (pod, ask(server, before).await) }
     });
-    let questions = stream::iter(questions.collect::<Vec<_>>());
-    questions.buffer_unordered(AT_ONCE).collect().await
+    sidecars::answers(questions.collect()).await.into_iter().collect()
 }
 
-async fn ask((host, port): (String, u16), before: Heard) -> Heard {
-    let answer = request(Method::GET, (&host, port), PATH, LARGEST).await;
-    match answer.ok().and_then(|answer| from_text(&answer)) {
+async fn ask(server: Sidecar, before: Heard) -> Heard {
+    match sidecars::ask(&server, PATH).await {
         None => Heard {
             checkup: before.checkup.filter(|_| before.missed < KEPT_FOR),
             missed: before.missed.saturating_add(1),
@@ -110,17 +99,12 @@ async fn ask((host, port): (String, u16), before: Heard) -> Heard {
 mod tests {
     use std::future::ready;
 
-    use axum::Router;
     use axum::routing::get;
 
     use super::*;
 
-    /// A sidecar on loopback with one path.
     async fn sidecar(path: &str, answer: String) -> Targets {
-        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let server = ("127.0.0.1".to_owned(), listener.local_addr().unwrap().port());
-        let routes = Router::new().route(path, get(move || ready(answer.clone())));
-        tokio::spawn(async move { axum::serve(listener, routes).await });
+        let server = sidecars::serving(path, get(move || ready(answer.clone()))).await;
         Targets::from([("pod".to_owned(), server)])
     }
 
@@ -135,7 +119,7 @@ mod tests {
         for silent in [
             sidecar("/ledger", "{}".to_owned()).await,
             sidecar(PATH, r#"{"bytes":{"free":-1,"total":9}}"#.to_owned()).await,
-            sidecar(PATH, format!("{{}}{}", " ".repeat(LARGEST))).await,
+            sidecar(PATH, format!("{{}}{}", " ".repeat(sidecars::LARGEST))).await,
         ] {
             let mut heard = answered.clone();
             for missed in 1..=KEPT_FOR + 1 {

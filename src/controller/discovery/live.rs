@@ -1,23 +1,17 @@
 //! Asks the `health` container of a running node for its ledger: on a private network, or if it votes for upgrades.
-//!
-//! An answer is a claim of bounded size and time. No answer means unknown.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::future::ready;
 use std::time::{Duration, Instant};
 
-use axum::http::Method;
-use futures::{StreamExt as _, stream};
 use tokio::sync::watch;
 
 use super::pace::Memory;
+use super::sidecars::{self, Sidecar};
 use crate::controller::model::snapshot::{Pod, Snapshot, Validator};
 use crate::controller::model::starts::{Live, Starts};
 use crate::controller::model::votes::Votes;
 use crate::labels;
-use crate::ledger::from_text;
 use crate::ledger::live::{MOST_ASKED, PATH, Report, forks};
-use crate::util::http::client::request;
 
 /// Time between two rounds.
 const INTERVAL: Duration = Duration::from_secs(10);
@@ -25,12 +19,6 @@ const INTERVAL: Duration = Duration::from_secs(10);
 const SHORT_INTERVAL: Duration = Duration::from_secs(2);
 /// Least time between two rounds.
 const PAUSE: Duration = Duration::from_millis(200);
-
-/// Pods that are asked at once.
-const AT_ONCE: usize = 16;
-
-/// Most bytes of an answer.
-const LARGEST: usize = 4096;
 
 /// The answers of one round, by the uid of the pod.
 type Reports = BTreeMap<String, Report>;
@@ -41,7 +29,7 @@ pub(super) struct Target {
     pub(super) pod: String,
     /// The uid of its StellarNode.
     pub(super) node: String,
-    server: (String, u16),
+    server: Sidecar,
     /// Namespace and network. The numbers that one namespace claims are not asked of another.
     group: (String, String),
     /// The uids of the pods of its group that wait for an order.
@@ -162,18 +150,18 @@ async fn round(targets: &[Target], before: &Reports) -> Reports {
         let numbers: Vec<String> = numbers.iter().take(MOST_ASKED).map(u32::to_string).collect();
         ask(target.clone(), format!("{PATH}?at={}", numbers.join(",")))
     });
-    let answers = stream::iter(questions.collect::<Vec<_>>()).buffer_unordered(AT_ONCE);
-    answers.filter_map(ready).collect().await
+    let answers = sidecars::answers(questions.collect()).await;
+    answers.into_iter().flatten().collect()
 }
 
 async fn ask(Target { pod, server, .. }: Target, path: String) -> Option<(String, Report)> {
-    let answer = request(Method::GET, (&server.0, server.1), &path, LARGEST).await;
-    Some((pod, from_text(&answer.ok()?)?))
+    Some((pod, sidecars::ask(&server, &path).await?))
 }
 
 #[cfg(test)]
 mod tests {
-    use axum::Router;
+    use std::future::ready;
+
     use axum::http::Uri;
     use axum::routing::get;
 
@@ -186,8 +174,6 @@ mod tests {
 
     /// A pod on loopback that has closed ledgers up to `last`, all with this hash, and pads its answer.
     async fn pod(name: &str, last: u32, hash: u64, padding: usize) -> Target {
-        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let port = listener.local_addr().unwrap().port();
         let answer = move |uri: Uri| {
             let mut seen = Seen::default();
             (1..=last).for_each(|number| seen.note(Ledger { number, hash }));
@@ -199,10 +185,9 @@ mod tests {
             };
             ready(to_text(&report) + &" ".repeat(padding))
         };
-        tokio::spawn(async move { axum::serve(listener, Router::new().route(PATH, get(answer))).await });
         Target {
             pod: name.to_owned(),
-            server: ("127.0.0.1".to_owned(), port),
+            server: sidecars::serving(PATH, get(answer)).await,
             ..Target::default()
         }
     }
@@ -212,7 +197,7 @@ mod tests {
         let targets = [
             pod("ahead", 90, 1, 0).await,
             pod("stuck", 38, 2, 0).await,
-            pod("talkative", 38, 3, LARGEST).await,
+            pod("talkative", 38, 3, sidecars::LARGEST).await,
         ];
         let forked = |reports: &Reports| forks(reports.iter()).into_keys().cloned().collect::<Vec<_>>();
         let first = round(&targets, &Reports::new()).await;

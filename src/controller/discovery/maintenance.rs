@@ -1,24 +1,21 @@
 //! Asks the `health` containers of validators for their organisation and their uploads.
 //!
-//! An answer is a claim of bounded size and time, and counts for its own validator alone.
+//! An answer counts for its own validator alone.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use axum::http::Method;
-use futures::{StreamExt as _, stream};
 use tokio::sync::watch;
 use tokio::time::{Instant, MissedTickBehavior};
 
 use super::decide::Plan;
+use super::sidecars::{self, Sidecar};
 use crate::controller::model::organisation::MaintenanceReports;
 use crate::controller::model::snapshot::Validator;
 use crate::controller::observe::observed::Observed;
 use crate::controller::organisation::window;
 use crate::labels;
-use crate::ledger::from_text;
 use crate::ledger::maintenance::{MaintenanceReport, PATH};
-use crate::util::http::client::request;
 
 /// Time between two questions to a validator that waits for a slot or has one.
 const PERIOD: Duration = Duration::from_secs(1);
@@ -26,17 +23,11 @@ const PERIOD: Duration = Duration::from_secs(1);
 /// The others are asked in each fifth round, for their disruption budget.
 const CALM: u32 = 5;
 
-/// Pods that are asked at once. Many, so that silent ones do not make another miss its window.
-const AT_ONCE: usize = 128;
-
-/// Most bytes of an answer.
-const LARGEST: usize = 2048;
-
 /// A pod to ask.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Target {
     pod: String,
-    server: (String, u16),
+    server: Sidecar,
     is_urgent: bool,
 }
 
@@ -128,8 +119,7 @@ async fn answers(targets: &[Target], before: &MaintenanceReports, all: bool) -> 
             None => questions.push(ask(target.clone())),
         }
     }
-    let new: Vec<_> = stream::iter(questions).buffer_unordered(AT_ONCE).collect().await;
-    answers.extend(new);
+    answers.extend(sidecars::answers(questions).await);
     answers
 }
 
@@ -147,13 +137,11 @@ fn gist(target: &Target, answers: &MaintenanceReports) -> Vec<Option<Maintenance
 }
 
 async fn ask(Target { pod, server, .. }: Target) -> (String, Option<MaintenanceReport>) {
-    let answer = request(Method::GET, (&server.0, server.1), PATH, LARGEST).await;
-    (pod, answer.ok().and_then(|text| from_text(&text)))
+    (pod, sidecars::ask(&server, PATH).await)
 }
 
 #[cfg(test)]
 mod tests {
-    use axum::Router;
     use axum::routing::get;
 
     use super::*;
@@ -163,13 +151,9 @@ mod tests {
     use crate::controller::samples::{member, slot, snapshot};
 
     async fn pod(name: &str, answer: String, is_urgent: bool) -> Target {
-        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let port = listener.local_addr().unwrap().port();
-        let app = Router::new().route(PATH, get(async move || answer.clone()));
-        tokio::spawn(async move { axum::serve(listener, app).await });
         Target {
             pod: name.to_owned(),
-            server: ("127.0.0.1".to_owned(), port),
+            server: sidecars::serving(PATH, get(async move || answer.clone())).await,
             is_urgent,
         }
     }
@@ -186,7 +170,7 @@ mod tests {
         let answer = r#"{"ledger":9}"#.to_owned();
         let targets = [
             pod("calm", answer.clone(), false).await,
-            pod("talkative", answer.clone() + &" ".repeat(LARGEST), true).await,
+            pod("talkative", answer.clone() + &" ".repeat(sidecars::LARGEST), true).await,
             pod("urgent", answer, true).await,
         ];
         let before: MaintenanceReports = ["calm", "gone", "talkative", "urgent"]

@@ -20,6 +20,7 @@ mod pace;
 mod probing;
 mod servers;
 pub(crate) mod shared_seeds;
+mod sidecars;
 mod troubles;
 mod unwritten;
 
