@@ -2,6 +2,7 @@
 //!
 //! The operator uses none of them. Their modules re-export them under the released paths.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use jiff::Timestamp;
@@ -12,6 +13,8 @@ use crate::controller::discovery::decide::{Plan, make_plan};
 use crate::controller::model::options::Options;
 use crate::controller::model::snapshot::Snapshot;
 use crate::controller::observe::caches::Caches;
+use crate::controller::peering::budgets::{self, BudgetStep};
+use crate::controller::peering::groups::Group;
 use crate::controller::status::peers::PeersReport;
 use crate::controller::status::report::Report;
 use crate::controller::status::writer::{Reports, StatusWriter};
@@ -20,6 +23,11 @@ use crate::crd::{AddedStatus, StellarNode};
 /// Makes the plan for a snapshot, as if no volume of an earlier network existed and no pod waited for an order.
 pub fn decide(snapshot: &Snapshot, options: &Options) -> Plan {
     make_plan(&snapshot.clone().into(), options)
+}
+
+/// Plans the changes of all budgets, as if no validator had an organisation.
+pub fn plan(snapshot: &Snapshot, options: &Options, groups: &[Group<'_>]) -> Vec<BudgetStep> {
+    budgets::plan_with(snapshot, options, groups, &BTreeMap::new(), &BTreeMap::new()).0
 }
 
 impl Caches {

@@ -10,6 +10,8 @@ use crate::controller::model::budget::Expected;
 use crate::controller::model::options::Options;
 use crate::controller::model::snapshot::{ListId, Snapshot};
 
+pub use crate::released::plan;
+
 /// One change of a group's budget.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum BudgetStep {
@@ -25,16 +27,11 @@ pub enum BudgetStep {
     Remove { id: ListId, uid: String },
 }
 
-/// Plans the changes of all budgets. While some StellarNode cannot be parsed, budgets of missing groups stay.
-pub fn plan(snapshot: &Snapshot, options: &Options, groups: &[Group<'_>]) -> Vec<BudgetStep> {
-    plan_with(snapshot, options, groups, &Limits::new(), &Limits::new()).0
-}
-
 /// The evictions that some groups allow.
 type Limits = BTreeMap<ListId, u32>;
 
-/// The same, where organisations limit the `evictions` of some groups, and some stored budgets are `strict`. It also
-/// returns the budgets that are to be strict.
+/// Plans the changes of all budgets, and names those that are to be strict. Organisations limit the `evictions` of some
+/// groups, and some stored budgets are `strict`. While some StellarNode cannot be parsed, budgets of missing groups stay.
 ///
 /// Kubernetes evicts a pod that is not Ready under a strict budget only while another pod is. So a single validator that
 /// may go gets an ordinary one.
