@@ -186,6 +186,8 @@ pub const CORE_CONTAINER: &str = "stellar-core";
 pub const RENDER_CONTAINER: &str = "render-config";
 /// Name of the init container that creates the database.
 pub const NEW_DB_CONTAINER: &str = "new-db";
+/// Name of the init container that holds a pod until the first quorum set of its group is generated.
+pub(crate) const QUORUM_CONTAINER: &str = "await-quorum-set";
 /// Name of the init container that reports what a doubted volume holds.
 pub(crate) const REPORT_CONTAINER: &str = "report-ledger";
 /// Name of the init container that holds a validator until its volume was compared with the others.

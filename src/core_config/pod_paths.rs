@@ -89,9 +89,11 @@ pub const DATABASE_ENV: &str = "STELLAR_CORE_DATABASE";
 pub const SEED_FILE_FLAG: &str = "--seed-file";
 /// Flag of `render-config` in a pod that only reports its public key: the quorum set of its group is not made yet.
 pub const ONLY_KEY_FLAG: &str = "--only-report-key";
+/// Flag of `render-config` beside [`ONLY_KEY_FLAG`], in a pod whose next container holds it.
+pub(crate) const SUCCEED_FLAG: &str = "--succeed";
 /// Flag of `render-config` with the quorum set that the base config must have.
 pub const QUORUM_FLAG: &str = "--quorum-set";
-/// The exit code of `render-config` with the flag [`ONLY_KEY_FLAG`] (`EX_TEMPFAIL` of `sysexits.h`).
+/// The exit code of `render-config` with the flag [`ONLY_KEY_FLAG`] alone (`EX_TEMPFAIL` of `sysexits.h`).
 pub const KEY_REPORTED: u8 = 75;
 /// Environment variable of `render-config` with the pod's IP (`status.podIP`), to keep the validator out of its own
 /// list of peers.
@@ -253,7 +255,9 @@ mod tests {
             render_config_args(&node, Some("/seed/file"), PeersAs::Known, "26.0.1", None),
             [
                 render_config_args(&node, None, PeersAs::Known, "26.0.1", None),
-                vec![ONLY_KEY_FLAG.to_owned(), QUORUM_FLAG.to_owned(), "0123".to_owned()],
+                [ONLY_KEY_FLAG, SUCCEED_FLAG, QUORUM_FLAG, "0123"]
+                    .map(str::to_owned)
+                    .into(),
             ]
             .concat(),
             health_args(&node, 11625, "cluster.local", false),

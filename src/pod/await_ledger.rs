@@ -73,6 +73,8 @@ enum Step {
     Report,
     /// Wait until the validator may start.
     Wait,
+    /// Wait until the pod is replaced: it has no quorum set yet.
+    Hold,
 }
 
 /// The validator cannot start. No variant quotes the config, which has the seed.
@@ -94,6 +96,15 @@ impl AwaitLedger {
     /// Succeeds once the validator may start. An error is the report as well, as for `render-config`.
     pub(crate) async fn run(&self) -> Result<ExitCode, AwaitError> {
         let mut terminate = signal(SignalKind::terminate()).map_err(AwaitError::Signal)?;
+        if self.step == Some(Step::Hold) {
+            println!(
+                "{}: waits for the quorum set of its group; its condition PodBlocked says why",
+                self.node
+            );
+            terminate.recv().await;
+            // No later container can start anything: this pod has no config.
+            return Ok(ExitCode::SUCCESS);
+        }
         let result = tokio::select! {
             result = self.pass() => result,
             // Success would let the kubelet start the next container.
@@ -127,8 +138,8 @@ impl AwaitLedger {
                 write(&self.beside(HAS_REPORTED), "")?;
                 return report().map(|()| ExitCode::from(REPORTED));
             }
-            (Some(Step::Wait) | None, Some(marker)) => (marker, Started::default()),
-            (Some(Step::Wait) | None, None) => {
+            (_, Some(marker)) => (marker, Started::default()),
+            (_, None) => {
                 let order = self.order(ledger).await;
                 let marker = Marker::ordered(before.clone(), &self.volume, &order);
                 (marker, self.obey(&order, config, &key)?)

@@ -65,6 +65,9 @@ pub struct RenderConfig {
     /// Report the validator's public key and stop with exit code 75: the quorum set of its group is not made yet.
     #[arg(long)]
     only_report_key: bool,
+    /// Exit with 0 in place of 75: the next container holds the pod.
+    #[arg(long, requires = "only_report_key")]
+    succeed: bool,
     /// Fail unless the base config has this quorum set: the kubelet may mount an older one for some seconds.
     #[arg(long)]
     quorum_set: Option<String>,
@@ -146,6 +149,7 @@ impl RenderConfig {
     /// refuse the config, or a file cannot be read or written.
     pub fn run(&self) -> Result<ExitCode, RenderError> {
         let result = match self.only_report_key {
+            true if self.succeed => self.report_key().map(|()| ExitCode::SUCCESS),
             true => self.report_key().map(|()| ExitCode::from(pod_paths::KEY_REPORTED)),
             false => self.write().map(|()| ExitCode::SUCCESS),
         };

@@ -190,7 +190,8 @@ fn container(status: &ContainerStatus) -> Option<Blocked> {
         .unwrap_or_default();
     let said = waiting.and_then(|waiting| waiting.message.as_deref());
     let words = words(said.filter(|said| !said.is_empty()).unwrap_or(reason));
-    if ended(status, state).is_some_and(|ended| ended.exit_code == i32::from(KEY_REPORTED)) {
+    let is_held = name == labels::QUORUM_CONTAINER && state.running.is_some();
+    if is_held || ended(status, state).is_some_and(|ended| ended.exit_code == i32::from(KEY_REPORTED)) {
         let message = "it has reported its public key, and starts once all validators of its group have: their quorum set is \
                        made from these keys";
         return Some(Blocked {
@@ -385,6 +386,18 @@ mod tests {
                      from these keys",
                 )),
             ),
+            (
+                "await-quorum-set",
+                running.clone(),
+                &none,
+                0,
+                Some((
+                    PodBlocked::AwaitsQuorumSet,
+                    "it has reported its public key, and starts once all validators of its group have: their quorum set is made \
+                     from these keys",
+                )),
+            ),
+            ("await-quorum-set", waiting("PodInitializing", ""), &none, 0, None),
             ("stellar-core", running.clone(), &error, 1, None),
             ("stellar-core", running.clone(), &ended(255, "Unknown", ""), 3, None),
             ("health", running.clone(), &error, 9, None),

@@ -32,6 +32,18 @@ pub(super) fn add_to(template: &mut Value, subject: &Subject<'_>) {
         new_db["env"] = json!([of_pod(VOLUME_ENV, &annotation(labels::VOLUME))]);
         containers.insert(place + 1, container(subject, labels::REPORT_CONTAINER, "report"));
         containers.insert(place + 2, container(subject, labels::AWAIT_CONTAINER, "wait"));
+        if subject
+            .config
+            .quorum
+            .as_ref()
+            .is_some_and(|quorum| quorum.made.is_none())
+        {
+            // A container that fails could hold the pod too, but a healthy start would then look broken.
+            if let Some(args) = containers[0]["args"].as_array_mut() {
+                args.push(json!(pod_paths::SUCCEED_FLAG));
+            }
+            containers.insert(place, container(subject, labels::QUORUM_CONTAINER, "hold"));
+        }
     }
     // The arguments become "$@".
     pod["containers"][0]["command"] = json!(["sh", "-c", prepare_and_run(), "stellar-core"]);

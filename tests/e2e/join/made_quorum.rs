@@ -138,3 +138,28 @@ async fn the_first_validator_that_comes_back_keeps_the_set_of_its_network() {
     env.apply(&manifests(&validators, 2..=4));
     trust_each_other(&env, &validators, &[1, 2, 3, 4]).await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_pod_waits_for_its_first_set_without_a_failure() {
+    let env = TestEnv::start("first-set", Options::default().with("--quiet", "10m")).await;
+    let validators = Validators::new(1);
+    env.apply(&manifests(&validators, [1]));
+    let peers = is_held(&env, "more validators may follow").await;
+    assert_eq!(peers["publicKey"], validators.public_key(1));
+    let ends = wait_for("the pod to be held", SOON, async || {
+        let statuses = env.get("pod/validator-1-0")?["status"]["initContainerStatuses"].take();
+        statuses[1]["state"]["running"].is_object().then_some(statuses)
+    })
+    .await;
+    assert_eq!(ends[0]["state"]["terminated"]["exitCode"], 0, "{ends}");
+    awaits_its_set(&env).await;
+}
+
+async fn awaits_its_set(env: &TestEnv) {
+    wait_for("the reason AwaitsQuorumSet", SOON, async || {
+        let conditions = env.get("stellarnode/validator-1")?["status"]["conditions"].take();
+        let mut all = conditions.as_array()?.iter();
+        all.any(|one| one["reason"] == "AwaitsQuorumSet").then_some(())
+    })
+    .await;
+}

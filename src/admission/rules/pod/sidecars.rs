@@ -54,6 +54,7 @@ fn own_names(spec: &Json<'_>) -> HashMap<String, String> {
     let names: &[&str] = match spec["nodeType"].as_str() {
         Some("Validator") => &[
             labels::RENDER_CONTAINER,
+            labels::QUORUM_CONTAINER,
             labels::NEW_DB_CONTAINER,
             labels::REPORT_CONTAINER,
             labels::AWAIT_CONTAINER,

@@ -225,6 +225,11 @@ async fn until_success(
                 continue;
             }
         };
+        // The operator reads the running state of no other container.
+        if name == "await-quorum-set" {
+            let running = serde_json::json!({ "running": { "startedAt": now() } });
+            pod = status::publish(api, &pod, name, &running, restarts).await?;
+        }
         let fall_back = container.termination_message_policy.as_deref() == Some("FallbackToLogsOnError");
         let ended = run::run(&prepared, fall_back, containers(&pod)).await;
         tracing::info!(
