@@ -100,6 +100,8 @@ pub(crate) const ARMS_UPGRADES: &str = "stellar.org/arms-upgrades";
 pub(crate) const ORGANISATION: &str = "stellar.org/organisation";
 /// Annotation of a StellarNode: lets the restart with this hash go ahead, whatever its organisation does.
 pub(crate) const RESTART_ANYWAY: &str = "stellar.org/restart-anyway";
+/// Annotation of a StellarNode: the public key of its seed, so that its first quorum set needs no pod to report that.
+pub(crate) const PUBLIC_KEY: &str = "stellar.org/public-key";
 /// The policy of a PodDisruptionBudget that protects pods that are not Ready, too.
 pub(crate) const STRICT_EVICTION: &str = "IfHealthyBudget";
 /// Annotation of the pod template of a Horizon or SorobanRpc: hash of what it takes from its validators.
@@ -130,6 +132,7 @@ pub(crate) fn is_annotation(name: &str) -> bool {
             ARMS_UPGRADES,
             ORGANISATION,
             RESTART_ANYWAY,
+            PUBLIC_KEY,
         ]
         .contains(&name)
 }

@@ -547,3 +547,19 @@ fn the_parent_of_overlays_is_no_kustomization() {
     let rendered = kustomized(parent.path()).expect_err("it is no kustomization");
     assert!(rendered.to_string().contains("no kustomization.yaml"), "{rendered}");
 }
+
+#[test]
+fn a_declared_key_is_compared_with_the_seed() {
+    let [seed, other] = [(); 2].map(|()| crate::core_config::Seed::random().expect("a seed"));
+    let secret = format!(
+        "apiVersion: v1\nkind: Secret\nmetadata: {{name: seed-1}}\nstringData: {{STELLAR_CORE_SEED: {}}}\n",
+        seed.expose()
+    );
+    for (declared, warns) in [(seed.public_key(), false), (other.public_key(), true), ("G", true)] {
+        let annotated = format!("name: v1, annotations: {{stellar.org/public-key: {declared}}}");
+        let said = printed(&format!("{secret}{}", generated(1, "").replace("name: v1", &annotated)));
+        let advice = format!("is not the key of its seed: write {}", seed.public_key());
+        assert_eq!(said.contains(&advice), warns, "{said}");
+        assert!(!said.contains("means nothing"), "{said}");
+    }
+}

@@ -11,6 +11,7 @@ use crate::admission::validate::Verdict;
 use crate::core_config::{self, Seed};
 use crate::crd::{Network, SeedSource, StellarNode, ValidatorConfig};
 use crate::kubernetes::field_error::FieldError;
+use crate::labels;
 
 /// A validator among the manifests that is not suspended.
 struct Validator<'a> {
@@ -39,6 +40,7 @@ pub(super) fn verdicts(objects: &[SourceObject<'_>]) -> Vec<Verdict> {
     let validators: Vec<_> = objects.iter().map(|source| Validator::of(source, objects)).collect();
     let verdict = |own: &Validator<'_>| {
         let mut verdict = Verdict::default();
+        own.check_declared_key(&mut verdict);
         own.check_entries(&mut verdict);
         let others = validators.iter().flatten();
         for other in others.filter(|other| !std::ptr::eq(own.source, other.source) && other.network == own.network) {
@@ -67,6 +69,19 @@ impl<'a> Validator<'a> {
 
     fn metadata(&self, field: &str) -> &Value {
         &self.source.object["metadata"][field]
+    }
+
+    fn check_declared_key(&self, verdict: &mut Verdict) {
+        let declared = self.metadata("annotations")[labels::PUBLIC_KEY].as_str();
+        if let Some((_, key)) = declared
+            .zip(self.key.as_ref())
+            .filter(|(declared, key)| declared.trim() != *key)
+        {
+            verdict.warnings.push(format!(
+                "metadata.annotations: {} is not the key of its seed: write {key}, or delete the annotation",
+                labels::PUBLIC_KEY
+            ));
+        }
     }
 
     fn check_entries(&self, verdict: &mut Verdict) {

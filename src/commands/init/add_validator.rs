@@ -58,8 +58,9 @@ pub(super) fn add(directory: &Path, shown: &str) -> Result<String, InitError> {
     let path = kustomization_of(directory).ok_or_else(|| refused(AddError::NoKustomization))?;
     // Of two runs at once, the later would undo the earlier. Not each file system has locks.
     let _lock = File::open(directory).inspect(|directory| drop(directory.lock()));
-    let addition = Addition::of(directory, &path).map_err(refused)?;
-    let (name, seed) = (&addition.name, Seed::random()?);
+    let seed = Seed::random()?;
+    let addition = Addition::of(directory, &path, seed.public_key()).map_err(refused)?;
+    let name = &addition.name;
     let [manifest_file, seed_file] = files_of(name);
     write::ignore_here(&directory.join(SECRETS))?;
     write::new_file(directory, &seed_file, &write::seed_file(&seed))?;
@@ -80,7 +81,7 @@ fn files_of(name: &str) -> [String; 2] {
 }
 
 impl Addition {
-    fn of(directory: &Path, path: &Path) -> Result<Self, AddError> {
+    fn of(directory: &Path, path: &Path, key: &str) -> Result<Self, AddError> {
         let text = fs::read_to_string(path)?;
         let kustomization = objects(path)?.into_iter().next().unwrap_or_default();
         let mut validators = Vec::new();
@@ -111,7 +112,7 @@ impl Addition {
         let text = edit(&text, "resources", &manifest_file)?;
         Ok(Self {
             kustomization: edit(&text, "secretGenerator", &generator_like(generator, &name))?,
-            manifest: manifest(&validators, &name)?,
+            manifest: manifest(&validators, &name, key)?,
             name,
         })
     }
@@ -158,10 +159,10 @@ fn generator_like(other: &Value, name: &str) -> String {
 }
 
 /// A validator with the settings that all present ones share, and a seed of its own.
-fn manifest(validators: &[Value], name: &str) -> Result<String, AddError> {
+fn manifest(validators: &[Value], name: &str, key: &str) -> Result<String, AddError> {
     let mut node = validators.iter().cloned().reduce(shared).unwrap_or_default();
     let own = json!({
-        "metadata": { "name": name },
+        "metadata": { "name": name, "annotations": { labels::PUBLIC_KEY: key } },
         "spec": {
             "suspended": null,
             "validatorConfig": {

@@ -9,6 +9,7 @@ use tempfile::TempDir;
 use super::init_tests::{contents, run};
 use crate::commands::check::manifests::documents;
 use crate::core_config::Seed;
+use crate::labels;
 
 const KUSTOMIZATION: &str = "kustomization.yaml";
 
@@ -59,7 +60,17 @@ fn a_new_validator_is_like_the_first_but_for_its_name_and_seed() {
     ] {
         let directory = Directory::new(flags);
         let said = directory.add().unwrap();
-        let renamed = |value: Value| value.to_string().replace(first, new);
+        let seed_of = |name: &str| {
+            let text = directory.read(&format!("secrets/{name}.env"));
+            Seed::parse(text.split_once('=').unwrap().1).unwrap()
+        };
+        let (old, seed) = (seed_of(first), seed_of(new));
+        let renamed = |value: Value| {
+            value
+                .to_string()
+                .replace(first, new)
+                .replace(old.public_key(), seed.public_key())
+        };
         let manifest = directory.object(&format!("{new}.yaml"));
         assert_eq!(manifest.to_string(), renamed(directory.object("validators.yaml")));
         let generator = |name: &str| directory.generator(&format!("{name}-seed"));
@@ -68,7 +79,10 @@ fn a_new_validator_is_like_the_first_but_for_its_name_and_seed() {
         assert!(resources.as_array().unwrap().contains(&json!(format!("{new}.yaml"))));
 
         let file = format!("secrets/{new}.env");
-        let seed = Seed::parse(directory.read(&file).split_once('=').unwrap().1).unwrap();
+        assert_eq!(
+            manifest["metadata"]["annotations"][labels::PUBLIC_KEY],
+            seed.public_key()
+        );
         assert!(said.contains(seed.public_key()) && !said.contains(seed.expose()));
         let mode = |file: &str| directory.0.path().join(file).metadata().unwrap().permissions().mode();
         assert_eq!((mode(&file) & 0o777, mode(KUSTOMIZATION)), (0o600, mode("rpc.yaml")));

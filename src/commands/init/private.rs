@@ -29,9 +29,12 @@ pub(super) struct NewNetwork {
 impl NewNetwork {
     /// Path and content of each file.
     pub(super) fn files(&self) -> Vec<(String, String)> {
-        let validators = self
-            .validators()
-            .map(|name| include_str!("templates/private/validator.yaml").replace("{validator}", &name));
+        let validators = self.validators().zip(&self.seeds).map(|(name, seed)| {
+            let template = include_str!("templates/private/validator.yaml");
+            template
+                .replace("{validator}", &name)
+                .replace("{key}", seed.public_key())
+        });
         let validators = validators.collect::<Vec<_>>().join("---\n");
         let mut templates = vec![
             (

@@ -1,7 +1,11 @@
 //! What the operator makes the quorum set of a validator from.
 
+use kube::ResourceExt as _;
+use stellar_strkey::ed25519::PublicKey;
+
 use super::conditions::ConditionType;
 use crate::crd::{QuorumStatus, StellarNode};
+use crate::labels;
 
 /// The wish of a spec for a quorum set, and the set that was made for it.
 #[derive(Clone, Debug, PartialEq)]
@@ -22,6 +26,14 @@ impl MadeQuorum {
             present: peers.and_then(|peers| peers.quorum.clone()),
         })
     }
+}
+
+/// The public key that a validator names while it has no generated set yet. It then needs no pod before that set. From
+/// the set on only its pods tell its key, because the annotation outlives a change of seed.
+pub(crate) fn declared_key(node: &StellarNode) -> Option<&str> {
+    MadeQuorum::of(node).filter(|made| made.present.is_none())?;
+    let key = node.annotations().get(labels::PUBLIC_KEY)?.trim();
+    PublicKey::from_string(key).is_ok().then_some(key)
 }
 
 /// Whether a suspended validator must not stop yet, because a generated quorum set may need it. Discovery decides that,

@@ -17,7 +17,7 @@ use super::workload::{Part, Wanted, WorkloadStep, second_pods};
 use super::write::{Write, ensure};
 use super::{drift, horizon_rpc, ledger};
 use crate::controller::model::conditions::{ConditionType, Degraded, Finding, Ready, Reason};
-use crate::controller::model::quorum::awaits_release;
+use crate::controller::model::quorum::{awaits_release, declared_key};
 use crate::controller::model::template;
 use crate::controller::model::upstream::Upstream;
 use crate::controller::resources::horizon_rpc::HorizonRpcObjects;
@@ -287,6 +287,10 @@ fn write_validator(
     if let Some(found) = stored.contest.in_use(node, set) {
         decision.report = Some(in_use(&found));
         decision.next = Action::requeue(WAITING);
+        return Ok(());
+    }
+    if set.is_none() && declared_key(node).is_some() {
+        // Its first pod is to have the quorum set. The status that brings it triggers a reconcile.
         return Ok(());
     }
     decision.starts = !stored.contest.kinds.is_empty();

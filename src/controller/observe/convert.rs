@@ -17,7 +17,7 @@ use super::namespaces::pauses;
 use super::starts::started;
 use crate::controller::exclusivity::shared_keys::{announced_key, reported_key};
 use crate::controller::model::conditions::ConditionType;
-use crate::controller::model::quorum::MadeQuorum;
+use crate::controller::model::quorum::{MadeQuorum, declared_key};
 use crate::controller::model::snapshot::{
     ListId, MemberRecord, Pod, PublishedBudget, PublishedList, SlotLease, Validator, Workload,
 };
@@ -104,10 +104,12 @@ fn follows(pod: &KubePod) -> bool {
     all.any(|(started, _)| started.follows.is_some())
 }
 
-/// The public key that a validator's pod reports. While it has no such pod, the one in its status.
+/// The public key that a validator's pod reports. While it has no such pod, the one that it declares or has in its
+/// status.
 fn public_key<'a>(node: &'a StellarNode, pod: Option<&'a KubePod>) -> Option<&'a str> {
     let recorded = || node.status.as_ref()?.peers.as_ref()?.public_key.as_deref();
     pod.and_then(|pod| reported_key(pod).or_else(|| announced_key(pod)))
+        .or_else(|| declared_key(node))
         .or_else(recorded)
 }
 

@@ -25,7 +25,7 @@ pub(super) type First<'a> = (BTreeSet<&'a str>, u8);
 /// The namespaces whose volumes a decision needs.
 pub(crate) fn namespaces(snapshot: &Snapshot) -> BTreeSet<&str> {
     let waiting = snapshot.validators.iter().filter(|one| waits(one) && stays(one));
-    // A pod that has reported its key has a claim.
+    // Each validator must have told its key before the claims count.
     let reported = waiting.filter(|one| one.public_key.is_some());
     reported.map(|one| one.id.namespace.as_str()).collect()
 }

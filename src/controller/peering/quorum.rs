@@ -26,6 +26,7 @@ use crate::controller::model::volumes::Volumes;
 use crate::core_config::QuorumSet;
 use crate::core_config::quorum::made::MOST_VALIDATORS;
 use crate::crd::QuorumStatus;
+use crate::labels;
 use crate::peers::NodeId;
 
 /// The set that the validators of a group are to have.
@@ -243,7 +244,14 @@ fn doubt(snapshot: &Snapshot, group: &Group<'_>, staying: &[&Validator]) -> Opti
     let mut owners: BTreeMap<&str, &Validator> = BTreeMap::new();
     staying.iter().find_map(|one| {
         let other = owners.insert(one.public_key.as_deref()?, one)?;
-        Some(format!("{} and {} have the same seed", other.id, one.id))
+        let (first, second) = (&other.id, &one.id);
+        Some(match other.workload.is_some() && one.workload.is_some() {
+            true => format!("{first} and {second} have the same seed"),
+            false => format!(
+                "{first} and {second} have the same seed, or the same {}",
+                labels::PUBLIC_KEY
+            ),
+        })
     })
 }
 

@@ -6,7 +6,9 @@ use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
 use super::{readiness, update_pending};
-use crate::controller::model::conditions::{Finding, Joined, PeerGroupJoined, PeersReady, RolloutStalled, Voting};
+use crate::controller::model::conditions::{
+    Finding, Joined, PeerGroupJoined, PeersReady, PodBlocked, RolloutStalled, Voting,
+};
 use crate::controller::model::options::{Options, RestartMode};
 use crate::controller::model::snapshot::{Blocked, Cause, Snapshot, Validator};
 use crate::controller::peering::groups::{Group, Member};
@@ -157,6 +159,17 @@ impl Subject<'_> {
     }
 
     fn blocked(&self) -> Option<Finding> {
+        let Validator {
+            workload,
+            made_quorum,
+            public_key,
+            ..
+        } = self.validator;
+        let awaits_set = made_quorum.as_ref().is_some_and(|made| made.present.is_none());
+        if awaits_set && workload.is_none() && public_key.is_some() && self.validator.is_wanted() {
+            let message = "it gets a pod once the quorum set of its group is made";
+            return Some(Finding::new(PodBlocked::AwaitsQuorumSet, true, message));
+        }
         let Blocked {
             reason,
             message,

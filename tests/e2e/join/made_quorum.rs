@@ -163,3 +163,36 @@ async fn awaits_its_set(env: &TestEnv) {
     })
     .await;
 }
+
+/// The manifests of these validators, each of which declares the key of the second number.
+fn declaring(validators: &Validators, numbers: &[(usize, usize)]) -> String {
+    let own = numbers.iter().map(|(number, _)| *number);
+    let mut list: Value = serde_json::from_str(&manifests(validators, own)).expect("JSON");
+    let items = list["items"].as_array_mut().expect("items").iter_mut();
+    for (node, (_, key)) in items.filter(|item| item["kind"] == "StellarNode").zip(numbers) {
+        node["metadata"]["annotations"]["stellar.org/public-key"] = json!(validators.public_key(*key));
+    }
+    list.to_string()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn with_declared_keys_the_first_pods_stay() {
+    let env = TestEnv::start("declared-keys", Options::default().with("--restart", "live")).await;
+    let validators = Validators::new(2);
+    // A manifest that was copied with its annotation.
+    env.apply(&declaring(&validators, &[(1, 1), (2, 1)]));
+    is_held(&env, "or the same stellar.org/public-key").await;
+    awaits_its_set(&env).await;
+    env.apply(&declaring(&validators, &[(1, 1), (2, 2)]));
+    trust_each_other(&env, &validators, &[1, 2]).await;
+    let history = env.recorder().history();
+    assert_eq!(history.lives().into_values().collect::<Vec<_>>(), [1, 1], "{history}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_pod_corrects_the_key_that_was_declared() {
+    let env = TestEnv::start("wrong-key", Options::default().with("--restart", "live")).await;
+    let validators = Validators::new(5);
+    env.apply(&declaring(&validators, &[(1, 1), (2, 2), (3, 3), (4, 5)]));
+    trust_each_other(&env, &validators, &[1, 2, 3, 4]).await;
+}
