@@ -1,6 +1,6 @@
 # All targets. `make` alone prints them.
 .DEFAULT_GOAL := help
-.PHONY: help demo test ci test-all programs programs-e2e programs-all local smoke check simulation search e2e parallel serial rbac mission promises one-by-one rights quick one versions real-node real-payments node-images real-node-joins real-node-faults real-node-restores real-node-doubts real-node-halts real-node-growth real-node-organisation instructions image packaging installed compatibility minimum-rust upgrade control-plane-faults histories soak sbom release publish hostile bench fuzz faults leaders-killed scale generate up down
+.PHONY: help demo test ci test-all programs programs-e2e programs-all local smoke check simulation search e2e parallel serial rbac mission promises one-by-one rights quick one versions real-node real-payments node-images real-node-joins real-node-faults real-node-restores real-node-doubts real-node-halts real-node-growth real-node-starts real-node-organisation instructions image packaging installed compatibility minimum-rust upgrade control-plane-faults histories soak sbom release publish hostile bench fuzz faults leaders-killed scale generate up down
 
 # Build everything before a cluster starts, so that progress is visible.
 BUILD = cargo build --workspace --bins
@@ -152,7 +152,7 @@ versions: ## The installs, a join and a suspension on the other versions of Kube
 # Two clusters at once, because their scenarios mostly wait.
 real-node: ## Three real nodes: containerd, kubelets, containers; STELLAR_CORE_IMAGE=FILE.tar instead of the stand-in
 	@tests/node/check || { [ $$? = 77 ]; exit; }; \
-	  $(MAKE) --no-print-directory node-images && $(MAKE) --no-print-directory -k -j 2 real-node-joins real-node-faults real-node-restores real-node-doubts real-node-halts real-node-growth real-node-organisation
+	  $(MAKE) --no-print-directory node-images && $(MAKE) --no-print-directory -k -j 2 real-node-joins real-node-faults real-node-restores real-node-doubts real-node-halts real-node-growth real-node-starts real-node-organisation
 
 node-images:
 	@$(BUILD)
@@ -162,7 +162,7 @@ node-images:
 	@cd tests/node/ledgers && go test ./...
 	@rm -rf target/node && STELLAR_OPERATOR_BIN=$${STELLAR_OPERATOR_BIN:-target/debug/stellar-operator} tests/node/images target/node
 
-real-node-joins real-node-restores real-node-doubts real-node-halts real-node-growth: real-node-%:
+real-node-joins real-node-restores real-node-doubts real-node-halts real-node-growth real-node-starts: real-node-%:
 	@NODE_IMAGES=target/node tests/node/with tests/node/run $*
 
 real-node-faults real-node-organisation: real-node-%:
