@@ -1,5 +1,6 @@
 //! One history: random steps on the validators of a group and the operator, and the check of the end.
 
+use std::collections::BTreeSet;
 use std::fmt;
 use std::time::Duration;
 
@@ -58,6 +59,8 @@ struct Play<'a> {
     options: Options,
     operator: Operator,
     world: World,
+    /// The validators that are or were members.
+    joined: BTreeSet<usize>,
     random: &'a mut Random,
 }
 
@@ -74,6 +77,7 @@ pub(crate) async fn run(random: &mut Random) {
         options,
         operator,
         world: World::new(),
+        joined: BTreeSet::new(),
         random,
     };
     let four = [1, 2, 3, 4];
@@ -101,13 +105,15 @@ impl Play<'_> {
             suspended: false,
         };
         self.world.specs.insert(number, spec);
+        self.joined.insert(number);
         self.world.all_have_a_reason();
     }
 
     /// Takes a step if it is possible; returns its description.
     async fn take(&mut self, step: Step) -> Option<String> {
         let members = self.world.members();
-        let may_leave = || members.len() > FEWEST;
+        // The written quorum set names six and needs five. One that never ran counts as running elsewhere.
+        let may_leave = members.len() > FEWEST && members.len() == self.joined.len();
         let done = |what: &dyn fmt::Debug| Some(format!("{step:?} {what:?}"));
         match step {
             Step::Join => {
@@ -121,14 +127,14 @@ impl Play<'_> {
                 self.change(number, |spec| spec.suspended = false);
                 done(&number)
             }
-            Step::Suspend if may_leave() => {
+            Step::Suspend if may_leave => {
                 let number = self.random.one_of(&members)?;
                 // Afterwards: a restart by the operator may come first, and then the next pod goes.
                 self.change(number, |spec| spec.suspended = true);
                 self.world.goes_down_by_hand(&self.env, number);
                 done(&number)
             }
-            Step::Delete if may_leave() => {
+            Step::Delete if may_leave => {
                 let number = self.random.one_of(&members)?;
                 self.world.all_have_a_reason();
                 self.world.specs.remove(&number);
