@@ -5,6 +5,7 @@
 
 use std::time::Duration;
 
+use kube::Resource;
 use kube::api::{DeleteParams, PatchParams, PostParams, Preconditions};
 use kube::runtime::watcher;
 
@@ -102,6 +103,14 @@ pub(crate) fn created_by(manager: &str) -> PostParams {
     PostParams {
         field_manager: Some(manager.to_owned()),
         ..PostParams::default()
+    }
+}
+
+/// What a write onto just this version of an object has to name.
+pub(crate) fn as_read(object: &impl Resource) -> Preconditions {
+    Preconditions {
+        uid: object.meta().uid.clone(),
+        resource_version: object.meta().resource_version.clone(),
     }
 }
 

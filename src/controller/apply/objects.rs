@@ -3,14 +3,14 @@
 use std::fmt::Debug;
 
 use k8s_openapi::api::core::v1::ConfigMap;
-use kube::api::{Patch, PatchParams};
+use kube::api::{Patch, PatchParams, Preconditions};
 use kube::{Api, Client};
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
 use super::ApplyError;
 use crate::controller::resources;
-use crate::kubernetes::api::{deadline, merge, server_side};
+use crate::kubernetes::api::{as_read, deadline, merge, server_side};
 use crate::kubernetes::watched;
 use crate::labels;
 
@@ -19,13 +19,13 @@ use crate::labels;
 /// apply removes.
 const NOT_THERE: &str = "1";
 
-/// Server-side apply of one built object onto the resourceVersion that was read, or onto none. An object that another
-/// program created meanwhile is not touched.
+/// Server-side apply of one built object onto the one that was read, or onto none. An object that another program
+/// created meanwhile is not touched, and one that it deleted does not come back.
 pub(crate) async fn apply_object<K>(
     api: &Api<K>,
     object: &Value,
     manager: &str,
-    read: Option<&str>,
+    read: Option<&Preconditions>,
 ) -> Result<(), ApplyError>
 where
     K: Clone + Debug + DeserializeOwned,
@@ -38,13 +38,18 @@ pub(crate) async fn apply_object_with<K>(
     api: &Api<K>,
     object: &Value,
     params: &PatchParams,
-    read: Option<&str>,
+    read: Option<&Preconditions>,
 ) -> Result<(), ApplyError>
 where
     K: Clone + Debug + DeserializeOwned,
 {
     let mut object = object.clone();
-    object["metadata"]["resourceVersion"] = json!(read.unwrap_or(NOT_THERE));
+    let version = read.and_then(|read| read.resource_version.as_deref());
+    object["metadata"]["resourceVersion"] = json!(version.unwrap_or(NOT_THERE));
+    // An apply creates a missing object whatever version it names. Only a uid makes that a conflict.
+    if let Some(uid) = read.and_then(|read| read.uid.as_deref()) {
+        object["metadata"]["uid"] = json!(uid);
+    }
     let name = object["metadata"]["name"].as_str().unwrap_or_default();
     deadline(api.patch(name, params, &Patch::Apply(&object))).await?;
     Ok(())
@@ -79,8 +84,7 @@ pub(crate) async fn ensure(api: &Api<ConfigMap>, desired: &Value) -> Result<(), 
     let name = desired["metadata"]["name"].as_str().unwrap_or_default();
     let read = deadline(api.get_opt(name)).await?;
     if resources::lacks(read.as_ref(), desired)? {
-        let version = read.as_ref().and_then(|read| read.metadata.resource_version.as_deref());
-        apply_object(api, desired, labels::MANAGER, version).await?;
+        apply_object(api, desired, labels::MANAGER, read.as_ref().map(as_read).as_ref()).await?;
     }
     Ok(())
 }

@@ -11,7 +11,7 @@ use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::coordination::v1::Lease;
 use k8s_openapi::api::core::v1::{ConfigMap, Pod};
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
-use kube::api::{Patch, PatchParams};
+use kube::api::{Patch, PatchParams, Preconditions};
 use kube::{Api, Client};
 use serde::Serialize;
 use serde_json::{Value, json};
@@ -305,13 +305,16 @@ async fn apply_template(
     }
     // This never stops a validator: one that is suspended restarts here only while its quorum set needs it.
     objects.stateful_set["spec"]["replicas"] = json!(objects.replicas.max(workload.replicas.min(1)));
-    let seen = Some(workload.resource_version.as_str());
+    let seen = Preconditions {
+        uid: stored.metadata.uid.clone(),
+        resource_version: Some(workload.resource_version.clone()),
+    };
     let write = async |dry_run: bool| {
         let params = PatchParams {
             dry_run,
             ..server_side(labels::MANAGER)
         };
-        apply_object_with(&api, &objects.stateful_set, &params, seen).await
+        apply_object_with(&api, &objects.stateful_set, &params, Some(&seen)).await
     };
     write(true).await?;
     let config_maps = Api::namespaced(client.clone(), namespace);

@@ -55,7 +55,7 @@ impl Writer {
     async fn write(&self, namespace: &str, write: &Write) -> Result<(), ApplyError> {
         let api: Api<DynamicObject> = Api::namespaced_with(self.client.clone(), namespace, &write.resource);
         match &write.change {
-            Change::Apply(object, manager, read) => apply_object(&api, object, manager, read.as_deref()).await?,
+            Change::Apply(object, manager, read) => apply_object(&api, object, manager, read.as_ref()).await?,
             // An adoption changes labels and owners, which admission must see.
             Change::Metadata(patch, manager)
                 if write.resource.kind == "StatefulSet" && patch["metadata"]["labels"].is_null() =>

@@ -1,11 +1,12 @@
 //! The writes that a reconcile can make, as data, and what each needs to have seen. Pure: `apply` makes them.
 
-use kube::api::ApiResource;
+use kube::api::{ApiResource, Preconditions};
 use kube::{Resource, ResourceExt as _};
 use serde::Serialize;
 use serde_json::Value;
 
 use crate::controller::resources::{self, Obstacle};
+use crate::kubernetes::api::as_read;
 use crate::kubernetes::stored::is_ours;
 use crate::labels;
 
@@ -28,9 +29,9 @@ pub struct Write {
 /// What is written.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Change {
-    /// A server-side apply of this object by this field manager, onto the resourceVersion that was read; `None` where
-    /// the object did not exist.
-    Apply(Value, &'static str, Option<String>),
+    /// A server-side apply of this object by this field manager, onto the version that was read; `None` where the
+    /// object did not exist.
+    Apply(Value, &'static str, Option<Preconditions>),
     /// A merge patch of the metadata by this field manager. It names the resourceVersion that was read.
     Metadata(Value, &'static str),
     /// Deletes the object with this uid.
@@ -52,8 +53,7 @@ impl Write {
     /// An apply of this object onto what was read.
     pub(super) fn apply<K: Resource<DynamicType = ()>>(object: Value, manager: &'static str, read: Option<&K>) -> Self {
         let name = object["metadata"]["name"].as_str().unwrap_or_default().to_owned();
-        let version = read.and_then(|read| read.meta().resource_version.clone());
-        Self::new::<K>(&name, Change::Apply(object, manager, version))
+        Self::new::<K>(&name, Change::Apply(object, manager, read.map(as_read)))
     }
 
     /// A merge patch of the metadata of what was read; `metadata` gets its resourceVersion.

@@ -36,6 +36,11 @@ async fn four_at_rest(env: &TestEnv, validators: &Validators) -> BTreeMap<String
     env.recorder().history().downs()
 }
 
+/// Validators whose quorum sets also name six that run elsewhere, so that two can be away at once without a halt.
+fn sparing_two() -> Validators {
+    Validators::new(10)
+}
+
 /// The mode recommended for production: joins and leaves cost no restart, so a network is soon at rest.
 fn unlinked() -> Options {
     Options::default().with("--restart", "unlinked")

@@ -2,8 +2,8 @@
 //! operator still takes down one validator at a time, and a pod that read the new list this way is not restarted again.
 
 use super::peers_list::PeersList;
-use super::{Rollout, all_have_new_version, assert_one_at_a_time, four_at_rest, holder, with_more};
-use test_kit::{FIVE, FOUR, Options, SOON, TestEnv, Validators, wait_for};
+use super::{Rollout, all_have_new_version, assert_one_at_a_time, four_at_rest, holder, sparing_two, with_more};
+use test_kit::{FIVE, FOUR, Options, SOON, TestEnv, wait_for};
 
 fn restart(env: &TestEnv, name: &str) {
     env.kubectl(&["rollout", "restart", &format!("statefulset/{name}")])
@@ -13,7 +13,7 @@ fn restart(env: &TestEnv, name: &str) {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_waiting_validator_restarted_by_hand_needs_no_slot() {
     let env = TestEnv::start("restarted-waiting", Options::default()).await;
-    let validators = Validators::new(5);
+    let validators = sparing_two();
     let downs = four_at_rest(&env, &validators).await;
     let list = PeersList::watch(&env).await;
 
@@ -36,7 +36,7 @@ async fn a_waiting_validator_restarted_by_hand_needs_no_slot() {
 #[tokio::test(flavor = "multi_thread")]
 async fn holder_and_waiting_validator_restarted_by_hand_get_the_new_version() {
     let env = TestEnv::start("restarted-holder", Options::default()).await;
-    let downs = four_at_rest(&env, &Validators::new(4)).await;
+    let downs = four_at_rest(&env, &sparing_two()).await;
     let list = PeersList::watch(&env).await;
 
     let rollout = Rollout::begin(&env).await;

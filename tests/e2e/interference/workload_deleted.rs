@@ -1,13 +1,16 @@
 //! The operator recreates a deleted StatefulSet and restarts no other validator. With `--cascade=orphan` the pod keeps
 //! running and the new StatefulSet adopts it unchanged; a changed template is applied in the validator's slot.
 
+use std::sync::atomic::{AtomicBool, Ordering};
+
 use serde_json::Value;
-use test_kit::{FOUR, Options, SOON, TestEnv, Validators, wait_for};
+use test_kit::{FOUR, Fate, Options, Proxy, SOON, TestEnv, Validators, wait_for};
 
 use super::actions::delete_workloads;
 use super::peers_list::PeersList;
 use super::{
-    Rollout, all_have_new_version, ask_for_new_version, assert_one_at_a_time, four_at_rest, holder, with_more,
+    NEW_VERSION, Rollout, all_have_new_version, ask_for_new_version, assert_one_at_a_time, four_at_rest, holder,
+    sparing_two, with_more,
 };
 
 fn uid(env: &TestEnv, name: &str) -> Option<Value> {
@@ -97,7 +100,7 @@ async fn pods_orphaned_in_a_rollout_each_restart_once_in_their_slot() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_stateful_set_deleted_in_a_rollout_is_restored_and_the_rollout_continues() {
     let env = TestEnv::start("deleted-in-rollout", Options::default()).await;
-    let downs = four_at_rest(&env, &Validators::new(4)).await;
+    let downs = four_at_rest(&env, &sparing_two()).await;
     let list = PeersList::watch(&env).await;
 
     let rollout = Rollout::begin(&env).await;
@@ -116,4 +119,36 @@ async fn a_stateful_set_deleted_in_a_rollout_is_restored_and_the_rollout_continu
     }
     assert_one_at_a_time(&env, &[first, waiting]);
     list.assert_at_least(4);
+}
+
+/// A server-side apply creates a missing object, whatever resourceVersion it names.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_late_write_of_a_template_does_not_bring_back_a_deleted_stateful_set() {
+    let env = TestEnv::installed("deleted-in-between").await;
+    let proxy = Proxy::start(env.cluster()).await;
+    let mut operator = env.replica_behind(&Options::default(), &proxy);
+    wait_for("the operator to be ready", SOON, async || {
+        operator.is_ready().await.then_some(())
+    })
+    .await;
+    four_at_rest(&env, &Validators::new(4)).await;
+    let volume = || {
+        let set = env.get("statefulset/validator-1").expect("it is there");
+        set["spec"]["template"]["metadata"]["annotations"]["stellar.org/volume"].clone()
+    };
+    let before = volume();
+
+    let (cluster, namespace) = (env.cluster().clone(), env.namespace().to_owned());
+    let came = AtomicBool::new(false);
+    proxy.judge(move |call| {
+        let is_template = call.path.contains("/statefulsets/validator-1?") && call.body.contains(NEW_VERSION);
+        if call.is_write() && is_template && !came.swap(true, Ordering::Relaxed) {
+            let delete = ["--namespace", &namespace, "delete", "statefulset/validator-1"];
+            cluster.kubectl(&delete, "").ok("delete");
+        }
+        Fate::Pass
+    });
+    ask_for_new_version(&env, &["validator-1"]);
+    all_have_new_version(&env, &["validator-1"]).await;
+    assert_ne!(volume(), before, "the volume of a new StatefulSet is doubted");
 }
