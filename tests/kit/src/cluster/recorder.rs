@@ -14,6 +14,9 @@ use kube::{Api, Client, ResourceExt as _};
 use stellar_k8s::labels;
 use tokio::task::JoinHandle;
 
+/// The condition that the simulated kubelet sets to `False` when a pod has lost its quorum.
+const CONNECTED: &str = "test.stellar.org/Connected";
+
 /// The state of a pod.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum State {
@@ -21,6 +24,9 @@ enum State {
     NotReady,
     /// The pod is Ready: its validator votes.
     Ready,
+    /// The pod runs on, and has lost its quorum while other validators are away. Whether it gets here depends on how
+    /// fast they return, so it does not count as down.
+    Halted,
     /// The pod is terminating.
     Terminating,
     /// The pod is deleted.
@@ -41,14 +47,31 @@ pub struct History(Vec<Seen>);
 
 impl History {
     fn note(&mut self, validator: &str, uid: &str, state: State) {
-        let last = self.0.iter().rev().find(|seen| seen.uid == uid);
-        if last.is_none_or(|last| last.state != state) {
+        let last = self.0.iter().rev().find(|seen| seen.uid == uid).map(|seen| seen.state);
+        let state = match (last, state) {
+            (Some(State::Halted), State::Halted | State::NotReady) => State::Halted,
+            (Some(State::Ready), State::Halted) if self.is_one_away() => State::Halted,
+            (_, State::Halted) => State::NotReady,
+            _ => state,
+        };
+        if last != Some(state) {
             self.0.push(Seen {
                 validator: validator.to_owned(),
                 uid: uid.to_owned(),
                 state,
             });
         }
+    }
+
+    fn is_one_away(&self) -> bool {
+        let last: BTreeMap<&str, State> = self.0.iter().map(|seen| (&*seen.validator, seen.state)).collect();
+        last.values()
+            .any(|state| !matches!(state, State::Ready | State::Halted))
+    }
+
+    /// The changes that say whether a validator is down.
+    fn ups_and_downs(&self) -> impl Iterator<Item = &Seen> {
+        self.0.iter().filter(|seen| seen.state != State::Halted)
     }
 
     /// A one-line summary for `make faults`.
@@ -81,7 +104,7 @@ impl History {
     pub fn downs(&self) -> BTreeMap<String, usize> {
         let mut downs = BTreeMap::new();
         let mut voting = BTreeSet::new();
-        for seen in &self.0 {
+        for seen in self.ups_and_downs() {
             let count = downs.entry(seen.validator.clone()).or_default();
             if seen.state == State::Ready {
                 voting.insert(&seen.validator);
@@ -131,7 +154,10 @@ impl History {
         let mut down = BTreeSet::new();
         let mut most = BTreeSet::new();
         let mut voted = BTreeSet::new();
-        for seen in self.0.iter().filter(|seen| !leaving.contains(&seen.validator.as_str())) {
+        for seen in self
+            .ups_and_downs()
+            .filter(|seen| !leaving.contains(&seen.validator.as_str()))
+        {
             if seen.state == State::Ready {
                 voted.insert(&seen.validator);
                 down.remove(&seen.validator);
@@ -236,9 +262,42 @@ fn state(pod: &Pod) -> State {
         return State::Terminating;
     }
     let conditions = pod.status.as_ref().and_then(|status| status.conditions.as_ref());
-    let ready = conditions
-        .into_iter()
-        .flatten()
-        .any(|condition| condition.type_ == "Ready" && condition.status == "True");
-    if ready { State::Ready } else { State::NotReady }
+    let has = |kind: &str, status: &str| {
+        let mut all = conditions.into_iter().flatten();
+        all.any(|condition| condition.type_ == kind && condition.status == status)
+    };
+    if has("Ready", "True") {
+        State::Ready
+    } else if has(CONNECTED, "False") {
+        State::Halted
+    } else {
+        State::NotReady
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::State::{Halted, NotReady, Ready, Terminating};
+    use super::*;
+
+    #[test]
+    fn a_lost_quorum_counts_as_down_only_while_all_others_are_there() {
+        for (changes, downs, at_once) in [
+            (
+                &[("a", Terminating), ("b", Halted), ("b", NotReady), ("b", Ready)][..],
+                0,
+                1,
+            ),
+            (&[("a", Terminating), ("b", Halted), ("b", Terminating)], 1, 2),
+            (&[("a", Terminating), ("b", NotReady)], 1, 2),
+            (&[("b", Halted)], 1, 1),
+        ] {
+            let mut history = History::default();
+            for (name, state) in [("a", Ready), ("b", Ready)].iter().chain(changes) {
+                history.note(name, name, *state);
+            }
+            assert_eq!(history.downs()["b"], downs, "{history}");
+            assert_eq!(history.down_at_once(&[]).len(), at_once, "{history}");
+        }
+    }
 }
