@@ -231,3 +231,36 @@ fn what_changes_between_two_snapshots_is_converted_again() {
         assert_ne!(before.replace(snapshot.clone()), Some(snapshot), "change {number}");
     }
 }
+
+/// The API server stores whole seconds, so two sets can have one `since`.
+#[test]
+fn each_change_of_a_generated_set_is_converted_again() {
+    let key = |number: u8| {
+        stellar_strkey::ed25519::PublicKey([number; 32])
+            .to_string()
+            .as_str()
+            .to_owned()
+    };
+    let mut objects = Objects::default();
+    let mut before = None;
+    for members in [&[1, 2][..], &[1, 2, 3]] {
+        let validators: Vec<String> = members.iter().copied().map(key).collect();
+        let set = json!({ "since": "2026-01-01T00:00:00Z", "thresholdPercent": 67, "validators": validators });
+        let config = json!({ "seedSecretRef": "seed", "quorum": { "from": "Group" } });
+        let mut node: crate::crd::StellarNode = serde_json::from_value(json!({
+            "apiVersion": labels::API_VERSION, "kind": labels::KIND,
+            "metadata": { "name": "a", "namespace": "n", "uid": "a", "generation": 1 },
+            "spec": { "nodeType": "Validator", "network": "Ours ; 2026", "version": "1", "validatorConfig": config },
+            "status": { "peers": { "publicKey": key(1), "quorum": set } },
+        }))
+        .unwrap();
+        node.fill_made_quorum();
+        objects.nodes = vec![Arc::new(DeserializeGuard(Ok(node)))];
+        let remembered = objects.snapshot(Timestamp::UNIX_EPOCH);
+        objects.known = Arc::default();
+        let fresh = objects.snapshot(Timestamp::UNIX_EPOCH);
+        assert_eq!(remembered, fresh, "{members:?}");
+        let hash = fresh.validators[0].spec_hash.clone();
+        assert_ne!(before.replace(hash.clone()), Some(hash), "{members:?}");
+    }
+}

@@ -6,7 +6,6 @@ use std::collections::{HashMap, HashSet};
 use std::hash::Hash;
 use std::sync::{Arc, Mutex, MutexGuard};
 
-use jiff::Timestamp;
 use k8s_openapi::api::core::v1::ConfigMap;
 
 use super::convert;
@@ -15,7 +14,7 @@ use crate::controller::exclusivity::seeds::seeds_of;
 use crate::controller::model::snapshot::{SharedList, Validator};
 use crate::controller::resources;
 use crate::core_config::QuorumSet;
-use crate::crd::{GuardedNode, Network, NodeType, SeedSource, StellarNode};
+use crate::crd::{GroupQuorum, GuardedNode, Network, NodeType, SeedSource, StellarNode};
 use crate::kubernetes::watched::{Pod, StatefulSet};
 use crate::util::shared::Shared;
 
@@ -47,7 +46,7 @@ pub(super) struct Converted {
     pub(super) validator: Shared<Validator>,
     /// The seed of its spec, if neither its pod nor its template has that yet.
     pub(super) awaited_seed: Option<SeedSource>,
-    spec_hash: (Option<Version>, String),
+    spec_hash: String,
 }
 
 /// The objects of one validator.
@@ -58,14 +57,14 @@ pub(super) struct Sources {
     pub(super) pod: Option<Arc<Pod>>,
 }
 
-/// What the pod of a node is built from: the generation of its spec, and since when it has the quorum set that the
-/// operator made.
-type Version = (i64, Option<Timestamp>);
-
-fn version(node: &StellarNode) -> Option<Version> {
-    let peers = node.status.as_ref().and_then(|status| status.peers.as_ref());
-    let made = peers.and_then(|peers| peers.quorum.as_ref());
-    Some((node.metadata.generation?, made.map(|made| made.since.0)))
+/// Whether two versions of a node have one spec and one generated quorum set. The whole set is compared, because two
+/// can be made within the second that `since` tells.
+fn builds_the_same(before: &StellarNode, node: &StellarNode) -> bool {
+    fn quorum(node: &StellarNode) -> Option<&GroupQuorum> {
+        node.spec.validator_config.as_ref()?.quorum.as_ref()
+    }
+    let (old, new) = (&before.metadata, &node.metadata);
+    old.uid == new.uid && new.generation.is_some() && old.generation == new.generation && quorum(before) == quorum(node)
 }
 
 impl Conversions {
@@ -86,11 +85,9 @@ impl Converted {
     pub(super) fn new(from: Sources, before: Option<&Self>, interned: &mut Interned) -> Option<Self> {
         let node = from.node.0.as_ref().ok();
         let node = node.filter(|node| node.spec.node_type == NodeType::Validator)?;
-        let (uid, version) = (node.metadata.uid.as_deref()?, version(node));
-        let known =
-            before.filter(|before| before.validator.uid == uid && version.is_some() && before.spec_hash.0 == version);
+        let known = before.filter(|before| before.from.node.0.as_ref().is_ok_and(|old| builds_the_same(old, node)));
         // The hash and the quorum set cost more than the rest.
-        let hash = known.map_or_else(|| resources::spec_hash(&node.spec), |known| known.spec_hash.1.clone());
+        let hash = known.map_or_else(|| resources::spec_hash(&node.spec), |known| known.spec_hash.clone());
         let mut validator = convert::validator(node, &hash, from.workload.as_deref(), from.pod.as_deref())?;
         validator.network = only_copy(&mut interned.networks, validator.network);
         let known = known.filter(|known| known.validator.public_key == validator.public_key);
@@ -104,7 +101,7 @@ impl Converted {
         Some(Self {
             validator: validator.into(),
             awaited_seed: awaited_seed(node, &from),
-            spec_hash: (version, hash),
+            spec_hash: hash,
             from,
         })
     }
