@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use test_kit::{Cluster, FOUR, Options, SecondNamespace, THREE, TestEnv, Validators, wait_for};
 
 use crate::join::across_namespaces;
-use crate::join::made_quorum::{manifests, only_volumes_are_left, trust_each_other};
+use crate::join::made_quorum::{declaring, manifests, only_volumes_are_left, trust_each_other, waiting_for_all};
 
 const SOON: Duration = Duration::from_secs(150);
 
@@ -252,8 +252,12 @@ async fn with_written_sets_empty_volumes_follow_only_after_a_confirmation() {
         env.kubectl(&["delete", "pvc", &format!("data-{name}-0")]).ok("lose it");
     }
     env.apply(&validators.manifests(1..=4));
-    let message = is_told(&env, "NeedsConfirmation").await;
-    assert!(message.contains("stellar-operator recover --namespace"), "{message}");
+    // The first may start before the others exist, whose keys then count as outsiders. The reason is Halted then.
+    wait_for("the last to name the command", SOON, async || {
+        let status = env.get("stellarnode/validator-4")?["status"].to_string();
+        (status.contains("ledger 500") && status.contains("stellar-operator recover --namespace")).then_some(())
+    })
+    .await;
     assert_eq!(FOUR.map(|name| ledger(&env, name)), [1, 1, 1, 500]);
     let (succeeded, printed) = recover(&env, &["--yes"]).await;
     assert!(succeeded && printed.contains("validator-4 to ledger 500"), "{printed}");
@@ -372,6 +376,21 @@ async fn a_lost_volume_among_three_heals_and_a_deletion_names_its_cure() {
     .await;
     let (succeeded, printed) = recover(&env, &["--yes"]).await;
     assert!(succeeded && printed.contains("Not compared: "), "{printed}");
+    trust_each_other(&env, &validators, &[1, 2]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_wrong_declared_key_that_the_first_set_needs_names_its_cure() {
+    let env = TestEnv::start("wrong-key-of-two", waiting_for_all()).await;
+    let validators = Validators::new(4);
+    env.apply(&declaring(&validators, &[(1, 1), (2, 3)]));
+    wait_for("the status to name the cure", SOON, async || {
+        let status = env.get("stellarnode/validator-1")?["status"].to_string();
+        status.contains("stellar-operator recover").then_some(())
+    })
+    .await;
+    let (succeeded, printed) = recover(&env, &["--yes"]).await;
+    assert!(succeeded, "{printed}");
     trust_each_other(&env, &validators, &[1, 2]).await;
 }
 

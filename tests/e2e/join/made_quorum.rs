@@ -164,8 +164,13 @@ async fn awaits_its_set(env: &TestEnv) {
     .await;
 }
 
+/// With declared keys only `--quiet` keeps the first set from being made while kubectl still creates the others.
+pub(crate) fn waiting_for_all() -> Options {
+    Options::default().with("--restart", "live").with("--quiet", "20s")
+}
+
 /// The manifests of these validators, each of which declares the key of the second number.
-fn declaring(validators: &Validators, numbers: &[(usize, usize)]) -> String {
+pub(crate) fn declaring(validators: &Validators, numbers: &[(usize, usize)]) -> String {
     let own = numbers.iter().map(|(number, _)| *number);
     let mut list: Value = serde_json::from_str(&manifests(validators, own)).expect("JSON");
     let items = list["items"].as_array_mut().expect("items").iter_mut();
@@ -177,7 +182,7 @@ fn declaring(validators: &Validators, numbers: &[(usize, usize)]) -> String {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn with_declared_keys_the_first_pods_stay() {
-    let env = TestEnv::start("declared-keys", Options::default().with("--restart", "live")).await;
+    let env = TestEnv::start("declared-keys", waiting_for_all()).await;
     let validators = Validators::new(2);
     // A manifest that was copied with its annotation.
     env.apply(&declaring(&validators, &[(1, 1), (2, 1)]));

@@ -45,7 +45,7 @@ fn requested_millicores(env: &TestEnv) -> u32 {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_network_of_init_starts_and_its_servers_follow_the_validators() {
-    let env = TestEnv::start("init", Options::default()).await;
+    let env = TestEnv::start("init", Options::default().with("--quiet", "10s")).await;
     let directory = tempfile::tempdir().expect("a directory");
     let path = directory.path().to_str().expect("UTF-8");
     let init = ["init", path, "--horizon", "--throwaway", "--namespace", env.namespace()];
