@@ -1,6 +1,8 @@
 //! Deleting the CustomResourceDefinition deletes every StellarNode and StatefulSet. The operator does not crash and
 //! writes no empty list, and retained storage is used again when the StellarNodes return.
 
+use std::process::Command;
+
 use serde_json::json;
 use test_kit::{FOUR, Options, SOON, TestEnv, Validators, wait_for};
 
@@ -20,6 +22,25 @@ async fn collected(env: &TestEnv, validators: &Validators) {
         env.get("statefulset/validator-5").is_none().then_some(())
     })
     .await;
+}
+
+/// Confirms the plan if the operator asks. It does if it sees the empty volume before the others start: it cannot prove
+/// that the lost one held no later ledger.
+async fn confirm_if_asked(env: &TestEnv) {
+    let is_asked = wait_for("a vote, or the status to name the command", SOON, async || {
+        let status = env.get("stellarnode/validator-4")?["status"].to_string();
+        let is_asked = status.contains("stellar-operator recover");
+        (is_asked || env.recorder().history().voting().contains("validator-4")).then_some(is_asked)
+    })
+    .await;
+    if !is_asked {
+        return;
+    }
+    let mut recover = Command::new(test_kit::operator_binary());
+    recover.args(["recover", "--yes", "--namespace", env.namespace()]);
+    recover.env("KUBECONFIG", env.cluster().kubeconfig());
+    let output = tokio::task::block_in_place(|| recover.output()).expect("it runs");
+    assert!(output.status.success(), "{output:?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -90,6 +111,7 @@ async fn a_removed_crd_is_put_back() {
             .then_some(())
     })
     .await;
+    confirm_if_asked(&env).await;
     env.settled_within(&FOUR, SOON * 2).await;
     env.all_slots_free().await;
     let names = |volumes: Vec<Option<(serde_json::Value, bool)>>| -> Vec<_> {
