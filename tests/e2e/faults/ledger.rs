@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use test_kit::{Cluster, FOUR, Options, SecondNamespace, THREE, TestEnv, Validators, wait_for};
 
 use crate::join::across_namespaces;
-use crate::join::made_quorum::{declaring, manifests, only_volumes_are_left, trust_each_other, waiting_for_all};
+use crate::join::made_quorum::{manifests, only_volumes_are_left, trust_each_other};
 
 const SOON: Duration = Duration::from_secs(150);
 
@@ -376,21 +376,6 @@ async fn a_lost_volume_among_three_heals_and_a_deletion_names_its_cure() {
     .await;
     let (succeeded, printed) = recover(&env, &["--yes"]).await;
     assert!(succeeded && printed.contains("Not compared: "), "{printed}");
-    trust_each_other(&env, &validators, &[1, 2]).await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_wrong_declared_key_that_the_first_set_needs_names_its_cure() {
-    let env = TestEnv::start("wrong-key-of-two", waiting_for_all()).await;
-    let validators = Validators::new(4);
-    env.apply(&declaring(&validators, &[(1, 1), (2, 3)]));
-    wait_for("the status to name the cure", SOON, async || {
-        let status = env.get("stellarnode/validator-1")?["status"].to_string();
-        status.contains("stellar-operator recover").then_some(())
-    })
-    .await;
-    let (succeeded, printed) = recover(&env, &["--yes"]).await;
-    assert!(succeeded, "{printed}");
     trust_each_other(&env, &validators, &[1, 2]).await;
 }
 

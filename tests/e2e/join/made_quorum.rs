@@ -165,12 +165,12 @@ async fn awaits_its_set(env: &TestEnv) {
 }
 
 /// With declared keys only `--quiet` keeps the first set from being made while kubectl still creates the others.
-pub(crate) fn waiting_for_all() -> Options {
+fn waiting_for_all() -> Options {
     Options::default().with("--restart", "live").with("--quiet", "20s")
 }
 
 /// The manifests of these validators, each of which declares the key of the second number.
-pub(crate) fn declaring(validators: &Validators, numbers: &[(usize, usize)]) -> String {
+fn declaring(validators: &Validators, numbers: &[(usize, usize)]) -> String {
     let own = numbers.iter().map(|(number, _)| *number);
     let mut list: Value = serde_json::from_str(&manifests(validators, own)).expect("JSON");
     let items = list["items"].as_array_mut().expect("items").iter_mut();
