@@ -24,8 +24,8 @@ async fn collected(env: &TestEnv, validators: &Validators) {
     .await;
 }
 
-/// Confirms the plan if the operator asks. It does if it sees the empty volume before the others start: it cannot prove
-/// that the lost one held no later ledger.
+/// Confirms the plan if the operator asks. The operator asks if the empty volume reports before the others start,
+/// because the lost volume may have held a later ledger.
 async fn confirm_if_asked(env: &TestEnv) {
     let is_asked = wait_for("a vote, or the status to name the command", SOON, async || {
         let status = env.get("stellarnode/validator-4")?["status"].to_string();

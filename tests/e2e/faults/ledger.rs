@@ -252,7 +252,7 @@ async fn with_written_sets_empty_volumes_follow_only_after_a_confirmation() {
         env.kubectl(&["delete", "pvc", &format!("data-{name}-0")]).ok("lose it");
     }
     env.apply(&validators.manifests(1..=4));
-    // The first may start before the others exist, whose keys then count as outsiders. The reason is Halted then.
+    // The reason is NeedsConfirmation, or Halted if validator-1 started before kubectl had created the others.
     wait_for("the last to name the command", SOON, async || {
         let status = env.get("stellarnode/validator-4")?["status"].to_string();
         (status.contains("ledger 500") && status.contains("stellar-operator recover --namespace")).then_some(())
