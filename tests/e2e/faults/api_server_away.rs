@@ -12,11 +12,7 @@ async fn away(name: &str, how: Fate, how_long: Duration) {
     let env = TestEnv::installed(name).await;
     let proxy = Proxy::start(env.cluster()).await;
     let options = Options::default().with("--lease-duration", "5s");
-    let mut operator = env.replica_behind(&options, &proxy);
-    wait_for("the operator to be ready", SOON, async || {
-        operator.is_ready().await.then_some(())
-    })
-    .await;
+    let mut operator = env.ready_replica_behind(&options, &proxy).await;
     env.create_at_rest(&Validators::new(4), 4).await;
     let before = env.recorder().history().lives();
     let list = env.peers();
@@ -81,11 +77,7 @@ async fn watches_expire_with_410() {
 async fn each_call_takes_three_seconds() {
     let env = TestEnv::installed("api-slow").await;
     let proxy = Proxy::start(env.cluster()).await;
-    let mut operator = env.replica_behind(&Options::default(), &proxy);
-    wait_for("the operator to be ready", SOON, async || {
-        operator.is_ready().await.then_some(())
-    })
-    .await;
+    let _operator = env.ready_replica_behind(&Options::default(), &proxy).await;
     let validators = Validators::new(4);
     env.create_at_rest(&validators, 3).await;
     let mut lives = env.recorder().history().lives();

@@ -8,11 +8,7 @@ use test_kit::{Call, FOUR, Fate, Operator, Options, Proxy, SOON, TestEnv, Valida
 async fn three(name: &str) -> (TestEnv, Validators, Proxy, Operator) {
     let env = TestEnv::installed(name).await;
     let proxy = Proxy::start(env.cluster()).await;
-    let mut operator = env.replica_behind(&Options::default(), &proxy);
-    wait_for("the operator to be ready", SOON, async || {
-        operator.is_ready().await.then_some(())
-    })
-    .await;
+    let operator = env.ready_replica_behind(&Options::default(), &proxy).await;
     let validators = Validators::new(4);
     env.create_at_rest(&validators, 3).await;
     (env, validators, proxy, operator)

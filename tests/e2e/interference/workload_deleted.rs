@@ -126,11 +126,7 @@ async fn a_stateful_set_deleted_in_a_rollout_is_restored_and_the_rollout_continu
 async fn a_late_write_of_a_template_does_not_bring_back_a_deleted_stateful_set() {
     let env = TestEnv::installed("deleted-in-between").await;
     let proxy = Proxy::start(env.cluster()).await;
-    let mut operator = env.replica_behind(&Options::default(), &proxy);
-    wait_for("the operator to be ready", SOON, async || {
-        operator.is_ready().await.then_some(())
-    })
-    .await;
+    let _operator = env.ready_replica_behind(&Options::default(), &proxy).await;
     four_at_rest(&env, &Validators::new(4)).await;
     let volume = || {
         let set = env.get("statefulset/validator-1").expect("it is there");

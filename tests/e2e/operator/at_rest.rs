@@ -55,11 +55,7 @@ async fn idle_operator_makes_no_calls_and_ignores_its_own_status_writes() {
         Fate::Pass
     });
     let take = || std::mem::take(&mut *calls.lock().unwrap());
-    let mut operator = env.replica_behind(&Options::default(), &proxy);
-    wait_for("the operator to be ready", SOON, async || {
-        operator.is_ready().await.then_some(())
-    })
-    .await;
+    let _operator = env.ready_replica_behind(&Options::default(), &proxy).await;
     env.apply(&format!("{HORIZON}---\n{RPC}"));
     env.create_at_rest(&Validators::new(4), 4).await;
     for node in ["horizon", "rpc"] {

@@ -120,11 +120,7 @@ async fn metrics_count_joins_restarts_and_calls() {
 async fn a_conflict_counts_as_a_failure_only_if_it_lasts() {
     let env = TestEnv::installed("metrics-conflict").await;
     let proxy = Proxy::start(env.cluster()).await;
-    let mut operator = env.replica_behind(&Options::default(), &proxy);
-    wait_for("the operator to be ready", SOON, async || {
-        operator.is_ready().await.then_some(())
-    })
-    .await;
+    let operator = env.ready_replica_behind(&Options::default(), &proxy).await;
     env.create_at_rest(&Validators::new(2), 2).await;
     let failures = async || {
         let (samples, _) = Samples::of(&operator).await;

@@ -26,11 +26,7 @@ async fn a_watch_that_ends_continues_without_a_failure() {
         }
         Fate::Pass
     });
-    let mut operator = env.replica_behind(&Options::default(), &proxy);
-    wait_for("the operator to be ready", SOON, async || {
-        operator.is_ready().await.then_some(())
-    })
-    .await;
+    let _operator = env.ready_replica_behind(&Options::default(), &proxy).await;
     wait_for("each watch to be opened twice", SOON, async || {
         // As the API server does when their time is over.
         proxy.cut();
@@ -47,11 +43,7 @@ async fn a_watch_that_ends_continues_without_a_failure() {
 async fn a_watch_that_hangs_is_replaced() {
     let env = TestEnv::installed("watches-hang").await;
     let proxy = Proxy::start(env.cluster()).await;
-    let mut operator = env.replica_behind(&Options::default(), &proxy);
-    wait_for("the operator to be ready", SOON, async || {
-        operator.is_ready().await.then_some(())
-    })
-    .await;
+    let _operator = env.ready_replica_behind(&Options::default(), &proxy).await;
     env.create_at_rest(&Validators::new(2), 2).await;
     let before = env.peers();
     proxy.silence();

@@ -96,11 +96,7 @@ async fn validator_starts_once_conflicting_objects_are_deleted_or_handed_over() 
 async fn an_object_created_between_read_and_write_is_not_overwritten() {
     let env = TestEnv::installed("in-between").await;
     let proxy = Proxy::start(env.cluster()).await;
-    let mut operator = env.replica_behind(&options(), &proxy);
-    wait_for("the operator to be ready", SOON, async || {
-        operator.is_ready().await.then_some(())
-    })
-    .await;
+    let _operator = env.ready_replica_behind(&options(), &proxy).await;
     let (cluster, namespace) = (env.cluster().clone(), env.namespace().to_owned());
     let came = AtomicBool::new(false);
     proxy.judge(move |call| {

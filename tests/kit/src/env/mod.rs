@@ -136,7 +136,15 @@ impl TestEnv {
     /// Starts an operator whose process the test controls and whose webhook the API server calls, and waits until it is
     /// ready.
     pub async fn ready_replica(&self, options: &Options) -> Operator {
-        let mut operator = self.replica(options, self.webhook_port);
+        Self::once_ready(self.replica(options, self.webhook_port)).await
+    }
+
+    /// Like [`Self::ready_replica`], for an operator that reaches the API server through a proxy.
+    pub async fn ready_replica_behind(&self, options: &Options, proxy: &Proxy) -> Operator {
+        Self::once_ready(self.replica_behind(options, proxy)).await
+    }
+
+    async fn once_ready(mut operator: Operator) -> Operator {
         wait_for("the operator to be ready", START, async || {
             operator.is_ready().await.then_some(())
         })
