@@ -53,8 +53,10 @@ pub(crate) struct RecoverArgs {
 pub(crate) enum RecoverError {
     #[error(transparent)]
     Connection(#[from] ConnectionError),
-    #[error("the request failed: your account needs to list and patch stellarnodes, and to get pods")]
-    Api(#[from] ApiError),
+    #[error("your account needs to list and patch stellarnodes, and to get pods")]
+    Forbidden(#[source] ApiError),
+    #[error("a request failed: repeat the command")]
+    Api(#[source] ApiError),
     #[error(
         "namespace {namespace} has no validator of a private network in group {group}: give --namespace or --group"
     )]
@@ -67,6 +69,15 @@ pub(crate) enum RecoverError {
     OldOperator,
     #[error("the terminal cannot be used")]
     Terminal(#[from] io::Error),
+}
+
+impl From<ApiError> for RecoverError {
+    fn from(error: ApiError) -> Self {
+        match error.code() {
+            Some(403) => Self::Forbidden(error),
+            _ => Self::Api(error),
+        }
+    }
 }
 
 impl RecoverArgs {
@@ -245,5 +256,19 @@ impl Group<'_> {
         let patch = Patch::Merge(json!({ "metadata": { "annotations": { name: value } } }));
         deadline(self.nodes.patch_metadata(&row.name, &PatchParams::default(), &patch)).await?;
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_refusal_of_the_account_names_its_rights() {
+        let refused = |code| ApiError::Refused(kube::core::Status::failure("no", "No").with_code(code).boxed());
+        for (error, names_rights) in [(refused(403), true), (refused(500), false), (ApiError::Deadline, false)] {
+            let message = RecoverError::from(error).to_string();
+            assert_eq!(message.contains("your account"), names_rights, "{message}");
+        }
     }
 }

@@ -57,8 +57,10 @@ pub(crate) struct SorobanLimitsArgs {
 pub(crate) enum LimitsError {
     #[error(transparent)]
     Connection(#[from] ConnectionError),
-    #[error("the request failed: your account needs to list and patch stellarnodes, and to exec in pods")]
-    Api(#[from] ApiError),
+    #[error("your account needs to list and patch stellarnodes, and to exec in pods")]
+    Forbidden(#[source] ApiError),
+    #[error("a request failed: repeat the command")]
+    Api(#[source] ApiError),
     #[error("no validator of a private network votes in that group: wait for one, or give --namespace or --group")]
     NoGroup,
     #[error(
@@ -91,6 +93,15 @@ pub(crate) enum LimitsError {
     Late,
     #[error("the terminal or the connection to the pod failed")]
     Io(#[from] io::Error),
+}
+
+impl From<ApiError> for LimitsError {
+    fn from(error: ApiError) -> Self {
+        match error.code() {
+            Some(403) => Self::Forbidden(error),
+            _ => Self::Api(error),
+        }
+    }
 }
 
 impl SorobanLimitsArgs {
@@ -319,6 +330,15 @@ fn has(node: &CompleteNode, condition: ConditionType) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_a_refusal_of_the_account_names_its_rights() {
+        let refused = |code| ApiError::Refused(kube::core::Status::failure("no", "No").with_code(code).boxed());
+        for (error, names_rights) in [(refused(403), true), (refused(500), false), (ApiError::Deadline, false)] {
+            let message = LimitsError::from(error).to_string();
+            assert_eq!(message.contains("your account"), names_rights, "{message}");
+        }
+    }
 
     #[test]
     fn the_key_is_removed_and_the_owners_votes_stay() {
