@@ -10,6 +10,7 @@ use super::group::{RecoveryGroup, is_met};
 use super::participant::Participant;
 use super::voters::MAX_ROUNDS;
 use crate::core_config::QuorumSet;
+use crate::core_config::quorum::made::MOST_VALIDATORS;
 
 /// The validators that this one names, that are a quorum by other sets, and that it would not need. Empty if there are
 /// none. A pod with an older set may be such a quorum, as long as this validator follows it.
@@ -33,7 +34,8 @@ pub(super) fn independent_of<'a, 'b>(
             && (is_unknown(other) || differs(other))
             && other.key().is_some_and(|key| named.contains(key))
     };
-    let mut quorum: Vec<&Participant<'a>> = group.own().filter(is_candidate).collect();
+    // A tenant chooses the sets, and each waiting validator has them judged.
+    let mut quorum: Vec<&Participant<'a>> = group.own().filter(is_candidate).take(MOST_VALIDATORS).collect();
     for _ in 0..MAX_ROUNDS {
         let keys: BTreeSet<&str> = quorum.iter().filter_map(|other| other.key()).collect();
         // Validators with equal sets share one, so each is judged once.
