@@ -42,7 +42,7 @@ pub(super) fn plan(group: &RecoveryGroup<'_>, recovery: &mut Recovery) {
             );
             return tell(recovery, LedgerReason::Comparing, &why);
         }
-        if !group.is_automatic() {
+        if !group.may_stop() {
             let why = format!(
                 "no validator votes. To compare all volumes and go on: {}",
                 group.command()

@@ -113,12 +113,26 @@ impl<'a> RecoveryGroup<'a> {
 
     /// Whether the operator may stop these validators, and let them follow one, without a person.
     pub(super) fn is_automatic(&self) -> bool {
+        self.generated().is_some() && self.is_left_to_operator()
+    }
+
+    /// Whether the operator may stop these validators without a person. With written sets it does so only where the plan
+    /// promises to need none, as after a suspension: all that wait are intact, and no set lacks a validator.
+    pub(super) fn may_stop(&self) -> bool {
+        let present = self.keys(|member| member.validator.is_wanted());
+        let is_unchanged = |member: &Participant<'_>| member.is_intact() && !member.has_edited_set();
+        let resumes = self.waiting().next().is_some()
+            && self.waiting().all(is_unchanged)
+            && self.sets().iter().all(|set| is_met(set, |key| present.contains(key)));
+        (resumes || self.generated().is_some()) && self.is_left_to_operator()
+    }
+
+    fn is_left_to_operator(&self) -> bool {
         let is_held = |member: &Participant<'_>| {
             let workload = member.validator.workload.as_ref();
             pause(self.input.snapshot, member.validator).is_some() || workload.is_some_and(|set| set.waits_for_person)
         };
-        self.generated().is_some()
-            && self.all.len() == self.validators.len()
+        self.all.len() == self.validators.len()
             && self.input.options.restart != RestartMode::Manual
             && !self.wanted().any(is_held)
     }

@@ -108,6 +108,29 @@ fn a_suspension_needs_no_person_and_changes_no_set() {
 }
 
 #[test]
+fn a_suspension_that_halts_the_others_needs_no_person() {
+    for (count, away) in [(2, First), (3, First), (4, Half), (4, AllButLast)] {
+        for first in [LoseReports, BlockReportPort, PowerCutInALedger(Last)] {
+            let world = Running(count, Written).world().after(&[first, Suspend(away)]);
+            let head = world.oracle.head;
+            world.after(&[Resume(All)]).needs(&[]).keeps(head);
+        }
+    }
+}
+
+#[test]
+fn written_sets_are_not_stopped_for_a_comparison_that_needs_a_person() {
+    let suspended = |away| Running(4, Written).world().after(&[Suspend(away)]);
+    for (world, running) in [
+        (suspended(Half).after(&[Wipe(First), Resume(All)]), 2),
+        (suspended(Half).after(&[PauseRestarts, Resume(All)]), 2),
+        (suspended(These(0b1110)).after(&[Resume(Last)]), 1),
+    ] {
+        assert_eq!(world.cores(), running, "{}", world.describe());
+    }
+}
+
+#[test]
 fn validators_that_are_suspended_one_by_one_keep_their_set() {
     let mut world = Running(4, Generated).world();
     world.options.change_window *= 2;
