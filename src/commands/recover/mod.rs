@@ -215,7 +215,16 @@ impl Group<'_> {
         };
         let all = deadline(self.nodes.list(&ListParams::default())).await?;
         let parsed = all.iter().filter_map(|node| node.0.as_ref().ok());
-        let rows: Vec<Row> = parsed.filter(is_member).map(Row::of).collect();
+        let mut rows: Vec<Row> = parsed.filter(is_member).map(Row::of).collect();
+        // The status follows a suspension later than the pod does.
+        for row in rows
+            .iter_mut()
+            .filter(|row| row.is_suspended && row.may_close_ledgers())
+        {
+            if self.pod_of(row).await?.is_none() {
+                row.mark_stopped();
+            }
+        }
         let none = || RecoverError::NoGroup {
             namespace: plain(&self.namespace),
             group: plain(self.name),
@@ -223,11 +232,16 @@ impl Group<'_> {
         Some(rows).filter(|rows| !rows.is_empty()).ok_or_else(none)
     }
 
+    /// The uid of a validator's pod.
+    async fn pod_of(&self, row: &Row) -> Result<Option<String>, ApiError> {
+        let pod = deadline(self.pods.get_metadata_opt(&labels::pod_name(&row.name))).await?;
+        Ok(pod.and_then(|pod| pod.uid()))
+    }
+
     /// Asks to stop exactly the pods that exist now, so that the request stops no later one.
     async fn request(&self, rows: &[Row], stops_voters: bool) -> Result<(), ApiError> {
         for row in rows {
-            let pod = deadline(self.pods.get_metadata_opt(&labels::pod_name(&row.name))).await?;
-            let pod = pod.and_then(|pod| pod.uid()).unwrap_or_else(|| "none".to_owned());
+            let pod = self.pod_of(row).await?.unwrap_or_else(|| "none".to_owned());
             let mut request = format!("{pod} {}", clock::now());
             if stops_voters {
                 request = format!("{request} {}", Request::STOPS_VOTERS);

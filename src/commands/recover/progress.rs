@@ -51,6 +51,10 @@ impl Row {
         self.votes || self.status.may_close_ledgers
     }
 
+    pub(super) fn mark_stopped(&mut self) {
+        (self.votes, self.status.may_close_ledgers) = (false, false);
+    }
+
     fn has(&self, phase: RecoveryPhase) -> bool {
         self.status.phase == Some(phase)
     }

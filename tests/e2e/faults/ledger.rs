@@ -76,7 +76,10 @@ async fn recover(env: &TestEnv, flags: &[&str]) -> (bool, String) {
 
 async fn recover_in(env: &TestEnv, namespace: &str, flags: &[&str]) -> (bool, String) {
     let mut command = Command::new(test_kit::operator_binary());
-    command.args(["recover", "--timeout", "150s", "--namespace", namespace]);
+    command.args(["recover", "--namespace", namespace]);
+    if !flags.contains(&"--timeout") {
+        command.args(["--timeout", "150s"]);
+    }
     command
         .args(flags)
         .env("KUBECONFIG", env.cluster().kubeconfig())
@@ -220,6 +223,27 @@ async fn after_a_declined_plan_the_rolled_back_volumes_keep_waiting() {
     let (succeeded, printed) = recover(&env, &["--yes"]).await;
     assert!(succeeded, "{printed}");
     go_on_beyond(&env, &FOUR, 320).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn recover_takes_no_validator_without_a_pod_for_a_voter() {
+    let (mut env, validators) = start("late-status").await;
+    env.create_at_rest(&validators, 4).await;
+    go_on_beyond(&env, &FOUR, 0).await;
+    // Without the node controller each status keeps `Voting`, as it does for a moment after any suspension.
+    let mut options = Options::default();
+    options.arguments.push("--no-node-controller".to_owned());
+    env.kill_operator();
+    let _operator = env.run(&options).await;
+    set_suspended(&env, true);
+    env.kubectl(&["scale", "statefulsets", "--all", "--replicas=0"])
+        .ok("stop");
+    let is_gone = |name: &&str| env.get(&format!("pod/{name}-0")).is_none();
+    wait_for("the pods to end", SOON, async || FOUR.iter().all(is_gone).then_some(())).await;
+    assert_eq!(env.reason("validator-1", "Voting").as_deref(), Some("PodReady"));
+
+    let (_, printed) = recover(&env, &["--timeout", "1s"]).await;
+    assert!(printed.contains("Resume them now"), "{printed}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
