@@ -81,6 +81,8 @@ struct State {
     connected: BTreeSet<Arc<str>>,
     /// The public keys that each validator has ever reached. The others count as running outside of the cluster.
     reached: HashMap<Key, HashSet<String>>,
+    /// The public key of each validator's last pod that waited. A new seed does not make an outsider of one that was met.
+    waited_with: HashMap<Key, String>,
     /// The number of the last part.
     parts: usize,
     /// Whether a pod may have become connected.
@@ -95,7 +97,13 @@ impl Links {
     /// Handles a changed pod; `directory` has its volumes.
     pub(crate) fn see(&self, client: &Client, pod: &Pod, directory: &Path) {
         let awaits = status::of(pod, AWAITS).is_some() && !status::succeeded(pod, AWAITS);
-        if !status::succeeded(pod, RENDERS) || awaits {
+        if !status::succeeded(pod, RENDERS) {
+            return;
+        }
+        if awaits {
+            if let (Some((key, _)), Ok(mut state)) = (config(directory).as_ref().and_then(trust), self.0.lock()) {
+                state.waited_with.insert(key_of(pod), key);
+            }
             return;
         }
         if pod.metadata.deletion_timestamp.is_some() {
@@ -170,6 +178,9 @@ impl State {
                     .flatten()
                     .cloned(),
             );
+            let met = part.iter().filter_map(|(_, node)| self.databases.get(&node.key));
+            let met = met.flat_map(HashMap::keys);
+            known.extend(met.filter_map(|other| self.waited_with.get(other)).cloned());
             for (_, node) in &part {
                 self.reached.insert(Arc::clone(&node.key), known.clone());
             }
@@ -212,9 +223,7 @@ impl State {
 
     /// A pod that does not serve yet, from its rendered config.
     fn node(&self, pod: &Pod, directory: &Path) -> Option<Node> {
-        let config = std::fs::read_to_string(directory.join("volumes/config/stellar-core.cfg"));
-        let config: toml::Table = config.unwrap_or_default().parse().ok()?;
-        let key = Key::new((pod.namespace().unwrap_or_default(), pod.name_any()));
+        let (config, key) = (config(directory)?, key_of(pod));
         let port = config
             .get("PEER_PORT")
             .and_then(toml::Value::as_integer)
@@ -334,6 +343,15 @@ impl State {
     }
 }
 
+fn key_of(pod: &Pod) -> Key {
+    Key::new((pod.namespace().unwrap_or_default(), pod.name_any()))
+}
+
+fn config(directory: &Path) -> Option<toml::Table> {
+    let config = std::fs::read_to_string(directory.join("volumes/config/stellar-core.cfg"));
+    config.unwrap_or_default().parse().ok()
+}
+
 fn trust(config: &toml::Table) -> Option<(String, QuorumSet)> {
     let set = QuorumSet::of(config.get("QUORUM_SET")?.as_table()?);
     Some((keypair::public_key(config.get("NODE_SEED")?.as_str()?)?, set))
@@ -385,6 +403,23 @@ mod tests {
     fn new(state: &mut State) -> Vec<String> {
         let new = state.newly_connected();
         new.iter().map(|(uid, _)| uid.to_string()).collect()
+    }
+
+    #[test]
+    fn a_peer_that_waits_with_a_new_seed_is_no_outsider() {
+        for (was_met, connected) in [(true, &[][..]), (false, &["a"])] {
+            let set = QuorumSet::of(&r#"VALIDATORS=["A", "NEW"]"#.parse().unwrap());
+            let (mut state, mut own, peer) = (State::default(), node("a", &[]), node("b", &[]).key);
+            own.trust = Some(("A".to_owned(), set));
+            if was_met {
+                let database = [(Arc::clone(&peer), "b".into())];
+                state.databases.insert(Arc::clone(&own.key), database.into());
+            }
+            state.waited_with.insert(peer, "NEW".to_owned());
+            state.nodes.insert("a".into(), own);
+            state.connect("a");
+            assert_eq!(new(&mut state), connected);
+        }
     }
 
     #[test]
