@@ -180,7 +180,7 @@ real-payments: ## From `init` to payments and contracts, with the real stellar-c
 	@tests/node/check
 	@$(MAKE) --no-print-directory node-images
 	@python3 -m venv target/sdk && target/sdk/bin/pip install --quiet -r tests/node/requirements.txt
-	@for lane in throwaway lasting; do \
+	@for lane in throwaway lasting quickstart; do \
 	  PYTHON=target/sdk/bin/python NODE_IMAGES=target/node tests/node/with tests/node/run $$lane || exit; done
 
 image: ## The image, with docker, podman or buildah; with buildah and debootstrap also without a registry

@@ -15,10 +15,14 @@ from stellar_sdk.exceptions import SdkError
 from stellar_sdk.soroban_rpc import GetTransactionStatus
 
 PASSPHRASE, RPC_URL, SCENARIO, *ARGUMENTS = sys.argv[1:]
-# Adds 1 to a U32Val, whose number is in the upper half. The first section names protocol 22.
+# `next` adds 1 to a U32Val, whose number is in the upper half. `zeros` returns so many bytes, by the host's function
+# bytes_new_from_linear_memory. The first section names protocol 22.
 CONTRACT = r"""(module
+  (import "b" "3" (func $bytes (param i64 i64) (result i64)))
+  (memory (export "memory") 1)
   (@custom "contractenvmetav0" "\00\00\00\00\00\00\00\16\00\00\00\00")
   (@custom "padding" "PADDING")
+  (func (export "zeros") (param i64) (result i64) (call $bytes (i64.const 4) (local.get 0)))
   (func (export "next") (param i64) (result i64) (i64.add (local.get 0) (i64.const 0x100000000))))"""
 # An account has one transaction in a ledger, so a payment a second needs several.
 PAYERS = 10
@@ -82,32 +86,65 @@ def lumens(pair):
 
 
 def all_funded(friendbot, count):
-    with ThreadPoolExecutor(PAYERS) as pool:
+    with ThreadPoolExecutor(count) as pool:
         return list(pool.map(funded, [friendbot] * count))
 
 
 def own_friendbot():
-    return until(lambda: rpc().get_network()).friendbot_url
+    friendbot = until(lambda: rpc().get_network()).friendbot_url
+    assert friendbot == RPC_URL.removesuffix("rpc") + "friendbot", friendbot
+    return friendbot
 
 
 def first():
     payer, payee = all_funded(own_friendbot(), 2)
     pay(payer, payee)
-    assert lumens(payee) == 10_001
+    was_paid(payee.public_key)
+    print(payee.public_key)
+
+
+def was_paid(account):
+    assert lumens(Keypair.from_public_key(account)) == 10_001
+
+
+def crowd(count):
+    assert [lumens(pair) for pair in all_funded(own_friendbot(), int(count))] == [10_000] * int(count)
+
+
+def call(owner, operation):
+    transaction = operation.build()
+    found = confirmed(until(lambda: rpc().prepare_transaction(transaction)), owner)
+    meta = xdr.TransactionMeta.from_xdr(found.result_meta_xdr)
+    return scval.to_native((meta.v4 or meta.v3).soroban_meta.return_value)
+
+
+def deployed(owner, padding=0):
+    wasm = bytes(wasmtime.wat2wasm(CONTRACT.replace("PADDING", "x" * padding)))
+    code = call(owner, builder(owner).append_upload_contract_wasm_op(wasm))
+    return call(owner, builder(owner).append_create_contract_op(code, owner.public_key)).address
+
+
+def invoked(function, number, padding=0):
+    owner = funded(own_friendbot())
+    address = deployed(owner, padding)
+    return call(owner, builder(owner).append_invoke_contract_function_op(address, function, [scval.to_uint32(number)]))
 
 
 def contract(size):
+    assert invoked("next", 41, int(size)) == 42
+
+
+def returns(size):
+    assert invoked("zeros", int(size)) == bytes(int(size))
+
+
+def wallet():
+    """Friendbot pays a contract through the contract of the lumen, which a new network lacks."""
     owner = funded(own_friendbot())
-
-    def call(operation):
-        found = confirmed(rpc().prepare_transaction(operation.build()), owner)
-        meta = xdr.TransactionMeta.from_xdr(found.result_meta_xdr)
-        return scval.to_native((meta.v4 or meta.v3).soroban_meta.return_value)
-
-    wasm = bytes(wasmtime.wat2wasm(CONTRACT.replace("PADDING", "x" * int(size))))
-    code = call(builder(owner).append_upload_contract_wasm_op(wasm))
-    address = call(builder(owner).append_create_contract_op(code, owner.public_key)).address
-    assert call(builder(owner).append_invoke_contract_function_op(address, "next", [scval.to_uint32(41)])) == 42
+    call(owner, builder(owner).append_create_stellar_asset_contract_from_asset_op(Asset.native()))
+    address = deployed(owner)
+    requests.get(own_friendbot(), params={"addr": address}, timeout=60).raise_for_status()
+    assert rpc().get_sac_balance(address, Asset.native()).balance_entry.amount == 10_000 * 10_000_000
 
 
 def horizon(url):
@@ -148,4 +185,5 @@ def load(friendbot, stop, longest):
     assert arrived == len(confirmations) and pause < float(longest)
 
 
-{"first": first, "contract": contract, "horizon": horizon, "fresh": fresh, "load": load}[SCENARIO](*ARGUMENTS)
+SCENARIOS = first, was_paid, crowd, contract, returns, wallet, horizon, fresh, load
+{scenario.__name__: scenario for scenario in SCENARIOS}[SCENARIO](*ARGUMENTS)
