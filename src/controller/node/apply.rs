@@ -1,7 +1,7 @@
 //! Makes the writes of a decision, one after the other, each with a deadline and onto what was read. Nothing is decided
 //! here.
 
-use kube::api::{DynamicObject, Patch};
+use kube::api::{DynamicObject, Patch, Preconditions};
 use kube::runtime::events::EventType;
 use kube::{Api, Client};
 
@@ -55,7 +55,13 @@ impl Writer {
     async fn write(&self, namespace: &str, write: &Write) -> Result<(), ApplyError> {
         let api: Api<DynamicObject> = Api::namespaced_with(self.client.clone(), namespace, &write.resource);
         match &write.change {
-            Change::Apply(object, manager, read) => apply_object(&api, object, manager, read.as_ref()).await?,
+            Change::Apply(object, manager, version) => {
+                let read = Preconditions {
+                    uid: object["metadata"]["uid"].as_str().map(str::to_owned),
+                    resource_version: version.clone(),
+                };
+                apply_object(&api, object, manager, Some(&read)).await?;
+            }
             // An adoption changes labels and owners, which admission must see.
             Change::Metadata(patch, manager)
                 if write.resource.kind == "StatefulSet" && patch["metadata"]["labels"].is_null() =>

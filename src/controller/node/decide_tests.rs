@@ -285,9 +285,9 @@ fn a_write_names_what_was_read() {
         panic!("{decision:?}");
     };
     assert_eq!((&*write.resource.kind, &*write.name), ("StatefulSet", "a"));
-    let Change::Apply(_, labels::MANAGER_REPLICAS, Some(read)) = &write.change else {
+    let Change::Apply(object, labels::MANAGER_REPLICAS, Some(version)) = &write.change else {
         panic!("{write:?}");
     };
-    assert_eq!(read.resource_version.as_deref(), Some("5"));
-    assert_eq!(read.uid.as_deref(), Some("object"));
+    assert_eq!(version, "5");
+    assert_eq!(object["metadata"]["uid"], "object");
 }

@@ -1,12 +1,11 @@
 //! The writes that a reconcile can make, as data, and what each needs to have seen. Pure: `apply` makes them.
 
-use kube::api::{ApiResource, Preconditions};
+use kube::api::ApiResource;
 use kube::{Resource, ResourceExt as _};
 use serde::Serialize;
 use serde_json::Value;
 
 use crate::controller::resources::{self, Obstacle};
-use crate::kubernetes::api::as_read;
 use crate::kubernetes::stored::is_ours;
 use crate::labels;
 
@@ -29,9 +28,9 @@ pub struct Write {
 /// What is written.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Change {
-    /// A server-side apply of this object by this field manager, onto the version that was read; `None` where the
-    /// object did not exist.
-    Apply(Value, &'static str, Option<Preconditions>),
+    /// A server-side apply of this object by this field manager, onto the resourceVersion that was read; `None` where
+    /// the object did not exist.
+    Apply(Value, &'static str, Option<String>),
     /// A merge patch of the metadata by this field manager. It names the resourceVersion that was read.
     Metadata(Value, &'static str),
     /// Deletes the object with this uid.
@@ -50,10 +49,18 @@ impl Write {
         }
     }
 
-    /// An apply of this object onto what was read.
-    pub(super) fn apply<K: Resource<DynamicType = ()>>(object: Value, manager: &'static str, read: Option<&K>) -> Self {
+    /// An apply of this object onto what was read. It names the uid, so that a deleted object does not come back.
+    pub(super) fn apply<K: Resource<DynamicType = ()>>(
+        mut object: Value,
+        manager: &'static str,
+        read: Option<&K>,
+    ) -> Self {
         let name = object["metadata"]["name"].as_str().unwrap_or_default().to_owned();
-        Self::new::<K>(&name, Change::Apply(object, manager, read.map(as_read)))
+        if let Some(uid) = read.and_then(K::uid) {
+            object["metadata"]["uid"] = uid.into();
+        }
+        let version = read.and_then(|read| read.meta().resource_version.clone());
+        Self::new::<K>(&name, Change::Apply(object, manager, version))
     }
 
     /// A merge patch of the metadata of what was read; `metadata` gets its resourceVersion.

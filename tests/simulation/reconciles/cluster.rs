@@ -323,7 +323,7 @@ impl Cluster {
             .as_ref()
             .map(|object| object["metadata"]["resourceVersion"].as_str().unwrap().to_owned());
         let (patch, read) = match &write.change {
-            Change::Apply(object, _, read) => (object.clone(), read.clone().and_then(|read| read.resource_version)),
+            Change::Apply(object, _, read) => (object.clone(), read.clone()),
             Change::Metadata(patch, _) => {
                 let read = patch["metadata"]["resourceVersion"].as_str().map(str::to_owned);
                 (patch.clone(), read)
