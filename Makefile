@@ -15,7 +15,8 @@ SMOKE = $(shell grep -v '^\#' tests/smoke)
 # The tiers. Each runs the steps of those before it, too.
 STEPS_OF_TEST = local smoke
 STEPS_OF_CI = check simulation parallel serial rbac
-STEPS_OF_ALL = search compatibility minimum-rust instructions packaging installed image versions real-node upgrade control-plane-faults histories soak demo
+# Commas make lanes, which run at once (tests/run). Clusters mostly wait: three of them and a compiler fit two processors.
+STEPS_OF_ALL = real-node,versions control-plane-faults,soak,histories,upgrade,demo nice:search,compatibility,minimum-rust,instructions packaging installed image
 
 help: ## Print this list
 	@grep -hE '^[a-z0-9-]+:.*## ' $(MAKEFILE_LIST) | awk -F ':.*## ' '{ printf "  make %-20s %s\n", $$1, $$2 }'
@@ -36,7 +37,7 @@ test-all: ## Every test: also other versions of Kubernetes, real nodes, budgets,
 e2e: ## Only the tests on a control plane that CI runs
 	@tests/run programs-e2e smoke parallel serial rbac
 
-# What a tier needs is built before its first test, so that no compiler runs beside a test that waits.
+# What a tier needs is built before its first test, so that no compiler takes the processors from a test that waits.
 programs:
 	cargo build --workspace --bins --tests
 	cargo build --workspace --test e2e --test manifests
@@ -51,6 +52,7 @@ programs-e2e: programs
 programs-all: programs-e2e
 	cargo build --workspace --test image --test faults --test histories --test soak
 	@for version in $(VERSIONS); do tests/cluster/build $$version >/dev/null || exit; done
+	@for release in $$(awk '!/^#/ { print $$1 }' tests/compatibility/releases); do tests/upgrade/build $$release >/dev/null || exit; done
 	@for program in crane krew; do tests/packaging/build $$program >/dev/null || exit; done
 	@image/sbom target/stellar-operator.cdx.json
 	@if tests/node/check >/dev/null; then tests/node/build >/dev/null; fi

@@ -11,7 +11,7 @@ fn a_tier_runs_each_test_program_that_cargo_test_leaves_out() {
     let tiers = makefile
         .lines()
         .filter_map(|line| line.strip_prefix("STEPS_OF_")?.split_once(" = "));
-    let steps: Vec<&str> = tiers.flat_map(|(_, steps)| steps.split(' ')).collect();
+    let steps: Vec<&str> = tiers.flat_map(|(_, steps)| steps.split([' ', ',', ':'])).collect();
     let is_step = |rule: &&str| {
         let mut lines = rule.lines();
         lines.any(|line| line.split_once(':').is_some_and(|(target, _)| steps.contains(&target)))
