@@ -112,7 +112,8 @@ impl<'a> Progress<'a> {
             wanted().all(|row| row.status.plan.as_ref().is_some_and(|own| own.hash == plan.hash))
         };
         if any(RecoveryPhase::Forked) {
-            match wanted().all(|row| row.status.volume.is_some()) {
+            // Statuses are written one by one, so one may still show a fork that a wiped volume has ended.
+            match wanted().all(|row| row.has(RecoveryPhase::Forked) && row.status.volume.is_some()) {
                 true => Self::Forked,
                 false => Self::Waiting,
             }
@@ -271,6 +272,7 @@ mod tests {
             (vec![voting.clone(), in_phase(true, "Following")], Progress::Recovering),
             (vec![voting.clone(), in_phase(true, "Forked")], Progress::Waiting),
             (vec![planned("Forked", &Value::Null)], Progress::Forked),
+            (vec![planned("Forked", &Value::Null), asking("1")], Progress::Waiting),
             (vec![voting.clone(), in_phase(false, "Halted")], Progress::Halted),
             (vec![voting, suspended], Progress::Done),
         ] {
