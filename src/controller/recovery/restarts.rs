@@ -1,5 +1,5 @@
-//! What the ledger changes for restarts: a follower needs one, a halted network needs no slots, and ephemeral data must
-//! not go while the network depends on it.
+//! What the ledger changes for restarts: a follower needs one, a halted network needs no slots, a forked one can spare no
+//! voter, and ephemeral data must not go while the network depends on it.
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
@@ -9,6 +9,7 @@ use super::participant::Participant;
 use super::voters::Voters;
 use super::waiting::is_starting;
 use super::{Input, Recovery, split};
+use crate::controller::model::ledger_note::LedgerReason;
 use crate::controller::model::snapshot::{Cause, Slot, SlotLease, Validator};
 use crate::controller::peering::groups::Group;
 use crate::controller::rollout::wait::{Need, Wait, pause, pending_hash, restartable};
@@ -22,16 +23,30 @@ pub(crate) fn adjust(
     needs: &mut BTreeMap<NodeId, Vec<Need>>,
 ) {
     let starts = input.starts;
-    if starts.pods.is_empty() && starts.ephemeral.is_empty() && recovery.without_slot.is_empty() {
+    let is_quiet = recovery.without_slot.is_empty() && recovery.notes.is_empty();
+    if starts.pods.is_empty() && starts.ephemeral.is_empty() && is_quiet {
         return;
     }
+    let is_forked = |validator: &&&Validator| {
+        let note = recovery.notes.get(&validator.id);
+        note.is_some_and(|note| note.reason == LedgerReason::Forked)
+    };
     for group in groups {
-        for validator in group.validators.iter().chain(&group.other_network) {
+        let all = group.validators.iter().chain(&group.other_network);
+        let forked: BTreeSet<_> = all.clone().filter(is_forked).map(|it| &it.network).collect();
+        for validator in all {
             let member = Participant::new(validator, starts);
             if let Some(need) = for_its_own_set(input, &member, recovery) {
                 let all = needs.entry(validator.id.clone()).or_default();
                 all.retain(|other| other.cause != need.cause);
                 all.push(need);
+            }
+            // A validator of the other history may be Ready, and would count as one that can replace it.
+            if forked.contains(&validator.network) && validator.is_wanted() && validator.is_voting() {
+                let why = "the network has forked: the condition Ledger says what to do";
+                for need in needs.get_mut(&validator.id).into_iter().flatten() {
+                    need.wait = Some(Wait::ForPerson(why.into()));
+                }
             }
             if recovery.keeps_voting.contains(&validator.id) {
                 let why = "its new quorum set needs validators that can join only while it votes";
