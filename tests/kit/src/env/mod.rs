@@ -75,6 +75,8 @@ pub struct TestEnv {
     directory: PathBuf,
     webhook_port: u16,
     running: Option<Running>,
+    /// Whether `start` was given `--restart live`.
+    is_live: bool,
     recorder: Recorder,
 }
 
@@ -93,6 +95,7 @@ impl TestEnv {
         install::allow_slow_reviews(&env.cluster, &env.client, &env.namespace).await;
         let running = env.run(&options).await;
         env.running = Some(running);
+        env.is_live = options.arguments.windows(2).any(|pair| pair == ["--restart", "live"]);
         env.is_reviewed().await;
         env
     }
@@ -170,6 +173,7 @@ impl TestEnv {
             webhook_port,
             client,
             running: None,
+            is_live: false,
             recorder,
         };
         install::crd(&env.cluster);

@@ -16,7 +16,17 @@ impl TestEnv {
     /// Creates the first `count` validators and waits until they have settled.
     pub async fn create_settled(&self, validators: &Validators, count: usize) {
         self.apply(&validators.manifests(1..=count));
-        self.settled(&EIGHT[..count]).await;
+        let names = &EIGHT[..count];
+        if self.is_live {
+            // A quorum may start before the last validator has a pod, and no restart then adds it to their configs.
+            let what = format!("{names:?} to vote and be listed");
+            wait_for(&what, SETTLE, async || {
+                (self.all_vote(names) && self.are_listed(names)).then_some(())
+            })
+            .await;
+        } else {
+            self.settled(names).await;
+        }
     }
 
     /// Creates the first `count` validators and waits until they have settled and no slot is in use.
@@ -38,19 +48,22 @@ impl TestEnv {
     }
 
     fn is_settled(&self, validators: &[&str]) -> bool {
-        let voting = self.recorder().history().voting();
-        if !validators.iter().all(|name| voting.contains(*name)) {
-            return false;
-        }
-        // First the files: a request for each pod costs more.
         let others = |name: &&str| {
             self.rendered_peers(name)
                 .is_some_and(|peers| peers.len() + 1 == validators.len())
         };
-        validators.iter().all(others)
-            && self
-                .addresses(validators)
-                .is_some_and(|addresses| self.peers() == addresses)
+        // First the files: a request for each pod costs more.
+        self.all_vote(validators) && validators.iter().all(others) && self.are_listed(validators)
+    }
+
+    fn all_vote(&self, validators: &[&str]) -> bool {
+        let voting = self.recorder().history().voting();
+        validators.iter().all(|name| voting.contains(*name))
+    }
+
+    fn are_listed(&self, validators: &[&str]) -> bool {
+        self.addresses(validators)
+            .is_some_and(|addresses| self.peers() == addresses)
     }
 
     /// Waits until a validator has an Event with this reason and these words.
