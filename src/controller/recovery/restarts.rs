@@ -1,5 +1,5 @@
 //! What the ledger changes for restarts: a follower needs one, a halted network needs no slots, a forked one can spare no
-//! voter, and ephemeral data must not go while the network depends on it.
+//! validator, and ephemeral data must not go while the network depends on it.
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
@@ -41,8 +41,8 @@ pub(crate) fn adjust(
                 all.retain(|other| other.cause != need.cause);
                 all.push(need);
             }
-            // A validator of the other history may be Ready, and would count as one that can replace it.
-            if forked.contains(&validator.network) && validator.is_wanted() && validator.is_voting() {
+            // Ready proves nothing now: the other history may be Ready, and a voter unready over its old close times.
+            if forked.contains(&validator.network) && validator.is_wanted() {
                 let why = "the network has forked: the condition Ledger says what to do";
                 for need in needs.get_mut(&validator.id).into_iter().flatten() {
                     need.wait = Some(Wait::ForPerson(why.into()));

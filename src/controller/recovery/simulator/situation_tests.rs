@@ -494,23 +494,27 @@ fn a_pod_is_not_replaced_while_its_containers_start() {
     assert!(recalls > 0 && world.all_vote());
 }
 
-/// A validator of the other history can be Ready, and the three still cannot spare one of theirs.
+/// A validator of the other history can be Ready, and one that looks unready can still be needed.
 #[test]
-fn no_voter_is_restarted_during_a_fork() {
-    let mut world = Running(4, Generated).world();
-    world.disturb(SwapClaims(AllButLast));
-    world.settle();
-    world.oracle.fork = None;
-    let voting_since = world.places[0].pod().unwrap().voting_since;
-    let last = world.places[3].node.as_mut().unwrap();
-    last.pod.as_mut().unwrap().voting_since = voting_since;
-    let voters = |world: &World| -> Vec<String> {
+fn nobody_is_restarted_during_a_fork() {
+    let pods = |world: &World| -> Vec<String> {
         let pods = world.places.iter().filter_map(|place| place.pod());
         pods.map(|pod| pod.uid.clone()).collect()
     };
-    let before = voters(&world);
-    world.disturb(LoseMachines(Last));
-    world.disturb(Restart);
-    world.settle();
-    assert_eq!(voters(&world), before, "{}", world.describe());
+    for last_is_ready in [true, false] {
+        let mut world = Running(4, Generated).world();
+        world.disturb(SwapClaims(AllButLast));
+        world.settle();
+        world.oracle.fork = None;
+        if last_is_ready {
+            let voting_since = world.places[0].pod().unwrap().voting_since;
+            let last = world.places[3].node.as_mut().unwrap();
+            last.pod.as_mut().unwrap().voting_since = voting_since;
+            world.disturb(LoseMachines(Last));
+        }
+        let before = pods(&world);
+        world.disturb(Restart);
+        world.settle();
+        assert_eq!(pods(&world), before, "{}", world.describe());
+    }
 }
