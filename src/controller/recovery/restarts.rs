@@ -32,16 +32,17 @@ pub(crate) fn adjust(
         note.is_some_and(|note| note.reason == LedgerReason::Forked)
     };
     for group in groups {
-        let all = group.validators.iter().chain(&group.other_network);
-        let forked: BTreeSet<_> = all.clone().filter(is_forked).map(|it| &it.network).collect();
-        for validator in all {
+        let own = group.validators.iter().chain(&group.other_network);
+        let forked: BTreeSet<_> = own.clone().filter(is_forked).map(|it| &it.network).collect();
+        for validator in own {
             let member = Participant::new(validator, starts);
             if let Some(need) = for_its_own_set(input, &member, recovery) {
                 let all = needs.entry(validator.id.clone()).or_default();
                 all.retain(|other| other.cause != need.cause);
                 all.push(need);
             }
-            // Ready proves nothing now: the other history may be Ready, and a voter unready over its old close times.
+            // In a fork, Ready proves nothing. A validator of the other history may be Ready, and a voter that took
+            // that history's old close times is not.
             if forked.contains(&validator.network) && validator.is_wanted() {
                 let why = "the network has forked: the condition Ledger says what to do";
                 for need in needs.get_mut(&validator.id).into_iter().flatten() {
