@@ -177,12 +177,13 @@ real-bucket: ## An organisation publishes to S3, with rclone and the real stella
 	@NODE_IMAGES=target/node $(TOOLS) tests/node/with tests/node/run bucket
 
 # One cluster at a time: the real programs are busy. tests/node/README.md names the variables with their images.
+LANES ?= throwaway lasting quickstart
 real-payments: ## From `init` to payments and contracts, with the real stellar-core, RPC, Horizon, friendbot and PostgreSQL
 	@test -n "$$STELLAR_RPC_IMAGE" || { echo "give the images of the real programs: tests/node/README.md" >&2; exit 2; }
 	@tests/node/check
 	@$(MAKE) --no-print-directory node-images
 	@python3 -m venv target/sdk && target/sdk/bin/pip install --quiet -r tests/node/requirements.txt
-	@for lane in throwaway lasting quickstart; do \
+	@for lane in $(LANES); do \
 	  PYTHON=target/sdk/bin/python NODE_IMAGES=target/node tests/node/with tests/node/run $$lane || exit; done
 
 image: ## The image, with docker, podman or buildah; with buildah and debootstrap also without a registry
