@@ -8,7 +8,8 @@ use super::trust::{Trust, TrustError};
 use super::write::{SECRETS, seed_file};
 use crate::commands::check::placeholders::FILL_IN;
 use crate::commands::manifests::NAMESPACE;
-use crate::core_config::{self, ConfigError, Seed};
+use crate::core_config::{self, ConfigError, QuorumSet, Seed};
+use crate::crd::StellarNodeSpec;
 
 /// SEP-1 allows an alias of 16 characters, and a validator's number takes two.
 const MAX_ALIAS_LENGTH: usize = 14;
@@ -31,16 +32,33 @@ impl NewOrganisation {
     /// Adds others to the quorum set. Fails if stellar-core would refuse the result.
     pub(super) fn trust(&mut self, trust: Trust) -> Result<(), TrustError> {
         self.trust = Some(trust);
-        let config = json!({ "homeDomain": self.home_domain, "quorumSet": self.quorum_set() });
-        let config = serde_json::from_value(config).map_err(|_| ConfigError::NoValidator)?;
-        core_config::config_of(&config, &self.network, &self.images.fill("{public.core.tag}"))?;
+        core_config::base_config(&self.spec().ok_or(ConfigError::NoValidator)?)?;
         Ok(())
+    }
+
+    /// The part of the base that decides the quorum set.
+    fn spec(&self) -> Option<StellarNodeSpec> {
+        let spec = json!({
+            "nodeType": "Validator",
+            "network": self.network,
+            "version": self.images.fill("{public.core.tag}"),
+            "validatorConfig": { "homeDomain": self.home_domain, "quorumSet": self.quorum_set() },
+        });
+        serde_json::from_value(spec).ok()
+    }
+
+    /// The set with which the first validator catches up; `None` if it can do so with that of the base. A stellar-core
+    /// that has not caught up sends no votes, so it cannot help another that needs it.
+    fn first_set(&self) -> Option<String> {
+        let (trust, [first, others @ ..]) = (self.trust.as_ref()?, &self.seeds);
+        let set = QuorumSet::of_validator(&self.spec()?, first.public_key())?;
+        let is_blocked = set.is_blocked_by(&others.iter().map(Seed::public_key).collect());
+        is_blocked.then(|| trust.for_one_of(&self.home_domain))
     }
 
     /// Path and content of each file.
     pub(super) fn files(&self) -> Vec<(String, String)> {
-        let indent = |line: &str| format!("      {line}").trim_end().to_owned();
-        let quorum_set = self.quorum_set().lines().map(indent).collect::<Vec<_>>().join("\n");
+        let quorum_set = indented(&self.quorum_set());
         let validators = self.for_each_validator(include_str!("templates/organisation/stellar-validator.toml"));
         let shared = [
             ("stellar.toml", include_str!("templates/organisation/stellar.toml")),
@@ -79,21 +97,35 @@ impl NewOrganisation {
             ];
             files.extend(own.map(|(path, text)| (format!("cluster-{number}/{path}"), text)));
         }
+        if let Some(set) = self.first_set() {
+            let first = [
+                ("kustomization", include_str!("templates/organisation/first-start.yaml")),
+                ("validator", include_str!("templates/organisation/first-validator.yaml")),
+            ];
+            let fill = |template| self.fill(template, &[("{quorum_set}", &indented(&set))]);
+            files.extend(first.map(|(name, template)| (format!("first-start/{name}.yaml"), fill(template))));
+        }
         files
     }
 
     /// What to do next.
     pub(super) fn next_steps(&self, directory: &str) -> String {
         let template = include_str!("templates/organisation/next.txt");
-        self.fill(template, &[("{directory}", &for_shell(directory))])
+        let starts_alone = self.first_set().is_some();
+        let conditions = [("first start", starts_alone), ("no first start", !starts_alone)];
+        self.fill_if(template, &conditions, &[("{directory}", &for_shell(directory))])
     }
 
     /// One text serves all three, because each pod leaves out its own entry.
     fn quorum_set(&self) -> String {
-        let others = self.trust.as_ref().map_or("", |trust| trust.toml.trim());
+        let others = self
+            .trust
+            .as_ref()
+            .map(|trust| trust.config.to_string())
+            .unwrap_or_default();
         let own = self.for_each_validator(include_str!("templates/organisation/quorum-validator.toml"));
         let template = include_str!("templates/organisation/quorum.toml");
-        self.fill(template, &[("{others}", others), ("{validators}", &own)])
+        self.fill(template, &[("{others}", others.trim()), ("{validators}", &own)])
     }
 
     fn numbered(&self) -> impl Iterator<Item = (String, &Seed)> {
@@ -108,6 +140,10 @@ impl NewOrganisation {
     }
 
     fn fill(&self, template: &str, more: &[(&str, &str)]) -> String {
+        self.fill_if(template, &[], more)
+    }
+
+    fn fill_if(&self, template: &str, conditions: &[(&str, bool)], more: &[(&str, &str)]) -> String {
         let name = self.home_domain.replace('.', "-");
         let alias: String = name.chars().take(MAX_ALIAS_LENGTH).collect();
         let texts: [(&str, &str); _] = [
@@ -119,20 +155,25 @@ impl NewOrganisation {
             ("{alias}", alias.trim_end_matches('-')),
             ("{fill_in}", FILL_IN),
         ];
+        let is_rated = self.trust.as_ref().is_some_and(|trust| trust.rates_own_domain);
+        let always = [
+            ("namespace", self.namespace != NAMESPACE),
+            ("trust", self.trust.is_some()),
+            ("no trust", self.trust.is_none()),
+            ("unrated", !is_rated),
+        ];
         let values = Values {
             images: &self.images,
-            conditions: &[
-                ("namespace", self.namespace != NAMESPACE),
-                ("trust", self.trust.is_some()),
-                ("no trust", self.trust.is_none()),
-                (
-                    "unrated",
-                    !self.trust.as_ref().is_some_and(|trust| trust.rates_own_domain),
-                ),
-            ],
+            conditions: &[&always[..], conditions].concat(),
             validators: &[],
             texts: &[&texts[..], more].concat(),
         };
         values.fill(template)
     }
+}
+
+/// A text as the block of `quorumSet`.
+fn indented(text: &str) -> String {
+    let indent = |line: &str| format!("      {line}").trim_end().to_owned();
+    text.lines().map(indent).collect::<Vec<_>>().join("\n")
 }

@@ -11,7 +11,7 @@ use tempfile::TempDir;
 use super::init_tests::run;
 use crate::commands::check::check;
 use crate::commands::check::manifests::documents;
-use crate::core_config::Seed;
+use crate::core_config::{QuorumSet, Seed};
 
 const MAINNET: [&str; 2] = ["--network=mainnet", "--home-domain=example.org"];
 const CONFIG: &str = "/spec/validatorConfig";
@@ -228,6 +228,41 @@ fn only_the_quorum_of_a_trusted_config_is_copied() {
         assert!(!base.contains(seed.expose()) && !base.contains("password"), "{base}");
         let found = findings(&overlays(&directory, "bucket"));
         assert!(found.iter().all(|text| text.contains("quorumSet: ")), "{found:?}");
+    }
+}
+
+#[test]
+fn the_first_starts_alone_where_the_others_are_no_quorum() {
+    let own = |quality| format!("[[HOME_DOMAINS]]\nHOME_DOMAIN='example.org'\nQUALITY='{quality}'\n");
+    for (text, starts_alone) in [
+        (format!("UNSAFE_QUORUM=true\n{}", others(1)), true),
+        (format!("FAILURE_SAFETY=1\n{}", others(2)), true),
+        (format!("UNSAFE_QUORUM=true\n{}{}", own("HIGH"), others(2)), true),
+        (format!("UNSAFE_QUORUM=true\n{}{}", own("CRITICAL"), others(4)), true),
+        (others(3), false),
+        (format!("{}{}", own("MEDIUM"), others(3)), false),
+    ] {
+        let (directory, said) = init(Some(&text));
+        assert_eq!(said.unwrap().contains("/first-start "), starts_alone, "{text}");
+        assert_eq!(directory.path().join("first-start").exists(), starts_alone, "{text}");
+        if starts_alone {
+            let [mut first, ..] = overlays(&directory, "bucket");
+            let patch = documents("patch", &read(&directory, "first-start/validator.yaml")).unwrap();
+            json_patch::merge(&mut first.node["spec"], &patch[0]["spec"]);
+            let spec = serde_json::from_value(first.node["spec"].clone()).unwrap();
+            let (own, stranger) = (key(100), key(0));
+            let set = QuorumSet::of_validator(&spec, &own).expect("stellar-core accepts it");
+            let foreign = |found: &&str| text.contains(*found);
+            assert_eq!(
+                set.keys()
+                    .into_iter()
+                    .filter(|found| !foreign(found))
+                    .collect::<Vec<_>>(),
+                [&own]
+            );
+            assert!(set.keys().contains(&&*stranger));
+            assert!(set.is_blocked_by(&set.keys().into_iter().filter(foreign).collect()));
+        }
     }
 }
 

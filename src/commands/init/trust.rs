@@ -25,7 +25,7 @@ pub(crate) enum TrustError {
 /// The part of a quorum set that the user chose.
 #[derive(Debug)]
 pub(super) struct Trust {
-    pub(super) toml: String,
+    pub(super) config: Table,
     /// Whether it gives the organisation's own domain a quality.
     pub(super) rates_own_domain: bool,
 }
@@ -48,14 +48,31 @@ impl Trust {
         if domains("VALIDATORS").all(|domain| domain == home_domain) {
             return Err(TrustError::NoOthers);
         }
-        let toml = config.to_string();
+        let rates_own_domain = domains("HOME_DOMAINS").any(|domain| domain == home_domain);
         // YAML ends a line at some invisible characters, and the text is committed.
-        if toml.lines().any(|line| without_seeds(plain(line)) != line) {
+        if config
+            .to_string()
+            .lines()
+            .any(|line| without_seeds(plain(line)) != line)
+        {
             return Err(TrustError::Unfit);
         }
         Ok(Self {
-            toml,
-            rates_own_domain: domains("HOME_DOMAINS").any(|domain| domain == home_domain),
+            config,
+            rates_own_domain,
         })
+    }
+
+    /// The quorum set of a validator that is the only one of its home domain.
+    pub(super) fn for_one_of(&self, home_domain: &str) -> String {
+        let of_others = |key: &str| -> Vec<Value> {
+            let entries = self.config.get(key).and_then(Value::as_array).into_iter().flatten();
+            let is_other = |entry: &&Value| entry.get("HOME_DOMAIN").and_then(Value::as_str) != Some(home_domain);
+            entries.filter(is_other).cloned().collect()
+        };
+        let (mut domains, validators) = (of_others("HOME_DOMAINS"), of_others("VALIDATORS"));
+        // A higher quality needs three validators.
+        domains.push(toml::toml! { HOME_DOMAIN = home_domain QUALITY = "MEDIUM" }.into());
+        toml::toml! { UNSAFE_QUORUM = true HOME_DOMAINS = domains VALIDATORS = validators }.to_string()
     }
 }
