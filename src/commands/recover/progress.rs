@@ -291,7 +291,7 @@ mod tests {
             ),
             (
                 json!({ "needsReset": ["stellar/rpc"] }),
-                "Reset afterwards: stellar/rpc.",
+                "Suspend before you confirm, and reset afterwards: stellar/rpc.",
             ),
             (json!({ "notCompared": ["b\u{1b}[2J"] }), "Not compared: b"),
         ] {

@@ -33,10 +33,12 @@ pub(crate) fn risks(plan: &RecoveryPlan) -> Vec<String> {
         let names = plan.not_compared.join(", ");
         risks.push(format!("Not compared: {names}. Wipe such a volume before it returns."));
     }
+    // A captive core that runs passes on the votes of lost ledgers, and may reach only some of the validators in time.
+    let reset = "Suspend before you confirm, and reset afterwards";
     if !plan.needs_reset.is_empty() {
-        risks.push(format!("Reset afterwards: {}.", plan.needs_reset.join(", ")));
+        risks.push(format!("{reset}: {}.", plan.needs_reset.join(", ")));
     } else if !plan.lossless {
-        risks.push("Reset each Horizon and RPC that has a later ledger.".to_owned());
+        risks.push(format!("{reset}: each Horizon and RPC that has a later ledger."));
     }
     if plan.replaces_quorum_set {
         risks.push("The quorum set becomes that of the present validators.".to_owned());
