@@ -1,6 +1,6 @@
 # All targets. `make` alone prints them.
 .DEFAULT_GOAL := help
-.PHONY: help demo test ci test-all programs programs-e2e programs-all local smoke check simulation search e2e parallel serial rbac mission promises one-by-one rights quick one versions real-node real-bucket real-payments node-images real-node-joins real-node-faults real-node-restores real-node-doubts real-node-halts real-node-growth real-node-starts real-node-organisation instructions image packaging installed compatibility minimum-rust upgrade control-plane-faults histories soak sbom release publish hostile bench fuzz faults leaders-killed scale generate up down
+.PHONY: help demo test ci test-all programs programs-e2e programs-all local smoke check simulation search e2e parallel serial rbac mission promises one-by-one rights quick one versions real-node real-bucket real-branches real-payments node-images real-node-joins real-node-faults real-node-restores real-node-doubts real-node-halts real-node-growth real-node-starts real-node-organisation instructions image packaging installed compatibility minimum-rust upgrade control-plane-faults histories soak sbom release publish hostile bench fuzz faults leaders-killed scale generate up down
 
 # Build everything before a cluster starts, so that progress is visible.
 BUILD = cargo build --workspace --bins
@@ -171,10 +171,12 @@ real-node-faults real-node-organisation: real-node-%:
 	@NODE_IMAGES=target/node PATH=$$(tests/tools/build):$$PATH tests/node/with tests/node/run $*
 
 real-bucket: ## An organisation publishes to S3, with rclone and the real stellar-core, and a new validator catches up
+real-branches: ## The manual's branches for written quorum sets and joined namespaces, with the real stellar-core
+real-bucket real-branches:
 	@test -n "$$STELLAR_CORE_IMAGE" || { echo "give the image of stellar-core: tests/node/README.md" >&2; exit 2; }
 	@tests/node/check
 	@$(MAKE) --no-print-directory node-images
-	@NODE_IMAGES=target/node $(TOOLS) tests/node/with tests/node/run bucket
+	@NODE_IMAGES=target/node $(TOOLS) tests/node/with tests/node/run $(@:real-%=%)
 
 # One cluster at a time: the real programs are busy. tests/node/README.md names the variables with their images.
 LANES ?= throwaway lasting quickstart

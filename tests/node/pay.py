@@ -79,10 +79,13 @@ def pay(payer, payee):
     confirmed(builder(payer).append_payment_op(payee.public_key, Asset.native(), "1").build(), payer)
 
 
-def lumens(pair):
+def entries(pair):
     key = xdr.LedgerKey(xdr.LedgerEntryType.ACCOUNT, account=xdr.LedgerKeyAccount(pair.xdr_account_id()))
-    entry = until(lambda: rpc().get_ledger_entries([key])).entries[0]
-    return xdr.LedgerEntryData.from_xdr(entry.xdr).account.balance.int64 / 10_000_000
+    return until(lambda: rpc().get_ledger_entries([key])).entries or []
+
+
+def lumens(pair):
+    return xdr.LedgerEntryData.from_xdr(entries(pair)[0].xdr).account.balance.int64 / 10_000_000
 
 
 def all_funded(friendbot, count):
@@ -105,6 +108,10 @@ def first():
 
 def was_paid(account):
     assert lumens(Keypair.from_public_key(account)) == 10_001
+
+
+def is_unknown(account):
+    assert entries(Keypair.from_public_key(account)) == []
 
 
 def crowd(count):
@@ -185,5 +192,5 @@ def load(friendbot, stop, longest):
     assert arrived == len(confirmations) and pause < float(longest)
 
 
-SCENARIOS = first, was_paid, crowd, contract, returns, wallet, horizon, fresh, load
+SCENARIOS = first, was_paid, is_unknown, crowd, contract, returns, wallet, horizon, fresh, load
 {scenario.__name__: scenario for scenario in SCENARIOS}[SCENARIO](*ARGUMENTS)
