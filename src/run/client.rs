@@ -35,6 +35,9 @@ const ANSWER_TIME: Duration = Duration::from_secs(75);
 /// How long an unused connection stays open. A burst of reconciles opens dozens, and each keeps its buffers. The leader
 /// renews its Lease more often, so one connection stays.
 const IDLE_TIME: Duration = Duration::from_secs(8);
+/// Most bytes of a connection's read buffer, and so of the headers of an answer. A watch keeps the buffer of its largest
+/// burst, and hyper's default allows 408 KiB.
+const READ_BUFFER: usize = 64 << 10;
 
 type BoxError = Box<dyn Error + Send + Sync>;
 
@@ -71,6 +74,7 @@ pub(super) fn client(config: Config, watches: &Watches) -> kube::Result<ClientBu
     let pool = legacy::Client::builder(TokioExecutor::new())
         .pool_timer(TokioTimer::new())
         .pool_idle_timeout(IDLE_TIME)
+        .http1_max_buf_size(READ_BUFFER)
         .build(connector);
     let service = ServiceBuilder::new()
         .layer(watches)
