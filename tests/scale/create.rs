@@ -1,5 +1,7 @@
 //! Creates the validators, several at once.
 
+use std::ops::RangeInclusive;
+
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use k8s_openapi::api::core::v1::Secret;
 use kube::Api;
@@ -7,12 +9,19 @@ use kube::api::PostParams;
 use serde_json::{Value, from_value, json};
 use stellar_k8s::crd::StellarNode;
 use stellar_k8s::labels;
-use test_kit::{TestEnv, Validators};
+use test_kit::{TestEnv, Validators, wait_for};
+
+use crate::{PATIENCE, lists};
 
 /// The number of concurrent creates.
 const AT_ONCE: usize = 16;
+/// The validators in everybody's quorum set: a set of a thousand would dominate the measurement.
+const TRUSTED: usize = 4;
 
 /// Creates validators in groups of the same size. Each group has its own list.
+///
+/// The trusted ones come first. A simulated pod ignores a written set, so another one could be Ready before they have
+/// started. The operator then rightly takes their empty volumes for lost ones.
 pub(crate) async fn validators(env: &TestEnv, count: usize, groups: usize) {
     let all = Validators::new(count);
     let template = template(&all);
@@ -26,13 +35,21 @@ pub(crate) async fn validators(env: &TestEnv, count: usize, groups: usize) {
         let node = from_value(node(&template, number, groups)).expect("a StellarNode");
         nodes.create(&parameters, &node).await.map(drop)
     };
-    let creates = stream::iter(1..=count).map(create).buffer_unordered(AT_ONCE);
-    creates.try_collect::<()>().await.expect("each validator is created");
+    let create_all = async |numbers: RangeInclusive<usize>| {
+        let creates = stream::iter(numbers).map(&create).buffer_unordered(AT_ONCE);
+        creates.try_collect::<()>().await.expect("each validator is created");
+    };
+    create_all(1..=TRUSTED).await;
+    wait_for("the trusted validators to be listed", PATIENCE, async || {
+        (lists::listed(env).await.iter().sum::<usize>() == TRUSTED).then_some(())
+    })
+    .await;
+    create_all(TRUSTED + 1..=count).await;
 }
 
-/// A validator whose quorum set has only the first four: a quorum set of a thousand would dominate the measurement.
+/// A validator whose quorum set has the trusted ones.
 fn template(all: &Validators) -> Value {
-    let keys: Vec<&str> = (1..=4).map(|number| all.public_key(number)).collect();
+    let keys: Vec<&str> = (1..=TRUSTED).map(|number| all.public_key(number)).collect();
     let mut node = all.node(1);
     node["spec"]["validatorConfig"]["quorumSet"] =
         json!(format!("[QUORUM_SET]\nTHRESHOLD_PERCENT=67\nVALIDATORS={keys:?}\n"));
