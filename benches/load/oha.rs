@@ -53,6 +53,8 @@ pub(crate) struct Seen {
     pub(crate) p99: f64,
     /// The CPU time of the server in seconds.
     pub(crate) cpu: f64,
+    /// How often the server went to sleep. One that is faster than its client pays for each sleep with CPU time.
+    pub(crate) sleeps: f64,
 }
 
 #[derive(Deserialize)]
@@ -103,19 +105,19 @@ impl Oha {
             command.args(["-q", &STEADY_RATE.to_string(), "--latency-correction"]);
         }
         command.arg(format!("https://{}/{path}", server.address));
-        let before = server.cpu()?;
+        let (cpu, sleeps) = (server.cpu()?, server.sleeps()?);
         let output = command.stderr(Stdio::inherit()).output().context("oha")?;
-        let cpu = server.cpu()? - before;
+        let (cpu, sleeps) = (server.cpu()? - cpu, server.sleeps()? - sleeps);
         ensure!(output.status.success(), "oha failed: {}", output.status);
         let report: Report = serde_json::from_slice(&output.stdout).context("the report of oha")?;
         report
-            .seen(load.status(), cpu)
+            .seen(load.status(), cpu, sleeps)
             .with_context(|| format!("{}, {load:?}", server.kind.title()))
     }
 }
 
 impl Report {
-    fn seen(self, status: &str, cpu: f64) -> anyhow::Result<Seen> {
+    fn seen(self, status: &str, cpu: f64, sleeps: f64) -> anyhow::Result<Seen> {
         let Self {
             summary,
             latency_percentiles,
@@ -132,6 +134,7 @@ impl Report {
             p50: latency_percentiles.p50 * 1e3,
             p99: latency_percentiles.p99 * 1e3,
             cpu,
+            sleeps,
         })
     }
 }

@@ -117,6 +117,20 @@ impl Server {
         Ok(ticks / TICKS)
     }
 
+    /// How often its present threads went to sleep so far.
+    pub(crate) fn sleeps(&self) -> anyhow::Result<f64> {
+        let mut sleeps = 0.0;
+        for thread in fs::read_dir(format!("/proc/{}/task", self.process.id()))? {
+            // A thread may end meanwhile.
+            let status = fs::read_to_string(thread?.path().join("status")).unwrap_or_default();
+            let mut lines = status.lines();
+            if let Some(count) = lines.find_map(|line| line.strip_prefix("voluntary_ctxt_switches:")) {
+                sleeps += count.trim().parse::<f64>()?;
+            }
+        }
+        Ok(sleeps)
+    }
+
     /// The resident memory now in MiB.
     pub(crate) fn resident(&self) -> anyhow::Result<f64> {
         let status = self.proc("status")?;

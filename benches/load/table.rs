@@ -65,7 +65,7 @@ fn rows<'a>(of: impl Fn(Kind) -> &'a Figures) -> Vec<Row> {
     let echo = of(Kind::Echo);
     let (measured, compared) = (per_core(&ours.connections), per_core(&echo.connections));
     vec![
-        speed(Kind::Echo, 0.5),
+        speed(Kind::Echo, 0.6),
         speed(Kind::Plain, 2.5),
         speed(Kind::Go, 10.0),
         slowest("at full speed", |figures| &figures.full_speed),
@@ -103,7 +103,7 @@ fn table(outcome: &Outcome) -> String {
     };
     let percent = |rounds: &Rounds| format!("{:.0} %", median(rounds, Seen::share) * 100.0);
     let steady = format!("p50 / p99 at {STEADY_RATE} a second, ms");
-    let lines: [Figure<'_>; 10] = [
+    let lines: [Figure<'_>; 11] = [
         ("CPU of the server for one request, µs", &|figures| {
             format!("{:.1}", median(&figures.full_speed, Seen::cpu_each))
         }),
@@ -115,6 +115,10 @@ fn table(outcome: &Outcome) -> String {
         }),
         ("share of its core that the server used meanwhile", &|figures| {
             percent(&figures.full_speed)
+        }),
+        ("sleeps of the server in 100 requests", &|figures| {
+            let sleeps = median(&figures.full_speed, |seen| seen.sleeps * 100.0 / seen.requests);
+            format!("{sleeps:.1}")
         }),
         ("p50 / p99 at full speed, ms", &|figures| {
             milliseconds(&figures.full_speed)
