@@ -83,8 +83,8 @@ async fn wait_until_listed(env: &TestEnv, operator: &Operator, lengths: &[usize]
     .await;
 }
 
-/// Starts a second replica, and prints what its caches cost.
-async fn standby(env: &TestEnv, options: &Options) {
+/// Starts a second replica, and prints what its caches cost. Returns its resident memory in MiB.
+async fn standby(env: &TestEnv, options: &Options) -> u32 {
     let mut second = env.replica(options, free_port());
     wait_for("the second replica to be ready", PATIENCE, async || {
         second.is_ready().await.then_some(())
@@ -96,6 +96,7 @@ async fn standby(env: &TestEnv, options: &Options) {
         usage.cpu,
         usage.memory()
     );
+    usage.resident
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -114,10 +115,8 @@ async fn figures() {
     create::validators(&env, count, groups).await;
     println!("| creating them | {:.1} s |", start.elapsed().as_secs_f64());
     wait_until_listed(&env, &operator, &[each].repeat(groups), start).await;
-    println!(
-        "| from the first one to all in a list | {:.1} s |",
-        start.elapsed().as_secs_f64()
-    );
+    let until_listed = start.elapsed().as_secs_f64();
+    println!("| from the first one to all in a list | {until_listed:.1} s |");
     wait_for("all to be at rest", PATIENCE, async || {
         let before = audit.writes();
         tokio::time::sleep(QUIET).await;
@@ -174,7 +173,9 @@ async fn figures() {
         at_rest: resting.resident,
         most: end.most,
         cpu_of_1000_changes: cpu * 1000.0 / wanted as f64,
+        until_listed,
+        cpu_until_rest: resting.cpu,
+        standby: standby(&env, &options).await,
     };
     figures.record();
-    standby(&env, &options).await;
 }

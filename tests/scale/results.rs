@@ -12,7 +12,7 @@ use crate::plot::{Line, Plot};
 /// The variable with the directory for the figures; without it they are only printed.
 const DIRECTORY: &str = "SCALE_RESULTS";
 const FILE: &str = "scale.csv";
-const HEAD: &str = "validators,groups,date,changes,p50_ms,p99_ms,idle_calls_per_minute,idle_cpu_seconds_per_minute,memory_at_rest_mib,memory_most_mib,cpu_seconds_per_1000_changes";
+const HEAD: &str = "validators,groups,date,changes,p50_ms,p99_ms,idle_calls_per_minute,idle_cpu_seconds_per_minute,memory_at_rest_mib,memory_most_mib,cpu_seconds_per_1000_changes,seconds_until_listed,cpu_seconds_until_rest,standby_memory_mib";
 
 /// The figures of one size.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -29,6 +29,12 @@ pub(crate) struct Figures {
     pub(crate) most: u32,
     /// Seconds.
     pub(crate) cpu_of_1000_changes: f64,
+    /// Seconds from the first create until all are in a list.
+    pub(crate) until_listed: f64,
+    /// Seconds.
+    pub(crate) cpu_until_rest: f64,
+    /// The resident memory of a second replica, in MiB.
+    pub(crate) standby: u32,
 }
 
 impl Figures {
@@ -65,9 +71,12 @@ impl Figures {
             at_rest,
             most,
             cpu_of_1000_changes,
+            until_listed,
+            cpu_until_rest,
+            standby,
         } = self;
         format!(
-            "{validators},{groups},{date},{changes},{p50:.0},{p99:.0},{idle_calls},{idle_cpu:.2},{at_rest},{most},{cpu_of_1000_changes:.1}"
+            "{validators},{groups},{date},{changes},{p50:.0},{p99:.0},{idle_calls},{idle_cpu:.2},{at_rest},{most},{cpu_of_1000_changes:.1},{until_listed:.0},{cpu_until_rest:.1},{standby}"
         )
     }
 
@@ -85,6 +94,9 @@ impl Figures {
             at_rest: number(8) as u32,
             most: number(9) as u32,
             cpu_of_1000_changes: number(10),
+            until_listed: number(11),
+            cpu_until_rest: number(12),
+            standby: number(13) as u32,
         }
     }
 }
@@ -150,6 +162,9 @@ fn a_size_measured_again_replaces_its_line() {
         validators,
         groups,
         p50,
+        until_listed: p50 * 10.0,
+        cpu_until_rest: p50 / 2.0,
+        standby: 20,
         ..Figures::default()
     };
     let file = |lines: Vec<String>| format!("{HEAD}\n{}\n", lines.join("\n"));
