@@ -6,8 +6,8 @@ use stellar_k8s::cli::Cli;
 use stellar_k8s::util::text::plain;
 use tikv_jemallocator::Jemalloc;
 
-/// Objects of all sizes come and go with each event. Compared with the allocator of the C library, this one saves a
-/// quarter of the memory and a fifth of the CPU time (docs/results.md).
+/// Objects of all sizes come and go with each event. This allocator gives their memory back after a burst, and takes
+/// less CPU time than that of the C library.
 #[global_allocator]
 static ALLOCATOR: Jemalloc = Jemalloc;
 
