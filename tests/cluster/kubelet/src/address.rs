@@ -5,38 +5,46 @@
 //! when a pod was replaced three times within a second. Any change of the pod makes kwok look at it again.
 
 use std::collections::HashSet;
+use std::sync::Arc;
 use std::time::Duration;
 
 use k8s_openapi::api::core::v1::Pod;
 use kube::api::{Patch, PatchParams};
 use kube::{Api, Client, ResourceExt as _};
 use serde_json::json;
+use tokio::sync::Mutex;
 
 use crate::now;
 use crate::status::in_time;
 
 /// kwok gives an address within a second; a busy machine may take longer.
 const PATIENCE: Duration = Duration::from_secs(5);
+/// The pause after each touch, for all pods together. A kwok that is merely busy would fall further behind with each.
+const PAUSE: Duration = Duration::from_secs(1);
 /// Annotation of a pod: when it was last touched.
 const SHOWN_AGAIN: &str = "test.stellar.org/shown-again";
 
-/// The watched pods by uid.
 #[derive(Debug, Default)]
-pub(crate) struct Addresses(HashSet<String>);
+pub(crate) struct Addresses {
+    /// The watched pods by uid.
+    pods: HashSet<String>,
+    /// Held during a touch and its pause.
+    turn: Arc<Mutex<()>>,
+}
 
 impl Addresses {
     /// Touches a bound pod without an address until it has one or is deleted.
     pub(crate) fn see(&mut self, client: &Client, pod: &Pod) {
         if lacks(pod)
             && let Some(uid) = pod.uid()
-            && self.0.insert(uid.clone())
+            && self.pods.insert(uid.clone())
         {
-            tokio::spawn(show_again(client.clone(), pod.clone(), uid));
+            tokio::spawn(show_again(client.clone(), pod.clone(), uid, Arc::clone(&self.turn)));
         }
     }
 
     pub(crate) fn forget(&mut self, pod: &Pod) {
-        self.0.remove(&pod.uid().unwrap_or_default());
+        self.pods.remove(&pod.uid().unwrap_or_default());
     }
 }
 
@@ -46,11 +54,12 @@ fn lacks(pod: &Pod) -> bool {
     is_bound && !has_address && pod.metadata.deletion_timestamp.is_none()
 }
 
-async fn show_again(client: Client, pod: Pod, uid: String) {
+async fn show_again(client: Client, pod: Pod, uid: String, turn: Arc<Mutex<()>>) {
     let name = pod.name_any();
     let api: Api<Pod> = Api::namespaced(client, &pod.namespace().unwrap_or_default());
     loop {
         tokio::time::sleep(PATIENCE).await;
+        let _turn = turn.lock().await;
         match in_time(api.get_opt(&name)).await {
             Ok(Some(found)) if found.uid().as_ref() == Some(&uid) && lacks(&found) => {
                 tracing::warn!(pod = name, "kwok gave it no address; it is shown again");
@@ -59,6 +68,7 @@ async fn show_again(client: Client, pod: Pod, uid: String) {
                 if let Err(error) = shown {
                     tracing::debug!(pod = name, %error, "showing it again");
                 }
+                tokio::time::sleep(PAUSE).await;
             }
             Ok(_) => return,
             Err(error) => tracing::debug!(pod = name, %error, "reading it"),
