@@ -208,6 +208,8 @@ impl History {
         versions.drain(..old.saturating_sub(1));
     }
 
+    /// The content that was `late` ago, or the first one of a newer ConfigMap. A failed mount would stagger the first
+    /// start of a network, and simulated pods then vote without the quorum of their written set.
     fn at(&self, namespace: &str, name: &str, late: Duration) -> Option<Data> {
         let maps = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let versions = maps.get(&(namespace.to_owned(), name.to_owned()))?;
@@ -216,6 +218,7 @@ impl History {
             .iter()
             .rev()
             .find(|(since, _)| seen(since))
+            .or(versions.first())
             .and_then(|(_, data)| data.clone())
     }
 }
@@ -266,5 +269,16 @@ mod tests {
         assert_eq!(at(7).as_deref(), Some("second"));
         assert_eq!(at(1), None);
         assert_eq!(history.at("ns", "other", Duration::ZERO).map(|data| data.text()), None);
+    }
+
+    #[test]
+    fn a_new_config_map_is_read_in_its_first_version() {
+        let history = History::default();
+        for text in ["first", "second"] {
+            let key = ("ns".to_owned(), "m".to_owned());
+            history.record(key, Some(Instant::now()), Some(data(text)));
+        }
+        let read = history.at("ns", "m", Duration::from_secs(300));
+        assert_eq!(read.map(|data| data.text()), Some(data("first").text()));
     }
 }
