@@ -20,8 +20,8 @@ const TRUSTED: usize = 4;
 
 /// Creates validators in groups of the same size. Each group has its own list.
 ///
-/// The trusted ones come first. A simulated pod ignores a written set, so another one could be Ready before they have
-/// started. The operator then rightly takes their empty volumes for lost ones.
+/// The trusted ones come first. A simulated pod can be Ready without the quorum of its written set. The operator would
+/// then assume that the network has begun, and start no further empty volume.
 pub(crate) async fn validators(env: &TestEnv, count: usize, groups: usize) {
     let all = Validators::new(count);
     let template = template(&all);
