@@ -12,6 +12,7 @@ use tokio::sync::mpsc;
 
 use super::conditions::Desired;
 use crate::controller::model::conditions::Finding;
+use crate::controller::model::ledger_note::LedgerCondition;
 use crate::controller::observe::caches::Caches;
 use crate::crd::StellarNode;
 use crate::kubernetes::api::deadline;
@@ -74,6 +75,11 @@ impl Events {
     /// status already has its reason.
     pub fn warn_of(&self, node: &StellarNode, conditions: &[Finding]) {
         self.warn(node, conditions.iter().map(Desired::from));
+    }
+
+    /// The same for the condition `Ledger`.
+    pub(crate) fn warn_of_ledger(&self, node: &StellarNode, condition: &LedgerCondition) {
+        self.warn(node, [Desired::from(condition)]);
     }
 
     /// The same for conditions of any type.

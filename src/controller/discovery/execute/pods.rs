@@ -47,6 +47,16 @@ impl Execution<'_> {
         if self.succeeded(result, &permit.node, &lines::ORDER).is_some() {
             let (ledger, role) = (permit.order.ledger.map(|one| one.number), &permit.order.role);
             tracing::info!(validator = %permit.node, ledger, ?role, "its pod may start");
+            self.tell_of_plan(&permit.node);
+        }
+    }
+
+    /// `Recovering` ends when the pods obey their orders, which can be before the next write of a status.
+    fn tell_of_plan(&self, id: &NodeId) {
+        let note = self.plan.recovery.notes.get(id);
+        let note = note.filter(|note| note.reason == LedgerReason::Recovering);
+        if let Some((note, node)) = note.zip(self.executor.caches.node(id)) {
+            self.events.warn_of_ledger(&node, note);
         }
     }
 
