@@ -188,7 +188,7 @@ impl Execution<'_> {
                 tracing::debug!(
                     budget,
                     error,
-                    "a PodDisruptionBudget of another owner has this name; it stays"
+                    "PodDisruptionBudget not written: it changed meanwhile, or has another owner"
                 );
             }
             Err(error) => {
