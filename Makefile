@@ -16,7 +16,7 @@ SMOKE = $(shell grep -v '^\#' tests/smoke)
 STEPS_OF_TEST = local smoke
 STEPS_OF_CI = check simulation parallel serial rbac
 # Commas make lanes, which run at once (tests/run). Clusters mostly wait: three of them and a compiler fit two processors.
-STEPS_OF_ALL = real-node,versions control-plane-faults,soak,histories,upgrade,demo nice:search,compatibility,minimum-rust,instructions packaging installed image
+STEPS_OF_ALL = real-node,versions control-plane-faults,soak,histories,upgrade,demo nice:search,compatibility,minimum-rust,instructions,image packaging installed
 
 help: ## Print this list
 	@grep -hE '^[a-z0-9-]+:.*## ' $(MAKEFILE_LIST) | awk -F ':.*## ' '{ printf "  make %-20s %s\n", $$1, $$2 }'
