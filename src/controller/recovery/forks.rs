@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::group::RecoveryGroup;
 use super::participant::Participant;
 use crate::ledger::Ledger;
-use crate::ledger::live::forks;
+use crate::ledger::live::{Report, forks};
 use crate::peers::NodeId;
 
 /// For each validator that differs from another: its own ledger, and that other validator.
@@ -24,7 +24,16 @@ pub(super) fn of<'a>(group: &'a RecoveryGroup<'a>) -> Forks<'a> {
         });
         Some((member, remembered(member).or(now)?))
     };
-    let sides: Vec<_> = group.all.iter().enumerate().filter_map(own).collect();
+    let known: Vec<_> = group.all.iter().enumerate().filter_map(own).collect();
+    // A pod misses ledgers that close between two of its looks. A later ledger in common shows the side as well.
+    let side = |member: &'a Participant<'a>| {
+        let own = known
+            .iter()
+            .find(|(other, _)| other.validator.id == member.validator.id);
+        let shared = || known.iter().find(|(other, ledger)| agree(member, other, ledger.number));
+        own.or_else(shared).map(|(_, ledger)| (member, *ledger))
+    };
+    let sides: Vec<_> = group.all.iter().filter_map(side).collect();
     let with_other = |(member, ledger): &(&'a Participant<'a>, Ledger)| {
         let differs = |(other, theirs): &&(&Participant<'_>, Ledger)| {
             theirs.conflicts_with(*ledger) && !agree(member, other, ledger.number)
@@ -47,12 +56,16 @@ fn remembered(member: &Participant<'_>) -> Option<Ledger> {
     (!member.reported().is_some_and(is_gone)).then_some(stored)
 }
 
-/// Whether two running validators share a ledger from this number on.
+/// Whether two validators share a ledger from this number on.
 fn agree(first: &Participant<'_>, second: &Participant<'_>, from: u32) -> bool {
-    first.live().zip(second.live()).is_some_and(|(first, second)| {
-        let mut later = first.ledgers().filter(|ledger| ledger.number >= from);
-        later.any(|ledger| second.ledgers().any(|other| other == ledger))
-    })
+    let mut later = history(first).filter(|ledger| ledger.number >= from);
+    later.any(|ledger| history(second).any(|other| other == ledger))
+}
+
+/// The ledgers that its pod has told of: while it runs, and before its start.
+fn history<'a>(member: &Participant<'a>) -> impl Iterator<Item = Ledger> + use<'a> {
+    let live = member.live().into_iter().flat_map(Report::ledgers);
+    live.chain(member.reported())
 }
 
 /// Two validators that are to run and whose volumes hold different histories, and the number of a ledger that shows it.

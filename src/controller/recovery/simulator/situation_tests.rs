@@ -400,6 +400,35 @@ fn a_fork_is_named_and_ends_with_the_history_of_the_minority() {
     }
 }
 
+/// A sidecar misses ledgers that close between two of its looks. A person who wipes by the shown sides would leave such a
+/// volume, and the network would go on from it.
+#[test]
+fn a_validator_that_shares_a_later_ledger_gets_the_same_side_of_a_fork() {
+    let sides = |world: &World| -> Vec<_> {
+        let statuses = world.wanted().map(|node| node.recovery.as_ref());
+        statuses.map(|status| status?.fork.clone()).collect()
+    };
+    for is_stopped in [false, true] {
+        let mut world = Running(4, Generated).world();
+        world.disturb(SwapClaims(AllButLast));
+        world.settle();
+        if is_stopped {
+            world.apply_remedy(RECOVER);
+            world.settle();
+        }
+        let known = sides(&world);
+        assert!(known.iter().all(Option::is_some) && known[0] != known[3]);
+        for place in &mut world.places[..2] {
+            place.node.as_mut().unwrap().recovery.as_mut().unwrap().fork = None;
+            if let Some(core) = &mut place.pod_mut().unwrap().core {
+                core.first = u32::MAX;
+            }
+        }
+        world.run(2);
+        assert_eq!(sides(&world), known, "{}", world.describe());
+    }
+}
+
 #[test]
 fn each_restore_on_the_named_list_can_fork() {
     // The first keeps a set of itself alone, and the others go on without it.
