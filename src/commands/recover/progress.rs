@@ -201,8 +201,8 @@ pub(super) fn show_fork(rows: &[Row], namespace: &str, out: &mut dyn Write) -> i
     let (claim, pod) = (labels::pod_claim_name("NAME"), labels::pod_name("NAME"));
     writeln!(
         out,
-        "The validators stay stopped. Take snapshots, wipe each volume of the history that you give up, and run this command \
-         again:\n  kubectl delete pvc/{claim} pod/{pod} --namespace {}",
+        "The validators stay stopped. Take snapshots, wipe each volume that does not show the hash that you keep, and run \
+         this command again:\n  kubectl delete pvc/{claim} pod/{pod} --namespace {}",
         plain(namespace)
     )
 }
@@ -291,8 +291,9 @@ mod tests {
             ),
             (
                 json!({ "needsReset": ["stellar/rpc"] }),
-                "Suspend before you confirm, and reset afterwards: stellar/rpc.",
+                "Suspend every Horizon and RPC before you confirm. Reset afterwards: stellar/rpc.",
             ),
+            (json!({}), "Suspend every Horizon and RPC before you confirm."),
             (json!({ "notCompared": ["b\u{1b}[2J"] }), "Not compared: b"),
         ] {
             let mut plan = json!({ "ledger": 338 });

@@ -34,11 +34,12 @@ pub(crate) fn risks(plan: &RecoveryPlan) -> Vec<String> {
         risks.push(format!("Not compared: {names}. Wipe such a volume before it returns."));
     }
     // A captive core that runs passes on the votes of lost ledgers, and may reach only some of the validators in time.
-    let reset = "Suspend before you confirm, and reset afterwards";
+    // It also keeps the votes of ledgers that it could not close, so its own ledger does not tell whether it has any.
+    let reset = "Suspend every Horizon and RPC before you confirm. Reset afterwards";
     if !plan.needs_reset.is_empty() {
         risks.push(format!("{reset}: {}.", plan.needs_reset.join(", ")));
     } else if !plan.lossless {
-        risks.push(format!("{reset}: each Horizon and RPC that has a later ledger."));
+        risks.push(format!("{reset}: each that has a lost ledger or another history."));
     }
     if plan.replaces_quorum_set {
         risks.push("The quorum set becomes that of the present validators.".to_owned());
