@@ -335,7 +335,11 @@ fn write_validator(
         let write = volume::ensure(stored.claim.as_ref(), claim, &owner, Maker::StatefulSet)?;
         // One write at a time: each names the version of the claim that was read.
         let record = || ledger::record(node, &objects.spec_hash, set, stored.claim.as_ref()?);
-        decision.writes.extend(write.or_else(record));
+        decision.writes.extend(match write {
+            // The storage class may refuse a growth for good, and the record would then never be written.
+            Some(growth) if growth.may_fail => record().or(Some(growth)),
+            write => write.or_else(record),
+        });
     }
     Ok(())
 }

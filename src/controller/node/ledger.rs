@@ -145,6 +145,18 @@ mod tests {
     }
 
     #[test]
+    fn a_growth_that_is_refused_does_not_keep_the_record_back() {
+        let validator = generated(&json!({}));
+        let mut stored = voting(&validator);
+        let small = json!({ "spec": { "resources": { "requests": { "storage": "1Mi" } } } });
+        changed(&mut stored.claim, &small);
+        let record = recorded(&validator, &stored).expect("the record comes first");
+        let annotated = json!({ "metadata": { "annotations": { labels::LEDGER: record } } });
+        changed(&mut stored.claim, &annotated);
+        assert!(decided(&validator, &stored).writes.iter().any(|write| write.may_fail));
+    }
+
+    #[test]
     fn each_resume_gives_the_volume_a_new_name() {
         let node = generated(&json!({}));
         let named = |generation: i64, claim: &str| {
