@@ -4,10 +4,10 @@ use std::collections::BTreeSet;
 use std::fmt;
 use std::time::Duration;
 
-use test_kit::{Operator, Options, TestEnv, Validators, wait_for};
+use test_kit::{Operator, Options, SOON, TestEnv, Validators, wait_for};
 
 use crate::random::Random;
-use crate::world::{Spec, World};
+use crate::world::{Spec, World, read_no_list};
 
 /// The number of steps of a history.
 const STEPS: usize = 12;
@@ -61,30 +61,14 @@ struct Play<'a> {
     world: World,
     /// The validators that are or were members.
     joined: BTreeSet<usize>,
+    /// Whether a step has damaged the list. Only then may a pod fail to read it.
+    damaged: bool,
     random: &'a mut Random,
 }
 
 /// Plays one history.
 pub(crate) async fn run(random: &mut Random) {
-    let env = TestEnv::installed("history").await;
-    let options = Options::default()
-        .with("--restart-fuse", "10s")
-        // A restarted operator keeps its name and so stays the leader.
-        .with("--pod-name", "operator-1");
-    let operator = env.ready_replica(&options).await;
-    let mut play = Play {
-        env,
-        options,
-        operator,
-        world: World::new(),
-        joined: BTreeSet::new(),
-        random,
-    };
-    let four = [1, 2, 3, 4];
-    for number in four {
-        play.joins(number);
-    }
-    play.world.apply(&play.env, &four);
+    let mut play = Play::begin(random).await;
     for _ in 0..STEPS {
         let pause = u64::try_from(play.random.within(0..=PAUSE)).expect("milliseconds");
         // The time of the next step is part of the history, so there is no condition to wait for.
@@ -97,7 +81,62 @@ pub(crate) async fn run(random: &mut Random) {
     play.end().await;
 }
 
-impl Play<'_> {
+#[tokio::test(flavor = "multi_thread")]
+async fn a_pod_that_read_a_damaged_list_says_so_and_its_successor_loads_the_list() {
+    let mut random = Random::new(0);
+    let mut play = Play::begin(&mut random).await;
+    play.converge().await;
+    // A history needs a restart by the operator to be judged.
+    play.take(Step::NewVersion).await;
+    play.converge().await;
+
+    // Without the operator, the list stays damaged until the pod has read it.
+    play.operator.kill_now();
+    play.take(Step::DamageList).await;
+    wait_for("a pod to read the damaged list", SOON, async || {
+        // The kubelet may still hand out the list from before.
+        match read_no_list(&play.env, 4) {
+            Some(true) => return Some(()),
+            Some(false) => play.lose(&[4]),
+            None => {}
+        }
+        None
+    })
+    .await;
+    play.restart_operator(&[]).await;
+    wait_for("the status to say so", SOON, async || {
+        play.asks_for_deletion(4).then_some(())
+    })
+    .await;
+    play.end().await;
+}
+
+impl<'a> Play<'a> {
+    /// Starts the operator and creates four validators.
+    async fn begin(random: &'a mut Random) -> Self {
+        let env = TestEnv::installed("history").await;
+        let options = Options::default()
+            .with("--restart-fuse", "10s")
+            // A restarted operator keeps its name and so stays the leader.
+            .with("--pod-name", "operator-1");
+        let operator = env.ready_replica(&options).await;
+        let mut play = Self {
+            env,
+            options,
+            operator,
+            world: World::new(),
+            joined: BTreeSet::new(),
+            damaged: false,
+            random,
+        };
+        let four = [1, 2, 3, 4];
+        for number in four {
+            play.joins(number);
+        }
+        play.world.apply(&play.env, &four);
+        play
+    }
+
     fn joins(&mut self, number: usize) {
         let spec = Spec {
             port: 11625,
@@ -179,6 +218,7 @@ impl Play<'_> {
                 let patch = ["patch", "configmap/stellar-peers", "--type=merge", "-p", &damage];
                 // The list may not exist at this time.
                 let damaged = self.env.kubectl(&patch).success;
+                self.damaged |= damaged;
                 done(&damaged)
             }
             Step::KillOperator => {
@@ -225,12 +265,29 @@ impl Play<'_> {
         self.operator = self.env.ready_replica(&self.options).await;
     }
 
-    /// Waits until the group is at rest and checks the result.
-    async fn end(self) {
-        let Self { env, world, .. } = &self;
+    /// Whether the status asks a person to delete the present pod, which could not read the list.
+    fn asks_for_deletion(&self, number: usize) -> bool {
+        let reason = self.env.reason(&Validators::name(number), "PeersReady");
+        reason.as_deref() == Some("ListUnreadable") && read_no_list(&self.env, number) == Some(true)
+    }
+
+    /// The operator restarts no pod whose peers it does not know, so the test acts as docs/status.md tells a person to.
+    fn delete_pods_that_read_a_damaged_list(&mut self) {
+        for number in self.world.members() {
+            if self.damaged && self.asks_for_deletion(number) {
+                println!("  the pod of {number} read the damaged list, and is deleted");
+                self.lose(&[number]);
+            }
+        }
+    }
+
+    /// Waits until the group is at rest.
+    async fn converge(&mut self) {
         let begin = std::time::Instant::now();
         let mut amiss = None;
         wait_for("the cluster to converge", PATIENCE, async || {
+            self.delete_pods_that_read_a_damaged_list();
+            let (env, world) = (&self.env, &self.world);
             // A look takes many reads: it can find the conditions from before the last step, and the list from after it.
             let now = world.amiss(env).or_else(|| world.amiss(env));
             if now != amiss {
@@ -240,7 +297,13 @@ impl Play<'_> {
             now.is_none().then_some(())
         })
         .await;
-        env.all_slots_free_within(PATIENCE).await;
+        self.env.all_slots_free_within(PATIENCE).await;
+    }
+
+    /// Waits until the group is at rest and checks the result.
+    async fn end(mut self) {
+        self.converge().await;
+        let Self { env, world, .. } = &self;
         let lives = env.recorder().history().lives();
         // Nothing more may happen.
         tokio::time::sleep(CALM).await;

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Value, json};
 use stellar_k8s::labels;
+use stellar_k8s::peers::Report;
 use test_kit::{TestEnv, Validators};
 
 /// The most validators.
@@ -156,6 +157,17 @@ impl World {
     pub(crate) fn damage() -> String {
         json!({ "data": { labels::KNOWN_PEERS: "192.0.2.1:11625", labels::PEERS_JSON: "{" } }).to_string()
     }
+}
+
+/// Whether the pod of this validator could not read the list; `None` if it is being deleted or has not reported.
+pub(crate) fn read_no_list(env: &TestEnv, number: usize) -> Option<bool> {
+    let pod = env.get(&format!("pod/{}-0", Validators::name(number)))?;
+    if !pod["metadata"]["deletionTimestamp"].is_null() {
+        return None;
+    }
+    let mut containers = pod["status"]["initContainerStatuses"].as_array()?.iter();
+    let report = containers.find_map(|one| Report::parse(one["state"]["terminated"]["message"].as_str()?))?;
+    Some(report == Report::Unreadable)
 }
 
 /// A pod that the test took down.
