@@ -219,7 +219,7 @@ control-plane-faults:
 	@$(BUILD)
 	@$(TOOLS) $(CLUSTER) $(TEST) --test faults -- --test-threads 1
 
-histories: ## Random histories on a control plane: HISTORIES of them (3), the first with SEED (about 90 s each)
+histories: ## Histories on a control plane, about 90 s each: one with a damaged list, and HISTORIES random ones (3) from SEED
 	@$(BUILD)
 	@tests/cluster/with cargo test --workspace --test histories -- --nocapture
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 use test_kit::{Operator, Options, SOON, TestEnv, Validators, wait_for};
 
 use crate::random::Random;
-use crate::world::{Spec, World, read_no_list};
+use crate::world::{MOST, Spec, World, found_list_unreadable, pod_uid};
 
 /// The number of steps of a history.
 const STEPS: usize = 12;
@@ -61,8 +61,10 @@ struct Play<'a> {
     world: World,
     /// The validators that are or were members.
     joined: BTreeSet<usize>,
-    /// Whether a step has damaged the list. Only then may a pod fail to read it.
+    /// Whether the list was damaged at the last look.
     damaged: bool,
+    /// The UIDs of the pods that may have read a damaged list. No other pod may find the list unreadable.
+    exposed: BTreeSet<String>,
     random: &'a mut Random,
 }
 
@@ -95,7 +97,7 @@ async fn a_pod_that_read_a_damaged_list_says_so_and_its_successor_loads_the_list
     play.take(Step::DamageList).await;
     wait_for("a pod to read the damaged list", SOON, async || {
         // The kubelet may still hand out the list from before.
-        match read_no_list(&play.env, 4) {
+        match found_list_unreadable(&play.env, 4) {
             Some(true) => return Some(()),
             Some(false) => play.lose(&[4]),
             None => {}
@@ -108,6 +110,16 @@ async fn a_pod_that_read_a_damaged_list_says_so_and_its_successor_loads_the_list
         play.asks_for_deletion(4).then_some(())
     })
     .await;
+
+    let lives = play.env.recorder().history().lives();
+    tokio::time::sleep(CALM).await;
+    let history = play.env.recorder().history();
+    assert_eq!(
+        history.lives(),
+        lives,
+        "the operator restarts nobody for it:\n{history}"
+    );
+    assert!(play.asks_for_deletion(4), "the status still asks for a person");
     play.end().await;
 }
 
@@ -127,6 +139,7 @@ impl<'a> Play<'a> {
             world: World::new(),
             joined: BTreeSet::new(),
             damaged: false,
+            exposed: BTreeSet::new(),
             random,
         };
         let four = [1, 2, 3, 4];
@@ -150,6 +163,7 @@ impl<'a> Play<'a> {
 
     /// Takes a step if it is possible; returns its description.
     async fn take(&mut self, step: Step) -> Option<String> {
+        self.note_exposed_pods();
         let members = self.world.members();
         // The written quorum set names six and needs five. One that never ran counts as running elsewhere.
         let may_leave = members.len() > FEWEST && members.len() == self.joined.len();
@@ -268,13 +282,28 @@ impl<'a> Play<'a> {
     /// Whether the status asks a person to delete the present pod, which could not read the list.
     fn asks_for_deletion(&self, number: usize) -> bool {
         let reason = self.env.reason(&Validators::name(number), "PeersReady");
-        reason.as_deref() == Some("ListUnreadable") && read_no_list(&self.env, number) == Some(true)
+        reason.as_deref() == Some("ListUnreadable") && found_list_unreadable(&self.env, number) == Some(true)
+    }
+
+    /// Notes the pods that exist between a damage to the list and the first look that finds it repaired.
+    fn note_exposed_pods(&mut self) {
+        if self.damaged {
+            // The list comes first: a pod that is created after a look at a sound list reads a sound one.
+            self.damaged = World::is_damaged(&self.env);
+            let pods = (1..=MOST).filter_map(|number| pod_uid(&self.env, number));
+            self.exposed.extend(pods);
+        }
     }
 
     /// The operator restarts no pod whose peers it does not know, so the test acts as docs/status.md tells a person to.
     fn delete_pods_that_read_a_damaged_list(&mut self) {
+        self.note_exposed_pods();
+        if self.damaged {
+            return;
+        }
         for number in self.world.members() {
-            if self.damaged && self.asks_for_deletion(number) {
+            let exposed = pod_uid(&self.env, number).is_some_and(|uid| self.exposed.contains(&uid));
+            if exposed && self.asks_for_deletion(number) {
                 println!("  the pod of {number} read the damaged list, and is deleted");
                 self.lose(&[number]);
             }

@@ -1,5 +1,6 @@
 //! Random histories on a real control plane, as a sample of what the simulation tests. `make histories` takes about 90
-//! s for each. HISTORIES sets the number, SEED the first one.
+//! s for each. HISTORIES sets the number, SEED the first one. Beside them runs one written history, in which a pod reads
+//! a damaged list: random ones seldom meet that moment.
 
 #![allow(
     clippy::unwrap_used,

@@ -9,6 +9,8 @@ use test_kit::{TestEnv, Validators};
 
 /// The most validators.
 pub(crate) const MOST: usize = 6;
+/// What a damaged list holds in place of its JSON.
+const BROKEN_JSON: &str = "{";
 
 /// The expected spec of a validator.
 #[derive(Clone, Copy, Debug)]
@@ -155,12 +157,24 @@ impl World {
 
     /// The content of a damaged ConfigMap.
     pub(crate) fn damage() -> String {
-        json!({ "data": { labels::KNOWN_PEERS: "192.0.2.1:11625", labels::PEERS_JSON: "{" } }).to_string()
+        json!({ "data": { labels::KNOWN_PEERS: "192.0.2.1:11625", labels::PEERS_JSON: BROKEN_JSON } }).to_string()
+    }
+
+    /// Whether the ConfigMap has that content now.
+    pub(crate) fn is_damaged(env: &TestEnv) -> bool {
+        let list = env.get("configmap/stellar-peers");
+        list.is_some_and(|list| list["data"][labels::PEERS_JSON] == BROKEN_JSON)
     }
 }
 
-/// Whether the pod of this validator could not read the list; `None` if it is being deleted or has not reported.
-pub(crate) fn read_no_list(env: &TestEnv, number: usize) -> Option<bool> {
+/// The UID of the present pod of this validator.
+pub(crate) fn pod_uid(env: &TestEnv, number: usize) -> Option<String> {
+    let pod = env.get(&format!("pod/{}-0", Validators::name(number)))?;
+    pod["metadata"]["uid"].as_str().map(str::to_owned)
+}
+
+/// Whether the pod of this validator found the list unreadable; `None` if it is being deleted or has not reported.
+pub(crate) fn found_list_unreadable(env: &TestEnv, number: usize) -> Option<bool> {
     let pod = env.get(&format!("pod/{}-0", Validators::name(number)))?;
     if !pod["metadata"]["deletionTimestamp"].is_null() {
         return None;
