@@ -1,6 +1,6 @@
 # All targets. `make` alone prints them.
 .DEFAULT_GOAL := help
-.PHONY: help demo test ci test-all programs programs-e2e programs-all local smoke check simulation search e2e parallel serial rbac mission promises one-by-one rights quick one versions real-node real-bucket real-branches real-payments node-images real-node-joins real-node-faults real-node-restores real-node-doubts real-node-halts real-node-growth real-node-starts real-node-organisation instructions image packaging installed compatibility minimum-rust upgrade control-plane-faults histories soak sbom release publish hostile bench fuzz faults leaders-killed scale generate up down
+.PHONY: help demo test ci test-all programs programs-e2e programs-all local smoke check simulation search e2e parallel serial rbac mission promises one-by-one rights quick one versions real-node real-bucket real-branches real-payments node-images real-node-joins real-node-faults real-node-restores real-node-doubts real-node-halts real-node-growth real-node-starts real-node-organisation instructions image image-or-skip packaging installed compatibility minimum-rust upgrade control-plane-faults histories soak sbom release publish hostile bench fuzz faults leaders-killed scale generate up down
 
 # Build everything before a cluster starts, so that progress is visible.
 BUILD = cargo build --workspace --bins
@@ -16,7 +16,7 @@ SMOKE = $(shell grep -v '^\#' tests/smoke)
 STEPS_OF_TEST = local smoke
 STEPS_OF_CI = check simulation parallel serial rbac
 # Commas make lanes, which run at once (tests/run). Clusters mostly wait: three of them and a compiler fit two processors.
-STEPS_OF_ALL = real-node,versions control-plane-faults,soak,histories,upgrade,demo nice:search,compatibility,minimum-rust,instructions,image packaging installed
+STEPS_OF_ALL = real-node,versions control-plane-faults,soak,histories,upgrade,demo nice:search,compatibility,minimum-rust,instructions,image-or-skip packaging installed
 
 help: ## Print this list
 	@grep -hE '^[a-z0-9-]+:.*## ' $(MAKEFILE_LIST) | awk -F ':.*## ' '{ printf "  make %-20s %s\n", $$1, $$2 }'
@@ -189,6 +189,10 @@ real-payments: ## From `init` to payments and contracts, with the real stellar-c
 	  PYTHON=target/sdk/bin/python NODE_IMAGES=target/node tests/node/with tests/node/run $$lane || exit; done
 
 image: ## The image, with docker, podman or buildah; with buildah and debootstrap also without a registry
+	@image/build
+
+# A tier skips the image on a machine without a builder.
+image-or-skip:
 	@image/build || [ $$? = 77 ]
 
 sbom: ## What the program is made of, as CycloneDX: target/stellar-operator.cdx.json
