@@ -4,7 +4,9 @@
 
 # Build everything before a cluster starts, so that progress is visible.
 BUILD = cargo build --workspace --bins
-TEST = cargo test --workspace
+TEST = cargo test --workspace --config tests/timed.toml
+# tests/timed sets it, and a test calls make.
+unexport RUSTC_BOOTSTRAP
 # Runs a command with a control plane of its own, which logs the calls of each operator for `rbac`.
 CLUSTER = CLUSTER_AUDIT=1 tests/cluster/with
 TOOLS = PATH=$$(tests/tools/build):$$PATH
@@ -84,7 +86,7 @@ simulation: ## The search for forks, and long random histories on a simulated cl
 	$(TEST) --test simulation -- --ignored
 	$(TEST) --lib medium_search -- --ignored --nocapture
 	HISTORIES=$(or $(HISTORIES),200) $(TEST) --lib simulator::history_tests
-	$(TEST) --bench reviews --bench render_config
+	cargo test --workspace --bench reviews --bench render_config
 
 search: ## The search for forks with wider bounds
 	$(TEST) --lib long_search -- --ignored --nocapture
@@ -225,7 +227,7 @@ control-plane-faults:
 
 histories: ## Histories on a control plane, about 90 s each: one with a damaged list, and HISTORIES random ones (3) from SEED
 	@$(BUILD)
-	@tests/cluster/with cargo test --workspace --test histories -- --nocapture
+	@tests/cluster/with $(TEST) --test histories -- --nocapture
 
 leaders-killed: ## The end-to-end tests with two replicas each, of which the leader is killed at random all the time
 	@$(BUILD)
@@ -234,7 +236,7 @@ leaders-killed: ## The end-to-end tests with two replicas each, of which the lea
 
 soak: ## Five minutes left alone, twenty nodes at rest, power cuts with late kubelets, with the waits that are shipped
 	@$(BUILD)
-	@CLUSTER_AUDIT=1 tests/cluster/with cargo test --workspace --test soak -- --test-threads 4 --nocapture
+	@CLUSTER_AUDIT=1 tests/cluster/with $(TEST) --test soak -- --test-threads 4 --nocapture
 
 # A cluster for each size, so that none inherits what another left.
 SCALE_VALIDATORS ?= 10 100 1000 100x10
