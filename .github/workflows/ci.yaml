@@ -29,8 +29,17 @@ jobs:
       - uses: mamba-org/setup-micromamba@v2
       # The version of the Dockerfile. A newer clippy has new lints.
       - run: rustup toolchain install 1.95 --profile minimal --component rustfmt,clippy && rustup default 1.95
+      - uses: actions/cache@v4
+        with:
+          path: |
+            ~/.cache/stellar-operator
+            ~/.cargo/registry/cache
+            ~/.cargo/registry/index
+          key: ci-${{ hashFiles('Cargo.*', '.cargo/*', '.ci/run', '.github/workflows/ci.yaml', 'tests/**/go.sum', 'tests/*/build', 'tests/readiness/*.go') }}
       - run: .ci/run
       - run: target/linters/bin/cargo-deny --locked check advisories
+      - name: Keep only the libraries for the next run
+        run: tests/cached ci dev cargo clean --workspace
 
   image:
     runs-on: ubuntu-24.04
