@@ -18,7 +18,11 @@ fn program(directory: &Path, name: &str, script: &str) {
 
 /// Runs `image/build` with only the builders in the directory.
 fn build(builders: &Path) -> Output {
-    Command::new(format!("{ROOT}/image/build"))
+    run(&mut Command::new(format!("{ROOT}/image/build")), builders)
+}
+
+fn run(command: &mut Command, builders: &Path) -> Output {
+    command
         .env(
             "PATH",
             format!("{}:{}", builders.display(), programs(builders).display()),
@@ -32,7 +36,7 @@ fn build(builders: &Path) -> Output {
 fn programs(builders: &Path) -> std::path::PathBuf {
     let directory = builders.join("others");
     std::fs::create_dir_all(&directory).expect("a directory");
-    for name in ["bash", "env", "dirname", "timeout", "sh", "git", "sed"] {
+    for name in ["bash", "env", "dirname", "timeout", "sh", "git", "sed", "make", "grep"] {
         let found = std::env::var("PATH").expect("a path");
         let mut found = found.split(':').map(|place| Path::new(place).join(name));
         let found = found
@@ -41,6 +45,22 @@ fn programs(builders: &Path) -> std::path::PathBuf {
         let _ = std::os::unix::fs::symlink(found, directory.join(name));
     }
     directory
+}
+
+/// The image that `make image` builds, according to the manual.
+fn documented_tag() -> String {
+    let page = std::fs::read_to_string(format!("{ROOT}/docs/install.md")).expect("the page");
+    let (_, rest) = page.split_once("`make image` builds `").expect("the sentence");
+    rest.split_once('`').expect("the tag").0.to_owned()
+}
+
+#[test]
+fn make_image_fails_without_a_builder() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let output = run(Command::new("make").args(["-C", ROOT, "image"]), directory.path());
+    let said = String::from_utf8_lossy(&output.stdout);
+    assert!(said.contains("no builder of images runs here"), "{output:?}");
+    assert!(!output.status.success(), "{output:?}");
 }
 
 #[test]
@@ -98,11 +118,12 @@ fn image_is_built_and_run_if_a_builder_exists() {
     let output = build(directory.path());
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     let asked_for = std::fs::read_to_string(&asked).expect("it was asked");
+    let tag = documented_tag();
     let expected = [
         "info",
         "pull --quiet docker.io/library/rust:1.95-slim-trixie",
-        "build --build-arg REVISION=abc --tag stellar-operator:ci .",
-        "run --rm --read-only stellar-operator:ci --version",
+        &format!("build --build-arg REVISION=abc --tag {tag} ."),
+        &format!("run --rm --read-only {tag} --version"),
     ];
     assert_eq!(asked_for.lines().collect::<Vec<_>>(), expected);
 
