@@ -5,6 +5,7 @@ use test_kit::{SOON, wait_for};
 use super::{UNINSTALL, left, put_definition_back, types, uninstalls};
 use crate::accepted::{with_cert_manager, with_kinds};
 use crate::alone::Alone;
+use crate::rendering::{kustomize, objects};
 
 /// The kinds of the Prometheus operator; the tests need only their CRDs.
 const KINDS_OF_PROMETHEUS: [(&str, &str); 3] = [
@@ -61,6 +62,15 @@ fn with_an_overlay() {
         uninstalls();
         assert_eq!(left(&fresh.0), [""; 0], "{overlay}");
     }
+}
+
+#[test]
+fn the_overlay_for_an_existing_namespace_lacks_only_the_namespace() {
+    let mut expected = objects(&kustomize("overlays/namespace"));
+    let namespace = expected.remove(&["Namespace", "", "stellar"].map(str::to_owned));
+    let labels = &namespace.expect("the namespace")["metadata"]["labels"];
+    assert_eq!(labels["pod-security.kubernetes.io/enforce"], "restricted");
+    assert_eq!(objects(&kustomize("overlays/existing-namespace")), expected);
 }
 
 #[test]
