@@ -1,33 +1,55 @@
-//! The documented commands for the migration from hand-made StatefulSets.
+//! Types the commands of docs/migration.md, for hand-made StatefulSets and for the StellarNodes of another operator.
 
 use serde_json::{Value, json};
 use stellar_k8s::labels;
 use test_kit::{Cluster, SOON, TWO, Validators, wait_for};
 
-use super::{overlay, types};
+use super::page::{Section, Shell};
+use super::volumes::{hand_over, volume_of};
+use super::{put_definition_back, tries, types};
 use crate::alone::Alone;
-use crate::deployed::Deployed;
 use crate::rendering::NAMESPACE;
 
-/// A StatefulSet as docs/migration.md finds it.
-fn of_the_old_loop(name: &str) -> Value {
-    let labels = json!({
-        "app.kubernetes.io/name": "stellar-node", "app.kubernetes.io/instance": name,
-        "app.kubernetes.io/component": "validator",
-    });
-    let restricted = json!({ "allowPrivilegeEscalation": false, "capabilities": { "drop": ["ALL"] } });
-    let security = json!({ "runAsNonRoot": true, "runAsUser": 1, "seccompProfile": { "type": "RuntimeDefault" } });
-    let ports = json!([{ "name": "peer", "containerPort": 11625 }]);
-    let core = json!({ "name": "stellar-core", "image": "core:1", "ports": ports, "securityContext": restricted });
+const PASSPHRASE: &str = "Harbour ; 2026";
+const DATABASE: &str = "postgresql://dbname=core host=core-db";
+
+fn section(heading: &str) -> Section {
+    Section::of("docs/migration.md", heading)
+}
+
+fn create(items: &[Value]) {
+    let list = json!({ "apiVersion": "v1", "kind": "List", "items": items });
+    tries("kubectl create --namespace stellar -f -", &list.to_string()).ok("create");
+}
+
+/// The labels that the page wants on this object, which is "StatefulSet" or "pods".
+fn documented_labels(object: &str, name: &str) -> Value {
+    let section = section("## Keep your own pods");
+    let label = |row: &str| {
+        let (label, rest) = row.strip_prefix("| `")?.split_once("` | ")?;
+        let (key, value) = label.split_once('=')?;
+        let is_wanted = rest.split('|').next()?.contains(object);
+        is_wanted.then(|| (key.to_owned(), value.replace("NAME", name)))
+    };
+    section.text.lines().filter_map(label).collect()
+}
+
+fn claim_spec() -> Value {
+    json!({ "accessModes": ["ReadWriteOnce"], "resources": { "requests": { "storage": "10Gi" } } })
+}
+
+/// A StatefulSet with the page's labels. Its pod does not meet the `restricted` standard.
+fn own_stateful_set(name: &str, port: u16) -> Value {
+    let of_pods = documented_labels("pods", name);
+    let core =
+        json!({ "name": "stellar-core", "image": "core:1", "ports": [{ "name": "peer", "containerPort": port }] });
     json!({
-        "apiVersion": "apps/v1", "kind": "StatefulSet", "metadata": { "name": name, "labels": labels },
+        "apiVersion": "apps/v1", "kind": "StatefulSet",
+        "metadata": { "name": name, "labels": documented_labels("StatefulSet", name) },
         "spec": {
-            "serviceName": format!("{name}-headless"), "selector": { "matchLabels": labels },
-            "template": { "metadata": { "labels": labels }, "spec": { "securityContext": security, "containers": [core] } },
-            "volumeClaimTemplates": [{
-                "metadata": { "name": "data" },
-                "spec": { "accessModes": ["ReadWriteOnce"], "resources": { "requests": { "storage": "1Gi" } } },
-            }],
+            "serviceName": format!("{name}-headless"), "selector": { "matchLabels": of_pods },
+            "template": { "metadata": { "labels": of_pods }, "spec": { "containers": [core] } },
+            "volumeClaimTemplates": [{ "metadata": { "name": "data" }, "spec": claim_spec() }],
         },
     })
 }
@@ -37,41 +59,44 @@ fn revision(alone: &Alone, name: &str) -> Value {
     alone.get(&format!("statefulset/{name}"))["status"]["updateRevision"].clone()
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn migration_from_the_original_loop() {
-    let alone = Alone::new();
-    alone.create_namespace();
-    types("kubectl apply --server-side -k manifests/crd");
-    Cluster::connect().established(labels::CRD_NAME).ok("the CRD");
-    let validators = Validators::new(4);
-    let list = json!({
-        "apiVersion": "v1", "kind": "ConfigMap", "metadata": { "name": "stellar-peers" }, "data": { "KNOWN_PEERS": "192.0.2.1:11625" },
-    });
-    let mut items = vec![list];
-    for number in 1..=2 {
-        let node = validators.node(number);
-        let name = Validators::name(number);
-        items.extend([validators.secret(number), node, of_the_old_loop(&name)]);
-    }
-    let all = json!({ "apiVersion": "v1", "kind": "List", "items": items }).to_string();
-    alone
-        .kubectl(&["apply", "--namespace", NAMESPACE, "-f", "-"], &all)
-        .ok("apply");
-    wait_for("the pods of the old validators to run", SOON, async || {
-        let ready = |name| alone.get(&format!("statefulset/{name}"))["status"]["readyReplicas"] == 1;
-        (ready("validator-1") && ready("validator-2")).then_some(())
+async fn runs(alone: &Alone, name: &str) {
+    wait_for("the pod of an old validator to run", SOON, async || {
+        (alone.get(&format!("statefulset/{name}"))["status"]["readyReplicas"] == 1).then_some(())
     })
     .await;
-    let before = TWO.map(|name| revision(&alone, name));
+}
 
-    types("kubectl annotate namespace stellar stellar.org/pause-restarts=true");
-    types(
-        "kubectl label statefulsets -l app.kubernetes.io/name=stellar-node --namespace stellar app.kubernetes.io/managed-by=stellar-operator --overwrite",
+#[tokio::test(flavor = "multi_thread")]
+async fn own_stateful_sets_are_adopted_in_place() {
+    let alone = Alone::new();
+    let shell = Shell::new();
+    types("kubectl create namespace stellar");
+    let validators = Validators::new(4);
+    create(&[json!({
+        "apiVersion": "v1", "kind": "ConfigMap", "metadata": { "name": "stellar-peers" }, "data": { "KNOWN_PEERS": "192.0.2.1:11625" },
+    })]);
+    create(&TWO.map(|name| own_stateful_set(name, 11625)));
+    for name in TWO {
+        runs(&alone, name).await;
+    }
+    let before = TWO.map(|name| revision(&alone, name));
+    let deployed = section("## 3. Install the operator").install(alone);
+
+    // The page's labels bring a StatefulSet before both webhooks.
+    let dry_run = "kubectl create --namespace stellar --dry-run=server -o yaml -f -";
+    let admitted = tries(dry_run, &own_stateful_set("other", 11625).to_string()).ok(dry_run);
+    assert!(admitted.contains("name: KNOWN_PEERS"), "{admitted}");
+    let refused = tries(dry_run, &own_stateful_set("other", 11626).to_string());
+    assert!(
+        !refused.success && refused.stderr.contains("HTTP port"),
+        "{}",
+        refused.stderr
     );
-    types(
-        "kubectl label configmap stellar-peers --namespace stellar app.kubernetes.io/managed-by=stellar-operator --overwrite",
-    );
-    let deployed = Deployed::on(alone, overlay());
+
+    let adoption = section("## Adopt a StatefulSet in place");
+    shell.types(&adoption.block("namespace stellar stellar.org/pause-restarts=true"));
+    tries("kubectl apply --namespace stellar -f -", &validators.manifests(1..=2)).ok("apply");
+    shell.types(&adoption.block("kubectl label"));
     let waiting = |name: &str| {
         let node = deployed.alone().get(&format!("stellarnode/{name}"));
         let conditions = node["status"]["conditions"].as_array().cloned().unwrap_or_default();
@@ -100,8 +125,7 @@ async fn migration_from_the_original_loop() {
     assert_eq!(TWO.map(|name| revision(deployed.alone(), name)), before);
 
     // Resume one validator first, then the other.
-    types("kubectl annotate stellarnode validator-2 --namespace stellar stellar.org/pause-restarts=true");
-    types("kubectl annotate namespace stellar stellar.org/pause-restarts-");
+    shell.types(&adoption.block("stellarnode validator-2"));
     wait_for("the first to get its slot", SOON, async || {
         (revision(deployed.alone(), "validator-1") != before[0]).then_some(())
     })
@@ -112,4 +136,166 @@ async fn migration_from_the_original_loop() {
         (revision(deployed.alone(), "validator-2") != before[1]).then_some(())
     })
     .await;
+}
+
+/// Installs another operator with Helm. The release owns the CRD, whose schema accepts any field.
+fn install_other_operator(shell: &Shell) {
+    let schema = json!({ "openAPIV3Schema": { "type": "object", "x-kubernetes-preserve-unknown-fields": true } });
+    let definition = json!({
+        "apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition", "metadata": { "name": labels::CRD_NAME },
+        "spec": {
+            "group": "stellar.org", "scope": "Namespaced", "names": { "kind": "StellarNode", "plural": "stellarnodes" },
+            "versions": [{ "name": "v1alpha1", "served": true, "storage": true, "schema": schema }],
+        },
+    });
+    let pod = json!({ "metadata": { "labels": { "app": "old" } }, "spec": { "containers": [{ "name": "old", "image": "old:1" }] } });
+    let deployment = json!({
+        "apiVersion": "apps/v1", "kind": "Deployment", "metadata": { "name": "old" },
+        "spec": { "selector": { "matchLabels": { "app": "old" } }, "template": pod },
+    });
+    shell.write("old/Chart.yaml", "{ apiVersion: v2, name: old, version: 1.0.0 }");
+    shell.write("old/templates/crd.yaml", &definition.to_string());
+    shell.write("old/templates/deployment.yaml", &deployment.to_string());
+    types("kubectl delete crd stellarnodes.stellar.org --ignore-not-found");
+    shell.types("helm install old ./old --namespace stellar --create-namespace");
+    Cluster::connect().established(labels::CRD_NAME).ok("the CRD");
+}
+
+/// Creates a validator as the other operator stores it: with a finalizer, and as the owner of all its objects.
+fn create_old_validator(alone: &Alone) {
+    let quorum_set =
+        "UNSAFE_QUORUM=true\nFAILURE_SAFETY=0\n[QUORUM_SET]\nTHRESHOLD_PERCENT=100\nVALIDATORS=[\"$self\"]\n";
+    create(&[json!({
+        "apiVersion": labels::API_VERSION, "kind": labels::KIND,
+        "metadata": { "name": "validator-1", "finalizers": ["stellarnode.stellar.org/finalizer"] },
+        "spec": {
+            "nodeType": "Validator", "network": "custom", "customNetworkPassphrase": PASSPHRASE, "version": "27.1.0",
+            "database": { "secretKeyRef": { "name": "core-db", "key": "url" } },
+            "storage": { "size": "10Gi", "retentionPolicy": "Retain" },
+            "validatorConfig": { "seedSecretRef": "validator-1-seed", "quorumSet": quorum_set },
+        },
+    })]);
+    let owner = json!({
+        "apiVersion": labels::API_VERSION, "kind": labels::KIND, "name": "validator-1", "controller": true,
+        "uid": alone.get("stellarnode/validator-1")["metadata"]["uid"],
+    });
+    let mut set = own_stateful_set("validator-1", 11625);
+    set["spec"]["volumeClaimTemplates"] = json!([]);
+    set["spec"]["template"]["spec"]["volumes"] =
+        json!([{ "name": "data", "persistentVolumeClaim": { "claimName": "validator-1-data" } }]);
+    let mut owned = [
+        json!({ "apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": { "name": "validator-1-data" }, "spec": claim_spec() }),
+        json!({ "apiVersion": "v1", "kind": "ConfigMap", "metadata": { "name": "validator-1-config" }, "data": { "old.cfg": "" } }),
+        json!({ "apiVersion": "v1", "kind": "Secret", "metadata": { "name": "core-db" }, "stringData": { "url": DATABASE } }),
+        Validators::new(1).secret(1),
+        set,
+    ];
+    for object in &mut owned {
+        object["metadata"]["ownerReferences"] = json!([owner]);
+        object["metadata"]["labels"][labels::MANAGED_BY] = json!(labels::OPERATOR);
+    }
+    create(&owned);
+}
+
+/// Keeps the old finalizer and CRD of a failed test from blocking the other tests.
+struct OldOperator;
+
+impl Drop for OldOperator {
+    fn drop(&mut self) {
+        if std::thread::panicking() {
+            tries(
+                r#"kubectl patch stellarnode validator-1 --namespace stellar --type=merge -p '{"metadata":{"finalizers":null}}'"#,
+                "",
+            );
+            tries("kubectl apply --server-side --force-conflicts -k manifests/crd", "");
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_validator_of_another_operator_keeps_its_volume_passphrase_and_database() {
+    let alone = Alone::new();
+    let shell = Shell::new();
+    let old_operator = OldOperator;
+    install_other_operator(&shell);
+    create_old_validator(&alone);
+    runs(&alone, "validator-1").await;
+    let volume = volume_of("validator-1-data");
+    let kept = "kubectl get crd/stellarnodes.stellar.org pod/validator-1-0 pvc/validator-1-data secret/core-db \
+                --namespace stellar -o jsonpath={.items[*].metadata.uid}{.items[*].metadata.deletionTimestamp}";
+    let before = types(kept);
+
+    shell.follows(&section("## 1. Protect the data"));
+    let stored = alone.get(&format!("pv/{volume}"));
+    assert_eq!(stored["spec"]["persistentVolumeReclaimPolicy"], "Retain");
+    let mut retire = section("## 2. Retire the other operator");
+    for placeholder in ["OLD-WEBHOOK", "OLD-OPERATOR", "OLD-RELEASE"] {
+        retire.text = retire.text.replace(placeholder, "old");
+    }
+    retire.text = retire.text.replace("OLD-NAMESPACE", NAMESPACE);
+    shell.follows(&retire);
+    drop(old_operator);
+    let uninstall = shell.tries("helm uninstall old --namespace stellar");
+    assert!(uninstall.stderr.contains("not found"), "{}", uninstall.stderr);
+    let deployed = section("## 3. Install the operator").install(alone);
+    assert_eq!(types(kept), before);
+
+    shell.follows(&section("### Write its StellarNode"));
+    shell.follows(&section("### Stop it and hand over its volume"));
+    // The simulated kubelet keeps a volume's last ledger in this file.
+    let kubelet = Cluster::connect().kubeconfig().with_file_name("kubelet");
+    let content = kubelet.join(".volumes").join(&volume);
+    std::fs::create_dir_all(&content).expect("the volume");
+    std::fs::write(content.join("ledger"), "5000").expect("a ledger");
+    hand_over("validator-1-data");
+    let start = section("### Start it");
+    shell.types(&start.block("kubectl apply"));
+    wait_for("the only validator to ask for a confirmation", SOON, async || {
+        let node = deployed.alone().get("stellarnode/validator-1");
+        (node["status"]["recovery"]["phase"] == "NeedsConfirmation").then_some(())
+    })
+    .await;
+    let plan = shell.types(&start.block("recover").replace('\n', " --yes 2>&1"));
+    assert!(plan.contains("its volume holds ledger 5000"), "{plan}");
+    types("kubectl wait --for=condition=Ready stellarnode/validator-1 --namespace stellar --timeout=2m");
+
+    assert_eq!(volume_of("data-validator-1-0"), volume);
+    let in_pod = |file: &str| {
+        std::fs::read_to_string(kubelet.join("stellar/validator-1-0/current/volumes").join(file)).expect(file)
+    };
+    assert!(in_pod("data/ledger").parse::<u32>().expect("a ledger") >= 5000);
+    let config: toml::Table = in_pod("config/stellar-core.cfg").parse().expect("TOML");
+    assert_eq!(config["NETWORK_PASSPHRASE"].as_str(), Some(PASSPHRASE));
+    assert_eq!(config["DATABASE"].as_str(), Some(DATABASE));
+
+    types(&format!("kubectl delete pv {volume} --wait=false"));
+    // The CRD still has Helm's labels, which other tests do not expect.
+    put_definition_back(deployed.alone());
+}
+
+#[test]
+fn saved_nodes_keep_their_networks() {
+    let shell = Shell::new();
+    let commands = section("### Write its StellarNode").block("jq");
+    for (network, passphrase, expected) in [
+        (json!("Custom"), Some(PASSPHRASE), PASSPHRASE),
+        (json!({ "custom": "harbour" }), Some(PASSPHRASE), PASSPHRASE),
+        (json!(PASSPHRASE), None, PASSPHRASE),
+        (json!("testnet"), Some(PASSPHRASE), "testnet"),
+    ] {
+        let mut node = Validators::new(4).node(1);
+        let mut namesake = node.clone();
+        namesake["metadata"]["namespace"] = json!("other");
+        node["metadata"]["namespace"] = json!(NAMESPACE);
+        node["spec"]["network"] = network;
+        node["spec"]["customNetworkPassphrase"] = json!(passphrase);
+        shell.write(
+            "saved/stellarnodes.json",
+            &json!({ "items": [namesake, node] }).to_string(),
+        );
+        shell.types(&commands);
+        let written: Value = serde_json::from_str(&shell.types("cat validator-1.json")).expect("one node");
+        assert_eq!(written["spec"]["network"], expected);
+        assert_eq!(written["spec"]["validatorConfig"], node["spec"]["validatorConfig"]);
+    }
 }

@@ -1,5 +1,5 @@
 //! Runs the unchanged commands of the documentation: each way to install, the first validator, reading its state, the
-//! migration from the original loop, a backup, volumes that exist already, and uninstalling.
+//! webhook, migrations, a backup, volumes that exist already, and uninstalling.
 //!
 //! Shipped installs are only applied, read and removed. No StellarNode is created meanwhile, because no server listens
 //! behind their Service. Tests with validators run the operator on loopback (`deployed.rs`).
@@ -7,6 +7,7 @@
 mod first_validator;
 mod installs;
 mod migration;
+mod page;
 mod play;
 mod volumes;
 

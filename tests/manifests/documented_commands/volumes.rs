@@ -1,23 +1,20 @@
 //! The documented commands that move a validator of SDF's chart with its volume, make a validator reachable from
 //! outside, and restore StellarNodes and seeds from a backup.
 
-use std::path::Path;
-use std::process::Command;
-
 use serde_json::{Value, json};
-use test_kit::{Cluster, SOON, Validators, wait_for};
+use test_kit::{SOON, Validators, wait_for};
 
+use super::page::{Section, Shell};
 use super::{overlay, tries, types};
+use crate::alone::Alone;
 use crate::deployed::Deployed;
-use crate::rendering::{NAMESPACE, ROOT};
+use crate::rendering::NAMESPACE;
 
 const OLD_CLAIM: &str = "mycore-var-lib-stellar-mycore-0";
 
-/// The objects that matter here of a release `mycore` of SDF's chart.
+/// The objects that matter here of a release `mycore` of SDF's chart. Its pod does not meet the `restricted` standard.
 fn of_sdfs_chart() -> String {
     let labels = json!({ "app": "mycore", "release": "mycore", "heritage": "Helm" });
-    let restricted = json!({ "allowPrivilegeEscalation": false, "capabilities": { "drop": ["ALL"] } });
-    let security = json!({ "runAsNonRoot": true, "runAsUser": 1, "seccompProfile": { "type": "RuntimeDefault" } });
     let config = "DATABASE=\"sqlite3:///var/lib/stellar/stellar.db\"\n";
     let config = json!({
         "apiVersion": "v1", "kind": "ConfigMap", "metadata": { "name": "mycore", "labels": labels },
@@ -27,8 +24,8 @@ fn of_sdfs_chart() -> String {
         "apiVersion": "apps/v1", "kind": "StatefulSet", "metadata": { "name": "mycore", "labels": labels },
         "spec": {
             "serviceName": "mycore", "selector": { "matchLabels": { "app": "mycore" } },
-            "template": { "metadata": { "labels": labels }, "spec": { "securityContext": security, "containers": [{
-                "name": "core", "image": "stellar/stellar-core:26", "securityContext": restricted,
+            "template": { "metadata": { "labels": labels }, "spec": { "containers": [{
+                "name": "core", "image": "stellar/stellar-core:26",
                 "ports": [{ "name": "core-peer", "containerPort": 11625 }],
                 "volumeMounts": [{ "name": "mycore-var-lib-stellar", "mountPath": "/var/lib/stellar" }],
             }] } },
@@ -41,16 +38,22 @@ fn of_sdfs_chart() -> String {
     json!({ "apiVersion": "v1", "kind": "List", "items": [config, set] }).to_string()
 }
 
-/// The claim that docs/backup.md shows, for this volume.
-fn documented_claim(volume: &str) -> String {
-    let page = std::fs::read_to_string(format!("{ROOT}/docs/backup.md")).expect("the page");
-    let (_, rest) = page.split_once("```yaml\n").expect("a claim");
-    let (claim, _) = rest.split_once("```").expect("its end");
-    claim.replace("VOLUME", volume)
+/// Binds the volume of a PVC to `data-validator-1-0`, as docs/backup.md says. Returns the volume's name.
+pub(super) fn hand_over(old_claim: &str) -> String {
+    let volume = volume_of(old_claim);
+    let section = Section::of("docs/backup.md", "## Use an existing volume");
+    let filled = |block: String| block.replace(" VOLUME", &format!(" {volume}"));
+    Shell::new().types(&filled(section.block("OLD-CLAIM")).replace("OLD-CLAIM", old_claim));
+    tries(
+        "kubectl apply -f -",
+        &filled(section.block("kind: PersistentVolumeClaim")),
+    )
+    .ok("the PVC");
+    volume
 }
 
 /// The volume of each claim.
-fn volume_of(claim: &str) -> String {
+pub(super) fn volume_of(claim: &str) -> String {
     let all =
         types("kubectl get pvc --namespace stellar -o custom-columns=CLAIM:.metadata.name,VOLUME:.spec.volumeName");
     let mut rows = all.lines().map(|row| row.split_whitespace().collect::<Vec<_>>());
@@ -58,39 +61,27 @@ fn volume_of(claim: &str) -> String {
     row.unwrap_or_else(|| panic!("{claim}: {all}"))[1].to_owned()
 }
 
-/// Runs a command line with a pipe in this directory.
-fn types_in(directory: &Path, line: &str) {
-    let cluster = Cluster::connect();
-    let output = Command::new("bash")
-        .args(["-ec", line])
-        .current_dir(directory)
-        .env("KUBECONFIG", cluster.kubeconfig())
-        .env("KUBECACHEDIR", directory)
-        .output()
-        .expect("bash runs");
-    assert!(
-        output.status.success(),
-        "{line}: {}",
-        String::from_utf8_lossy(&output.stderr)
-    );
-}
-
 #[tokio::test(flavor = "multi_thread")]
 async fn a_validator_of_sdfs_chart_moves_with_its_volume() {
-    let deployed = Deployed::of(overlay());
+    let alone = Alone::new();
+    types("kubectl create namespace stellar");
+    let deployed = Section::of("docs/install.md", "## A namespace that already runs pods").install(alone);
     let apply = ["apply", "--namespace", NAMESPACE, "-f", "-"];
     deployed.alone().kubectl(&apply, &of_sdfs_chart()).ok("apply");
-    wait_for("the old validator to run", SOON, async || {
-        let set = deployed.alone().get("statefulset/mycore");
-        (set["status"]["readyReplicas"] == 1).then_some(())
-    })
+    wait_for(
+        "the namespace to admit the old validator after the install",
+        SOON,
+        async || {
+            let set = deployed.alone().get("statefulset/mycore");
+            (set["status"]["readyReplicas"] == 1).then_some(())
+        },
+    )
     .await;
     let config = types(r"kubectl get configmap mycore --namespace stellar -o jsonpath='{.data.stellar-core\.cfg}'");
     assert!(config.contains("DATABASE"), "{config}");
 
-    let volume = volume_of(OLD_CLAIM);
-    let types_of_it = |line: &str| types(&line.replace("VOLUME", &volume).replace("OLD-CLAIM", OLD_CLAIM));
-    types_of_it(r#"kubectl patch pv VOLUME -p '{"spec":{"persistentVolumeReclaimPolicy":"Retain"}}'"#);
+    let shell = Shell::new();
+    shell.follows(&Section::of("docs/migration.md", "## 1. Protect the data"));
     // As `helm uninstall` does, which leaves the claims.
     let uninstall = [
         "delete",
@@ -101,12 +92,14 @@ async fn a_validator_of_sdfs_chart_moves_with_its_volume() {
     ];
     deployed.alone().kubectl(&uninstall, "").ok("uninstall");
     types("kubectl wait --for=delete pod/mycore-0 --namespace stellar --timeout=5m");
-    types_of_it("kubectl delete pvc OLD-CLAIM --namespace stellar");
-    types_of_it(r#"kubectl patch pv VOLUME --type=json -p '[{"op":"remove","path":"/spec/claimRef"}]'"#);
-    deployed
-        .alone()
-        .kubectl(&apply, &documented_claim(&volume))
-        .ok("the claim");
+    let volume = hand_over(OLD_CLAIM);
+
+    // The pod for renaming files also runs in a restricted namespace. A simulated pod has no shell.
+    types("kubectl label namespace stellar pod-security.kubernetes.io/enforce=restricted");
+    let rename = Section::of("docs/sdf-chart.md", "## Rename the files");
+    shell.write("files.yaml", &rename.block("kind: Pod"));
+    shell.types(&rename.block("kubectl exec").replace("kubectl exec", "# kubectl exec"));
+    shell.types(&rename.block("kubectl delete"));
 
     let seed = Validators::new(4).seed(1).to_owned();
     let secret =
@@ -147,9 +140,8 @@ async fn validators_are_restored_from_a_backup() {
     let claims = ["data-validator-1-0", "data-validator-2-0"];
     let volumes = claims.map(volume_of);
 
-    let directory = tempfile::tempdir().expect("a directory");
-    types_in(
-        directory.path(),
+    let shell = Shell::new();
+    shell.types(
         "kubectl get stellarnodes,secrets --namespace stellar -l app.kubernetes.io/managed-by!=stellar-operator -o yaml | sed '/^    resourceVersion:/d' >stellar.yaml",
     );
     deployed
@@ -163,7 +155,7 @@ async fn validators_are_restored_from_a_backup() {
     })
     .await;
 
-    types_in(directory.path(), "kubectl create --namespace stellar -f stellar.yaml");
+    shell.types("kubectl create --namespace stellar -f stellar.yaml");
     deployed.both_know_each_other().await;
     assert_eq!(claims.map(volume_of), volumes, "they use their volumes again");
 }

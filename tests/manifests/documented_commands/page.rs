@@ -1,0 +1,102 @@
+//! Reads code blocks from the manual, and types them into a shell.
+
+use std::process::Command;
+
+use stellar_k8s::labels;
+use tempfile::TempDir;
+use test_kit::{Cluster, Output};
+
+use super::types;
+use crate::alone::Alone;
+use crate::deployed::Deployed;
+use crate::rendering::{ROOT, kustomize, objects};
+
+/// The part of a page from a heading to the next heading.
+pub(super) struct Section {
+    pub(super) text: String,
+}
+
+impl Section {
+    pub(super) fn of(page: &str, heading: &str) -> Self {
+        let page = std::fs::read_to_string(format!("{ROOT}/{page}")).expect(page);
+        let (_, rest) = page.split_once(&format!("{heading}\n")).expect(heading);
+        let text = rest.split_once("\n##").map_or(rest, |(text, _)| text).to_owned();
+        Self { text }
+    }
+
+    fn blocks(&self) -> impl Iterator<Item = &str> {
+        let fenced = self.text.split("```").skip(1).step_by(2);
+        fenced.map(|block| block.split_once('\n').expect("a code block").1)
+    }
+
+    /// The first code block that contains these words.
+    pub(super) fn block(&self, words: &str) -> String {
+        self.blocks()
+            .find(|block| block.contains(words))
+            .expect(words)
+            .to_owned()
+    }
+
+    /// Installs the CRD and the overlay that the section names, with operator pods that really run.
+    pub(super) fn install(&self, alone: Alone) -> Deployed {
+        let block = self.block("manifests/overlays");
+        let [definition, overlay, rollout] = block.lines().collect::<Vec<_>>()[..] else {
+            panic!("{block}")
+        };
+        types(definition);
+        Cluster::connect().established(labels::CRD_NAME).ok("the CRD");
+        types(&format!("{overlay} --dry-run=server"));
+        let (_, directory) = overlay.split_once("-k manifests/").expect(overlay);
+        let deployed = Deployed::on(alone, objects(&kustomize(directory)));
+        types(rollout);
+        deployed
+    }
+}
+
+/// bash in a temporary directory, with the checkout's `manifests` and the test cluster.
+pub(super) struct Shell(TempDir);
+
+impl Shell {
+    pub(super) fn new() -> Self {
+        let directory = tempfile::tempdir().expect("a directory");
+        std::os::unix::fs::symlink(format!("{ROOT}/manifests"), directory.path().join("manifests")).expect("a link");
+        Self(directory)
+    }
+
+    pub(super) fn write(&self, file: &str, text: &str) {
+        let path = self.0.path().join(file);
+        std::fs::create_dir_all(path.parent().expect("a parent")).expect("a directory");
+        std::fs::write(path, text).expect(file);
+    }
+
+    /// Runs commands up to the first that fails.
+    pub(super) fn tries(&self, commands: &str) -> Output {
+        let output = Command::new("bash")
+            .args(["-eo", "pipefail", "-c"])
+            .arg(format!("stellar-operator() {{ \"$PROGRAM\" \"$@\"; }}\n{commands}"))
+            .current_dir(self.0.path())
+            .env("PROGRAM", test_kit::operator_binary())
+            .env("KUBECONFIG", Cluster::connect().kubeconfig())
+            .env("HOME", self.0.path())
+            .output()
+            .expect("bash runs");
+        Output {
+            success: output.status.success(),
+            stdout: String::from_utf8_lossy(&output.stdout).into_owned(),
+            stderr: String::from_utf8_lossy(&output.stderr).into_owned(),
+        }
+    }
+
+    /// Runs commands that must succeed; returns their output.
+    pub(super) fn types(&self, commands: &str) -> String {
+        self.tries(commands).ok(commands)
+    }
+
+    /// Runs every code block of a section.
+    pub(super) fn follows(&self, section: &Section) {
+        assert_ne!(section.blocks().count(), 0, "{}", section.text);
+        for block in section.blocks() {
+            self.types(block);
+        }
+    }
+}
