@@ -10,6 +10,7 @@ mod migration;
 mod page;
 mod play;
 mod volumes;
+mod webhook;
 
 use std::process::Command;
 
