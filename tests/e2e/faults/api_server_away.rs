@@ -59,12 +59,12 @@ async fn no_answer_for_a_minute() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn answers_500_for_a_minute() {
+async fn answers_500_for_20_seconds() {
     away("api-500", Fate::Refused(500), Duration::from_secs(20)).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn answers_429_for_a_minute() {
+async fn answers_429_for_20_seconds() {
     away("api-429", Fate::Refused(429), Duration::from_secs(20)).await;
 }
 
