@@ -63,10 +63,10 @@ async fn applying_the_same_manifest_twice_changes_nothing() {
     let label = json!({ "apiVersion": "stellar.org/v1alpha1", "kind": "StellarNode",
         "metadata": { "name": "validator-1", "labels": { "team": "red" } } });
     let other = ["apply", "--server-side", "--field-manager=red", "-f", "-"];
-    let refused = env.kubectl_with(&other, &label.to_string());
-    // The schema requires a complete spec in every apply: the API server itself refuses this one.
-    assert!(refused.success || refused.stderr.contains("spec"), "{}", refused.stderr);
+    // The API server validates the merged object, so this apply needs no spec.
+    env.kubectl_with(&other, &label.to_string()).ok("apply of a label");
     env.kubectl_with(&server_side, &node).ok("server-side apply");
+    assert_eq!(env.get(NODE).expect("it is there")["metadata"]["labels"]["team"], "red");
     assert_eq!(generation(&env), first);
 }
 
