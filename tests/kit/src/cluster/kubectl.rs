@@ -53,6 +53,8 @@ fn kubectl_once(kubeconfig: &Path, arguments: &[&str], stdin: &str) -> Output {
         .arg(scratch().join("kubectl"))
         .args(arguments)
         .env_remove("KUBECONFIG")
+        // kubectl is short-lived, so collecting its garbage only costs time.
+        .envs([("GOGC", "off"), ("GOMEMLIMIT", "512MiB")])
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
         .stderr(Stdio::piped())
