@@ -13,7 +13,8 @@ pub(crate) type Lives = BTreeMap<String, usize>;
 pub(crate) async fn at_rest(env: &TestEnv) -> (Validators, Lives) {
     supervise();
     let validators = Validators::new(5);
-    env.create_at_rest(&validators, 4).await;
+    env.cold_start(&validators, 4).await;
+    env.all_slots_free().await;
     let lives = env.recorder().history().lives();
     (validators, lives)
 }

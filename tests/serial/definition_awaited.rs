@@ -94,5 +94,5 @@ async fn operator_waits_for_its_crd_and_names_the_install_command() {
     })
     .await;
     assert!(is_established(&env));
-    env.create_settled(&Validators::new(2), 2).await;
+    env.cold_start(&Validators::new(2), 2).await;
 }

@@ -73,8 +73,9 @@ async fn slots_are_read_from_the_operators_namespace() {
     let env = TestEnv::start("peers-slots", Options::default()).await;
     let validators = Validators::new(2);
     // The restart of the first for the second makes the Lease.
-    env.create_at_rest(&validators, 1).await;
-    env.create_at_rest(&validators, 2).await;
+    env.cold_start(&validators, 1).await;
+    env.cold_start(&validators, 2).await;
+    env.all_slots_free().await;
     let admin = env.cluster().kubeconfig().to_owned();
     let color = |more: &[&str]| {
         let here = ["--namespace", env.namespace(), "-o", "dot"];

@@ -8,7 +8,7 @@ use test_kit::{FOUR, Options, TestEnv, Validators};
 async fn existing_members_restart_one_by_one_and_the_new_one_does_not() {
     let env = TestEnv::start("joins", Options::default()).await;
     let validators = Validators::new(4);
-    env.create_settled(&validators, 3).await;
+    env.cold_start(&validators, 3).await;
     let before = env.recorder().history().lives();
 
     env.apply(&validators.manifests([4]));

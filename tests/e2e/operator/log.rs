@@ -8,8 +8,8 @@ async fn json_format_writes_one_object_per_line() {
     let env = TestEnv::start("log-json", Options::default().with("--log-format", "json")).await;
     let validators = Validators::new(2);
     // The first restarts for the second.
-    env.create_settled(&validators, 1).await;
-    env.create_settled(&validators, 2).await;
+    env.cold_start(&validators, 1).await;
+    env.cold_start(&validators, 2).await;
 
     let log = env.log();
     let lines: Vec<Value> = log
@@ -40,7 +40,7 @@ async fn an_unread_log_does_not_block_the_operator() {
     let env = TestEnv::start("log-unread", options).await;
     let validators = Validators::new(4);
     // The operator logs at the most verbose level and fills the pipe long before the test ends.
-    env.create_settled(&validators, 3).await;
+    env.cold_start(&validators, 3).await;
     env.apply(&validators.manifests([4]));
     env.settled(&FOUR).await;
 }

@@ -6,7 +6,7 @@ use test_kit::{Options, THREE, TestEnv, Validators};
 #[tokio::test(flavor = "multi_thread")]
 async fn config_map_has_the_current_addresses_in_each_format() {
     let env = TestEnv::start("config-map", Options::default()).await;
-    env.create_settled(&Validators::new(3), 3).await;
+    env.cold_start(&Validators::new(3), 3).await;
     let addresses = env.addresses(&THREE).expect("each has a pod");
     let list = env.get("configmap/stellar-peers").expect("it is there");
     let text = |key: &str| list["data"][key].as_str().unwrap_or_else(|| panic!("{key}: {list}"));

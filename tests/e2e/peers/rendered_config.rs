@@ -89,7 +89,7 @@ fn hold_to_the_rules(file: &Path, seed: &str) {
 async fn each_config_lists_the_other_validators_and_not_its_own() {
     let env = TestEnv::start("rendered", Options::default()).await;
     let validators = Validators::new(4);
-    env.create_settled(&validators, 4).await;
+    env.cold_start(&validators, 4).await;
     for (number, name) in (1..).zip(FOUR) {
         let peers = env.rendered_peers(name).expect("it was rendered");
         let own = format!("{}:11625", env.pod_ip(name).expect("its pod has an address"));

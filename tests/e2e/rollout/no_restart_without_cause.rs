@@ -14,7 +14,7 @@ async fn no_validator_restarts_within_a_minute() {
         .with("--join-wait", "10m")
         .with("--propagation", "10s");
     let env = TestEnv::start("left-alone", options).await;
-    env.create_settled(&Validators::new(4), 4).await;
+    env.cold_start(&Validators::new(4), 4).await;
     let before = env.recorder().history();
     let most = before.lives().into_values().max();
     assert!(most <= Some(2), "at most one restart connected the group:\n{before}");

@@ -16,7 +16,8 @@ async fn restarts_without_a_validator_to_spare_are_warned_of() {
         .with("--join-wait", "10m");
     let env = TestEnv::start("quorum-sets", options).await;
     let validators = Validators::new(4);
-    env.create_at_rest(&validators, 4).await;
+    env.cold_start(&validators, 4).await;
+    env.all_slots_free().await;
     wait_for("the public keys", Duration::from_secs(60), async || {
         let has_key = |(name, number): (&&str, usize)| {
             let node = env.get(&format!("stellarnode/{name}"))?;

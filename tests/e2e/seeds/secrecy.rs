@@ -12,7 +12,7 @@ const KINDS: &str = "stellarnodes,statefulsets,pods,configmaps,services,events,l
 async fn seed_is_in_no_log_object_argument_or_other_file() {
     let env = TestEnv::start("seeds-stay", Options::default()).await;
     let validators = Validators::new(2);
-    env.create_settled(&validators, 2).await;
+    env.cold_start(&validators, 2).await;
     let objects = env.kubectl(&["get", KINDS, "-o", "json"]).ok("all objects");
     let log = env.log();
     let pods = Cluster::kubelet_directory().join(env.namespace());

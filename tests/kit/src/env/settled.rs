@@ -2,8 +2,12 @@
 
 use std::time::Duration;
 
-use serde_json::Value;
+use k8s_openapi::api::apps::v1::StatefulSet;
+use k8s_openapi::api::core::v1::Secret;
+use kube::api::{Api, Patch, PatchParams, PostParams};
+use serde_json::{Value, json};
 use stellar_k8s::labels;
+use stellar_k8s::util::clock;
 
 use crate::{EIGHT, TestEnv, Validators, wait_for};
 
@@ -13,8 +17,57 @@ const SETTLE: Duration = Duration::from_secs(120);
 const REPAIR: Duration = Duration::from_secs(60);
 
 impl TestEnv {
-    /// Creates the first `count` validators and waits until they have settled.
+    /// Creates the first `count` validators and waits until they have settled. Their first pods load the complete list,
+    /// which saves a rollout.
     pub async fn create_settled(&self, validators: &Validators, count: usize) {
+        if self.is_live {
+            return self.cold_start(validators, count).await;
+        }
+        let names = &EIGHT[..count];
+        // Without its Secret a pod gets an address, but cannot render its config.
+        let nodes: Value = (1..=count).map(|number| validators.node(number)).collect();
+        self.apply(&json!({ "apiVersion": "v1", "kind": "List", "items": nodes }).to_string());
+        for name in names {
+            self.record_as_member(name).await;
+        }
+        let what = format!("{names:?} to be listed");
+        wait_for(&what, SETTLE, async || self.are_listed(names).then_some(())).await;
+        let secrets = Api::<Secret>::namespaced(self.client.clone(), &self.namespace);
+        for number in 1..=count {
+            let secret = serde_json::from_value(validators.secret(number)).expect("a Secret");
+            secrets.create(&PostParams::default(), &secret).await.expect("a seed");
+        }
+        self.settled(names).await;
+        // The operator treats a member that has never voted differently.
+        for name in names {
+            wait_for(
+                &format!("the operator to record that {name} votes"),
+                SETTLE,
+                async || {
+                    let set = self.get(&format!("statefulset/{name}"))?;
+                    let record = set["metadata"]["annotations"][labels::MEMBER].as_str()?;
+                    let has_voted = !record.contains("neverVoted") && self.reason(name, "Voting")? == "PodReady";
+                    (has_voted && self.reason(name, "PeersReady")? == "Loaded").then_some(())
+                },
+            )
+            .await;
+        }
+    }
+
+    /// Writes the record with which the operator lists a validator whose pod does not serve yet.
+    async fn record_as_member(&self, name: &str) {
+        let ip = wait_for(&format!("an address of {name}"), SETTLE, async || self.pod_ip(name)).await;
+        let (address, now) = (format!("{ip}:11625"), clock::now());
+        let record = json!({ "joined": now, "since": now, "address": address, "port": 11625, "neverVoted": true });
+        let patch = Patch::Merge(json!({ "metadata": { "annotations": { labels::MEMBER: record.to_string() } } }));
+        let sets = Api::<StatefulSet>::namespaced(self.client.clone(), &self.namespace);
+        let patched = sets.patch(name, &PatchParams::default(), &patch).await;
+        patched.expect("the record of a member");
+    }
+
+    /// Applies the first `count` validators as a user does, and waits until they have settled. With `--restart changed`
+    /// each restarts once to load the others.
+    pub async fn cold_start(&self, validators: &Validators, count: usize) {
         self.apply(&validators.manifests(1..=count));
         let names = &EIGHT[..count];
         if self.is_live {
