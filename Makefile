@@ -143,7 +143,7 @@ installed: ## cargo install from a git URL, and what that program writes, outsid
 
 instructions: ## What reviews and discovery cost in instructions and allocations, held to benches/budget
 	@command -v valgrind >/dev/null || { echo "skipped: the budgets of instructions: valgrind is not installed"; exit; }; \
-	  cargo bench --workspace --profile count --bench instructions
+	  tests/cached count count cargo bench --workspace --profile count --bench instructions
 
 VERSIONS ?= 1.32 1.36 1.37
 versions: ## The installs, a join and a suspension on the other versions of Kubernetes
