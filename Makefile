@@ -16,8 +16,10 @@ SMOKE = $(shell grep -v '^\#' tests/smoke)
 
 # The tiers. Each runs the steps of those before it, too.
 STEPS_OF_TEST = local smoke
-STEPS_OF_CI = check simulation parallel serial rbac
-# Commas make lanes, which run at once (tests/run). Clusters mostly wait: three of them and a compiler fit two processors.
+# Commas make lanes, which run at once (tests/run). `serial` mostly waits, and `parallel` needs both processors. `check`
+# holds cargo's lock, so it comes last in its lane.
+STEPS_OF_CI = serial, nice:simulation,check parallel rbac
+# Clusters mostly wait: three of them and a compiler fit two processors.
 STEPS_OF_ALL = real-node,versions control-plane-faults,soak,histories,upgrade,demo nice:search,compatibility,minimum-rust,instructions,image-or-skip packaging installed
 
 help: ## Print this list
