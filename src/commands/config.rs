@@ -18,7 +18,7 @@ use crate::kubernetes::api::{ApiError, deadline};
 use crate::labels;
 use crate::peers::{NodeId, PeerList, reported_public_key};
 use crate::run::connection::{Connection, ConnectionError};
-use crate::util::text::plain;
+use crate::util::text::{plain, without_seeds};
 
 /// Arguments of `config`.
 #[derive(Clone, Debug, clap::Args)]
@@ -124,7 +124,7 @@ impl StoredObjects {
             ),
         };
         let file = preview_with(&sources, Members::BySidecar, public_key).map_err(refused)?;
-        Ok(format!("{}{file}", left_out(&self.id, config, public_key)))
+        Ok(without_seeds(left_out(&self.id, config, public_key) + &file))
     }
 
     /// The list as `render-config` reads it: an unusable list causes a warning, not a failure.

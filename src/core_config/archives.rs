@@ -18,6 +18,7 @@ use crate::crd::{HistoryCommands, HistoryConfig, Network, Publish, ValidatorConf
 use crate::kubernetes::names::is_dns_label;
 use crate::labels;
 use crate::peers::{NodeId, PeerList, PeerRecord};
+use crate::util::text::cut;
 
 /// The table with a config's archives.
 const HISTORY: &str = "HISTORY";
@@ -282,7 +283,7 @@ pub fn command_problem(place: &str, text: &str, files: u8) -> Option<String> {
         };
         match field.parse::<u8>() {
             Ok(number) if number < files && field.len() == 1 => rest = after,
-            _ => return wrong(&format!("it has {{{}}}", field.chars().take(20).collect::<String>())),
+            _ => return wrong(&format!("it has {{{}}}", cut(field.to_owned(), 20))),
         }
     }
     None

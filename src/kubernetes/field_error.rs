@@ -2,7 +2,7 @@
 
 use serde::Serialize;
 
-use crate::util::text::{cut, plain, without_seeds};
+use crate::util::text::{cut, plain};
 
 /// Longest message in characters. A message may quote the author's text, which has no limit.
 pub(crate) const LONGEST: usize = 1000;
@@ -47,8 +47,8 @@ impl FieldError {
     fn new(reason: Reason, field: impl Into<String>, message: impl Into<String>) -> Self {
         Self {
             reason,
-            message: cut(plain(&without_seeds(message.into())), LONGEST),
-            field: cut(plain(&without_seeds(field.into())), LONGEST_FIELD),
+            message: cut(plain(&message.into()), LONGEST),
+            field: cut(plain(&field.into()), LONGEST_FIELD),
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Helpers that depend on neither Kubernetes nor Stellar.
+//! Helpers that depend on no other module.
 
 pub mod clock;
 pub mod digest;
@@ -10,6 +10,7 @@ pub(crate) mod postgres;
 #[cfg(test)]
 pub(crate) mod recorded;
 pub(crate) mod retry;
+pub(crate) mod seeds;
 pub mod shared;
 pub mod survive;
 pub mod telemetry;

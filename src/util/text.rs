@@ -1,18 +1,25 @@
-//! Escapes foreign text before it reaches a terminal, the log, an Event, a condition or a metric.
+//! Escapes foreign text and hides its seeds before it reaches a terminal, the log, an Event, a condition or a metric.
 
 use std::borrow::Cow;
 use std::fmt::Write as _;
 use std::io::{self, Write};
 
+use super::seeds::{has_seed, seeds};
+
 /// Escapes control and direction characters in Rust's notation. Unescaped, an ESC moves the cursor of a terminal, a
 /// newline starts a new line of the log, and a direction mark reverses the text after it.
+///
+/// It also hides secret seeds, because all foreign text passes here on its way out.
 pub fn plain(text: &str) -> String {
     plain_text(text).into_owned()
 }
 
 /// Like [`plain`], and copies no text that is plain already.
 pub fn plain_text<'a>(text: impl Into<Cow<'a, str>>) -> Cow<'a, str> {
-    let text = text.into();
+    let mut text = text.into();
+    if has_seed(&text) {
+        text = without_seeds(text.into_owned()).into();
+    }
     // Without an early exit, the processor checks many bytes at once.
     if text
         .bytes()
@@ -71,28 +78,23 @@ impl<W: Write> Write for PlainLines<W> {
 
 /// Replaces each word that has the form of a secret seed. A message quotes its input, and a seed may be pasted anywhere.
 pub(crate) fn without_seeds(text: String) -> String {
-    /// A seed has 56 characters. One that lost a few can still be guessed.
-    const SHORTEST: usize = 50;
-    let is_base32 = |sign: char| matches!(sign, 'A'..='Z' | '2'..='7');
-    let is_seed = |word: &&str| word.len() >= SHORTEST && matches!(word.as_bytes(), [b'S', b'A'..=b'D', ..]);
-    let words = text.split(|sign| !is_base32(sign));
-    match words.clone().any(|word| is_seed(&word)) {
-        false => text,
-        true => {
-            let parts = text.split_inclusive(|sign| !is_base32(sign)).map(|part| {
-                let word = part.trim_end_matches(|sign| !is_base32(sign));
-                match is_seed(&word) {
-                    true => part.replacen(word, "(a secret seed, not shown)", 1),
-                    false => part.to_owned(),
-                }
-            });
-            parts.collect()
-        }
+    if !has_seed(&text) {
+        return text;
     }
+    let (mut shown, mut end) = (String::new(), 0);
+    for seed in seeds(&text) {
+        shown.extend([&text[end..seed.start], "(a secret seed, not shown)"]);
+        end = seed.end;
+    }
+    shown + &text[end..]
 }
 
 /// Truncates a text to `most` characters and marks the cut with `…`.
 pub(crate) fn cut(mut text: String, most: usize) -> String {
+    // No later step would recognise the first part of a seed.
+    if text.len() > most {
+        text = without_seeds(text);
+    }
     // A character has at least one byte, so a shorter text needs no count.
     if text.len() > most
         && let Some((end, _)) = text.char_indices().nth(most)
@@ -126,6 +128,19 @@ mod tests {
             ("\u{202e}lanimret", r"\u{202e}lanimret"),
         ] {
             assert_eq!(plain(text), shown);
+        }
+    }
+
+    #[test]
+    fn no_way_out_shows_a_seed() {
+        let text = format!("a {} b", crate::util::seeds::sample(7));
+        let mut log = PlainLines {
+            inner: Vec::new(),
+            coloured: true,
+        };
+        log.write_all(text.as_bytes()).unwrap();
+        for shown in [plain(&text), cut(text, 50), String::from_utf8(log.inner).unwrap()] {
+            assert_eq!(shown, "a (a secret seed, not shown) b");
         }
     }
 

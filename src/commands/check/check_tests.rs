@@ -563,3 +563,33 @@ fn a_declared_key_is_compared_with_the_seed() {
         assert!(!said.contains("means nothing"), "{said}");
     }
 }
+
+#[test]
+fn no_output_format_shows_a_part_of_a_seed() {
+    let (seed, file) = (crate::util::seeds::sample(7), tempfile::NamedTempFile::new().unwrap());
+    let setting = |text: &str| node("a", "11625").replace("seed,", &format!("seed, {text},"));
+    for text in [
+        "kind: SEED".to_owned(),
+        "SEED: 1\nSEED: 2".to_owned(),
+        "kind: *SEED".to_owned(),
+        "kind: StellarNode\napiVersion: SEED/v1".to_owned(),
+        setting("SEED: 1"),
+        setting("knownPeers: [SEED, SEED]"),
+        setting("coreConfig: 'SEED=1'"),
+        setting("history: {publish: Commands, commands: {get: 'a {SEED}', put: a}}"),
+    ] {
+        std::fs::write(&file, text.replace("SEED", &seed)).unwrap();
+        for output in [Output::Text, Output::Json, Output::Github] {
+            let args = CheckArgs {
+                files: vec![file.path().to_owned()],
+                kustomize: false,
+                output,
+                strict: false,
+            };
+            let (mut out, mut err) = (Vec::new(), Vec::new());
+            args.run(&mut out, &mut err).unwrap();
+            let said = String::from_utf8([out, err].concat()).unwrap();
+            assert!(!said.to_uppercase().contains(&seed[..12]), "{text}: {said}");
+        }
+    }
+}

@@ -151,8 +151,7 @@ impl CheckArgs {
                     .iter()
                     .map(|error| json!({ "unreadable": error.to_string() }));
                 let all: Vec<Value> = reports.iter().map(|report| json!(report)).chain(unreadable).collect();
-                serde_json::to_writer_pretty(&mut *out, &all).map_err(std::io::Error::from)?;
-                writeln!(out)?;
+                writeln!(out, "{}", without_seeds(format!("{:#}", Value::Array(all))))?;
             }
         }
         let is_bad = |report: &Report| !report.errors.is_empty() || self.strict && !report.warnings.is_empty();

@@ -3,7 +3,7 @@
 use toml::{Table, Value};
 
 use crate::core_config::ConfigError;
-use crate::util::text::{plain, without_seeds};
+use crate::util::text::plain;
 
 /// The keys that are copied. The file may be a whole stellar-core.cfg, with a seed and the password of a database.
 const KEYS: [&str; 4] = ["UNSAFE_QUORUM", "FAILURE_SAFETY", "HOME_DOMAINS", "VALIDATORS"];
@@ -50,11 +50,7 @@ impl Trust {
         }
         let rates_own_domain = domains("HOME_DOMAINS").any(|domain| domain == home_domain);
         // YAML ends a line at some invisible characters, and the text is committed.
-        if config
-            .to_string()
-            .lines()
-            .any(|line| without_seeds(plain(line)) != line)
-        {
+        if config.to_string().lines().any(|line| plain(line) != line) {
             return Err(TrustError::Unfit);
         }
         Ok(Self {

@@ -14,6 +14,7 @@ use serde_json::value::RawValue;
 use super::response::one_line;
 use super::strict_json::{StrictObject, Text};
 use crate::util::json::Json;
+use crate::util::text::without_seeds;
 
 pub(crate) const API_VERSION: &str = "admission.k8s.io/v1";
 pub(crate) const KIND: &str = "AdmissionReview";
@@ -58,7 +59,10 @@ pub enum BadReview {
 impl BadReview {
     /// The message on one line of bounded length, for any body.
     pub fn sentence(&self) -> String {
-        one_line(self.to_string()).chars().take(SENTENCE).collect()
+        one_line(without_seeds(self.to_string()))
+            .chars()
+            .take(SENTENCE)
+            .collect()
     }
 }
 
