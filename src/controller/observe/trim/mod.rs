@@ -31,6 +31,7 @@ use crate::controller::model::{ledger_note, votes};
 use crate::crd::GuardedNode;
 use crate::kubernetes::watched::{ClaimTemplate, Pod, PodStatus, StatefulSet, StatefulSetSpec};
 use crate::labels;
+use crate::util::text::plain;
 use template::{
     keep_bounded, only_containers, reports, shortened, trimmed_conditions, trimmed_status, trimmed_template,
 };
@@ -130,7 +131,7 @@ impl Cached for GuardedNode {
     fn trim(&mut self) {
         match &mut self.0 {
             Ok(node) => node.fill_made_quorum(),
-            Err(invalid) => invalid.error = invalid.error.chars().take(LONGEST_REASON).collect(),
+            Err(invalid) => invalid.error = plain(&invalid.error).chars().take(LONGEST_REASON).collect(),
         }
         let metadata = self.meta_mut();
         let managers = metadata.managed_fields.take();
