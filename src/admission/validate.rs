@@ -1,10 +1,10 @@
 //! Validates objects and reports all problems at once.
 //!
-//! Pure: the webhook, `check` and the controller call the same function.
+//! Pure: the webhook, `check` and the controller share these rules.
 
 use std::collections::HashMap;
 
-use super::context::Context;
+use super::context::{Context, NoContext};
 use super::rules::quorum::suspension;
 use super::rules::{stellar_node, testing_keys, workload};
 use super::stateful_set::ValidatorSet;
@@ -19,6 +19,16 @@ use crate::util::json::Json;
 /// A problem that the stored object already has is only a warning, so a new rule never blocks updates of an existing
 /// object.
 pub fn validate(object: &Json<'_>, old: Option<&Json<'_>>, context: &dyn Context) -> Verdict {
+    counted(usability(object, old, context))
+}
+
+/// Validates a stored object, by the rules that decide whether it can run.
+pub(crate) fn validate_stored(object: &Json<'_>) -> Verdict {
+    counted(usability(object, None, &NoContext))
+}
+
+/// The rules about whether an object, or a change of it, can work.
+fn usability(object: &Json<'_>, old: Option<&Json<'_>>, context: &dyn Context) -> Verdict {
     let mut verdict = alone(object, context);
     if let Some(old) = old {
         let before = alone(old, context);
@@ -35,6 +45,11 @@ pub fn validate(object: &Json<'_>, old: Option<&Json<'_>>, context: &dyn Context
     } else if object["kind"] == labels::KIND {
         stellar_node::check_new(object, context, &mut verdict);
     }
+    verdict
+}
+
+/// Adds the number of the errors that were not kept.
+fn counted(mut verdict: Verdict) -> Verdict {
     if verdict.more > 0 {
         let message = format!("there are {} more problems: fix these first", verdict.more);
         verdict.errors.push(FieldError::invalid("spec", message));

@@ -118,7 +118,7 @@ fn check_admission(node: &StellarNode) -> Result<(), BuildError> {
     let mut object = serde_json::to_value(node)?;
     carried::unpack(&mut object);
     mutate::apply(&mut object, &NoContext)?;
-    let verdict = validate::validate(&Json::from(&object), None, &NoContext);
+    let verdict = validate::validate_stored(&Json::from(&object));
     if !verdict.passes() {
         let problems: Vec<String> = verdict.errors.iter().map(ToString::to_string).collect();
         return Err(BuildError::Refused(problems.join("; ")));
