@@ -5,8 +5,9 @@
 
 use super::context::Context;
 use super::mutate::{Mutation, mutate};
+use super::rules::pasted_seeds;
 use super::rules::quorum::suspension;
-use super::validate::validate;
+use super::validate::{Verdict, validate};
 use crate::labels;
 use crate::util::json::Json;
 use crate::webhook::wire::response::Response;
@@ -15,10 +16,15 @@ use crate::webhook::wire::review::{BadReview, Operation, Request, Review};
 /// Answers a review to `/mutate`.
 pub fn decide_mutate(review: &mut Review<'_>, context: &dyn Context) -> Result<Response, BadReview> {
     let request = &mut review.request;
-    let Some((object, old)) = subject(request, is_same)? else {
+    let Some((object, old)) = subject(request)? else {
         return Ok(pass(request));
     };
-    let Mutation { patch, warnings } = mutate(&object, old.as_ref(), context);
+    let Mutation { patch, mut warnings } = mutate(&object, old.as_ref(), context);
+    // The validating webhook is not registered for such an update, so that annotations work while it is down.
+    if let Some(mut verdict) = of_metadata(&object, old.as_ref()) {
+        verdict.warnings.append(&mut warnings);
+        return Ok(answer(request, &object, verdict));
+    }
     Response::patched(&request.uid, &patch, warnings).map_err(BadReview::Json)
 }
 
@@ -31,22 +37,31 @@ pub fn decide_validate(review: &mut Review<'_>, context: &dyn Context) -> Result
         let warning = old.and_then(|old| suspension::of_deletion(&old, context));
         return Ok(Response::allow(&request.uid, warning.into_iter().collect()));
     }
-    let Some((object, old)) = subject(request, is_untouched)? else {
+    let Some((object, old)) = subject(request)? else {
         return Ok(pass(request));
     };
-    let verdict = validate(&object, old.as_ref(), context);
-    if verdict.passes() {
-        return Ok(Response::allow(&request.uid, verdict.warnings));
-    }
-    let name = object["metadata"]["name"].as_str().unwrap_or_default();
-    Ok(Response::deny(request, name, verdict.errors, verdict.warnings))
+    let verdict = of_metadata(&object, old.as_ref()).unwrap_or_else(|| validate(&object, old.as_ref(), context));
+    Ok(answer(request, &object, verdict))
 }
 
-/// The new object and the stored one; `None` if the request always passes, as an update does that `keeps` everything.
-fn subject<'a>(
-    request: &mut Request<'a>,
-    keeps: fn(&Json<'_>, &Json<'_>) -> bool,
-) -> Result<Option<(Json<'a>, Option<Json<'a>>)>, BadReview> {
+/// The verdict on an update that keeps the spec of a StellarNode; `None` for any other request.
+fn of_metadata(object: &Json<'_>, old: Option<&Json<'_>>) -> Option<Verdict> {
+    let old = old.filter(|old| object["kind"] == labels::KIND && object["spec"] == old["spec"])?;
+    let mut verdict = Verdict::default();
+    pasted_seeds::check(object, Some(old), &mut verdict);
+    Some(verdict)
+}
+
+fn answer(request: &Request<'_>, object: &Json<'_>, verdict: Verdict) -> Response {
+    if verdict.passes() {
+        return Response::allow(&request.uid, verdict.warnings);
+    }
+    let name = object["metadata"]["name"].as_str().unwrap_or_default();
+    Response::deny(request, name, verdict.errors, verdict.warnings)
+}
+
+/// The new object and the stored one; `None` if the request always passes.
+fn subject<'a>(request: &mut Request<'a>) -> Result<Option<(Json<'a>, Option<Json<'a>>)>, BadReview> {
     let decides = matches!(request.operation, Operation::Create | Operation::Update);
     if !decides || !request.is_whole_object() || !is_known(request) {
         return Ok(None);
@@ -56,7 +71,7 @@ fn subject<'a>(
         return Ok(None);
     }
     let old = request.take_old_object()?;
-    if old.as_ref().is_some_and(|old| keeps(&object, old)) {
+    if old.as_ref().is_some_and(|old| is_untouched(&object, old)) {
         return Ok(None);
     }
     // On a create, the object may omit the namespace of the request.
@@ -86,14 +101,12 @@ fn pass(request: &Request<'_>) -> Response {
     Response::allow(&request.uid, warnings)
 }
 
-/// Whether an update keeps everything that a warning may be about: of a StellarNode, its annotations as well.
-fn is_same(object: &Json<'_>, old: &Json<'_>) -> bool {
-    let [now, before] = [object, old].map(|one| &one["metadata"]["annotations"]);
-    is_untouched(object, old) && (object["kind"] != labels::KIND || now == before)
-}
-
-/// Whether an update keeps everything that the rules check: the spec, and the annotation with the peer port.
+/// Whether an update keeps everything that the rules check: the spec, and a StellarNode's metadata or a StatefulSet's
+/// annotation with the peer port.
 fn is_untouched(object: &Json<'_>, old: &Json<'_>) -> bool {
-    let [now, before] = [object, old].map(|one| &one["metadata"]["annotations"][labels::PEER_PORT]);
-    object["spec"] == old["spec"] && (object["kind"] == labels::KIND || now == before)
+    let [now, before] = [object, old].map(|one| match object["kind"] == labels::KIND {
+        true => &one["metadata"],
+        false => &one["metadata"]["annotations"][labels::PEER_PORT],
+    });
+    object["spec"] == old["spec"] && now == before
 }

@@ -6,9 +6,10 @@ use std::collections::HashMap;
 
 use super::context::{Context, NoContext};
 use super::rules::quorum::suspension;
-use super::rules::{stellar_node, testing_keys, workload};
+use super::rules::{pasted_seeds, stellar_node, testing_keys, workload};
 use super::stateful_set::ValidatorSet;
 pub use super::verdict::Verdict;
+use super::verdict::without_indices;
 use crate::kubernetes::field_error::FieldError;
 use crate::kubernetes::names::distance;
 use crate::labels;
@@ -19,10 +20,14 @@ use crate::util::json::Json;
 /// A problem that the stored object already has is only a warning, so a new rule never blocks updates of an existing
 /// object.
 pub fn validate(object: &Json<'_>, old: Option<&Json<'_>>, context: &dyn Context) -> Verdict {
-    counted(usability(object, old, context))
+    let mut verdict = usability(object, old, context);
+    if object["kind"] == labels::KIND {
+        pasted_seeds::check(object, old, &mut verdict);
+    }
+    counted(verdict)
 }
 
-/// Validates a stored object, by the rules that decide whether it can run.
+/// Validates a stored object, by the rules that decide whether it can run. A pasted seed does not stop it.
 pub(crate) fn validate_stored(object: &Json<'_>) -> Verdict {
     counted(usability(object, None, &NoContext))
 }
@@ -86,17 +91,10 @@ fn excuses(left: &mut HashMap<FieldError, usize>, error: &FieldError) -> bool {
 
 /// An error without list indices, as in `spec.sidecars[1].name`.
 fn unplaced(error: &FieldError) -> FieldError {
-    let without = |text: &str| {
-        let parts = text.split('[').map(|part| match part.split_once(']') {
-            Some((place, rest)) if place.bytes().all(|byte| byte.is_ascii_digit()) => rest.to_owned(),
-            _ => format!("[{part}"),
-        });
-        parts.collect::<String>()
-    };
     FieldError {
         reason: error.reason,
-        message: without(&error.message),
-        field: without(&error.field),
+        message: without_indices(&error.message),
+        field: without_indices(&error.field),
     }
 }
 
@@ -130,11 +128,14 @@ pub(super) fn unknown_annotations<'a>(
     object: &'a Json<'a>,
     old: Option<&'a Json<'a>>,
 ) -> impl Iterator<Item = String> + 'a {
-    let prefix = format!("{}/", labels::GROUP);
+    let has_prefix = |name: &str| {
+        name.strip_prefix(labels::GROUP)
+            .is_some_and(|rest| rest.starts_with('/'))
+    };
     let is_new = move |name: &str| old.is_none_or(|old| old["metadata"]["annotations"].get(name).is_none());
     let unknown = object["metadata"]["annotations"]
         .names()
-        .filter(move |name| name.starts_with(&prefix) && !labels::is_annotation(name) && is_new(name));
+        .filter(move |name| has_prefix(name) && !labels::is_annotation(name) && is_new(name));
     unknown.map(|name| {
         let nearest = labels::USER_ANNOTATIONS
             .iter()

@@ -35,3 +35,12 @@ impl Verdict {
         }
     }
 }
+
+/// A path or message in a form that compares equal after an item moved within its list.
+pub(super) fn without_indices(text: &str) -> String {
+    let parts = text.split('[').map(|part| match part.split_once(']') {
+        Some((place, rest)) if place.bytes().all(|byte| byte.is_ascii_digit()) => rest.to_owned(),
+        _ => format!("[{part}"),
+    });
+    parts.collect()
+}

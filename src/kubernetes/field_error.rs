@@ -7,7 +7,7 @@ use crate::util::text::{cut, plain};
 /// Longest message in characters. A message may quote the author's text, which has no limit.
 pub(crate) const LONGEST: usize = 1000;
 /// Longest path in characters. A path may hold the name of a label.
-const LONGEST_FIELD: usize = 400;
+pub(crate) const LONGEST_FIELD: usize = 400;
 
 /// The machine-readable reason of a field error (`StatusCause`, apimachinery `meta/v1/types.go`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize)]
