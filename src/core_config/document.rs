@@ -7,9 +7,10 @@ use toml::{Table, Value};
 
 use super::{ConfigError, limits};
 
-/// Parses a text; `what` names it in the error. A duplicate key is an error, as in cpptoml.
+/// Parses a text that this program wrote; `what` names it in the error. A duplicate key is an error, as in cpptoml.
+#[allow(clippy::disallowed_methods, reason = "this is the one reader")]
 pub(super) fn parse(what: &'static str, text: &str) -> Result<Table, ConfigError> {
-    text.parse::<Table>().map_err(|error| ConfigError::Toml {
+    toml::from_str(text).map_err(|error| ConfigError::Toml {
         what,
         // The parser's own message quotes the line, which may contain a secret; keep only position and reason.
         reason: match error.span() {
@@ -24,9 +25,9 @@ pub(super) fn parse(what: &'static str, text: &str) -> Result<Table, ConfigError
     })
 }
 
-/// Like [`parse`], for a text from a StellarNode. It refuses a text larger than any real config before parsing costs
+/// Like [`parse`], for any text from a user. It refuses a text larger than any real config before parsing costs
 /// memory.
-pub(super) fn parse_given(what: &'static str, text: &str) -> Result<Table, ConfigError> {
+pub(crate) fn parse_given(what: &'static str, text: &str) -> Result<Table, ConfigError> {
     let too_large = |reason: String| ConfigError::TooLarge { what, reason };
     limits::of_text(text).map_err(too_large)?;
     let table = parse(what, text)?;

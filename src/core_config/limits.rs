@@ -1,4 +1,4 @@
-//! What a TOML text of a StellarNode may build. Each limit is above what stellar-core takes, which has at most 1,000
+//! What a TOML text from a user may build. Each limit is above what stellar-core takes, which has at most 1,000
 //! validators in a quorum set. `docs/security.md` states them.
 //!
 //! An error is the reason, with the fix.
@@ -8,7 +8,7 @@ use toml_parser::Source;
 use toml_parser::lexer::TokenKind;
 
 /// Most bytes. A thousand validators take half of that.
-const MOST_BYTES: usize = 512 << 10;
+pub(crate) const MOST_BYTES: usize = 512 << 10;
 /// Most tokens: words, signs, blanks and line ends. The parser keeps them all, at some 50 bytes each.
 const MOST_TOKENS: usize = 180_000;
 /// Most lines and values. A value takes some 200 bytes.

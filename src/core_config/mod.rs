@@ -58,7 +58,8 @@ pub use captive::{archive_problem, captive_core_config, check_captive_core, hist
 pub use check::{
     Problem, check_validator, failures_tolerated, key_warnings, preferred_warning, quorum_warnings, trusts_only_itself,
 };
-pub(crate) use document::quoted;
+pub(crate) use document::{parse_given, quoted};
+pub(crate) use limits::MOST_BYTES;
 pub use quorum::made::render_config_args as made_quorum_args;
 pub use quorum::table::QuorumSet;
 pub use quorum::tolerance::Tolerance;

@@ -225,3 +225,14 @@ fn used_finds_each_import() {
         .collect();
     assert_eq!(found, expected);
 }
+
+/// clippy.toml bans toml's own functions, but cannot ban `str::parse` for one type.
+#[test]
+fn no_module_parses_toml_past_the_bounded_reader() {
+    let parses = regex::Regex::new(r"parse::<(toml::|Table)|Table::from_str|\bTable = [^;]*\.parse\(\)").unwrap();
+    let sources = files("src")
+        .into_iter()
+        .filter(|file| file.ends_with(".rs") && !is_test(file));
+    let found: Vec<String> = sources.filter(|file| parses.is_match(&program(&read(file)))).collect();
+    assert!(found.is_empty(), "use core_config::parse_given in {found:?}");
+}

@@ -593,3 +593,13 @@ fn no_output_format_shows_a_part_of_a_seed() {
         }
     }
 }
+
+#[test]
+fn a_quorum_set_beyond_the_limits_is_not_parsed_for_the_comparison() {
+    for (entries, is_compared) in [(2, true), (5001, false)] {
+        let set = "[[VALIDATORS]]\nHOME_DOMAIN='a.org'\nPUBLIC_KEY='G'\nADDRESS='a'\n".repeat(entries);
+        let said =
+            printed(&node("a", "11625").replace("seed,", &format!("seed, homeDomain: a.org, quorumSet: {set:?},")));
+        assert_eq!(said.contains("have the same ADDRESS"), is_compared, "{said}");
+    }
+}

@@ -3,7 +3,7 @@
 //! [`check`](crate::commands::check) applies the rules.
 
 use std::fs;
-use std::io::{self, Read as _};
+use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -12,6 +12,7 @@ use serde_json::Value;
 
 use super::CheckError;
 use crate::admission::context::Context;
+use crate::core_config;
 use crate::crd::{Network, NodeType, StellarNode};
 use crate::util::text::without_seeds;
 use crate::webhook::wire::strict_json::Strict;
@@ -92,17 +93,37 @@ pub(super) fn kustomized(directory: &Path) -> Result<(String, String), CheckErro
 ///
 /// As with kubectl, a byte order mark selects UTF-16, and U+FFFD replaces what is not UTF-8.
 pub(crate) fn read(path: &Path) -> Result<(String, String), CheckError> {
-    let (file, bytes) = if path == Path::new("-") {
-        let mut bytes = Vec::new();
-        let read = io::stdin().read_to_end(&mut bytes);
-        ("standard input".to_owned(), read.map(|_| bytes))
+    read_at_most(path, u64::MAX)
+}
+
+/// Like [`read`], for a config of stellar-core. It stops reading one that the TOML reader would refuse for its size.
+pub(crate) fn read_config(path: &Path) -> Result<(String, String), CheckError> {
+    read_at_most(path, core_config::MOST_BYTES as u64)
+}
+
+fn read_at_most(path: &Path, most: u64) -> Result<(String, String), CheckError> {
+    let (file, text) = if path == Path::new("-") {
+        ("standard input".to_owned(), decoded(io::stdin(), most))
     } else {
-        (path.display().to_string(), fs::read(path))
+        (
+            path.display().to_string(),
+            fs::File::open(path).and_then(|file| decoded(file, most)),
+        )
     };
-    match bytes {
-        Ok(bytes) => Ok((file, encoding_rs::UTF_8.decode(&bytes).0.into_owned())),
+    match text {
+        Ok(text) => Ok((file, text)),
         Err(source) => Err(CheckError::Read { file, source }),
     }
+}
+
+fn decoded(source: impl Read, most: u64) -> io::Result<String> {
+    let mut bytes = Vec::new();
+    if source.take(most.saturating_add(1)).read_to_end(&mut bytes)? as u64 > most {
+        return Err(io::Error::other(format!(
+            "it has more than {most} bytes: give a smaller file"
+        )));
+    }
+    Ok(encoding_rs::UTF_8.decode(&bytes).0.into_owned())
 }
 
 /// The non-empty documents of a file.

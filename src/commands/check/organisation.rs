@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 
 use serde_json::Value;
-use toml::Table;
 
 use super::{QUORUM_SET, SourceObject, secrets};
 use crate::admission::rules::exclusivity_archives::destination;
@@ -181,7 +180,7 @@ fn public_key(node: &SourceObject<'_>, config: &ValidatorConfig, objects: &[Sour
 }
 
 fn members(config: &ValidatorConfig) -> Option<Vec<Member>> {
-    let mut set: Table = config.quorum_set.as_ref()?.parse().ok()?;
+    let mut set = core_config::parse_given("quorumSet", config.quorum_set.as_ref()?).ok()?;
     let mut members: Vec<Member> = set.remove("VALIDATORS")?.try_into().ok()?;
     members.retain(|member| Some(&member.home_domain) == config.home_domain.as_ref());
     Some(members)

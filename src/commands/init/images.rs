@@ -15,6 +15,7 @@ struct Image {
 pub(super) struct Images(BTreeMap<String, BTreeMap<String, Image>>);
 
 impl Images {
+    #[allow(clippy::disallowed_methods, reason = "the text is part of the program")]
     pub(super) fn read() -> Result<Self, toml::de::Error> {
         toml::from_str(include_str!("../../../manifests/images.toml"))
     }

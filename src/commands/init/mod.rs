@@ -21,7 +21,7 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use super::check::CheckError;
-use super::check::manifests::read;
+use super::check::manifests::read_config;
 use super::manifests::NAMESPACE;
 use crate::admission::rules::stellar_node::NAME_LIMIT;
 use crate::core_config::{ConfigError, Seed};
@@ -144,7 +144,7 @@ impl InitArgs {
             images: Images::read()?,
         };
         if let Some(path) = &self.trust {
-            let (file, text) = read(path).map_err(InitError::Read)?;
+            let (file, text) = read_config(path).map_err(InitError::Read)?;
             let trusted = Trust::parse(&text, home_domain).and_then(|trust| organisation.trust(trust));
             trusted.map_err(|error| InitError::Trust(file, error))?;
         }

@@ -2,7 +2,7 @@
 
 use toml::{Table, Value};
 
-use crate::core_config::ConfigError;
+use crate::core_config::{ConfigError, parse_given};
 use crate::util::text::plain;
 
 /// The keys that are copied. The file may be a whole stellar-core.cfg, with a seed and the password of a database.
@@ -10,8 +10,6 @@ const KEYS: [&str; 4] = ["UNSAFE_QUORUM", "FAILURE_SAFETY", "HOME_DOMAINS", "VAL
 
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum TrustError {
-    #[error("line {line} is not TOML: {reason}")]
-    Toml { line: usize, reason: String },
     #[error(
         "it names no validator of another organisation: write [[HOME_DOMAINS]] and [[VALIDATORS]], as in a stellar-core.cfg"
     )]
@@ -32,14 +30,7 @@ pub(super) struct Trust {
 
 impl Trust {
     pub(super) fn parse(text: &str, home_domain: &str) -> Result<Self, TrustError> {
-        // The parser's own message quotes the line, which may be that of the seed.
-        let mut config: Table = text.parse().map_err(|error: toml::de::Error| {
-            let before = error.span().and_then(|span| text.get(..span.start));
-            TrustError::Toml {
-                line: before.unwrap_or_default().matches('\n').count() + 1,
-                reason: error.message().to_owned(),
-            }
-        })?;
+        let mut config = parse_given("it", text)?;
         config.retain(|key, _| KEYS.contains(&key));
         let domains = |key: &str| {
             let entries = config.get(key).and_then(Value::as_array).into_iter().flatten();
