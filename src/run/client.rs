@@ -1,4 +1,4 @@
-//! The operator's client for the API server. An operator at rest makes few calls, because its watches last long.
+//! The client for the API server. An operator at rest makes few calls, because its watches last long.
 //!
 //! A dead watch is noticed before its end. TCP's keepalive finds a lost connection. A watch can also hang on a live
 //! connection, such as one through a proxy: [`Watches::replace`] is for that. The rest of this client is kube's own.
@@ -12,6 +12,7 @@ use axum::body::{Body, Bytes, HttpBody};
 use axum::http::{Request, Response};
 use futures::StreamExt as _;
 use http_body_util::BodyExt as _;
+use hyper::body::Incoming;
 use hyper_util::client::legacy;
 use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::{TokioExecutor, TokioTimer};
@@ -22,8 +23,12 @@ use tokio::sync::watch;
 use tokio::time::timeout;
 use tower::ServiceBuilder;
 use tower::retry::RetryLayer;
+use tower::timeout::Timeout;
+use tower::util::BoxCloneSyncService;
 use tower_layer::Layer;
 use tower_service::Service;
+
+use super::proxy;
 
 /// How long a connection is silent before TCP asks whether the other side is there, and how often it then asks. A load
 /// balancer forgets a connection that is silent for a few minutes.
@@ -56,28 +61,25 @@ impl<S> Calls for S where
 {
 }
 
-/// The client for this API server; this makes no call yet. `watches` can replace its watches.
-pub(super) fn client(config: Config, watches: &Watches) -> kube::Result<ClientBuilder<impl Calls + use<>>> {
-    if let Some(proxy_url) = config.proxy_url {
-        return Err(kube::Error::ProxyProtocolUnsupported {
-            proxy_url: Box::new(proxy_url),
-        });
-    }
+/// The client for this API server; this makes no call yet. The operator adds [`Watches`] as a layer.
+pub(super) fn client(config: Config) -> kube::Result<ClientBuilder<impl Calls + use<>>> {
     let mut connector = HttpConnector::new();
     connector.enforce_http(false);
     connector.set_connect_timeout(config.connect_timeout);
     connector.set_keepalive(Some(KEEPALIVE));
     connector.set_keepalive_interval(Some(KEEPALIVE));
     connector.set_keepalive_retries(Some(KEEPALIVE_RETRIES));
-    let connector = config.rustls_https_connector_with_connector(connector)?;
+    let connector = config.rustls_https_connector_with_connector(proxy::connector(&config, connector)?)?;
+    // A proxy or a server can accept a connection and never finish the handshake.
+    let connector = Timeout::new(connector, config.connect_timeout.unwrap_or(ANSWER_TIME));
     // Without a timer, the pool never closes the connections that no call needs.
     let pool = legacy::Client::builder(TokioExecutor::new())
         .pool_timer(TokioTimer::new())
         .pool_idle_timeout(IDLE_TIME)
         .http1_max_buf_size(READ_BUFFER)
-        .build(connector);
+        .build(BoxCloneSyncService::new(connector));
     let service = ServiceBuilder::new()
-        .layer(watches)
+        .map_response(|answer: Response<Incoming>| answer.map(Body::new))
         .layer(config.base_uri_layer())
         .layer(RetryLayer::new(RetryPolicy::server_retry()))
         .option_layer(config.auth_layer()?)
@@ -160,6 +162,9 @@ where
 #[cfg(test)]
 mod tests {
     use futures::stream;
+    use hyper_util::rt::TokioIo;
+    use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
+    use tokio::net::TcpListener;
 
     use super::*;
 
@@ -171,6 +176,29 @@ mod tests {
         });
         let request = Request::get(uri).body(()).unwrap();
         watches.layer(service).call(request).await
+    }
+
+    /// `forward` and `soroban-limits` need WebSockets.
+    #[tokio::test]
+    async fn a_connection_through_a_proxy_can_be_upgraded() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let mut config = Config::new(format!("http://{}", listener.local_addr().unwrap()).parse().unwrap());
+        config.proxy_url = Some(config.cluster_url.clone());
+        config.root_cert = Some(Vec::new());
+        tokio::spawn(async move {
+            let mut stream = BufReader::new(listener.accept().await.unwrap().0);
+            for answer in ["HTTP/1.1 200 OK\r\n\r\n", "HTTP/1.1 101 Switching Protocols\r\n\r\n!"] {
+                while stream.read_line(&mut String::new()).await.unwrap() > "\r\n".len() {}
+                stream.write_all(answer.as_bytes()).await.unwrap();
+            }
+        });
+        let request = Request::get("/")
+            .header("upgrade", "websocket")
+            .body(Vec::new().into())
+            .unwrap();
+        let answer = client(config).unwrap().build().send(request).await.unwrap();
+        let mut upgraded = TokioIo::new(hyper::upgrade::on(answer).await.unwrap());
+        assert_eq!(upgraded.read_u8().await.unwrap(), b'!');
     }
 
     #[tokio::test(start_paused = true)]

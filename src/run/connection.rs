@@ -5,6 +5,9 @@ use std::path::PathBuf;
 use kube::config::{InferConfigError, KubeConfigOptions, Kubeconfig, KubeconfigError};
 use kube::{Client, Config};
 
+use super::client::client;
+use super::proxy;
+
 /// Selects the API server and the namespace.
 #[derive(Clone, Debug, Default, clap::Args)]
 #[command(next_help_heading = "Cluster")]
@@ -37,27 +40,61 @@ impl Connection {
         let config = self.config().await?;
         let namespace = self.namespace.clone();
         let namespace = namespace.unwrap_or_else(|| config.default_namespace.clone());
-        let client = Client::try_from(config).map_err(|error| ConnectionError::Client(Box::new(error)))?;
-        Ok((client, namespace))
+        let client = client(config).map_err(|error| ConnectionError::Client(Box::new(error)))?;
+        Ok((client.build(), namespace))
     }
 
     async fn config(&self) -> Result<Config, ConnectionError> {
         if self.kubeconfig.is_none() && self.context.is_none() {
-            return Config::infer()
-                .await
-                .map_err(|error| ConnectionError::Infer(Box::new(error)));
+            return infer().await.map_err(|error| ConnectionError::Infer(Box::new(error)));
         }
         let unusable = |error| ConnectionError::Kubeconfig(Box::new(error));
         let kubeconfig = match &self.kubeconfig {
             Some(file) => Kubeconfig::read_from(file),
             None => Kubeconfig::read(),
         };
-        let options = KubeConfigOptions {
-            context: self.context.clone(),
-            ..KubeConfigOptions::default()
-        };
-        Config::from_custom_kubeconfig(kubeconfig.map_err(unusable)?, &options)
+        of_kubeconfig(kubeconfig.map_err(unusable)?, self.context.clone())
             .await
             .map_err(unusable)
     }
+}
+
+/// The config of the default kubeconfig, or else of the pod's service account.
+pub(super) async fn infer() -> Result<Config, InferConfigError> {
+    if let Ok(kubeconfig) = Kubeconfig::read()
+        && let Ok(mut config) = of_kubeconfig(kubeconfig, None).await
+    {
+        config.apply_debug_overrides();
+        return Ok(config);
+    }
+    // A service account gets no proxy: clusters inject HTTPS_PROXY into pods for the way out, not for their API server.
+    Config::infer().await
+}
+
+async fn of_kubeconfig(kubeconfig: Kubeconfig, context: Option<String>) -> Result<Config, KubeconfigError> {
+    let names_proxy = proxy_url(&kubeconfig, context.as_deref()).is_some();
+    let options = KubeConfigOptions {
+        context,
+        ..KubeConfigOptions::default()
+    };
+    let mut config = Config::from_custom_kubeconfig(kubeconfig, &options).await?;
+    // kube falls back to HTTPS_PROXY for every server.
+    if !names_proxy {
+        config.proxy_url = proxy::of_environment(&config.cluster_url, |name| std::env::var(name).ok());
+    }
+    Ok(config)
+}
+
+/// The `proxy-url` of the cluster of this context, or of the current one.
+fn proxy_url<'a>(kubeconfig: &'a Kubeconfig, context: Option<&str>) -> Option<&'a str> {
+    let name = context.or(kubeconfig.current_context.as_deref())?;
+    let context = kubeconfig.contexts.iter().find(|context| context.name == name)?;
+    let name = &context.context.as_ref()?.cluster;
+    let cluster = kubeconfig.clusters.iter().find(|cluster| cluster.name == *name)?;
+    cluster
+        .cluster
+        .as_ref()?
+        .proxy_url
+        .as_deref()
+        .filter(|url| !url.is_empty())
 }

@@ -5,6 +5,7 @@
 mod client;
 pub mod connection;
 pub mod leader;
+mod proxy;
 mod seen;
 
 use std::sync::Arc;
@@ -15,7 +16,7 @@ use futures::FutureExt as _;
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition;
 use kube::runtime::conditions::is_crd_established;
 use kube::runtime::wait::Condition as _;
-use kube::{Api, Client, Config};
+use kube::{Api, Client};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::SetOnce;
 use tracing::{error, info};
@@ -121,11 +122,13 @@ pub async fn run(args: OperatorArgs) -> Result<(), OperatorError> {
         webhook,
         leader,
     } = args;
-    let config = Config::infer().await?;
+    let config = connection::infer().await?;
     let own_namespace = pod_namespace.unwrap_or_else(|| config.default_namespace.clone());
     let metrics = Arc::new(Metrics::default());
     let watches = Watches::default();
-    let client = client::client(config, &watches).map_err(OperatorError::Client)?;
+    let client = client::client(config)
+        .map_err(OperatorError::Client)?
+        .with_layer(&watches);
     let client = client.with_layer(&CountCalls(Arc::clone(&metrics))).build();
     let scope = match (all_namespaces, namespaces.is_empty()) {
         (true, _) => Scope::All,

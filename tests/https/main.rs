@@ -1,4 +1,5 @@
-//! The webhook's HTTPS server over real TLS on loopback: bad input, limits, certificate changes, and shutdown.
+//! The webhook's HTTPS server over real TLS on loopback: bad input, limits, certificate changes, and shutdown. Also the
+//! way to the API server through a proxy.
 
 #![allow(
     clippy::unwrap_used,
@@ -15,3 +16,4 @@ mod certificates;
 mod drain;
 mod files;
 mod limits;
+mod proxy;
