@@ -74,6 +74,8 @@ impl fmt::Display for Tolerance {
                 keys.join(" or ")
             };
             match more {
+                // It would only repeat that the set tolerates no failure.
+                Some(0) if *failures == 0 => {}
                 None => write!(f, ", and halts while {who} restarts")?,
                 Some(0) => write!(f, ", and none while {who} restarts")?,
                 Some(more) => write!(f, ", and {more} while {who} restarts")?,
@@ -141,8 +143,7 @@ mod tests {
                 // All four: one organisation that loses two is enough, and so is a validator that is an organisation of
                 // its own.
                 set(5, &["self"], organisations()),
-                "the quorum set of 13 tolerates no failure, and halts while self restarts, and none while a1 or a2 or a3 or \
-                 b1 or b2 or b3 or c1 or c2 or c3 or d1 or d2 or d3 restarts",
+                "the quorum set of 13 tolerates no failure, and halts while self restarts",
             ),
         ] {
             assert_eq!(Tolerance::of_set(&set).to_string(), said);
