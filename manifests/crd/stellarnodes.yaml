@@ -1679,7 +1679,7 @@ spec:
                     - namespaces
                     type: object
                   peerPort:
-                    description: "Port on which other validators reach this one: 1 to 65535, not 11626 (stellar-core's HTTP port). Default 11625. Below 1024 a non-root process may not be able to bind it. Changing it restarts this validator, and the others in turn."
+                    description: "Port on which other validators reach this one: 1 to 65535, not 11626 (stellar-core's HTTP port), 11628 (the health sidecar's) or another sidecar's port. Default 11625. Below 1024 a non-root process may not be able to bind it. Changing it restarts this validator, and the others in turn."
                     format: int32
                     maximum: 65535.0
                     minimum: 1.0

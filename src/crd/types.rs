@@ -158,7 +158,7 @@ pub struct ValidatorConfig {
     /// The operator makes the quorum set, in place of quorumSet. For private networks only.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub quorum: Option<GroupQuorum>,
-    /// Port on which other validators reach this one: 1 to 65535, not 11626 (stellar-core's HTTP port). Default 11625. Below 1024 a non-root process may not be able to bind it. Changing it restarts this validator, and the others in turn.
+    /// Port on which other validators reach this one: 1 to 65535, not 11626 (stellar-core's HTTP port), 11628 (the health sidecar's) or another sidecar's port. Default 11625. Below 1024 a non-root process may not be able to bind it. Changing it restarts this validator, and the others in turn.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     // The API server warns of the format uint16.
     #[schemars(range(min = 1, max = 65535), extend("format" = "int32"))]
