@@ -15,6 +15,7 @@ use super::exclusivity::Claims;
 use super::node::apply::Writer;
 use super::node::decide::{Built, RETRY, Settings, conclude, decide};
 use super::node::horizon_rpc::without_upstream;
+use super::node::memos::Memos;
 use super::node::read::Reader;
 use super::node::volume::Retention;
 use super::observe::cached_node::CachedNode;
@@ -45,6 +46,7 @@ pub(crate) struct Context {
     pub(crate) claims: Claims,
     /// The statuses that were written and that the cache may not have yet.
     pub(crate) statuses: StatusCache,
+    pub(crate) memos: Memos,
 }
 
 /// Reconciles one StellarNode. A panic concerns this node alone: the others go on. Fails when the API server does not
@@ -57,11 +59,12 @@ pub(crate) async fn reconcile(node: Arc<CachedNode>, context: Arc<Context>) -> R
             Err(invalid) => reconcile_unreadable(invalid, &context).await,
         }
     });
-    survive(work).await.unwrap_or_else(|| {
+    let result = survive(work).await.unwrap_or_else(|| {
         let (node, namespace) = (name.unwrap_or_default(), namespace.unwrap_or_default());
         tracing::error!(node, namespace, "the reconcile of a StellarNode panicked; tried again");
         Ok(Action::requeue(AFTER_PANIC))
-    })
+    });
+    result.inspect(|_| context.memos.succeeded(&node))
 }
 
 async fn reconcile_one(node: &StellarNode, context: &Context) -> Result<Action, ApplyError> {
@@ -155,9 +158,9 @@ async fn retain(
     Ok(retention.in_force(claim.as_ref(), uid))
 }
 
-/// When a reconcile that failed is repeated.
+/// When a reconcile that failed is repeated. A conflict is usual and passes, so only other failures back off.
 #[allow(clippy::needless_pass_by_value, reason = "the signature is kube's")]
-pub(crate) fn on_error(node: Arc<CachedNode>, error: &ApplyError, _: Arc<Context>) -> Action {
+pub(crate) fn on_error(node: Arc<CachedNode>, error: &ApplyError, context: Arc<Context>) -> Action {
     let name = node.meta().name.clone().unwrap_or_default();
     let namespace = node.meta().namespace.clone().unwrap_or_default();
     let conflict = error.is_conflict();
@@ -169,8 +172,9 @@ pub(crate) fn on_error(node: Arc<CachedNode>, error: &ApplyError, _: Arc<Context
             error,
             "StellarNode changed meanwhile; reconciled again"
         );
+        Action::requeue(RETRY)
     } else {
         tracing::warn!(node = name, namespace, error, "StellarNode not reconciled; tried again");
+        Action::requeue(context.memos.failed(&node))
     }
-    Action::requeue(RETRY)
 }

@@ -22,6 +22,7 @@ use super::model::options::Options;
 use super::model::scope::ScopePart;
 use super::node::apply::Writer;
 use super::node::decide::Settings;
+use super::node::memos::Memos;
 use super::node::read::Reader;
 use super::observe::api_of;
 use super::observe::cached_node::CachedNode;
@@ -110,6 +111,7 @@ async fn reconcile_nodes(
         patcher: StatusPatcher::new(client.clone()),
         events,
         claims: Claims::default(),
+        memos: Memos::new(nodes.clone()),
         statuses: StatusCache::in_front_of(vec![nodes.clone()]),
     });
     let owned = watched().labels(labels::OURS);

@@ -1,0 +1,91 @@
+//! What one reconcile of a node leaves for the next. No write depends on it, so a new leader begins without it.
+
+use std::collections::{HashMap, HashSet};
+use std::sync::{Mutex, PoisonError};
+use std::time::Duration;
+
+use kube::ResourceExt as _;
+use kube::runtime::reflector::Store;
+
+use crate::controller::observe::cached_node::CachedNode;
+use crate::util::retry::retry_after;
+
+pub(crate) struct Memos {
+    nodes: Store<CachedNode>,
+    by_uid: Mutex<HashMap<String, Memo>>,
+}
+
+#[derive(Default)]
+struct Memo {
+    /// Reconciles that failed in a row.
+    failures: u32,
+}
+
+impl Memos {
+    pub(crate) fn new(nodes: Store<CachedNode>) -> Self {
+        Self {
+            nodes,
+            by_uid: Mutex::default(),
+        }
+    }
+
+    /// Records a failure, and returns the wait before the next attempt.
+    pub(crate) fn failed(&self, node: &CachedNode) -> Duration {
+        self.update(node, |memo| {
+            memo.failures = memo.failures.saturating_add(1);
+            retry_after(memo.failures)
+        })
+    }
+
+    pub(crate) fn succeeded(&self, node: &CachedNode) {
+        self.update(node, |memo| memo.failures = 0);
+    }
+
+    fn update<T>(&self, node: &CachedNode, change: impl FnOnce(&mut Memo) -> T) -> T {
+        let mut by_uid = self.by_uid.lock().unwrap_or_else(PoisonError::into_inner);
+        // A deleted node gets no last reconcile. Waiting until half are gone keeps the sweeps rare.
+        if by_uid.len() > 2 * self.nodes.len() {
+            let present: HashSet<String> = self.nodes.state().iter().filter_map(|node| node.uid()).collect();
+            by_uid.retain(|uid, _| present.contains(uid));
+        }
+        change(by_uid.entry(node.uid().unwrap_or_default()).or_default())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use kube::runtime::{reflector, watcher};
+    use serde_json::json;
+
+    use super::*;
+    use crate::admission::fixtures::{validator, with};
+
+    fn node(uid: u8) -> CachedNode {
+        serde_json::from_value(with(validator("v"), "/metadata/uid", &json!(uid.to_string()))).unwrap()
+    }
+
+    fn memos_of(node: &CachedNode) -> Memos {
+        let (nodes, mut writer) = reflector::store();
+        writer.apply_watcher_event(&watcher::Event::Apply(node.clone()));
+        Memos::new(nodes)
+    }
+
+    #[test]
+    fn each_node_backs_off_until_it_succeeds() {
+        let memos = memos_of(&node(0));
+        let waits = [0, 0, 1, 0, 0, 0].map(|uid| memos.failed(&node(uid)).as_secs());
+        assert_eq!(waits, [2, 4, 2, 8, 15, 15]);
+        memos.succeeded(&node(0));
+        assert_eq!(memos.failed(&node(0)).as_secs(), 2);
+    }
+
+    #[test]
+    fn only_deleted_nodes_are_forgotten() {
+        let memos = memos_of(&node(0));
+        for uid in 0..20 {
+            memos.failed(&node(uid));
+        }
+        assert!(memos.by_uid.lock().unwrap().len() <= 3);
+        assert_eq!(memos.failed(&node(0)).as_secs(), 4);
+    }
+}
