@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use kube::core::error_boundary::InvalidObject;
 use kube::runtime::controller::Action;
+use kube::runtime::events::EventType;
 use kube::{Resource as _, ResourceExt as _};
 use serde_json::Value;
 
@@ -23,7 +24,8 @@ use super::resources::BuildSettings;
 use super::status::events::Events;
 use super::status::node::NodeReport;
 use super::status::{self, cache::StatusCache};
-use crate::crd::{StellarNode, StorageStatus};
+use crate::admission::rules::pasted_seeds;
+use crate::crd::{StellarNode, StorageStatus, carried};
 use crate::peers::NodeId;
 use crate::util::clock;
 use crate::util::survive::survive;
@@ -33,6 +35,8 @@ const AFTER_PANIC: Duration = Duration::from_secs(60);
 /// How often one reconcile reads and decides: a second time after an adoption, a released volume or a changed
 /// Deployment. After the last time it is left to the next reconcile.
 const ROUNDS: usize = 3;
+/// The reason of an Event. The released `EventReason` gains no variant.
+const SEED_EXPOSED: &str = "SeedExposed";
 
 /// What every reconcile needs.
 pub(crate) struct Context {
@@ -55,7 +59,12 @@ pub(crate) async fn reconcile(node: Arc<CachedNode>, context: Arc<Context>) -> R
     let (name, namespace) = (node.meta().name.clone(), node.meta().namespace.clone());
     let work = Box::pin(async {
         match &node.base.0 {
-            Ok(node) => Box::pin(reconcile_one(node, &context)).await,
+            Ok(base) => {
+                if context.memos.has_new_spec(&node) {
+                    warn_of_seeds(base, &context.events)?;
+                }
+                Box::pin(reconcile_one(base, &context)).await
+            }
             Err(invalid) => reconcile_unreadable(invalid, &context).await,
         }
     });
@@ -99,6 +108,23 @@ async fn reconcile_one(node: &StellarNode, context: &Context) -> Result<Action, 
         return Ok(next);
     }
     Ok(Action::requeue(RETRY))
+}
+
+/// The webhook warns only on an update, and a node with a pasted seed may never get one.
+fn warn_of_seeds(node: &StellarNode, events: &Events) -> Result<(), ApplyError> {
+    let id = NodeId::new(node.namespace().unwrap_or_default(), node.name_any());
+    let mut object = serde_json::to_value(node)?;
+    carried::unpack(&mut object);
+    if let Some(warning) = pasted_seeds::first_warning(&(&object).into()) {
+        tracing::warn!(
+            node = id.name,
+            namespace = id.namespace,
+            reason = SEED_EXPOSED,
+            "{warning}"
+        );
+        events.report(&id, EventType::Warning, SEED_EXPOSED, "Validate", warning);
+    }
+    Ok(())
 }
 
 async fn write_status(node: &StellarNode, report: &NodeReport, context: &Context) -> Result<(), ApplyError> {

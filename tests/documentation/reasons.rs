@@ -68,6 +68,7 @@ fn documented_events_equal_those_of_the_code() {
     let given: BTreeSet<String> = EventReason::VARIANTS
         .iter()
         .map(|reason| reason.as_str().to_owned())
+        .chain(["SeedExposed".to_owned()])
         .collect();
     assert!(
         given.is_subset(&explained),

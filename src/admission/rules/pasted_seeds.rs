@@ -45,6 +45,13 @@ pub(crate) fn check(node: &Json<'_>, old: Option<&Json<'_>>, verdict: &mut Verdi
     }
 }
 
+/// The warning for the first field of a stored node that has a seed.
+pub(crate) fn first_warning(node: &Json<'_>) -> Option<String> {
+    let mut verdict = Verdict::default();
+    check(node, Some(node), &mut verdict);
+    verdict.warnings.into_iter().next()
+}
+
 impl<'a> Pasted<'a> {
     /// An item that moved within its list is the same text.
     fn identity(&self) -> (String, &'a str) {

@@ -1,11 +1,11 @@
-//! What one reconcile of a node leaves for the next. No write depends on it, so a new leader begins without it.
+//! What one reconcile of a node leaves for the next. It only paces retries and warnings, so it may be lost.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
-use kube::ResourceExt as _;
 use kube::runtime::reflector::Store;
+use kube::{Resource as _, ResourceExt as _};
 
 use crate::controller::observe::cached_node::CachedNode;
 use crate::util::retry::retry_after;
@@ -19,6 +19,7 @@ pub(crate) struct Memos {
 struct Memo {
     /// Reconciles that failed in a row.
     failures: u32,
+    generation: Option<i64>,
 }
 
 impl Memos {
@@ -39,6 +40,12 @@ impl Memos {
 
     pub(crate) fn succeeded(&self, node: &CachedNode) {
         self.update(node, |memo| memo.failures = 0);
+    }
+
+    /// Returns true once for each generation of a node.
+    pub(crate) fn has_new_spec(&self, node: &CachedNode) -> bool {
+        let generation = node.meta().generation.unwrap_or_default();
+        self.update(node, |memo| memo.generation.replace(generation) != Some(generation))
     }
 
     fn update<T>(&self, node: &CachedNode, change: impl FnOnce(&mut Memo) -> T) -> T {
@@ -77,6 +84,15 @@ mod tests {
         assert_eq!(waits, [2, 4, 2, 8, 15, 15]);
         memos.succeeded(&node(0));
         assert_eq!(memos.failed(&node(0)).as_secs(), 2);
+    }
+
+    #[test]
+    fn a_spec_is_new_once() {
+        let (memos, mut node) = (memos_of(&node(0)), node(0));
+        for (generation, is_new) in [(1, true), (1, false), (2, true), (2, false)] {
+            node.meta_mut().generation = Some(generation);
+            assert_eq!(memos.has_new_spec(&node), is_new);
+        }
     }
 
     #[test]
