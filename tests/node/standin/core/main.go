@@ -97,7 +97,7 @@ func command(args []string) int {
 		return newDB(conf, s)
 	case "new-hist":
 		return newHist(conf, s, rest)
-	case "offline-info":
+	case "offline-info", "upgrade-db":
 		return offlineInfo(conf, s)
 	case "catchup":
 		return catchUpOffline(conf, s, rest)

@@ -69,6 +69,11 @@ func (c *config) databasePath() (string, error) {
 	return "", fmt.Errorf("Cannot establish connection: no backend for '%s'", strings.SplitN(c.database, ":", 2)[0])
 }
 
+// miscPath is the second file of a database. stellar-core does not start without it.
+func miscPath(path string) string {
+	return strings.TrimSuffix(path, ".db") + "-misc.db"
+}
+
 // newStore creates the genesis ledger, whatever was there, unless the file is not a database.
 func newStore(c *config) error {
 	path, err := c.databasePath()
@@ -83,10 +88,15 @@ func newStore(c *config) error {
 	case len(text) > 0 && !bytes.HasPrefix(text, []byte(storeMark)):
 		return errNotDatabase
 	}
-	for _, part := range []string{"publishqueue", "tmp"} {
-		if err := os.RemoveAll(filepath.Join(c.buckets, part)); err != nil {
-			return err
-		}
+	// stellar-core deletes all buckets, whichever database they belong to.
+	if err := os.RemoveAll(c.buckets); err != nil {
+		return err
+	}
+	if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
+		return err
+	}
+	if err := os.WriteFile(miscPath(path), []byte(storeMark), 0o644); err != nil {
+		return err
 	}
 	first := genesis(c.passphrase)
 	// Ledger 1 is the first of the first checkpoint, so that publishing is complete from the start.
@@ -111,6 +121,9 @@ func openStore(c *config) (*store, error) {
 	s := &store{path: path}
 	if !ok || json.Unmarshal(body, s) != nil {
 		return nil, errNotDatabase
+	}
+	if _, err := os.Stat(miscPath(path)); err != nil {
+		return nil, errors.New("No DB schema version found, try stellar-core new-db")
 	}
 	if s.Passphrase != c.passphrase {
 		return nil, errors.New("NETWORK_PASSPHRASE does not match previously saved network passphrase")
