@@ -89,6 +89,9 @@ pub(crate) const START: &str = "stellar.org/start";
 pub(crate) const START_PEERS: &str = "stellar.org/start-peers";
 /// Annotation of a validator's pod: changes until the kubelet has passed [`START`] on.
 pub(crate) const START_REMINDER: &str = "stellar.org/start-reminder";
+/// Annotation of a validator's pod: lets `new-db` empty a PostgreSQL database. The value is the uid of that pod, so no
+/// template or backup confirms it for another one.
+pub(crate) const EMPTY_DATABASE: &str = "stellar.org/empty-database";
 /// Annotation of a StellarNode: asks to compare the volumes of its halted network. The value is the uid of the pod to
 /// stop for that, or any new text while it is suspended.
 pub(crate) const RECOVER: &str = "stellar.org/recover";

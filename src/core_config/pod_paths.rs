@@ -30,8 +30,10 @@ pub const DATA_DIR: &str = "/data";
 pub const DATABASE: &str = "sqlite3:///data/stellar.db";
 /// The file of the database.
 pub const DATABASE_FILE: &str = "/data/stellar.db";
-/// The second database that stellar-core keeps beside it (`Database::getMiscDBName`).
-pub(crate) const MISC_DATABASE_FILE: &str = "/data/stellar-misc.db";
+/// Files that `render-config` leaves beside the config for `new-db`, if a Secret names the database: the connection
+/// service file of a PostgreSQL database, or the path of an SQLite one.
+pub(crate) const POSTGRES_SERVICE: &str = "pg_service.conf";
+pub(crate) const SQLITE_PATH: &str = "sqlite-path";
 /// stellar-core's `BUCKET_DIR_PATH` on that volume.
 pub const BUCKET_DIR: &str = "/data/buckets";
 /// File that `new-db` writes after it has created the database.
@@ -50,6 +52,8 @@ pub const NEW_HIST_BEGUN: &str = "/data/.history-begun";
 pub(crate) const LEDGER_MARKER: &str = "/data/.ledger-compared";
 /// The output of `stellar-core offline-info`, which `new-db` leaves for `await-ledger`.
 pub(crate) const OFFLINE_INFO: &str = "/tmp/offline-info.json";
+/// File beside it, in which `new-hist` leaves the last checkpoint of each external archive that it has read.
+pub(crate) const CHECKPOINTS: &str = "archive-checkpoints";
 /// File that the core container writes once it has done what `await-ledger` left for it.
 pub(crate) const PREPARED: &str = "/tmp/ledger-prepared";
 /// Mount path of the pod's annotations with its order, and the names of the two files.
@@ -95,6 +99,8 @@ pub(crate) const SUCCEED_FLAG: &str = "--succeed";
 pub const QUORUM_FLAG: &str = "--quorum-set";
 /// The exit code of `render-config` with the flag [`ONLY_KEY_FLAG`] alone (`EX_TEMPFAIL` of `sysexits.h`).
 pub const KEY_REPORTED: u8 = 75;
+/// The exit code with which `new-db` and `new-hist` keep a pod from starting (`EX_CONFIG`). Their message says why.
+pub(crate) const HELD: u8 = 78;
 /// Environment variable of `render-config` with the pod's IP (`status.podIP`), to keep the validator out of its own
 /// list of peers.
 pub const POD_IP_ENV: &str = "POD_IP";

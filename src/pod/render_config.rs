@@ -17,6 +17,7 @@ use crate::core_config::{ConfigError, GroupArchives, Keys, Seed, foreign, networ
 use crate::crd::PeersAs;
 use crate::peers::{NodeId, PeerList, Report};
 use crate::util::error_chain::on_one_line;
+use crate::util::postgres;
 use crate::util::text::bare_value;
 
 /// Most dropped list entries that are named in warnings; the others are counted.
@@ -134,6 +135,17 @@ impl RenderError {
     }
 }
 
+/// Name and text of the file by which `new-db` finds this `DATABASE`.
+fn for_new_db(database: &str) -> Option<(&'static str, String)> {
+    match database.split_once("://")? {
+        ("sqlite3", path) => Some((pod_paths::SQLITE_PATH, format!("{path}\n"))),
+        (_, rest) => {
+            let keywords = postgres::keywords(database).unwrap_or_else(|| rest.to_owned());
+            Some((pod_paths::POSTGRES_SERVICE, postgres::service_file(&keywords)?))
+        }
+    }
+}
+
 /// The result of reading `peers.json`.
 enum Peers {
     Listed(PeerList),
@@ -203,6 +215,10 @@ impl RenderConfig {
             source,
         })?;
         write_private(&self.out, &config).map_err(RenderError::writing("config", &self.out))?;
+        if let Some((name, text)) = database.as_deref().and_then(for_new_db) {
+            let file = self.out.with_file_name(name);
+            write_private(&file, &text).map_err(RenderError::writing("database's address", &file))?;
+        }
         fs::write(&self.report, report.to_message(seed.public_key()))
             .map_err(RenderError::writing("report", &self.report))?;
         println!(

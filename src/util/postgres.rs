@@ -44,6 +44,33 @@ pub(crate) fn keywords(uri: &str) -> Option<String> {
     )
 }
 
+/// The same keywords as the service `core` of a connection service file, which keeps the password out of psql's
+/// arguments. `None` for a text that libpq refuses (`conninfo_parse`).
+pub(crate) fn service_file(keywords: &str) -> Option<String> {
+    let (mut file, mut rest) = ("[core]\n".to_owned(), keywords.trim_ascii_start());
+    while !rest.is_empty() {
+        let (keyword, after) = rest.split_once('=')?;
+        let (value, after) = first_value(after.trim_ascii_start())?;
+        // Of two equal keywords, the last one counts in a string, and the first one in a file.
+        file.insert_str("[core]\n".len(), &format!("{}={value}\n", keyword.trim_ascii_end()));
+        rest = after.trim_ascii_start();
+    }
+    Some(file)
+}
+
+/// The value with which a text begins, and the rest.
+fn first_value(text: &str) -> Option<(String, &str)> {
+    let quoted = text.strip_prefix('\'');
+    let (mut value, mut letters) = (String::new(), quoted.unwrap_or(text).chars());
+    loop {
+        match (letters.next(), quoted.is_some()) {
+            (Some('\\'), _) => value.extend(letters.next()),
+            (Some('\''), true) | (Some(' ') | None, false) => return Some((value, letters.as_str())),
+            (letter, _) => value.push(letter?),
+        }
+    }
+}
+
 fn host_and_port(text: &str) -> (&str, &str) {
     // An IPv6 address is in brackets.
     match text.strip_prefix('[').and_then(|text| text.split_once(']')) {
@@ -69,6 +96,19 @@ fn keyword_of(keyword: &str, value: &str) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn keywords_become_a_service_file() {
+        for (keywords, expected) in [
+            ("", Some("")),
+            ("dbname=a  host = db dbname=b", Some("dbname=b\nhost=db\ndbname=a\n")),
+            (r"password='p= \'w' user=a\ b", Some("user=a b\npassword=p= 'w\n")),
+            ("password='open", None),
+            ("host=db core", None),
+        ] {
+            assert_eq!(service_file(keywords), expected.map(|lines| format!("[core]\n{lines}")));
+        }
+    }
 
     #[test]
     fn a_uri_becomes_keywords() {

@@ -14,13 +14,15 @@ use k8s_openapi::api::core::v1::{ContainerState, ContainerStateTerminated, Event
 use super::starts::failed_report;
 use crate::controller::model::conditions::PodBlocked;
 use crate::controller::model::snapshot::Blocked;
-use crate::core_config::pod_paths::KEY_REPORTED;
+use crate::core_config::pod_paths::{HELD, KEY_REPORTED};
 use crate::kubernetes::watched::{ContainerStatus, Pod, PodStatus};
 use crate::labels;
 use crate::util::text::{cut, without_seeds};
 
 /// Most characters of the kubelet's words in a message.
 const LONGEST_WORDS: usize = 300;
+/// The same for a container of ours that holds its pod. Its message may end in a command.
+const LONGEST_HOLD: usize = 600;
 /// From this restart on, a container that runs again counts as failing until it is ready. Also the number of attempts
 /// after which a volume counts as one that cannot be mounted.
 const FAILS_AGAIN: i32 = 2;
@@ -246,6 +248,17 @@ fn ended<'a>(status: &'a ContainerStatus, state: &'a ContainerState) -> Option<&
 }
 
 fn failure(name: &str, ended: &ContainerStateTerminated) -> String {
+    let can_hold = [labels::NEW_DB_CONTAINER, labels::NEW_HIST_CONTAINER].contains(&name);
+    if let Some(why) = ended
+        .message
+        .as_ref()
+        .filter(|_| can_hold && ended.exit_code == i32::from(HELD))
+    {
+        return format!(
+            "container {name} holds the pod: {}",
+            cut(without_seeds(why.clone()), LONGEST_HOLD)
+        );
+    }
     let reason = ended.reason.as_deref().filter(|reason| *reason != "Error");
     let reason = reason.map(|reason| format!(" ({reason})")).unwrap_or_default();
     let code = ended.exit_code;
@@ -469,6 +482,14 @@ mod tests {
             )),
             "container stellar-core ended with exit code 1: Got an exception: no"
         );
+    }
+
+    #[test]
+    fn a_hold_keeps_the_command_at_its_end() {
+        let why = format!("{}: kubectl annotate", "x".repeat(LONGEST_WORDS));
+        let all = json!([status("new-db", &ended(HELD.into(), "Error", &why), &json!({}), 0)]);
+        let (_, message) = of(&json!({ "initContainerStatuses": all })).unwrap();
+        assert_eq!(message, format!("container new-db holds the pod: {why}"));
     }
 
     #[test]

@@ -1,11 +1,12 @@
 //! What the pod of a validator of a private network has, so that it starts only from a ledger that was compared.
 //!
-//! `new-db` reads the ledger on the volume, `report-ledger` reports it, `await-ledger` waits for an order, and the core
-//! container does the part of that order which needs stellar-core.
+//! `new-db` reads the ledger on the volume, and `new-hist` the archives. `report-ledger` reports both, `await-ledger` waits
+//! for an order, and the core container does the part of that order which needs stellar-core.
 
 use k8s_openapi::api::apps::v1::StatefulSet;
 use serde_json::{Value, json};
 
+use super::downward::{annotation, annotation_file, variable};
 use super::{Subject, compute, container_security};
 use crate::core_config::pod_paths::{
     self, CATCHUP_CONFIG, CATCHUP_TARGET, CONFIG_DIR, CONFIG_FILE, FORGET_CONFIG, LEDGER_MARKER, OFFLINE_INFO,
@@ -29,9 +30,15 @@ pub(super) fn add_to(template: &mut Value, subject: &Subject<'_>) {
     {
         let new_db = &mut containers[place];
         new_db["command"][2] = json!(then_read_ledger(new_db["command"][2].as_str().unwrap_or_default()));
-        new_db["env"] = json!([of_pod(VOLUME_ENV, &annotation(labels::VOLUME))]);
-        containers.insert(place + 1, container(subject, labels::REPORT_CONTAINER, "report"));
-        containers.insert(place + 2, container(subject, labels::AWAIT_CONTAINER, "wait"));
+        let mut env = new_db["env"].as_array().cloned().unwrap_or_default();
+        env.push(variable(VOLUME_ENV, &annotation(labels::VOLUME)));
+        new_db["env"] = json!(env);
+        let new_hist = containers
+            .iter()
+            .position(|one| one["name"] == labels::NEW_HIST_CONTAINER);
+        let read = new_hist.unwrap_or(place);
+        containers.insert(read + 1, container(subject, labels::REPORT_CONTAINER, "report"));
+        containers.insert(read + 2, container(subject, labels::AWAIT_CONTAINER, "wait"));
         if subject
             .config
             .quorum
@@ -75,19 +82,6 @@ pub(crate) fn name_volume(built: &mut Value, volume: &str) {
     }
 }
 
-/// An item of a downward API volume. The kubelet keeps it equal to the annotation while the pod runs.
-pub(super) fn annotation_file(path: &str, name: &str) -> Value {
-    json!({ "path": path, "fieldRef": { "fieldPath": annotation(name) } })
-}
-
-fn annotation(name: &str) -> String {
-    format!("metadata.annotations['{name}']")
-}
-
-fn of_pod(name: &str, field: &str) -> Value {
-    json!({ "name": name, "valueFrom": { "fieldRef": { "fieldPath": field } } })
-}
-
 fn container(subject: &Subject<'_>, name: &str, step: &str) -> Value {
     let peers_as = match subject.config.peers_as() {
         PeersAs::Known => "Known",
@@ -109,7 +103,7 @@ fn container(subject: &Subject<'_>, name: &str, step: &str) -> Value {
             "--cluster-domain", subject.settings.cluster_domain,
             "--report", pod_paths::REPORT_FILE,
         ],
-        "env": [of_pod(pod_paths::POD_UID_ENV, "metadata.uid"), of_pod(VOLUME_ENV, &annotation(labels::VOLUME))],
+        "env": [variable(pod_paths::POD_UID_ENV, "metadata.uid"), variable(VOLUME_ENV, &annotation(labels::VOLUME))],
         "volumeMounts": [
             { "name": CONFIG_VOLUME, "mountPath": CONFIG_DIR },
             { "name": DATA_VOLUME, "mountPath": pod_paths::DATA_DIR },

@@ -10,12 +10,16 @@ mod await_ledger;
 mod claim;
 mod compute;
 mod config_map;
+mod downward;
+#[cfg(test)]
+mod fixtures;
 mod hash;
 pub mod horizon_rpc;
 mod new_db;
 mod new_hist;
 mod ownership;
 mod pod_settings;
+mod script;
 mod service;
 mod stateful_set;
 

@@ -1,10 +1,12 @@
-//! The init container `new-hist`, which initialises the archives that a validator publishes to, once each.
+//! The init container `new-hist`, which initialises the archives that a validator publishes to, and keeps it from those
+//! of another ledger (rule R16).
 //!
 //! stellar-core publishes nothing to an archive without a first state, and a running stellar-core locks the buckets,
 //! which blocks `new-hist`. So the container runs between `new-db` and stellar-core.
 
 use serde_json::{Value, json};
 
+use super::script::{self, quoted};
 use super::stateful_set::core_container;
 use super::{Subject, pod_settings};
 use crate::core_config::{self, VOLUME_ARCHIVE, pod_paths};
@@ -16,18 +18,20 @@ use crate::util::digest;
 const STATE: &str = ".well-known/stellar-history.json";
 /// The copy of that file for ledger 0, which only `new-hist` writes.
 const FIRST_STATE: &str = "history/00/00/00/history-00000000.json";
+/// Seconds for one command. Its files are small, and a store that hangs must not keep a validator from its network.
+const COMMAND_SECONDS: u32 = 30;
 
 /// Builds the container; `None` for a validator that publishes no archive.
 pub(super) fn build(subject: &Subject<'_>) -> Option<Value> {
-    let on_volume = (subject.publishes() == Publish::Volume).then(script_for_volume);
+    let on_volume = (subject.publishes() == Publish::Volume).then(|| format!("on_volume {VOLUME_ARCHIVE}"));
     let others = core_config::written_by(subject.config.history.as_ref(), subject.config.core_config.as_deref());
-    let others = others.iter().map(|(name, commands)| script_for_other(name, commands));
+    let others = others.iter().map(|(name, commands)| elsewhere(name, commands));
     let steps: Vec<String> = on_volume.into_iter().chain(others).collect();
     if steps.is_empty() {
         return None;
     }
     let mut container = core_container(subject, labels::NEW_HIST_CONTAINER);
-    container["command"] = json!(["sh", "-c", steps.join("\n")]);
+    container["command"] = json!(["sh", "-c", format!("{}\n{}", functions(subject), steps.join("\n"))]);
     add_environment(&mut container, subject);
     pod_settings::merge_environment(&mut container, &subject.spec.pod);
     Some(container)
@@ -45,59 +49,51 @@ pub(super) fn add_environment(container: &mut Value, subject: &Subject<'_>) {
     }
 }
 
-/// The files of the archive on the volume show whether it was initialised. The script initialises an unfinished
-/// archive, or one without its state, again; its other files stay.
-fn script_for_volume() -> String {
-    format!(
-        "mkdir -p {dir} || exit\n\
-         if test -e {begun} || test ! -s {state}; then\n\
-         touch {begun} && rm -f {state} && stellar-core new-hist {VOLUME_ARCHIVE} --conf {config} --console || exit\n\
-         fi\n\
-         rm -f {begun} || exit",
-        dir = pod_paths::HISTORY_DIR,
-        begun = pod_paths::NEW_HIST_BEGUN,
-        state = pod_paths::HISTORY_STATE,
-        config = pod_paths::CONFIG_FILE,
-    )
+fn functions(subject: &Subject<'_>) -> String {
+    let network = subject.network();
+    let passphrase = json!(network.passphrase()).to_string();
+    // stellar-archivist writes a state too, and Go's JSON escapes these.
+    let of_go = passphrase
+        .replace('&', r"\u0026")
+        .replace('<', r"\u003c")
+        .replace('>', r"\u003e");
+    let variables = [
+        ("config", pod_paths::CONFIG_FILE),
+        ("directory", pod_paths::HISTORY_DIR),
+        ("begun", pod_paths::NEW_HIST_BEGUN),
+        ("state", STATE),
+        ("first_state", FIRST_STATE),
+        ("scratch", "/tmp/new-hist"),
+        ("offline_info", pod_paths::OFFLINE_INFO),
+        ("checkpoints", &format!("/tmp/{}", pod_paths::CHECKPOINTS)),
+        ("passphrase", &passphrase),
+        ("passphrase_of_go", &of_go),
+        ("is_private", &network.is_private().to_string()),
+    ];
+    script::assemble(&variables, include_str!("new_hist.sh"))
 }
 
-/// An archive elsewhere is initialised once for each volume and place, and only if it is empty.
-///
-/// stellar-core takes one failed download for an empty archive, and resets it to ledger 0 (`initializeHistoryArchive`).
-/// An exit code does not tell a missing file from a failure. So the state counts as missing only if `get` keeps failing
-/// for it and for [`FIRST_STATE`] while it returns a file that `put` has just written. That file has a new name each
-/// time, which no cache can hold.
-fn script_for_other(name: &str, commands: &HistoryCommands) -> String {
+/// The step for an archive outside of the volume. A marker on the volume records each place that was initialised.
+fn elsewhere(name: &str, commands: &HistoryCommands) -> String {
     // Volumes of earlier releases have a marker with this digest.
     let place = format!("{name:?} {:?} {:?}", Some(&commands.get), Some(&commands.put));
     let digest = digest::short_hex(place.as_bytes(), 10);
+    let run = |command: &str| match shell_words(command) {
+        none if none.is_empty() => ":".to_owned(),
+        words => format!("timeout -s KILL {COMMAND_SECONDS} {words}"),
+    };
     format!(
-        r#"if test ! -e {made}; then (
-get() ( exec {get} )
-put() ( exec {put} )
-make_directory() ( exec {mkdir} )
-has() {{ rm -f /tmp/new-hist.got; get "$1" /tmp/new-hist.got && grep -qsF "$2" /tmp/new-hist.got; }}
-stop() {{ echo archive {name} "is not initialised: $1" >&2; exit 1; }}
-has {STATE} currentLedger && exit
-read -r id </proc/sys/kernel/random/uuid || id=$HOSTNAME
-file=.well-known/write-test-$id
-echo "$file" >/tmp/new-hist.sent || exit
-make_directory .well-known && put /tmp/new-hist.sent "$file" || stop "mkdir or put fails: check them, and the credentials"
-for attempt in 1 2 3; do
-sleep $attempt
-has {STATE} currentLedger && exit
-test -e {made}.begun || ! has {FIRST_STATE} currentLedger || stop "it has history, and get fails for {STATE}: restore that file"
-has "$file" "$file" || stop "get does not return $file, which put wrote: both must reach one place"
-done
-touch {made}.begun && exec stellar-core new-hist {name} --conf {config} --console
-) && touch {made} && rm -f {made}.begun || exit
-fi"#,
+        "get() ( {get} )\nput() ( {put} )\nmake_directory() ( {mkdir} )\nelsewhere {name} {made} validatorConfig.{field}",
+        get = run(&commands.get),
+        put = run(&commands.put),
+        mkdir = run(commands.mkdir.as_deref().unwrap_or_default()),
         made = format_args!("{}/.history-created-{digest}", pod_paths::DATA_DIR),
-        get = shell_words(&commands.get),
-        put = shell_words(&commands.put),
-        mkdir = shell_words(commands.mkdir.as_deref().unwrap_or_default()),
+        field = if name == core_config::COMMANDS_ARCHIVE {
+            "history.commands"
+        } else {
+            "coreConfig"
+        },
         name = quoted(name),
-        config = pod_paths::CONFIG_FILE,
     )
 }
 
@@ -121,11 +117,6 @@ fn shell_words(command: &str) -> String {
     };
     let words: Vec<String> = command.split_ascii_whitespace().map(word).collect();
     words.join(" ")
-}
-
-/// Quotes a word for the shell, and for the kubelet, which expands `$(NAME)` and `$$` in a command.
-fn quoted(word: &str) -> String {
-    format!("'{}'", word.replace('\'', r"'\''").replace('$', "$''"))
 }
 
 #[cfg(test)]

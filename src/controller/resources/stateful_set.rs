@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use super::await_ledger::annotation_file;
+use super::downward::{annotation_file, variable};
 use super::{
     Subject, architecture, await_ledger, compute, container_security, new_db, new_hist, pod_security, pod_settings,
     quorum_hash, selector, spec_hash,
@@ -186,10 +186,9 @@ fn render_config(subject: &Subject<'_>) -> Value {
         "resources": compute::of_helper(subject.config.helper_resources.as_ref()),
         "securityContext": container_security(),
     });
-    let of_pod = |name: &str, field: &str| json!({ "name": name, "valueFrom": { "fieldRef": { "fieldPath": field } } });
     let mut env = vec![
-        of_pod(pod_paths::POD_IP_ENV, "status.podIP"),
-        of_pod(pod_paths::POD_NAME_ENV, "metadata.name"),
+        variable(pod_paths::POD_IP_ENV, "status.podIP"),
+        variable(pod_paths::POD_NAME_ENV, "metadata.name"),
     ];
     if subject.config.key_source == KeySource::Secret {
         env.push(json!({
