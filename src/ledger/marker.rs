@@ -77,6 +77,7 @@ impl Marker {
             is_marked: marker.is_some(),
             claim: settled.and_then(|marker| marker.claim.clone()),
             earlier_keys: marker.map(|marker| marker.earlier_keys(key)).unwrap_or_default(),
+            archives: None,
         }
     }
 }

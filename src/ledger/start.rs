@@ -25,6 +25,30 @@ pub(crate) struct VolumeReport {
     pub(crate) claim: Option<String>,
     /// Other public keys that ran with it.
     pub(crate) earlier_keys: Vec<String>,
+    /// Absent without such archives, and up to format 4.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) archives: Option<Archives>,
+}
+
+/// What the archives outside of its volume hold to which a validator would publish.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub(crate) struct Archives {
+    /// The last ledger of their newest checkpoint; 0 without one.
+    pub(crate) checkpoint: u32,
+    /// Whether one of them could not be read.
+    pub(crate) has_unread: bool,
+}
+
+impl Archives {
+    /// Parses what `new-hist` leaves: a line for each archive, which is a number if it was read.
+    pub(crate) fn parse(text: &str) -> Self {
+        let mut checkpoints = text.lines().map(|line| line.parse().ok());
+        Self {
+            checkpoint: checkpoints.clone().flatten().max().unwrap_or(0),
+            has_unread: checkpoints.any(|checkpoint| checkpoint.is_none()),
+        }
+    }
 }
 
 /// Lets a waiting pod start.

@@ -1,8 +1,8 @@
 //! The subcommand `await-ledger`: holds a validator of a private network until its volume was compared with the others.
 //!
-//! It runs in two init containers after `new-db`. A volume whose marker admits it passes both at once. For any other the
-//! first reports what it holds, and the second waits for the operator's order. The core container does what needs
-//! stellar-core.
+//! It runs in two init containers after `new-db` and `new-hist`. A volume whose marker admits it passes both at once. For
+//! any other the first reports what it holds, and the second waits for the operator's order. The core container does what
+//! needs stellar-core.
 
 use std::fs;
 use std::io;
@@ -18,7 +18,7 @@ use crate::core_config::recovery::Rendered;
 use crate::core_config::{ConfigError, Seed, pod_paths};
 use crate::crd::PeersAs;
 use crate::ledger::marker::Marker;
-use crate::ledger::start::{Order, REPORTED, Role, Started};
+use crate::ledger::start::{Archives, Order, REPORTED, Role, Started, VolumeReport};
 use crate::ledger::{Ledger, from_text, to_text};
 use crate::peers::{NodeId, PeerList, REPORT_LIMIT, Report};
 use crate::util::error_chain::on_one_line;
@@ -124,12 +124,21 @@ impl AwaitLedger {
         let config = Rendered::parse(&fs::read_to_string(&self.config).map_err(failed(&self.config))?)?;
         let key = config.seed()?.public_key().to_owned();
         let (before, ledger) = (self.read_marker()?, self.read_ledger());
+        let archives = read(&self.offline_info.with_file_name(pod_paths::CHECKPOINTS))?;
+        let archives = archives.as_deref().map(Archives::parse);
 
-        let admitted = before.as_ref().and_then(|one| one.admitting(&self.volume, ledger));
+        let is_behind = ledger
+            .zip(archives)
+            .is_some_and(|(own, archives)| own.number < archives.checkpoint);
+        let admitted = before
+            .as_ref()
+            .filter(|_| !is_behind)
+            .and_then(|one| one.admitting(&self.volume, ledger));
         let report = || {
             let held = ledger.map_or_else(|| "no ledger that can be read".to_owned(), |held| held.to_string());
             println!("{}: its volume holds {held}; it reports that, and waits", self.node);
-            self.report(&to_text(&Marker::report(before.as_ref(), ledger, &key)))
+            let volume = Marker::report(before.as_ref(), ledger, &key);
+            self.report(&to_text(&VolumeReport { archives, ..volume }))
         };
         let (mut marker, mut started) = match (self.step, admitted) {
             (Some(Step::Report), Some(_)) => return Ok(ExitCode::SUCCESS),
@@ -156,11 +165,7 @@ impl AwaitLedger {
 
     /// A marker that cannot be parsed counts as absent: the volume is compared again.
     fn read_marker(&self) -> Result<Option<Marker>, AwaitError> {
-        match fs::read(&self.marker) {
-            Ok(bytes) => Ok(from_text(&String::from_utf8_lossy(&bytes))),
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-            Err(error) => Err(failed(&self.marker)(error)),
-        }
+        Ok(read(&self.marker)?.as_deref().and_then(from_text))
     }
 
     fn read_ledger(&self) -> Option<Ledger> {
@@ -241,6 +246,15 @@ fn loaded(list: &PeerList, node: &NodeId, key: &str) -> String {
 fn failed(path: &Path) -> impl FnOnce(io::Error) -> AwaitError {
     let path = path.to_owned();
     move |source| AwaitError::File { path, source }
+}
+
+/// `None` for a file that is absent.
+fn read(path: &Path) -> Result<Option<String>, AwaitError> {
+    match fs::read(path) {
+        Ok(bytes) => Ok(Some(String::from_utf8_lossy(&bytes).into_owned())),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        Err(error) => Err(failed(path)(error)),
+    }
 }
 
 fn write(path: &Path, text: &str) -> Result<(), AwaitError> {

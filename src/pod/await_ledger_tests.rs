@@ -203,3 +203,18 @@ async fn a_vote_is_forgotten_once_and_a_new_seed_is_told() {
     assert_eq!(started.earlier_keys, [Seed::of_bytes([1; 32]).unwrap().public_key()]);
     assert_eq!(pod.read(pod_paths::FORGET_CONFIG), None);
 }
+
+#[tokio::test]
+async fn a_volume_behind_its_archives_reports_them_in_spite_of_its_marker() {
+    let pod = Pod::new();
+    let ledger = pod.holds(63);
+    assert_eq!(pod.reports().archives, None);
+    pod.order("pod", ledger, Role::Start);
+    pod.starts();
+    let file = pod.dir.path().join(pod_paths::CHECKPOINTS);
+    fs::write(&file, "63\nunknown\n").unwrap();
+    pod.starts();
+    fs::write(&file, "63\nunknown\n127\n0\n").unwrap();
+    let archives = pod.reports().archives.unwrap();
+    assert_eq!((archives.checkpoint, archives.has_unread), (127, true));
+}

@@ -154,6 +154,11 @@ impl RecoverArgs {
                     progress::show_fork(&rows, &group.namespace, out)?;
                     ExitCode::FAILURE
                 }
+                Progress::Refused => {
+                    progress::show(&rows, out)?;
+                    writeln!(out, "Refused. The validators stay stopped.")?;
+                    ExitCode::FAILURE
+                }
                 // Before the confirmation the status may still show the old halt.
                 Progress::Halted if confirmed.is_some() => {
                     progress::show(&rows, out)?;

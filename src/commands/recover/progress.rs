@@ -23,6 +23,7 @@ pub(super) struct Row {
     pub(super) is_suspended: bool,
     pub(super) request: Option<Request>,
     votes: bool,
+    waits_for_archive: bool,
     status: RecoveryStatus,
     /// The message of its condition `Ledger`. It is only shown.
     message: Option<String>,
@@ -37,6 +38,7 @@ impl Row {
             is_suspended: base.spec.suspended,
             request: base.annotations().get(labels::RECOVER).map(|text| Request::parse(text)),
             votes: conditions.any(|found| found.r#type == ConditionType::Voting.as_str() && found.status == "True"),
+            waits_for_archive: note.as_ref().is_some_and(|note| note.reason.is_about_archive()),
             status: added.status.recovery.clone().unwrap_or_default(),
             message: note.map(|note| plain(&note.message)),
         }
@@ -98,6 +100,8 @@ pub(super) enum Progress<'a> {
     Halted,
     /// All have stopped, on volumes of different histories.
     Forked,
+    /// A start would overwrite an archive, which no confirmation allows.
+    Refused,
     Done,
 }
 
@@ -117,6 +121,8 @@ impl<'a> Progress<'a> {
                 true => Self::Forked,
                 false => Self::Waiting,
             }
+        } else if wanted().all(|row| row.waits_for_archive) {
+            Self::Refused
         } else if wanted().all(|row| row.votes && row.status.phase.is_none()) {
             Self::Done
         } else if let Some(plan) = first.status.plan.as_ref().filter(is_agreed)

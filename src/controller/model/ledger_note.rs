@@ -22,6 +22,9 @@ pub(crate) enum LedgerReason {
     Following,
     Halted,
     Forked,
+    ArchiveAhead,
+    ArchiveUnreadable,
+    ForeignArchive,
     NewSeed,
     /// Of a Horizon or SorobanRpc.
     AwaitingCheckpoint,
@@ -35,6 +38,14 @@ impl LedgerReason {
     /// The status of the condition: whether the ledger is in order.
     pub(crate) fn status(self) -> &'static str {
         if self == Self::NewSeed { "True" } else { "False" }
+    }
+
+    /// Whether an external archive keeps the validator from starting.
+    pub(crate) fn is_about_archive(self) -> bool {
+        matches!(
+            self,
+            Self::ArchiveAhead | Self::ArchiveUnreadable | Self::ForeignArchive
+        )
     }
 
     /// Whether a person should hear of it.

@@ -26,6 +26,8 @@ pub(crate) struct Starts {
     pub(crate) requests: BTreeMap<NodeId, Request>,
     /// The validators whose data is deleted with their pod.
     pub(crate) ephemeral: BTreeSet<NodeId>,
+    /// The validators that publish to an archive outside of their volume.
+    pub(crate) publishers: BTreeSet<NodeId>,
     /// The condition `Ledger` of each validator that has one.
     pub(crate) notes: BTreeMap<NodeId, LedgerCondition>,
     /// The stored `status.recovery` of each validator that has one.

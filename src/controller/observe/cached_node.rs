@@ -6,8 +6,9 @@ use kube::ResourceExt as _;
 use serde::{Deserialize, Deserializer};
 
 use crate::core_config::quorum::organisation::{Members, members};
+use crate::core_config::written_by;
 use crate::crd::complete::{read_both, stellar_node_resource};
-use crate::crd::{AddedFields, GuardedNode};
+use crate::crd::{AddedFields, GuardedNode, ValidatorConfig};
 use crate::labels;
 
 /// A [`CompleteNode`](crate::crd::CompleteNode) whose base may be unreadable. The base is shared, because snapshots tell
@@ -19,16 +20,27 @@ pub(crate) struct CachedNode {
     /// The field managers of an earlier release that still own parts of its status. The cache drops `managedFields`.
     pub(crate) former_managers: Vec<&'static str>,
     organisation: OnceLock<Arc<Members>>,
+    publishes_elsewhere: OnceLock<bool>,
 }
 
 impl CachedNode {
     /// The validators of its home domain. The first call parses its quorum set.
     pub(super) fn organisation(&self) -> &Arc<Members> {
-        self.organisation.get_or_init(|| {
-            let spec = self.base.0.as_ref().ok().map(|node| &node.spec);
-            let config = spec.and_then(|spec| spec.validator_config.as_ref());
-            Arc::new(config.map(members).unwrap_or_default())
-        })
+        self.organisation
+            .get_or_init(|| Arc::new(self.config().map(members).unwrap_or_default()))
+    }
+
+    /// Whether it publishes to an archive outside of its volume. The first call parses its config.
+    pub(super) fn publishes_elsewhere(&self) -> bool {
+        let has_any =
+            |config: &ValidatorConfig| !written_by(config.history.as_ref(), config.core_config.as_deref()).is_empty();
+        *self
+            .publishes_elsewhere
+            .get_or_init(|| self.config().is_some_and(has_any))
+    }
+
+    fn config(&self) -> Option<&ValidatorConfig> {
+        self.base.0.as_ref().ok()?.spec.validator_config.as_ref()
     }
 }
 
@@ -50,6 +62,7 @@ impl<'de> Deserialize<'de> for CachedNode {
             added,
             former_managers,
             organisation: OnceLock::new(),
+            publishes_elsewhere: OnceLock::new(),
         })
     }
 }

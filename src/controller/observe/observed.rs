@@ -70,6 +70,10 @@ impl Observed {
             let status = node.added.status.recovery.clone()?;
             Some((NodeId::new(node.namespace()?, node.name_any()), status))
         }));
+        let publishers = nodes.iter().filter(|node| node.publishes_elsewhere());
+        starts
+            .publishers
+            .extend(publishers.filter_map(|node| Some(NodeId::new(node.namespace()?, node.name_any()))));
         Self {
             upgrades: votes::of(nodes, &objects.pods),
             organisations: organisations::of(&snapshot, objects, nodes),

@@ -127,6 +127,7 @@ fn lost_report(status: &ContainerStatus) -> Option<(VolumeReport, Timestamp)> {
         is_marked: true,
         claim: None,
         earlier_keys: Vec::new(),
+        archives: None,
     };
     (status.restart_count > 0).then_some((unknown, since))
 }

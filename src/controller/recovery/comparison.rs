@@ -12,7 +12,7 @@ use super::group::RecoveryGroup;
 use super::participant::Participant;
 use super::plan::Plan;
 use super::start_gate::{self, Grounds};
-use super::{Recovery, forks, notes, split};
+use super::{Recovery, archives, forks, notes, split};
 use crate::controller::model::ledger_note::{self, LedgerCondition, LedgerReason};
 use crate::controller::model::snapshot::Validator;
 use crate::controller::peering::tally;
@@ -67,6 +67,16 @@ pub(super) fn plan(group: &RecoveryGroup<'_>, recovery: &mut Recovery) {
     }
     if let Some(why) = group.wanted().find_map(|member| split::explain(group, member)) {
         return tell(recovery, LedgerReason::Halted, &why);
+    }
+    for member in group.wanted() {
+        match archives::against_plan(group, member, &plan) {
+            // Its next pod may have another archive.
+            Some(_) if member.is_outdated() => {
+                return tell(recovery, LedgerReason::Comparing, &waits_for(group, member));
+            }
+            Some((reason, why)) => return tell(recovery, reason, &why),
+            None => {}
+        }
     }
     let waits = plan.needs_person && !plan.is_confirmed;
     let status = |member: &Participant<'_>| RecoveryPlan {

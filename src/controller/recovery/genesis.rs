@@ -1,11 +1,12 @@
 //! Whether a network never began.
 
+use super::archives;
 use super::group::RecoveryGroup;
 use super::participant::Participant;
 use super::start_gate::Clause;
 use crate::ledger::Ledger;
 
-/// Whether no volume, claim, StatefulSet or status says that this network has closed a ledger.
+/// Whether no volume, archive, claim, StatefulSet or status says that this network has closed a ledger.
 pub(super) fn is_due(group: &RecoveryGroup<'_>) -> bool {
     let Some(kept) = group.kept() else { return false };
     if !Clause::NeverBegan.applies() {
@@ -14,7 +15,10 @@ pub(super) fn is_due(group: &RecoveryGroup<'_>) -> bool {
     let has_reported_none = |node: &str| group.own().any(|own| own.validator.id.name == node && is_empty(own));
     kept.iter()
         .all(|volume| volume.record.is_none() && has_reported_none(&volume.node))
-        && group.all.iter().all(|member| is_blank(group, member))
+        && group
+            .all
+            .iter()
+            .all(|member| is_blank(group, member) && archives::allow_genesis(group, member))
 }
 
 fn is_empty(member: &Participant<'_>) -> bool {

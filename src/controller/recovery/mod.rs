@@ -10,6 +10,7 @@
 //! | `start_gate` | the one rule by which a doubted volume starts |
 //! | `plan` | from which ledger a halted network goes on, and what that may lose |
 //! | `genesis` | whether a network never began |
+//! | `archives` | whether a start would overwrite an external archive |
 //! | `voters` | which validators are proven to close ledgers |
 //! | `split` | whether a written quorum set would split its network |
 //! | `restarts` | what all that changes for restarts |
@@ -17,6 +18,7 @@
 //! | `forks` | which validators hold different histories |
 //! | `group`, `participant` | the validators whose volumes are compared, each with what its pod and its claim say |
 
+mod archives;
 mod comparison;
 mod forks;
 mod genesis;
@@ -115,6 +117,7 @@ pub(crate) fn plan(input: Input<'_>, groups: &[Group<'_>]) -> Recovery {
                 let group = RecoveryGroup::new(input, &group.id, network, own, remote);
                 notes::of_running(&group, &mut recovery);
                 waiting::plan(&group, &mut recovery);
+                archives::report_foreign(&group, &mut recovery);
                 restarts::hold_for_quorum(&group, &mut recovery);
                 status::report(&group, &mut recovery);
             }

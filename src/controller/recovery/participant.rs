@@ -9,7 +9,7 @@ use crate::controller::model::volumes::{Volume, set_digest};
 use crate::crd::RecoveryStatus;
 use crate::ledger::Ledger;
 use crate::ledger::live::Report;
-use crate::ledger::start::{Role, Started, VolumeReport};
+use crate::ledger::start::{Archives, Role, Started, VolumeReport};
 
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Participant<'a> {
@@ -69,6 +69,11 @@ impl<'a> Participant<'a> {
     /// What its pod has said of its volume, whether or not it has started since.
     pub(super) fn report(&self) -> Option<&'a VolumeReport> {
         self.start?.report.as_ref().map(|(report, _)| report)
+    }
+
+    /// What its external archives held then.
+    pub(super) fn archives(&self) -> Archives {
+        self.report().and_then(|report| report.archives).unwrap_or_default()
     }
 
     /// The report of a pod that waits for an order, and its time.

@@ -4,7 +4,7 @@ use super::group::{RecoveryGroup, is_blocked, is_met};
 use super::participant::Participant;
 use super::plan::Plan;
 use super::voters::Voters;
-use super::{Recovery, StartPermit, split};
+use super::{Recovery, StartPermit, archives, split};
 use crate::crd::RecoveryRole;
 use crate::ledger::Ledger;
 use crate::ledger::start::{Order, Role, Source};
@@ -45,6 +45,7 @@ pub(super) fn pass<'a>(
     let reached = voting.filter_map(|member| Some(member.live()?.ledger.number)).min();
     for member in waiting {
         let role = match grounds {
+            Grounds::Voters(_) if !archives::allow_join(group, member) => None,
             Grounds::Voters(_) if is_of_format_2(member) => Some(Role::Start),
             Grounds::Voters(voters) => beside_voters(group, member, voters, has_unproven),
             Grounds::Genesis => Some(Role::Start),
@@ -166,6 +167,12 @@ pub(super) enum Clause {
     RequestLasts,
     /// A volume that was stopped when a person asked for a comparison may have been rolled back.
     RequestShowsRollback,
+    /// A genesis needs external archives without a checkpoint.
+    GenesisOnEmptyArchives,
+    /// No plan goes on below a checkpoint of such an archive.
+    PlanBeyondArchives,
+    /// No validator joins a network that is behind its archive.
+    JoinBeyondArchives,
 }
 
 #[cfg(test)]

@@ -43,17 +43,22 @@ fn last_reported(member: &Participant<'_>) -> Option<Ledger> {
     }
 }
 
-/// A suspension clears the member record of the StatefulSet, and a restored volume may be wiped before it votes. So the
-/// status keeps what they showed, until the validator votes again.
+/// A suspension clears the member record of the StatefulSet, and a restored volume or an archive may be gone before it
+/// votes. So the status keeps what they showed, until the validator votes again.
 fn has_voted(member: &Participant<'_>) -> bool {
     let is_wanted = member.validator.is_wanted();
-    let is_shown = (!is_wanted && member.has_voted()) || member.reported().is_some_and(|own| !own.is_genesis());
+    let is_shown = (!is_wanted && member.has_voted())
+        || member.reported().is_some_and(|own| !own.is_genesis())
+        || member.archives().checkpoint > 0;
     (is_shown || member.stored().is_some_and(|stored| stored.has_voted)) && !(is_wanted && member.validator.is_voting())
 }
 
 fn phase(reason: LedgerReason) -> Option<RecoveryPhase> {
     match reason {
-        LedgerReason::Comparing => Some(RecoveryPhase::Comparing),
+        LedgerReason::Comparing
+        | LedgerReason::ArchiveAhead
+        | LedgerReason::ArchiveUnreadable
+        | LedgerReason::ForeignArchive => Some(RecoveryPhase::Comparing),
         LedgerReason::NeedsConfirmation => Some(RecoveryPhase::NeedsConfirmation),
         LedgerReason::Recovering => Some(RecoveryPhase::Recovering),
         LedgerReason::Following => Some(RecoveryPhase::Following),

@@ -44,11 +44,14 @@ impl Report {
     /// The condition `Ledger`, if it keeps the node from being done, and whether that is `Stalled` or `Reconciling`.
     pub(crate) fn ledger_progress(&self) -> Option<(ConditionType, Desired<'_>)> {
         use LedgerReason::{
-            AwaitingCheckpoint, Comparing, Following, Forked, Halted, NeedsConfirmation, NewSeed, Recovering,
+            ArchiveAhead, ArchiveUnreadable, AwaitingCheckpoint, Comparing, Following, ForeignArchive, Forked, Halted,
+            NeedsConfirmation, NewSeed, Recovering,
         };
         let note = self.ledger.as_ref()?;
         match note.reason {
-            NeedsConfirmation | Halted | Forked => Some((ConditionType::Stalled, note.into())),
+            NeedsConfirmation | Halted | Forked | ArchiveAhead | ArchiveUnreadable | ForeignArchive => {
+                Some((ConditionType::Stalled, note.into()))
+            }
             Comparing | Recovering | Following => Some((ConditionType::Reconciling, note.into())),
             NewSeed | AwaitingCheckpoint => None,
         }

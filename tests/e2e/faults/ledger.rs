@@ -437,3 +437,39 @@ async fn one_new_seed_of_four_ends_by_itself_and_its_halt_is_announced() {
     let announced: Vec<String> = FOUR.iter().flat_map(|name| env.events(name, "NetworkHalts")).collect();
     assert!(announced.concat().contains("needs 3 of its 4"), "{announced:?}");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn no_network_begins_over_an_archive_whatever_a_person_confirms() {
+    let (env, validators) = start("archive-ahead").await;
+    let publish = |path: &str, checkpoint: &str| {
+        let commands =
+            json!({ "get": format!("aws s3 cp {path}/{{0}} {{1}}"), "put": format!("aws s3 cp {{0}} {path}/{{1}}") });
+        let patch = json!({ "spec": {
+            "podAnnotations": { "test.stellar.org/checkpoint": checkpoint },
+            "validatorConfig": { "history": { "publish": "Commands", "commands": commands } },
+        } });
+        env.kubectl(&[
+            "patch",
+            "stellarnode/validator-4",
+            "--type=merge",
+            "-p",
+            &patch.to_string(),
+        ])
+        .ok("set the archive");
+    };
+    env.apply(&manifests(&validators, 1..=4).replace(r#""spec":{"#, r#""spec":{"suspended":true,"#));
+    publish("s3://history/old", "127");
+    set_suspended(&env, false);
+    is_told(&env, "ArchiveAhead").await;
+    assert_eq!(env.reason("validator-1", "Stalled").as_deref(), Some("Ledger"));
+    let (has_recovered, said) = recover(&env, &["--yes"]).await;
+    assert!(
+        !has_recovered && said.contains("validator-4 goes up to ledger 127") && said.contains("Refused."),
+        "{said}"
+    );
+    assert_eq!(waiting_pods(&env, &FOUR).len(), 4);
+
+    publish("s3://history/new", "0");
+    let (has_recovered, said) = recover(&env, &["--yes"]).await;
+    assert!(has_recovered && said.contains("The network starts over"), "{said}");
+}

@@ -9,7 +9,7 @@ use crate::controller::model::volumes::{LedgerRecord, set_digest};
 use crate::controller::samples::at;
 use crate::labels;
 use crate::ledger::marker::Marker;
-use crate::ledger::start::{Role, Started};
+use crate::ledger::start::{Archives, Role, Started};
 
 /// How long a pod stays Ready after its last ledger.
 const STALE: i64 = 35;
@@ -149,8 +149,20 @@ impl World {
                 Marker::ordered(data.marker.clone(), volume, order)
             }
             (None, None) => {
-                let report = || (Marker::report(data.marker.as_ref(), Some(ledger), &name), at(now));
-                pod.start.report.get_or_insert_with(report);
+                let mut report = Marker::report(data.marker.as_ref(), Some(ledger), &name);
+                let has_unread = self.faults.is_store_down;
+                report.archives = place.archive.map(|newest| Archives {
+                    checkpoint: if has_unread || newest == GENESIS {
+                        0
+                    } else {
+                        self.oracle.number(newest)
+                    },
+                    has_unread,
+                });
+                // `new-hist` holds a new volume until it has read the archive.
+                if !(has_unread && report.archives.is_some() && data.marker.is_none()) {
+                    pod.start.report.get_or_insert((report, at(now)));
+                }
                 return;
             }
         };

@@ -203,6 +203,9 @@ impl World {
         if is_head && is_young {
             (data.has_caught_up, data.is_rolled_back, data.unseen) = (true, false, None);
         }
+        if let Some(newest) = &mut self.places[index].archive {
+            *newest = self.oracle.publish(*newest, tip);
+        }
         if is_young {
             self.places[index].pod_mut().unwrap().core.as_mut().unwrap().closed = Some(now);
         }

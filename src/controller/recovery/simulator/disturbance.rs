@@ -13,6 +13,9 @@ const SKEW: i64 = 60;
 /// A network has at most eight places, so a new seed has the number of the old one plus this.
 const NEXT_SEED: usize = 8;
 
+/// Ledgers of an earlier network.
+pub(super) const EARLIER_LENGTH: u32 = 200;
+
 /// Some of the members.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Who {
@@ -71,6 +74,9 @@ pub(super) enum Disturbance {
     BlockReportPort,
     PauseRestarts,
     LoseSavedMessages,
+    StopStore,
+    /// Gives these an empty volume, and the archive of an earlier network with the same passphrase.
+    ReuseArchives(Who),
 }
 
 impl fmt::Display for Who {
@@ -119,6 +125,8 @@ impl fmt::Display for Disturbance {
             Self::KillOperatorInAPlan => f.write_str("kill the operator after the next order or recall"),
             Self::SkewClock => write!(f, "set the operator's clock {SKEW} s ahead"),
             Self::BlockReportPort => f.write_str("block port 11628"),
+            Self::StopStore => f.write_str("make the external archives unreadable"),
+            Self::ReuseArchives(who) => write!(f, "wipe {who}, and reuse the archives of an earlier network"),
             Self::PauseRestarts => f.write_str("pause restarts"),
             Self::LoseSavedMessages => f.write_str("lose the saved messages that a follower replays"),
         }
@@ -208,6 +216,11 @@ impl World {
                 self.faults.is_port_blocked = true;
                 self.forget_answers();
             }
+            D::StopStore => self.faults.is_store_down = true,
+            D::ReuseArchives(who) => self.to(who, |world, index| {
+                world.wipe(index);
+                world.places[index].archive = Some(world.oracle.add(GENESIS, EARLIER_LENGTH));
+            }),
             D::PauseRestarts => self.faults.is_paused = true,
             D::LoseSavedMessages => self.faults.has_gaps = true,
         }
@@ -303,7 +316,7 @@ impl World {
         }
     }
 
-    fn restart(&mut self, index: usize) {
+    pub(super) fn restart(&mut self, index: usize) {
         self.edit(index, |node| node.version += 1);
     }
 

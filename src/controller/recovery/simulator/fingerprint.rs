@@ -100,6 +100,8 @@ impl Fingerprint<'_> {
         self.flags(&[
             faults.skew > 0,
             faults.is_port_blocked,
+            faults.is_store_down,
+            oracle.is_overwritten,
             faults.is_paused,
             faults.has_gaps,
             oracle.is_forgotten,
@@ -128,6 +130,7 @@ impl Fingerprint<'_> {
         self.add(place.kind as u64 * 2 + place.is_cut_off as u64);
         self.key(Some(place.key));
         self.set(place.written);
+        self.ledger(place.archive);
         self.ledger(place.snapshot.as_ref().map(|snapshot| snapshot.data.tip));
         if let Some(claim) = self.some(place.claim.as_ref()) {
             self.claim(place, claim);
@@ -255,7 +258,17 @@ impl Fingerprint<'_> {
             }
             None => {
                 let since = self.some(pod.start.report.as_ref()).map(|(_, since)| *since);
-                self.flags(&[since.is_some_and(|since| since <= at(now - LONG))]);
+                let archives = pod
+                    .start
+                    .report
+                    .as_ref()
+                    .and_then(|(report, _)| report.archives)
+                    .unwrap_or_default();
+                self.flags(&[
+                    since.is_some_and(|since| since <= at(now - LONG)),
+                    archives.has_unread,
+                    archives.checkpoint > 0,
+                ]);
                 match self.some(pod.start.order.as_ref()).map(|order| &order.role) {
                     Some(Role::Follow(source)) => self.key(Some(Key::parse(&source.key))),
                     role => self.flags(&[role == Some(&Role::Resume)]),

@@ -1,4 +1,4 @@
-//! Tests: private networks under the operator's own decision and the pods' own markers (rules R13, R14).
+//! Tests: private networks under the operator's own decision and the pods' own markers (rules R13, R14, R16).
 //!
 //! | module | what it is for |
 //! |---|---|

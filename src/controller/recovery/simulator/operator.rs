@@ -142,6 +142,7 @@ impl World {
                 .statuses
                 .extend(node.recovery.clone().map(|status| (id(), status)));
             starts.notes.extend(node.note.clone().map(|note| (id(), note)));
+            starts.publishers.extend(place.archive.map(|_| id()));
             starts.ephemeral.extend(self.is_ephemeral.then(id));
             let Some(pod) = &node.pod else { continue };
             starts.pods.insert(pod.uid.clone(), pod.start.clone());

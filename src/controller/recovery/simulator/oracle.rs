@@ -42,6 +42,8 @@ pub(super) struct Oracle {
     pub(super) consent: Option<LedgerId>,
     /// Whether all StellarNodes and claims were gone, and no ledger was closed since.
     pub(super) is_forgotten: bool,
+    /// Whether a checkpoint was replaced by that of another history (rule R16).
+    pub(super) is_overwritten: bool,
     /// The first fork.
     pub(super) fork: Option<Fork>,
 }
@@ -53,6 +55,7 @@ impl Oracle {
             head: GENESIS,
             consent: None,
             is_forgotten: false,
+            is_overwritten: false,
             fork: None,
         }
     }
@@ -91,6 +94,15 @@ impl Oracle {
     pub(super) fn add(&mut self, parent: LedgerId, distance: u32) -> LedgerId {
         self.ledgers.push((self.number(parent) + distance, parent));
         self.ledgers.len() - 1
+    }
+
+    /// Publishes a ledger to an archive, and returns the newest one there.
+    pub(super) fn publish(&mut self, newest: LedgerId, ledger: LedgerId) -> LedgerId {
+        if self.number(ledger) > self.number(newest) {
+            return ledger;
+        }
+        self.is_overwritten |= !self.leads_to(ledger, newest);
+        newest
     }
 
     /// Closes the ledger after `parent`. `blame` says what it is if that uses a number again without consent.

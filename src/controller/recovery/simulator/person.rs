@@ -5,8 +5,9 @@ use std::fmt;
 use super::disturbance::Who;
 use super::keys::{Bits, Keys};
 use super::operator::index_of;
-use super::oracle::Unseen;
+use super::oracle::{GENESIS, Unseen};
 use super::world::{ABROAD, HOME, Kind, Node, Operator, Place, World};
+use crate::controller::model::ledger_note::LedgerReason;
 use crate::controller::model::starts::Request;
 use crate::crd::{RecoveryPhase, RecoveryPlan};
 
@@ -35,6 +36,8 @@ pub(super) enum Remedy {
     SuspendFollowers,
     GiveUpAHistory,
     WipeStragglers,
+    MoveArchives,
+    ReadArchivesAgain,
 }
 
 impl fmt::Display for Remedy {
@@ -46,6 +49,8 @@ impl fmt::Display for Remedy {
             Self::Repair => "repair the machines, the network and the operator, and end the pause",
             Self::BringBack => "apply and resume all validators",
             Self::ApproveFirstSet => "approve the first quorum set",
+            Self::MoveArchives => "give the archives new paths",
+            Self::ReadArchivesAgain => "delete the pods that could not read their archives",
             Self::Recover => "run recover",
             Self::SuspendFollowers => "suspend the followers, run recover, and resume them once the others vote",
             Self::GiveUpAHistory => "wipe the volumes of the history that is given up",
@@ -147,7 +152,10 @@ impl World {
 
     fn is_broken(&self) -> bool {
         let is_broken = |place: &Place| place.is_cut_off || place.pod().is_some_and(|pod| pod.is_frozen);
-        self.faults.operator != Operator::Up || self.faults.is_paused || self.places.iter().any(is_broken)
+        self.faults.operator != Operator::Up
+            || self.faults.is_paused
+            || self.faults.is_store_down
+            || self.places.iter().any(is_broken)
     }
 
     /// Whether nothing is left to do.
@@ -174,6 +182,12 @@ impl World {
     pub(super) fn remedy(&self) -> Option<Remedy> {
         let nodes = self.members().filter_map(|index| self.places[index].node.as_ref());
         let shows = |wanted| nodes.clone().any(|node| phase(node) == Some(wanted));
+        let says = |reason| {
+            nodes
+                .clone()
+                .flat_map(|node| &node.note)
+                .any(|note| note.reason == reason)
+        };
         let names_recover = |node: &Node| node.held.as_ref().is_some_and(|held| held.contains("operator recover"));
         let names_one_set = |node: &Node| {
             node.note
@@ -196,6 +210,8 @@ impl World {
                 lossless: plan.lossless,
             },
             _ if self.is_broken() => Remedy::Repair,
+            None if says(LedgerReason::ArchiveAhead) || says(LedgerReason::ForeignArchive) => Remedy::MoveArchives,
+            None if says(LedgerReason::ArchiveUnreadable) => Remedy::ReadArchivesAgain,
             None if self.wanted().any(names_one_set) => Remedy::EditSets,
             Some(_) => Remedy::EditSets,
             None if self.wanted().next().is_none() => Remedy::BringBack,
@@ -227,6 +243,18 @@ impl World {
                 self.end_recover();
                 let present = self.places.iter().filter(|place| place.wanted().is_some());
                 self.edit_sets(present.map(|place| place.key).collect());
+            }
+            Remedy::MoveArchives | Remedy::ReadArchivesAgain => {
+                self.end_recover();
+                let is_out = |place: &Place| place.wanted().is_some_and(|node| !self.closes(node));
+                for index in self.indices(|place| place.archive.is_some() && is_out(place)) {
+                    if remedy == Remedy::MoveArchives {
+                        self.places[index].archive = Some(GENESIS);
+                        self.restart(index);
+                    } else {
+                        self.lose_pod(index);
+                    }
+                }
             }
             Remedy::Repair => self.repair(),
             Remedy::BringBack => {
@@ -275,6 +303,7 @@ impl World {
 
     fn repair(&mut self) {
         (self.faults.operator, self.faults.is_paused) = (Operator::Up, false);
+        self.faults.is_store_down = false;
         for index in 0..self.places.len() {
             self.places[index].is_cut_off = false;
             if self.places[index].pod().is_some_and(|pod| pod.is_frozen) {

@@ -36,6 +36,7 @@ enum Event {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Failure {
     Fork,
+    Overwritten,
     NoRemedy,
     RemediesFail,
     NoRest,
@@ -66,6 +67,7 @@ impl fmt::Display for Violation {
         }
         let failure = match self.failure {
             Failure::Fork => "a ledger number is used twice, and no person has confirmed that (R13)",
+            Failure::Overwritten => "a checkpoint of an archive is overwritten (R16)",
             Failure::NoRemedy => "not all validators vote, and the status names no remedy (R14)",
             Failure::RemediesFail => "the remedies that the status names do not help (R14)",
             Failure::NoRest => "the operator never comes to rest (R14)",
@@ -166,6 +168,7 @@ impl Course {
         let next = self.world.change(self.fingerprint);
         (self.fingerprint, self.changes) = (next.unwrap_or(self.fingerprint), self.changes + 1);
         match self.world.oracle.fork {
+            _ if self.world.oracle.is_overwritten => Err(self.violation(Failure::Overwritten)),
             Some(Fork::Violation) => Err(self.violation(Failure::Fork)),
             Some(_) => Ok(Progress::Excused),
             None if self.changes > MAX_CHANGES => Err(self.violation(Failure::NoRest)),

@@ -1,4 +1,4 @@
-//! Tests: no sequence of disturbances within the bounds breaks rule R13 or R14, and each clause of the gate is needed.
+//! Tests: no sequence of disturbances within the bounds breaks rule R13, R14 or R16, and each clause of the gate is needed.
 
 use std::sync::Mutex;
 
@@ -66,6 +66,24 @@ pub(super) const OTHERS: &[Disturbance] = &[
     LoseSavedMessages,
 ];
 
+/// What matters to external archives. `Replace(All)` is the loss of a cluster.
+const OF_ARCHIVES: &[Disturbance] = &[
+    Replace(All),
+    Restore(All),
+    ReplaceClaims(All),
+    Wipe(Last),
+    Wipe(All),
+    Suspend(Last),
+    Suspend(All),
+    Resume(All),
+    LosePods(All),
+    ReuseArchives(Last),
+    StopStore,
+    StopOperator,
+    Decline,
+];
+const PUBLISHING: &[Network] = &[Publishing(4, Generated), Publishing(1, Written)];
+
 /// A world with which a search begins.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Network {
@@ -81,14 +99,17 @@ pub(super) enum Network {
     WithTenant(Sets),
     /// So many validators, and room for their copies in a second namespace.
     WithCopy(usize, Sets),
+    /// Four validators, of which the last so many have an external archive.
+    Publishing(usize, Sets),
 }
 
-use Network::{Growing, Joined, New, Running, WithCopy, WithTenant};
+use Network::{Growing, Joined, New, Publishing, Running, WithCopy, WithTenant};
 
 impl Network {
     pub(super) fn world(self) -> World {
         match self {
             Running(count, sets) => World::applied(count, sets).started(),
+            Publishing(count, sets) => World::applied(4, sets).with_archives(count).started(),
             New(count, sets) => World::applied(count, sets),
             Growing(sets) => World::applied(1, sets).with_room_for(3).started(),
             Joined => World::applied(4, Written).with_members_abroad(2).started(),
@@ -169,6 +190,7 @@ fn short_search() {
     assert_no_violation([
         jobs(&[Running(4, Generated), Running(3, Written)], &[CORE], 2, 0),
         jobs(NETWORKS, &[CORE, OTHERS], 1, 0),
+        jobs(PUBLISHING, &[OF_ARCHIVES], 2, 0),
     ]);
 }
 
@@ -184,6 +206,7 @@ fn medium_search() {
     assert_no_violation([
         jobs(&[Running(4, Generated), Running(2, Written)], &[CORE, OTHERS], 2, 0),
         jobs(&large, &[CORE], 3, 0),
+        jobs(PUBLISHING, &[OF_ARCHIVES], 3, 0),
         jobs(&[WithTenant(Written)], &[CORE], 3, 0),
         jobs(&NETWORKS[SMALL..], &[CORE], 3, 0),
         jobs(&NETWORKS[SMALL..], &[CORE, OTHERS], 2, 0),
@@ -219,6 +242,9 @@ fn ground_for(clause: Clause) -> (Network, &'static [Disturbance]) {
             Running(1, Written),
             &[BlockReportPort, RollBackAndRecover(All), Decline],
         ),
+        Clause::GenesisOnEmptyArchives => (Publishing(4, Generated), &[Replace(All)]),
+        Clause::PlanBeyondArchives => (Publishing(4, Generated), &[Restore(All)]),
+        Clause::JoinBeyondArchives => (Publishing(1, Written), &[ReuseArchives(Last)]),
         Clause::RequestShowsRollback => (Running(1, Written), &[BlockReportPort, RollBackAndRecover(All)]),
     }
 }

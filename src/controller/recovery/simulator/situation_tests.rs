@@ -4,9 +4,11 @@ use super::disturbance::Disturbance::{self, *};
 use super::disturbance::Who::{All, AllButLast, First, Half, Last, These};
 use super::keys::Keys;
 use super::oracle::{Fork, GENESIS, LedgerId, Unseen};
-use super::person::Remedy::{self, BringBack, EditSets, GiveUpAHistory, Repair, SuspendFollowers};
+use super::person::Remedy::{
+    self, BringBack, EditSets, GiveUpAHistory, MoveArchives, ReadArchivesAgain, Repair, SuspendFollowers,
+};
 use super::search::Course;
-use super::search_tests::Network::{Growing, Joined, New, Running, WithCopy, WithTenant};
+use super::search_tests::Network::{Growing, Joined, New, Publishing, Running, WithCopy, WithTenant};
 use super::world::Sets::{Generated, Written};
 use super::world::World;
 use crate::controller::model::ledger_note::LedgerReason;
@@ -546,4 +548,38 @@ fn nobody_is_restarted_during_a_fork() {
         world.settle();
         assert_eq!(pods(&world), before, "{}", world.describe());
     }
+}
+
+#[test]
+fn a_lost_cluster_does_not_begin_again_while_one_archive_has_a_checkpoint_or_may_have() {
+    for sets in [Generated, Written] {
+        let world = Publishing(1, sets).world().after(&[StopStore, Replace(All)]);
+        assert_eq!(world.cores(), 0);
+        world.needs(&[Repair, MoveArchives, RECOVER, LOSSY]);
+    }
+}
+
+#[test]
+fn a_store_that_is_down_holds_only_a_plan_that_may_lose_ledgers() {
+    let world = Publishing(4, Generated).world().after(&[StopStore]);
+    assert!(world.clone().after(&[LosePods(All)]).all_vote());
+    for who in [Last, All] {
+        assert!(world.clone().after(&[Suspend(who)]).after(&[Resume(who)]).all_vote());
+    }
+    world
+        .after(&[Restore(All)])
+        .needs(&[Repair, ReadArchivesAgain, MoveArchives, RECOVER, LOSSY]);
+}
+
+#[test]
+fn an_empty_validator_joins_with_its_own_archive_and_never_with_one_that_was_ahead() {
+    let world = Publishing(4, Generated).world().after(&[Wipe(Last)]).needs(&[]);
+    world.clone().after(&[BlockReportPort, Wipe(Last)]).needs(&[]);
+    let mut world = world.after(&[ReuseArchives(Last)]);
+    let reasons = world.reasons(super::disturbance::EARLIER_LENGTH as usize);
+    assert_eq!(
+        (world.cores(), reasons.last()),
+        (3, Some(&LedgerReason::ForeignArchive))
+    );
+    world.needs(&[MoveArchives]);
 }

@@ -145,6 +145,8 @@ pub(super) struct Place {
     pub(super) node: Option<Node>,
     pub(super) claim: Option<Claim>,
     pub(super) snapshot: Option<Claim>,
+    /// The newest ledger in its external archive, if it has one. Each ledger is a checkpoint.
+    pub(super) archive: Option<LedgerId>,
     /// Whether a partition separates it from those without this mark.
     pub(super) is_cut_off: bool,
 }
@@ -172,6 +174,8 @@ pub(super) struct Faults {
     pub(super) skew: i64,
     /// Whether the operator cannot reach port 11628.
     pub(super) is_port_blocked: bool,
+    /// Whether the external archives cannot be read.
+    pub(super) is_store_down: bool,
     pub(super) is_paused: bool,
     /// Whether the saved messages have gaps, so that a validator catches up only while ledgers close.
     pub(super) has_gaps: bool,
@@ -209,6 +213,7 @@ impl Place {
             node: None,
             claim: None,
             snapshot: None,
+            archive: None,
             is_cut_off: false,
         }
     }
@@ -291,6 +296,13 @@ impl World {
         let written = self.places[0].written.map(|_| Keys::first(after));
         let spare = |key| Place::new(Kind::Spare, HOME, key, written);
         self.places.extend((before..after).map(spare));
+        self
+    }
+
+    /// Gives the last members an external archive each.
+    pub(super) fn with_archives(mut self, count: usize) -> Self {
+        let last = self.places.iter_mut().rev().take(count);
+        last.for_each(|place| place.archive = Some(GENESIS));
         self
     }
 

@@ -23,6 +23,11 @@ pub(crate) fn leave_info(pod: &Path) -> io::Result<()> {
     std::fs::write(pod.join("volumes/tmp/offline-info.json"), info.to_string())
 }
 
+/// Leaves what the container `new-hist` does, for a pod whose annotation names the last checkpoint of its archive.
+pub(crate) fn leave_checkpoint(pod: &Path, checkpoint: &str) -> io::Result<()> {
+    std::fs::write(pod.join("volumes/tmp/archive-checkpoints"), checkpoint)
+}
+
 /// Closes a ledger on the volumes of these pods.
 pub(crate) fn close(pods: &[&Path]) {
     let next = pods.iter().map(|pod| read(pod)).max().unwrap_or(1) + 1;

@@ -22,6 +22,8 @@ use crate::{Arguments, ledgers, now, volumes};
 
 /// A pod's own `--read-late`.
 const READ_LATE: &str = "test.stellar.org/read-late";
+/// The last checkpoint in the external archive of a pod.
+const CHECKPOINT: &str = "test.stellar.org/checkpoint";
 const RETRY: Duration = Duration::from_millis(300);
 /// The back-off of a container. A kubelet's is 10 s to 5 min, which is too long for tests.
 const BACK_OFF: (Duration, Duration) = (Duration::from_millis(500), Duration::from_secs(8));
@@ -151,6 +153,12 @@ async fn live(client: Client, arguments: Arguments, history: History, mut pod: P
             && let Err(error) = ledgers::leave_info(&directory)
         {
             tracing::warn!(pod = pod.name_any(), %error, "reading the ledger");
+        }
+        if container.name == "new-hist"
+            && let Some(checkpoint) = pod.annotations().get(CHECKPOINT)
+            && let Err(error) = ledgers::leave_checkpoint(&directory, checkpoint)
+        {
+            tracing::warn!(pod = pod.name_any(), %error, "reading the archive");
         }
         let done = if run::is_real(&container) {
             Box::pin(until_success(
