@@ -102,6 +102,9 @@ async fn reconcile_one(node: &StellarNode, context: &Context) -> Result<Action, 
             continue;
         }
         let (report, next) = conclude(node, decision, &answer, &stored, &context.settings);
+        let next = until_stalled(node)
+            .filter(|_| next == Action::await_change())
+            .unwrap_or(next);
         if let Some(report) = report {
             write_status(node, &report, context).await?;
         }
@@ -125,6 +128,13 @@ fn warn_of_seeds(node: &StellarNode, events: &Events) -> Result<(), ApplyError> 
         events.report(&id, EventType::Warning, SEED_EXPOSED, "Validate", warning);
     }
     Ok(())
+}
+
+/// No event tells when a server becomes `Stalled`.
+fn until_stalled(node: &StellarNode) -> Option<Action> {
+    let (_, from) = status::readiness::stall_of_server(node)?;
+    let left = Duration::try_from(from.duration_since(clock::now())).ok()?;
+    Some(Action::requeue(left))
 }
 
 async fn write_status(node: &StellarNode, report: &NodeReport, context: &Context) -> Result<(), ApplyError> {

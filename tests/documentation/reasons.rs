@@ -28,6 +28,11 @@ fn documented_reasons_equal_those_of_the_code() {
         ("Reconciling", "Ledger"),
         ("Stalled", "Ledger"),
         ("Stalled", "Upgraded"),
+        ("Stalled", "StorageHealthy"),
+        ("Stalled", "ProtocolSupported"),
+        ("Stalled", "Voting"),
+        ("Stalled", "SeedInUse"),
+        ("Stalled", "Reachable"),
     ];
     let added = added.map(|(condition, reason)| (condition.to_owned(), reason.to_owned()));
     assert_eq!(explained, given.chain(added).collect());

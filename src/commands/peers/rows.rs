@@ -1,5 +1,6 @@
 //! One row per validator, with the operator's data about it. Pure.
 
+use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -10,10 +11,11 @@ use super::live::Live;
 use super::settings::Part;
 use crate::commands::network;
 use crate::controller::discovery::decide::Plan;
-use crate::controller::model::conditions::{ConditionType, Finding, PeersReady};
+use crate::controller::model::conditions::{ConditionType, PeersReady};
+use crate::controller::model::severity::{Condition, Severity};
 use crate::controller::model::snapshot::Validator;
+use crate::controller::model::{ledger_note, troubles, votes};
 use crate::controller::rollout::needs::loaded_view;
-use crate::controller::status::conditions::Desired;
 use crate::controller::status::report::Report;
 use crate::crd::GuardedNode;
 use crate::util::text::plain;
@@ -122,8 +124,9 @@ pub(crate) fn name_unseen(rows: &mut [Row], nodes: &[Arc<GuardedNode>]) {
 
 fn row(validator: &Validator, plan: &Plan, part: &Part) -> Row {
     let report = plan.reports.get(&validator.id).cloned();
-    let report = report.map(|base| plan.complete(&validator.id, base, &part.observed));
+    let report = report.map(|base| plan.complete(&validator.id, Some(validator), base, &part.observed));
     let report = report.as_ref();
+    let conditions = report.map(Report::conditions).unwrap_or_default();
     // Another operator has other rules for its StellarNodes.
     let is_invalid = validator.spec_hash.is_none() && !part.options.no_node_controller;
     let peers = report.map(|report| report.base.peers.clone()).unwrap_or_default();
@@ -131,7 +134,7 @@ fn row(validator: &Validator, plan: &Plan, part: &Part) -> Row {
         let why = "no objects can be built from its spec: its condition ConfigInvalid says why";
         ("ConfigInvalid".to_owned(), why.to_owned())
     } else {
-        status(validator, report)
+        status(validator, &conditions)
     };
     Row {
         namespace: validator.id.namespace.clone(),
@@ -148,7 +151,7 @@ fn row(validator: &Validator, plan: &Plan, part: &Part) -> Row {
         health: if is_invalid {
             Health::Wrong
         } else {
-            health(validator, report)
+            health(validator, &conditions)
         },
         status,
         why,
@@ -157,90 +160,45 @@ fn row(validator: &Validator, plan: &Plan, part: &Part) -> Row {
     }
 }
 
-fn health(validator: &Validator, report: Option<&Report>) -> Health {
-    let conditions = report.map_or(&[][..], |report| &report.base.conditions[..]);
-    let ledger = report.and_then(Report::ledger_progress).map(|(progress, _)| progress);
-    let is_stalled = ledger == Some(ConditionType::Stalled) || report.and_then(Report::refused_upgrade).is_some();
-    if is_stalled || conditions.iter().any(|finding| finding.warns) {
-        Health::Wrong
-    } else if validator.suspended && !validator.deleting {
-        Health::Well
-    } else if validator.deleting
-        || ledger.is_some()
-        || conditions
-            .iter()
-            .any(|finding| finding.status == tells_of_a_wait(finding))
-    {
-        Health::Waits
-    } else {
-        Health::Well
+fn health(validator: &Validator, conditions: &[Condition<'_>]) -> Health {
+    match conditions.iter().map(|one| one.severity).max() {
+        Some(Severity::NeedsPerson) => Health::Wrong,
+        _ if validator.deleting => Health::Waits,
+        Some(Severity::Waiting) if !validator.suspended => Health::Waits,
+        _ => Health::Well,
     }
 }
 
-/// The status with which a condition says that something is still to happen.
-fn tells_of_a_wait(finding: &Finding) -> bool {
-    match finding.condition() {
-        ConditionType::UpdatePending
-        | ConditionType::RolloutStalled
-        | ConditionType::PodBlocked
-        | ConditionType::SeedInUse
-        | ConditionType::Progressing
-        | ConditionType::Degraded
-        | ConditionType::ConfigInvalid
-        | ConditionType::Reconciling
-        | ConditionType::Stalled => true,
-        ConditionType::Ready
-        | ConditionType::Joined
-        | ConditionType::PeerGroupJoined
-        | ConditionType::Voting
-        | ConditionType::PeersReady
-        | ConditionType::Reachable => false,
-    }
-}
-
-/// The first status that applies: problems come before normal states.
-fn status(validator: &Validator, report: Option<&Report>) -> (String, String) {
-    let conditions = report.map_or(&[][..], |report| &report.base.conditions[..]);
-    let said = |about: ConditionType, status: bool| {
-        let found = conditions
-            .iter()
-            .find(|finding| finding.condition() == about && finding.status == status)?;
-        Some((found.reason.as_str().to_owned(), found.message.to_string()))
+/// Reason and message of the gravest condition. Among equals, the more urgent type comes first.
+fn status(validator: &Validator, conditions: &[Condition<'_>]) -> (String, String) {
+    let order = [
+        ConditionType::SeedInUse.as_str(),
+        ledger_note::CONDITION,
+        ConditionType::PodBlocked.as_str(),
+        troubles::PROTOCOL,
+        troubles::STORAGE,
+        votes::CONDITION,
+        ConditionType::RolloutStalled.as_str(),
+        ConditionType::Joined.as_str(),
+        ConditionType::PeersReady.as_str(),
+        ConditionType::UpdatePending.as_str(),
+        ConditionType::PeerGroupJoined.as_str(),
+    ];
+    let rank = |one: &Condition<'_>| order.iter().take_while(|r#type| **r#type != one.r#type).count();
+    let telling = conditions.iter().filter(|one| {
+        (one.severity > Severity::Fine || one.is(ConditionType::PeersReady)) && !one.is(ConditionType::Reconciling)
+    });
+    let gravest = telling.min_by_key(|one| (Reverse(one.severity), rank(one)));
+    let is_silent = gravest.is_some_and(|one| one.reason == <&str>::from(PeersReady::NotReported));
+    let (status, why) = match (gravest, &validator.pod) {
+        _ if validator.deleting => ("Deleting", "it is being deleted"),
+        (_, None) if is_silent => ("Starting", "it has no pod yet"),
+        (_, Some(pod)) if is_silent && pod.deleting => ("Stopping", "its pod is stopping, and a new one follows"),
+        (Some(one), _) if one.r#type == votes::CONDITION => ("UpgradeRefused", one.message),
+        (Some(one), _) => (one.reason, one.message),
+        (None, _) => ("", ""),
     };
-    if validator.deleting {
-        return ("Deleting".to_owned(), "it is being deleted".to_owned());
-    }
-    let between = || {
-        let pod = validator.pod.as_ref();
-        let (status, why) = match pod {
-            None => ("Starting", "it has no pod yet"),
-            Some(pod) if pod.deleting => ("Stopping", "its pod is stopping, and a new one follows"),
-            Some(_) => return None,
-        };
-        let is_silent = conditions
-            .iter()
-            .any(|finding| finding.reason == PeersReady::NotReported.into());
-        is_silent.then(|| (status.to_owned(), why.to_owned()))
-    };
-    let ledger = |of: ConditionType| {
-        let (_, cause) = report?.ledger_progress().filter(|(progress, _)| *progress == of)?;
-        Some((cause.reason.to_owned(), cause.message.to_owned()))
-    };
-    let refused = |cause: Desired<'_>| ("UpgradeRefused".to_owned(), cause.message.to_owned());
-    said(ConditionType::SeedInUse, true)
-        .or_else(|| ledger(ConditionType::Stalled))
-        .or_else(|| said(ConditionType::PodBlocked, true))
-        .or_else(|| report?.refused_upgrade().map(refused))
-        .or_else(|| ledger(ConditionType::Reconciling))
-        .or_else(|| said(ConditionType::RolloutStalled, true))
-        .or_else(|| said(ConditionType::Joined, false))
-        .or_else(between)
-        .or_else(|| said(ConditionType::PeersReady, false))
-        .or_else(|| said(ConditionType::UpdatePending, true))
-        .or_else(|| said(ConditionType::PeerGroupJoined, false))
-        .or_else(|| said(ConditionType::Voting, false))
-        .or_else(|| said(ConditionType::PeersReady, true))
-        .unwrap_or_default()
+    (status.to_owned(), why.to_owned())
 }
 
 /// New and changed rows. A removed row appears with its last values and the status Gone.

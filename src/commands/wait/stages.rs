@@ -7,9 +7,10 @@ use strum::VariantArray as _;
 use crate::commands::network::{self, Member, Role};
 use crate::controller::model::conditions::ConditionType;
 use crate::controller::model::ledger_note::{self, LedgerCondition, LedgerReason};
+use crate::controller::model::severity::{Condition, Severity};
 use crate::controller::model::votes;
 use crate::controller::observe::blocked::blocked;
-use crate::crd::{CompleteNode, Condition, NodeType};
+use crate::crd::{self, CompleteNode, NodeType};
 use crate::kubernetes::watched::Pod;
 use crate::labels;
 
@@ -185,19 +186,26 @@ fn cause(node: &CompleteNode, pods: &[Pod]) -> Wait {
     if spec.node_type != NodeType::Validator && spec.replicas == 0 {
         return Wait::fault(&name, "spec.replicas is 0");
     }
-    if let Some(stalled) = holds(node, ConditionType::Stalled.as_str(), "True") {
-        // Its reason is the condition that says more.
-        return Wait::fault(&name, &condition(node, &stalled.reason).unwrap_or(stalled).message);
-    }
-    // Some causes pass by themselves. `Stalled` of a Horizon or RPC does not follow this condition.
-    if let Some(blocked) = holds(node, ConditionType::PodBlocked.as_str(), "True") {
-        return match spec.node_type {
-            NodeType::Validator => Wait::usual(&name, &blocked.message),
-            NodeType::Horizon | NodeType::SorobanRpc => Wait::fault(&name, &blocked.message),
+    let stored = Condition::stored(&node.base).map(|(one, _)| one);
+    // Of those that only wait, these two say more than the pod does.
+    let telling = stored.filter(|one| match one.severity {
+        Severity::Fine => false,
+        Severity::Waiting => one.is(ConditionType::PodBlocked) || one.r#type == ledger_note::CONDITION,
+        Severity::NeedsPerson => true,
+    });
+    if let Some(one) = telling.max_by_key(|one| {
+        (
+            one.severity,
+            one.is(ConditionType::Stalled),
+            one.is(ConditionType::PodBlocked),
+        )
+    }) {
+        // The reason of `Stalled` is the condition that says more.
+        let why = condition(node, one.reason).map_or(one.message, |cause| &cause.message);
+        return Wait {
+            is_fault: one.severity == Severity::NeedsPerson,
+            ..Wait::usual(&name, why)
         };
-    }
-    if let Some(ledger) = holds(node, ledger_note::CONDITION, "False") {
-        return Wait::usual(&name, &ledger.message);
     }
     let is_own = |pod: &&Pod| pod.labels().get(labels::INSTANCE) == Some(&name);
     let container = pods.iter().filter(is_own).find_map(unready_container);
@@ -236,12 +244,12 @@ fn friendbot(deployment: &Deployment, pods: &[Pod]) -> Option<Wait> {
     })
 }
 
-fn condition<'a>(node: &'a CompleteNode, r#type: &str) -> Option<&'a Condition> {
+fn condition<'a>(node: &'a CompleteNode, r#type: &str) -> Option<&'a crd::Condition> {
     let conditions = &node.base.status.as_ref()?.conditions;
     conditions.iter().find(|one| one.r#type == r#type)
 }
 
 /// The condition, if it has this status.
-fn holds<'a>(node: &'a CompleteNode, r#type: &str, status: &str) -> Option<&'a Condition> {
+fn holds<'a>(node: &'a CompleteNode, r#type: &str, status: &str) -> Option<&'a crd::Condition> {
     condition(node, r#type).filter(|one| one.status == status)
 }

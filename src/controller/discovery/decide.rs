@@ -38,6 +38,7 @@ use crate::controller::rollout::needs::{self, Need};
 use crate::controller::rollout::plan::{PlannedSlots, SlotPlan};
 use crate::controller::rollout::{older_sets, slots};
 use crate::controller::status::peers::{self, PeersReport};
+use crate::controller::status::readiness::is_of_its_spec;
 use crate::controller::status::report::Report;
 use crate::controller::upgrades::{self, UpgradePlan};
 use crate::crd::{AddedStatus, Network};
@@ -252,9 +253,16 @@ fn plan_groups(observed: &Observed, options: &Options) -> Plan {
 
 impl Plan {
     /// Completes one of `reports` with what the plan says about the ledger and the upgrades of that node.
-    pub(crate) fn complete(&self, node: &NodeId, base: PeersReport, observed: &Observed) -> Report {
+    pub(crate) fn complete(
+        &self,
+        node: &NodeId,
+        validator: Option<&Validator>,
+        base: PeersReport,
+        observed: &Observed,
+    ) -> Report {
         let upgrades = self.upgrades.statuses.get(node).cloned().unwrap_or_default();
         Report {
+            is_replaced: validator.is_some_and(|one| !one.is_wanted() || !is_of_its_spec(one, &base.conditions)),
             base,
             ledger: self.recovery.notes.get(node).cloned(),
             upgraded: upgrades.condition,
@@ -271,8 +279,10 @@ impl Plan {
     /// Takes the complete report of each node out of the plan.
     pub(crate) fn take_reports(&mut self, observed: &Observed) -> BTreeMap<NodeId, Report> {
         let reports = std::mem::take(&mut self.reports).into_iter();
+        let validators = observed.snapshot.validators.iter();
+        let validators: BTreeMap<&NodeId, &Validator> = validators.map(|one| (&one.id, &**one)).collect();
         let complete = reports.map(|(node, base)| {
-            let report = self.complete(&node, base, observed);
+            let report = self.complete(&node, validators.get(&node).copied(), base, observed);
             (node, report)
         });
         complete.collect()

@@ -4,13 +4,9 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
 use kube::Resource as _;
-use strum::VariantArray as _;
 
 use crate::controller::model::conditions::{ConditionType, ConfigInvalid, Reason};
-use crate::controller::model::ledger_note::{self, LedgerReason};
-use crate::controller::model::troubles::TroubleReason;
-use crate::controller::model::votes::{self, UpgradedReason};
-use crate::controller::status::report::PROGRESS;
+use crate::controller::model::severity::Condition;
 use crate::crd::GuardedNode;
 use crate::kubernetes::names::SUBDOMAIN_LIMIT;
 use crate::metrics::NodeCondition;
@@ -33,28 +29,6 @@ pub(super) fn claims(nodes: &[Arc<GuardedNode>]) -> Vec<(String, String)> {
 
 /// Counts the StellarNodes with each condition. Anyone who may write a status can add conditions: only ours count.
 pub(super) fn by_condition(nodes: &[Arc<GuardedNode>]) -> BTreeMap<NodeCondition, usize> {
-    let known: HashMap<(&str, &str), (&'static str, &'static str)> = Reason::all()
-        .into_iter()
-        .map(names)
-        .chain(
-            LedgerReason::VARIANTS
-                .iter()
-                .map(|reason| (ledger_note::CONDITION, reason.as_str())),
-        )
-        .chain(
-            UpgradedReason::VARIANTS
-                .iter()
-                .map(|reason| (votes::CONDITION, reason.as_str())),
-        )
-        .chain(
-            TroubleReason::VARIANTS
-                .iter()
-                .map(|reason| (reason.condition(), reason.as_str())),
-        )
-        .chain(PROGRESS.map(|progress| (progress.as_str(), ledger_note::CONDITION)))
-        .chain([(ConditionType::Stalled.as_str(), votes::CONDITION)])
-        .map(|names| (names, names))
-        .collect();
     let mut counts: HashMap<_, usize> = HashMap::new();
     for guarded in nodes {
         let namespace = guarded.meta().namespace.as_deref().unwrap_or_default();
@@ -64,16 +38,11 @@ pub(super) fn by_condition(nodes: &[Arc<GuardedNode>]) -> BTreeMap<NodeCondition
             *counts.entry((namespace, "unknown", names(reason), "True")).or_default() += 1;
             continue;
         };
-        for condition in node.status.iter().flat_map(|status| &status.conditions) {
-            let status = match condition.status.as_str() {
-                "True" => "True",
-                "False" => "False",
-                _ => "Unknown",
-            };
-            if let Some(known) = known.get(&(condition.r#type.as_str(), condition.reason.as_str())) {
-                let node_type = node.spec.node_type.into();
-                *counts.entry((namespace, node_type, *known, status)).or_default() += 1;
-            }
+        for (one, _) in Condition::stored(node) {
+            let node_type = node.spec.node_type.into();
+            *counts
+                .entry((namespace, node_type, (one.r#type, one.reason), one.status))
+                .or_default() += 1;
         }
     }
     let counts = counts.into_iter();

@@ -175,7 +175,14 @@ fn a_trouble_changes_the_status_and_nothing_else() {
     let message = "its volume is full, with less than 1 % of its inodes free: raise spec.storage.size";
     let told = conditions.iter().filter(|one| one.message == message);
     let told: Vec<_> = told.map(|one| (one.r#type, one.status, one.warns)).collect();
-    assert_eq!(told, [("Voting", "False", false), ("StorageHealthy", "False", true)]);
+    assert_eq!(
+        told,
+        [
+            ("Voting", "False", false),
+            ("StorageHealthy", "False", true),
+            ("Stalled", "True", false)
+        ]
+    );
     plan.troubles.clear();
     plan.reports.clone_from(&without.reports);
     assert_eq!(plan, without);

@@ -35,22 +35,12 @@ impl LedgerReason {
         self.into()
     }
 
-    /// The status of the condition: whether the ledger is in order.
-    pub(crate) fn status(self) -> &'static str {
-        if self == Self::NewSeed { "True" } else { "False" }
-    }
-
     /// Whether an external archive keeps the validator from starting.
     pub(crate) fn is_about_archive(self) -> bool {
         matches!(
             self,
             Self::ArchiveAhead | Self::ArchiveUnreadable | Self::ForeignArchive
         )
-    }
-
-    /// Whether a person should hear of it.
-    pub(crate) fn warns(self) -> bool {
-        !matches!(self, Self::Comparing | Self::Following | Self::AwaitingCheckpoint)
     }
 }
 

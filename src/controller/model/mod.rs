@@ -4,7 +4,7 @@
 //! `starts` is what pods say about their ledgers, and `ledger_note` the condition that follows from it.
 //! `votes` is what validators want of upgrades. `upstream` is what a Horizon or SorobanRpc takes from its validators.
 //! `budget` counts the pods that a disruption budget should find. `organisation` is what is known of the other
-//! validators of a home domain. `troubles` are those of volumes and old releases.
+//! validators of a home domain. `troubles` are those of volumes and old releases. `severity` rates each condition.
 //! [`published_settings`] lets `stellar-operator peers` decide as the operator does.
 
 pub(crate) mod budget;
@@ -17,6 +17,7 @@ pub mod published_settings;
 pub mod quorum;
 pub mod records;
 pub mod scope;
+pub(crate) mod severity;
 pub mod snapshot;
 pub(crate) mod starts;
 pub mod template;

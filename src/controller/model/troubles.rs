@@ -13,8 +13,8 @@ use crate::ledger::checkup::Checkup;
 use crate::peers::NodeId;
 use crate::util::text::{cut, plain};
 
-const STORAGE: &str = "StorageHealthy";
-const PROTOCOL: &str = "ProtocolSupported";
+pub(crate) const STORAGE: &str = "StorageHealthy";
+pub(crate) const PROTOCOL: &str = "ProtocolSupported";
 
 /// The types of the conditions.
 pub(crate) const CONDITIONS: [&str; 2] = [STORAGE, PROTOCOL];

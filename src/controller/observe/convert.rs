@@ -114,7 +114,7 @@ fn public_key<'a>(node: &'a StellarNode, pod: Option<&'a KubePod>) -> Option<&'a
 }
 
 /// When a field manager last changed anything but the status (Kubernetes docs, "Server-Side Apply", managedFields).
-fn changed(node: &StellarNode) -> Option<Timestamp> {
+pub(crate) fn changed(node: &StellarNode) -> Option<Timestamp> {
     let managers = node.metadata.managed_fields.iter().flatten();
     managers
         .filter(|entry| entry.subresource.as_deref().unwrap_or_default().is_empty())

@@ -6,14 +6,16 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Event;
 use kube::ResourceExt as _;
 
 use super::blocked::{blocked, last_events, unmounted};
 use super::starts::awaits_checkpoint;
-use crate::controller::model::conditions::PodBlocked;
+use crate::controller::model::conditions::{ConditionType, Owner, PodBlocked};
+use crate::controller::model::severity::{Condition, Severity};
 use crate::controller::model::snapshot::Blocked;
-use crate::crd::{GuardedNode, NodeType};
+use crate::crd::{GuardedNode, NodeType, StellarNode};
 use crate::kubernetes::watched::Pod;
 use crate::labels;
 use crate::peers::NodeId;
@@ -60,6 +62,16 @@ pub(super) fn find(
             pod.metadata.deletion_timestamp.is_none() && statuses.flatten().any(awaits_checkpoint);
     }
     servers
+}
+
+/// The first condition of discovery that needs a person in the status of a Horizon or SorobanRpc, and since when it holds.
+pub(crate) fn stored_fault(node: &StellarNode) -> Option<(Condition<'_>, Timestamp)> {
+    let node_type = Some(node.spec.node_type).filter(|node_type| *node_type != NodeType::Validator)?;
+    let (fault, stored) = Condition::stored(node).find(|(one, _)| {
+        one.severity == Severity::NeedsPerson
+            && ConditionType::owner_of(one.r#type, node_type) != Some(Owner::Controller)
+    })?;
+    Some((fault, stored.last_transition_time.as_ref()?.0))
 }
 
 /// Whether a pod belongs to a Horizon or SorobanRpc, and has not ended: Kubernetes keeps ended ones and replaces them.

@@ -15,6 +15,7 @@ use kube::{Resource as _, ResourceExt as _};
 use tokio::sync::broadcast::{self, error::RecvError};
 
 use super::cached_node::CachedNode;
+use super::server_pods::stored_fault;
 use crate::controller::model::quorum::awaits_release;
 use crate::controller::model::troubles::TroubleReason;
 use crate::controller::model::upstream::{is_consumer, public_key};
@@ -124,6 +125,9 @@ pub(super) fn of_node(node: &GuardedNode) -> u64 {
         node.annotations(),
         made,
         trouble,
+        parsed
+            .and_then(stored_fault)
+            .map(|(fault, since)| (fault.message, since)),
     ))
 }
 

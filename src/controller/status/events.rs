@@ -10,9 +10,9 @@ use kube::{Resource as _, ResourceExt as _};
 use strum::{IntoStaticStr, VariantArray};
 use tokio::sync::mpsc;
 
-use super::conditions::Desired;
 use crate::controller::model::conditions::Finding;
 use crate::controller::model::ledger_note::LedgerCondition;
+use crate::controller::model::severity::Condition;
 use crate::controller::observe::caches::Caches;
 use crate::crd::StellarNode;
 use crate::kubernetes::api::deadline;
@@ -74,19 +74,19 @@ impl Events {
     /// Logs each new warning among these conditions and queues an Event for it. A warning is new unless the node's
     /// status already has its reason.
     pub fn warn_of(&self, node: &StellarNode, conditions: &[Finding]) {
-        self.warn(node, conditions.iter().map(Desired::from));
+        self.warn(node, conditions.iter().map(Condition::from));
     }
 
     /// The same for the condition `Ledger`.
     pub(crate) fn warn_of_ledger(&self, node: &StellarNode, condition: &LedgerCondition) {
-        self.warn(node, [Desired::from(condition)]);
+        self.warn(node, [Condition::from(condition)]);
     }
 
     /// The same for conditions of any type.
-    pub(super) fn warn<'a>(&self, node: &StellarNode, conditions: impl IntoIterator<Item = Desired<'a>>) {
+    pub(super) fn warn<'a>(&self, node: &StellarNode, conditions: impl IntoIterator<Item = Condition<'a>>) {
         let id = NodeId::new(node.namespace().unwrap_or_default(), node.name_any());
         let stored = &super::stored_status(node).conditions;
-        let is_news = |new: &Desired<'_>| new.warns && new.find(stored).is_none_or(|old| old.reason != new.reason);
+        let is_news = |new: &Condition<'_>| new.warns && new.find(stored).is_none_or(|old| old.reason != new.reason);
         for new in conditions.into_iter().filter(is_news) {
             tracing::warn!(validator = %id, reason = new.reason, "{}", new.message);
             self.report(&id, EventType::Warning, new.reason, new.r#type, new.message);

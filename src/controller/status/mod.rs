@@ -11,7 +11,7 @@ mod peer_counts;
 pub mod peers;
 #[cfg(test)]
 mod peers_tests;
-mod readiness;
+pub(crate) mod readiness;
 pub(crate) mod report;
 mod update_pending;
 pub mod validator;
@@ -25,9 +25,9 @@ use kube::core::error_boundary::InvalidObject;
 use serde_json::{Value, json};
 
 use super::model::conditions::{ConditionType, ConfigInvalid, Finding, Owner, Ready, Reason};
-use crate::crd::{Condition, NodeType, StellarNode, StellarNodeStatus, StorageStatus};
+use super::model::severity::Condition;
+use crate::crd::{self, NodeType, StellarNode, StellarNodeStatus, StorageStatus};
 use crate::labels;
-use conditions::Desired;
 use node::NodeReport;
 
 pub use crate::released::{lacks_only_the_count, peers_part};
@@ -38,9 +38,13 @@ pub fn node_part(node: &StellarNode, report: &NodeReport, now: Timestamp) -> Opt
     let generation = node.metadata.generation;
     // Whether a validator is done, discovery says: it knows of the restarts that are still to come.
     let says_whether_done = node.spec.node_type != NodeType::Validator;
-    let mut findings = report.conditions.clone();
-    findings.extend(readiness::of_server(&report.conditions).filter(|_| says_whether_done));
-    let desired: Vec<Desired<'_>> = findings.iter().map(Desired::from).collect();
+    let mut desired: Vec<Condition<'_>> = report.conditions.iter().map(Condition::from).collect();
+    let found = readiness::of_server(&report.conditions);
+    let stall = readiness::stall_of_server(node)
+        .filter(|(_, from)| *from <= now)
+        .map(|(cause, _)| cause.as_progress());
+    let progress = stall.into_iter().chain(found.as_ref().map(Condition::from));
+    desired.extend(progress.max_by_key(|one| one.severity).filter(|_| says_whether_done));
     let selector = labels::pod_selector(&node.name_any());
     let same = before.replicas == Some(report.replicas)
         && before.selector.as_ref() == Some(&selector)
@@ -82,8 +86,8 @@ pub fn unreadable_part(invalid: &InvalidObject, stored: &Value, now: Timestamp) 
         Finding::new(ConfigInvalid::Unreadable, true, message),
     ];
     // The status may be the part that cannot be parsed.
-    let before: Vec<Condition> = serde_json::from_value(stored["conditions"].clone()).unwrap_or_default();
-    let desired = findings.each_ref().map(Desired::from);
+    let before: Vec<crd::Condition> = serde_json::from_value(stored["conditions"].clone()).unwrap_or_default();
+    let desired = findings.each_ref().map(Condition::from);
     let generation = invalid.metadata.generation;
     // Its type cannot be read either. Discovery writes nothing on such a node.
     if has_findings(&before, &desired, NodeType::Validator, generation) {
@@ -120,7 +124,7 @@ fn stored_status(node: &StellarNode) -> Cow<'_, StellarNodeStatus> {
 }
 
 /// Whether the controller's conditions on a node of this type are these already.
-fn has_findings(stored: &[Condition], desired: &[Desired<'_>], node: NodeType, generation: Option<i64>) -> bool {
+fn has_findings(stored: &[crd::Condition], desired: &[Condition<'_>], node: NodeType, generation: Option<i64>) -> bool {
     let owns = |name: &str| ConditionType::owner_of(name, node) == Some(Owner::Controller);
     conditions::are_stored(desired, stored, generation, owns)
 }

@@ -9,10 +9,14 @@ use std::time::Duration;
 use jiff::Timestamp;
 
 use crate::controller::model::conditions::{ConditionType, Finding, PeersReady, Reconciling, Stalled};
+use crate::controller::model::severity::Condition;
 use crate::controller::model::snapshot::{Pod, Validator};
-use crate::controller::model::times::is_past;
+use crate::controller::model::times::{is_past, later};
 use crate::controller::model::verdict::Progress;
+use crate::controller::observe::convert::changed;
+use crate::controller::observe::server_pods::stored_fault;
 use crate::controller::rollout::needs::{Need, Wait};
+use crate::crd::StellarNode;
 
 /// How long something may keep a pod from running before a person is needed. Flux gives up at once on what is stalled,
 /// and a Secret that is applied together with its node may come some seconds later.
@@ -21,6 +25,26 @@ const PATIENCE: Duration = Duration::from_secs(120);
 /// The condition of a Horizon or SorobanRpc, from what the controller found.
 pub(super) fn of_server(findings: &[Finding]) -> Option<Finding> {
     of_progress(Progress::found(findings))
+}
+
+/// What discovery has found wrong with the pods of a Horizon or SorobanRpc, and from when that stalls it. A change of the
+/// node may be the correction, so the time begins again.
+pub(crate) fn stall_of_server(node: &StellarNode) -> Option<(Condition<'_>, Timestamp)> {
+    let (fault, since) = stored_fault(node)?;
+    Some((
+        fault,
+        later(changed(node).map_or(since, |changed| changed.max(since)), PATIENCE),
+    ))
+}
+
+/// Whether the pod of a validator is of its present spec. What is wrong with an older pod may be what the new one corrects.
+pub(crate) fn is_of_its_spec(validator: &Validator, findings: &[Finding]) -> bool {
+    let is_outdated = |pod: &Pod| {
+        let workload = validator.workload.as_ref();
+        workload.is_none_or(|workload| !workload.observed || workload.is_outdated(pod))
+    };
+    let is_pending = |one: &Finding| one.condition() == ConditionType::UpdatePending && one.status;
+    !findings.iter().any(is_pending) && !validator.pod.as_ref().is_some_and(is_outdated)
 }
 
 fn of_progress(progress: Progress) -> Option<Finding> {
@@ -49,14 +73,7 @@ pub(super) fn of_validator(
     let moving = |reason: Reconciling, why: &Finding| Some(Finding::new(reason, true, why.message.clone()));
     let update = find(ConditionType::UpdatePending).filter(|update| update.status);
     let restart = find(ConditionType::PeersReady).filter(|peers| peers.reason == PeersReady::RestartPending.into());
-    // What keeps an older pod from running may be what the new one corrects.
-    let is_outdated = |pod: &Pod| {
-        validator
-            .workload
-            .as_ref()
-            .is_none_or(|workload| !workload.observed || workload.is_outdated(pod))
-    };
-    let is_of_its_spec = update.is_none() && !validator.pod.as_ref().is_some_and(is_outdated);
+    let is_of_its_spec = is_of_its_spec(validator, findings);
     let blocked = find(ConditionType::PodBlocked).filter(|blocked| blocked.warns && is_of_its_spec);
     if let Some(blocked) = blocked {
         let silent_since = validator.pod.as_ref().and_then(|pod| pod.silent_since);
@@ -126,6 +143,37 @@ mod tests {
 
     fn told(node: &mut Validator, progress: Progress) {
         node.verdict.progress = progress;
+    }
+
+    #[test]
+    fn a_server_stalls_as_soon_as_a_validator_and_not_just_after_a_correction() {
+        use crate::controller::status::{horizon_rpc::Serving, node_part};
+        let report = Serving {
+            suspended: false,
+            replicas: 1,
+            endpoint: "",
+            deployment: None,
+        }
+        .report();
+        for (condition, changed, now, expected) in [
+            (["PodBlocked", "True", "ImagePullBackOff"], 0, 129, "Reconciling"),
+            (["PodBlocked", "True", "ImagePullBackOff"], 0, 130, "Stalled"),
+            (["PodBlocked", "True", "ImagePullBackOff"], 900, 901, "Reconciling"),
+            (["ProtocolSupported", "False", "ReleaseTooOld"], 0, 130, "Stalled"),
+            (["Ledger", "False", "AwaitingCheckpoint"], 0, 900, "Reconciling"),
+            (["Stalled", "True", "PodBlocked"], 0, 900, "Reconciling"),
+        ] {
+            let [r#type, status, reason] = condition;
+            let node = serde_json::json!({
+                "metadata": { "managedFields": [{ "time": at(changed) }] },
+                "spec": { "nodeType": "Horizon", "network": "testnet", "version": "27" },
+                "status": { "conditions": [
+                    { "type": r#type, "status": status, "reason": reason, "lastTransitionTime": at(10) },
+                ] },
+            });
+            let part = node_part(&serde_json::from_value(node).unwrap(), &report, at(now)).unwrap();
+            assert_eq!(part["conditions"][3]["type"], expected, "{condition:?} at {now}");
+        }
     }
 
     #[test]

@@ -1,19 +1,24 @@
 //! All that discovery says in the status of one node. Pure.
 
+use std::cmp::Reverse;
+
 use jiff::Timestamp;
 use serde_json::{Value, json};
 
-use super::conditions::{Desired, are_stored, to_json};
+use super::conditions::{are_stored, to_json};
 use super::peers::PeersReport;
 use super::stored_status;
 use crate::controller::model::conditions::{ConditionType, Owner};
-use crate::controller::model::ledger_note::{self, LedgerCondition, LedgerReason};
+use crate::controller::model::ledger_note::{self, LedgerCondition};
+use crate::controller::model::severity::{Condition, Severity};
 use crate::controller::model::troubles::{self, Trouble};
-use crate::controller::model::votes::{self, Upgraded, UpgradedReason};
+use crate::controller::model::votes::{self, Upgraded};
 use crate::crd::{AddedStatus, NodeType, PeersStatus, RecoveryStatus, StellarNode};
 
 /// The types that tell kstatus whether a node is done. Each reason is the condition that says more.
-pub(crate) const PROGRESS: [ConditionType; 2] = [ConditionType::Reconciling, ConditionType::Stalled];
+const PROGRESS: [ConditionType; 2] = [ConditionType::Reconciling, ConditionType::Stalled];
+/// `readiness` knows from when these stall a validator.
+const TIMED: [ConditionType; 2] = [ConditionType::PodBlocked, ConditionType::RolloutStalled];
 
 /// Discovery's whole part of a status. What it lacks is removed.
 #[derive(Clone, Debug, PartialEq)]
@@ -22,6 +27,8 @@ pub(crate) struct Report {
     pub(crate) ledger: Option<LedgerCondition>,
     pub(crate) upgraded: Option<Upgraded>,
     pub(crate) troubles: Vec<Trouble>,
+    /// Whether its pod is about to go, which may end what is wrong with it.
+    pub(crate) is_replaced: bool,
     pub(crate) added: AddedStatus,
     /// The `status.recovery` that the decision read.
     pub(crate) recovery_read: Option<RecoveryStatus>,
@@ -34,6 +41,7 @@ impl From<PeersReport> for Report {
             ledger: None,
             upgraded: None,
             troubles: Vec::new(),
+            is_replaced: false,
             added: AddedStatus::default(),
             recovery_read: None,
         }
@@ -41,56 +49,39 @@ impl From<PeersReport> for Report {
 }
 
 impl Report {
-    /// The condition `Ledger`, if it keeps the node from being done, and whether that is `Stalled` or `Reconciling`.
-    pub(crate) fn ledger_progress(&self) -> Option<(ConditionType, Desired<'_>)> {
-        use LedgerReason::{
-            ArchiveAhead, ArchiveUnreadable, AwaitingCheckpoint, Comparing, Following, ForeignArchive, Forked, Halted,
-            NeedsConfirmation, NewSeed, Recovering,
-        };
-        let note = self.ledger.as_ref()?;
-        match note.reason {
-            NeedsConfirmation | Halted | Forked | ArchiveAhead | ArchiveUnreadable | ForeignArchive => {
-                Some((ConditionType::Stalled, note.into()))
-            }
-            Comparing | Recovering | Following => Some((ConditionType::Reconciling, note.into())),
-            NewSeed | AwaitingCheckpoint => None,
-        }
-    }
-
-    /// The condition `Upgraded`, if it needs a person.
-    pub(crate) fn refused_upgrade(&self) -> Option<Desired<'_>> {
-        let upgraded = self.upgraded.as_ref()?;
-        (upgraded.reason == UpgradedReason::Refused).then(|| upgraded.into())
-    }
-
-    /// The one condition among [`PROGRESS`]. `Stalled` comes first, and within each type the ledger does.
-    fn progress(&self) -> Option<Desired<'_>> {
-        let ledger = |of| {
-            let (r#type, cause) = self.ledger_progress().filter(|(r#type, _)| *r#type == of)?;
-            Some(because(r#type, cause))
-        };
-        let other = |of| {
-            let mut findings = self.base.conditions.iter();
-            findings.find(|finding| finding.condition() == of).map(Desired::from)
-        };
-        ledger(ConditionType::Stalled)
-            .or_else(|| other(ConditionType::Stalled))
-            .or_else(|| Some(because(ConditionType::Stalled, self.refused_upgrade()?)))
-            .or_else(|| ledger(ConditionType::Reconciling))
-            .or_else(|| other(ConditionType::Reconciling))
-    }
-
     /// All conditions.
-    pub(crate) fn conditions(&self) -> Vec<Desired<'_>> {
-        let findings = self.base.conditions.iter();
-        let findings = findings.filter(|finding| !PROGRESS.contains(&finding.condition()));
-        findings
-            .map(Desired::from)
-            .chain(self.ledger.iter().map(Desired::from))
-            .chain(self.upgraded.iter().map(Desired::from))
-            .chain(self.troubles.iter().map(Desired::from))
-            .chain(self.progress().filter(|_| self.base.tells_progress))
-            .collect()
+    pub(crate) fn conditions(&self) -> Vec<Condition<'_>> {
+        let findings = self.base.conditions.iter().map(Condition::from);
+        let (found, mut all): (Vec<_>, Vec<_>) = findings.partition(|one| PROGRESS.iter().any(|of| one.is(*of)));
+        let found = found.first().copied();
+        // The reason of a pending restart does not tell whether it waits for a person.
+        for (cause, progress) in all.iter_mut().filter_map(|one| Some((one, found?))) {
+            if cause.r#type == progress.reason {
+                cause.severity = cause.severity.max(progress.severity);
+            }
+        }
+        all.extend(self.ledger.iter().map(Condition::from));
+        all.extend(self.upgraded.iter().map(Condition::from));
+        all.extend(self.troubles.iter().map(Condition::from));
+        all.extend(self.progress(&all, found).filter(|_| self.base.tells_progress));
+        all
+    }
+
+    /// The one condition among [`PROGRESS`]: the gravest, and among equals that of the ledger. `found` is that of its rollout.
+    fn progress<'a>(&'a self, all: &[Condition<'a>], found: Option<Condition<'a>>) -> Option<Condition<'a>> {
+        let ledger = self
+            .ledger
+            .iter()
+            .map(Condition::from)
+            .filter(|one| one.severity > Severity::Fine);
+        let faults = all.iter().copied().filter(|one| {
+            one.severity == Severity::NeedsPerson && !self.is_replaced && !TIMED.iter().any(|of| one.is(*of))
+        });
+        let candidates = ledger
+            .map(Condition::as_progress)
+            .chain(found)
+            .chain(faults.map(Condition::as_progress));
+        candidates.min_by_key(|one| Reverse(one.severity))
     }
 
     /// A Horizon or SorobanRpc has no peers.
@@ -139,20 +130,12 @@ impl Report {
     }
 }
 
-fn because(progress: ConditionType, cause: Desired<'_>) -> Desired<'_> {
-    Desired {
-        r#type: progress.as_str(),
-        status: "True",
-        reason: cause.r#type,
-        message: cause.message,
-        warns: false,
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::controller::model::conditions::{Finding, Reason, Reconciling, Stalled};
+    use crate::controller::model::ledger_note::LedgerReason;
+    use crate::controller::model::votes::UpgradedReason;
     use crate::controller::samples::at;
     use crate::crd::CompleteNode;
 
@@ -201,6 +184,24 @@ mod tests {
             assert_eq!(progress(&report), expected, "{ledger:?} {upgraded:?}");
             report.base.tells_progress = false;
             assert_eq!(progress(&report), "", "another operator has the nodes");
+        }
+    }
+
+    #[test]
+    fn each_trouble_stalls_a_validator_unless_its_pod_is_being_replaced() {
+        for reason in <troubles::TroubleReason as strum::VariantArray>::VARIANTS {
+            for (is_replaced, expected) in [
+                (false, ("Stalled", reason.condition())),
+                (true, ("Reconciling", "Progressing")),
+            ] {
+                let report = Report {
+                    troubles: vec![Trouble::new(*reason, "")],
+                    is_replaced,
+                    ..report(None, None, Some(Reconciling::Progressing.into()))
+                };
+                let progress = report.conditions().pop().unwrap();
+                assert_eq!((progress.r#type, progress.reason), expected);
+            }
         }
     }
 
