@@ -37,7 +37,7 @@ pub mod model;
 pub mod node;
 #[doc(hidden)]
 pub mod observe;
-mod organisation;
+pub(crate) mod organisation;
 pub mod peer_discovery;
 #[doc(hidden)]
 pub mod peering;

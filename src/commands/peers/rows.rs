@@ -253,7 +253,7 @@ mod tests {
                 .notes
                 .insert(id, LedgerCondition::new(reason, "the cause"));
             let mut plan = make_plan(&observed, &options);
-            stored::fill_in(&mut plan, &observed, &unread.into_iter().collect());
+            stored::fill_in(&mut plan, &observed, &[], &unread.into_iter().collect());
             let part = Part {
                 options,
                 observed,

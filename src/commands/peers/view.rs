@@ -106,7 +106,7 @@ impl View<'_> {
             }
             part.observed.volumes = Volumes::Read(read);
             let mut plan = make_plan(&part.observed, &part.options);
-            stored::fill_in(&mut plan, &part.observed, &unread);
+            stored::fill_in(&mut plan, &part.observed, &self.caches.nodes(), &unread);
             decided.push((part, plan));
         }
         decided

@@ -14,6 +14,7 @@ use crate::controller::model::conditions::{ConditionType, PeersReady, PodBlocked
 use crate::controller::model::ledger_note::LedgerReason;
 use crate::controller::model::options::Options;
 use crate::controller::model::published_settings::PublishedSettings;
+use crate::controller::model::severity::Severity;
 use crate::controller::model::snapshot::{
     AssumedLoad, ListId, MemberRecord, PublishedList, SlotLease, Snapshot, Validator,
 };
@@ -34,7 +35,7 @@ use crate::controller::peering::quorum::{Generator, Hold, Made, changes_until};
 use crate::controller::peering::tally::is_in;
 use crate::controller::recovery::{self, Input, Recovery, restarts};
 use crate::controller::rollout::guard::Guard;
-use crate::controller::rollout::needs::{self, Need};
+use crate::controller::rollout::needs::{self, Need, Wait};
 use crate::controller::rollout::plan::{PlannedSlots, SlotPlan};
 use crate::controller::rollout::{older_sets, slots};
 use crate::controller::status::peers::{self, PeersReport};
@@ -224,6 +225,14 @@ fn plan_groups(observed: &Observed, options: &Options) -> Plan {
             });
         }
         plan.slots.insert(network.to_owned(), slots);
+    }
+    plan.organisations.held = guard.take_held();
+    let held = plan.organisations.held.iter();
+    for (node, hold) in held.filter(|(_, hold)| hold.severity == Severity::NeedsPerson) {
+        let own = needs.get_mut(node).into_iter().flatten();
+        for need in own.filter(|need| need.hash == hold.change) {
+            need.wait = Some(Wait::ForPerson(hold.why.clone().into()));
+        }
     }
     let mut reports = Vec::with_capacity(snapshot.validators.len());
     for group in &groups {

@@ -5,7 +5,7 @@
 
 mod colleagues;
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;
 pub(crate) mod window;
 #[cfg(test)]
 mod window_tests;
@@ -13,6 +13,7 @@ mod window_tests;
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::model::organisation::{Affiliation, Heard, Organisations};
+use super::model::severity::Severity;
 use super::model::snapshot::{ListId, Slot, Snapshot, Validator};
 use crate::crd::OrganisationStatus;
 use crate::labels;
@@ -30,8 +31,19 @@ pub(crate) struct OrganisationPlan {
     pub(crate) statuses: BTreeMap<NodeId, OrganisationStatus>,
     /// The validators with colleagues that only their own stellar-core can tell of.
     pub(crate) reporters: BTreeSet<NodeId>,
+    /// The validators whose restart waits only for their organisation.
+    pub(crate) held: BTreeMap<NodeId, Hold>,
     /// The groups with validators of an organisation, and how many of their pods a drain may evict.
     pub(crate) evictions: BTreeMap<ListId, u32>,
+}
+
+/// Why a restart waits.
+#[derive(Debug, PartialEq)]
+pub(crate) struct Hold {
+    /// The hash of its change.
+    pub(crate) change: String,
+    pub(crate) severity: Severity,
+    pub(crate) why: String,
 }
 
 /// Judges the restarts and evictions of validators by their organisations.
@@ -52,7 +64,14 @@ impl<'a> OrganisationGuard<'a> {
     }
 
     /// Why a validator may not go down for the change with this hash, while others hold these slots.
-    pub(crate) fn holds(&self, validator: &Validator, change: &str, slots: &[&Slot]) -> Option<String> {
+    pub(crate) fn holds(&self, validator: &Validator, change: &str, slots: &[&Slot]) -> Option<Hold> {
+        let hold = |severity, why| {
+            Some(Hold {
+                change: change.to_owned(),
+                severity,
+                why,
+            })
+        };
         let affiliation = self.organisations.affiliations.get(&validator.id)?;
         let heard = self.organisations.heard(validator);
         let ledger = heard.report().and_then(|report| report.ledger);
@@ -67,15 +86,20 @@ impl<'a> OrganisationGuard<'a> {
             return None;
         }
         let colleagues = self.directory.of(validator, affiliation, heard);
-        let Some(obstacle) = obstacle(validator, affiliation, &colleagues, heard, slots) else {
-            return outside_window(validator, &colleagues, ledger?);
+        let Some((severity, obstacle)) = obstacle(validator, affiliation, &colleagues, heard, slots) else {
+            return hold(Severity::Waiting, outside_window(validator, &colleagues, ledger?)?);
         };
+        // The answer may be that another one is down, so no person should overrule it unheard.
+        if matches!(heard, Heard::NotAsked) && is_reporter(affiliation, &colleagues) {
+            return hold(Severity::Waiting, obstacle);
+        }
         let NodeId { namespace, name } = &validator.id;
         let annotation = labels::RESTART_ANYWAY;
-        Some(format!(
+        let why = format!(
             "{obstacle}; to restart it anyway: kubectl annotate stellarnode {name} --namespace {namespace} --overwrite \
              {annotation}={hash}"
-        ))
+        );
+        hold(severity, why)
     }
 
     /// Whether the pod of a validator says that a checkpoint waits to be published.
@@ -92,7 +116,7 @@ impl<'a> OrganisationGuard<'a> {
             };
             let heard = self.organisations.heard(validator);
             let colleagues = self.directory.of(validator, affiliation, heard);
-            let is_reporter = affiliation.running.is_some() && colleagues.iter().any(Colleague::is_distant);
+            let is_reporter = is_reporter(affiliation, &colleagues);
             plan.reporters.extend(is_reporter.then(|| validator.id.clone()));
             let hosted = colleagues.iter().filter(|one| !one.is_distant());
             let hosted = hosted.filter(|_| validator.network.is_private());
@@ -117,6 +141,10 @@ impl<'a> OrganisationGuard<'a> {
     }
 }
 
+fn is_reporter(affiliation: &Affiliation, colleagues: &[Colleague<'_>]) -> bool {
+    affiliation.running.is_some() && colleagues.iter().any(Colleague::is_distant)
+}
+
 /// What keeps a voting validator up until it passes, or until a person overrules it.
 fn obstacle(
     validator: &Validator,
@@ -124,16 +152,23 @@ fn obstacle(
     colleagues: &[Colleague<'_>],
     heard: Heard<'_>,
     slots: &[&Slot],
-) -> Option<String> {
+) -> Option<(Severity, String)> {
+    use Severity::{NeedsPerson, Waiting};
     let first = |test: &dyn Fn(&Colleague<'_>) -> bool| colleagues.iter().find(|one| test(one)).map(Colleague::name);
     let restarts = |node: &Validator| node.is_about_to_go() || slots.iter().any(|slot| slot.uid == node.uid);
-    if let Some(name) = first(&|one| one.takes_part() == Some(false)) {
-        return Some(format!(
-            "it waits for {name} of its organisation, which takes no part in consensus"
-        ));
+    if let Some(absent) = colleagues.iter().find(|one| one.takes_part() == Some(false)) {
+        let is_suspended = matches!(absent.place, Place::Near(node) if node.suspended);
+        let why = format!(
+            "it waits for {} of its organisation, which takes no part in consensus",
+            absent.name()
+        );
+        return Some((if is_suspended { NeedsPerson } else { Waiting }, why));
     }
     if let Some(name) = first(&|one| one.node().is_some_and(restarts)) {
-        return Some(format!("it waits for {name} of its organisation, which restarts"));
+        return Some((
+            Waiting,
+            format!("it waits for {name} of its organisation, which restarts"),
+        ));
     }
     let own = validator.public_key.iter();
     let wanted: BTreeSet<&String> = affiliation.wanted.keys().chain(own.clone()).collect();
@@ -141,23 +176,26 @@ fn obstacle(
     let keeps_members = running.is_none_or(|running| running.iter().chain(own).collect::<BTreeSet<_>>() == wanted);
     let needs_window = colleagues.iter().any(|one| one.is_distant() && one.node().is_none());
     if needs_window && !keeps_members {
-        return Some("the members of its organisation change, so two of them could have one window".to_owned());
+        let why = "the members of its organisation change, so two of them could have one window";
+        return Some((NeedsPerson, why.to_owned()));
     }
     if let Some(name) = first(&|one| one.takes_part().is_none()) {
-        let why = match heard {
-            _ if running.is_none() => "its pod is of an earlier release, or has no list of its organisation",
-            Heard::NotAsked => "its pod has not been asked yet",
-            Heard::Nothing => "its pod does not answer the operator",
-            Heard::Report(_) => "its pod reports nothing of it",
+        let (severity, why) = match heard {
+            _ if running.is_none() => (
+                NeedsPerson,
+                "its pod is of an earlier release, or has no list of its organisation",
+            ),
+            Heard::NotAsked => (Waiting, "its pod has not been asked yet"),
+            Heard::Nothing => (Waiting, "its pod does not answer the operator"),
+            Heard::Report(_) => (Waiting, "its pod reports nothing of it"),
         };
-        return Some(format!(
-            "it is not known whether {name} of its organisation takes part in consensus: {why}"
-        ));
+        let why = format!("it is not known whether {name} of its organisation takes part in consensus: {why}");
+        return Some((severity, why));
     }
-    let differs = |one: &Colleague<'_>| one.seen == Some(Presence::OtherMembers) && one.is_distant();
-    first(&differs).map(|name| {
-        format!("{name} is not known to count the same validators as its organisation, so both could have one window")
-    })
+    let name = first(&|one| one.seen == Some(Presence::OtherMembers) && one.is_distant())?;
+    let why =
+        format!("{name} is not known to count the same validators as its organisation, so both could have one window");
+    Some((Waiting, why))
 }
 
 /// Validators beside each other share slots, and need no windows.

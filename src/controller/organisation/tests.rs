@@ -18,11 +18,11 @@ fn key(name: char) -> String {
 }
 
 /// What one operator sees of an organisation whose validators have names of one letter.
-pub(super) struct Cluster(pub(super) Observed);
+pub(crate) struct Cluster(pub(crate) Observed);
 
 impl Cluster {
     /// It runs the validators `here`. All vote, and the first has a changed spec.
-    pub(super) fn new(network: &str, here: &str, members: &str) -> Self {
+    pub(crate) fn new(network: &str, here: &str, members: &str) -> Self {
         let validators = here.chars().map(|name| {
             let mut validator = member(&name.to_string(), &format!("10.0.0.{}", u32::from(name)));
             (validator.network, validator.public_key) = (Network::parse(network), Some(key(name)));
@@ -85,7 +85,7 @@ impl Cluster {
             ..
         } = &self.0;
         let reason = OrganisationGuard::new(snapshot, organisations).holds(&snapshot.validators[0], "change", &[]);
-        reason.unwrap_or_default()
+        reason.map(|hold| hold.why).unwrap_or_default()
     }
 
     fn plan(&self) -> Plan {
@@ -380,4 +380,34 @@ fn the_name_of_a_colleague_stays_short_text() {
     Arc::make_mut(&mut cluster.affiliation().wanted).insert(key('b'), "\u{1b}[2J\n".repeat(999));
     let reason = cluster.reports(0, &[('b', Presence::Missing)]).holds();
     assert!(reason.len() < 400 && !reason.contains(char::is_control), "{reason}");
+}
+
+#[test]
+fn only_a_hold_that_cannot_pass_stalls_and_none_offers_the_override_unheard() {
+    let cases: [(Change, &str, bool); 5] = [
+        (
+            |it| it.reports(48, &[]).affiliation().wanted = Arc::default(),
+            "Stalled",
+            true,
+        ),
+        (|it| it.affiliation().running = None, "Stalled", true),
+        (
+            |it| _ = it.reports(48, &[('c', Presence::Missing)]),
+            "Reconciling",
+            true,
+        ),
+        (|it| it.affiliation().wanted = Arc::default(), "Reconciling", false),
+        (|_| {}, "Reconciling", false),
+    ];
+    for (change, expected, offers) in cases {
+        let mut cluster = Cluster::new("mainnet", "b", "abc");
+        change(&mut cluster);
+        let progress = cluster.plan().reports.pop_first().unwrap().1.conditions.pop().unwrap();
+        assert_eq!(progress.condition().as_str(), expected, "{progress:?}");
+        assert_eq!(
+            progress.message.contains(labels::RESTART_ANYWAY),
+            offers,
+            "{progress:?}"
+        );
+    }
 }
