@@ -3,9 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use tokio::sync::watch;
-
-use super::sidecars::{self, Sidecar};
+use super::sidecars::{self, Question, Sidecar};
 use crate::controller::model::troubles::{Checkups, Examined};
 use crate::ledger::checkup::{Checkup, PATH, Room};
 
@@ -14,45 +12,32 @@ const INTERVAL: Duration = Duration::from_secs(15);
 /// Rounds for which the last answer stands in for a missing one, so that a condition does not come and go.
 const KEPT_FOR: u32 = 4;
 
-/// The pods to ask, by their uids.
-type Targets = BTreeMap<String, Sidecar>;
+/// A pod to ask, and its uid.
+type Target = (String, Sidecar);
 
-/// The end of the task that a decision holds.
-#[derive(Debug)]
-pub(super) struct Asker {
-    targets: watch::Sender<Targets>,
-    answers: watch::Receiver<Checkups>,
+pub(super) fn targets(examined: &[Examined]) -> Vec<Target> {
+    examined
+        .iter()
+        .filter_map(|one| Some((one.pod.clone(), one.sidecar.clone()?)))
+        .collect()
 }
 
-impl Asker {
-    /// Also returns the task that asks. It calls `changed` when the answers may change a condition.
-    pub(super) fn new(changed: impl Fn()) -> (Self, impl Future<Output = ()>) {
-        let (targets, asked) = watch::channel(Targets::new());
-        let (answered, answers) = watch::channel(Checkups::new());
-        (Self { targets, answers }, run(asked, answered, changed))
+#[derive(Default)]
+pub(super) struct Examination(BTreeMap<String, Heard>);
+
+impl Question for Examination {
+    type Target = Target;
+    type Answers = Checkups;
+
+    fn interval(_: &Target) -> Duration {
+        INTERVAL
     }
 
-    /// Returns the latest answers, and names the pods of the next round.
-    pub(super) fn exchange(&self, examined: &[Examined]) -> Checkups {
-        let targets = examined
-            .iter()
-            .filter_map(|one| Some((one.pod.clone(), one.sidecar.clone()?)));
-        self.targets.send_replace(targets.collect());
-        self.answers.borrow().clone()
-    }
-}
-
-async fn run(targets: watch::Receiver<Targets>, answers: watch::Sender<Checkups>, changed: impl Fn()) {
-    let mut heard = BTreeMap::new();
-    loop {
-        tokio::time::sleep(INTERVAL).await;
-        let asked = targets.borrow().clone();
-        heard = round(asked, &heard).await;
-        let new: Checkups = heard.iter().map(|(pod, heard)| (pod.clone(), heard.checkup)).collect();
-        let old = answers.send_replace(new.clone());
-        if !old.iter().map(outline).eq(new.iter().map(outline)) {
-            changed();
-        }
+    async fn round(&mut self, asked: &[Target], before: &Checkups) -> (Checkups, bool) {
+        self.0 = round(asked.to_vec(), &self.0).await;
+        let after: Checkups = self.0.iter().map(|(pod, heard)| (pod.clone(), heard.checkup)).collect();
+        let is_news = !before.iter().map(outline).eq(after.iter().map(outline));
+        (after, is_news)
     }
 }
 
@@ -77,7 +62,7 @@ struct Heard {
     missed: u32,
 }
 
-async fn round(targets: Targets, before: &BTreeMap<String, Heard>) -> BTreeMap<String, Heard> {
+async fn round(targets: Vec<Target>, before: &BTreeMap<String, Heard>) -> BTreeMap<String, Heard> {
     let questions = targets.into_iter().map(|(pod, server)| {
         let before = before.get(&pod).copied().unwrap_or_default();
         async move { (pod, ask(server, before).await) }
@@ -103,9 +88,9 @@ mod tests {
 
     use super::*;
 
-    async fn sidecar(path: &str, answer: String) -> Targets {
+    async fn sidecar(path: &str, answer: String) -> Vec<Target> {
         let server = sidecars::serving(path, get(move || ready(answer.clone()))).await;
-        Targets::from([("pod".to_owned(), server)])
+        Vec::from([("pod".to_owned(), server)])
     }
 
     #[tokio::test]
@@ -130,6 +115,6 @@ mod tests {
                 );
             }
         }
-        assert!(round(Targets::new(), &answered).await.is_empty());
+        assert!(round(Vec::new(), &answered).await.is_empty());
     }
 }

@@ -274,14 +274,9 @@ impl Execution<'_> {
             .map(|group| group.id.namespace.as_str())
             .chain([slot.node.namespace.as_str()]);
         let now = self.observed.snapshot.now;
-        let mut seen = caches.observe_now(client, &namespaces.collect(), now).await?;
+        let seen = caches.observe_now(client, &namespaces.collect(), now).await?;
+        let mut seen = self.observed.with_objects_of(seen);
         self.executor.answers.mark(&mut seen.snapshot);
-        seen.starts.live.clone_from(&self.observed.starts.live);
-        seen.volumes.clone_from(&self.observed.volumes);
-        seen.awaited.clone_from(&self.observed.awaited);
-        seen.organisations
-            .reports
-            .clone_from(&self.observed.organisations.reports);
         let asked = Instant::now();
         let has_answered = maintenance::ask_again(&mut seen, &slot.uid).await;
         let decided = make_plan(&seen, &config.options);

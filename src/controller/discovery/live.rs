@@ -3,10 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
-use tokio::sync::watch;
-
 use super::pace::Memory;
-use super::sidecars::{self, Sidecar};
+use super::sidecars::{self, Question, Sidecar};
 use crate::controller::model::snapshot::{Pod, Snapshot, Validator};
 use crate::controller::model::starts::{Live, Starts};
 use crate::controller::model::votes::Votes;
@@ -17,8 +15,6 @@ use crate::ledger::live::{MOST_ASKED, PATH, Report, forks};
 const INTERVAL: Duration = Duration::from_secs(10);
 /// The same while a decision waits for an answer.
 const SHORT_INTERVAL: Duration = Duration::from_secs(2);
-/// Least time between two rounds.
-const PAUSE: Duration = Duration::from_millis(200);
 
 /// The answers of one round, by the uid of the pod.
 type Reports = BTreeMap<String, Report>;
@@ -97,35 +93,43 @@ pub(super) fn targets(snapshot: &Snapshot, starts: &Starts, votes: &Votes) -> Ve
     validators.chain(consumers).collect()
 }
 
-/// Asks the newest targets again and again, and calls `changed` when the answers may change a decision.
-pub(super) async fn run(mut targets: watch::Receiver<Vec<Target>>, live: watch::Sender<Live>, changed: impl Fn()) {
-    let (mut memory, mut forked, mut asked) = (Memory::default(), 0, Vec::<Target>::new());
-    loop {
-        let is_awaited = asked.iter().any(|target| target.awaits_upgrade || target.is_urgent());
-        let interval = if is_awaited { SHORT_INTERVAL } else { INTERVAL };
-        let is_news = |target: &Target| (target.is_urgent() || target.awaits_upgrade) && !asked.contains(target);
-        tokio::time::sleep(PAUSE).await;
-        let news = targets.wait_for(|targets| targets.iter().any(is_news));
-        if matches!(tokio::time::timeout(interval, news).await, Ok(Err(_))) {
-            return;
+#[derive(Default)]
+pub(super) struct Ledgers {
+    memory: Memory,
+    /// The number of pods in a fork.
+    forked: usize,
+}
+
+impl Question for Ledgers {
+    type Target = Target;
+    type Answers = Live;
+
+    fn interval(target: &Target) -> Duration {
+        if Self::is_awaited(target) {
+            SHORT_INTERVAL
+        } else {
+            INTERVAL
         }
-        asked = targets.borrow().clone();
-        let before = live.borrow().clone();
-        let answers = round(&asked, &before.reports).await;
+    }
+
+    fn is_awaited(target: &Target) -> bool {
+        target.awaits_upgrade || target.is_urgent()
+    }
+
+    async fn round(&mut self, asked: &[Target], before: &Live) -> (Live, bool) {
+        let answers = round(asked, &before.reports).await;
         let count = |group: &Vec<(&str, &Report)>| forks(group.iter().copied()).len();
-        let now = by_group(&asked, &answers).values().map(count).sum();
+        let now = by_group(asked, &answers).values().map(count).sum();
         let has_advanced = answers.iter().any(|(pod, new)| {
             let old = before.reports.get(pod);
             old.is_none_or(|old| (old.protocol, &old.upgrades) != (new.protocol, &new.upgrades))
         });
-        let after = memory.note(&asked, answers, Instant::now());
+        let after = self.memory.note(asked, answers, Instant::now());
         let mut urgent = asked.iter().filter(|target| target.is_urgent());
         let has_risen = urgent.any(|target| before.last.get(&target.node) != after.last.get(&target.node));
-        let has_new_pace = before.paces != after.paces;
-        live.send_replace(after);
-        if std::mem::replace(&mut forked, now) != now || has_advanced || has_risen || has_new_pace {
-            changed();
-        }
+        let has_forked = std::mem::replace(&mut self.forked, now) != now;
+        let is_news = has_forked || has_advanced || has_risen || before.paces != after.paces;
+        (after, is_news)
     }
 }
 

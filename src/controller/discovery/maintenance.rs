@@ -5,11 +5,10 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use tokio::sync::watch;
-use tokio::time::{Instant, MissedTickBehavior};
+use tokio::time::Instant;
 
 use super::decide::Plan;
-use super::sidecars::{self, Sidecar};
+use super::sidecars::{self, Question, Sidecar};
 use crate::controller::model::organisation::MaintenanceReports;
 use crate::controller::model::snapshot::Validator;
 use crate::controller::observe::observed::Observed;
@@ -87,26 +86,24 @@ pub(super) async fn in_time<T>(asked: Instant, write: impl Future<Output = T>) -
     }
 }
 
-/// Asks the newest targets again and again, and calls `changed` when the answers may change a decision.
-pub(super) async fn run(
-    mut targets: watch::Receiver<Vec<Target>>,
-    heard: watch::Sender<MaintenanceReports>,
-    changed: impl Fn(),
-) {
-    let mut ticks = tokio::time::interval(PERIOD);
-    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    for round in (0..CALM).cycle() {
-        ticks.tick().await;
-        let (asked, before) = (targets.borrow().clone(), heard.borrow().clone());
-        let after = answers(&asked, &before, round == 0).await;
-        let is_news = asked.iter().any(|target| gist(target, &before) != gist(target, &after));
-        heard.send_replace(after);
-        if is_news {
-            changed();
-        }
-        if asked.is_empty() && targets.wait_for(|targets| !targets.is_empty()).await.is_err() {
-            return;
-        }
+#[derive(Default)]
+pub(super) struct Maintenance {
+    round: u32,
+}
+
+impl Question for Maintenance {
+    type Target = Target;
+    type Answers = MaintenanceReports;
+
+    fn interval(_: &Target) -> Duration {
+        PERIOD
+    }
+
+    async fn round(&mut self, asked: &[Target], before: &MaintenanceReports) -> (MaintenanceReports, bool) {
+        self.round = (self.round + 1) % CALM;
+        let after = answers(asked, before, self.round == 0).await;
+        let is_news = asked.iter().any(|target| gist(target, before) != gist(target, &after));
+        (after, is_news)
     }
 }
 

@@ -34,10 +34,8 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tracing::Instrument as _;
 
-use super::model::organisation::MaintenanceReports;
 use super::model::scope::ScopePart;
 use super::model::snapshot::Snapshot;
-use super::model::starts::Live;
 use super::observe::observed::Observed;
 use super::observe::volumes::VolumeReader;
 use super::status::events::Events;
@@ -51,6 +49,7 @@ use decide::{claim_namespaces, make_plan};
 use execute::Execution;
 pub use execute::Executor;
 use probing::Target;
+use sidecars::Scheduler;
 
 #[doc(hidden)]
 pub use crate::aliases::controller_discovery::*;
@@ -66,30 +65,23 @@ pub async fn run(executor: Executor) {
     reporters.spawn(writer.write_each(reports, Arc::clone));
     reporters.spawn(reporting.run());
     let (probed, targets) = watch::channel(Vec::new());
+    let caches = Arc::clone(&executor.caches);
+    let changed = move || caches.decide_again();
     if let Some(interval) = executor.config.options.probe_interval() {
-        let (answers, caches) = (Arc::clone(&executor.answers), Arc::clone(&executor.caches));
-        reporters.spawn(probing::run(answers, targets, interval, move || caches.decide_again()));
+        reporters.spawn(probing::run(
+            Arc::clone(&executor.answers),
+            targets,
+            interval,
+            changed.clone(),
+        ));
     }
-    let (asked, running) = watch::channel(Vec::new());
-    let (answered, live) = watch::channel(Live::default());
-    let caches = Arc::clone(&executor.caches);
-    reporters.spawn(live::run(running, answered, move || caches.decide_again()));
-    let (questioned, to_question) = watch::channel(Vec::new());
-    let (reported, maintenance) = watch::channel(MaintenanceReports::new());
-    let caches = Arc::clone(&executor.caches);
-    reporters.spawn(maintenance::run(to_question, reported, move || caches.decide_again()));
-    let caches = Arc::clone(&executor.caches);
-    let (checkups, asking) = checkups::Asker::new(move || caches.decide_again());
-    reporters.spawn(asking);
     let parts = executor.config.scope.parts();
     let (caught_up, awaited) = watch::channel(parts.iter().map(name_of).collect());
     let outputs = Outputs {
         awaited,
-        asked,
-        live,
-        questioned,
-        maintenance,
-        checkups,
+        ledgers: Scheduler::spawn(&mut reporters, changed.clone()),
+        maintenance: Scheduler::spawn(&mut reporters, changed.clone()),
+        checkups: Scheduler::spawn(&mut reporters, changed),
         events,
         decided,
         probed,
@@ -179,7 +171,7 @@ async fn run_cycle(
     let observed = observe(executor, now, volumes, outputs);
     log_observed(&observed.snapshot, logged);
     let mut plan = make_plan(&observed, &executor.config.options);
-    outputs.questioned.send_replace(maintenance::targets(&observed, &plan));
+    outputs.maintenance.ask(maintenance::targets(&observed, &plan));
     let reports = Arc::new(plan.take_reports(&observed));
     let (metrics, nodes) = (&executor.config.metrics, executor.caches.nodes());
     let slots = observed.snapshot.slots.values().map(|lease| lease.slots.len()).sum();
@@ -210,16 +202,17 @@ fn observe(executor: &Executor, now: Timestamp, claims: &mut VolumeReader, outpu
     let awaited = outputs.awaited.borrow().clone();
     let mut observed = caches.observe(now);
     observed.awaited = awaited;
-    observed.starts.live.clone_from(&outputs.live.borrow());
-    observed.organisations.reports.clone_from(&outputs.maintenance.borrow());
-    observed.checkups = outputs.checkups.exchange(&observed.examined);
+    observed.starts.live = outputs.ledgers.answers();
+    observed.organisations.reports = outputs.maintenance.answers();
+    observed.checkups = outputs.checkups.answers();
+    outputs.checkups.ask(checkups::targets(&observed.examined));
     if options.probe_interval().is_some() {
         executor.answers.mark(&mut observed.snapshot);
         observed.probes = Some(executor.answers.findings(&observed.snapshot, |id| caches.guarded(id)));
         outputs.probed.send_replace(probing::targets(&observed.snapshot));
     }
     let running = live::targets(&observed.snapshot, &observed.starts, &observed.upgrades);
-    outputs.asked.send_replace(running);
+    outputs.ledgers.ask(running);
     let volumes = claims.follow(&claim_namespaces(&observed, options), &executor.client, caches);
     Observed { volumes, ..observed }
 }
@@ -232,13 +225,9 @@ struct Outputs {
     decided: watch::Sender<CompleteReports>,
     /// The stellar-cores to ask whether they answer.
     probed: watch::Sender<Vec<Target>>,
-    /// The pods to ask for their ledgers, and their answers.
-    asked: watch::Sender<Vec<live::Target>>,
-    live: watch::Receiver<Live>,
-    /// The pods to ask for their organisation and their uploads, and their answers.
-    questioned: watch::Sender<Vec<maintenance::Target>>,
-    maintenance: watch::Receiver<MaintenanceReports>,
-    checkups: checkups::Asker,
+    ledgers: Scheduler<live::Ledgers>,
+    maintenance: Scheduler<maintenance::Maintenance>,
+    checkups: Scheduler<checkups::Examination>,
 }
 
 fn until(now: Timestamp, time: Timestamp) -> Duration {

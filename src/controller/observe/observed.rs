@@ -83,6 +83,30 @@ impl Observed {
             ..Self::new(snapshot, starts, Volumes::Ignored)
         }
     }
+
+    /// What newer objects say, with the claims and answers that this has.
+    pub(crate) fn with_objects_of(&self, newer: Self) -> Self {
+        // Each field is named, so that a new input does not compile until it has a source.
+        Self {
+            snapshot: newer.snapshot,
+            starts: Starts {
+                live: self.starts.live.clone(),
+                ..newer.starts
+            },
+            organisations: Organisations {
+                reports: self.organisations.reports.clone(),
+                ..newer.organisations
+            },
+            upgrades: newer.upgrades,
+            shared_keys: newer.shared_keys,
+            servers: newer.servers,
+            examined: newer.examined,
+            volumes: self.volumes.clone(),
+            probes: self.probes.clone(),
+            checkups: self.checkups.clone(),
+            awaited: self.awaited.clone(),
+        }
+    }
 }
 
 /// As if no volume of an earlier network existed, and no pod waited for an order.
