@@ -1,6 +1,6 @@
 //! Released functions that take or return a part of the model. Each converts, and calls what the operator calls.
 //!
-//! The operator uses none of them. Their modules re-export them under the released paths.
+//! Their modules re-export them under the released paths. A [`StellarNode`] stands for a node without added fields.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -10,15 +10,22 @@ use serde_json::Value;
 use tokio::sync::watch;
 
 use crate::controller::discovery::decide::{Plan, make_plan};
-use crate::controller::model::options::Options;
-use crate::controller::model::snapshot::Snapshot;
+use crate::controller::model::node::Node;
+use crate::controller::model::options::{Options, PodSecurity};
+use crate::controller::model::snapshot::{Snapshot, Validator};
+use crate::controller::node::decide::Built;
+use crate::controller::observe::assemble::Objects;
 use crate::controller::observe::caches::Caches;
+use crate::controller::observe::convert;
 use crate::controller::peering::budgets::{self, BudgetStep};
 use crate::controller::peering::groups::Group;
+use crate::controller::resources::horizon_rpc::{self, HorizonRpcObjects};
+use crate::controller::resources::{self, BuildError, BuildSettings, ValidatorObjects};
 use crate::controller::status::peers::PeersReport;
 use crate::controller::status::report::Report;
 use crate::controller::status::writer::{Reports, StatusWriter};
-use crate::crd::{AddedStatus, StellarNode};
+use crate::crd::{AddedSpec, AddedStatus, StellarNode, StellarNodeSpec};
+use crate::kubernetes::watched::{Pod, StatefulSet};
 
 /// Makes the plan for a snapshot, as if no volume of an earlier network existed and no pod waited for an order.
 pub fn decide(snapshot: &Snapshot, options: &Options) -> Plan {
@@ -57,4 +64,46 @@ impl StatusWriter {
         };
         self.write_each(newest, complete).await;
     }
+}
+
+/// Hash of the spec fields that determine the pods.
+pub fn spec_hash(spec: &StellarNodeSpec) -> String {
+    resources::hash_of(spec, &AddedSpec::default())
+}
+
+/// Checks a node by the rules of the webhook.
+pub fn check(node: &StellarNode) -> Result<(), BuildError> {
+    resources::check_node(Node::released(node))
+}
+
+/// Builds the objects of a validator.
+pub fn build(node: &StellarNode, settings: &BuildSettings) -> Result<ValidatorObjects, BuildError> {
+    resources::build_validator(Node::released(node), settings)
+}
+
+/// Builds the objects of a Horizon or a SorobanRpc.
+pub fn build_server(node: &StellarNode, security: PodSecurity) -> Result<HorizonRpcObjects, BuildError> {
+    horizon_rpc::build_server(Node::released(node), security)
+}
+
+impl Built {
+    pub fn of(node: &StellarNode, settings: &BuildSettings) -> Self {
+        Self::new(Node::released(node), settings)
+    }
+}
+
+impl Objects {
+    pub fn snapshot(&self, now: Timestamp) -> Snapshot {
+        self.snapshot_of(&[], now)
+    }
+}
+
+/// Converts a StellarNode with its StatefulSet and pod; `None` if it is no validator. `hash` is its spec hash.
+pub fn validator(
+    node: &StellarNode,
+    hash: &str,
+    workload: Option<&StatefulSet>,
+    pod: Option<&Pod>,
+) -> Option<Validator> {
+    convert::to_validator(Node::released(node), hash, workload, pod)
 }

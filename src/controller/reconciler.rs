@@ -13,6 +13,7 @@ use serde_json::Value;
 
 use super::apply::{ApplyError, StatusPatcher};
 use super::exclusivity::Claims;
+use super::model::node::Node;
 use super::node::apply::Writer;
 use super::node::decide::{Built, RETRY, Settings, conclude, decide};
 use super::node::horizon_rpc::without_upstream;
@@ -25,7 +26,7 @@ use super::status::events::Events;
 use super::status::node::NodeReport;
 use super::status::{self, cache::StatusCache};
 use crate::admission::rules::pasted_seeds;
-use crate::crd::{StellarNode, StorageStatus, carried};
+use crate::crd::{StellarNode, StorageStatus};
 use crate::peers::NodeId;
 use crate::util::clock;
 use crate::util::survive::survive;
@@ -58,12 +59,12 @@ pub(crate) struct Context {
 pub(crate) async fn reconcile(node: Arc<CachedNode>, context: Arc<Context>) -> Result<Action, ApplyError> {
     let (name, namespace) = (node.meta().name.clone(), node.meta().namespace.clone());
     let work = Box::pin(async {
-        match &node.base.0 {
-            Ok(base) => {
+        match node.whole() {
+            Ok(whole) => {
                 if context.memos.has_new_spec(&node) {
-                    warn_of_seeds(base, &context.events)?;
+                    warn_of_seeds(whole, &context.events)?;
                 }
-                Box::pin(reconcile_one(base, &context)).await
+                Box::pin(reconcile_one(whole, &context)).await
             }
             Err(invalid) => reconcile_unreadable(invalid, &context).await,
         }
@@ -76,21 +77,22 @@ pub(crate) async fn reconcile(node: Arc<CachedNode>, context: Arc<Context>) -> R
     result.inspect(|_| context.memos.succeeded(&node))
 }
 
-async fn reconcile_one(node: &StellarNode, context: &Context) -> Result<Action, ApplyError> {
+async fn reconcile_one(whole: Node<'_>, context: &Context) -> Result<Action, ApplyError> {
+    let node = whole.base;
     let id = NodeId::new(node.namespace().unwrap_or_default(), node.name_any());
     let upstream = context.reader.upstream(node);
     let built = match &upstream {
         Some(Ok(upstream)) => {
             let deployment = context.reader.deployment(node).await?;
-            Built::following(node, upstream, deployment.as_ref(), &context.build)
+            Built::following(whole, upstream, deployment.as_ref(), &context.build)
         }
-        Some(Err(_)) | None => Built::of(node, &context.build),
+        Some(Err(_)) | None => Built::new(whole, &context.build),
     };
     for round in 1.. {
         let (stored, start) = context.reader.read(node, &built, &context.claims).await?;
         let mut decision = decide(node, &built, &stored, &context.settings);
         if let (Some(Err(why)), Some(report)) = (&upstream, &mut decision.report) {
-            without_upstream(node, why, &stored, report);
+            without_upstream(whole, why, &stored, report);
         }
         if let Some(start) = start.as_ref().filter(|_| decision.starts) {
             start.claim(node);
@@ -114,10 +116,9 @@ async fn reconcile_one(node: &StellarNode, context: &Context) -> Result<Action, 
 }
 
 /// The webhook warns only on an update, and a node with a pasted seed may never get one.
-fn warn_of_seeds(node: &StellarNode, events: &Events) -> Result<(), ApplyError> {
-    let id = NodeId::new(node.namespace().unwrap_or_default(), node.name_any());
-    let mut object = serde_json::to_value(node)?;
-    carried::unpack(&mut object);
+fn warn_of_seeds(node: Node<'_>, events: &Events) -> Result<(), ApplyError> {
+    let id = NodeId::new(node.base.namespace().unwrap_or_default(), node.base.name_any());
+    let object = node.to_json()?;
     if let Some(warning) = pasted_seeds::first_warning(&(&object).into()) {
         tracing::warn!(
             node = id.name,

@@ -17,7 +17,7 @@ use serde_json::Value;
 use super::status::readable;
 use super::{
     LEAST_KEPT_LEDGERS, LedgerStatus, MOST_VOLUMES, Mount, OrganisationStatus, RecoveryStatus, StellarNode, Upgrades,
-    carried, volumes,
+    volumes,
 };
 
 /// A StellarNode with every field of its definition. Use it with `Api<CompleteNode>`: a `replace` drops nothing.
@@ -150,22 +150,18 @@ impl From<StellarNode> for CompleteNode {
     }
 }
 
-/// Reads an object for the controllers: as `Base`, and the fields that this lacks. The base [carries](carried) those that
-/// determine its pods, so it must not be written back.
+/// Reads an object as `Base`, and the fields that this lacks.
 pub(crate) fn read_both<'de, D: Deserializer<'de>, Base: DeserializeOwned>(
     from: D,
 ) -> Result<(Base, AddedFields), D::Error> {
-    let mut object = Value::deserialize(from)?;
+    let object = Value::deserialize(from)?;
     let added = AddedFields::deserialize(&object).unwrap_or_default();
-    carried::pack(&mut object, &added.spec);
     Ok((Base::deserialize(object).map_err(D::Error::custom)?, added))
 }
 
 impl<'de> Deserialize<'de> for CompleteNode {
     fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
-        let object = Value::deserialize(from)?;
-        let added = AddedFields::deserialize(&object).unwrap_or_default();
-        let base = StellarNode::deserialize(object).map_err(D::Error::custom)?;
+        let (base, added) = read_both(from)?;
         Ok(Self { base, added })
     }
 }

@@ -6,7 +6,6 @@
 #![warn(missing_docs)]
 
 mod bounds;
-pub(crate) mod carried;
 pub(crate) mod complete;
 mod core;
 mod exclusive;

@@ -18,6 +18,7 @@ use serde_json::{Value, json};
 
 use super::decide::{ListRemoval, ListWrite, Plan, RecordWrite};
 use crate::controller::apply::{ApplyError, annotate_stateful_set, apply_object_with, ensure};
+use crate::controller::model::node::Node;
 use crate::controller::model::snapshot::{
     self, LastRestart, ListId, PublishedList, Slot, SlotLease, Snapshot, Validator, Workload,
 };
@@ -271,6 +272,23 @@ pub async fn give_back(client: &Client, snapshot: &Snapshot, slot: &Slot) -> Res
 
 /// Applies a changed template, which restarts the pod. Its base config goes first, after a dry run of the template: a
 /// pod of the old template that starts in between would load the new config.
+pub(crate) async fn roll_out(
+    client: &Client,
+    snapshot: &Snapshot,
+    slot: &Slot,
+    node: Node<'_>,
+    settings: &BuildSettings,
+) -> Result<(), ApplyError> {
+    let workload = workload_of(snapshot, slot)?;
+    let api: Api<StatefulSet> = Api::namespaced(client.clone(), &slot.node.namespace);
+    let stored = deadline(api.get(&workload.name)).await?;
+    if slot.spec_hash != Some(wanted(node.base, &node.spec_hash(), Some(&stored))) {
+        return Err(ApplyError::Outdated);
+    }
+    apply_template(client, workload, &stored, node, None, settings).await
+}
+
+/// The same for a released node. It refuses a slot that is for a spec with added fields.
 pub async fn template(
     client: &Client,
     snapshot: &Snapshot,
@@ -278,13 +296,7 @@ pub async fn template(
     node: &StellarNode,
     settings: &BuildSettings,
 ) -> Result<(), ApplyError> {
-    let workload = workload_of(snapshot, slot)?;
-    let api: Api<StatefulSet> = Api::namespaced(client.clone(), &slot.node.namespace);
-    let stored = deadline(api.get(&workload.name)).await?;
-    if slot.spec_hash != Some(wanted(node, &resources::spec_hash(&node.spec), Some(&stored))) {
-        return Err(ApplyError::Outdated);
-    }
-    apply_template(client, workload, &stored, node, None, settings).await
+    roll_out(client, snapshot, slot, Node::released(node), settings).await
 }
 
 /// Applies the template of a node's spec, with another name for its volume or the stored one.
@@ -292,13 +304,13 @@ async fn apply_template(
     client: &Client,
     workload: &Workload,
     stored: &StatefulSet,
-    node: &StellarNode,
+    node: Node<'_>,
     volume: Option<&str>,
     settings: &BuildSettings,
 ) -> Result<(), ApplyError> {
-    let namespace = node.metadata.namespace.as_deref().unwrap_or_default();
+    let namespace = node.base.metadata.namespace.as_deref().unwrap_or_default();
     let api: Api<StatefulSet> = Api::namespaced(client.clone(), namespace);
-    let mut objects = resources::build(node, settings)?;
+    let mut objects = resources::build_validator(node, settings)?;
     resources::keep_what_never_changes(&mut objects.stateful_set, stored);
     if let Some(volume) = volume {
         resources::name_volume(&mut objects.stateful_set, volume);
@@ -327,7 +339,7 @@ async fn apply_template(
 pub(super) async fn stop_for_inspection(
     client: &Client,
     validator: &Validator,
-    node: &StellarNode,
+    node: Node<'_>,
     volume: &str,
     settings: &BuildSettings,
 ) -> Result<bool, ApplyError> {
@@ -339,7 +351,7 @@ pub(super) async fn stop_for_inspection(
     let is_unchanged = present.is_some_and(|one| one.metadata.resource_version.as_ref() == Some(&pod.resource_version));
     let api: Api<StatefulSet> = Api::namespaced(client.clone(), namespace);
     let stored = deadline(api.get(&workload.name)).await?;
-    if !is_unchanged || validator.spec_hash != Some(wanted(node, &resources::spec_hash(&node.spec), Some(&stored))) {
+    if !is_unchanged || validator.spec_hash != Some(wanted(node.base, &node.spec_hash(), Some(&stored))) {
         return Err(ApplyError::Outdated);
     }
     let is_applied = resources::volume_of(&stored).unwrap_or_default() == volume

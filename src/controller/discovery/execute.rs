@@ -299,8 +299,9 @@ impl Execution<'_> {
         if slot.cause != Cause::SpecChanged {
             return apply::restart(client, &self.observed.snapshot, self.plan, slot).await;
         }
-        let node = caches.node(&slot.node).ok_or(ApplyError::Outdated)?;
-        apply::template(client, &self.observed.snapshot, slot, &node, &config.settings).await
+        let node = caches.cached_node(&slot.node).ok_or(ApplyError::Outdated)?;
+        let node = node.whole().map_err(|_| ApplyError::Outdated)?;
+        apply::roll_out(client, &self.observed.snapshot, slot, node, &config.settings).await
     }
 
     /// Reason, action and note of the Event for a step that took a pod down. The actions differ, because Events with

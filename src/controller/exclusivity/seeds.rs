@@ -157,6 +157,7 @@ pub(crate) fn network_of(metadata: &ObjectMeta, owner: Option<&String>, nodes: &
     let mut nodes = nodes.iter().filter_map(|guarded| guarded.0.as_ref().ok());
     let node = nodes.find(|node| node.metadata.uid.as_ref() == Some(owner))?;
     let made_from = metadata.annotations.as_ref()?.get(labels::SPEC_HASH)?;
+    // Those versions had no added field.
     (*made_from == resources::spec_hash(&node.spec)).then(|| Network::parse(&node.spec.network).short_hash().to_owned())
 }
 

@@ -5,11 +5,13 @@
 //! `votes` is what validators want of upgrades. `upstream` is what a Horizon or SorobanRpc takes from its validators.
 //! `budget` counts the pods that a disruption budget should find. `organisation` is what is known of the other
 //! validators of a home domain. `troubles` are those of volumes and old releases. `severity` rates each condition.
+//! `node` is a StellarNode with its whole spec.
 //! [`published_settings`] lets `stellar-operator peers` decide as the operator does.
 
 pub(crate) mod budget;
 pub mod conditions;
 pub(crate) mod ledger_note;
+pub(crate) mod node;
 pub mod options;
 pub(crate) mod organisation;
 pub(crate) mod plan_text;

@@ -17,6 +17,7 @@ use super::workload::{Part, Wanted, WorkloadStep, second_pods};
 use super::write::{Write, ensure};
 use super::{drift, horizon_rpc, ledger};
 use crate::controller::model::conditions::{ConditionType, Degraded, Finding, Ready, Reason};
+use crate::controller::model::node::Node;
 use crate::controller::model::quorum::{awaits_release, declared_key};
 use crate::controller::model::template;
 use crate::controller::model::upstream::Upstream;
@@ -43,18 +44,22 @@ pub enum Built {
 }
 
 impl Built {
-    pub fn of(node: &StellarNode, settings: &BuildSettings) -> Self {
-        match node.spec.node_type {
-            NodeType::Validator => resources::build(node, settings).map(|objects| Self::Validator(Box::new(objects))),
-            NodeType::Horizon | NodeType::SorobanRpc => resources::horizon_rpc::build(node, settings.pod_security)
-                .map(|objects| Self::Server(Box::new(objects))),
+    pub(crate) fn new(node: Node<'_>, settings: &BuildSettings) -> Self {
+        match node.base.spec.node_type {
+            NodeType::Validator => {
+                resources::build_validator(node, settings).map(|objects| Self::Validator(Box::new(objects)))
+            }
+            NodeType::Horizon | NodeType::SorobanRpc => {
+                resources::horizon_rpc::build_server(node, settings.pod_security)
+                    .map(|objects| Self::Server(Box::new(objects)))
+            }
         }
         .unwrap_or_else(Self::Invalid)
     }
 
     /// The objects of a Horizon or SorobanRpc that follows these validators.
     pub(crate) fn following(
-        node: &StellarNode,
+        node: Node<'_>,
         upstream: &Upstream,
         stored: Option<&Deployment>,
         settings: &BuildSettings,

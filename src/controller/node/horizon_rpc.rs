@@ -12,6 +12,7 @@ use super::stored::Stored;
 use super::volume::{self, Maker};
 use super::write::{Write, delete_owned, ensure};
 use crate::controller::model::conditions::{ConditionType, Finding, Progressing, Ready};
+use crate::controller::model::node::Node;
 use crate::controller::model::upstream::NoUpstream;
 use crate::controller::resources::horizon_rpc::{self, HorizonRpcObjects};
 use crate::controller::resources::{self, BuildError, Obstacle};
@@ -64,8 +65,8 @@ pub(super) fn leave_running(node: &StellarNode, error: &BuildError, stored: &Sto
 
 /// Corrects the report on a consumer that has no validators to follow. While they are on their way, or all suspended, its
 /// spec is not at fault.
-pub(crate) fn without_upstream(node: &StellarNode, why: &NoUpstream, stored: &Stored, report: &mut NodeReport) {
-    if *why != NoUpstream::NotYet || resources::check(node).is_err() {
+pub(crate) fn without_upstream(node: Node<'_>, why: &NoUpstream, stored: &Stored, report: &mut NodeReport) {
+    if *why != NoUpstream::NotYet || resources::check_node(node).is_err() {
         let is_about_spec = |one: &&mut Finding| one.condition() != ConditionType::Progressing;
         for finding in report.conditions.iter_mut().filter(is_about_spec) {
             finding.message = format!("{}; it cannot follow a group, because {why}", finding.message).into();
@@ -74,7 +75,7 @@ pub(crate) fn without_upstream(node: &StellarNode, why: &NoUpstream, stored: &St
     }
     let deployment = stored.deployment.as_ref().filter(|stored| is_ours(stored.labels()));
     let serving = Serving {
-        suspended: node.spec.suspended,
+        suspended: node.base.spec.suspended,
         replicas: report.replicas,
         endpoint: "",
         deployment,

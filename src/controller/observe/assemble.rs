@@ -6,7 +6,7 @@ use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
-use ahash::AHashSet;
+use ahash::{AHashMap, AHashSet};
 use jiff::Timestamp;
 use k8s_openapi::api::coordination::v1::Lease;
 use k8s_openapi::api::core::v1::{ConfigMap, Event};
@@ -16,6 +16,7 @@ use kube::core::PartialObjectMeta;
 use kube::{Resource as _, ResourceExt};
 
 use super::blocked::{LastEvents, last_events, unmounted};
+use super::cached_node::CachedNode;
 use super::conversions::{Conversions, Converted, Known, Sources};
 use super::convert;
 use super::instances::Instance;
@@ -52,14 +53,19 @@ pub struct Objects {
 }
 
 impl Objects {
-    pub fn snapshot(&self, now: Timestamp) -> Snapshot {
+    /// `nodes` are its StellarNodes with every field.
+    pub(crate) fn snapshot_of(&self, nodes: &[Arc<CachedNode>], now: Timestamp) -> Snapshot {
+        let by_base = nodes.iter().map(|node| (Arc::as_ptr(&node.base), &node.added.spec));
+        let added: LazyCell<AHashMap<_, _>, _> = LazyCell::new(|| by_base.collect());
         let seeds = LazyCell::new(|| seeds::by_seed(&self.stateful_sets, &self.pods));
         let events = last_events(&self.refusals);
         let known = &mut *self.known.lock();
         known
             .instances
             .update(&self.nodes, &self.stateful_sets, &self.pods, |instance| {
-                Converted::new(sources(instance)?, instance.derived.as_deref(), &mut known.interned).map(Box::new)
+                let from = sources(instance)?;
+                let added = added.get(&Arc::as_ptr(&from.node)).copied();
+                Converted::new(from, added, instance.derived.as_deref(), &mut known.interned).map(Box::new)
             });
         let mut validators = Vec::with_capacity(self.nodes.len());
         let (mut unreadable, mut keys_without_node) = (BTreeSet::new(), BTreeSet::new());

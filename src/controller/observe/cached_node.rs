@@ -3,8 +3,10 @@
 use std::sync::{Arc, OnceLock};
 
 use kube::ResourceExt as _;
+use kube::core::error_boundary::InvalidObject;
 use serde::{Deserialize, Deserializer};
 
+use crate::controller::model::node::Node;
 use crate::core_config::quorum::organisation::{Members, members};
 use crate::core_config::written_by;
 use crate::crd::complete::{read_both, stellar_node_resource};
@@ -21,9 +23,21 @@ pub(crate) struct CachedNode {
     pub(crate) former_managers: Vec<&'static str>,
     organisation: OnceLock<Arc<Members>>,
     publishes_elsewhere: OnceLock<bool>,
+    spec_hash: OnceLock<String>,
 }
 
 impl CachedNode {
+    pub(crate) fn whole(&self) -> Result<Node<'_>, &InvalidObject> {
+        let added = &self.added.spec;
+        self.base.0.as_ref().map(|base| Node { base, added })
+    }
+
+    /// The first call computes it. It is empty for a node that cannot be parsed.
+    pub(super) fn spec_hash(&self) -> &str {
+        self.spec_hash
+            .get_or_init(|| self.whole().map(Node::spec_hash).unwrap_or_default())
+    }
+
     /// The validators of its home domain. The first call parses its quorum set.
     pub(super) fn organisation(&self) -> &Arc<Members> {
         self.organisation
@@ -62,6 +76,7 @@ impl<'de> Deserialize<'de> for CachedNode {
             added,
             former_managers,
             organisation: OnceLock::new(),
+            spec_hash: OnceLock::new(),
             publishes_elsewhere: OnceLock::new(),
         })
     }

@@ -11,10 +11,10 @@ use k8s_openapi::api::core::v1::ConfigMap;
 use super::convert;
 use super::instances::Instances;
 use crate::controller::exclusivity::seeds::seeds_of;
+use crate::controller::model::node::Node;
 use crate::controller::model::snapshot::{SharedList, Validator};
-use crate::controller::resources;
 use crate::core_config::QuorumSet;
-use crate::crd::{GroupQuorum, GuardedNode, Network, NodeType, SeedSource, StellarNode};
+use crate::crd::{AddedSpec, GroupQuorum, GuardedNode, Network, NodeType, SeedSource, StellarNode};
 use crate::kubernetes::watched::{Pod, StatefulSet};
 use crate::util::shared::Shared;
 
@@ -82,13 +82,19 @@ impl Conversions {
 
 impl Converted {
     /// Converts the objects of a validator; `None` for any other node. `before` is the last conversion under its name.
-    pub(super) fn new(from: Sources, before: Option<&Self>, interned: &mut Interned) -> Option<Self> {
+    pub(super) fn new(
+        from: Sources,
+        added: Option<&AddedSpec>,
+        before: Option<&Self>,
+        interned: &mut Interned,
+    ) -> Option<Self> {
         let node = from.node.0.as_ref().ok();
         let node = node.filter(|node| node.spec.node_type == NodeType::Validator)?;
+        let whole = added.map_or_else(|| Node::released(node), |added| Node { base: node, added });
         let known = before.filter(|before| before.from.node.0.as_ref().is_ok_and(|old| builds_the_same(old, node)));
         // The hash and the quorum set cost more than the rest.
-        let hash = known.map_or_else(|| resources::spec_hash(&node.spec), |known| known.spec_hash.clone());
-        let mut validator = convert::validator(node, &hash, from.workload.as_deref(), from.pod.as_deref())?;
+        let hash = known.map_or_else(|| whole.spec_hash(), |known| known.spec_hash.clone());
+        let mut validator = convert::to_validator(whole, &hash, from.workload.as_deref(), from.pod.as_deref())?;
         validator.network = only_copy(&mut interned.networks, validator.network);
         let known = known.filter(|known| known.validator.public_key == validator.public_key);
         validator.quorum_set = if let Some(known) = known {

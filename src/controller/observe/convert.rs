@@ -17,6 +17,7 @@ use super::namespaces::pauses;
 use super::starts::started;
 use crate::controller::exclusivity::shared_keys::{announced_key, reported_key};
 use crate::controller::model::conditions::ConditionType;
+use crate::controller::model::node::Node;
 use crate::controller::model::quorum::{MadeQuorum, declared_key};
 use crate::controller::model::snapshot::{
     ListId, MemberRecord, Pod, PublishedBudget, PublishedList, SlotLease, Validator, Workload,
@@ -31,13 +32,16 @@ use crate::kubernetes::watched::{Container, ContainerStatus, Pod as KubePod, Pod
 use crate::labels;
 use crate::peers::{NodeId, PeerList, Report, port_of_address};
 
+pub use crate::released::validator;
+
 /// Converts a StellarNode with its StatefulSet and pod; `None` if it is no validator. `hash` is its spec hash.
-pub fn validator(
-    node: &StellarNode,
+pub(crate) fn to_validator(
+    whole: Node<'_>,
     hash: &str,
     workload: Option<&StatefulSet>,
     pod: Option<&KubePod>,
 ) -> Option<Validator> {
+    let node = whole.base;
     if node.spec.node_type != NodeType::Validator {
         return None;
     }
@@ -46,7 +50,7 @@ pub fn validator(
     let annotation = |name: &str| node.annotations().get(name).cloned();
     let spec_port = config.map_or_else(crate::crd::default_peer_port, ValidatorConfig::peer_port);
     let id = NodeId::new(namespace.clone(), node.name_any());
-    let spec_hash = wanted_template(node, hash, workload);
+    let spec_hash = wanted_template(whole, hash, workload);
     let workload = workload.map(|object| Workload {
         convertible: resources::is_convertible(object, node),
         ..convert_workload(object, &id)
@@ -124,9 +128,9 @@ pub(crate) fn changed(node: &StellarNode) -> Option<Timestamp> {
 
 /// The pod template that the validator should have; `None` for an invalid spec, which takes no slot and leaves the
 /// running pod alone.
-fn wanted_template(node: &StellarNode, hash: &str, stored: Option<&StatefulSet>) -> Option<String> {
+fn wanted_template(node: Node<'_>, hash: &str, stored: Option<&StatefulSet>) -> Option<String> {
     let is_built = stored.is_some_and(|stored| stored::built_from(stored) == Some(hash));
-    (is_built || resources::check(node).is_ok()).then(|| template::wanted(node, hash, stored))
+    (is_built || resources::check_node(node).is_ok()).then(|| template::wanted(node.base, hash, stored))
 }
 
 /// The membership in the status of a StellarNode.

@@ -63,7 +63,7 @@ impl Observed {
 
     /// What these objects say. `nodes` are their StellarNodes with every field. The caller adds claims and answers.
     pub(crate) fn from_objects(objects: &Objects, nodes: &[Arc<CachedNode>], now: Timestamp) -> Self {
-        let mut snapshot = objects.snapshot(now);
+        let mut snapshot = objects.snapshot_of(nodes, now);
         votes::outdate_templates(&mut snapshot, nodes, &objects.stateful_sets);
         let mut starts = starts::of(&objects.nodes, &objects.pods);
         starts.statuses.extend(nodes.iter().filter_map(|node| {

@@ -9,7 +9,6 @@ use strum::VariantArray as _;
 use super::cached_node::CachedNode;
 use crate::controller::model::snapshot::Snapshot;
 use crate::controller::model::votes::{CONDITION, Program, UpgradeStatus, Upgraded, UpgradedReason, Votes};
-use crate::controller::resources::spec_hash;
 use crate::crd::{Lenient, Network, StellarNode};
 use crate::kubernetes::stored::StoredStatefulSet as _;
 use crate::kubernetes::watched::{Pod, StatefulSet};
@@ -22,10 +21,10 @@ fn id(object: &impl Resource) -> NodeId {
 
 pub(crate) fn of(nodes: &[Arc<CachedNode>], pods: &[Arc<Pod>]) -> Votes {
     let mut votes = Votes::default();
-    let nodes = nodes
+    let parsed = nodes
         .iter()
         .filter_map(|node| Some((node.base.0.as_ref().ok()?, &node.added)));
-    for (node, added) in nodes.clone() {
+    for (node, added) in parsed {
         if let Some(wish) = &added.spec.validator_config.upgrades {
             votes
                 .wishes
@@ -46,7 +45,7 @@ pub(crate) fn of(nodes: &[Arc<CachedNode>], pods: &[Arc<Pod>]) -> Votes {
     votes.pods = annotated.collect();
     if !votes.wishes.is_empty() {
         let built = spec_hashes(pods);
-        votes.programs = nodes.filter_map(|(node, _)| program(node, &built)).collect();
+        votes.programs = nodes.iter().filter_map(|node| program(node, &built)).collect();
     }
     votes
 }
@@ -82,12 +81,10 @@ fn spec_hashes(pods: &[Arc<Pod>]) -> BTreeMap<NodeId, BTreeSet<&String>> {
     built
 }
 
-fn program(node: &StellarNode, built: &BTreeMap<NodeId, BTreeSet<&String>>) -> Option<Program> {
+fn program(cached: &CachedNode, built: &BTreeMap<NodeId, BTreeSet<&String>>) -> Option<Program> {
+    let node = cached.base.0.as_ref().ok()?;
     let network = Some(Network::parse(&node.spec.network)).filter(Network::is_private)?;
-    let is_earlier = |hashes: &BTreeSet<&String>| {
-        let present = spec_hash(&node.spec);
-        hashes.iter().any(|hash| **hash != present)
-    };
+    let is_earlier = |hashes: &BTreeSet<&String>| hashes.iter().any(|hash| *hash != cached.spec_hash());
     Some(Program {
         is_replaced: built.get(&id(node)).is_some_and(is_earlier),
         node: id(node),

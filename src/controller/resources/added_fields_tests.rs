@@ -1,13 +1,12 @@
-//! Tests: the fields that a spec carries and the preference for amd64, in the pods and in the hash.
+//! Tests: the added fields and the preference for amd64, in the pods and in the hash.
 
 use super::*;
-use crate::crd::complete::read_both;
+use crate::crd::CompleteNode;
 
 const TYPES: [&str; 3] = ["Validator", "Horizon", "SorobanRpc"];
 const PREFERRED: &str = "preferredDuringSchedulingIgnoredDuringExecution";
 
-/// A node as the caches read it.
-fn node(node_type: &str, more: &Value) -> StellarNode {
+fn node(node_type: &str, more: &Value) -> CompleteNode {
     let (block, config) = match node_type {
         "Validator" => ("validatorConfig", json!({ "seedSecretRef": "seed" })),
         "Horizon" => ("horizonConfig", json!({ "databaseSecretRef": "db" })),
@@ -18,7 +17,7 @@ fn node(node_type: &str, more: &Value) -> StellarNode {
         "spec": { "nodeType": node_type, "network": "testnet", "version": "26.0.1", block: config },
     });
     json_patch::merge(&mut node["spec"], more);
-    read_both(node).unwrap().0
+    serde_json::from_value(node).unwrap()
 }
 
 fn template(node_type: &str, more: &Value) -> Result<Value, BuildError> {
@@ -29,8 +28,8 @@ fn template(node_type: &str, more: &Value) -> Result<Value, BuildError> {
         pod_security,
     };
     let mut workload = match node_type {
-        "Validator" => build(&node, &settings)?.stateful_set,
-        _ => horizon_rpc::build(&node, pod_security)?.deployment,
+        "Validator" => build_validator((&node).into(), &settings)?.stateful_set,
+        _ => horizon_rpc::build_server((&node).into(), pod_security)?.deployment,
     };
     Ok(workload["spec"]["template"].take())
 }
@@ -128,7 +127,7 @@ fn only_a_spec_that_uses_an_added_field_has_another_hash() {
         ("Validator", &keeping(Some(2000))),
         ("SorobanRpc", &helpers),
     ]
-    .map(|(node_type, more)| spec_hash(&node(node_type, more).spec));
+    .map(|(node_type, more)| Node::from(&node(node_type, more)).spec_hash());
     #[rustfmt::skip]
     assert_eq!(hashes, [
         "5db9281652fe178f", "f21ef513c10d9e6a", "8530b65d6691a14d",
@@ -161,4 +160,23 @@ fn pods_with_stellars_images_prefer_amd64_unless_the_user_has_chosen() {
             assert_eq!(affinity["podAntiAffinity"].is_object(), more["affinity"].is_null());
         }
     }
+}
+
+#[test]
+fn discovery_wants_the_template_that_the_controller_builds() {
+    use crate::controller::observe::{assemble::Objects, cached_node::bases};
+    let mut more = with_volume();
+    more["validatorConfig"] = json!({ "upgrades": { "protocolVersion": "wrong" } });
+    let cached = [std::sync::Arc::new(
+        serde_json::from_value(json!(node("Validator", &more))).unwrap(),
+    )];
+    let objects = Objects {
+        nodes: bases(&cached),
+        ..Objects::default()
+    };
+    let snapshot = objects.snapshot_of(&cached, jiff::Timestamp::UNIX_EPOCH);
+    assert_eq!(
+        snapshot.validators[0].spec_hash.as_deref(),
+        built_from(&template("Validator", &more).unwrap())
+    );
 }

@@ -6,19 +6,34 @@
 use serde_json::{Map, Value, json};
 
 use super::{horizon_rpc, pod_settings, stateful_set};
+use crate::controller::model::node::Node;
 use crate::crd::{
-    GroupQuorum, HorizonConfig, KeySource, KnownPeersRef, Network, NodeType, PeersAs, RetentionPolicy, SorobanConfig,
-    StellarNodeSpec, StorageConfig, StorageMode, ValidatorConfig,
+    AddedSpec, GroupQuorum, HorizonConfig, KeySource, KnownPeersRef, Network, NodeType, PeersAs, RetentionPolicy,
+    SorobanConfig, StellarNodeSpec, StorageConfig, StorageMode, ValidatorConfig,
 };
 use crate::labels;
 use crate::util::digest;
+
+/// The stored hashes have the added fields as an entry of `podAnnotations` with this name, which no annotation can have.
+const ADDED: &str = "(added fields)";
+
+impl Node<'_> {
+    pub(crate) fn spec_hash(self) -> String {
+        hash_of(&self.base.spec, self.added)
+    }
+}
 
 /// Hash of the spec fields that determine the pods.
 ///
 /// The hash depends on the spec alone: a new version of the operator restarts no pod. Absent, false and empty fields
 /// are equal, so that a default from the webhook, or a field of a later version, changes no hash.
-pub fn spec_hash(spec: &StellarNodeSpec) -> String {
-    let mut spec = spec.clone();
+pub(crate) fn hash_of(spec: &StellarNodeSpec, added: &AddedSpec) -> String {
+    let (mut spec, added) = (spec.clone(), added.of_pods());
+    let annotations = spec.pod.pod_annotations.get_or_insert_default();
+    annotations.remove(ADDED);
+    if added != AddedSpec::default() {
+        annotations.insert(ADDED.to_owned(), json!(added).to_string());
+    }
     // These fields scale, concern claims and evictions, or choose peers; they do not determine the pod.
     spec.suspended = false;
     spec.replicas = 0;
@@ -169,6 +184,7 @@ fn default_storage() -> StorageConfig {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::released::spec_hash;
 
     fn spec(json: Value) -> StellarNodeSpec {
         serde_json::from_value(json).unwrap()

@@ -26,7 +26,8 @@ mod stateful_set;
 pub(crate) use await_ledger::{awaits_ledger, name_volume, volume_of};
 pub use claim::ClaimStep;
 pub use compute::request_defaults;
-pub use hash::{quorum_hash, spec_hash};
+pub(crate) use hash::hash_of;
+pub use hash::quorum_hash;
 use k8s_openapi::api::apps::v1::StatefulSet;
 use kube::{Resource as _, ResourceExt as _};
 pub use ownership::{Obstacle, OtherOwner, belonging, check_ours, check_owner, is_convertible, lacks};
@@ -34,13 +35,16 @@ use serde_json::{Value, json};
 
 use crate::admission::context::{NoContext, OneNode};
 use crate::admission::{mutate, validate};
+use crate::controller::model::node::Node;
 use crate::controller::model::options::PodSecurity;
 use crate::controller::model::template::requested_restart;
 use crate::core_config::{self, ConfigError};
-use crate::crd::{Network, NodeType, Publish, StellarNode, StellarNodeSpec, ValidatorConfig, carried};
+use crate::crd::{AddedSpec, Network, NodeType, Publish, StellarNodeSpec, ValidatorConfig};
 use crate::labels;
 use crate::peers::NodeId;
 use crate::util::json::Json;
+
+pub use crate::released::{build, check, spec_hash};
 
 /// The reason why a StellarNode's objects cannot be built.
 #[derive(Debug, thiserror::Error)]
@@ -102,25 +106,27 @@ struct Subject<'a> {
     namespace: String,
     owner: Value,
     spec: &'a StellarNodeSpec,
+    added: &'a AddedSpec,
     config: &'a ValidatorConfig,
     settings: &'a BuildSettings,
 }
 
 /// Checks a node by the rules of the webhook, which may have been down when the object was stored.
-pub fn check(node: &StellarNode) -> Result<(), BuildError> {
+pub(crate) fn check_node(node: Node<'_>) -> Result<(), BuildError> {
     check_admission(node)?;
-    match node.spec.node_type {
+    match node.base.spec.node_type {
         NodeType::Validator => {
-            core_config::base_config(&node.spec)?;
+            core_config::base_config(&node.base.spec)?;
         }
-        NodeType::Horizon | NodeType::SorobanRpc => horizon_rpc::check(&node.spec)?,
+        NodeType::Horizon | NodeType::SorobanRpc => horizon_rpc::check(&node.base.spec)?,
     }
     Ok(())
 }
 
-fn check_admission(node: &StellarNode) -> Result<(), BuildError> {
-    let mut object = serde_json::to_value(node)?;
-    carried::unpack(&mut object);
+fn check_admission(node: Node<'_>) -> Result<(), BuildError> {
+    // The condition `Upgraded` reports wrong upgrades, which keep no pod from being built.
+    let added = &node.added.of_pods();
+    let mut object = Node { added, ..node }.to_json()?;
     mutate::apply(&mut object, &NoContext)?;
     let verdict = validate::validate_stored(&Json::from(&object));
     if !verdict.passes() {
@@ -131,14 +137,16 @@ fn check_admission(node: &StellarNode) -> Result<(), BuildError> {
 }
 
 /// Builds the objects of a validator. Fails when the webhook would refuse its spec, or stellar-core its config.
-pub fn build(node: &StellarNode, settings: &BuildSettings) -> Result<ValidatorObjects, BuildError> {
-    check(node)?;
+pub(crate) fn build_validator(node: Node<'_>, settings: &BuildSettings) -> Result<ValidatorObjects, BuildError> {
+    check_node(node)?;
+    let Node { base: node, added } = node;
     let subject = Subject {
         restart: requested_restart(node),
         name: node.name_any(),
         namespace: node.namespace().ok_or(BuildError::NoMetadata("namespace"))?,
         owner: json!(node.controller_owner_ref(&()).ok_or(BuildError::NoMetadata("uid"))?),
         spec: &node.spec,
+        added,
         config: node
             .spec
             .validator_config
@@ -332,6 +340,7 @@ const STELLAR_UID: i64 = 10_011_001;
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::crd::StellarNode;
 
     fn validator() -> StellarNode {
         serde_json::from_value(json!({

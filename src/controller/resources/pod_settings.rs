@@ -5,11 +5,10 @@
 
 use serde_json::{Map, Value, json};
 
-use crate::crd::{PodSettings, Probes, StellarNodeSpec};
+use crate::crd::{AddedSpec, PodSettings, Probes};
 
 /// Merges the settings into a pod template whose first container is the main one.
-pub(super) fn merge_into(template: &mut Value, node: &StellarNodeSpec) {
-    let pod = &node.pod;
+pub(super) fn merge_into(template: &mut Value, pod: &PodSettings, added: &AddedSpec) {
     if let (Some(labels), Some(own)) = (&pod.pod_labels, template["metadata"]["labels"].as_object_mut()) {
         for (name, value) in labels {
             // The operator's own labels win: it selects its pods by them.
@@ -21,7 +20,7 @@ pub(super) fn merge_into(template: &mut Value, node: &StellarNodeSpec) {
         spec[field] = value;
     }
     if let Some(volumes) = spec["volumes"].as_array_mut() {
-        volumes.extend(node.carried().volumes);
+        volumes.extend(added.volumes.iter().cloned());
     }
     let Some(containers) = spec["containers"].as_array_mut() else {
         return;
@@ -61,9 +60,9 @@ fn fields(pod: &PodSettings) -> impl Iterator<Item = (&'static str, Value)> {
 }
 
 /// Adds `spec.volumeMounts` to a container that has mounts.
-pub(super) fn merge_mounts(container: &mut Value, node: &StellarNodeSpec) {
+pub(super) fn merge_mounts(container: &mut Value, added: &AddedSpec) {
     if let Some(own) = container["volumeMounts"].as_array_mut() {
-        own.extend(node.carried().volume_mounts.iter().map(|mount| json!(mount)));
+        own.extend(added.volume_mounts.iter().map(|mount| json!(mount)));
     }
 }
 

@@ -4,8 +4,8 @@ use serde_json::{Value, json};
 
 use super::downward::{annotation_file, variable};
 use super::{
-    Subject, architecture, await_ledger, compute, container_security, new_db, new_hist, pod_security, pod_settings,
-    quorum_hash, selector, spec_hash,
+    Subject, architecture, await_ledger, compute, container_security, hash_of, new_db, new_hist, pod_security,
+    pod_settings, quorum_hash, selector,
 };
 use crate::core_config::{self, GroupArchives, pod_paths};
 use crate::crd::{KeySource, Publish, StellarNodeSpec, StorageConfig, StorageMode};
@@ -60,10 +60,10 @@ pub(super) fn replicas(spec: &StellarNodeSpec) -> i32 {
 }
 
 fn template(subject: &Subject<'_>) -> Value {
-    let mut annotations = subject.spec.given_pod_annotations();
+    let mut annotations = subject.spec.pod.pod_annotations.clone().unwrap_or_default();
     // The operator decides by these, and sets them itself.
     annotations.retain(|name, _| !labels::is_annotation(name) && name != labels::START_PEERS);
-    annotations.insert(labels::SPEC_HASH.to_owned(), spec_hash(subject.spec));
+    annotations.insert(labels::SPEC_HASH.to_owned(), hash_of(subject.spec, subject.added));
     annotations.insert(labels::QUORUM_SET.to_owned(), quorum_hash(subject.spec));
     annotations.insert(labels::ARMS_UPGRADES.to_owned(), "true".to_owned());
     annotations.extend(organisation(subject).map(|keys| (labels::ORGANISATION.to_owned(), keys)));
@@ -111,7 +111,7 @@ fn template(subject: &Subject<'_>) -> Value {
     if subject.network().is_private() {
         await_ledger::add_to(&mut template, subject);
     }
-    pod_settings::merge_into(&mut template, subject.spec);
+    pod_settings::merge_into(&mut template, &subject.spec.pod, subject.added);
     architecture::prefer(&mut template, subject.spec);
     template
 }
@@ -288,7 +288,7 @@ fn history(subject: &Subject<'_>) -> Value {
     ];
     let mut args = pod_paths::history_args();
     args.extend(members.as_flattened().iter().copied().map(str::to_owned));
-    let kept = subject.spec.carried().validator_config.history.keep_ledgers;
+    let kept = subject.added.validator_config.history.keep_ledgers;
     args.extend(kept.map(|ledgers| format!("--keep-ledgers={ledgers}")));
     json!({
         "name": labels::HISTORY_CONTAINER,
@@ -341,7 +341,7 @@ pub(super) fn core_container(subject: &Subject<'_>, name: &str) -> Value {
     if let Some(resources) = &subject.spec.resources {
         container["resources"] = json!(resources);
     }
-    pod_settings::merge_mounts(&mut container, subject.spec);
+    pod_settings::merge_mounts(&mut container, subject.added);
     container
 }
 

@@ -69,14 +69,16 @@ impl Execution<'_> {
 
     pub(super) async fn stop_for_inspection(&self, stop: &StopForInspection) {
         let executor = self.executor;
-        let Some((validator, node)) = self.validator(&stop.node).zip(executor.caches.node(&stop.node)) else {
+        let cached = executor.caches.cached_node(&stop.node);
+        let node = cached.as_ref().and_then(|node| node.whole().ok());
+        let Some((validator, node)) = self.validator(&stop.node).zip(node) else {
             return;
         };
         let settings = &executor.config.settings;
         let result = Box::pin(apply::stop_for_inspection(
             &executor.client,
             validator,
-            &node,
+            node,
             &stop.volume,
             settings,
         ))

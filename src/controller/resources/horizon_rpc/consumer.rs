@@ -12,10 +12,9 @@ use kube::ResourceExt as _;
 use serde_json::{Value, json};
 
 use super::{CONFIG_DIR, HorizonRpcObjects};
+use crate::controller::model::node::Node;
 use crate::controller::model::upstream::{Trusted, Upstream};
-use crate::controller::resources::{
-    BuildError, BuildSettings, check_admission, compute, container_security, spec_hash,
-};
+use crate::controller::resources::{BuildError, BuildSettings, check_admission, compute, container_security};
 use crate::core_config::pod_paths::{CHECKPOINT_PATH, VOTING_PATH};
 use crate::core_config::{self, Following};
 use crate::crd::StellarNode;
@@ -29,7 +28,7 @@ const RATE_LIMIT: &str = "PER_HOUR_RATE_LIMIT";
 
 /// Fails when the webhook would refuse the spec, or neither it nor the validators name an archive.
 pub(crate) fn build(
-    node: &StellarNode,
+    node: Node<'_>,
     upstream: &Upstream,
     stored: Option<&Deployment>,
     settings: &BuildSettings,
@@ -40,14 +39,14 @@ pub(crate) fn build(
         trusted: kept.unwrap_or_else(|| upstream.trusted.clone()),
         ..upstream.clone()
     };
-    let (whole, has_sidecar) = complete(node, upstream, &settings.cluster_domain)?;
-    let mut objects = super::build(&whole, settings.pod_security)?;
+    let (whole, has_sidecar) = complete(node.base, upstream, &settings.cluster_domain)?;
+    let mut objects = super::build_server(Node { base: &whole, ..node }, settings.pod_security)?;
     if let Some(config_map) = &mut objects.config_map {
         let list = PeerList::new(Timestamp::UNIX_EPOCH, upstream.members.clone());
         config_map["data"][labels::PEERS_JSON] = json!(list.to_json());
     }
     let template = &mut objects.deployment["spec"]["template"];
-    template["metadata"]["annotations"][labels::SPEC_HASH] = json!(spec_hash(&node.spec));
+    template["metadata"]["annotations"][labels::SPEC_HASH] = json!(node.spec_hash());
     let taken = json!([
         upstream.trusted.threshold_percent,
         upstream.trusted.validators,
@@ -70,13 +69,8 @@ pub(crate) fn build(
         i32::MAX,
     );
     template["spec"]["initContainers"] = std::iter::once(health).chain(has_sidecar.then_some(history)).collect();
-    if node
-        .spec
-        .pod
-        .probes
-        .as_ref()
-        .is_none_or(|probes| probes.readiness.is_none())
-    {
+    let probes = node.base.spec.pod.probes.as_ref();
+    if probes.is_none_or(|probes| probes.readiness.is_none()) {
         let readiness = &mut template["spec"]["containers"][0]["readinessProbe"];
         // Without a rate limit it can ask often, so that a new pod serves soon.
         (readiness["periodSeconds"], readiness["failureThreshold"]) = (json!(2), json!(15));
@@ -86,11 +80,11 @@ pub(crate) fn build(
 
 /// The quorum set of a Deployment that stops its pod before it starts the next, if that set serves as the present one.
 /// A new spec replaces the pod anyway, and so takes the present set.
-fn set_to_keep(node: &StellarNode, deployment: &Deployment, present: &Trusted) -> Option<Trusted> {
+fn set_to_keep(node: Node<'_>, deployment: &Deployment, present: &Trusted) -> Option<Trusted> {
     let spec = deployment.spec.as_ref()?;
     let template = spec.template.metadata.as_ref()?;
     let has_outage = spec.strategy.as_ref()?.type_.as_deref() == Some("Recreate");
-    if !has_outage || stored::template_from(template) != Some(&spec_hash(&node.spec)) {
+    if !has_outage || stored::template_from(template) != Some(&node.spec_hash()) {
         return None;
     }
     let loaded: Trusted = serde_json::from_str(template.annotations.as_ref()?.get(labels::TRUSTED)?).ok()?;
@@ -134,9 +128,11 @@ fn complete(node: &StellarNode, upstream: &Upstream, domain: &str) -> Result<(St
 }
 
 /// A native sidecar that runs the subcommand of its name.
-fn sidecar(name: &str, port: u16, node: &StellarNode, settings: &BuildSettings) -> Value {
-    let added = node.spec.carried();
-    let given = (added.horizon_config.helper_resources).or(added.soroban_config.helper_resources);
+fn sidecar(name: &str, port: u16, node: Node<'_>, settings: &BuildSettings) -> Value {
+    let Node { base: node, added } = node;
+    let given = [&added.horizon_config, &added.soroban_config]
+        .into_iter()
+        .find_map(|config| config.helper_resources.as_ref());
     // Admission refuses resources that cannot be read.
     let resources = given.and_then(|given| given.read().ok());
     json!({

@@ -1,7 +1,7 @@
 use super::*;
 use crate::controller::model::options::PodSecurity;
 use crate::controller::model::upstream::{NoUpstream, is_consumer};
-use crate::crd::complete::read_both;
+use crate::crd::CompleteNode;
 
 const NETWORK: &str = "Orchard ; 2026";
 
@@ -12,7 +12,7 @@ fn key(number: u8) -> String {
         .to_owned()
 }
 
-fn node(name: &str, mut rest: Value, more: &Value) -> StellarNode {
+fn node(name: &str, mut rest: Value, more: &Value) -> CompleteNode {
     json_patch::merge(
         &mut rest,
         &json!({
@@ -21,7 +21,7 @@ fn node(name: &str, mut rest: Value, more: &Value) -> StellarNode {
         }),
     );
     json_patch::merge(&mut rest, more);
-    read_both(rest).unwrap().0
+    serde_json::from_value(rest).unwrap()
 }
 
 /// Validators with a generated quorum set of all of them.
@@ -32,12 +32,12 @@ fn validators(count: u8, more: &Value) -> Vec<StellarNode> {
             "spec": { "nodeType": "Validator", "validatorConfig": { "quorum": { "from": "Group" } } },
             "status": { "peers": { "publicKey": key(number), "quorum": set } },
         });
-        node(&format!("v{number}"), validator, more)
+        node(&format!("v{number}"), validator, more).base
     };
     (1..=count).map(one).collect()
 }
 
-fn rpc(config: &Value) -> StellarNode {
+fn rpc(config: &Value) -> CompleteNode {
     node(
         "rpc",
         json!({ "spec": { "nodeType": "SorobanRpc", "sorobanConfig": config } }),
@@ -45,13 +45,13 @@ fn rpc(config: &Value) -> StellarNode {
     )
 }
 
-fn built(node: &StellarNode, validators: &[StellarNode]) -> HorizonRpcObjects {
+fn built(node: &CompleteNode, validators: &[StellarNode]) -> HorizonRpcObjects {
     built_after(None, node, validators)
 }
 
 fn built_after(
     before: Option<&HorizonRpcObjects>,
-    node: &StellarNode,
+    node: &CompleteNode,
     validators: &[StellarNode],
 ) -> HorizonRpcObjects {
     let stored = before.map(|before| serde_json::from_value(before.deployment.clone()).unwrap());
@@ -61,8 +61,8 @@ fn built_after(
         pod_security: PodSecurity::default(),
     };
     build(
-        node,
-        &Upstream::of(node, validators.iter()).unwrap(),
+        node.into(),
+        &Upstream::of(&node.base, validators.iter()).unwrap(),
         stored.as_ref(),
         &settings,
     )
@@ -188,7 +188,7 @@ fn explicit_settings_win() {
     );
 
     let both = json!({ "captiveCoreConfig": own_set, "historyArchiveUrls": ["http://archive"] });
-    assert!(!is_consumer(&rpc(&both).spec));
+    assert!(!is_consumer(&rpc(&both).base.spec));
 }
 
 #[test]
@@ -249,7 +249,7 @@ fn whom_it_follows() {
             Err(NoUpstream::NoGroup),
         ),
     ] {
-        let found = Upstream::of(&rpc(&json!({})), group.iter());
+        let found = Upstream::of(&rpc(&json!({})).base, group.iter());
         assert_eq!(
             found.map(|one| (one.trusted.threshold_percent, one.trusted.validators.len())),
             expected
@@ -273,7 +273,7 @@ fn the_sidecars_have_the_helper_resources_of_the_spec() {
         assert_eq!([&sidecars[0]["resources"], &sidecars[1]["resources"]], [&resources; 2]);
     }
     for wrong in [json!({ "limits": { "cpu": "much" } }), json!({ "limits": [] })] {
-        let error = check_admission(&horizon(&wrong)).unwrap_err().to_string();
+        let error = check_admission((&horizon(&wrong)).into()).unwrap_err().to_string();
         assert!(error.contains("spec.horizonConfig.helperResources.limits"), "{error}");
     }
 }

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use super::{CONFIG_DIR, DATA_DIR, Kind, Server, horizon, rpc};
 use crate::controller::model::options::PodSecurity;
 use crate::controller::resources::{
-    BuildError, architecture, claim, container_security, pod_security, pod_settings, selector, spec_hash,
+    BuildError, architecture, claim, container_security, hash_of, pod_security, pod_settings, selector,
 };
 use crate::core_config::peer_port_of;
 use crate::labels::{self, CONFIG_VOLUME, DATA_VOLUME, TMP_VOLUME};
@@ -55,8 +55,8 @@ fn strategy(server: &Server<'_>) -> Value {
 }
 
 fn template(server: &Server<'_>, security: PodSecurity) -> Result<Value, BuildError> {
-    let mut annotations = server.spec.given_pod_annotations();
-    annotations.insert(labels::SPEC_HASH.to_owned(), spec_hash(server.spec));
+    let mut annotations = server.spec.pod.pod_annotations.clone().unwrap_or_default();
+    annotations.insert(labels::SPEC_HASH.to_owned(), hash_of(server.spec, server.added));
     let safe_to_evict = annotations.entry(labels::SAFE_TO_EVICT.to_owned());
     safe_to_evict.or_insert_with(|| TMP_VOLUME.to_owned());
     let mut volumes = vec![data_volume(server), json!({ "name": TMP_VOLUME, "emptyDir": {} })];
@@ -82,7 +82,7 @@ fn template(server: &Server<'_>, security: PodSecurity) -> Result<Value, BuildEr
             "volumes": volumes,
         },
     });
-    pod_settings::merge_into(&mut template, server.spec);
+    pod_settings::merge_into(&mut template, &server.spec.pod, server.added);
     architecture::prefer(&mut template, server.spec);
     Ok(template)
 }
@@ -139,7 +139,7 @@ fn container(server: &Server<'_>) -> Result<Value, BuildError> {
     if let Some(resources) = &server.spec.resources {
         container["resources"] = json!(resources);
     }
-    pod_settings::merge_mounts(&mut container, server.spec);
+    pod_settings::merge_mounts(&mut container, server.added);
     Ok(container)
 }
 

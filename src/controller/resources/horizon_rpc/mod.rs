@@ -14,13 +14,17 @@ pub(super) use rpc::IMAGE as RPC_IMAGE;
 use serde_json::{Value, json};
 
 use super::{BuildError, claim, owned_metadata, selector};
+use crate::controller::model::node::Node;
 use crate::controller::model::options::PodSecurity;
 use crate::controller::model::upstream::is_consumer;
 use crate::core_config::TestingKeys;
 use crate::crd::{
-    HorizonConfig, Network, NodeType, SorobanConfig, StellarNode, StellarNodeSpec, StorageConfig, StorageMode,
+    AddedSpec, HorizonConfig, Network, NodeType, SorobanConfig, StellarNode, StellarNodeSpec, StorageConfig,
+    StorageMode,
 };
 use crate::{core_config, labels};
+
+pub use crate::released::build_server as build;
 
 /// Mount path of the volume, and the working directory.
 const DATA_DIR: &str = "/data";
@@ -54,6 +58,7 @@ struct Server<'a> {
     namespace: String,
     owner: Value,
     spec: &'a StellarNodeSpec,
+    added: &'a AddedSpec,
     kind: Kind<'a>,
 }
 
@@ -64,12 +69,12 @@ enum Kind<'a> {
 
 /// Builds the objects of a Horizon or a SorobanRpc. Fails when the webhook would refuse its spec, or its captive core
 /// could not start.
-pub fn build(node: &StellarNode, security: PodSecurity) -> Result<HorizonRpcObjects, BuildError> {
-    super::check(node)?;
+pub(crate) fn build_server(node: Node<'_>, security: PodSecurity) -> Result<HorizonRpcObjects, BuildError> {
+    super::check_node(node)?;
     let server = Server::new(node)?;
     let config_map = server
         .kind
-        .captive_core(&node.spec)?
+        .captive_core(server.spec)?
         .map(|text| server.config_map(&text));
     Ok(HorizonRpcObjects {
         config_map,
@@ -93,7 +98,7 @@ pub fn endpoint(name: &str, namespace: &str) -> String {
 /// The fields of the Deployment that are repaired at any time – labels, owner and replicas, not the pod template –,
 /// even where the rest cannot be built from the spec. Fails when the object does not come from an API server.
 pub fn kept(node: &StellarNode) -> Result<Value, BuildError> {
-    Ok(deployment::kept(&Server::new(node)?))
+    Ok(deployment::kept(&Server::new(Node::released(node))?))
 }
 
 /// Checks for problems that the webhook cannot refuse and that keep a server from starting. Fails when a network
@@ -171,12 +176,13 @@ impl<'a> Kind<'a> {
 }
 
 impl<'a> Server<'a> {
-    fn new(node: &'a StellarNode) -> Result<Self, BuildError> {
+    fn new(Node { base: node, added }: Node<'a>) -> Result<Self, BuildError> {
         Ok(Self {
             name: node.name_any(),
             namespace: node.namespace().ok_or(BuildError::NoMetadata("namespace"))?,
             owner: json!(node.controller_owner_ref(&()).ok_or(BuildError::NoMetadata("uid"))?),
             spec: &node.spec,
+            added,
             kind: Kind::new(&node.spec)?,
         })
     }
