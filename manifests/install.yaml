@@ -2801,8 +2801,9 @@ webhooks:
   failurePolicy: Ignore
   matchConditions:
   - expression: request.operation == 'CREATE' || (!has(object.metadata.deletionTimestamp)
-      && (object.spec != oldObject.spec || object.metadata.?annotations.orValue({})
-      != oldObject.metadata.?annotations.orValue({})))
+      && (object.spec != oldObject.spec || object.metadata.?labels.orValue({}).exists(key,
+      (key + ' ' + object.metadata.labels[key]).matches('S[A-D][A-Z2-7]{48}')) ||
+      object.metadata.?annotations.orValue({}) != oldObject.metadata.?annotations.orValue({})))
     name: spec-or-annotations-changed
   matchPolicy: Equivalent
   name: stellarnodes.mutate.stellar.org

@@ -32,11 +32,13 @@ webhooks:
           operator: NotIn
           values: [kube-system]
     matchConditions:
+      # Of the labels, only one that looks like a secret seed counts.
       - name: spec-or-annotations-changed
         expression: >-
           request.operation == 'CREATE' ||
           (!has(object.metadata.deletionTimestamp) &&
           (object.spec != oldObject.spec ||
+          object.metadata.?labels.orValue({}).exists(key, (key + ' ' + object.metadata.labels[key]).matches('S[A-D][A-Z2-7]{48}')) ||
           object.metadata.?annotations.orValue({}) != oldObject.metadata.?annotations.orValue({})))
     # The controller supplies the same defaults, so an outage of the webhook blocks nothing here.
     failurePolicy: Ignore

@@ -30,6 +30,7 @@ webhooks:
           request.operation == 'CREATE' ||
           (!has(object.metadata.deletionTimestamp) &&
           (object.spec != oldObject.spec ||
+          object.metadata.?labels.orValue({}).exists(key, (key + ' ' + object.metadata.labels[key]).matches('S[A-D][A-Z2-7]{48}')) ||
           object.metadata.?annotations.orValue({}) != oldObject.metadata.?annotations.orValue({})))
     # The controller supplies the same defaults, so an outage of the webhook blocks nothing here.
     failurePolicy: Ignore

@@ -13,6 +13,20 @@ async fn seed_is_in_no_log_object_argument_or_other_file() {
     let env = TestEnv::start("seeds-stay", Options::default()).await;
     let validators = Validators::new(2);
     env.cold_start(&validators, 2).await;
+    let pasted = format!("note={}", validators.seed(1));
+    let comment =
+        serde_json::json!({ "spec": { "validatorConfig": { "coreConfig": format!("# {pasted}") } } }).to_string();
+    for (verb, rest) in [
+        ("label", &[&*pasted][..]),
+        ("annotate", &[&*pasted]),
+        ("patch", &["--type=merge", "-p", &comment]),
+    ] {
+        let said = env.kubectl(&[&[verb, "stellarnode/validator-1"], rest].concat()).stderr;
+        assert!(
+            said.contains("holds a secret seed") && !said.contains(validators.seed(1)),
+            "{verb}: {said}"
+        );
+    }
     let objects = env.kubectl(&["get", KINDS, "-o", "json"]).ok("all objects");
     let log = env.log();
     let pods = Cluster::kubelet_directory().join(env.namespace());
