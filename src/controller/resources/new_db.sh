@@ -49,8 +49,12 @@ with_sqlite() {
   fi
 }
 # Without its log, a database is at an earlier ledger, and stellar-core deletes the buckets of the later ones.
+is_left_behind() {
+  test -e "${1%-wal}" || return 0
+  for copy in "$sqlite" "$misc"; do test ! -e "$copy-wal" && cmp -s "$copy" "${1%-wal}" && return; done
+}
 check_move() {
-  left=$(files -name '*-wal' | while read -r log; do test -e "${log%-wal}" || printf '%s\n' "$log"; done)
+  left=$(files -name '*-wal' | while read -r log; do ! is_left_behind "$log" || printf '%s\n' "$log"; done)
   test -z "$left" || hold "its volume has $(names "$left")from a database that was moved. $layout"
   set -- buckets/bucket-*.xdr
   left=$(test -e "$1" || files -name 'bucket-*.xdr')

@@ -124,6 +124,10 @@ fn a_ledger_in_another_place_is_kept_and_named() {
         (&["it's $(id).sqlite3"], "has it's $(id).sqlite3 without"),
         (&["stellar-misc.db"], "has stellar-misc.db without"),
         (&["history/.well-known/stellar-history.json"], "has history/ without"),
+        (
+            &[bucket, "stellar.db", "stellar-misc.db", "node.db", "node.db-wal"],
+            "has node.db-wal from",
+        ),
         (&["pg/PG_VERSION"], "has pg/ without"),
         (&[bucket, "stellar.db", "node-misc.db"], "stellar-misc.db is missing"),
         (
