@@ -52,7 +52,14 @@ pub(super) fn plan(group: &RecoveryGroup<'_>, recovery: &mut Recovery) {
     }
     let own = group.own().map(|member| member.validator.id.clone());
     recovery.without_slot.extend(own);
-    for member in &to_stop {
+    // A blocked pod never reports, and now no slot brings the spec that corrects it.
+    let is_blocked = |member: &Participant<'_>| {
+        !member.runs() && member.waiting().is_none() && member.validator.blocked().is_some_and(|why| !why.passes)
+    };
+    let corrected = group
+        .own()
+        .filter(|member| member.validator.is_wanted() && member.is_outdated() && is_blocked(member));
+    for member in to_stop.iter().copied().chain(corrected) {
         group.stop_for_inspection(member, recovery);
     }
 

@@ -77,6 +77,7 @@ impl World {
         match &node.pod {
             Some(pod) if pod.is_frozen => {}
             pod if pod.as_ref().map(|pod| &pod.template) != template => self.replace_pod(index, template.cloned()),
+            Some(pod) if node.bad_version == Some(pod.template.version) => {}
             Some(pod) if pod.core.is_none() => self.initialise(index),
             Some(_) | None => {}
         }

@@ -92,6 +92,7 @@ impl World {
 
     fn pod(&self, node: &Node, pod: &Pod, wanted: Option<Keys>, sample: snapshot::Pod) -> snapshot::Pod {
         let set = pod.core.map(|core| core.set).or(pod.template.set);
+        let fails = node.bad_version == Some(pod.template.version);
         snapshot::Pod {
             uid: pod.uid.clone(),
             deleting: pod.is_frozen && (node.replicas == 0 || node.template.as_ref() != Some(&pod.template)),
@@ -103,10 +104,14 @@ impl World {
             ready: pod.serves(self.now),
             voting_since: pod.voting_since.map(at),
             silent_since: pod.voting_since.is_none().then(|| at(pod.silent_since)),
-            blocked: pod.template.set.is_none().then(|| Blocked {
-                reason: PodBlocked::AwaitsQuorumSet,
+            blocked: (fails || pod.template.set.is_none()).then(|| Blocked {
+                reason: if fails {
+                    PodBlocked::CrashLoopBackOff
+                } else {
+                    PodBlocked::AwaitsQuorumSet
+                },
                 message: String::new(),
-                passes: true,
+                passes: !fails,
             }),
             ..sample
         }

@@ -583,3 +583,14 @@ fn an_empty_validator_joins_with_its_own_archive_and_never_with_one_that_was_ahe
     );
     world.needs(&[MoveArchives]);
 }
+
+#[test]
+fn a_corrected_spec_reaches_a_blocked_pod_during_a_comparison() {
+    for sets in [Generated, Written] {
+        let mut world = Running(4, sets).world().after(&[Suspend(All)]);
+        world.places[3].node.as_mut().unwrap().bad_version = Some(0);
+        let world = world.after(&[Resume(All)]);
+        assert_eq!(world.cores(), 0);
+        world.after(&[Restart]).needs(&[]);
+    }
+}

@@ -101,6 +101,8 @@ pub(super) struct Node {
     pub(super) changed: i64,
     pub(super) suspended: bool,
     pub(super) version: u32,
+    /// The version with which an init container keeps failing.
+    pub(super) bad_version: Option<u32>,
     pub(super) approved: Option<String>,
     pub(super) request: Option<String>,
     pub(super) public_key: Option<Key>,
