@@ -197,7 +197,7 @@ image: ## The image, with docker, podman or buildah; with buildah and debootstra
 
 # A tier skips the image on a machine without a builder.
 image-or-skip:
-	@image/build || [ $$? = 77 ]
+	@image/build stellar-operator:ci || [ $$? = 77 ]
 
 sbom: ## What the program is made of, as CycloneDX: target/stellar-operator.cdx.json
 	@image/sbom target/stellar-operator.cdx.json
