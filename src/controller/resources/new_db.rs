@@ -32,7 +32,7 @@ pub(super) fn build(subject: &Subject<'_>) -> Value {
 fn script(subject: &Subject<'_>) -> String {
     let needs_misc = protocol_of(&subject.spec.version).is_none_or(|release| release >= WITH_MISC_DATABASE);
     let sqlite = subject.config.database.is_none().then_some(pod_paths::DATABASE_FILE);
-    let owner = subject.owner["uid"].as_str().unwrap_or_default();
+    let owner = subject.owner["uid"].as_str().filter(|_| sqlite.is_none());
     let (pod, namespace) = (labels::pod_name(&subject.name), &subject.namespace);
     let annotate = format!(
         "kubectl annotate pod {pod} --namespace {namespace} --overwrite {}",
@@ -47,7 +47,10 @@ fn script(subject: &Subject<'_>) -> String {
         ("needs_misc", &needs_misc.to_string()),
         ("service", &format!("{CONFIG_DIR}/{}", pod_paths::POSTGRES_SERVICE)),
         // Databases store this text.
-        ("owner", &format!("StellarNode {owner}")),
+        (
+            "owner",
+            &owner.map(|uid| format!("StellarNode {uid}")).unwrap_or_default(),
+        ),
         ("annotate", &annotate),
     ];
     script::assemble(&variables, include_str!("new_db.sh"))
