@@ -31,6 +31,9 @@ const MARKS: [(&str, [&str; 7]); 3] = [
 
 /// The problem of a text that names, outside of comments, what SDF runs for another network.
 pub(crate) fn of_other_network(text: &str, network: &Network) -> Option<String> {
+    if !may_have_a_mark(text) {
+        return None;
+    }
     let is_named = |mark: &str| {
         let mut settings = text.lines().filter_map(|line| line.split('#').next());
         text.contains(mark) && settings.any(|line| line.contains(mark))
@@ -42,4 +45,28 @@ pub(crate) fn of_other_network(text: &str, network: &Network) -> Option<String> 
             "{mark} is SDF's on {name}, and the network is {own}: name validators and archives of that network, or correct it"
         ))
     })
+}
+
+/// Reads a text twice, where a search for each mark would read it 21 times.
+fn may_have_a_mark(text: &str) -> bool {
+    const KEY_LENGTH: usize = 56;
+    let mut keys = text
+        .match_indices('G')
+        .filter_map(|(start, _)| text.get(start..start + KEY_LENGTH));
+    text.contains(".stellar.org") || keys.any(|key| MARKS.iter().any(|(_, marks)| marks.contains(&key)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_mark_is_found_on_another_network_only() {
+        for (own, marks) in MARKS {
+            for text in marks.map(|mark| format!("Größe = '{mark}'")) {
+                let is_found = |network| of_other_network(&text, &Network::parse(network)).is_some();
+                assert_eq!([own, "Ours ; 2026"].map(is_found), [false, true], "{text}");
+            }
+        }
+    }
 }

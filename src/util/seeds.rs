@@ -7,6 +7,7 @@ use stellar_strkey::ed25519::PrivateKey;
 const LENGTH: usize = 56;
 /// A seed that lost a few characters can still be guessed.
 const SHORTEST: usize = 50;
+const BLOCK: usize = 32;
 /// Most checksums that one word costs.
 const MOST_CHECKSUMS: usize = 4;
 
@@ -30,8 +31,13 @@ fn next_seed(text: &str, mut start: usize) -> Option<Range<usize>> {
             start += gap + 1;
             continue;
         }
-        let rest = &bytes[start + SHORTEST..];
-        let end = start + SHORTEST + rest.iter().position(ends_word).unwrap_or(rest.len());
+        // Without an early exit, the processor checks a block at once.
+        let is_inside = |block: &&[u8; BLOCK]| !block.iter().fold(false, |ends, byte| ends | ends_word(byte));
+        let blocks = bytes[start..].as_chunks().0.iter().take_while(is_inside).count();
+        let rest = bytes[start + blocks * BLOCK..]
+            .iter()
+            .take_while(|byte| !ends_word(byte));
+        let end = start + blocks * BLOCK + rest.count();
         if holds_seed(&text[start..end]) {
             return Some(start..end);
         }
@@ -43,7 +49,9 @@ fn next_seed(text: &str, mut start: usize) -> Option<Range<usize>> {
 /// only the checksum tells a seed from a part of another key.
 fn holds_seed(word: &str) -> bool {
     let has_form = |text: &&str| matches!(text.as_bytes(), [b'S', b'A'..=b'D', ..]);
-    let inner = (1..word.len()).map_while(|start| word.get(start..start + LENGTH));
+    let inner = word
+        .match_indices('S')
+        .map_while(|(start, _)| word.get(start..start + LENGTH));
     let mut candidates = inner.filter(has_form).take(MOST_CHECKSUMS);
     has_form(&word) || candidates.any(|text| PrivateKey::from_string(text).is_ok())
 }
