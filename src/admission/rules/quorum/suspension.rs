@@ -4,7 +4,7 @@
 #[path = "suspension_tests.rs"]
 mod tests;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::admission::context::Context;
 use crate::admission::verdict::Verdict;
@@ -56,15 +56,13 @@ fn harm(old: &Json<'_>, end: End, context: &dyn Context) -> Option<String> {
     let is_other = |other: &StellarNode| {
         other.metadata.name.as_deref() != Some(&name) && Network::parse(&other.spec.network) == network
     };
-    let mut suspended = BTreeSet::new();
+    // Whether the validator with each key runs.
+    let mut known = BTreeMap::from([(own.clone(), true)]);
     context.each_validator(&namespace, &mut |other| {
-        if is_other(other) && !runs(other) {
-            suspended.extend(public_key(other).map(str::to_owned));
+        if let Some(key) = public_key(other).filter(|_| is_other(other)) {
+            *known.entry(key.to_owned()).or_default() |= runs(other);
         }
     });
-    let before: BTreeSet<&str> = suspended.iter().map(String::as_str).collect();
-    let mut after = before.clone();
-    after.insert(&own);
     let mut judged: Vec<ValidatorConfig> = Vec::new();
     let mut worst: Option<(usize, String)> = None;
     context.each_validator(&namespace, &mut |other| {
@@ -82,6 +80,12 @@ fn harm(old: &Json<'_>, end: End, context: &dyn Context) -> Option<String> {
         let Some(set) = QuorumSet::of_validator(&other.spec, key) else {
             return;
         };
+        // A key without a StellarNode was deleted. Only in a written set may it run elsewhere.
+        let is_made = config.quorum.is_some();
+        let is_away = |key: &&str| known.get(*key).map_or(is_made, |runs| !runs);
+        let before: BTreeSet<&str> = set.keys().into_iter().filter(is_away).collect();
+        let mut after = before.clone();
+        after.insert(&own);
         let left = set.fewest_more_that_block(&after);
         // If the next generated set can spare one, a suspended validator runs until all have restarted with it.
         let heals = |quorum: &GroupQuorum| {
@@ -91,15 +95,16 @@ fn harm(old: &Json<'_>, end: End, context: &dyn Context) -> Option<String> {
         let is_harmed = left < 2 && left < set.fewest_more_that_block(&before) && !is_spared;
         if is_harmed && worst.as_ref().is_none_or(|(least, _)| left < *least) {
             let name = other.metadata.name.as_deref().unwrap_or_default();
-            let is_made = config.quorum.is_some();
-            worst = Some((left, warning(name, &set, &after, left, is_made.then_some(end))));
+            let is_exact = is_made || set.keys().into_iter().all(|key| known.contains_key(key));
+            let remaining = format!("{}{}", if is_exact { "" } else { "at most " }, set.remaining(&after));
+            worst = Some((left, warning(name, &set, &remaining, left, is_made.then_some(end))));
         }
     });
     worst.map(|(_, warning)| warning)
 }
 
 /// `generated` is how the validator ends if the operator generates the set.
-fn warning(name: &str, set: &QuorumSet, away: &BTreeSet<&str>, left: usize, generated: Option<End>) -> String {
+fn warning(name: &str, set: &QuorumSet, remaining: &str, left: usize, generated: Option<End>) -> String {
     let effect = match (left, generated) {
         (0, Some(End::Suspension)) => "the network halts during each of their restarts",
         (0, _) => "the network halts until one of those that were taken away is back",
@@ -115,10 +120,9 @@ fn warning(name: &str, set: &QuorumSet, away: &BTreeSet<&str>, left: usize, gene
         }
     };
     format!(
-        "the quorum set of {name} needs {} of its {}, and {} remain: {effect}; {advice}",
+        "the quorum set of {name} needs {} of its {}, and {remaining} remain: {effect}; {advice}",
         set.threshold,
         set.entries(),
-        set.remaining(away),
     )
 }
 

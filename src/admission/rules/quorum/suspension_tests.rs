@@ -116,3 +116,14 @@ fn a_generated_set_outlives_a_suspension_that_it_cannot_spare_and_not_a_deletion
         "{suspended}"
     );
 }
+
+#[test]
+fn a_deleted_validator_does_not_remain() {
+    let in_turn = |all: Vec<Value>| -> Vec<String> {
+        let warnings = (0..all.len()).filter_map(|n| of_deletion(&Json::from(&all[n]), &Known(all[n..].to_vec())));
+        let count = |warning: String| warning.split([',', ':']).nth(2).unwrap().to_owned();
+        warnings.map(count).collect()
+    };
+    assert_eq!(in_turn(generated(5)), [" and 4 remain", " and 3 remain"]);
+    assert_eq!(in_turn(network(5, 5))[..2], [" and 4 remain", " and at most 4 remain"]);
+}
