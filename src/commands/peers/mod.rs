@@ -116,8 +116,8 @@ pub enum PeersCommandError {
         crate::labels::CRD_NAME
     )]
     NotInstalled,
-    /// Some objects could not be read in time; earlier warnings name them.
-    #[error("not everything could be read within {} s: the warnings above say what", PATIENCE.as_secs())]
+    /// Some objects could not be read in time.
+    #[error("the API server has not listed everything within {} s: check it with kubectl, and repeat the command", PATIENCE.as_secs())]
     Incomplete,
     #[error("--selector cannot be applied")]
     Selector(#[source] ApiError),
