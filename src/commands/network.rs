@@ -1,4 +1,4 @@
-//! Which objects of a namespace form one network, and what `--name` calls it. Pure.
+//! Which objects of a namespace form one network, and which one `--name` or `--group` means. Pure.
 //!
 //! Nodes belong together by their passphrase, as they do for the operator. Friendbot has its passphrase in a Secret, so
 //! it belongs to them by its name. Labels do not tell: kustomize's `namePrefix` leaves them as they are.
@@ -6,8 +6,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use kube::ResourceExt as _;
+use kube::core::DeserializeGuard;
 
-use crate::crd::{Network, NodeType, StellarNode};
+use crate::crd::{CompleteNode, Network, NodeType, StellarNode};
 use crate::kubernetes::watched::Pod;
 use crate::labels;
 
@@ -58,6 +59,8 @@ pub(super) struct Member {
     /// The name of its network; empty for that of a plain `init`.
     name: String,
     passphrase: Option<Network>,
+    /// The name of a validator's peer list.
+    group: Option<String>,
 }
 
 impl Member {
@@ -66,6 +69,7 @@ impl Member {
             role,
             name: role.network_of(object),
             passphrase: passphrase.map(Network::parse),
+            group: None,
         }
     }
 
@@ -82,7 +86,11 @@ impl Member {
             NodeType::SorobanRpc => Role::Rpc,
             NodeType::Horizon => Role::Horizon,
         };
-        Self::new(role, &node.name_any(), Some(&node.spec.network))
+        let config = node.spec.validator_config.as_ref().filter(|_| role == Role::Validator);
+        Self {
+            group: config.map(|config| config.known_peers_config_map().to_owned()),
+            ..Self::new(role, &node.name_any(), Some(&node.spec.network))
+        }
     }
 
     /// `None` unless the Deployment with this name and these labels of its pods is a friendbot.
@@ -107,6 +115,12 @@ impl Member {
     }
 }
 
+/// The StellarNodes of a list that can be parsed.
+pub(super) fn members(nodes: &[DeserializeGuard<CompleteNode>]) -> Vec<Member> {
+    let parsed = nodes.iter().flat_map(|node| &node.0);
+    parsed.map(|node| Member::of_node(&node.base)).collect()
+}
+
 /// The name of the Deployment that a pod belongs to.
 pub(super) fn deployment_of(pod: &Pod) -> Option<&str> {
     let replica_set = &pod.owner_references().first()?.name;
@@ -124,11 +138,29 @@ pub(super) fn unseen_in(namespace: &str) -> String {
     format!("no operator has seen it: an operator must watch the namespace {namespace}")
 }
 
-/// Keeps the objects of the network with this name.
-pub(super) fn only<T>(name: &str, mut all: Vec<(Member, T)>) -> Vec<(Member, T)> {
-    let passphrase = passphrase_of(name, all.iter().map(|(member, _)| member));
-    all.retain(|(member, _)| member.is_of(name, passphrase.as_ref()));
-    all
+/// One network of a namespace.
+#[derive(Debug)]
+pub(super) struct Chosen {
+    pub(super) name: String,
+    /// `None` stands for that of the objects with this name, which may not exist yet.
+    passphrase: Option<Network>,
+}
+
+impl Chosen {
+    pub(super) fn named(name: &str) -> Self {
+        Self {
+            name: name.to_owned(),
+            passphrase: None,
+        }
+    }
+
+    /// Keeps its objects.
+    pub(super) fn only<T>(&self, mut all: Vec<(Member, T)>) -> Vec<(Member, T)> {
+        let by_name = || passphrase_of(&self.name, all.iter().map(|(member, _)| member));
+        let passphrase = self.passphrase.clone().or_else(by_name);
+        all.retain(|(member, _)| member.is_of(&self.name, passphrase.as_ref()));
+        all
+    }
 }
 
 fn passphrase_of<'a>(name: &str, members: impl Iterator<Item = &'a Member>) -> Option<Network> {
@@ -136,12 +168,64 @@ fn passphrase_of<'a>(name: &str, members: impl Iterator<Item = &'a Member>) -> O
     named.find_map(|member| member.passphrase.clone())
 }
 
-/// The flag that selects a network.
+/// The flags that select a network.
 #[derive(Clone, Debug, Default, clap::Args)]
 pub(super) struct Choice {
     /// The network, if the namespace has several: what you gave to `init --name`, after any namePrefix
     #[arg(long)]
     name: Option<String>,
+    /// The network, by the name of its validators' peer list (knownPeersRef.name)
+    #[arg(long, conflicts_with = "name")]
+    pub(super) group: Option<String>,
+}
+
+/// The same flags for a command that changes validators, and so never guesses which.
+#[derive(Clone, Debug, clap::Args)]
+pub(super) struct GroupChoice {
+    /// The network, if the namespace has several: what you gave to `init --name`, after any namePrefix
+    #[arg(long)]
+    name: Option<String>,
+    /// The network, by the name of its validators' peer list (knownPeersRef.name)
+    #[arg(long, conflicts_with = "name", default_value = labels::DEFAULT_PEERS_CONFIG_MAP)]
+    group: String,
+}
+
+impl GroupChoice {
+    /// The name of the peer list.
+    pub(super) fn among(&self, members: &[Member], namespace: &str) -> Result<String, NoNetwork> {
+        let Some(name) = self.name.as_deref().map(|name| name.trim_matches('-')) else {
+            return Ok(self.group.clone());
+        };
+        let namespace = namespace.to_owned();
+        let named = members.iter().filter(|member| member.name == name);
+        let mut groups = named.clone().filter_map(|member| member.group.clone());
+        match groups.next() {
+            Some(first) if groups.all(|other| other == first) => Ok(first),
+            Some(_) => Err(NoNetwork::Several {
+                namespace,
+                choices: group_flags(named),
+            }),
+            None => Err(no_validators(name, members, namespace)),
+        }
+    }
+}
+
+fn group_flags<'a>(members: impl Iterator<Item = &'a Member>) -> String {
+    let groups: BTreeSet<&String> = members.flat_map(|member| &member.group).collect();
+    let flags: Vec<String> = groups.iter().map(|group| format!("--group {group}")).collect();
+    flags.join(", or ")
+}
+
+fn no_validators(name: &str, members: &[Member], namespace: String) -> NoNetwork {
+    let (name, choices, lacks) = (name.to_owned(), group_flags(members.iter()), "validator");
+    match choices.is_empty() {
+        true => NoNetwork::Empty { namespace, lacks },
+        false => NoNetwork::Unknown {
+            namespace,
+            name,
+            choices,
+        },
+    }
 }
 
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
@@ -159,10 +243,15 @@ pub(crate) enum NoNetwork {
 }
 
 impl Choice {
-    /// The name of the network: the given one, or else that of a plain `init`, or else the only one. `lacks` names what
+    /// The network: the given one, or else that of a plain `init`, or else the only one. `lacks` names what
     /// the members were read from.
-    pub(super) fn among(&self, members: &[Member], namespace: &str, lacks: &'static str) -> Result<String, NoNetwork> {
+    pub(super) fn among(&self, members: &[Member], namespace: &str, lacks: &'static str) -> Result<Chosen, NoNetwork> {
         let namespace = namespace.to_owned();
+        if let Some(group) = &self.group {
+            let validator = members.iter().find(|member| member.group == self.group).cloned();
+            let Member { name, passphrase, .. } = validator.ok_or_else(|| no_validators(group, members, namespace))?;
+            return Ok(Chosen { name, passphrase });
+        }
         let names: BTreeSet<&str> = members.iter().map(|member| member.name.as_str()).collect();
         if names.is_empty() {
             return Err(NoNetwork::Empty { namespace, lacks });
@@ -177,14 +266,14 @@ impl Choice {
             name.is_empty() || members.iter().all(|member| member.is_of(name, passphrase.as_ref()))
         };
         match self.name.as_deref().map(|name| name.trim_matches('-').to_owned()) {
-            Some(name) if names.contains(name.as_str()) => Ok(name),
+            Some(name) if names.contains(name.as_str()) => Ok(Chosen::named(&name)),
             Some(name) => Err(NoNetwork::Unknown {
                 namespace,
                 name,
                 choices,
             }),
             None => {
-                let name = names.iter().copied().find(is_default).map(str::to_owned);
+                let name = names.iter().copied().find(is_default).map(Chosen::named);
                 name.ok_or(NoNetwork::Several { namespace, choices })
             }
         }
@@ -223,8 +312,9 @@ mod tests {
         let all: Vec<_> = all.collect();
         let members: Vec<_> = all.iter().map(|(member, _)| member.clone()).collect();
         let name = name.map(str::to_owned);
-        match (Choice { name }).among(&members, "a", "pod") {
-            Ok(name) => only(&name, all)
+        match (Choice { name, group: None }).among(&members, "a", "pod") {
+            Ok(network) => network
+                .only(all)
                 .into_iter()
                 .map(|(_, object)| object)
                 .collect::<Vec<_>>()
@@ -261,6 +351,44 @@ mod tests {
             ),
         ] {
             assert_eq!(chosen(name, objects), expected, "{name:?} among {objects}");
+        }
+    }
+
+    #[test]
+    fn name_and_group_lead_to_each_other() {
+        let all = [
+            ("validator-1", "one"),
+            ("validator-5", "two"),
+            ("b-validator-1", "three"),
+        ];
+        let members = all.map(|(object, group)| Member {
+            group: Some(group.to_owned()),
+            ..Member::new(Role::Validator, object, Some(group))
+        });
+        for (_, group) in all {
+            let choice = Choice {
+                name: None,
+                group: Some(group.to_owned()),
+            };
+            let servers = all.map(|(_, network)| (Member::new(Role::Rpc, "rpc", Some(network)), network));
+            let own = choice.among(&members, "a", "pod").unwrap().only(servers.into());
+            assert_eq!(own.iter().map(|one| one.1).collect::<Vec<_>>(), [group]);
+        }
+        for (name, expected) in [
+            (None, "given"),
+            (Some("b"), "three"),
+            (
+                Some(""),
+                "namespace a has several networks: give --group one, or --group two",
+            ),
+            (
+                Some("c"),
+                "namespace a has no network called c: give --group one, or --group three, or --group two",
+            ),
+        ] {
+            let (name, group) = (name.map(str::to_owned), "given".to_owned());
+            let found = GroupChoice { name, group }.among(&members, "a");
+            assert_eq!(found.unwrap_or_else(|error| error.to_string()), expected);
         }
     }
 

@@ -51,9 +51,11 @@ pub(crate) enum ForwardError {
     Connection(#[from] ConnectionError),
     #[error(transparent)]
     Network(#[from] NoNetwork),
-    #[error("your account needs to list pods, and to get and create pods/portforward")]
+    #[error(
+        "your account needs to list pods, and to get and create pods/portforward; with --group also to list stellarnodes"
+    )]
     Forbidden(#[source] ApiError),
-    #[error("the pods cannot be listed")]
+    #[error("the network cannot be read")]
     Api(#[source] ApiError),
     #[error("another program has port {0}: stop it, or give another --port")]
     PortInUse(u16),

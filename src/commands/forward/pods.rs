@@ -15,7 +15,7 @@ use tokio::time::{Instant, timeout};
 use super::ForwardError;
 use super::routes::Server;
 use super::tunnels::{RETRY, Servers, Unreached};
-use crate::commands::network::{self, Choice, Member, Role};
+use crate::commands::network::{self, Choice, Chosen, Member, Role};
 use crate::kubernetes::api::{ApiError, DEADLINE, deadline};
 use crate::kubernetes::watched::Pod;
 use crate::labels;
@@ -27,7 +27,7 @@ const FORBIDDEN: Option<u16> = Some(403);
 pub(super) struct Pods {
     lists: Api<Pod>,
     forwards: Api<core::Pod>,
-    network: String,
+    network: Chosen,
     /// The last list and its time. Requests that wait together share it.
     listed: Mutex<(Instant, Vec<(Member, Pod)>)>,
     /// The servers that ever had a pod: one that is replaced has none for a moment.
@@ -38,13 +38,24 @@ impl Pods {
     /// Fails if there is no such network, or the account lacks a right.
     pub(super) async fn find(client: Client, namespace: &str, choice: &Choice) -> Result<Self, ForwardError> {
         let lists = Api::namespaced(client.clone(), namespace);
-        let all = list(&lists).await.map_err(|error| match error.code() {
+        let failed = |error: ApiError| match error.code() {
             FORBIDDEN => ForwardError::Forbidden(error),
             _ => ForwardError::Api(error),
-        })?;
-        let members: Vec<Member> = all.iter().map(|(member, _)| member.clone()).collect();
+        };
+        let all = list(&lists).await.map_err(failed)?;
+        let members = if choice.group.is_some() {
+            let nodes = Api::namespaced(client.clone(), namespace);
+            network::members(
+                &deadline(nodes.list(&ListParams::default()))
+                    .await
+                    .map_err(failed)?
+                    .items,
+            )
+        } else {
+            all.iter().map(|(member, _)| member.clone()).collect()
+        };
         let network = choice.among(&members, namespace, "pod of RPC, Horizon or friendbot")?;
-        let own = network::only(&network, all);
+        let own = network.only(all);
         let pods = Self {
             lists,
             forwards: Api::namespaced(client, namespace),
@@ -65,7 +76,7 @@ impl Pods {
     async fn ready(&self, server: Server) -> Result<Pod, Unreached> {
         let mut listed = self.listed.lock().await;
         if listed.0.elapsed() >= RETRY {
-            let own = network::only(&self.network, list(&self.lists).await?);
+            let own = self.network.only(list(&self.lists).await?);
             let servers = own.iter().flat_map(servers_in);
             self.seen.lock().unwrap_or_else(PoisonError::into_inner).extend(servers);
             *listed = (Instant::now(), own);

@@ -138,7 +138,7 @@ fn the_flags_reach_the_files_and_the_next_steps() {
         ("--name=b", "knownPeersRef: { name: b-stellar-peers }"),
         ("--name=b", "wait --namespace stellar --name b\n"),
         ("--name=b", "forward --namespace stellar --name b "),
-        ("--name=b", "soroban-limits --namespace stellar --group b-stellar-peers"),
+        ("--name=b", "soroban-limits --namespace stellar --name b"),
         ("--namespace=team-a", "An operator must watch the namespace team-a"),
     ] {
         for (flags, expected) in [(&[flags][..], true), (&[], false)] {

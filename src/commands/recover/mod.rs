@@ -16,6 +16,7 @@ use kube::{Api, Client, ResourceExt as _};
 use serde_json::json;
 use tokio::time::Instant;
 
+use super::network::{self, GroupChoice, NoNetwork};
 use super::question::is_confirmed;
 use super::reset::{Reset, ResetError};
 use crate::controller::model::plan_text;
@@ -37,9 +38,8 @@ const LASTING_HALT: Duration = Duration::from_secs(30);
 /// Arguments of `recover`.
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct RecoverArgs {
-    /// The group, by the name of its list of peers (knownPeersRef.name)
-    #[arg(long, default_value = labels::DEFAULT_PEERS_CONFIG_MAP)]
-    group: String,
+    #[command(flatten)]
+    network: GroupChoice,
     /// Confirm the plan without asking, and reset nothing
     #[arg(long)]
     yes: bool,
@@ -57,12 +57,14 @@ pub(crate) struct RecoverArgs {
 pub(crate) enum RecoverError {
     #[error(transparent)]
     Connection(#[from] ConnectionError),
+    #[error(transparent)]
+    Network(#[from] NoNetwork),
     #[error("your account needs to list and patch stellarnodes, and to get pods")]
     Forbidden(#[source] ApiError),
     #[error("a request failed: repeat the command")]
     Api(#[source] ApiError),
     #[error(
-        "namespace {namespace} has no validator of a private network in group {group}: give --namespace or --group"
+        "namespace {namespace} has no validator of a private network in group {group}: give --namespace, --name or --group"
     )]
     NoGroup { namespace: String, group: String },
     #[error("the network has not recovered within --timeout: the lines above say what it waits for")]
@@ -104,11 +106,14 @@ impl RecoverArgs {
     }
 
     async fn recover(&self, client: Client, namespace: String, out: &mut dyn Write) -> Result<ExitCode, RecoverError> {
+        let nodes = Api::namespaced(client.clone(), &namespace);
+        let members = network::members(&deadline(nodes.list(&ListParams::default())).await?.items);
+        let name = self.network.among(&members, &namespace)?;
         let group = Group {
-            nodes: Api::namespaced(client.clone(), &namespace),
+            nodes,
             pods: Api::namespaced(client, &namespace),
             namespace,
-            name: &self.group,
+            name: &name,
         };
         let rows = group.rows().await?;
         if rows.iter().any(Row::is_untyped) {

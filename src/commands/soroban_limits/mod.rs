@@ -22,6 +22,7 @@ use kube::core::DeserializeGuard;
 use kube::{Api, ResourceExt as _};
 use serde_json::{Value, json};
 
+use super::network::{self, GroupChoice, NoNetwork};
 use crate::controller::model::conditions::ConditionType;
 use crate::controller::resources::horizon_rpc::endpoint;
 use crate::core_config::{ConfigError, Seed};
@@ -45,9 +46,8 @@ const MOST_GUESSES: i64 = 50;
 /// Arguments of `soroban-limits`.
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct SorobanLimitsArgs {
-    /// The group, by the name of its list of peers (knownPeersRef.name)
-    #[arg(long, default_value = labels::DEFAULT_PEERS_CONFIG_MAP)]
-    group: String,
+    #[command(flatten)]
+    network: GroupChoice,
     /// A file with the seed of the account that pays, in place of the root account
     #[arg(long)]
     seed_file: Option<PathBuf>,
@@ -65,11 +65,15 @@ pub(crate) struct SorobanLimitsArgs {
 pub(crate) enum LimitsError {
     #[error(transparent)]
     Connection(#[from] ConnectionError),
+    #[error(transparent)]
+    Network(#[from] NoNetwork),
     #[error("your account needs to list and patch stellarnodes, and to exec in pods")]
     Forbidden(#[source] ApiError),
     #[error("a request failed: repeat the command")]
     Api(#[source] ApiError),
-    #[error("no validator of a private network votes in that group: wait for one, or give --namespace or --group")]
+    #[error(
+        "no validator of a private network votes in that group: wait for one, or give --namespace, --name or --group"
+    )]
     NoGroup,
     #[error(
         "the network is below protocol {FIRST_PROTOCOL}: set validatorConfig.upgrades.protocolVersion, and wait for the condition Upgraded"
@@ -138,7 +142,7 @@ impl SorobanLimitsArgs {
                 cut(target.skipped.join(", "), 400)
             )?;
         }
-        let group = Group::read(&self.connection, &self.group).await?;
+        let group = Group::read(&self.connection, &self.network).await?;
         let settings = group.settings(&target).await?;
         let Some(upgrade) = settings.upgrade() else {
             writeln!(out, "No Soroban limit is below {whose}.")?;
@@ -214,10 +218,11 @@ struct Group {
 }
 
 impl Group {
-    async fn read(connection: &Connection, name: &str) -> Result<Self, LimitsError> {
+    async fn read(connection: &Connection, choice: &GroupChoice) -> Result<Self, LimitsError> {
         let (client, namespace) = connection.open().await?;
         let nodes: Api<DeserializeGuard<CompleteNode>> = Api::namespaced(client.clone(), &namespace);
         let listed = deadline(nodes.list(&ListParams::default())).await?;
+        let name = choice.among(&network::members(&listed.items), &namespace)?;
         let all: Vec<CompleteNode> = listed.into_iter().filter_map(|node| node.0.ok()).collect();
         let network_of = |node: &CompleteNode| Network::parse(&node.base.spec.network);
         let is_member = |node: &CompleteNode| {

@@ -4,7 +4,7 @@ use k8s_openapi::api::apps::v1::Deployment;
 use kube::ResourceExt as _;
 use strum::VariantArray as _;
 
-use crate::commands::network::{self, Member, Role};
+use crate::commands::network::{self, Chosen, Member, Role};
 use crate::controller::model::conditions::ConditionType;
 use crate::controller::model::ledger_note::{self, LedgerCondition, LedgerReason};
 use crate::controller::model::severity::{Condition, Severity};
@@ -84,13 +84,13 @@ fn as_friendbot(deployment: &Deployment) -> Option<Member> {
     Member::of_friendbot(&deployment.name_any(), pod.labels.as_ref()?)
 }
 
-/// The stages of the network with this name, in the order of a start. It is usable when none waits.
-pub(super) fn of(namespace: &Namespace, name: &str) -> Vec<Stage> {
+/// The stages of a network, in the order of a start. It is usable when none waits.
+pub(super) fn of(namespace: &Namespace, chosen: &Chosen) -> Vec<Stage> {
     let nodes = namespace.nodes.iter().map(|node| (Member::of_node(&node.base), node));
-    let nodes = network::only(name, nodes.collect());
+    let nodes = chosen.only(nodes.collect());
     let friendbots = namespace.deployments.iter();
     let friendbots = friendbots.filter_map(|deployment| Some((as_friendbot(deployment)?, deployment)));
-    let friendbots = network::only(name, friendbots.collect());
+    let friendbots = chosen.only(friendbots.collect());
     let with = |role: Role| -> Vec<&CompleteNode> {
         let nodes = nodes.iter().filter(|(member, _)| member.role == role);
         nodes.map(|(_, node)| *node).collect()
@@ -99,7 +99,7 @@ pub(super) fn of(namespace: &Namespace, name: &str) -> Vec<Stage> {
     let mut stages = Vec::new();
     let mut add = |goal, waits| stages.push(Stage { goal, waits });
     let all: Vec<&CompleteNode> = nodes.iter().map(|(_, node)| *node).collect();
-    add(Goal::Operator, operator(namespace, name, &all));
+    add(Goal::Operator, operator(namespace, &chosen.name, &all));
     let validators = with(Role::Validator);
     if !validators.is_empty() {
         add(Goal::Consensus, consensus(&validators, &namespace.pods));
