@@ -47,6 +47,12 @@ impl<T, D> From<T> for Shared<T, D> {
     }
 }
 
+impl<T: Default, D> Default for Shared<T, D> {
+    fn default() -> Self {
+        T::default().into()
+    }
+}
+
 impl<T: PartialEq, D> PartialEq for Shared<T, D> {
     fn eq(&self, other: &Self) -> bool {
         Arc::ptr_eq(&self.0, &other.0) || **self == **other

@@ -15,9 +15,8 @@ const KEPT_FOR: u32 = 4;
 /// A pod to ask, and its uid.
 type Target = (String, Sidecar);
 
-pub(super) fn targets(examined: &[Examined]) -> Vec<Target> {
+pub(super) fn targets<'a>(examined: impl Iterator<Item = &'a Examined>) -> Vec<Target> {
     examined
-        .iter()
         .filter_map(|one| Some((one.pod.clone(), one.sidecar.clone()?)))
         .collect()
 }

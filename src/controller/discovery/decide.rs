@@ -7,6 +7,7 @@ use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use ahash::AHashMap;
 use jiff::Timestamp;
 
 use super::{backup, confine, group_metrics, probing, servers, shared_seeds, troubles};
@@ -120,7 +121,7 @@ pub fn make_plan(observed: &Observed, options: &Options) -> Plan {
         probes,
         shared_keys,
         servers,
-        examined,
+        examined: _,
         checkups,
         awaited,
         spacing: _,
@@ -132,7 +133,7 @@ pub fn make_plan(observed: &Observed, options: &Options) -> Plan {
         probing::report(probes, snapshot, &mut plan);
     }
     servers::report(servers, &mut plan);
-    plan.troubles = troubles::find(examined, checkups);
+    plan.troubles = troubles::find(observed.all_examined(), checkups);
     troubles::explain(&plan.troubles, &mut plan.reports);
     plan.guests = guests::plan(observed, options, &mut plan.reports);
     plan.wake = plan.wake.into_iter().chain(plan.guests.wake).min();
@@ -290,7 +291,7 @@ impl Plan {
     pub(crate) fn take_reports(&mut self, observed: &Observed) -> BTreeMap<NodeId, Report> {
         let reports = std::mem::take(&mut self.reports).into_iter();
         let validators = observed.snapshot.validators.iter();
-        let validators: BTreeMap<&NodeId, &Validator> = validators.map(|one| (&one.id, &**one)).collect();
+        let validators: AHashMap<&NodeId, &Validator> = validators.map(|one| (&one.id, &**one)).collect();
         let complete = reports.map(|(node, base)| {
             let report = self.complete(&node, validators.get(&node).copied(), base, observed);
             (node, report)

@@ -42,26 +42,26 @@ impl Target {
     }
 }
 
-/// The pods that serve their peers, and the Horizon and RPC pods beside them. A simulated pod is never asked.
+/// The pods that serve their peers, and the Horizon and RPC pods beside them.
 pub(super) fn targets(observed: &Observed) -> Vec<Target> {
     let group = |validator: &Validator| {
         let network = validator.network.short_hash().to_owned();
         (validator.id.namespace.clone(), network)
     };
-    let real = observed.snapshot.validators.iter().filter_map(|validator| {
+    let able = observed.snapshot.validators.iter().filter_map(|validator| {
         let details =
-            Some(observed.roster.of(&validator.id)).filter(|details| details.is_real || details.guest.is_some())?;
+            Some(observed.roster.of(&validator.id)).filter(|details| details.has_sidecar || details.guest.is_some())?;
         Some((validator, details, validator.pod.as_ref()?))
     });
     let waits = |start: Option<&Start>| {
         start.is_some_and(|start| start.report.is_some() && start.order.is_none() && start.started.is_none())
     };
     let mut groups: BTreeMap<_, Vec<String>> = BTreeMap::new();
-    for (validator, details, pod) in real.clone().filter(|(_, details, _)| details.is_real) {
+    for (validator, details, pod) in able.clone().filter(|(_, details, _)| details.has_sidecar) {
         let waiting = groups.entry(group(validator)).or_default();
         waiting.extend(waits(details.volume.start.as_ref()).then(|| pod.uid.clone()));
     }
-    let validators = real.filter_map(|(validator, details, pod)| {
+    let validators = able.filter_map(|(validator, details, pod)| {
         // A guest is asked only beside a StellarNode, whose start may depend on it.
         let is_asked = (details.guest.is_some() && validator.network.is_private())
             || details.volume.start.is_some()
@@ -77,7 +77,7 @@ pub(super) fn targets(observed: &Observed) -> Vec<Target> {
             awaits_upgrade: details.upgrades.is_pending(),
         })
     });
-    // Their pods show no container ID, so those of the validators beside them stand for them.
+    // Their ledgers matter only to a decision about validators.
     let consumers = observed.consumers.iter().flat_map(|consumer| {
         let group = (consumer.node.namespace.clone(), consumer.network.clone());
         let waiting = groups.get(&group);
@@ -149,12 +149,15 @@ fn by_group<'a>(
 
 /// Asks each for its last ledger, and for those at which the slowest of its group stood in the round before.
 async fn round(targets: &[Target], before: &Reports) -> Reports {
-    let groups = by_group(targets, before);
-    let questions = targets.iter().map(|target| {
-        let reports = groups.get(&target.group).into_iter().flatten();
-        let numbers: BTreeSet<u32> = reports.map(|(_, report)| report.ledger.number).collect();
+    let slowest = by_group(targets, before).into_iter().map(|(group, reports)| {
+        let numbers: BTreeSet<u32> = reports.iter().map(|(_, report)| report.ledger.number).collect();
         let numbers: Vec<String> = numbers.iter().take(MOST_ASKED).map(u32::to_string).collect();
-        ask(target.clone(), format!("{PATH}?at={}", numbers.join(",")))
+        (group, numbers.join(","))
+    });
+    let slowest: BTreeMap<_, _> = slowest.collect();
+    let questions = targets.iter().map(|target| {
+        let numbers = slowest.get(&target.group).map_or("", String::as_str);
+        ask(target.clone(), format!("{PATH}?at={numbers}"))
     });
     let answers = sidecars::answers(questions.collect()).await;
     answers.into_iter().flatten().collect()
@@ -213,12 +216,12 @@ mod tests {
     }
 
     #[test]
-    fn a_simulated_pod_is_no_target() {
+    fn a_pod_without_a_sidecar_is_no_target() {
         let snapshot = snapshot(vec![member("a", "10.0.0.1")]);
-        for is_real in [false, true] {
+        for has_sidecar in [false, true] {
             let mut observed = Observed::from(snapshot.clone());
             let details = observed.roster.of_mut(&snapshot.validators[0].id);
-            (details.is_real, details.volume.start) = (is_real, Some(Start::default()));
+            (details.has_sidecar, details.volume.start) = (has_sidecar, Some(Start::default()));
             observed.consumers.push(Consumer {
                 node: NodeId::new("stellar", "rpc"),
                 uid: "rpc".to_owned(),
@@ -230,7 +233,7 @@ mod tests {
                 reset_for: None,
                 last: None,
             });
-            assert_eq!(targets(&observed).len(), 2 * usize::from(is_real));
+            assert_eq!(targets(&observed).len(), 2 * usize::from(has_sidecar));
         }
     }
 }

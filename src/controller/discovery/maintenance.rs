@@ -30,10 +30,9 @@ pub(super) struct Target {
     is_urgent: bool,
 }
 
-/// A simulated pod is never asked.
 fn target(observed: &Observed, validator: &Validator, is_urgent: bool) -> Option<Target> {
     let pod = validator.pod.as_ref()?;
-    let is_there = pod.running && !pod.deleting && observed.roster.of(&validator.id).is_real;
+    let is_there = pod.running && !pod.deleting && observed.roster.of(&validator.id).has_sidecar;
     Some(Target {
         server: (pod.ip.clone().filter(|_| is_there)?, labels::HEALTH_PORT),
         pod: pod.uid.clone(),
@@ -193,7 +192,7 @@ mod tests {
     }
 
     #[test]
-    fn the_holder_of_a_slot_is_asked_unless_its_pod_is_simulated() {
+    fn the_holder_of_a_slot_is_asked_if_its_pod_has_a_sidecar() {
         let (holder, other) = (member("a", "10.0.0.1"), member("b", "10.0.0.2"));
         let lease = SlotLease {
             slots: vec![slot(&holder)],
@@ -204,7 +203,7 @@ mod tests {
         let plan = make_plan(&observed, &Options::default());
         assert_eq!(targets(&observed, &plan), []);
         for validator in &observed.snapshot.validators {
-            observed.roster.of_mut(&validator.id).is_real = true;
+            observed.roster.of_mut(&validator.id).has_sidecar = true;
         }
         let asked = targets(&observed, &plan);
         assert_eq!(asked.iter().map(|one| &one.pod).collect::<Vec<_>>(), ["a-pod"]);

@@ -219,7 +219,7 @@ fn observe(executor: &Executor, now: Timestamp, claims: &mut VolumeReader, outpu
     );
     outputs.introductions.ask(introductions::targets(&observed));
     observed.checkups = outputs.checkups.answers();
-    outputs.checkups.ask(checkups::targets(&observed.examined));
+    outputs.checkups.ask(checkups::targets(observed.all_examined()));
     if options.probe_interval().is_some() {
         executor.answers.mark(&mut observed.snapshot);
         observed.probes = Some(executor.answers.findings(&observed.snapshot, |id| caches.guarded(id)));

@@ -35,17 +35,21 @@ const MAKE_ROOM: &str = "raise spec.storage.size";
 const UPGRADE: &str = "raise spec.version";
 
 /// The troubles of each node that has some.
-pub(super) fn find(examined: &[Examined], checkups: &Checkups) -> BTreeMap<NodeId, Vec<Trouble>> {
+pub(super) fn find<'a>(
+    examined: impl IntoIterator<Item = &'a Examined> + Clone,
+    checkups: &Checkups,
+) -> BTreeMap<NodeId, Vec<Trouble>> {
     let checkup = |one: &Examined| checkups.get(&one.pod).copied().flatten().unwrap_or_default();
     // What a pod claims counts only in its own namespace (rule R10).
-    let group = |one: &Examined| (one.node.namespace.clone(), one.network.short_hash().to_owned());
+    let group = |one: &'a Examined| (&one.node.namespace, one.network.short_hash());
     let mut networks = BTreeMap::new();
-    for one in examined.iter().filter(|one| one.is_ready) {
-        let newest = networks.entry(group(one)).or_insert(None);
-        *newest = checkup(one).protocols.map(|protocols| protocols.ledger).max(*newest);
+    let ready = examined.clone().into_iter().filter(|one| one.is_ready);
+    for (one, protocols) in ready.filter_map(|one| Some((one, checkup(one).protocols?))) {
+        let newest = networks.entry(group(one)).or_default();
+        *newest = protocols.ledger.max(*newest);
     }
-    let found = examined.iter().map(|one| {
-        let network = networks.get(&group(one)).copied().flatten();
+    let found = examined.into_iter().filter_map(|one| {
+        let network = networks.get(&group(one)).copied();
         let own = checkup(one);
         let found = [
             storage(one, own),
@@ -58,9 +62,9 @@ pub(super) fn find(examined: &[Examined], checkups: &Checkups) -> BTreeMap<NodeI
             let may_hold = |stored: &&Trouble| !one.is_ready || stored.reason.as_cause().is_none();
             found.extend(one.stored.iter().filter(may_hold).cloned());
         }
-        (one.node.clone(), found)
+        (!found.is_empty()).then(|| (one.node.clone(), found))
     });
-    found.filter(|(_, found)| !found.is_empty()).collect()
+    found.collect()
 }
 
 /// Lets the condition `Voting` say what keeps a validator from voting.

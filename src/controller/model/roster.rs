@@ -12,6 +12,7 @@ use super::ledger_note::LedgerCondition;
 use super::organisation::{Affiliation, Heard};
 use super::snapshot::Validator;
 use super::starts::{Pace, Request, Start};
+use super::troubles::Examined;
 use super::votes::Votes;
 use crate::crd::{BackupStatus, RecoveryStatus};
 use crate::ledger::Ledger;
@@ -37,14 +38,17 @@ impl Record {
     }
 }
 
+/// Each cycle copies it to add the answers, so its large parts are shared.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Details {
     /// `None` for a StellarNode.
     pub(crate) guest: Option<Box<Guest>>,
-    /// Whether a container runtime runs its pod. The address of a simulated pod belongs to another host.
-    pub(crate) is_real: bool,
-    pub(crate) volume: VolumeState,
-    pub(crate) upgrades: Votes,
+    /// Whether the pod of a StellarNode has a `health` container to ask.
+    pub(crate) has_sidecar: bool,
+    /// `None` if nothing can be learnt from its pod.
+    pub(crate) examined: Option<Arc<Examined>>,
+    pub(crate) volume: Shared<VolumeState>,
+    pub(crate) upgrades: Shared<Votes>,
     /// `None` unless its spec or its pod names a validator of its home domain.
     pub(crate) organisation: Option<Affiliation>,
     pub(crate) answers: Answers,
@@ -115,8 +119,10 @@ impl Roster {
     }
 
     pub(crate) fn of_mut(&mut self, id: &NodeId) -> &mut Details {
-        let entry = self.details.entry(Arc::new(id.clone()));
-        entry.or_insert_with(|| Details::default().into())
+        let known = self.details.get_key_value(id).map(|(id, _)| Arc::clone(id));
+        self.details
+            .entry(known.unwrap_or_else(|| Arc::new(id.clone())))
+            .or_default()
     }
 
     pub(crate) fn guest(&self, validator: &Validator) -> Option<&Guest> {
@@ -125,6 +131,11 @@ impl Roster {
 
     pub(crate) fn is_guest(&self, validator: &Validator) -> bool {
         self.guest(validator).is_some()
+    }
+
+    /// In no order.
+    pub(crate) fn examined(&self) -> impl Iterator<Item = &Examined> + Clone {
+        self.details.values().filter_map(|details| details.examined.as_deref())
     }
 
     pub(crate) fn any(&self, test: impl Fn(&Details) -> bool) -> bool {

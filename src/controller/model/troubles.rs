@@ -115,7 +115,7 @@ pub(crate) struct Examined {
     /// The uid of the pod.
     pub(crate) pod: String,
     pub(crate) is_ready: bool,
-    /// Where its `health` container answers; `None` for a pod that may be simulated.
+    /// Where its `health` container answers; `None` if it has none.
     pub(crate) sidecar: Option<(String, u16)>,
     /// What a container that uses the volume said when it failed.
     pub(crate) last_words: Option<String>,

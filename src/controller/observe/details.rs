@@ -1,21 +1,26 @@
 //! A StellarNode and its pod → the details of its record. Pure.
 
+use std::sync::Arc;
+
 use kube::ResourceExt as _;
 
 use super::cached_node::CachedNode;
-use super::{organisations, starts, votes};
+use super::{organisations, starts, troubles, votes};
 use crate::controller::model::ledger_note::LedgerCondition;
 use crate::controller::model::roster::{Answers, Details, VolumeState};
 use crate::controller::model::starts::Request;
-use crate::crd::{StellarNode, StorageConfig, StorageMode};
+use crate::crd::{Network, StellarNode, StorageConfig, StorageMode};
 use crate::kubernetes::watched::Pod;
 use crate::labels;
 
 /// `cached` has the added fields of the node; a node from a released function has none.
-pub(super) fn of(node: &StellarNode, cached: Option<&CachedNode>, pod: Option<&Pod>) -> Details {
+pub(super) fn of(node: &StellarNode, network: &Network, cached: Option<&CachedNode>, pod: Option<&Pod>) -> Details {
     Details {
         guest: None,
-        is_real: pod.is_some_and(starts::is_real),
+        has_sidecar: pod.is_some_and(starts::has_sidecar),
+        examined: pod
+            .and_then(|pod| troubles::of_validator(node, network, pod))
+            .map(Arc::new),
         volume: VolumeState {
             is_ephemeral: node.spec.storage.as_ref().map(StorageConfig::mode) == Some(StorageMode::EmptyDir),
             publishes_elsewhere: cached.is_some_and(CachedNode::publishes_elsewhere),
@@ -25,8 +30,9 @@ pub(super) fn of(node: &StellarNode, cached: Option<&CachedNode>, pod: Option<&P
             request: node.annotations().get(labels::RECOVER).map(|text| Request::parse(text)),
             note: LedgerCondition::of(node),
             stored: cached.and_then(|cached| cached.added.status.recovery.clone()),
-        },
-        upgrades: votes::of(node, cached.map(|cached| &cached.added), pod),
+        }
+        .into(),
+        upgrades: votes::of(node, cached.map(|cached| &cached.added), pod).into(),
         organisation: cached.and_then(|cached| organisations::affiliation(cached, pod)),
         answers: Answers::default(),
     }

@@ -8,7 +8,7 @@ use jiff::Timestamp;
 use super::assemble::Objects;
 use super::cached_node::CachedNode;
 use super::server_pods::{self, ServerPods};
-use super::{consumers, guests, organisations, starts, troubles, votes};
+use super::{consumers, guests, organisations, troubles, votes};
 use crate::controller::exclusivity::shared_keys::{self, SharedKey};
 use crate::controller::model::conditions::Finding;
 use crate::controller::model::consumer::Consumer;
@@ -46,7 +46,7 @@ pub struct Observed {
     pub(crate) shared_keys: BTreeMap<NodeId, SharedKey>,
     /// The pods of each Horizon and SorobanRpc.
     pub(crate) servers: BTreeMap<NodeId, ServerPods>,
-    /// The nodes whose volume or release may be in trouble, and what their pods answered.
+    /// The Horizon and RPC nodes whose volume or release may be in trouble.
     pub(crate) examined: Vec<Examined>,
     pub(crate) checkups: Checkups,
     /// The namespaces whose caches may be old or incomplete.
@@ -84,7 +84,7 @@ impl Observed {
             strict_budgets: organisations::strict_budgets(&snapshot, objects),
             shared_keys: shared_keys::find(&objects.nodes, &objects.stateful_sets, &objects.pods),
             servers: server_pods::find(&objects.nodes, &objects.pods, &objects.refusals),
-            examined: troubles::find(&objects.nodes, &objects.pods, starts::is_real),
+            examined: troubles::of_servers(&objects.nodes, &objects.pods),
             ..Self::new(snapshot, roster)
         };
         observed.programs.extend(guests::programs(&observed));
@@ -98,6 +98,11 @@ impl Observed {
             Ok(place) => self.consumers[place].stored.as_ref(),
             Err(_) => self.roster.of(node).volume.stored.as_ref(),
         }
+    }
+
+    /// The nodes of any type whose volume or release may be in trouble.
+    pub(crate) fn all_examined(&self) -> impl Iterator<Item = &Examined> + Clone {
+        self.roster.examined().chain(&self.examined)
     }
 
     /// All guests, listed or not.

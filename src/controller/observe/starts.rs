@@ -16,10 +16,10 @@ fn statuses(pod: &Pod) -> impl Iterator<Item = &ContainerStatus> {
     lists.flatten()
 }
 
-/// Only a container runtime gives a container an ID.
-pub(super) fn is_real(pod: &Pod) -> bool {
-    let mut ended = statuses(pod).filter_map(|status| status.state.as_ref()?.terminated.as_ref());
-    ended.any(|ended| ended.container_id.is_some())
+/// Whether the operator has built this pod, and it has rendered its config. Other pods have no `health` container.
+pub(super) fn has_sidecar(pod: &Pod) -> bool {
+    let has_ended = |status: &ContainerStatus| status.state.as_ref().is_some_and(|state| state.terminated.is_some());
+    statuses(pod).any(|status| status.name == labels::RENDER_CONTAINER && has_ended(status))
 }
 
 pub(super) fn start(pod: &Pod) -> Option<Start> {
@@ -179,15 +179,13 @@ mod tests {
     }
 
     #[test]
-    fn only_a_pod_of_a_container_runtime_is_real() {
-        for id in [None, Some("containerd://1")] {
-            let mut state = ended(0, "{}");
-            state["terminated"]["containerID"] = json!(id);
-            let status = json!({ "name": labels::RENDER_CONTAINER, "state": state });
+    fn a_pod_of_another_program_has_no_sidecar() {
+        for (name, expected) in [(labels::RENDER_CONTAINER, true), ("new-db", false)] {
+            let status = json!({ "name": name, "state": ended(0, "{}") });
             let mut pod: Pod =
                 serde_json::from_value(json!({ "status": { "initContainerStatuses": [status] } })).unwrap();
             pod.trim();
-            assert_eq!(is_real(&pod), id.is_some());
+            assert_eq!(has_sidecar(&pod), expected);
         }
     }
 }

@@ -1,11 +1,13 @@
 //! Pods and StellarNodes → the nodes to examine for a volume that fills, corrupt data or an old release. Pure.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::cell::LazyCell;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use kube::ResourceExt as _;
 
 use super::blocked::{is_ready, last_words_on_the_volume};
+use super::starts::has_sidecar;
 use crate::controller::model::troubles::{Examined, Trouble};
 use crate::core_config::protocol_of;
 use crate::crd::{GuardedNode, Network, NodeType, StellarNode};
@@ -14,65 +16,58 @@ use crate::kubernetes::watched::Pod;
 use crate::labels;
 use crate::peers::NodeId;
 
-/// `is_real` tells the validators' pods that a container runtime runs. Any other pod counts while it is not Ready.
-pub(super) fn find(nodes: &[Arc<GuardedNode>], pods: &[Arc<Pod>], is_real: impl Fn(&Pod) -> bool) -> Vec<Examined> {
-    let stays = |pod: &Pod| pod.metadata.deletion_timestamp.is_none() && !pod.has_ended();
-    let mut candidates: BTreeMap<(&str, &str), Vec<&Pod>> = BTreeMap::new();
-    for pod in pods.iter().filter(|pod| stays(pod) && (is_real(pod) || !is_ready(pod))) {
-        let is_ours = pod
-            .labels()
-            .get(labels::NAME)
-            .is_some_and(|name| name == labels::STELLAR_NODE);
-        let instance = pod.labels().get(labels::INSTANCE).filter(|_| is_ours);
-        if let Some(node) = pod.metadata.namespace.as_deref().zip(instance.map(String::as_str)) {
-            candidates.entry(node).or_default().push(pod);
-        }
+/// A pod without a sidecar counts only while it is not Ready.
+pub(super) fn of_validator(node: &StellarNode, network: &Network, pod: &Pod) -> Option<Examined> {
+    let port = has_sidecar(pod).then_some(labels::HEALTH_PORT);
+    if !is_candidate(pod) || (port.is_none() && is_ready(pod)) {
+        return None;
     }
-    let nodes = nodes.iter().filter_map(|node| node.0.as_ref().ok());
-    let with_pod = nodes.filter_map(|node| {
-        let (namespace, name) = node.metadata.namespace.as_deref().zip(node.metadata.name.as_deref())?;
-        let mut pods = candidates.get(&(namespace, name))?.iter().copied();
-        let pod = match node.spec.node_type {
-            NodeType::Validator => pods.find(|pod| pod.name_any() == labels::pod_name(name)),
-            _ => pods.min_by_key(|pod| &pod.metadata.name),
-        };
-        Some((node, pod?))
+    Some(Examined {
+        last_words: last_words_on_the_volume(pod),
+        ..examined(node, network.clone(), pod, port)?
+    })
+}
+
+/// Each Horizon and RPC with the first of its pods that is not Ready.
+pub(super) fn of_servers(nodes: &[Arc<GuardedNode>], pods: &[Arc<Pod>]) -> Vec<Examined> {
+    let unready = LazyCell::new(|| {
+        let mut by_node: BTreeMap<_, Vec<&Pod>> = BTreeMap::new();
+        for pod in pods.iter().filter(|pod| !is_ready(pod) && is_candidate(pod)) {
+            let node = (&pod.metadata.namespace, pod.labels().get(labels::INSTANCE));
+            by_node.entry(node).or_default().push(pod);
+        }
+        by_node
     });
-    let with_pod: Vec<(&StellarNode, &Pod)> = with_pod.collect();
-    let group = |node: &StellarNode| {
-        (
-            node.namespace(),
-            Network::parse(&node.spec.network).short_hash().to_owned(),
-        )
-    };
-    let real_groups: BTreeSet<_> = with_pod
-        .iter()
-        .filter(|(_, pod)| is_real(pod))
-        .map(|(node, _)| group(node))
-        .collect();
-    let examined = with_pod.into_iter().filter_map(|(node, pod)| {
+    let parsed = nodes.iter().filter_map(|node| node.0.as_ref().ok());
+    let servers = parsed.filter(|node| node.spec.node_type != NodeType::Validator);
+    let found = servers.filter_map(|node| {
+        let pods = unready.get(&(&node.metadata.namespace, node.metadata.name.as_ref()))?;
         let network = Network::parse(&node.spec.network);
-        let is_validator = node.spec.node_type == NodeType::Validator;
-        // The pod of a Horizon or RPC shows no container ID, so those of the validators beside it stand for it.
-        let port = match is_validator {
-            true => is_real(pod).then_some(labels::HEALTH_PORT),
-            false => {
-                (network.is_private() && real_groups.contains(&group(node))).then_some(labels::CONSUMER_HEALTH_PORT)
-            }
-        };
-        Some(Examined {
-            node: NodeId::new(node.namespace()?, node.name_any()),
-            network,
-            release: protocol_of(&node.spec.version),
-            size: Quantity::parse(&node.spec.storage.clone().unwrap_or_default().size),
-            stored: Trouble::of(node),
-            pod: pod.uid()?,
-            is_ready: is_ready(pod),
-            sidecar: pod.status.as_ref().and_then(|status| status.pod_ip.clone()).zip(port),
-            last_words: last_words_on_the_volume(pod).filter(|_| is_validator),
-        })
+        let port = network.is_private().then_some(labels::CONSUMER_HEALTH_PORT);
+        examined(node, network, pods.iter().min_by_key(|pod| &pod.metadata.name)?, port)
     });
-    examined.collect()
+    found.collect()
+}
+
+fn is_candidate(pod: &Pod) -> bool {
+    let name = pod.labels().get(labels::NAME);
+    pod.metadata.deletion_timestamp.is_none()
+        && !pod.has_ended()
+        && name.is_some_and(|name| name == labels::STELLAR_NODE)
+}
+
+fn examined(node: &StellarNode, network: Network, pod: &Pod, port: Option<u16>) -> Option<Examined> {
+    Some(Examined {
+        node: NodeId::new(node.namespace()?, node.name_any()),
+        network,
+        release: protocol_of(&node.spec.version),
+        size: Quantity::parse(&node.spec.storage.clone().unwrap_or_default().size),
+        stored: Trouble::of(node),
+        pod: pod.uid()?,
+        is_ready: is_ready(pod),
+        sidecar: pod.status.as_ref().and_then(|status| status.pod_ip.clone()).zip(port),
+        last_words: None,
+    })
 }
 
 #[cfg(test)]
@@ -99,34 +94,41 @@ mod tests {
         Arc::new(serde_json::from_value(pod).unwrap())
     }
 
+    fn asked(one: &Examined) -> String {
+        format!("{}:{}", one.pod, one.sidecar.as_ref().map_or(0, |sidecar| sidecar.1))
+    }
+
     #[test]
-    fn real_pods_of_any_network_are_asked_and_simulated_ones_never() {
+    fn a_server_is_examined_by_a_pod_that_is_not_ready() {
         let nodes = [
-            node("public", "Validator", "mainnet"),
             node("private", "Validator", "A b"),
             node("rpc", "SorobanRpc", "A b"),
             node("horizon", "Horizon", "mainnet"),
         ];
         let pods = [
-            pod("public-0", "True"),
-            pod("private-1", "False"),
             pod("private-0", "False"),
             pod("rpc-c", "False"),
             pod("rpc-b", "False"),
             pod("rpc-a", "True"),
             pod("horizon-a", "False"),
         ];
-        let found = |real: &[&str]| {
-            let all = find(&nodes, &pods, |pod| real.contains(&pod.name_any().as_str()));
-            let port = |one: &Examined| one.sidecar.as_ref().map_or(0, |sidecar| sidecar.1);
-            all.iter()
-                .map(|one| format!("{}:{}", one.pod, port(one)))
-                .collect::<Vec<_>>()
-        };
-        assert_eq!(found(&[]), ["private-0:0", "rpc-b:0", "horizon-a:0"]);
-        assert_eq!(
-            found(&["public-0", "private-0"]),
-            ["public-0:11628", "private-0:11628", "rpc-b:11627", "horizon-a:0"]
-        );
+        let found: Vec<_> = of_servers(&nodes, &pods).iter().map(asked).collect();
+        assert_eq!(found, ["rpc-b:11627", "horizon-a:0"]);
+    }
+
+    #[test]
+    fn a_validator_is_asked_if_it_has_a_sidecar() {
+        let node = node("a", "Validator", "mainnet");
+        for (container, ready, expected) in [
+            (labels::RENDER_CONTAINER, "True", Some("a-0:11628")),
+            ("other", "False", Some("a-0:0")),
+            ("other", "True", None),
+        ] {
+            let mut pod = Pod::clone(&pod("a-0", ready));
+            let statuses = json!([{ "name": container, "state": { "terminated": { "exitCode": 0 } } }]);
+            pod.status.as_mut().unwrap().init_container_statuses = serde_json::from_value(statuses).unwrap();
+            let found = of_validator(node.0.as_ref().unwrap(), &Network::parse("mainnet"), &pod);
+            assert_eq!(found.as_ref().map(asked).as_deref(), expected);
+        }
     }
 }

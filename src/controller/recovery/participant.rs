@@ -63,8 +63,8 @@ impl<'a> Participant<'a> {
 
     /// Whether its stellar-core serves its peers, and the leader has not asked it yet.
     pub(super) fn is_unasked(&self) -> bool {
-        let is_real = |pod: &Pod| pod.ready && self.details.is_real;
-        self.start.is_some() && self.pod.is_some_and(is_real) && self.pace().is_none()
+        let can_answer = |pod: &Pod| pod.ready && self.details.has_sidecar;
+        self.start.is_some() && self.pod.is_some_and(can_answer) && self.pace().is_none()
     }
 
     /// Whether a stop could halt a network that works. A kubelet can lose Ready while ledgers close.

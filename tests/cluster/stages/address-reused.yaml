@@ -17,9 +17,14 @@ spec:
     statusTemplate: |
       {{ $now := Now }}
       {{ $ip := ( PodIPWith .spec.nodeName ( or .spec.hostNetwork false ) ( or .metadata.uid "" ) ( or .metadata.name "" ) ( or .metadata.namespace "" ) ) }}
-      {{/* The operator asks the sidecar of such a pod, which really runs (kubelet/src/guests.rs). */}}
-      {{ range $name, $_ := .metadata.labels }}{{ if eq $name "stellar.org/joined" }}
-      {{ $ip = printf "127.%d.%d.%d" (randInt 1 250) (randInt 0 256) (randInt 2 255) }}
+      {{/* The operator asks the sidecars of pods with these labels, so their addresses must be this machine's own. */}}
+      {{ range $name, $_ := .metadata.labels }}
+      {{ if has $name (list "app.kubernetes.io/instance" "stellar.org/join" "stellar.org/joined") }}
+      {{ $ip = regexReplaceAll "^[0-9]+" $ip "127" }}
+      {{ end }}{{ end }}
+      {{/* The API server's proxy, which leads to the operator's own pods, refuses loopback. */}}
+      {{ range $name, $_ := .metadata.annotations }}{{ if eq $name "test.stellar.org/runs" }}
+      {{ $ip = regexReplaceAll "^127" $ip "10" }}
       {{ end }}{{ end }}
       conditions:
       - lastTransitionTime: {{ $now | Quote }}

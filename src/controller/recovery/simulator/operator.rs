@@ -141,8 +141,8 @@ impl World {
         for (index, place) in self.places.iter().enumerate() {
             let Some(node) = &place.node else { continue };
             let details = roster.of_mut(&NodeId::new(place.namespace, name(index)));
-            details.is_real = true;
-            details.volume = VolumeState {
+            details.has_sidecar = true;
+            *details.volume = VolumeState {
                 is_ephemeral: self.is_ephemeral,
                 publishes_elsewhere: place.archive.is_some(),
                 has_backup: place.has_backup,

@@ -8,7 +8,6 @@
 mod address;
 mod egress;
 mod env;
-mod guests;
 mod keypair;
 mod ledgers;
 mod links;
@@ -19,8 +18,10 @@ mod pods;
 mod provisioner;
 mod run;
 mod served;
+mod sidecars;
 mod sources;
 mod status;
+mod stellar_core;
 mod terminated;
 mod volumes;
 

@@ -12,10 +12,10 @@ use kube::{Api, Client, ResourceExt as _};
 use tokio::task::JoinHandle;
 
 use crate::address::Addresses;
-use crate::guests::Guests;
 use crate::links::Links;
 use crate::run::{self, Unready};
 use crate::served;
+use crate::sidecars::Sidecars;
 use crate::sources::{History, Sources};
 use crate::status::{self, Ended};
 use crate::terminated::Terminated;
@@ -37,14 +37,14 @@ pub(crate) async fn watch(client: Client, arguments: Arguments, history: History
     tokio::spawn(links.clone().expire(client.clone()));
     let mut addresses = Addresses::default();
     let mut terminated = Terminated::default();
-    let mut guests = Guests::default();
+    let mut sidecars = Sidecars::default();
     let mut listed = Vec::new();
     while let Some(event) = events.next().await {
         match event {
             Ok(watcher::Event::Apply(pod)) => {
                 links.see(&client, &pod, &directory(&arguments.root, &pod));
                 addresses.see(&client, &pod);
-                guests.see(&client, &arguments, &pod, directory(&arguments.root, &pod));
+                sidecars.see(&client, &arguments, &pod, directory(&arguments.root, &pod));
                 terminated.see(&client, &pod, runs(&running, &pod));
                 start(&client, &arguments, &history, &mut running, pod);
             }
@@ -52,14 +52,14 @@ pub(crate) async fn watch(client: Client, arguments: Arguments, history: History
                 listed.extend(pod.uid());
                 links.see(&client, &pod, &directory(&arguments.root, &pod));
                 addresses.see(&client, &pod);
-                guests.see(&client, &arguments, &pod, directory(&arguments.root, &pod));
+                sidecars.see(&client, &arguments, &pod, directory(&arguments.root, &pod));
                 terminated.see(&client, &pod, runs(&running, &pod));
                 start(&client, &arguments, &history, &mut running, pod);
             }
             Ok(watcher::Event::Delete(pod)) => {
                 links.forget(&pod);
                 addresses.forget(&pod);
-                guests.forget(&pod);
+                sidecars.forget(&pod);
                 terminated.forget(&pod);
                 if let Some(task) = pod.uid().and_then(|uid| running.remove(&uid)) {
                     task.abort();

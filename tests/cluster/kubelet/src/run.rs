@@ -41,10 +41,11 @@ pub(crate) struct Prepared {
 }
 
 impl Prepared {
-    /// Replaces the value of a flag.
+    /// Adds a flag, or replaces its value.
     pub(crate) fn set_flag(&mut self, flag: &str, value: &str) {
-        if let Some(given) = self.arguments.iter_mut().skip_while(|word| *word != flag).nth(1) {
-            value.clone_into(given);
+        match self.arguments.iter_mut().skip_while(|word| *word != flag).nth(1) {
+            Some(given) => value.clone_into(given),
+            None => self.arguments.extend([flag, value].map(str::to_owned)),
         }
     }
 

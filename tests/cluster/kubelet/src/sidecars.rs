@@ -1,0 +1,121 @@
+//! Runs the real `health` container of a pod that joined by the label or asks for it, beside a simulated stellar-core.
+//!
+//! It listens at the pod's address, which is one of loopback (`stages/`).
+
+use std::collections::HashMap;
+use std::net::Ipv4Addr;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use anyhow::Context as _;
+use axum::extract::{Path as Route, Query};
+use k8s_openapi::api::core::v1::{Container, Pod};
+use kube::{Client, ResourceExt as _};
+use tokio::net::TcpListener;
+use tokio::sync::watch;
+
+use crate::sources::{History, Sources};
+use crate::stellar_core::{Core, Networks};
+use crate::{Arguments, run, volumes};
+
+/// Annotation of a pod: nothing answers at the port of its sidecar.
+const BLOCKED: &str = "test.stellar.org/blocked";
+/// Annotation of the pod of a StellarNode: its sidecar runs.
+const WANTED: &str = "test.stellar.org/sidecar";
+/// Annotation of a pod: from now on its ledgers have other hashes.
+const FORKED: &str = "test.stellar.org/forked";
+
+#[derive(Debug, Default)]
+pub(crate) struct Sidecars {
+    /// The pods that run, by uid. The drop of a sender ends the processes of its pod.
+    pods: HashMap<String, watch::Sender<Pod>>,
+    networks: Networks,
+}
+
+impl Sidecars {
+    pub(crate) fn see(&mut self, client: &Client, arguments: &Arguments, pod: &Pod, directory: PathBuf) {
+        let runs = pod
+            .status
+            .as_ref()
+            .is_some_and(|status| status.phase.as_deref() == Some("Running"));
+        let is_stopped = pod.metadata.deletion_timestamp.is_some() || pod.annotations().contains_key(BLOCKED);
+        let is_wanted = pod.labels().contains_key("stellar.org/joined") || pod.annotations().contains_key(WANTED);
+        if !runs || is_stopped || !is_wanted {
+            return self.forget(pod);
+        }
+        let sender = self.pods.entry(pod.uid().unwrap_or_default()).or_insert_with(|| {
+            let ((sender, pod), client, arguments) = (watch::channel(pod.clone()), client.clone(), arguments.clone());
+            let networks = self.networks.clone();
+            tokio::spawn(async move {
+                if let Err(error) = Box::pin(live(&client, &arguments, pod, &directory, networks)).await {
+                    tracing::warn!(directory = %directory.display(), "running a sidecar: {error:#}");
+                }
+            });
+            sender
+        });
+        sender.send_replace(pod.clone());
+    }
+
+    pub(crate) fn forget(&mut self, pod: &Pod) {
+        self.pods.remove(&pod.uid().unwrap_or_default());
+    }
+}
+
+fn sidecar_of(pod: &Pod) -> Option<&Container> {
+    let spec = pod.spec.as_ref()?;
+    let mut containers = spec.init_containers.iter().flatten().chain(&spec.containers);
+    containers.find(|one| one.name == "health")
+}
+
+async fn live(
+    client: &Client,
+    arguments: &Arguments,
+    mut changes: watch::Receiver<Pod>,
+    directory: &Path,
+    networks: Networks,
+) -> anyhow::Result<()> {
+    let (pod, history) = (changes.borrow().clone(), History::default());
+    let sources = || Sources::read(client, &pod, &history, std::time::Duration::ZERO);
+    let sidecar = sidecar_of(&pod).context("it has no sidecar")?;
+    let address = pod
+        .status
+        .as_ref()
+        .and_then(|status| status.pod_ip.as_ref())
+        .context("it has no address")?;
+    let prepared = run::prepare(
+        &pod,
+        sidecar,
+        &sources().await?,
+        directory,
+        arguments.program_of(sidecar),
+    );
+    let mut prepared = prepared.map_err(|reason| anyhow::anyhow!("{reason:?}"))?;
+    let core = Arc::new(Core::start(&directory.join("volumes"), networks)?);
+    // One socket stands for both ports. Nothing listens at the pod's own address.
+    let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await?;
+    let port = listener.local_addr()?.port();
+    let host = if core.has_command_port() { "127.0.0.1" } else { address };
+    prepared.set_flag("--listen", &format!("{address}:11628"));
+    prepared.set_flag("--info-url", &format!("http://{host}:{port}/info"));
+    prepared.set_flag("--peer-port", &port.to_string());
+    // With an empty label, the C library refuses a name without asking a DNS server.
+    prepared.set_flag("--cluster-domain", ".");
+    let _sidecar = run::spawn(&prepared)?;
+    let newest = changes.clone();
+    let answer = async move |Route(command): Route<String>, Query(query)| {
+        core.answer(&command, &query, newest.borrow().annotations().contains_key(FORKED))
+    };
+    let routes = axum::Router::new().route("/{command}", axum::routing::get(answer));
+    // As a kubelet does, it mounts a changed ConfigMap when the pod changes.
+    let mounts = async {
+        while changes.changed().await.is_ok() {
+            if let Ok(sources) = sources().await {
+                let _ = volumes::make(&pod, &directory.join("volumes"), &sources);
+            }
+        }
+    };
+    tokio::select! {
+        served = axum::serve(listener, routes) => Ok(served?),
+        () = mounts => Ok(()),
+    }
+}

@@ -1,0 +1,159 @@
+//! Answers the few HTTP commands of stellar-core that a `health` container sends.
+//!
+//! The cores of one passphrase share a ledger, which rises each second, and see each other while they run. They connect to
+//! nobody and need no quorum. One that knows no peer stays at the genesis ledger.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::path::Path;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Instant;
+
+use anyhow::Context as _;
+use jiff::Timestamp;
+use serde_json::{Value, json};
+
+use crate::{keypair, now};
+
+/// The values that a vote changes: their names in `/upgrades` and in `/info`.
+const UPGRADES: [(&str, &str); 2] = [("protocolversion", "version"), ("basereserve", "baseReserve")];
+
+/// By passphrase.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Networks(Arc<Mutex<HashMap<String, Network>>>);
+
+#[derive(Debug)]
+struct Network {
+    began: Instant,
+    /// One public key for each core that runs.
+    running: Vec<Option<String>>,
+    /// The first vote for a value applies it.
+    upgraded: BTreeMap<&'static str, u64>,
+}
+
+pub(crate) struct Core {
+    config: Value,
+    key: Option<String>,
+    networks: Networks,
+    told: Mutex<Told>,
+}
+
+#[derive(Default)]
+struct Told {
+    peers: BTreeSet<String>,
+    upgrade_time: i64,
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+impl Core {
+    /// Reads `stellar-core.cfg` from one of these volumes, and the seed from there or from a file `seed`.
+    pub(crate) fn start(volumes: &Path, networks: Networks) -> anyhow::Result<Self> {
+        let read = |name: &str| {
+            let all = std::fs::read_dir(volumes).ok()?.flatten().map(|volume| volume.path());
+            let mut rendered_first = [volumes.join("config")].into_iter().chain(all);
+            rendered_first.find_map(|volume| std::fs::read_to_string(volume.join(name)).ok())
+        };
+        let text = read("stellar-core.cfg").context("no volume has a stellar-core.cfg")?;
+        let config = serde_json::to_value(text.parse::<toml::Table>()?)?;
+        let seed = config["NODE_SEED"].as_str().map(str::to_owned).or_else(|| read("seed"));
+        let core = Self {
+            key: seed.and_then(|seed| keypair::public_key(&seed)),
+            config,
+            networks,
+            told: Mutex::default(),
+        };
+        core.in_network(|network| network.running.push(core.key.clone()));
+        Ok(core)
+    }
+
+    pub(crate) fn has_command_port(&self) -> bool {
+        self.config["HTTP_PORT"] != 0
+    }
+
+    fn in_network<T>(&self, work: impl FnOnce(&mut Network) -> T) -> T {
+        let new = || Network {
+            began: Instant::now(),
+            running: Vec::new(),
+            upgraded: BTreeMap::new(),
+        };
+        let passphrase = self.config["NETWORK_PASSPHRASE"].to_string();
+        work(lock(&self.networks.0).entry(passphrase).or_insert_with(new))
+    }
+
+    /// A core that has forked gives each ledger another hash.
+    pub(crate) fn answer(&self, command: &str, query: &BTreeMap<String, String>, has_forked: bool) -> String {
+        let given = |name: &str| query.get(name).map_or("", String::as_str);
+        let answer = match command {
+            "connect" => json!(
+                lock(&self.told)
+                    .peers
+                    .insert(format!("{}:{}", given("peer"), given("port")))
+            ),
+            "peers" => json!({ "authenticated_peers": { "outbound": lock(&self.told).peers } }),
+            "quorum" => self.quorum(),
+            "info" => self.info(has_forked),
+            "upgrades" if given("mode") == "set" => {
+                lock(&self.told).upgrade_time = given("upgradetime").parse().map_or(0, Timestamp::as_second);
+                let values = UPGRADES.map(|(asked, shown)| Some((shown, given(asked).parse::<u64>().ok()?)));
+                self.in_network(|network| network.upgraded.extend(values.into_iter().flatten()));
+                return String::new();
+            }
+            "upgrades" => json!({ "time": lock(&self.told).upgrade_time }),
+            _ => Value::Null,
+        };
+        answer.to_string()
+    }
+
+    /// The entries of `[[VALIDATORS]]` of its own home domain. It reaches them without being told.
+    fn colleagues(&self) -> impl Iterator<Item = &Value> {
+        let entries = self.config["VALIDATORS"].as_array().into_iter().flatten();
+        entries.filter(|entry| entry["HOME_DOMAIN"] == self.config["NODE_HOME_DOMAIN"])
+    }
+
+    fn peer_count(&self) -> usize {
+        lock(&self.told).peers.len() + self.colleagues().filter(|entry| entry["ADDRESS"].is_string()).count()
+    }
+
+    fn ledger(&self) -> u64 {
+        match self.peer_count() {
+            0 => 1,
+            _ => 2 + self.in_network(|network| network.began.elapsed().as_secs()),
+        }
+    }
+
+    fn quorum(&self) -> Value {
+        let keys = self.colleagues().filter_map(|entry| entry["PUBLIC_KEY"].as_str());
+        let members: Vec<&str> = keys.chain(self.key.as_deref()).collect();
+        let agree = self.in_network(|network| network.running.clone());
+        json!({ "node": self.key, "qset": { "ledger": self.ledger(), "agree": agree, "value": { "v": members } } })
+    }
+
+    fn info(&self, has_forked: bool) -> Value {
+        let number = self.ledger();
+        let hash = format!("{:016x}", if has_forked { !number } else { number }).repeat(4);
+        let closed = now().parse().map_or(0, Timestamp::as_second);
+        let mut ledger = json!({ "num": number, "age": 0, "closeTime": closed, "version": 0, "hash": hash });
+        for (name, value) in self.in_network(|network| network.upgraded.clone()) {
+            ledger[name] = json!(value);
+        }
+        // The real one shows its role only after a ledger, and says `Synced!` before any.
+        let validated = (self.config["NODE_IS_VALIDATOR"] == true).then_some(true);
+        let qset = (number > 1).then(|| json!({ "phase": "EXTERNALIZE", "validated": validated }));
+        json!({ "info": {
+            "state": "Synced!", "startedOn": "once", "network": self.config["NETWORK_PASSPHRASE"], "protocol_version": 27,
+            "ledger": ledger, "peers": { "authenticated_count": self.peer_count() }, "quorum": { "qset": qset },
+        } })
+    }
+}
+
+impl Drop for Core {
+    fn drop(&mut self) {
+        self.in_network(|network| {
+            if let Some(place) = network.running.iter().position(|key| *key == self.key) {
+                network.running.remove(place);
+            }
+        });
+    }
+}
