@@ -7,6 +7,7 @@ mod left_behind;
 mod manual_mode;
 mod no_restart_without_cause;
 mod ordered_ready;
+mod organisation;
 mod quorum_sets;
 mod readiness;
 mod restarts_paused;
