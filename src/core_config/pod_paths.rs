@@ -54,6 +54,8 @@ pub(crate) const LEDGER_MARKER: &str = "/data/.ledger-compared";
 pub(crate) const OFFLINE_INFO: &str = "/tmp/offline-info.json";
 /// File beside it, in which `new-hist` leaves the last checkpoint of each external archive that it has read.
 pub(crate) const CHECKPOINTS: &str = "archive-checkpoints";
+/// The directory beside it with an excerpt of the longest of those archives.
+pub(crate) const EXCERPT: &str = "archive-excerpt";
 /// File that the core container writes once it has done what `await-ledger` left for it.
 pub(crate) const PREPARED: &str = "/tmp/ledger-prepared";
 /// Mount path of the pod's annotations with its order, and the names of the two files.

@@ -110,10 +110,14 @@ impl Rendered {
         Some((catchup_target(own, newest, is_complete)?, config))
     }
 
-    /// The argument and the config of the `stellar-core catchup` to a checkpoint of the archive on the volume.
-    pub(crate) fn restoring(&self, checkpoint: u32) -> (String, Self) {
+    /// The argument and the config of the `stellar-core catchup` to a checkpoint of the external archive with this
+    /// name, or else of the one on the volume.
+    pub(crate) fn restoring(&self, checkpoint: u32, external: Option<&str>) -> (String, Self) {
         let mut config = self.clone();
-        archives::read_only_from_volume(&mut config.0);
+        match external {
+            Some(name) => archives::read_only_from_own(&mut config.0, name),
+            None => archives::read_only_from_volume(&mut config.0),
+        }
         (target_at(checkpoint, false), config)
     }
 

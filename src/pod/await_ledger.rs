@@ -13,6 +13,7 @@ use std::time::Duration;
 use serde_json::Value;
 use tokio::signal::unix::{SignalKind, signal};
 
+use super::backup::external::Excerpt;
 use super::backup::{Backup, BackupError, restore};
 use super::render_config::{parse_peers_as, write_private};
 use crate::core_config::recovery::Rendered;
@@ -23,6 +24,7 @@ use crate::ledger::marker::Marker;
 use crate::ledger::start::{Archives, Order, REPORTED, Role, Started, VolumeReport};
 use crate::ledger::{Ledger, from_text, to_text};
 use crate::peers::{NodeId, PeerList, REPORT_LIMIT, Report};
+use crate::util::clock;
 use crate::util::error_chain::on_one_line;
 
 /// Interval between two looks at the pod's annotations.
@@ -158,7 +160,7 @@ impl AwaitLedger {
             let volume = Marker::report(before.as_ref(), ledger, &key);
             let backup = match &self.backup {
                 Some(url) => Some(restore::read(url, &self.archive(), config.passphrase(), ledger).await),
-                None => None,
+                None => ledger.and_then(|own| self.excerpt()?.read(own, clock::now().into())),
             };
             self.report(&to_text(&VolumeReport {
                 archives,
@@ -216,9 +218,21 @@ impl AwaitLedger {
         }
     }
 
-    /// Fetches the backup, and leaves the catch-up from it to the core container.
+    /// Prepares the catch-up of the core container.
     async fn restore(&self, checkpoint: Ledger, own: Option<Ledger>, config: &Rendered) -> Result<(), AwaitError> {
-        let url = self.backup.as_ref().ok_or(AwaitError::NoBackup)?;
+        let external = match &self.backup {
+            Some(url) => self.fetch(url, checkpoint, own).await.map(|()| None)?,
+            None => Some(self.excerpt().ok_or(AwaitError::NoBackup)?.archive),
+        };
+        let (target, restoring) = config.restoring(checkpoint.number, external.as_deref());
+        write(&self.beside(pod_paths::CATCHUP_CONFIG), &restoring.text())?;
+        write(
+            &self.beside(pod_paths::RESTORE_TARGET),
+            &format!("{target} {:016x}\n", checkpoint.hash),
+        )
+    }
+
+    async fn fetch(&self, url: &BackupUrl, checkpoint: Ledger, own: Option<Ledger>) -> Result<(), AwaitError> {
         let (backup, begun) = (Backup::open(url, &self.archive())?, self.beside(RESTORE_BEGUN));
         // Only once: before a second attempt, the others may have added to it.
         if read(&begun)? != Some(checkpoint.into()) {
@@ -232,13 +246,11 @@ impl AwaitLedger {
         let first = own
             .filter(|own| !own.is_genesis())
             .map_or(kept, |own| own.number.min(kept));
-        backup.fetch(first, checkpoint.number).await?;
-        let (target, restoring) = config.restoring(checkpoint.number);
-        write(&self.beside(pod_paths::CATCHUP_CONFIG), &restoring.text())?;
-        write(
-            &self.beside(pod_paths::RESTORE_TARGET),
-            &format!("{target} {:016x}\n", checkpoint.hash),
-        )
+        Ok(backup.fetch(first, checkpoint.number).await?)
+    }
+
+    fn excerpt(&self) -> Option<Excerpt> {
+        Excerpt::open(&self.offline_info.with_file_name(pod_paths::EXCERPT))
     }
 
     fn archive(&self) -> PathBuf {

@@ -56,12 +56,7 @@ pub(super) fn against_plan(
     let Archives { checkpoint, has_unread } = member.archives();
     let id = &member.validator.id;
     if (checkpoint > plan.newest.number || is_foreign(group, member)) && Clause::PlanBeyondArchives.applies() {
-        let why = format!(
-            "the archive of {id} goes up to ledger {checkpoint}, which no volume holds, and a start would overwrite it. \
-             Restore a volume with that ledger (docs/backup.md), or give each such archive {NEW_PATH}. Then run: {}",
-            group.command()
-        );
-        return Some((LedgerReason::ArchiveAhead, why));
+        return Some(unexplained(group, member));
     }
     // After a lossless plan no checkpoint is written twice.
     (has_unread && !plan.is_lossless).then(|| {
@@ -73,6 +68,18 @@ pub(super) fn against_plan(
         );
         (LedgerReason::ArchiveUnreadable, why)
     })
+}
+
+/// What to say of an archive that no plan can go on from.
+pub(super) fn unexplained(group: &RecoveryGroup<'_>, member: &Participant<'_>) -> (LedgerReason, String) {
+    let why = format!(
+        "the archive of {} goes up to ledger {}, and is not shown to agree with the volumes and the other archives. Restore \
+         it by docs/existing-data.md, or give each such archive {NEW_PATH}. Then run: {}",
+        member.validator.id,
+        member.archives().checkpoint,
+        group.command()
+    );
+    (LedgerReason::ArchiveAhead, why)
 }
 
 /// Whether the network has closed ledgers below its checkpoint after it read that. Its condition remembers this, because

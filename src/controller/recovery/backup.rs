@@ -2,14 +2,16 @@
 //!
 //! The pods never overwrite it. The rules here keep a network from beginning another history beside it, which would lose
 //! its ledgers and get no backup. It holds up no validator that joins a running network, and no lossless plan.
+//!
+//! A validator without a backup offers its external archive instead, to which the rules of `archives` apply too.
 
 use std::time::Duration;
 
-use super::Recovery;
 use super::group::RecoveryGroup;
 use super::participant::Participant;
 use super::plan::Plan;
 use super::start_gate::Clause;
+use super::{Recovery, archives};
 use crate::controller::model::ledger_note::LedgerReason;
 use crate::labels;
 use crate::ledger::Ledger;
@@ -30,7 +32,23 @@ pub(super) fn ledger_of(member: &Participant<'_>) -> Option<Ledger> {
 /// The newest such ledger. A backup that disagrees has none to offer.
 pub(super) fn newest(group: &RecoveryGroup<'_>) -> Option<Ledger> {
     let newest = group.wanted().filter_map(ledger_of).max();
-    newest.filter(|_| disagreeing(group).is_none() && Clause::PlanFromBackup.applies())
+    let is_agreed = |newest: &Ledger| disagreeing(group).is_none() && continues_the_volumes(group, *newest);
+    newest.filter(|newest| is_agreed(newest) && Clause::PlanFromBackup.applies())
+}
+
+/// Only its own pod can read an external archive. So unless all volumes are empty, one must be shown to lead to its end.
+fn continues_the_volumes(group: &RecoveryGroup<'_>, newest: Ledger) -> bool {
+    let offers = |member: &Participant<'_>| ledger_of(member) == Some(newest);
+    let used = || {
+        group
+            .wanted()
+            .filter(|member| member.ledger().is_some_and(|own| !own.is_genesis()))
+    };
+    group
+        .wanted()
+        .any(|member| member.details.volume.has_backup && offers(member))
+        || used().next().is_none()
+        || used().any(|member| offers(member) || member.ledger() == Some(newest))
 }
 
 fn disagreeing<'a, 'b>(group: &'b RecoveryGroup<'a>) -> Option<&'b Participant<'a>> {
@@ -53,6 +71,9 @@ pub(super) fn against_plan(
         return None;
     }
     if let Some(member) = disagreeing(group) {
+        if member.archives().checkpoint > 0 && !member.details.volume.has_backup {
+            return Some(archives::unexplained(group, member));
+        }
         let why = format!(
             "the backup of {} is of another network, or does not continue the ledger on a volume. To go on from the \
              volumes, give all validators {NEW_PATH}. To go on from the backup, correct spec.network, or wipe the volumes",

@@ -38,10 +38,8 @@ pub(super) fn container(name: &str, changes: &Value) -> Value {
     let set = build(&serde_json::from_value(node).unwrap(), &settings)
         .unwrap()
         .stateful_set;
-    let mut all = set["spec"]["template"]["spec"]["initContainers"]
-        .as_array()
-        .unwrap()
-        .iter();
+    let lists = ["initContainers", "containers"].map(|list| set["spec"]["template"]["spec"][list].as_array().unwrap());
+    let mut all = lists.into_iter().flatten();
     all.find(|one| one["name"] == name).cloned().unwrap_or_default()
 }
 

@@ -66,6 +66,7 @@ fn functions(subject: &Subject<'_>) -> String {
         ("scratch", "/tmp/new-hist"),
         ("offline_info", pod_paths::OFFLINE_INFO),
         ("checkpoints", &format!("/tmp/{}", pod_paths::CHECKPOINTS)),
+        ("excerpt", &format!("/tmp/{}", pod_paths::EXCERPT)),
         ("passphrase", &passphrase),
         ("passphrase_of_go", &of_go),
         ("is_private", &network.is_private().to_string()),
@@ -78,10 +79,6 @@ fn elsewhere(name: &str, commands: &HistoryCommands) -> String {
     // Volumes of earlier releases have a marker with this digest.
     let place = format!("{name:?} {:?} {:?}", Some(&commands.get), Some(&commands.put));
     let digest = digest::short_hex(place.as_bytes(), 10);
-    let run = |command: &str| match shell_words(command) {
-        none if none.is_empty() => ":".to_owned(),
-        words => format!("timeout -s KILL {COMMAND_SECONDS} {words}"),
-    };
     format!(
         "get() ( {get} )\nput() ( {put} )\nmake_directory() ( {mkdir} )\nelsewhere {name} {made} validatorConfig.{field}",
         get = run(&commands.get),
@@ -95,6 +92,26 @@ fn elsewhere(name: &str, commands: &HistoryCommands) -> String {
         },
         name = quoted(name),
     )
+}
+
+/// Lines of shell that run `otherwise` unless each external archive can be read, and ends at `ledger` or before.
+pub(super) fn expect_no_later(subject: &Subject<'_>, ledger: &str, otherwise: &str) -> String {
+    let archives = core_config::written_by(subject.config.history.as_ref(), subject.config.core_config.as_deref());
+    let check = |(_, commands): &(String, HistoryCommands)| {
+        format!(
+            "get() ( {get} )\nrm -f /tmp/state && get {STATE} /tmp/state && \
+             test \"$(grep -oE '\"currentLedger\" *: *[0-9]+' /tmp/state | grep -oE '[0-9]+')\" -le {ledger} || {otherwise}\n",
+            get = run(&commands.get)
+        )
+    };
+    archives.iter().map(check).collect()
+}
+
+fn run(command: &str) -> String {
+    match shell_words(command) {
+        none if none.is_empty() => ":".to_owned(),
+        words => format!("timeout -s KILL {COMMAND_SECONDS} {words}"),
+    }
 }
 
 /// The words that stellar-core makes of a command, for a shell function with the files as its arguments.

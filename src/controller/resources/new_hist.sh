@@ -62,6 +62,19 @@ check_own_ledger() {
     hold "archive $name goes up to ledger $checkpoint, and its volume only to $own, so another validator wrote it." \
       "Give it a new path in $field"
 }
+fetch_headers() {
+  place=$(printf 'ledger/%02x/%02x/%02x/ledger-%08x.xdr.gz' $(($1 >> 24)) $(($1 >> 16 & 255)) $(($1 >> 8 & 255)) "$1")
+  test "$1" -le "$checkpoint" && get "$place" "$excerpt/$1"
+}
+# What `report-ledger` needs to offer the longest archive for a restore: the last headers, and those that follow the volume's
+# ledger, in a checkpoint of 8 or of 64.
+leave_excerpt() {
+  own=$(number num <"$offline_info") && test "$checkpoint" -gt "${longest:-$own}" || return
+  longest=$checkpoint
+  rm -rf "$excerpt" && mkdir "$excerpt" && printf '%s %s' "$checkpoint" "$name" >"$excerpt/end" || return
+  fetch_headers "$checkpoint" || return
+  test "$own" = 1 || fetch_headers $((own + 1 | 7)) || fetch_headers $((own + 1 | 63))
+}
 # `new-db` leaves the file `offline_info` if the volume is doubted. Any other start reads only an archive that is new to it.
 elsewhere() {
   name=$1 made=$2 field=$3
@@ -70,6 +83,7 @@ elsewhere() {
     ! is_of_another_network "$scratch.got" ||
       hold "archive $name has the passphrase of another network, and nothing was published. Give it a new path in $field"
     test "$is_private" = false || test -e "$offline_info" || test "$checkpoint" = 0 || check_own_ledger
+    test ! -e "$offline_info" || leave_excerpt
     touch "$made" && rm -f "$made.begun" || exit
   else
     test -e "$made" || hold "archive $name is not initialised: $problem"
@@ -79,4 +93,5 @@ elsewhere() {
   echo "$checkpoint" >>"$checkpoints" || exit
 }
 
-rm -f "$checkpoints"
+longest=
+rm -rf "$checkpoints" "$excerpt"

@@ -7,6 +7,7 @@ use serde_json::{Value, json};
 
 use super::{FIRST_STATE, STATE, shell_words};
 use crate::controller::resources::fixtures::{self, Pod};
+use crate::core_config::pod_paths::RESTORE_TARGET;
 use crate::labels;
 
 /// Its volume holds ledger 6399. With `$EXIT` 0 it initialises the archive in `history`.
@@ -259,4 +260,35 @@ fn a_validator_without_an_order_gets_no_archive_that_is_ahead_of_it() {
     pod.is_held("goes up to ledger 6463, and its volume only to 6399");
     pod.doubt();
     assert!(pod.starts(), "the operator compares it with the network");
+}
+
+#[test]
+fn a_volume_behind_its_archive_gets_the_headers_for_a_restore() {
+    for (own, expected) in [(1, "6399 far,last,"), (300, "6399 far,last,next"), (6399, ",,")] {
+        let volume = pod(&elsewhere());
+        volume.write(&format!("history/{STATE}"), PUBLISHED);
+        volume.write("history/ledger/00/00/18/ledger-000018ff.xdr.gz", "last");
+        volume.write("history/ledger/00/00/01/ledger-0000013f.xdr.gz", "next");
+        volume.write("../tmp/offline-info.json", &format!("\"num\" : {own},"));
+        assert!(volume.starts());
+        let read =
+            |file| fs::read_to_string(volume.path(&format!("../tmp/archive-excerpt/{file}"))).unwrap_or_default();
+        assert_eq!(["end", "6399", "319"].map(read).join(","), expected);
+    }
+}
+
+#[test]
+fn a_restore_ends_if_the_archive_has_gone_on_or_is_unreadable() {
+    for (state, starts) in [(PUBLISHED, true), (r#"{"currentLedger": 6463}"#, false), ("", false)] {
+        let core = fixtures::container("stellar-core", &json!({ "validatorConfig": elsewhere() }));
+        let fake = "#!/bin/sh\necho \"$1\" >>../calls; echo '\"hash\" : \"abc\"'";
+        let volume = Pod::new(core, &[("stellar-core", fake), ("fetch", FETCH)]);
+        volume.write(&format!("../config/{RESTORE_TARGET}"), "6399/0 abc\n");
+        volume.write(&format!("history/{STATE}"), state);
+        assert_eq!(
+            (volume.starts(), volume.calls("catchup").len()),
+            (starts, starts.into()),
+            "{state}"
+        );
+    }
 }

@@ -1,9 +1,11 @@
 //! The hashes in the file `ledger-….xdr.gz` of a checkpoint. Pure.
 //!
 //! Each record is a `LedgerHeaderHistoryEntry` behind its length (RFC 5531, record marking). In every protocol it begins
-//! with the ledger's hash, the protocol version, and the hash of the ledger before (`Stellar-ledger.x`).
+//! with the ledger's hash, the protocol version, the hashes of the ledger before and of the transactions, and the close
+//! time (`Stellar-ledger.x`).
 
 use std::io::Read as _;
+use std::time::{Duration, SystemTime};
 
 use flate2::read::GzDecoder;
 
@@ -18,6 +20,7 @@ pub(super) const LARGEST: usize = 256 * 1024;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Headers {
     pub(super) last: Ledger,
+    pub(super) closed: Option<SystemTime>,
     /// The hashes of the ledgers before the last, from the end of the previous checkpoint on.
     earlier: Vec<u64>,
     /// One of [`LENGTHS`].
@@ -30,13 +33,13 @@ impl Headers {
         let mut bytes = Vec::new();
         let mut unpacked = GzDecoder::new(packed).take(LARGEST as u64);
         unpacked.read_to_end(&mut bytes).ok()?;
-        let (mut rest, mut earlier, mut last) = (&bytes[..], Vec::new(), None);
+        let (mut rest, mut earlier, mut last, mut closed) = (&bytes[..], Vec::new(), None, None);
         while !rest.is_empty() {
             let (mark, after) = rest.split_first_chunk()?;
             let (record, after) = after.split_at_checked((u32::from_be_bytes(*mark) & 0x7fff_ffff) as usize)?;
-            let hash = |at: usize| Some(u64::from_be_bytes(*record.get(at..)?.first_chunk()?));
-            earlier.push(hash(36).filter(|before| last.is_none_or(|last| last == *before))?);
-            (rest, last) = (after, hash(0));
+            let word = |at: usize| Some(u64::from_be_bytes(*record.get(at..)?.first_chunk()?));
+            earlier.push(word(36).filter(|before| last.is_none_or(|last| last == *before))?);
+            (rest, last, closed) = (after, word(0), word(100));
         }
         // The first checkpoint is one short: there is no ledger 0.
         let fits =
@@ -48,6 +51,7 @@ impl Headers {
                 hash: last?,
             },
             earlier,
+            closed: closed.and_then(|seconds| SystemTime::UNIX_EPOCH.checked_add(Duration::from_secs(seconds))),
         })
     }
 

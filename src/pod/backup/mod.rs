@@ -7,10 +7,12 @@
 //! |---|---|---|
 //! | `upload` | `history` | adds the checkpoints on the volume that continue the copy |
 //! | `restore` | `await-ledger` | reads the copy for a comparison, and fetches it |
+//! | `external` | `await-ledger` | reads an archive of the user's commands in place of the copy |
 //! | `archive` | | the files of an archive, on the volume or in the store |
 //! | `headers` | | the hashes of a checkpoint's ledgers |
 
 mod archive;
+pub(super) mod external;
 mod headers;
 pub(super) mod restore;
 #[cfg(test)]

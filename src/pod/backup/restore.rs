@@ -7,6 +7,7 @@ use futures::{StreamExt as _, TryStreamExt as _, stream};
 use tokio::time::timeout;
 
 use super::archive::{End, Existing};
+use super::headers::Headers;
 use super::{Backup, BackupError};
 use crate::crd::BackupUrl;
 use crate::ledger::Ledger;
@@ -34,6 +35,20 @@ pub(crate) async fn read(url: &BackupUrl, directory: &Path, passphrase: Option<&
     })
 }
 
+/// The reading of a copy that got its newest checkpoint at the time `written`.
+pub(super) fn holding(newest: &Headers, written: SystemTime, now: SystemTime) -> Reading {
+    let silence = if newest.length > 8 {
+        LONGEST_SILENCE
+    } else {
+        SHORT_SILENCE
+    };
+    let age = now.duration_since(written).unwrap_or_default();
+    Reading::Holds {
+        ledger: newest.last,
+        rests_in: silence.saturating_sub(age).as_secs(),
+    }
+}
+
 impl Backup {
     pub(super) async fn read(
         &self,
@@ -58,16 +73,7 @@ impl Backup {
                 return Ok(Reading::Foreign);
             }
             self.copy.check(&newest).await?;
-            let silence = if newest.headers.length > 8 {
-                LONGEST_SILENCE
-            } else {
-                SHORT_SILENCE
-            };
-            let age = now.duration_since(newest.written).unwrap_or_default();
-            Ok(Reading::Holds {
-                ledger,
-                rests_in: silence.saturating_sub(age).as_secs(),
-            })
+            Ok(holding(&newest.headers, newest.written, now))
         };
         timeout(TO_READ, reading).await.map_err(|_| BackupError::Late)?
     }

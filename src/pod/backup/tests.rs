@@ -35,7 +35,8 @@ impl History {
         let mut file = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::fast());
         for number in numbers {
             let [own, before] = [number, number - 1].map(|number| self.ledger(number).hash.to_be_bytes().repeat(4));
-            file.write_all(&[&[0x80, 0, 0, 68], &own[..], &[0; 4], &before[..]].concat())
+            let closed = u64::from(number).to_be_bytes();
+            file.write_all(&[&[0x80, 0, 0, 108], &own[..], &[0; 4], &before[..], &[0; 32], &closed].concat())
                 .unwrap();
         }
         file.finish().unwrap()
@@ -276,4 +277,34 @@ async fn a_volume_gets_the_planned_checkpoints_and_files_of_any_size() {
     assert_eq!(State::parse(&files[&STATE[1..]]).unwrap().ledger, 31);
     backup.fetch(0, 31).await.unwrap();
     assert!(volume.files().await == copy.files().await);
+}
+
+#[test]
+fn an_external_archive_is_offered_only_to_a_volume_of_its_history() {
+    let directory = tempfile::tempdir().unwrap();
+    let write = |name: &str, bytes: &[u8]| std::fs::write(directory.path().join(name), bytes).unwrap();
+    write("end", b"39 far away");
+    write("23", &MAIN.headers(16..=23));
+    let excerpt = external::Excerpt::open(directory.path()).unwrap();
+    assert_eq!(excerpt.archive, "far away");
+    let read = |own, second| excerpt.read(own, SystemTime::UNIX_EPOCH + Duration::from_secs(second));
+    assert_eq!(read(MAIN.ledger(1), 99), None);
+
+    write("39", &MAIN.headers(32..=39));
+    let holds = |rests_in| {
+        Some(Reading::Holds {
+            ledger: MAIN.ledger(39),
+            rests_in,
+        })
+    };
+    for (own, second, expected) in [
+        (MAIN.ledger(1), 99, holds(0)),
+        (MAIN.ledger(1), 49, holds(50)),
+        (MAIN.ledger(15), 99, holds(0)),
+        (MAIN.ledger(20), 99, holds(0)),
+        (History(18).ledger(20), 99, Some(Reading::Foreign)),
+        (MAIN.ledger(23), 99, None),
+    ] {
+        assert_eq!(read(own, second), expected, "{own}");
+    }
 }

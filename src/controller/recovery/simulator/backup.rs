@@ -47,6 +47,20 @@ impl World {
         }
     }
 
+    /// What the excerpt of an external archive says. `read_backup` stands for the wait until one is at rest.
+    pub(super) fn read_archive(&self, index: usize) -> Option<Reading> {
+        let (own, newest) = (self.places[index].tip(), self.places[index].archive?);
+        let is_ahead = self.oracle.number(newest) > self.oracle.number(own);
+        let reading = match self.oracle.leads_to(own, newest) {
+            true => Reading::Holds {
+                ledger: self.oracle.ledger(newest),
+                rests_in: 0,
+            },
+            false => Reading::Foreign,
+        };
+        (is_ahead && !self.faults.is_store_down && !self.faults.lacks_headers).then_some(reading)
+    }
+
     pub(super) fn read_backup(&self, own: LedgerId) -> Reading {
         let Backup { newest, written, .. } = self.backup;
         match newest {

@@ -126,7 +126,8 @@ impl World {
         }
         let backup = self.places[index]
             .has_backup
-            .then(|| self.read_backup(self.places[index].tip()));
+            .then(|| self.read_backup(self.places[index].tip()))
+            .or_else(|| self.read_archive(index));
         let (now, place) = (self.now, &mut self.places[index]);
         let pod = place.node.as_mut().unwrap().pod.as_mut().unwrap();
         let (key, _) = *pod.rendered.get_or_insert((place.key, now));

@@ -75,6 +75,7 @@ pub(super) enum Disturbance {
     PauseRestarts,
     LoseSavedMessages,
     StopStore,
+    LoseHeaders,
     /// Gives these an empty volume, and the archive of an earlier network with the same passphrase.
     ReuseArchives(Who),
     /// Applies the network in a new cluster, while the old one runs on for a while.
@@ -128,6 +129,7 @@ impl fmt::Display for Disturbance {
             Self::SkewClock => write!(f, "set the operator's clock {SKEW} s ahead"),
             Self::BlockReportPort => f.write_str("block port 11628"),
             Self::LoseSightOfCluster => f.write_str("apply all in a new cluster, while the old one runs on"),
+            Self::LoseHeaders => f.write_str("delete the ledger headers of the external archives"),
             Self::StopStore => f.write_str("make the external archives unreadable"),
             Self::ReuseArchives(who) => write!(f, "wipe {who}, and reuse the archives of an earlier network"),
             Self::PauseRestarts => f.write_str("pause restarts"),
@@ -225,6 +227,7 @@ impl World {
                     self.each(step);
                 }
             }
+            D::LoseHeaders => self.faults.lacks_headers = true,
             D::StopStore => self.faults.is_store_down = true,
             D::ReuseArchives(who) => self.to(who, |world, index| {
                 world.wipe(index);

@@ -102,6 +102,7 @@ impl Fingerprint<'_> {
             faults.skew > 0,
             faults.is_port_blocked,
             faults.is_store_down,
+            faults.lacks_headers,
             oracle.is_overwritten,
             faults.is_paused,
             faults.has_gaps,

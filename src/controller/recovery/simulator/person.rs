@@ -294,7 +294,8 @@ impl World {
         let (namespace, plan) = self.prompt().unwrap();
         let (hash, from) = (plan.hash.clone(), self.places[index_of(&plan.source)].tip());
         let from = if plan.from_backup {
-            self.oracle.ancestor(self.backup.newest, plan.ledger)
+            let archive = self.places[index_of(&plan.source)].archive;
+            self.oracle.ancestor(archive.unwrap_or(self.backup.newest), plan.ledger)
         } else {
             from
         };

@@ -557,13 +557,23 @@ fn a_lost_cluster_does_not_begin_again_while_one_archive_has_a_checkpoint_or_may
     for sets in [Generated, Written] {
         let world = Publishing(1, sets).world().after(&[StopStore, Replace(All)]);
         assert_eq!(world.cores(), 0);
-        world.needs(&[Repair, MoveArchives, RECOVER, LOSSY]);
+        world.needs(&[Repair, RECOVER, LOSSY]);
     }
 }
 
 #[test]
+fn no_plan_offers_an_archive_that_no_volume_is_shown_to_lead_to() {
+    let stopped = Publishing(1, Written).world().after(&[Suspend(All)]);
+    let mut world = stopped.after(&[ReuseArchives(Last), Resume(All)]);
+    assert_eq!(
+        (world.reasons(1).last(), world.cores()),
+        (Some(&LedgerReason::ArchiveAhead), 0)
+    );
+}
+
+#[test]
 fn the_old_archive_refuses_nothing_once_a_validator_has_a_new_path() {
-    let mut world = Publishing(1, Generated).world().after(&[Replace(All)]);
+    let mut world = Publishing(1, Generated).world().after(&[LoseHeaders, Replace(All)]);
     assert_eq!(world.reasons(1).last(), Some(&LedgerReason::ArchiveAhead));
     world.faults.is_controller_late = true;
     world.apply_remedy(MoveArchives);
@@ -580,7 +590,7 @@ fn a_store_that_is_down_holds_only_a_plan_that_may_lose_ledgers() {
     }
     world
         .after(&[Restore(All)])
-        .needs(&[Repair, ReadArchivesAgain, MoveArchives, RECOVER, LOSSY]);
+        .needs(&[Repair, ReadArchivesAgain, RECOVER, LOSSY]);
 }
 
 #[test]

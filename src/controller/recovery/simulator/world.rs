@@ -181,6 +181,8 @@ pub(super) struct Faults {
     pub(super) skew: i64,
     /// Whether the operator cannot reach port 11628.
     pub(super) is_port_blocked: bool,
+    /// Whether the external archives tell the number of their last ledger, and no hash.
+    pub(super) lacks_headers: bool,
     /// Whether the external archives cannot be read.
     pub(super) is_store_down: bool,
     pub(super) is_paused: bool,
