@@ -131,10 +131,12 @@ type entryStart struct {
 	Hash     [32]byte
 	Version  uint32
 	Previous [32]byte
+	TxSet    [32]byte
+	Closed   int64
 }
 
 // emptyMark is the mark of a record with nothing after its start: the bit of a last fragment, and the length.
-const emptyMark = 1<<31 + 68
+const emptyMark = 1<<31 + 108
 
 // writeLedgers writes a checkpoint's ledgers, compressed.
 func writeLedgers(path string, ledgers []ledger) error {
@@ -146,7 +148,7 @@ func writeLedgers(path string, ledgers []ledger) error {
 	packed := gzip.NewWriter(file)
 	for _, one := range ledgers {
 		text, err := json.Marshal(one)
-		start := entryStart{Mark: emptyMark + uint32(len(text))}
+		start := entryStart{Mark: emptyMark + uint32(len(text)), Closed: one.Close / 1000}
 		_, ofHash := hex.Decode(start.Hash[:], []byte(one.Hash))
 		_, ofPrevious := hex.Decode(start.Previous[:], []byte(one.Previous))
 		if err := errors.Join(err, ofHash, ofPrevious, binary.Write(packed, binary.BigEndian, start)); err != nil {

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -21,6 +22,7 @@ const (
 	curlConnect  = 7
 	curlHTTP     = 22
 	curlWrite    = 23
+	curlRead     = 26
 	curlTimeout  = 28
 	curlRedirect = 47
 	curlReceived = 56
@@ -28,11 +30,11 @@ const (
 
 var errRedirects = errors.New("maximum redirects followed")
 
-// curl fetches one URL over plain HTTP, with the options of archives' commands: -s -S -f -L -o FILE --max-time
+// curl calls one URL over plain HTTP, with the options of archives' commands: -s -S -f -L -o FILE -T FILE --max-time
 // --max-redirs --connect-timeout --speed-time --speed-limit. The files of a stand-in are tiny, so a download that takes
 // longer than --speed-time counts as one without progress.
 func curl(args []string) int {
-	var file, url string
+	var file, upload, url string
 	var quiet, fails, follows bool
 	redirects := 50
 	whole, connect := time.Duration(0), 300*time.Second
@@ -80,6 +82,8 @@ func curl(args []string) int {
 				case 'L':
 					follows = true
 				case 'S':
+				case 'T':
+					upload = value()
 				case 'o':
 					file = value()
 				default:
@@ -91,14 +95,14 @@ func curl(args []string) int {
 			url = arg
 		}
 	}
-	code, err := curlGet(url, file, fails, follows, redirects, whole, connect)
+	code, err := curlRequest(url, file, upload, fails, follows, redirects, whole, connect)
 	if err != nil && !quiet {
 		fmt.Fprintf(os.Stderr, "curl: (%d) %v\n", code, err)
 	}
 	return code
 }
 
-func curlGet(url, file string, fails, follows bool, redirects int, whole, connect time.Duration) (int, error) {
+func curlRequest(url, file, upload string, fails, follows bool, redirects int, whole, connect time.Duration) (int, error) {
 	if !strings.HasPrefix(url, "http://") {
 		return curlScheme, errors.New("protocol not supported")
 	}
@@ -108,7 +112,15 @@ func curlGet(url, file string, fails, follows bool, redirects int, whole, connec
 		ctx, cancel = context.WithTimeout(ctx, whole)
 		defer cancel()
 	}
-	request, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
+	method, body := http.MethodGet, io.Reader(nil)
+	if upload != "" {
+		content, err := os.ReadFile(upload)
+		if err != nil {
+			return curlRead, err
+		}
+		method, body = http.MethodPut, bytes.NewReader(content)
+	}
+	request, err := http.NewRequestWithContext(ctx, method, url, body)
 	if err != nil {
 		return 3, err
 	}

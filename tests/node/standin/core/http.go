@@ -30,6 +30,9 @@ func (n *node) serve(listener net.Listener) error {
 	command("connect", n.connectAnswer)
 	command("droppeer", n.dropAnswer)
 	command("upgrades", n.upgradesAnswer)
+	command("tx", n.submissions())
+	command("dumpproposedsettings", proposedSettings)
+	command("sorobaninfo", n.sorobanInfo)
 	mux.HandleFunc("/", func(w http.ResponseWriter, _ *http.Request) {
 		fmt.Fprint(w, "<b>Welcome to stellar-core!</b><p>Supported HTTP commands are listed in the docs as well as in the man pages.</p>"+
 			"<p>Have fun!</p>")

@@ -66,6 +66,9 @@ func command(args []string) int {
 	if len(args) == 0 {
 		return usage()
 	}
+	if args[0] == "get-settings-upgrade-txs" {
+		return settingsTransactions(args[1:])
+	}
 	s := readSettings()
 	name, conf, rest := args[0], "stellar-core.cfg", []string(nil)
 	for i := 1; i < len(args); i++ {

@@ -22,6 +22,8 @@ type parameters struct {
 	BaseFee      uint32 `json:"baseFee"`
 	BaseReserve  uint32 `json:"baseReserve"`
 	MaxTxSetSize uint32 `json:"maxTxSetSize"`
+	// Settings is 1 once the Soroban limits are raised.
+	Settings uint32 `json:"settings,omitempty"`
 }
 
 var genesisParameters = parameters{Version: 0, BaseFee: 100, BaseReserve: 100000000, MaxTxSetSize: 100}
@@ -30,6 +32,7 @@ var genesisParameters = parameters{Version: 0, BaseFee: 100, BaseReserve: 100000
 func (p *parameters) byName() map[string]*uint32 {
 	return map[string]*uint32{
 		"protocolversion": &p.Version, "basefee": &p.BaseFee, "basereserve": &p.BaseReserve, "maxtxsetsize": &p.MaxTxSetSize,
+		settingsKey: &p.Settings,
 	}
 }
 
@@ -53,6 +56,8 @@ type armed struct {
 	Time int64 `json:"time,omitempty"`
 	// Values are by their names in `mode=set`. Statements share the map, so it is replaced and never changed.
 	Values map[string]uint32 `json:"values,omitempty"`
+	// Key names the proposed settings while Values has settingsKey.
+	Key string `json:"key,omitempty"`
 }
 
 // protocol is the highest protocol that this version supports.
@@ -112,8 +117,9 @@ func (n *node) readArmed(q query) (wanted armed, refusal string) {
 			return thrown("%s cannot be used before protocol v%d", name, sorobanProtocol)
 		}
 	}
-	if given("configupgradesetkey") != "" {
-		// The key names an entry of the ledger, and without transactions there is none.
+	if wanted.Key = given(settingsKey); isProposal(wanted.Key) {
+		wanted.Values[settingsKey] = 1
+	} else if wanted.Key != "" {
 		return armed{}, "Error setting configUpgradeSet"
 	}
 	if protocol := wanted.Values["protocolversion"]; protocol > n.c.protocol() {
@@ -130,6 +136,9 @@ func (a armed) shown() object {
 		if number, has := a.Values[name.set]; has {
 			answer[name.get] = object{"nullopt": false, "data": number}
 		}
+	}
+	if _, has := a.Values[settingsKey]; has {
+		answer[settingsKey] = object{"nullopt": false, "data": a.Key}
 	}
 	return answer
 }
@@ -198,6 +207,6 @@ func (n *node) disarm(next ledger) {
 		return expired || after[name] != nil && *after[name] == number && *before[name] != number
 	})
 	if len(left) < len(a.Values) {
-		n.arm(armed{Time: a.Time, Values: left})
+		n.arm(armed{Time: a.Time, Values: left, Key: a.Key})
 	}
 }

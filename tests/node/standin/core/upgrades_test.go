@@ -141,7 +141,7 @@ func TestAnUpgradeWaitsForItsTimeAndLeavesTheHashAlone(t *testing.T) {
 		n.closeAt(seconds)
 		plain.closeAt(seconds)
 	}
-	if got := n.s.LCL; got.Parameters != (parameters{20, 1, 2, 0}) || got.Hash != plain.s.LCL.Hash || len(n.s.Armed.Values) != 0 {
+	if got := n.s.LCL; got.Parameters != (parameters{20, 1, 2, 0, 0}) || got.Hash != plain.s.LCL.Hash || len(n.s.Armed.Values) != 0 {
 		t.Errorf("%+v, %+v", got, n.s.Armed)
 	}
 }
@@ -165,7 +165,7 @@ func TestWhatCannotBeAppliedStaysArmedUntilItExpires(t *testing.T) {
 }
 
 func TestOnlyAQuorumWithTheSameValueCounts(t *testing.T) {
-	fee := func(seconds int64, number uint32) armed { return armed{seconds, map[string]uint32{"basefee": number}} }
+	fee := func(seconds int64, number uint32) armed { return armed{Time: seconds, Values: map[string]uint32{"basefee": number}} }
 	for name, row := range map[string]struct {
 		third  armed
 		behind uint32
