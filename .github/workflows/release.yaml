@@ -39,10 +39,11 @@ jobs:
       - name: Build the program with an old C library
         run: |
           docker run --rm --user "$(id -u):$(id -g)" --volume "$PWD:/build" --workdir /build \
-            --env "STELLAR_OPERATOR_REVISION=${GITHUB_SHA:0:12}" docker.io/library/rust:1.95-bullseye image/program
+            --env "STELLAR_OPERATOR_REVISION=${GITHUB_SHA:0:12}" docker.io/library/rust:1.95-bullseye \
+            image/cargo build --profile dist --locked
       - run: make release
         env:
-          STELLAR_OPERATOR_BIN: target/release/stellar-operator
+          STELLAR_OPERATOR_BIN: target/dist/stellar-operator
       - uses: actions/upload-artifact@v4
         with:
           name: ${{ matrix.architecture }}
