@@ -1,6 +1,6 @@
 # All targets. `make` alone prints them.
 .DEFAULT_GOAL := help
-.PHONY: help demo test ci test-all programs programs-e2e programs-all local smoke check simulation search e2e parallel serial rbac mission promises one-by-one rights quick one versions real-node real-scenario real-bucket real-branches real-payments node-images real-node-joins real-node-faults real-node-restores real-node-doubts real-node-halts real-node-growth real-node-starts real-node-organisation instructions image image-or-skip packaging installed compatibility minimum-rust upgrade control-plane-faults histories soak sbom release publish hostile bench fuzz faults leaders-killed scale generate up down
+.PHONY: help prerequisites install demo test ci test-all programs programs-e2e programs-all local smoke check simulation search e2e parallel serial rbac mission promises one-by-one rights quick one versions real-node real-scenario real-bucket real-branches real-payments node-images real-node-joins real-node-faults real-node-restores real-node-doubts real-node-halts real-node-growth real-node-starts real-node-organisation instructions image image-or-skip packaging installed compatibility minimum-rust upgrade control-plane-faults histories soak sbom release publish hostile bench fuzz faults leaders-killed scale generate up down
 
 # Build everything before a cluster starts, so that progress is visible.
 BUILD = cargo build --workspace --bins
@@ -24,6 +24,16 @@ STEPS_OF_ALL = real-node,real-scenario,versions control-plane-faults,soak,histor
 
 help: ## Print this list
 	@grep -hE '^[a-z0-9-]+:.*## ' $(MAKEFILE_LIST) | awk -F ':.*## ' '{ printf "  make %-20s %s\n", $$1, $$2 }'
+
+prerequisites:
+	@tests/prerequisites
+demo test ci test-all e2e one up: prerequisites
+# A first run builds no etcd.
+demo programs smoke up: export CLUSTER_OLD_ETCD = 1
+
+install: ## Install the program, and pack it as the image target/image.tar
+	@tests/prerequisites build
+	@image/install
 
 demo: ## Show the whole product on a control plane of its own
 	@$(BUILD)
@@ -49,6 +59,7 @@ programs:
 
 programs-e2e: programs
 	cargo build --workspace --test webhook --test serial --test rbac
+	@tests/cluster/build >/dev/null
 	@tests/tools/build >/dev/null
 	@tests/readiness/build >/dev/null
 	@tests/packaging/build helm-docs >/dev/null
@@ -164,8 +175,8 @@ node-images:
 	@$(BUILD)
 	@tests/node/build >/dev/null
 	@tests/tools/build >/dev/null
-	@cd tests/node/standin && go vet ./... && go test -timeout 3m ./...
-	@cd tests/node/ledgers && go test ./...
+	@cd tests/node/standin && ../../go vet ./... && ../../go test -timeout 3m ./...
+	@cd tests/node/ledgers && ../../go test ./...
 	@rm -rf target/node && STELLAR_OPERATOR_BIN=$${STELLAR_OPERATOR_BIN:-target/debug/stellar-operator} tests/node/images target/node
 
 real-node-joins real-node-restores real-node-doubts real-node-halts real-node-growth real-node-starts: real-node-%:
@@ -200,6 +211,7 @@ real-payments: ## From `init` to payments and contracts, with the real stellar-c
 	@python3 -m venv target/sdk && target/sdk/bin/pip install --quiet -r tests/node/requirements.txt
 	@for lane in $(LANES); do \
 	  PYTHON=target/sdk/bin/python NODE_IMAGES=target/node tests/node/with tests/node/run $$lane || exit; done
+	@$(if $(filter file,$(origin LANES)),PYTHON=$(CURDIR)/target/sdk/bin/python $(MAKE) --no-print-directory real-scenario T=random_faults)
 
 image: ## The image, with docker, podman or buildah; with buildah and debootstrap also without a registry
 	@image/build
@@ -218,7 +230,7 @@ publish: ## Push image and chart of dist to their registry
 	@release/publish
 
 hostile: ## Honest reviews, probes and memory while clients mean the webhook harm, under the shipped limit
-	@cargo bench --workspace --quiet --bench load -- hostile
+	@cargo bench --workspace --profile dist --quiet --bench load -- hostile
 
 bench: ## Figures: pure paths, instructions, the webhook under load compared with three others
 	@benches/run
