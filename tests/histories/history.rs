@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use test_kit::{Operator, Options, SOON, TestEnv, Validators, wait_for};
 
-use crate::random::Random;
 use crate::world::{MOST, Spec, World, found_list_unreadable, pod_uid};
+use test_kit::random::Random;
 
 /// The number of steps of a history.
 const STEPS: usize = 12;

@@ -10,10 +10,9 @@
 )]
 
 mod history;
-mod random;
 mod world;
 
-use random::Random;
+use test_kit::random::Random;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn histories_converge_with_one_down_at_a_time_and_no_extra_restart() {
@@ -22,7 +21,7 @@ async fn histories_converge_with_one_down_at_a_time_and_no_extra_restart() {
             .ok()
             .map(|text| text.parse::<u64>().expect("a number"))
     };
-    let first = number("SEED").unwrap_or_else(random::seed);
+    let first = number("SEED").unwrap_or_else(test_kit::random::seed);
     for seed in (0..number("HISTORIES").unwrap_or(3)).map(|number| first.wrapping_add(number)) {
         println!("SEED={seed}");
         history::run(&mut Random::new(seed)).await;

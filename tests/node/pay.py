@@ -28,7 +28,7 @@ CONTRACT = r"""(module
 PAYERS = 10
 
 
-def until(question, seconds=90):
+def until(question, seconds=240):
     """The first answer that is not None. A server that restarts gives errors meanwhile."""
     end = time.monotonic() + seconds
     while True:

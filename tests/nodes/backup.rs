@@ -1,63 +1,9 @@
 //! A private network comes back from its directory and its bucket.
 
-use std::collections::BTreeMap;
-use std::fs;
-use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
-
-use tempfile::TempDir;
 use test_kit::wait_for;
 
 use crate::network::{LONG, Network};
-
-/// Beside the control plane, in the cluster's own network namespace.
-const STORE: &str = "10.99.0.1:8080";
-
-struct Store {
-    directory: TempDir,
-    server: Child,
-}
-
-impl Drop for Store {
-    fn drop(&mut self) {
-        let _ = self.server.kill();
-        let _ = self.server.wait();
-    }
-}
-
-impl Store {
-    fn start() -> Self {
-        let directory = tempfile::tempdir().unwrap();
-        fs::create_dir(directory.path().join("bucket")).unwrap();
-        let server = Command::new("rclone")
-            .args(["serve", "s3", ".", "--addr", STORE, "--auth-key", "access,secret"])
-            .current_dir(&directory)
-            .stderr(Stdio::null())
-            .spawn()
-            .unwrap();
-        Self { directory, server }
-    }
-
-    fn signal(&self, signal: &str) {
-        let sent = Command::new("kill")
-            .args([signal, &self.server.id().to_string()])
-            .status();
-        assert!(sent.unwrap().success());
-    }
-
-    /// The files of the backup but for its root state.
-    fn files(&self) -> BTreeMap<PathBuf, Vec<u8>> {
-        let (mut files, mut open) = (BTreeMap::new(), vec![self.directory.path().to_owned()]);
-        while let Some(path) = open.pop() {
-            match fs::read_dir(&path) {
-                Ok(_) if path.ends_with(".well-known") => {}
-                Ok(entries) => open.extend(entries.map(|entry| entry.unwrap().path())),
-                Err(_) => _ = files.insert(path.clone(), fs::read(path).unwrap()),
-            }
-        }
-        files
-    }
-}
+use crate::store::{STORE, Store};
 
 /// A pod adds a checkpoint only if it names the hash of the one before.
 async fn is_safe_beyond(network: &Network, ledger: u32) {
@@ -71,19 +17,9 @@ async fn is_safe_beyond(network: &Network, ledger: u32) {
 
 /// Loses all objects and volumes, and restores the network. Returns the ledger from which it went on.
 async fn lose_and_restore(network: &Network, store: &Store) -> u32 {
-    network.directory("delete --wait=false");
-    wait_for("the loss of everything", LONG, async || {
-        network
-            .kubectl("get stellarnodes,statefulsets,pvc -o name")
-            .is_empty()
-            .then_some(())
-    })
-    .await;
-    let mut before = store.files();
-    let states = before
-        .keys()
-        .filter(|path| path.extension().is_some_and(|end| end == "json"));
-    let last = states.filter_map(|path| checkpoint_of(path)).max().unwrap();
+    network.lose().await;
+    let before = store.files();
+    let last = before.last_checkpoint("own");
     network.directory("apply");
     let (has_recovered, said) = network.run("recover");
     assert!(!has_recovered && said.contains("must run nowhere") && said.contains("Not confirmed"));
@@ -92,23 +28,15 @@ async fn lose_and_restore(network: &Network, store: &Store) -> u32 {
 
     assert!(network.run("recover --yes").0);
     is_safe_beyond(network, last + 8).await;
-    let after = store.files();
-    before.retain(|path, old| checkpoint_of(path) <= Some(last) && after.get(path) != Some(old));
-    assert!(before.is_empty(), "changed: {:?}", before.keys());
+    before.are_kept_up_to(last, &store.files());
     last
-}
-
-fn checkpoint_of(path: &Path) -> Option<u32> {
-    u32::from_str_radix(path.file_name()?.to_str()?.split(['-', '.']).nth(1)?, 16).ok()
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_lost_network_is_restored_from_its_backup() {
-    let help = Command::new("rclone").args(["serve", "s3", "--help"]).output();
-    if !help.is_ok_and(|help| String::from_utf8_lossy(&help.stdout).contains("--auth-key")) {
-        return println!("skipped: the restore from a backup: install rclone 1.65 or later");
-    }
-    let store = Store::start();
+    let Some(store) = Store::start(&["--auth-key", "access,secret"]) else {
+        return;
+    };
     let network = Network::new("--throwaway --backup s3://bucket/own").await;
     network.edit(
         "secrets/backup.env",

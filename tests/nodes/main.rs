@@ -9,8 +9,12 @@
 
 mod absence;
 mod backup;
+mod external_archives;
+mod local_port;
 mod network;
 mod own_stateful_sets;
+mod random_faults;
+mod store;
 
 use test_kit::{Cluster, SOON, Validators, root, wait_for};
 

@@ -1,10 +1,12 @@
-//! The four validators of a directory of `init`, on a cluster with the operator.
+//! The network of a directory of `init`, on a cluster with the operator.
 
 use std::fs;
+use std::io::{BufRead as _, BufReader};
 use std::path::Path;
-use std::process::Command;
+use std::process::{Child, ChildStdout, Command, Stdio};
 use std::time::{Duration, Instant};
 
+use serde_json::Value;
 use tempfile::TempDir;
 use test_kit::{Cluster, Output, operator_binary, wait_for};
 
@@ -17,22 +19,121 @@ pub(crate) struct Network {
     work: TempDir,
 }
 
+/// The version of an image on the nodes.
+fn version(name: &str) -> Option<String> {
+    let file = Path::new(&std::env::var("NODE_IMAGES").unwrap()).join(format!("{name}.name"));
+    Some(fs::read_to_string(file).ok()?.trim().rsplit(':').next()?.to_owned())
+}
+
+/// Friendbot has no stand-in.
+pub(crate) fn has_real_servers() -> bool {
+    version("friendbot").is_some()
+}
+
+/// Signals the stellar-core of a validator. `/proc` has only the processes of this cluster.
+pub(crate) fn signal(name: &str, signal: &str) {
+    let mut processes = fs::read_dir("/proc").unwrap().map(|entry| entry.unwrap().path());
+    let core = processes.find(|process| {
+        let read = |file| fs::read_to_string(process.join(file)).unwrap_or_default();
+        read("cmdline").starts_with("stellar-core\0run") && read("environ").contains(&format!("HOSTNAME={name}-0"))
+    });
+    let sent = Command::new("kill")
+        .arg(signal)
+        .arg(core.unwrap().file_name().unwrap())
+        .status();
+    assert!(sent.unwrap().success());
+}
+
+/// A program that runs until it is dropped.
+pub(crate) struct Process(Child, BufReader<ChildStdout>);
+
+impl Process {
+    pub(crate) fn once_it_says(command: &mut Command, words: &str) -> Self {
+        let mut child = command.stdout(Stdio::piped()).spawn().unwrap();
+        let output = BufReader::new(child.stdout.take().unwrap());
+        let mut process = Self(child, output);
+        assert!(
+            (&mut process.1).lines().any(|line| line.unwrap().contains(words)),
+            "{command:?} has ended"
+        );
+        process
+    }
+
+    pub(crate) fn last_line_of_success(mut self) -> String {
+        let last = (&mut self.1).lines().map(Result::unwrap).last().unwrap_or_default();
+        assert!(self.0.wait().unwrap().success(), "{last}");
+        last
+    }
+}
+
+impl Drop for Process {
+    fn drop(&mut self) {
+        let _ = self.0.kill();
+        let _ = self.0.wait();
+    }
+}
+
 impl Network {
-    /// Writes the directory with these flags.
+    /// Writes the directory with these flags, and keeps only its validators.
     pub(crate) async fn new(flags: &str) -> Self {
+        let network = Self::written(flags).await;
+        network.edit("kustomization.yaml", "  - rpc.yaml\n  - friendbot.yaml\n", "");
+        network
+    }
+
+    /// The same with RPC, and with friendbot if the nodes have it.
+    pub(crate) async fn with_servers(flags: &str) -> Self {
+        let network = Self::written(flags).await;
+        let edit = |old: &str, new: &str| network.edit("kustomization.yaml", old, new);
+        let (rpc, patch) = (
+            version("rpc").unwrap(),
+            "stellar-rpc }\n      - { op: add, path: /spec/version, value:",
+        );
+        // The old version becomes a comment.
+        edit(patch, &format!("{patch} '{rpc}' }} #"));
+        match version("friendbot") {
+            Some(tag) => edit("friendbot, newTag:", &format!("friendbot, newTag: '{tag}' }} #")),
+            None => edit("  - friendbot.yaml\n", ""),
+        }
+        network
+    }
+
+    async fn written(flags: &str) -> Self {
         let (cluster, work) = (install().await, tempfile::tempdir().unwrap());
         let network = Self { cluster, work };
         assert!(network.run(&format!("init own {flags}")).0);
-        let image = fs::read_to_string(Path::new(&std::env::var("NODE_IMAGES").unwrap()).join("core.name")).unwrap();
-        let version = image.trim().rsplit(':').next().unwrap();
+        let version = version("core").unwrap();
         let env = "[{name: STAND_IN_CHECKPOINT, value: '8'}, {name: STAND_IN_LEDGER_SECONDS, value: '1'}]";
         network.edit(
             "every-validator.yaml",
             "spec:\n",
             &format!("spec:\n  version: '{version}'\n  env: {env}\n"),
         );
-        network.edit("kustomization.yaml", "  - rpc.yaml\n  - friendbot.yaml\n", "");
         network
+    }
+
+    fn program(&self, command: &str) -> Command {
+        let mut program = Command::new(operator_binary());
+        program.args(command.split(' ').chain(["--namespace", NAMESPACE]));
+        program
+            .env("KUBECONFIG", self.cluster.kubeconfig())
+            .current_dir(&self.work);
+        program
+    }
+
+    pub(crate) fn forward(&self, flags: &str) -> Process {
+        Process::once_it_says(&mut self.program(&format!("forward {flags}")), "Ctrl-C")
+    }
+
+    /// The last ledger in the `/info` of a validator; null if it does not answer.
+    pub(crate) fn ledger(&self, name: &str) -> Value {
+        let ask = format!("exec {name}-0 -c stellar-core -- curl -s -m 5 http://127.0.0.1:11626/info");
+        serde_json::from_str::<Value>(&self.try_kubectl(&ask).stdout).unwrap_or_default()["info"]["ledger"].clone()
+    }
+
+    pub(crate) async fn until_all_vote(&self) {
+        self.until_all(r#"conditions[?(@.type=="Voting")].status"#, |status| status == "True")
+            .await;
     }
 
     pub(crate) fn edit(&self, file: &str, old: &str, new: &str) {
@@ -45,12 +146,7 @@ impl Network {
     /// Whether a command of the program succeeds, and what it prints. It gets no answer, which counts as no.
     pub(crate) fn run(&self, command: &str) -> (bool, String) {
         let began = Instant::now();
-        let output = Command::new(operator_binary())
-            .args(command.split(' ').chain(["--namespace", NAMESPACE]))
-            .env("KUBECONFIG", self.cluster.kubeconfig())
-            .current_dir(&self.work)
-            .output()
-            .unwrap();
+        let output = self.program(command).output().unwrap();
         let said = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
         println!("$ {command} ({:.0?})\n{said}", began.elapsed());
         (output.status.success(), said)
@@ -70,6 +166,17 @@ impl Network {
 
     pub(crate) fn directory(&self, verb: &str) {
         self.kubectl(&format!("{verb} -k {}/own", self.work.path().display()));
+    }
+
+    /// Deletes all its objects and volumes.
+    pub(crate) async fn lose(&self) {
+        self.directory("delete --wait=false");
+        wait_for("the loss of everything", LONG, async || {
+            self.kubectl("get stellarnodes,statefulsets,pvc -o name")
+                .is_empty()
+                .then_some(())
+        })
+        .await;
     }
 
     pub(crate) async fn until_all(&self, field: &str, holds: impl Fn(&str) -> bool) {

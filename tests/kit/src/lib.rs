@@ -16,6 +16,7 @@ mod load;
 mod loss;
 mod operator;
 mod paths;
+pub mod random;
 mod validators;
 mod wait;
 

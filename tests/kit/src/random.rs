@@ -5,7 +5,7 @@ use std::ops::RangeInclusive;
 use ring::rand::{SecureRandom as _, SystemRandom};
 
 /// A random seed, short enough to type.
-pub(crate) fn seed() -> u64 {
+pub fn seed() -> u64 {
     let mut bytes = [0; 4];
     SystemRandom::new().fill(&mut bytes).expect("random bytes");
     u32::from_le_bytes(bytes).into()
@@ -13,10 +13,10 @@ pub(crate) fn seed() -> u64 {
 
 /// SplitMix64 (Steele, Lea, Flood: "Fast splittable pseudorandom number generators", 2014).
 #[derive(Debug)]
-pub(crate) struct Random(u64);
+pub struct Random(u64);
 
 impl Random {
-    pub(crate) fn new(seed: u64) -> Self {
+    pub fn new(seed: u64) -> Self {
         Self(seed)
     }
 
@@ -29,13 +29,13 @@ impl Random {
     }
 
     /// A random number in this range.
-    pub(crate) fn within(&mut self, range: RangeInclusive<usize>) -> usize {
+    pub fn within(&mut self, range: RangeInclusive<usize>) -> usize {
         let count = u64::try_from(range.end() - range.start() + 1).expect("a number");
         range.start() + usize::try_from(self.next() % count).expect("it is smaller")
     }
 
     /// A random item; `None` if there are none.
-    pub(crate) fn one_of<T: Copy>(&mut self, items: &[T]) -> Option<T> {
+    pub fn one_of<T: Copy>(&mut self, items: &[T]) -> Option<T> {
         let last = items.len().checked_sub(1)?;
         Some(items[self.within(0..=last)])
     }

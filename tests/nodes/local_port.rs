@@ -1,0 +1,47 @@
+//! The README's `wait`, `soroban-limits` and `forward`.
+
+use std::process::Command;
+
+use crate::network::Network;
+
+fn curl(path: &str, flags: &[&str]) -> String {
+    let mut curl = Command::new("curl");
+    curl.args(["--silent", "--fail-with-body", "--max-time", "90", "--noproxy", "*"])
+        .args(flags);
+    let output = curl.arg(format!("http://127.0.0.1:8000{path}")).output().unwrap();
+    assert!(output.status.success(), "{path}: {output:?}");
+    String::from_utf8(output.stdout).unwrap()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_network_gets_its_limits_and_a_local_port() {
+    let network = Network::with_servers("--throwaway --validators=1 --name=b").await;
+    network.directory("apply");
+    assert!(network.run("wait --name=b --timeout=7m").0);
+
+    let pod = || network.kubectl("get pod b-validator-1-0 -o jsonpath={.metadata.uid}");
+    let before = pod();
+    for (flag, expected) in [
+        ("--name=b", "limits are raised"),
+        ("--group=b-stellar-peers", "No Soroban limit is below"),
+    ] {
+        let (has_succeeded, said) = network.run(&format!("soroban-limits --timeout=4m {flag}"));
+        assert!(has_succeeded && said.contains(expected));
+    }
+    assert_eq!(pod(), before);
+    assert!(
+        !network
+            .kubectl("get stellarnodes -o jsonpath={..spec}")
+            .contains("sorobanSettingsKey")
+    );
+
+    let _forward = network.forward("--group=b-stellar-peers");
+    let health = ["--json", r#"{"jsonrpc":"2.0","id":1,"method":"getHealth"}"#];
+    assert!(curl("/rpc", &health).contains("healthy"));
+    assert!(curl("/archive/.well-known/stellar-history.json", &[]).contains("currentLedger"));
+    network.kubectl("delete pods -l app.kubernetes.io/instance=b-rpc");
+    assert!(
+        curl("/rpc", &health).contains("healthy"),
+        "a request waits for the next pod"
+    );
+}

@@ -1,0 +1,93 @@
+//! An S3 server with one bucket.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command, Stdio};
+
+use tempfile::TempDir;
+
+/// Beside the control plane, in the cluster's own network namespace.
+pub(crate) const STORE: &str = "10.99.0.1:8080";
+
+pub(crate) struct Store {
+    directory: TempDir,
+    server: Child,
+}
+
+impl Drop for Store {
+    fn drop(&mut self) {
+        let _ = self.server.kill();
+        let _ = self.server.wait();
+    }
+}
+
+impl Store {
+    /// `None` if the scenario has to be skipped.
+    pub(crate) fn start(flags: &[&str]) -> Option<Self> {
+        let help = Command::new("rclone").args(["serve", "s3", "--help"]).output();
+        if !help.is_ok_and(|help| String::from_utf8_lossy(&help.stdout).contains("--auth-key")) {
+            println!("skipped: a restore from a bucket: install rclone 1.65 or later");
+            return None;
+        }
+        let directory = tempfile::tempdir().unwrap();
+        fs::create_dir(directory.path().join("bucket")).unwrap();
+        let server = Command::new("rclone")
+            .args(["serve", "s3", ".", "--addr", STORE])
+            .args(flags)
+            .current_dir(&directory)
+            .stderr(Stdio::null())
+            .spawn()
+            .unwrap();
+        Some(Self { directory, server })
+    }
+
+    pub(crate) fn signal(&self, signal: &str) {
+        let sent = Command::new("kill")
+            .args([signal, &self.server.id().to_string()])
+            .status();
+        assert!(sent.unwrap().success());
+    }
+
+    /// All files but the root states.
+    pub(crate) fn files(&self) -> Files {
+        let (mut files, mut open) = (BTreeMap::new(), vec![self.directory.path().to_owned()]);
+        while let Some(path) = open.pop() {
+            match fs::read_dir(&path) {
+                Ok(_) if path.ends_with(".well-known") => {}
+                Ok(entries) => open.extend(entries.map(|entry| entry.unwrap().path())),
+                Err(_) => _ = files.insert(path.clone(), fs::read(path).unwrap_or_default()),
+            }
+        }
+        Files(files)
+    }
+}
+
+#[derive(PartialEq)]
+pub(crate) struct Files(BTreeMap<PathBuf, Vec<u8>>);
+
+impl Files {
+    /// The newest checkpoint with a state below this prefix.
+    pub(crate) fn last_checkpoint(&self, prefix: &str) -> u32 {
+        let states = self
+            .0
+            .keys()
+            .filter(|path| path.to_string_lossy().contains(&format!("/{prefix}/history/")));
+        states.filter_map(|path| checkpoint_of(path)).max().unwrap_or(0)
+    }
+
+    pub(crate) fn only(mut self, prefix: &str) -> Self {
+        self.0.retain(|path, _| path.iter().any(|part| part == prefix));
+        self
+    }
+
+    pub(crate) fn are_kept_up_to(mut self, last: u32, after: &Self) {
+        self.0
+            .retain(|path, old| checkpoint_of(path) <= Some(last) && after.0.get(path) != Some(old));
+        assert!(self.0.is_empty(), "changed: {:?}", self.0.keys());
+    }
+}
+
+fn checkpoint_of(path: &Path) -> Option<u32> {
+    u32::from_str_radix(path.file_name()?.to_str()?.split(['-', '.']).nth(1)?, 16).ok()
+}
