@@ -74,6 +74,8 @@ async fn a_lost_network_is_restored_from_its_longest_archives() {
         assert!(network.run("recover --yes").0);
         let reached = u32::try_from(network.ledger("validator-1")["num"].as_u64().unwrap()).unwrap();
         all_publish(&store, reached + 32).await;
-        before.only("validator-1").are_kept_up_to(last, &store.files());
+        before
+            .unpacked("validator-1")
+            .are_kept_up_to(last, &store.files().unpacked("validator-1"));
     }
 }

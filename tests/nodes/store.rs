@@ -2,9 +2,11 @@
 
 use std::collections::BTreeMap;
 use std::fs;
+use std::io::Read as _;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
+use flate2::read::GzDecoder;
 use tempfile::TempDir;
 
 /// Beside the control plane, in the cluster's own network namespace.
@@ -76,8 +78,15 @@ impl Files {
         states.filter_map(|path| checkpoint_of(path)).max().unwrap_or(0)
     }
 
-    pub(crate) fn only(mut self, prefix: &str) -> Self {
+    /// The content of the files below a prefix. stellar-core packs a file anew for each upload, and gzip records the time.
+    pub(crate) fn unpacked(mut self, prefix: &str) -> Self {
         self.0.retain(|path, _| path.iter().any(|part| part == prefix));
+        for bytes in self.0.values_mut() {
+            let mut content = Vec::new();
+            if GzDecoder::new(&bytes[..]).read_to_end(&mut content).is_ok() {
+                *bytes = content;
+            }
+        }
         self
     }
 
