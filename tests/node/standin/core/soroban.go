@@ -80,7 +80,7 @@ func (n *node) sorobanInfo(q query) string {
 	if format, _ := q.get("format"); format == "detailed" {
 		return settingsEntries(settings)
 	}
-	text, err := os.ReadFile("/usr/share/core-sorobaninfo-" + []string{"initial", "raised"}[settings] + ".json")
+	text, err := os.ReadFile("/usr/share/core-sorobaninfo-" + []string{"initial", "testnet"}[settings] + ".json")
 	if err != nil {
 		return err.Error()
 	}

@@ -165,7 +165,9 @@ func TestWhatCannotBeAppliedStaysArmedUntilItExpires(t *testing.T) {
 }
 
 func TestOnlyAQuorumWithTheSameValueCounts(t *testing.T) {
-	fee := func(seconds int64, number uint32) armed { return armed{Time: seconds, Values: map[string]uint32{"basefee": number}} }
+	fee := func(seconds int64, number uint32) armed {
+		return armed{Time: seconds, Values: map[string]uint32{"basefee": number}}
+	}
 	for name, row := range map[string]struct {
 		third  armed
 		behind uint32
