@@ -5,6 +5,8 @@ use std::process::Command;
 
 use test_kit::{FOUR, Options, SOON, TestEnv, wait_for};
 
+use crate::join::are_connected;
+
 /// Whether the program succeeds, and what it prints.
 fn run(env: &TestEnv, arguments: &[&str]) -> (bool, String) {
     let mut program = Command::new(test_kit::operator_binary());
@@ -39,7 +41,7 @@ async fn a_new_network_becomes_usable_and_a_fork_is_named() {
     ] {
         assert!(is_usable && said.contains(stage), "{stage}: {said}");
     }
-    env.settled(&FOUR).await;
+    are_connected(&env, &FOUR).await;
 
     env.kubectl(&["annotate", "pod/validator-4-0", "test.stellar.org/forked=true"])
         .ok("the fork");

@@ -17,7 +17,7 @@ use test_kit::{FIVE, TestEnv, Validators, wait_for};
 const CALM: Duration = Duration::from_secs(8);
 
 /// Waits until these validators vote, and are the whole list.
-async fn are_connected(env: &TestEnv, names: &[&str]) {
+pub(crate) async fn are_connected(env: &TestEnv, names: &[&str]) {
     wait_for("the group to be connected", Duration::from_secs(120), async || {
         let voting = env.recorder().history().voting();
         let is_listed = Some(env.peers()) == env.addresses(names);

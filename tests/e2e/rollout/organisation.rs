@@ -3,6 +3,8 @@
 use serde_json::{Value, json};
 use test_kit::{Options, SOON, TestEnv, Validators, wait_for};
 
+use crate::join::are_connected;
+
 /// An operator with these of the organisation's three validators.
 async fn cluster(validators: &Validators, numbers: &[usize]) -> TestEnv {
     let options = Options::default()
@@ -49,9 +51,9 @@ async fn allows_evictions(env: &TestEnv, count: u32) {
 async fn a_restart_waits_for_a_colleague_under_another_operator() {
     let validators = Validators::new(3);
     let there = cluster(&validators, &[2, 3]).await;
-    there.settled(&["validator-2", "validator-3"]).await;
+    are_connected(&there, &["validator-2", "validator-3"]).await;
     let here = cluster(&validators, &[1]).await;
-    here.settled(&["validator-1"]).await;
+    are_connected(&here, &["validator-1"]).await;
     allows_evictions(&here, 1).await;
     let pods = || here.recorder().history().lives()["validator-1"];
     let before = pods();
