@@ -17,12 +17,23 @@ pub(super) type Forks<'a> = BTreeMap<&'a NodeId, (Ledger, &'a Participant<'a>)>;
 pub(super) fn of<'a>(group: &'a RecoveryGroup<'a>) -> Forks<'a> {
     let reports = group.all.iter().enumerate();
     let seen = forks(reports.filter_map(|(index, member)| Some((index, member.live()?))));
+    let stored: Vec<_> = group
+        .all
+        .iter()
+        .filter_map(|member| Some((member, remembered(member)?)))
+        .collect();
     let own = |(index, member): (usize, &'a Participant<'a>)| {
         let now = seen.get(&index).and_then(|(_, number)| {
             let mut ledgers = member.live()?.ledgers();
             ledgers.find(|ledger| ledger.number == *number)
         });
-        Some((member, remembered(member).or(now)?))
+        // Sides are compared at one number. So one that sees the fork late takes the ledger that its side has stored.
+        let of_its_side = || {
+            stored
+                .iter()
+                .find(|(other, ledger)| agree(member, other, ledger.number))
+        };
+        Some((member, remembered(member).or_else(|| Some(of_its_side()?.1)).or(now)?))
     };
     let known: Vec<_> = group.all.iter().enumerate().filter_map(own).collect();
     // A pod misses ledgers that close between two of its looks. A later ledger in common shows the side as well.

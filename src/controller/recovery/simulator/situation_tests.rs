@@ -434,6 +434,20 @@ fn a_validator_that_shares_a_later_ledger_gets_the_same_side_of_a_fork() {
 }
 
 #[test]
+fn a_validator_that_sees_a_fork_only_at_a_later_ledger_names_it_too() {
+    let side = |world: &World| world.wanted().next()?.recovery.as_ref()?.fork.clone();
+    let mut world = Running(4, Generated).world();
+    world.disturb(SwapClaims(AllButLast));
+    world.settle();
+    let known = side(&world).unwrap();
+    world.places[3].claim.as_mut().unwrap().data.tip = world.oracle.add(world.places[3].tip(), 1);
+    world.run(2);
+    world.places[0].node.as_mut().unwrap().recovery.as_mut().unwrap().fork = None;
+    world.run(2);
+    assert_eq!(side(&world), Some(known), "{}", world.describe());
+}
+
+#[test]
 fn each_restore_on_the_named_list_can_fork() {
     // The first keeps a set of itself alone, and the others go on without it.
     let grown = Growing(Written).world().after(&[Grow]).after(&[Delete(First)]);

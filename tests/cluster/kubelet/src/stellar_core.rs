@@ -113,7 +113,14 @@ impl Core {
     }
 
     fn peer_count(&self) -> usize {
-        lock(&self.told).peers.len() + self.colleagues().filter(|entry| entry["ADDRESS"].is_string()).count()
+        let known = self.config["KNOWN_PEERS"]
+            .as_array()
+            .into_iter()
+            .flatten()
+            .filter_map(Value::as_str);
+        let pods = known.filter(|peer| peer.starts_with("127."));
+        let colleagues = self.colleagues().filter(|entry| entry["ADDRESS"].is_string());
+        lock(&self.told).peers.len() + pods.count() + colleagues.count()
     }
 
     fn ledger(&self) -> u64 {
