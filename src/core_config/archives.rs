@@ -192,16 +192,16 @@ pub(super) fn read_only_from_volume(config: &mut Table) {
     );
 }
 
-/// The same by an archive that the config publishes to. stellar-core would publish what it replays once more, and set
-/// the root state back meanwhile. It needs a `put` to keep its own files of the open checkpoint, so that does nothing.
-pub(super) fn read_only_from_own(config: &mut Table, name: &str) {
-    let own = config.get_mut(HISTORY).and_then(|archives| archives.get_mut(name));
-    if let Some(own) = own
-        && let Some(get) = own.get("get").and_then(Value::as_str).map(str::to_owned)
-    {
-        *own = archive(&[("get", get.clone()), ("put", "sh -c : {0} {1}".to_owned())]);
-        read_only(config, archive(&[("get", get)]));
+/// The same by an archive that the config publishes to. Unless it `publishes`, it has no other archive.
+pub(super) fn read_only_from_own(config: &mut Table, name: &str, publishes: bool) {
+    let get = |archives: &Value| Some(archives.get(name)?.get("get")?.as_str()?.to_owned());
+    let Some(get) = config.get(HISTORY).and_then(get) else {
+        return;
+    };
+    if !publishes {
+        config.insert(HISTORY.to_owned(), Table::new().into());
     }
+    read_only(config, archive(&[("get", get)]));
 }
 
 fn read_only(config: &mut Table, source: Value) {

@@ -110,14 +110,25 @@ impl Rendered {
         Some((catchup_target(own, newest, is_complete)?, config))
     }
 
-    /// The argument and the config of the `stellar-core catchup` to a checkpoint of the external archive with this
-    /// name, or else of the one on the volume.
-    pub(crate) fn restoring(&self, checkpoint: u32, external: Option<&str>) -> (String, Self) {
+    /// The argument and the config of the `stellar-core catchup` to a checkpoint of the archive on the volume.
+    pub(crate) fn restoring(&self, checkpoint: u32) -> (String, Self) {
         let mut config = self.clone();
-        match external {
-            Some(name) => archives::read_only_from_own(&mut config.0, name),
-            None => archives::read_only_from_volume(&mut config.0),
-        }
+        archives::read_only_from_volume(&mut config.0);
+        (target_at(checkpoint, false), config)
+    }
+
+    /// The same for an external archive, from ledger `own`.
+    ///
+    /// stellar-core would publish each checkpoint that it replays, and set the archive's state back meanwhile. So it may
+    /// publish only if the volume has begun that very checkpoint: its files must be completed, as in [`target_at`].
+    pub(crate) fn restoring_from(&self, archive: &str, own: u32, checkpoint: u32) -> (String, Self) {
+        let is_accelerated = self
+            .0
+            .get("ARTIFICIALLY_ACCELERATE_TIME_FOR_TESTING")
+            .and_then(Value::as_bool);
+        let length = if is_accelerated == Some(true) { 8 } else { CHECKPOINT };
+        let mut config = self.clone();
+        archives::read_only_from_own(&mut config.0, archive, checkpoint.saturating_sub(own) <= length);
         (target_at(checkpoint, false), config)
     }
 
@@ -184,6 +195,19 @@ fn target_at(checkpoint: u32, is_complete: bool) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_restore_publishes_no_checkpoint_before_the_last() {
+        let config = Rendered::parse("[HISTORY.own]\nget='own'\nput='put'\n[HISTORY.other]\nget='other'").unwrap();
+        for (own, checkpoint, publishes) in [(1, 63, true), (63, 127, true), (62, 127, false), (1, 127, false)] {
+            let text = config.restoring_from("own", own, checkpoint).1.text();
+            assert_eq!(
+                ["newest", "other", "put"].map(|word| text.contains(word)),
+                [true, false, publishes],
+                "{text}"
+            );
+        }
+    }
     use crate::core_config::Keys;
     use crate::core_config::check::check_document;
 

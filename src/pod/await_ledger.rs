@@ -220,11 +220,13 @@ impl AwaitLedger {
 
     /// Prepares the catch-up of the core container.
     async fn restore(&self, checkpoint: Ledger, own: Option<Ledger>, config: &Rendered) -> Result<(), AwaitError> {
-        let external = match &self.backup {
-            Some(url) => self.fetch(url, checkpoint, own).await.map(|()| None)?,
-            None => Some(self.excerpt().ok_or(AwaitError::NoBackup)?.archive),
+        let (target, restoring) = if let Some(url) = &self.backup {
+            self.fetch(url, checkpoint, own).await?;
+            config.restoring(checkpoint.number)
+        } else {
+            let (excerpt, own) = self.excerpt().zip(own).ok_or(AwaitError::NoBackup)?;
+            config.restoring_from(&excerpt.archive, own.number, checkpoint.number)
         };
-        let (target, restoring) = config.restoring(checkpoint.number, external.as_deref());
         write(&self.beside(pod_paths::CATCHUP_CONFIG), &restoring.text())?;
         write(
             &self.beside(pod_paths::RESTORE_TARGET),

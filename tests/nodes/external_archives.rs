@@ -52,7 +52,7 @@ async fn a_lost_network_is_restored_from_its_longest_archives() {
     network.directory("apply");
 
     // Below ledger 64 a restore replays, and above it takes the buckets. With two, the others must follow for a quorum.
-    for (least, longest) in [(23, 3), (79, 2)] {
+    for (least, longest) in [(31, 3), (79, 2)] {
         all_publish(&store, least).await;
         network.lose().await;
         let last = FOUR

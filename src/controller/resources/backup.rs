@@ -49,17 +49,12 @@ pub(super) fn restore_script(subject: &Subject<'_>) -> String {
     if external.is_empty() && of(subject).is_none() {
         return String::new();
     }
-    // A catch-up leaves up to 16 checkpoints in the queue. Under its config they go nowhere.
-    let drain = match of(subject) {
-        Some(_) => String::new(),
-        None => format!("timeout 300 stellar-core publish --conf {CONFIG_DIR}/{CATCHUP_CONFIG} --console & wait\n"),
-    };
     format!(
         "is_restored() {{ stellar-core offline-info --conf {CONFIG_FILE} --console | grep -q \"\\\"hash\\\" *: *\\\"$hash\"; }}\n\
          if test ! -e {PREPARED} && test -e {CONFIG_DIR}/{RESTORE_TARGET}; then\n\
          read target hash <{CONFIG_DIR}/{RESTORE_TARGET}\n\
          {external}stellar-core catchup \"$target\" --conf {CONFIG_DIR}/{CATCHUP_CONFIG} --console & wait\n\
-         {drain}is_restored || {{ echo 'the restore has not reached the ledger of the plan: see the log' >{REPORT_FILE}; exit 1; }}\n\
+         is_restored || {{ echo 'the restore has not reached the ledger of the plan: see the log' >{REPORT_FILE}; exit 1; }}\n\
          fi\n"
     )
 }

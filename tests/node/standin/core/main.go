@@ -104,9 +104,6 @@ func command(args []string) int {
 		return offlineInfo(conf, s)
 	case "catchup":
 		return catchUpOffline(conf, s, rest)
-	case "publish":
-		// Its catch-up queues no checkpoint.
-		return 0
 	case "run":
 		return run(conf, s)
 	default:
