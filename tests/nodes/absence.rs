@@ -15,7 +15,8 @@ async fn reaches(network: &Network, name: &str, ledger: u64) -> u64 {
     .await
 }
 
-/// `-KILL` restarts its container, and `-CONT` is like a partition that heals. `LASTING=1` has checkpoints of 64.
+/// `-KILL` restarts its container, and `-CONT` is like a partition that heals. `LASTING=1` has checkpoints of 64, and
+/// `AWAY=110` only the absence of so many ledgers.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_validator_returns_from_any_absence() {
     if std::env::var_os("STELLAR_CORE_IMAGE").is_none() {
@@ -33,7 +34,8 @@ async fn a_validator_returns_from_any_absence() {
     let others = || network.kubectl("get pods validator-1-0 validator-2-0 validator-3-0 -o jsonpath={..metadata.uid}");
     network.until_all_vote().await;
     let before = others();
-    for (ledgers, end) in absences {
+    let only: Option<u64> = std::env::var("AWAY").ok().map(|text| text.parse().unwrap());
+    for (ledgers, end) in only.map_or(absences.to_vec(), |ledgers| vec![(ledgers, "-KILL")]) {
         let left = reaches(&network, "validator-4", 10).await;
         signal("validator-4", "-STOP");
         let back = reaches(&network, "validator-1", left + ledgers).await;
