@@ -64,6 +64,7 @@ pub(super) fn convert(
         return Err(node.error("spec.replicas", message));
     }
     node.spec["nodeType"] = json!("Validator");
+    node.old_pod = workload.pod.to_string();
     workload.image(&mut node);
     workload.settings(&mut node);
     workload.metadata(&mut node);

@@ -578,3 +578,27 @@ fn a_service_with_an_address_is_not_replaced() {
     let written = import(&release(&config(0, ON_VOLUME)).replace("clusterIP: None", "type: LoadBalancer"));
     assert!(!written.said.contains("service/old") && !written.root.path().join("service.yaml").exists());
 }
+
+#[test]
+fn an_own_stateful_set_may_use_the_operators_names_and_paths() {
+    let mut set = documents(
+        "pod.yaml",
+        include_str!("../../../manifests/samples/own-statefulsets/pod.yaml"),
+    )
+    .unwrap()
+    .remove(0);
+    set["metadata"]["name"] = json!("core-1");
+    let volumes = set["spec"]["template"]["spec"]["volumes"].as_array_mut().unwrap();
+    volumes.push(json!({ "name": "seed", "secret": { "secretName": "core-1-seed" } }));
+    let data =
+        json!({ "stellar-core.cfg": include_str!("../../../manifests/samples/own-statefulsets/stellar-core.cfg") });
+    let config =
+        json!({ "apiVersion": "v1", "kind": "ConfigMap", "metadata": { "name": "core-config" }, "data": data });
+    let written = import(&json!({ "apiVersion": "v1", "kind": "List", "items": [set, config] }).to_string());
+    assert_eq!(
+        written.spec()["volumeMounts"],
+        json!([{ "name": "own-seed", "mountPath": "/seed" }])
+    );
+    assert_eq!(written.config("seedSecretRef"), "core-1-seed-imported");
+    written.says("the mount at \"/tmp\"");
+}

@@ -86,6 +86,8 @@ pub(super) struct Imported {
     /// The settings that are left out, by the reason.
     pub(super) dropped: BTreeMap<String, Vec<String>>,
     pub(super) notes: Vec<String>,
+    /// The spec of the old pod as JSON. No new Secret may take a name that it uses.
+    pub(super) old_pod: String,
     /// Its directory within the written one, with a final `/`; empty for the only node.
     pub(super) directory: String,
 }
@@ -107,6 +109,7 @@ impl Imported {
             lines: BTreeMap::new(),
             dropped: BTreeMap::new(),
             notes: Vec::new(),
+            old_pod: String::new(),
             directory: String::new(),
         }
     }
@@ -180,7 +183,11 @@ impl Imported {
     }
 
     pub(super) fn secret_name(&self, secret: Secret) -> String {
-        format!("{}-{secret}", self.name)
+        let name = format!("{}-{secret}", self.name);
+        match self.old_pod.contains(&format!("{name:?}")) {
+            true => name + "-imported",
+            false => name,
+        }
     }
 
     pub(super) fn leave_out(&mut self, what: impl Into<String>, reason: &str) {

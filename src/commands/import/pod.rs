@@ -4,7 +4,7 @@ use serde_json::Value;
 
 use super::node::{Imported, list, named};
 use super::passwords;
-use crate::admission::rules::pod::volumes::SOURCES;
+use crate::admission::rules::pod::volumes::{OWN_NAMES, SOURCES, own_mount_at};
 use crate::commands::check::schema;
 use crate::crd;
 
@@ -21,9 +21,19 @@ pub(super) fn fit(node: &mut Imported) {
         }
     }
     for mount in list(&node.take("volumeMounts").unwrap_or_default()) {
-        match named(&node.spec["volumes"], &mount["name"]) {
-            Some(_) => node.add("volumeMounts", mount.clone()),
-            None => node.leave_out(format!("the mount at {}", mount["mountPath"]), "its volume is not kept"),
+        let reason = if named(&node.spec["volumes"], &mount["name"]).is_none() {
+            "its volume is not kept"
+        } else if mount["mountPath"].as_str().and_then(own_mount_at).is_some() {
+            "the operator mounts that path; if stellar-core needs these files, give spec.volumeMounts another one"
+        } else {
+            node.add("volumeMounts", mount.clone());
+            continue;
+        };
+        node.leave_out(format!("the mount at {}", mount["mountPath"]), reason);
+    }
+    for name in OWN_NAMES {
+        if named(&node.spec["volumes"], &name.into()).is_some() {
+            rename_volume(&mut node.spec, name);
         }
     }
     if let Some(spec) = crd::schema().and_then(|root| root.properties?.remove("spec")) {
@@ -32,6 +42,19 @@ pub(super) fn fit(node: &mut Imported) {
         }
     }
     passwords::hide_variables(node);
+}
+
+/// Frees the name of a volume for the operator, in a spec and in its sidecars.
+fn rename_volume(parent: &mut Value, name: &str) {
+    for (field, items) in parent.as_object_mut().into_iter().flatten() {
+        for item in items.as_array_mut().into_iter().flatten() {
+            match field.as_str() {
+                "volumes" | "volumeMounts" if item["name"] == name => item["name"] = format!("own-{name}").into(),
+                "sidecars" => rename_volume(item, name),
+                _ => {}
+            }
+        }
+    }
 }
 
 /// Whether a field says anything.

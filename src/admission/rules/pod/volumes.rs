@@ -25,7 +25,7 @@ const TOKEN: &str = "serviceAccountToken";
 /// `serviceAccountName` can name any account of the namespace, the operator's too.
 const AUDIENCE: &str = "sts.amazonaws.com";
 /// The volumes of the operator, in a pod of any type.
-const OWN_NAMES: [&str; 8] = [
+pub(crate) const OWN_NAMES: [&str; 8] = [
     labels::DATA_VOLUME,
     labels::TMP_VOLUME,
     labels::CONFIG_VOLUME,
@@ -177,9 +177,14 @@ fn path_problem(path: &str) -> Option<String> {
     if !inner.is_some_and(is_plain) || path.contains(':') {
         return Some(format!("{path:?} is no absolute path below / without :, . and .."));
     }
-    let overlaps = |own: &&str| Path::new(path).starts_with(own) || Path::new(own).starts_with(path);
-    let own = OWN_PATHS.into_iter().find(overlaps)?;
+    let own = own_mount_at(path)?;
     Some(format!("{path:?} overlaps {own}, which the operator mounts"))
+}
+
+/// The operator's mount that this path overlaps.
+pub(crate) fn own_mount_at(path: &str) -> Option<&'static str> {
+    let overlaps = |own: &&str| Path::new(path).starts_with(own) || Path::new(own).starts_with(path);
+    OWN_PATHS.into_iter().find(overlaps)
 }
 
 fn check_relative(path: &Json<'_>, field: &str, verdict: &mut Verdict) {
