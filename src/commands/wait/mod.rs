@@ -52,6 +52,10 @@ pub(crate) enum WaitError {
     Forbidden(#[source] ApiError),
     #[error("this cluster does not know {}: install the operator", labels::CRD_NAME)]
     NotInstalled,
+    #[error(
+        "it waits only for StellarNodes: `stellar-operator peers --watch` shows StatefulSets that joined by the label"
+    )]
+    OnlyGuests,
     #[error("the network cannot be read")]
     Api(#[source] ApiError),
     #[error("the network is not usable within --timeout: {0}")]
@@ -65,6 +69,9 @@ impl WaitArgs {
         let began = Instant::now();
         let (client, namespace) = self.connection.open().await?;
         let mut seen = read(&client, &namespace).await?;
+        if seen.nodes.is_empty() && has_guests(&client, &namespace).await {
+            return Err(WaitError::OnlyGuests);
+        }
         let network = self.network.among(&seen.members(), &namespace, "StellarNode")?;
         let mut report = Report::default();
         loop {
@@ -90,6 +97,12 @@ impl WaitArgs {
             }
         }
     }
+}
+
+async fn has_guests(client: &Client, namespace: &str) -> bool {
+    let pods: Api<Pod> = Api::namespaced(client.clone(), namespace);
+    let joined = deadline(pods.list(&ListParams::default().labels(labels::JOINED).limit(1))).await;
+    joined.is_ok_and(|joined| !joined.items.is_empty())
 }
 
 async fn read(client: &Client, name: &str) -> Result<Namespace, WaitError> {

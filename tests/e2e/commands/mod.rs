@@ -10,4 +10,4 @@ mod peers_live;
 mod peers_rights;
 mod peers_settings;
 mod samples;
-mod wait_command;
+pub(crate) mod wait_command;

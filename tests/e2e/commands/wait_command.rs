@@ -8,7 +8,7 @@ use test_kit::{FOUR, Options, SOON, TestEnv, wait_for};
 use crate::join::are_connected;
 
 /// Whether the program succeeds, and what it prints.
-fn run(env: &TestEnv, arguments: &[&str]) -> (bool, String) {
+pub(crate) fn run(env: &TestEnv, arguments: &[&str]) -> (bool, String) {
     let mut program = Command::new(test_kit::operator_binary());
     program.args(arguments).args(["--namespace", env.namespace()]);
     let output = program.env("KUBECONFIG", env.cluster().kubeconfig()).output().unwrap();
