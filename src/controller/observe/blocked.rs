@@ -263,6 +263,9 @@ fn failure(name: &str, ended: &ContainerStateTerminated) -> String {
     let reason = reason.map(|reason| format!(" ({reason})")).unwrap_or_default();
     let code = ended.exit_code;
     let words = match words(said(name, ended)) {
+        _ if ended.reason.as_deref() == Some("OOMKilled") => {
+            "it ran out of memory, so raise its limits.memory".to_owned()
+        }
         none if none.is_empty() => format!("`kubectl logs` with `-c {name} --previous` says why"),
         words => words,
     };
@@ -364,8 +367,7 @@ mod tests {
                 0,
                 Some((
                     PodBlocked::CrashLoopBackOff,
-                    "container stellar-core ended with exit code 137 (OOMKilled): `kubectl logs` with `-c stellar-core \
-                     --previous` says why",
+                    "container stellar-core ended with exit code 137 (OOMKilled): it ran out of memory, so raise its limits.memory",
                 )),
             ),
             (

@@ -34,7 +34,7 @@ pub(super) fn of_plan(
 ) -> LedgerCondition {
     let step = format!("{}; {}", holds(member), plan_text::step(plan));
     if !waits {
-        return LedgerCondition::new(LedgerReason::Recovering, &format!("the network is halted: {step}"));
+        return LedgerCondition::new(LedgerReason::Recovering, &format!("the recovery is under way: {step}"));
     }
     let command = group.command();
     if let Some(lack) = plan_text::lack(plan) {
