@@ -102,7 +102,7 @@ simulation: ## The search for forks, and long random histories on a simulated cl
 	cargo test --workspace --bench reviews --bench render_config
 
 search: ## The search for forks with wider bounds
-	$(TEST) --lib long_search -- --ignored --nocapture
+	tests/cached count count $(TEST) --profile count --lib long_search -- --ignored --nocapture
 
 # The tests that share a control plane.
 parallel:
