@@ -13,7 +13,7 @@ use toml::{Table, Value};
 use super::captive::history_archives;
 use super::pod_paths::PEERS_ARCHIVE_PATH;
 use super::problems::Problems;
-use super::{Keys, document, pod_paths};
+use super::{Keys, document, pitfalls, pod_paths};
 use crate::crd::{HistoryCommands, HistoryConfig, Network, Publish, ValidatorConfig};
 use crate::kubernetes::names::is_dns_label;
 use crate::labels;
@@ -57,9 +57,23 @@ pub struct GroupArchives<'a> {
 ///
 /// The default is its own volume on a private network if it names no archive to read from, otherwise nowhere.
 pub fn publishes(config: &ValidatorConfig, network: &Network) -> Publish {
+    publishes_if(config, network, || has_readable(&texts(config)))
+}
+
+/// The same, and the warnings about the archives in its `quorumSet`. A large set is parsed once for both.
+pub(crate) fn examine_archives(config: &ValidatorConfig, network: &Network) -> (Publish, Vec<String>) {
+    let texts = texts(config);
+    let warnings: Problems = pitfalls::of_validators(&texts).collect();
+    (
+        publishes_if(config, network, || has_readable(&texts)),
+        warnings.into_vec(),
+    )
+}
+
+fn publishes_if(config: &ValidatorConfig, network: &Network, names_an_archive: impl Fn() -> bool) -> Publish {
     match &config.history {
         Some(history) => history.publish,
-        None if network.is_private() && !has_readable(&texts(config)) => Publish::Volume,
+        None if network.is_private() && !names_an_archive() => Publish::Volume,
         None => Publish::None,
     }
 }

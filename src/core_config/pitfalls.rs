@@ -44,7 +44,7 @@ pub(crate) fn of_core_config(text: &str, network: &Network, mounts: &[&str]) -> 
     apart.chain(parallel).chain(of_archives(&config, mounts)).collect()
 }
 
-/// The warnings about the archives in a `quorumSet` or `captiveCoreConfig`.
+/// The warnings about the archives in a `captiveCoreConfig`.
 pub(crate) fn of_archives_in(text: &str) -> Vec<String> {
     if !text.contains("HISTORY") {
         return Vec::new();
@@ -60,11 +60,15 @@ fn of_archives(config: &Table, mounts: &[&str]) -> Vec<String> {
             Some(format!("HISTORY.{name}.{key}: {warning}"))
         })
     });
-    let listed = tables(config, "VALIDATORS").into_iter().filter_map(|entry| {
-        let warning = of_command("get", entry.get("HISTORY")?.as_str()?, mounts)?;
+    own.chain(of_validators(config)).collect::<Problems>().into_vec()
+}
+
+/// The warnings about the archives of the entries of `VALIDATORS`.
+pub(super) fn of_validators(config: &Table) -> impl Iterator<Item = String> {
+    tables(config, "VALIDATORS").into_iter().filter_map(|entry| {
+        let warning = of_command("get", entry.get("HISTORY")?.as_str()?, &[])?;
         Some(format!("HISTORY of VALIDATORS {}: {warning}", entry.get("NAME")?))
-    });
-    own.chain(listed).collect::<Problems>().into_vec()
+    })
 }
 
 /// Whether a validator's own settings name no peer. Its colleagues count only if it trusts nobody else.

@@ -29,11 +29,12 @@ pub(crate) fn check(spec: &Json<'_>, config: &ValidatorConfig, verdict: &mut Ver
             verdict,
         );
     }
-    for warning in config.quorum_set.iter().flat_map(|text| pitfalls::of_archives_in(text)) {
+    let (publishes, warnings) = core_config::examine_archives(config, &network);
+    for warning in warnings {
         verdict.warn(format!("spec.validatorConfig.quorumSet: {warning}"));
     }
     warn_of_redirects(config, verdict);
-    if core_config::publishes(config, &network) == Publish::Volume {
+    if publishes == Publish::Volume {
         if core_config::takes_name_of_volume(config) {
             verdict.error(FieldError::invalid(
                 "spec.validatorConfig.coreConfig",
