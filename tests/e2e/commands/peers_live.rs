@@ -32,8 +32,20 @@ fn health() -> u16 {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn peers_asks_the_pods_themselves() {
-    let env = TestEnv::start("peers-live", Options::default()).await;
+    let mut env = TestEnv::start("peers-live", Options::default()).await;
     env.create_at_rest(&Validators::new(2), 2).await;
+    // The API server proxies to no pod on loopback. With another address, no operator may ask the pod.
+    env.kill_operator();
+    let address = r#"{"status":{"podIP":"192.0.2.1","podIPs":[{"ip":"192.0.2.1"}]}}"#;
+    env.kubectl(&[
+        "patch",
+        "pod/validator-1-0",
+        "--subresource=status",
+        "--type=merge",
+        "-p",
+        address,
+    ])
+    .ok("its address");
     // The API server finds the container of a simulated pod by this annotation.
     let ports = json!({ "health": health() });
     env.kubectl(&[

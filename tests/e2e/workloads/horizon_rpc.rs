@@ -48,16 +48,7 @@ async fn goes(env: &TestEnv, object: &str) {
 
 /// How many addresses a Service has.
 fn addresses(env: &TestEnv, service: &str) -> usize {
-    let label = format!("kubernetes.io/service-name={service}");
-    let text = env
-        .kubectl(&["get", "endpointslices", "-l", &label, "-o", "json"])
-        .ok("slices");
-    let slices: Value = serde_json::from_str(&text).expect("JSON");
-    let slices = slices["items"].as_array().expect("a list").iter();
-    let endpoints = slices.flat_map(|slice| slice["endpoints"].as_array().into_iter().flatten());
-    endpoints
-        .filter(|endpoint| endpoint["conditions"]["ready"] == true)
-        .count()
+    env.cluster().endpoints(env.namespace(), service).len()
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -1,8 +1,8 @@
 //! The documented commands that move a validator of SDF's chart with its volume, make a validator reachable from
 //! outside, and restore StellarNodes and seeds from a backup.
 
-use serde_json::{Value, json};
-use test_kit::{SOON, Validators, wait_for};
+use serde_json::json;
+use test_kit::{Cluster, SOON, Validators, wait_for};
 
 use super::page::{Section, Shell};
 use super::{overlay, tries, types};
@@ -145,12 +145,7 @@ async fn an_existing_volume_is_handed_over_by_hand() {
     let service = types("kubectl get service validator-1-outside --namespace stellar");
     assert!(service.contains("11625"), "{service}");
     wait_for("the Service to lead to the validator", SOON, async || {
-        let slices =
-            "kubectl get endpointslices --namespace stellar -l kubernetes.io/service-name=validator-1-outside -o json";
-        let slices: Value = serde_json::from_str(&types(slices)).expect("JSON");
-        let slice = &slices["items"][0];
-        let leads = slice["endpoints"][0]["targetRef"]["name"] == "validator-1-0" && slice["ports"][0]["port"] == 11625;
-        leads.then_some(())
+        (Cluster::connect().endpoints(NAMESPACE, "validator-1-outside") == ["validator-1-0:11625"]).then_some(())
     })
     .await;
     types("kubectl delete stellarnodes --all --namespace stellar");

@@ -1,6 +1,7 @@
 //! The cluster that the tests run in.
 
 mod audit;
+mod endpoints;
 mod kubectl;
 mod recorder;
 
