@@ -42,18 +42,16 @@ pub(super) fn add_to(template: &mut Value, subject: &Subject<'_>) {
 /// The first step of the core container. From any other ledger than that of the plan, stellar-core would begin another
 /// history, so it does not start.
 pub(super) fn restore_script(subject: &Subject<'_>) -> String {
-    // Old validators may have published since the plan was made.
-    let changed =
-        format!("{{ echo 'its archive has changed, or cannot be read: delete this pod' >{REPORT_FILE}; exit 1; }}");
-    let external = new_hist::expect_no_later(subject, "${target%/*}", &changed);
-    if external.is_empty() && of(subject).is_none() {
+    let reread = new_hist::reread(subject).unwrap_or_default();
+    if reread.is_empty() && of(subject).is_none() {
         return String::new();
     }
     format!(
-        "is_restored() {{ stellar-core offline-info --conf {CONFIG_FILE} --console | grep -q \"\\\"hash\\\" *: *\\\"$hash\"; }}\n\
+        "{reread}\
+         is_restored() {{ stellar-core offline-info --conf {CONFIG_FILE} --console | grep -q \"\\\"hash\\\" *: *\\\"$hash\"; }}\n\
          if test ! -e {PREPARED} && test -e {CONFIG_DIR}/{RESTORE_TARGET}; then\n\
          read target hash <{CONFIG_DIR}/{RESTORE_TARGET}\n\
-         {external}stellar-core catchup \"$target\" --conf {CONFIG_DIR}/{CATCHUP_CONFIG} --console & wait\n\
+         stellar-core catchup \"$target\" --conf {CONFIG_DIR}/{CATCHUP_CONFIG} --console & wait\n\
          is_restored || {{ echo 'the restore has not reached the ledger of the plan: see the log' >{REPORT_FILE}; exit 1; }}\n\
          fi\n"
     )

@@ -74,17 +74,22 @@ fn functions(subject: &Subject<'_>) -> String {
     script::assemble(&variables, include_str!("new_hist.sh"))
 }
 
-/// The step for an archive outside of the volume. A marker on the volume records each place that was initialised.
-fn elsewhere(name: &str, commands: &HistoryCommands) -> String {
+/// The file on the volume which records that this place was initialised, and read.
+fn marker(name: &str, commands: &HistoryCommands) -> String {
     // Volumes of earlier releases have a marker with this digest.
     let place = format!("{name:?} {:?} {:?}", Some(&commands.get), Some(&commands.put));
     let digest = digest::short_hex(place.as_bytes(), 10);
+    format!("{}/.history-created-{digest}", pod_paths::DATA_DIR)
+}
+
+/// The step for an archive outside of the volume.
+fn elsewhere(name: &str, commands: &HistoryCommands) -> String {
     format!(
         "get() ( {get} )\nput() ( {put} )\nmake_directory() ( {mkdir} )\nelsewhere {name} {made} validatorConfig.{field}",
         get = run(&commands.get),
         put = run(&commands.put),
         mkdir = run(commands.mkdir.as_deref().unwrap_or_default()),
-        made = format_args!("{}/.history-created-{digest}", pod_paths::DATA_DIR),
+        made = marker(name, commands),
         field = if name == core_config::COMMANDS_ARCHIVE {
             "history.commands"
         } else {
@@ -94,17 +99,34 @@ fn elsewhere(name: &str, commands: &HistoryCommands) -> String {
     )
 }
 
-/// Lines of shell that run `otherwise` unless each external archive can be read, and ends at `ledger` or before.
-pub(super) fn expect_no_later(subject: &Subject<'_>, ledger: &str, otherwise: &str) -> String {
+/// The step of the core container that reads each external archive again; `None` without one.
+pub(super) fn reread(subject: &Subject<'_>) -> Option<String> {
     let archives = core_config::written_by(subject.config.history.as_ref(), subject.config.core_config.as_deref());
-    let check = |(_, commands): &(String, HistoryCommands)| {
+    let step = |((name, commands), line): (&(String, HistoryCommands), u32)| {
         format!(
-            "get() ( {get} )\nrm -f /tmp/state && get {STATE} /tmp/state && \
-             test \"$(grep -oE '\"currentLedger\" *: *[0-9]+' /tmp/state | grep -oE '[0-9]+')\" -le {ledger} || {otherwise}\n",
-            get = run(&commands.get)
+            "get() ( {} )\nreread {line} {}\n",
+            run(&commands.get),
+            marker(name, commands)
         )
     };
-    archives.iter().map(check).collect()
+    let steps: String = archives.iter().zip(1..).map(step).collect();
+    (!steps.is_empty()).then(|| {
+        let checkpoints = format!("/tmp/{}", pod_paths::CHECKPOINTS);
+        let restore_target = format!("{}/{}", pod_paths::CONFIG_DIR, pod_paths::RESTORE_TARGET);
+        let variables = [
+            ("state", STATE),
+            ("scratch", "/tmp/reread"),
+            ("checkpoints", &checkpoints),
+            ("restore_target", &restore_target),
+        ];
+        let functions = script::assemble(&variables, include_str!("reread.sh"));
+        // From here on the validator adds to its archives itself, so a restarted container knows no checkpoint.
+        format!(
+            "if test -e {} && test ! -e {}; then\n(\n{functions}\n{steps}) || exit\n: >{checkpoints}\nfi\n",
+            pod_paths::OFFLINE_INFO,
+            pod_paths::PREPARED
+        )
+    })
 }
 
 fn run(command: &str) -> String {

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use super::{FIRST_STATE, STATE, shell_words};
 use crate::controller::resources::fixtures::{self, Pod};
-use crate::core_config::pod_paths::RESTORE_TARGET;
+use crate::core_config::pod_paths::{PREPARED, RESTORE_TARGET};
 use crate::labels;
 
 /// Its volume holds ledger 6399. With `$EXIT` 0 it initialises the archive in `history`.
@@ -282,7 +282,11 @@ fn a_restore_ends_if_the_archive_has_gone_on_or_is_unreadable() {
     for (state, starts) in [(PUBLISHED, true), (r#"{"currentLedger": 6463}"#, false), ("", false)] {
         let core = fixtures::container("stellar-core", &json!({ "validatorConfig": elsewhere() }));
         let fake = "#!/bin/sh\necho \"$1\" >>../calls; echo '\"hash\" : \"abc\"'";
-        let volume = Pod::new(core, &[("stellar-core", fake), ("fetch", FETCH)]);
+        let mut volume = Pod::new(container(&elsewhere()), &[("stellar-core", fake), ("fetch", FETCH)]);
+        volume.write(&format!("history/{STATE}"), PUBLISHED);
+        volume.doubt();
+        assert!(volume.starts());
+        volume.container = core;
         volume.write(&format!("../config/{RESTORE_TARGET}"), "6399/0 abc\n");
         volume.write(&format!("history/{STATE}"), state);
         assert_eq!(
@@ -290,5 +294,36 @@ fn a_restore_ends_if_the_archive_has_gone_on_or_is_unreadable() {
             (starts, starts.into()),
             "{state}"
         );
+    }
+}
+
+#[test]
+fn an_order_is_void_if_the_archive_has_gone_on_since_the_report() {
+    let ours = r#""Private ; 2026""#;
+    for (now, failing, starts) in [(6_399, false, true), (6_463, false, false), (6_463, true, true)] {
+        let mut pod = pod(&elsewhere());
+        pod.publish(6_399, ours);
+        pod.doubt();
+        assert!(pod.starts());
+        pod.publish(now, ours);
+        pod.write("failing", if failing { "." } else { "nothing" });
+        pod.container = fixtures::container("stellar-core", &json!({ "validatorConfig": elsewhere() }));
+        assert_eq!(pod.starts(), starts, "{now} {failing}");
+
+        if starts {
+            pod.publish(6_527, ours);
+            fs::remove_file(pod.path(&format!("..{PREPARED}"))).unwrap();
+            assert!(pod.starts(), "a restarted container finds its own checkpoints");
+        } else {
+            pod.write("failing", ".");
+            pod.is_held("another validator has published");
+            assert!(pod.calls("").is_empty());
+            // The order has marked the volume, so the next pod does not doubt it.
+            for file in ["failing", "../tmp/offline-info.json"] {
+                fs::remove_file(pod.path(file)).unwrap();
+            }
+            pod.container = container(&elsewhere());
+            pod.is_held("goes up to ledger 6463");
+        }
     }
 }
