@@ -4,6 +4,7 @@ use serde_json::{Value, json};
 
 use super::context::NoContext;
 use super::fixtures::{horizon, validate, validator, with};
+use super::validate::validate_stored;
 use super::validate_tests::{config, fields};
 
 #[test]
@@ -38,6 +39,20 @@ fn what_must_not_change_or_shrink_does_not() {
     }
     let verdict = validate(&horizon(), Some(&validator("v1")), &NoContext);
     assert_eq!(fields(&verdict), ["spec.nodeType"]);
+}
+
+#[test]
+fn only_a_new_node_is_refused_for_a_class_that_cannot_exist() {
+    for (class, field) in [
+        ("FILL_IN", Some("spec.storage.storageClass")),
+        ("fast", None),
+        ("", None),
+    ] {
+        let node = with(validator("v1"), "/spec/storage", &json!({ "storageClass": class }));
+        assert_eq!(fields(&validate(&node, None, &NoContext)), Vec::from_iter(field));
+        assert_eq!(validate(&node, Some(&node), &NoContext).errors, []);
+        assert_eq!(validate_stored(&(&node).into()).errors, []);
+    }
 }
 
 #[test]

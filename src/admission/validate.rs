@@ -7,7 +7,7 @@ use std::collections::HashMap;
 use super::context::{Context, NoContext};
 use super::join;
 use super::rules::quorum::suspension;
-use super::rules::{pasted_seeds, stellar_node, testing_keys, workload};
+use super::rules::{pasted_seeds, stellar_node, storage, testing_keys, workload};
 use super::stateful_set::ValidatorSet;
 pub use super::verdict::Verdict;
 use super::verdict::without_indices;
@@ -24,6 +24,9 @@ pub fn validate(object: &Json<'_>, old: Option<&Json<'_>>, context: &dyn Context
     let mut verdict = usability(object, old, context);
     if object["kind"] == labels::KIND {
         pasted_seeds::check(object, old, &mut verdict);
+        if old.is_none() {
+            storage::check_new(&object["spec"], &mut verdict);
+        }
     }
     counted(verdict)
 }

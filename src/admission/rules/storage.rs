@@ -15,6 +15,18 @@ pub(crate) fn check(spec: &Json<'_>, verdict: &mut Verdict) {
     check_database(&spec["validatorConfig"]["database"], verdict);
 }
 
+/// Checks a create: Kubernetes would refuse the PVC, and no update may correct the class. A stored node may run on a PVC
+/// that a person has made.
+pub(crate) fn check_new(spec: &Json<'_>, verdict: &mut Verdict) {
+    let class = spec["storage"]["storageClass"].as_str().unwrap_or_default();
+    if !class.is_empty() && !is_subdomain(class) && !in_pod(spec) {
+        verdict.error(FieldError::invalid(
+            "spec.storage.storageClass",
+            not_a_name(class, "StorageClass"),
+        ));
+    }
+}
+
 /// Checks an update: the operator never moves a database.
 pub(crate) fn check_change(spec: &Json<'_>, old: &Json<'_>, verdict: &mut Verdict) {
     let before = &old["spec"];
