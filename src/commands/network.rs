@@ -115,6 +115,16 @@ impl Member {
     }
 }
 
+/// The network of the validators with this peer list; `None` unless they agree.
+pub(super) fn of_group(members: &[Member], group: &str) -> Option<Network> {
+    let validators = members.iter().filter(|one| one.group.as_deref() == Some(group));
+    let mut networks = validators.filter_map(|one| one.passphrase.as_ref());
+    networks
+        .next()
+        .filter(|first| networks.all(|other| other == *first))
+        .cloned()
+}
+
 /// The StellarNodes of a list that can be parsed.
 pub(super) fn members(nodes: &[DeserializeGuard<CompleteNode>]) -> Vec<Member> {
     let parsed = nodes.iter().flat_map(|node| &node.0);

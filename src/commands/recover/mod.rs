@@ -12,7 +12,7 @@ use std::time::Duration;
 use k8s_openapi::api::core::v1::Pod;
 use kube::api::{ListParams, Patch, PatchParams};
 use kube::core::DeserializeGuard;
-use kube::{Api, Client, ResourceExt as _};
+use kube::{Api, ResourceExt as _};
 use serde_json::json;
 use tokio::time::Instant;
 
@@ -91,11 +91,21 @@ impl From<ApiError> for RecoverError {
 impl RecoverArgs {
     pub(crate) async fn run(&self, out: &mut dyn Write) -> Result<ExitCode, RecoverError> {
         let (client, namespace) = self.connection.open().await?;
-        let code = self.recover(client.clone(), namespace.clone(), out).await?;
+        let nodes = Api::namespaced(client.clone(), &namespace);
+        let members = network::members(&deadline(nodes.list(&ListParams::default())).await?.items);
+        let name = self.network.among(&members, &namespace)?;
+        let group = Group {
+            nodes,
+            pods: Api::namespaced(client.clone(), &namespace),
+            namespace: namespace.clone(),
+            name: &name,
+        };
+        let code = self.recover(&group, out).await?;
         if code == ExitCode::SUCCESS {
             let reset = Reset {
                 client,
                 namespace,
+                network: network::of_group(&members, &name),
                 psql_image: None,
                 timeout: self.timeout,
             };
@@ -105,16 +115,7 @@ impl RecoverArgs {
         Ok(code)
     }
 
-    async fn recover(&self, client: Client, namespace: String, out: &mut dyn Write) -> Result<ExitCode, RecoverError> {
-        let nodes = Api::namespaced(client.clone(), &namespace);
-        let members = network::members(&deadline(nodes.list(&ListParams::default())).await?.items);
-        let name = self.network.among(&members, &namespace)?;
-        let group = Group {
-            nodes,
-            pods: Api::namespaced(client, &namespace),
-            namespace,
-            name: &name,
-        };
+    async fn recover(&self, group: &Group<'_>, out: &mut dyn Write) -> Result<ExitCode, RecoverError> {
         let rows = group.rows().await?;
         if rows.iter().any(Row::is_untyped) {
             return Err(RecoverError::OldOperator);
@@ -145,7 +146,7 @@ impl RecoverArgs {
             };
             writeln!(out, "{next}")?;
         }
-        self.follow(&group, out).await
+        self.follow(group, out).await
     }
 
     /// `--yes` does not cover this: scripts rely on it to leave a network alone that votes.

@@ -21,7 +21,7 @@ use tokio::time::{Instant, sleep};
 use super::init::images::Images;
 use super::question::is_confirmed;
 use crate::controller::model::conditions::ConditionType;
-use crate::crd::CompleteNode;
+use crate::crd::{CompleteNode, Network};
 use crate::kubernetes::api::{ApiError, deadline};
 use crate::labels;
 use crate::run::connection::{Connection, ConnectionError};
@@ -75,6 +75,7 @@ impl ResetArgs {
         let reset = Reset {
             client,
             namespace,
+            network: None,
             psql_image: self.psql_image.clone(),
             timeout: self.timeout,
         };
@@ -96,6 +97,8 @@ pub(super) enum Outcome {
 pub(super) struct Reset {
     pub(super) client: Client,
     pub(super) namespace: String,
+    /// `None` for all networks of the namespace.
+    pub(super) network: Option<Network>,
     pub(super) psql_image: Option<String>,
     pub(super) timeout: Duration,
 }
@@ -103,7 +106,7 @@ pub(super) struct Reset {
 impl Reset {
     /// Lists what it would delete, and asks unless it has the answer.
     pub(super) async fn offer(&self, answer: Option<bool>, out: &mut dyn Write) -> Result<Outcome, ResetError> {
-        let targets = target::find(&self.nodes().await?);
+        let targets = self.targets().await?;
         if targets.is_empty() {
             return Ok(Outcome::NotNeeded);
         }
@@ -132,7 +135,7 @@ impl Reset {
 
     async fn carry_out(&self, targets: &[Target], out: &mut dyn Write) -> Result<(), ResetError> {
         // The answer may have taken hours.
-        if target::find(&self.nodes().await?) != targets {
+        if self.targets().await? != targets {
             return Err(ResetError::Changed);
         }
         for Target { name, .. } in targets {
@@ -239,6 +242,10 @@ impl Reset {
                 None => sleep(PERIOD).await,
             }
         }
+    }
+
+    async fn targets(&self) -> Result<Vec<Target>, ApiError> {
+        Ok(target::find(&self.nodes().await?, self.network.as_ref()))
     }
 
     async fn nodes(&self) -> Result<Vec<CompleteNode>, ApiError> {

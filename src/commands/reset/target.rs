@@ -5,7 +5,7 @@ use std::fmt;
 use kube::ResourceExt as _;
 use serde_json::{Value, json};
 
-use crate::crd::{CompleteNode, HorizonConfig, NodeType};
+use crate::crd::{CompleteNode, HorizonConfig, Network, NodeType};
 use crate::labels;
 
 /// Both statements are one transaction. `$(…)` would have the kubelet write the password into the container's spec.
@@ -58,7 +58,8 @@ fn database(node: &CompleteNode) -> Option<(&str, &str)> {
     ))
 }
 
-pub(super) fn find(nodes: &[CompleteNode]) -> Vec<Target> {
+/// With a network, only the nodes of that one.
+pub(super) fn find(nodes: &[CompleteNode], network: Option<&Network>) -> Vec<Target> {
     let target = |node: &CompleteNode| {
         let (name, plan) = (node.name_any(), plan_of(node)?.clone());
         let keeps_it = |other: &&CompleteNode| database(other) == database(node) && plan_of(other).is_none();
@@ -70,7 +71,8 @@ pub(super) fn find(nodes: &[CompleteNode]) -> Vec<Target> {
         };
         Some(Target { name, plan, data })
     };
-    nodes.iter().filter_map(target).collect()
+    let is_chosen = |node: &&CompleteNode| network.is_none_or(|one| *one == Network::parse(&node.base.spec.network));
+    nodes.iter().filter(is_chosen).filter_map(target).collect()
 }
 
 /// A pod like those of this Deployment of Horizon, with psql in its place. So the credentials stay in the cluster.
@@ -118,15 +120,25 @@ mod tests {
     }
 
     #[test]
+    fn the_recovery_of_one_network_offers_no_data_of_another() {
+        let nodes = [node("rpc", None, true, "")];
+        let count = |network| find(&nodes, Some(&Network::parse(network))).len();
+        assert_eq!(["A b", "C d"].map(count), [1, 0]);
+    }
+
+    #[test]
     fn data_is_deleted_once_for_a_plan_and_never_under_another_horizon() {
-        let found = find(&[
-            node("rpc", None, true, "old"),
-            node("done", None, true, "new"),
-            node("level", None, false, ""),
-            node("horizon", Some("a"), true, ""),
-            node("reader", Some("b"), true, ""),
-            node("writer", Some("b"), true, "new"),
-        ]);
+        let found = find(
+            &[
+                node("rpc", None, true, "old"),
+                node("done", None, true, "new"),
+                node("level", None, false, ""),
+                node("horizon", Some("a"), true, ""),
+                node("reader", Some("b"), true, ""),
+                node("writer", Some("b"), true, "new"),
+            ],
+            None,
+        );
         let expected = [
             Data::Claim("rpc-data".into()),
             Data::Database("a".into()),
