@@ -601,4 +601,5 @@ fn an_own_stateful_set_may_use_the_operators_names_and_paths() {
     );
     assert_eq!(written.config("seedSecretRef"), "core-1-seed-imported");
     written.says("the mount at \"/tmp\"");
+    assert_eq!(written.said.matches("securityContext").count(), 1);
 }
