@@ -1,6 +1,7 @@
 //! Asks the `health` container of a running node for its ledger: on a private network, or if it votes for upgrades.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use super::pace::Memory;
@@ -28,8 +29,8 @@ pub(super) struct Target {
     server: Sidecar,
     /// Namespace and network. The numbers that one namespace claims are not asked of another.
     group: (String, String),
-    /// The uids of the pods of its group that wait for an order.
-    pub(super) waiting: Vec<String>,
+    /// The uids of the pods of its group that wait for an order. Shared, because hundreds may start at once.
+    pub(super) waiting: Arc<BTreeSet<String>>,
     /// Whether it is about to stop, so that its next answer may be its last.
     is_stopping: bool,
     awaits_upgrade: bool,
@@ -56,9 +57,9 @@ pub(super) fn targets(observed: &Observed) -> Vec<Target> {
     let waits = |start: Option<&Start>| {
         start.is_some_and(|start| start.report.is_some() && start.order.is_none() && start.started.is_none())
     };
-    let mut groups: BTreeMap<_, Vec<String>> = BTreeMap::new();
+    let mut groups: BTreeMap<_, Arc<BTreeSet<String>>> = BTreeMap::new();
     for (validator, details, pod) in able.clone().filter(|(_, details, _)| details.has_sidecar) {
-        let waiting = groups.entry(group(validator)).or_default();
+        let waiting = Arc::make_mut(groups.entry(group(validator)).or_default());
         waiting.extend(waits(details.volume.start.as_ref()).then(|| pod.uid.clone()));
     }
     let validators = able.filter_map(|(validator, details, pod)| {
@@ -71,7 +72,7 @@ pub(super) fn targets(observed: &Observed) -> Vec<Target> {
             pod: pod.uid.clone(),
             node: validator.uid.clone(),
             server: (pod.ip.clone()?, labels::HEALTH_PORT),
-            waiting: groups.get(&group(validator))?.clone(),
+            waiting: Arc::clone(groups.get(&group(validator))?),
             group: group(validator),
             is_stopping,
             awaits_upgrade: details.upgrades.is_pending(),
@@ -86,7 +87,7 @@ pub(super) fn targets(observed: &Observed) -> Vec<Target> {
                 pod: pod.clone(),
                 node: consumer.uid.clone(),
                 server: (address.clone()?, labels::CONSUMER_HEALTH_PORT),
-                waiting: waiting?.clone(),
+                waiting: Arc::clone(waiting?),
                 group: (consumer.node.to_string(), consumer.network.clone()),
                 ..Target::default()
             })

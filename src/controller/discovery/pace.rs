@@ -2,7 +2,8 @@
 //!
 //! It uses the leader's own monotonic clock, so a wrong clock on another machine changes nothing.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use super::live::Target;
@@ -30,7 +31,7 @@ struct Watched {
     number: u32,
     changed: Instant,
     /// The waiting pods of its group, and its first number since the last of them appeared.
-    waiting: Vec<String>,
+    waiting: Arc<BTreeSet<String>>,
     baseline: u32,
 }
 
@@ -73,14 +74,14 @@ impl Watched {
         Self {
             number,
             changed: same_ledger.map_or(now, |before| before.changed),
-            waiting: target.waiting.clone(),
+            waiting: Arc::clone(&target.waiting),
             baseline: same_wait.map_or(number, |before| before.baseline),
         }
     }
 
     /// Whether each pod that waits now did so at the baseline.
     fn covers(&self, target: &Target) -> bool {
-        !target.waiting.is_empty() && target.waiting.iter().all(|pod| self.waiting.contains(pod))
+        !target.waiting.is_empty() && target.waiting.is_subset(&self.waiting)
     }
 
     fn pace(&self, target: &Target, now: Instant) -> Pace {
@@ -118,7 +119,7 @@ mod tests {
             (640, "", None, Still, None),
         ] {
             let mut target = Target::default();
-            target.waiting = waiting.chars().map(String::from).collect();
+            target.waiting = Arc::new(waiting.chars().map(String::from).collect());
             let report = number.map(|number| Report {
                 ledger: Ledger { number, hash: 0 },
                 protocol: 0,
