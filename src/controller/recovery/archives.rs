@@ -73,8 +73,8 @@ pub(super) fn against_plan(
 /// What to say of an archive that no plan can go on from.
 pub(super) fn unexplained(group: &RecoveryGroup<'_>, member: &Participant<'_>) -> (LedgerReason, String) {
     let why = format!(
-        "the archive of {} goes up to ledger {}, and is not shown to agree with the volumes and the other archives. Restore \
-         it by docs/existing-data.md, or give each such archive {NEW_PATH}. Then run: {}",
+        "the archive of {} goes up to ledger {}, and may hold another history than the volumes or the other archives. \
+         Restore a volume with that ledger, or give the archive {NEW_PATH} (docs/existing-data.md). Then run: {}",
         member.validator.id,
         member.archives().checkpoint,
         group.command()
