@@ -195,6 +195,8 @@ fn target_at(checkpoint: u32, is_complete: bool) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::core_config::Keys;
+    use crate::core_config::check::check_document;
 
     #[test]
     fn a_restore_publishes_no_checkpoint_before_the_last() {
@@ -208,8 +210,6 @@ mod tests {
             );
         }
     }
-    use crate::core_config::Keys;
-    use crate::core_config::check::check_document;
 
     fn seed(byte: u8) -> Seed {
         Seed::of_bytes([byte; 32]).unwrap()
