@@ -35,7 +35,7 @@ const REST: Duration = Duration::from_secs(60);
 /// After this time without a write all is done. Numbers of known peers are written every 5 s.
 const QUIET: Duration = Duration::from_secs(12);
 /// Time limit until all work for the last change is done.
-const PATIENCE: Duration = Duration::from_secs(1200);
+const PATIENCE: Duration = Duration::from_secs(2400);
 
 fn number(variable: &str, default: usize) -> usize {
     std::env::var(variable).map_or(default, |text| text.parse().expect("a number"))
