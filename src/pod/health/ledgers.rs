@@ -1,6 +1,6 @@
-//! Answers which ledgers the stellar-core in the same pod has closed. It sends no request of its own.
+//! Answers which ledgers the stellar-core in the same pod has closed. A question causes no request to it.
 
-use std::sync::{Mutex, PoisonError};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse as _, Response};
@@ -8,6 +8,7 @@ use serde_json::Value;
 use tokio::sync::watch;
 
 use super::Latest;
+use super::stellar_core::StellarCore;
 use super::upgrades::LONGEST_ANSWER;
 use crate::ledger::live::{Report, Seen, Upgrading};
 use crate::ledger::upgrade::Vote;
@@ -15,17 +16,46 @@ use crate::ledger::{Ledger, to_text};
 use crate::util::text::cut;
 
 #[derive(Debug, Default)]
-pub(super) struct Ledgers(Mutex<Seen>);
+pub(super) struct Ledgers(Mutex<Known>);
+
+#[derive(Debug, Default)]
+struct Known {
+    seen: Seen,
+    /// The slot that stellar-core tracks, or one next to it.
+    slot: Option<u32>,
+}
+
+/// `/info` describes the slot before the tracked one (`ApplicationImpl::getJsonInfo`). After a jump stellar-core does not
+/// know that slot, and its next step may take 35 s. `/quorum` describes the last slot that it knows.
+async fn slot(core: &StellarCore, info: &Value) -> Option<u32> {
+    let of = |quorum: &Value| u32::try_from(quorum["qset"]["ledger"].as_u64()?).ok();
+    match of(&info["quorum"]) {
+        None if info["state"] == "Catching up" => of(&core.command("/quorum?compact=true").await.ok()?.parse().ok()?),
+        told => told,
+    }
+}
 
 impl Ledgers {
     /// Remembers the ledger of each answer of `/info`, until the sender is dropped.
-    pub(super) async fn follow(&self, mut latest: watch::Receiver<Latest>) {
+    pub(super) async fn follow(&self, core: &StellarCore, mut latest: watch::Receiver<Latest>) {
         while latest.changed().await.is_ok() {
             let info = latest.borrow_and_update().info();
-            if let Some(ledger) = info.as_deref().and_then(Ledger::of_info) {
-                self.0.lock().unwrap_or_else(PoisonError::into_inner).note(ledger);
+            if let Some(info) = info {
+                self.note(core, &info).await;
             }
         }
+    }
+
+    async fn note(&self, core: &StellarCore, info: &Value) {
+        if let Some(ledger) = Ledger::of_info(info) {
+            self.known().seen.note(ledger);
+        }
+        let slot = slot(core, info).await;
+        self.known().slot = slot;
+    }
+
+    fn known(&self) -> MutexGuard<'_, Known> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     pub(super) fn answer(&self, info: Option<&Value>, vote: Option<Vote>, query: &str) -> Response {
@@ -43,15 +73,12 @@ impl Ledgers {
             .filter_map(Value::as_str);
         let armed = notes.find_map(|note| note.strip_prefix("Armed with network upgrades: "));
         let ledger = Ledger::of_info(info)?;
-        // The slot that it tracks, or the one before (`ApplicationImpl::getJsonInfo`).
-        let heard = info["quorum"]["qset"]["ledger"]
-            .as_u64()
-            .and_then(|number| u32::try_from(number).ok());
+        let known = self.known();
         Some(Report {
             ledger,
-            heard: heard.filter(|heard| heard.saturating_sub(ledger.number) > 1),
+            heard: known.slot.filter(|heard| heard.saturating_sub(ledger.number) > 1),
             protocol: u32::try_from(info["ledger"]["version"].as_u64()?).ok()?,
-            earlier: self.0.lock().unwrap_or_else(PoisonError::into_inner).asked(query),
+            earlier: known.seen.asked(query),
             upgrades: Upgrading {
                 supported: info["protocol_version"]
                     .as_u64()
@@ -68,14 +95,39 @@ mod tests {
     use futures::FutureExt as _;
     use serde_json::json;
 
+    use super::super::stellar_core::tests::{ok, stand_in};
     use super::*;
 
-    #[test]
-    fn it_reports_the_last_ledger_and_those_that_it_saw() {
-        let info =
-            |number: u32| json!({ "ledger": { "num": number, "hash": format!("{number:016x}"), "version": 27 } });
+    fn info(number: u32) -> Value {
+        json!({ "ledger": { "num": number, "hash": format!("{number:016x}"), "version": 27 } })
+    }
+
+    async fn core_at_slot_70() -> StellarCore {
+        StellarCore::new(stand_in(Mutex::new(ok(r#"{"qset":{"ledger":70}}"#)).into()).await)
+    }
+
+    #[tokio::test]
+    async fn it_reports_a_slot_beyond_a_gap_from_the_first_one_on() {
+        let (ledgers, core) = (Ledgers::default(), core_at_slot_70().await);
+        for (state, slot, heard) in [
+            ("Synced!", Some(35), None),
+            ("Synced!", Some(37), None),
+            ("Catching up", Some(69), Some(69)),
+            ("Catching up", None, Some(70)),
+            ("Synced!", None, None),
+        ] {
+            let mut info = info(36);
+            (info["state"], info["quorum"]) = (json!(state), json!({ "qset": { "ledger": slot } }));
+            ledgers.note(&core, &info).await;
+            assert_eq!(ledgers.report(&info, None, "").unwrap().heard, heard, "{info}");
+        }
+    }
+
+    #[tokio::test]
+    async fn it_reports_the_last_ledger_and_those_that_it_saw() {
+        let core = core_at_slot_70().await;
         let (ledgers, (sender, latest)) = (Ledgers::default(), watch::channel(Latest::default()));
-        let mut following = Box::pin(ledgers.follow(latest));
+        let mut following = Box::pin(ledgers.follow(&core, latest));
         for number in [5, 6] {
             sender.send_modify(|latest| latest.info = Some(info(number).into()));
             assert_eq!((&mut following).now_or_never(), None);
@@ -85,11 +137,6 @@ mod tests {
             r#"{"ledger":"6:0000000000000006","protocol":27,"earlier":["5:0000000000000005"]}"#
         );
         assert_eq!(ledgers.answer(None, None, "").status(), StatusCode::SERVICE_UNAVAILABLE);
-        for (tracked, heard) in [(35, None), (37, None), (69, Some(69))] {
-            let mut info = info(36);
-            info["quorum"] = json!({ "qset": { "ledger": tracked } });
-            assert_eq!(ledgers.report(&info, None, "").unwrap().heard, heard);
-        }
         let recorded = super::super::arming::tests::info("core-info-armed.json");
         let Upgrading { supported, armed, .. } = ledgers.report(&recorded, None, "").unwrap().upgrades;
         assert_eq!(supported, Some(27));

@@ -226,7 +226,7 @@ impl Health {
             () = poll(&core, VotingJudge::new(self.alone), begin, sender) => handle.graceful_shutdown(Some(DRAIN)),
             () = connecting => {}
             () = arming => {}
-            () = ledgers.follow(followed) => {}
+            () = ledgers.follow(&core, followed) => {}
             () = following_protocols => {}
             () = volume::follow(self.data_dir, &examined) => {}
             () = backup::follow(backup::ask, &examined), if self.backup.is_some() => {}
