@@ -116,6 +116,7 @@ pub(super) fn reread(subject: &Subject<'_>) -> Option<String> {
         let variables = [
             ("state", STATE),
             ("scratch", "/tmp/reread"),
+            ("offline_info", pod_paths::OFFLINE_INFO),
             ("checkpoints", &checkpoints),
             ("restore_target", &restore_target),
         ];

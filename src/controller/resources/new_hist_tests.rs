@@ -300,15 +300,21 @@ fn a_restore_ends_if_the_archive_has_gone_on_or_is_unreadable() {
 #[test]
 fn an_order_is_void_if_the_archive_has_gone_on_since_the_report() {
     let ours = r#""Private ; 2026""#;
-    for (now, failing, starts) in [(6_399, false, true), (6_463, false, false), (6_463, true, true)] {
+    for (own, now, failing, starts) in [
+        (1, 6_399, false, true),
+        (1, 6_463, false, false),
+        (6_462, 6_463, false, false),
+        (6_463, 6_463, false, true),
+        (1, 6_463, true, true),
+    ] {
         let mut pod = pod(&elsewhere());
         pod.publish(6_399, ours);
-        pod.doubt();
+        pod.write("../tmp/offline-info.json", &format!("\"num\" : {own},"));
         assert!(pod.starts());
         pod.publish(now, ours);
         pod.write("failing", if failing { "." } else { "nothing" });
         pod.container = fixtures::container("stellar-core", &json!({ "validatorConfig": elsewhere() }));
-        assert_eq!(pod.starts(), starts, "{now} {failing}");
+        assert_eq!(pod.starts(), starts, "{own} {now} {failing}");
 
         if starts {
             pod.publish(6_527, ours);
