@@ -115,14 +115,10 @@ impl Member {
     }
 }
 
-/// The network of the validators with this peer list; `None` unless they agree.
-pub(super) fn of_group(members: &[Member], group: &str) -> Option<Network> {
+/// The network of each validator with this peer list.
+pub(super) fn of_group(members: &[Member], group: &str) -> Vec<Network> {
     let validators = members.iter().filter(|one| one.group.as_deref() == Some(group));
-    let mut networks = validators.filter_map(|one| one.passphrase.as_ref());
-    networks
-        .next()
-        .filter(|first| networks.all(|other| other == *first))
-        .cloned()
+    validators.filter_map(|one| one.passphrase.clone()).collect()
 }
 
 /// The StellarNodes of a list that can be parsed.

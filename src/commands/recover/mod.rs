@@ -105,7 +105,7 @@ impl RecoverArgs {
             let reset = Reset {
                 client,
                 namespace,
-                network: network::of_group(&members, &name),
+                networks: Some(network::of_group(&members, &name)),
                 psql_image: None,
                 timeout: self.timeout,
             };

@@ -75,7 +75,7 @@ impl ResetArgs {
         let reset = Reset {
             client,
             namespace,
-            network: None,
+            networks: None,
             psql_image: self.psql_image.clone(),
             timeout: self.timeout,
         };
@@ -98,7 +98,7 @@ pub(super) struct Reset {
     pub(super) client: Client,
     pub(super) namespace: String,
     /// `None` for all networks of the namespace.
-    pub(super) network: Option<Network>,
+    pub(super) networks: Option<Vec<Network>>,
     pub(super) psql_image: Option<String>,
     pub(super) timeout: Duration,
 }
@@ -245,7 +245,7 @@ impl Reset {
     }
 
     async fn targets(&self) -> Result<Vec<Target>, ApiError> {
-        Ok(target::find(&self.nodes().await?, self.network.as_ref()))
+        Ok(target::find(&self.nodes().await?, self.networks.as_deref()))
     }
 
     async fn nodes(&self) -> Result<Vec<CompleteNode>, ApiError> {

@@ -58,8 +58,8 @@ fn database(node: &CompleteNode) -> Option<(&str, &str)> {
     ))
 }
 
-/// With a network, only the nodes of that one.
-pub(super) fn find(nodes: &[CompleteNode], network: Option<&Network>) -> Vec<Target> {
+/// With `networks`, only the nodes of those.
+pub(super) fn find(nodes: &[CompleteNode], networks: Option<&[Network]>) -> Vec<Target> {
     let target = |node: &CompleteNode| {
         let (name, plan) = (node.name_any(), plan_of(node)?.clone());
         let keeps_it = |other: &&CompleteNode| database(other) == database(node) && plan_of(other).is_none();
@@ -71,7 +71,8 @@ pub(super) fn find(nodes: &[CompleteNode], network: Option<&Network>) -> Vec<Tar
         };
         Some(Target { name, plan, data })
     };
-    let is_chosen = |node: &&CompleteNode| network.is_none_or(|one| *one == Network::parse(&node.base.spec.network));
+    let is_chosen =
+        |node: &&CompleteNode| networks.is_none_or(|all| all.contains(&Network::parse(&node.base.spec.network)));
     nodes.iter().filter(is_chosen).filter_map(target).collect()
 }
 
@@ -122,7 +123,7 @@ mod tests {
     #[test]
     fn the_recovery_of_one_network_offers_no_data_of_another() {
         let nodes = [node("rpc", None, true, "")];
-        let count = |network| find(&nodes, Some(&Network::parse(network))).len();
+        let count = |network| find(&nodes, Some(&[Network::parse(network)])).len();
         assert_eq!(["A b", "C d"].map(count), [1, 0]);
     }
 
