@@ -1,5 +1,7 @@
 //! Reads a release of the chart `core` of stellar/helm-charts. Pure.
 
+use std::collections::BTreeMap;
+
 use serde_json::{Value, json};
 
 use super::config;
@@ -118,7 +120,9 @@ impl<'a> Workload<'a> {
 
     fn settings(&self, node: &mut Imported) {
         let fields = [self.pod, self.core].into_iter().filter_map(Value::as_object).flatten();
-        for (field, value) in fields.filter(|(field, value)| is_set(value) && !CONVERTED.contains(&field.as_str())) {
+        let fields = fields.filter(|(field, value)| is_set(value) && !CONVERTED.contains(&field.as_str()));
+        // A pod and its container have fields of the same name.
+        for (field, value) in fields.collect::<BTreeMap<_, _>>() {
             match KEPT.contains(&field.as_str()) {
                 true => node.spec[field] = value.clone(),
                 false => node.leave_out(field, "the operator builds the pod"),

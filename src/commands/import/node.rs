@@ -191,11 +191,7 @@ impl Imported {
     }
 
     pub(super) fn leave_out(&mut self, what: impl Into<String>, reason: &str) {
-        let (all, what) = (self.dropped.entry(reason.to_owned()).or_default(), what.into());
-        // A pod and its container have fields of the same name.
-        if !all.contains(&what) {
-            all.push(what);
-        }
+        self.dropped.entry(reason.to_owned()).or_default().push(what.into());
     }
 
     pub(super) fn note(&mut self, note: impl Into<String>) {
