@@ -87,7 +87,7 @@ pub(super) fn against_plan(
         let (id, list) = (&member.validator.id, &member.validator.list);
         let why = format!(
             "the backup of {id} cannot be read, and may hold later ledgers. `kubectl logs {pod} --namespace {namespace} -c \
-             {container}` says why. Create the bucket, correct the credentials, or give it {NEW_PATH}. Then run: \
+             {container}` says why. Correct the bucket or the credentials, or give it {NEW_PATH}. Then run: \
              kubectl delete pods --namespace {namespace} --field-selector status.phase=Pending -l {label}={list}",
             pod = labels::pod_name(&id.name),
             namespace = id.namespace,
