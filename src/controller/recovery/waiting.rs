@@ -18,6 +18,9 @@ const WAIT_FOR_OTHERS: Duration = Duration::from_secs(60);
 /// How long a pod waits before its condition says so. Most wait for a moment.
 const QUIET_WAIT: Duration = Duration::from_secs(10);
 
+/// The least time that the controller gets to make the StatefulSet of a new validator. It makes them one by one.
+const TO_BE_MADE: Duration = Duration::from_secs(10);
+
 pub(super) fn plan(group: &RecoveryGroup<'_>, recovery: &mut Recovery) {
     remind(group, recovery);
     let has_ready_pod = group.has_ready_pod();
@@ -119,7 +122,11 @@ pub(super) fn is_starting(group: &RecoveryGroup<'_>, member: &Participant<'_>) -
     let (validator, input) = (member.validator, group.input);
     let is_made = match &validator.workload {
         Some(workload) => workload.ours,
-        None => !is_past(validator.created, input.options.quiet, input.snapshot.now),
+        None => !is_past(
+            validator.created,
+            input.options.quiet.max(TO_BE_MADE),
+            input.snapshot.now,
+        ),
     };
     is_made && member.report().is_none() && !member.runs() && validator.blocked().is_none_or(|blocked| blocked.passes)
 }
@@ -139,4 +146,40 @@ fn has_new_seed(group: &RecoveryGroup<'_>) -> bool {
     let mut earlier = group.wanted().flat_map(Participant::earlier_keys);
     let set = group.generated();
     set.is_some_and(|set| earlier.any(|key| set.validators.contains(key) && !present.contains(key.as_str())))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::controller::model::options::Options;
+    use crate::controller::model::roster::Roster;
+    use crate::controller::model::volumes::Volumes;
+    use crate::controller::recovery::Input;
+    use crate::controller::samples;
+
+    #[test]
+    fn a_short_quiet_time_still_waits_for_the_stateful_set_of_a_new_validator() {
+        let (snapshot, roster) = (samples::snapshot(Vec::new()), Roster::default());
+        for (quiet, age, is_awaited) in [(1, 3, true), (1, 15, false), (30, 15, true)] {
+            let mut new = samples::member("a", "10.0.0.1");
+            (new.workload, new.pod, new.created) = (None, None, snapshot.now - Duration::from_secs(age));
+            let options = Options {
+                quiet: Duration::from_secs(quiet),
+                ..Options::default()
+            };
+            let input = Input {
+                snapshot: &snapshot,
+                roster: &roster,
+                consumers: &[],
+                volumes: &Volumes::Ignored,
+                options: &options,
+            };
+            let group = RecoveryGroup::new(input, &new.list, &new.network, &[], &[], &[]);
+            assert_eq!(
+                is_starting(&group, &Participant::new(&new, &roster)),
+                is_awaited,
+                "{quiet} {age}"
+            );
+        }
+    }
 }
