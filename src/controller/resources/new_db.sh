@@ -98,8 +98,8 @@ sql() {
   PGSERVICEFILE=$service timeout 20 psql service=core --no-psqlrc --no-password -qAtc "$1"
 }
 # The comment goes with its table, so it also ends when another program fills the database.
-is_ours() {
-  test "$(sql "SELECT obj_description(to_regclass('storestate'), 'pg_class')")" = "$owner"
+recorded_owner() {
+  sql "SELECT obj_description(to_regclass('storestate'), 'pg_class')"
 }
 record_owner() {
   sql "COMMENT ON TABLE storestate IS '$owner'"
@@ -112,8 +112,13 @@ matches_volume() {
   hashes=$(last_ledger | grep -oE '[0-9a-f]{64}' | grep '[^0]') || return
   for hash in $hashes; do test -e "buckets/bucket-$hash.xdr" || return; done
 }
+# Sets `tables` to their number, to `no-psql`, or to `unknown` if the database gives no answer.
 count_tables() {
-  sql 'SELECT count(*) FROM pg_tables WHERE schemaname = ANY (current_schemas(false))'
+  tables=$(sql 'SELECT count(*) FROM pg_tables WHERE schemaname = ANY (current_schemas(false))') && return
+  case $? in 127) tables=no-psql ;; *) tables=unknown ;; esac
+}
+hold_unread() {
+  hold "its PostgreSQL database cannot be read: check validatorConfig.database, and the log of container new-db"
 }
 is_confirmed() {
   test "${EMPTY_DATABASE:-no}" = "$POD_UID"
@@ -130,11 +135,7 @@ is_half_made() {
 with_postgresql() {
   confirm="To delete any ledger in it: $annotate=$POD_UID"
   if test -e "$made" || { test -n "$found" && ! is_half_made; }; then
-    test -e "$made" || test "$(count_tables)" != 0 ||
-      hold "its volume has $(names "$found")and its PostgreSQL database is empty. Nothing was deleted." \
-        "Restore the database, correct validatorConfig.database, or give it an empty volume"
-    # stellar-core needs no record, so a failure here does not keep it from starting.
-    matches_volume && ! is_ours && record_owner
+    check_database_of_volume
     return 0
   fi
   is_confirmed || check_tables
@@ -144,11 +145,30 @@ with_postgresql() {
   if test $code = 0 || { ! is_confirmed && ledger=$(last_ledger) && test -z "$ledger"; }; then record_owner; fi
   return $code
 }
+# A volume that has passed once does not wait for an answer: stellar-core reports a database that is down.
+check_database_of_volume() {
+  count_tables
+  case $tables in
+    0)
+      found=$(ledger_files)
+      hold "its volume has $(names "${found:-${made##*/}}")and its PostgreSQL database is empty. Nothing was deleted." \
+        "Restore the database, correct validatorConfig.database, or give it an empty volume"
+      ;;
+    unknown) test -e "$made" || hold_unread ;;
+    no-psql) test -e "$made" || stellar-core offline-info --conf "$config" --console || hold_unread ;;
+    # stellar-core needs no record, so a failure here does not keep it from starting.
+    *) matches_volume && test "$(recorded_owner)" != "$owner" && record_owner ;;
+  esac
+}
 check_tables() {
-  command -v psql >/dev/null || hold "its image has no psql to check that its PostgreSQL database is empty. $confirm"
-  tables=$(count_tables) ||
-    hold "its PostgreSQL database cannot be read: check validatorConfig.database, and the log of container new-db"
-  test "$tables" = 0 || is_ours ||
+  count_tables
+  case $tables in
+    0) return ;;
+    unknown) hold_unread ;;
+    no-psql) hold "its image has no psql to check that its PostgreSQL database is empty. $confirm" ;;
+  esac
+  recorded=$(recorded_owner) || hold_unread
+  test "$recorded" = "$owner" ||
     hold "its volume is empty, and its PostgreSQL database has $tables tables with no record of this StellarNode." \
       "Give it the volume of that database, or an empty database. $confirm"
 }

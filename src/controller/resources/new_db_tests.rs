@@ -23,7 +23,7 @@ const PSQL: &str = r#"#!/bin/sh
 test -e ../down && exit 2
 case $* in
   *pg_tables*) cat ../tables ;;
-  *obj_description*) cat ../comment ;;
+  *obj_description*) test ! -e ../drops && { test ! -e ../comment || cat ../comment; } ;;
   *historyarchivestate*) test ! -e ../state || cat ../state ;;
   *COMMENT*) echo "$*" | cut -d "'" -f 2 >../comment ;;
 esac
@@ -258,6 +258,40 @@ fn tables_of_others_go_only_if_a_person_confirms_it_for_this_pod() {
 fn a_postgresql_that_does_not_answer_is_not_empty_and_holds_only_a_new_volume() {
     postgres("0", &["../down"]).is_held("cannot be read");
     assert!(postgres("9", &["../down", ".database-created"]).starts());
+}
+
+#[test]
+fn buckets_wait_until_their_postgresql_has_shown_tables() {
+    let pod = postgres("0", &["buckets/bucket-1.xdr", "../down"]);
+    pod.is_held("cannot be read");
+    fs::remove_file(pod.path("../down")).unwrap();
+    pod.is_held("database is empty");
+    pod.write("../tables", "9");
+    assert!(pod.starts());
+    assert_kept(&pod, &["buckets/bucket-1.xdr"]);
+}
+
+#[test]
+fn an_empty_postgresql_also_holds_a_volume_that_has_run() {
+    postgres("0", &["buckets/bucket-1.xdr", ".database-created"])
+        .is_held("has buckets/ and its PostgreSQL database is empty");
+}
+
+#[test]
+fn a_record_that_cannot_be_read_is_not_missing() {
+    postgres("9", &["../drops"]).is_held("cannot be read");
+}
+
+#[test]
+fn without_psql_stellar_core_reads_the_database_of_buckets() {
+    let pod = postgres("9", &[]);
+    // The exit code of `timeout` for a program that it does not find.
+    pod.write("../bin/psql", "#!/bin/sh\nexit 127");
+    pod.is_held("has no psql");
+    pod.write("buckets/bucket-1.xdr", "theirs");
+    pod.is_held("cannot be read");
+    pod.write("stellar.db", "theirs");
+    assert!(pod.starts());
 }
 
 #[test]

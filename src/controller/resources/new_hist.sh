@@ -14,6 +14,8 @@ is_of_another_network() {
 # An unfinished archive, or one without its state, is initialised again. Its other files stay.
 on_volume() {
   mkdir -p "$directory" || exit
+  test ! -e "$directory/$state" || cat "$directory/$state" >/dev/null ||
+    hold "history/$state on its volume cannot be read: correct what the log of container new-hist names"
   # `new-hist` writes ledger 0, so a person has copied any later one here.
   ! grep -qsE '"currentLedger" *: *[1-9]' "$directory/$state" || rm -f "$begun" || exit
   if test -e "$begun" || test ! -s "$directory/$state"; then

@@ -96,6 +96,18 @@ fn an_archive_that_is_copied_in_after_a_failed_start_keeps_its_state() {
 }
 
 #[test]
+fn a_state_that_cannot_be_read_is_not_unfinished() {
+    let volume = pod(&json!({}));
+    assert!(!volume.starts_with(FAILS));
+    // Root can read any file, but no directory.
+    let state = volume.path(&format!("history/{STATE}"));
+    fs::create_dir_all(state.parent().unwrap()).unwrap();
+    std::os::unix::fs::symlink(".", &state).unwrap();
+    volume.is_held("cannot be read");
+    assert!(state.is_symlink());
+}
+
+#[test]
 fn an_archive_without_a_state_gets_one_and_keeps_it() {
     let volume = pod(&json!({}));
     assert!(volume.starts());
