@@ -14,4 +14,7 @@ pub struct OrganisationStatus {
     /// On a private network, the public keys of those that are or were StellarNodes beside it. No restart waits for a deleted one.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub hosted: Vec<String>,
+    /// The hash of a changed spec that came while the validator voted. That spec waits for its turn even if the validator stops voting.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) waiting_spec: Option<String>,
 }

@@ -20,6 +20,11 @@ pub(crate) fn identity(spec_hash: &str, restart: Option<&str>) -> String {
     restart.map_or_else(|| spec_hash.to_owned(), |restart| format!("{spec_hash}.{restart}"))
 }
 
+/// The hash of the spec in an identity.
+pub(crate) fn spec_of(identity: &str) -> &str {
+    identity.split_once('.').map_or(identity, |(spec, _)| spec)
+}
+
 /// The identity of the template that is built from a node, whose spec has this hash.
 pub fn of_node(node: &StellarNode, spec_hash: &str) -> String {
     identity(spec_hash, requested_restart(node).as_deref())

@@ -1,10 +1,11 @@
 //! The organisation keeps its vote (rule R15): others need two of its three validators. Pure.
 //!
 //! `colleagues` finds the other validators of a home domain, wherever they run, and `window` keeps operators apart that
-//! know nothing of each other. `turn` lets a new template prove itself on one validator. This file says what follows for
-//! restarts, evictions and the status.
+//! know nothing of each other. `turn` lets a new template prove itself on one validator, and `interrupted` keeps it from
+//! one that stops meanwhile. This file says what follows for restarts, evictions and the status.
 
 mod colleagues;
+mod interrupted;
 #[cfg(test)]
 pub(crate) mod tests;
 mod turn;
@@ -102,7 +103,8 @@ impl<'a> OrganisationGuard<'a> {
             Spacing::NONE
         };
         let (severity, obstacle) = if !votes {
-            (Severity::Waiting, turn::interrupted(validator, &colleagues, spacing)?)
+            interrupted::wait(validator, affiliation, self.snapshot.now)
+                .filter(|_| interrupted::takes_turns(validator, &colleagues, spacing))?
         } else if let Some(found) = obstacle(validator, affiliation, &colleagues, heard, slots) {
             found
         } else {
@@ -153,6 +155,9 @@ impl<'a> OrganisationGuard<'a> {
                     _ => missing_outside_group(validator, affiliation, &colleagues),
                 },
                 hosted: hosted.map(|one| one.key.to_owned()).collect(),
+                waiting_spec: interrupted::waiting_spec(validator, affiliation)
+                    .filter(|_| interrupted::takes_turns(validator, &colleagues, self.spacing))
+                    .map(str::to_owned),
             };
             if validator.is_wanted() && colleagues.iter().any(|one| !one.is_retired()) {
                 let most = plan.evictions.entry(validator.list.clone()).or_insert(1);

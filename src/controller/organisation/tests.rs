@@ -2,9 +2,10 @@ use std::sync::Arc;
 
 use super::*;
 use crate::controller::discovery::decide::{Plan, make_plan};
+use crate::controller::model::conditions::PodBlocked;
 use crate::controller::model::options::Options;
 use crate::controller::model::roster::Details;
-use crate::controller::model::snapshot::{PublishedBudget, SlotLease};
+use crate::controller::model::snapshot::{Blocked, PublishedBudget, SlotLease};
 use crate::controller::observe::observed::Observed;
 use crate::controller::peering::budgets::BudgetStep;
 use crate::controller::rollout::plan::Step;
@@ -232,13 +233,21 @@ fn stopped_while_waiting(network: &str, here: &str) -> Cluster {
     cluster
 }
 
+/// A write to the first StellarNode at second 700, after which it is to have this template.
+fn write(cluster: &mut Cluster, template: Option<&str>) {
+    cluster.store();
+    let validator = cluster.validator(0);
+    (validator.changed, validator.spec_hash) = (Some(at(700)), template.map(str::to_owned));
+    cluster.store();
+}
+
 #[test]
 fn a_validator_that_stops_voting_skips_its_turn_only_for_a_repair() {
     fn loses_pod(validator: &mut Validator, second: i64) {
         validator.pod = None;
         workload(validator).member.as_mut().unwrap().lost = Some(at(second));
     }
-    let cases: [(&str, Change, bool); 9] = [
+    let cases: [(&str, Change, bool); 13] = [
         ("it lost its quorum", |_| {}, true),
         (
             "it is being evicted",
@@ -246,7 +255,25 @@ fn a_validator_that_stops_voting_skips_its_turn_only_for_a_repair() {
             true,
         ),
         ("it was evicted", |it| loses_pod(it.validator(0), 600), true),
-        ("a later change", |it| it.validator(0).changed = Some(at(700)), false),
+        ("a later change", |it| write(it, Some("repaired")), false),
+        ("a label", |it| write(it, Some("new")), true),
+        ("a request to restart", |it| write(it, Some("new.1")), true),
+        (
+            "a second request, and no changed spec",
+            |it| {
+                it.validator(0).spec_hash = Some("old.1".to_owned());
+                write(it, Some("old.2"));
+            },
+            false,
+        ),
+        (
+            "an invalid spec that is taken back",
+            |it| {
+                write(it, None);
+                write(it, Some("new"));
+            },
+            true,
+        ),
         ("a change without a pod", |it| loses_pod(it.validator(0), 400), false),
         ("it never joined", |it| workload(it.validator(0)).member = None, false),
         (
@@ -273,6 +300,41 @@ fn a_validator_that_stops_voting_skips_its_turn_only_for_a_repair() {
             );
             assert_eq!(cluster.holds_for(Cause::NotLinked), "");
         }
+    }
+}
+
+#[test]
+fn a_waiting_spec_is_on_record_from_before_the_stop_until_it_is_applied() {
+    let mut cluster = Cluster::new("mainnet", "abc", "abc");
+    cluster.0.spacing = Spacing::default();
+    cluster.store();
+    let validator = cluster.validator(0);
+    (pod(validator).voting_since, pod(validator).silent_since) = (None, Some(at(600)));
+    validator.changed = Some(at(700));
+    assert_holds("a stop and a label without a leader", &cluster, "until it votes again");
+    workload(cluster.validator(0)).spec_hash = Some("new".to_owned());
+    assert_eq!(cluster.plan().organisations.statuses, BTreeMap::new());
+}
+
+#[test]
+fn a_held_validator_that_does_not_come_back_needs_a_person() {
+    for (passes, now, expected) in [
+        (Some(false), 719, "Reconciling"),
+        (Some(false), 720, "Stalled"),
+        (Some(true), 720, "Reconciling"),
+        (None, 1799, "Reconciling"),
+        (None, 1800, "Stalled"),
+    ] {
+        let mut cluster = stopped_while_waiting("mainnet", "b");
+        cluster.0.snapshot.now = at(now);
+        pod(cluster.validator(0)).blocked = passes.map(|passes| Blocked {
+            reason: PodBlocked::ImagePullBackOff,
+            message: "no such image".to_owned(),
+            passes,
+        });
+        let progress = cluster.plan().reports.pop_first().unwrap().1.conditions.pop().unwrap();
+        assert_eq!(progress.condition().as_str(), expected, "{passes:?} at {now}");
+        assert!(progress.message.contains(labels::RESTART_ANYWAY), "{progress:?}");
     }
 }
 

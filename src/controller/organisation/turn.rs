@@ -72,21 +72,3 @@ pub(super) fn too_soon(
     (end > now)
         .then(|| format!("it waits until {end}, when {name} of its organisation has voted for {ledgers} ledgers"))
 }
-
-/// The wait of a validator that does not vote. A change that came after it stopped is a repair, and waits for nothing. An
-/// earlier one keeps its turn: it may be the version that took a colleague down, and this validator's quorum with it.
-pub(super) fn interrupted(validator: &Validator, colleagues: &[Colleague<'_>], spacing: Spacing) -> Option<String> {
-    let is_spaced = |one: &Colleague<'_>| one.is_distant() || !validator.network.is_private();
-    let workload = validator.workload.as_ref()?;
-    if spacing == Spacing::NONE || !colleagues.iter().any(is_spaced) || workload.spec_hash == validator.spec_hash {
-        return None;
-    }
-    let member = workload.member.as_ref().filter(|member| !member.never_voted)?;
-    let silent = validator.pod.as_ref().and_then(|pod| pod.silent_since);
-    let asked = validator.asked()?;
-    // Without either time, it is stopping just now. Kubernetes timestamps are in whole seconds.
-    let mut stops = silent.into_iter().chain(member.lost);
-    stops
-        .all(|stopped| asked.as_second() < stopped.as_second())
-        .then(|| "it stopped voting before its turn, and keeps its template until it votes again".to_owned())
-}

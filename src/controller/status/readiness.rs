@@ -4,23 +4,17 @@
 //! At most one of them is there. A node with neither is done once its condition `Ready` is True. docs/gitops.md has the
 //! table.
 
-use std::time::Duration;
-
 use jiff::Timestamp;
 
 use crate::controller::model::conditions::{ConditionType, Finding, PeersReady, Reconciling, Stalled};
 use crate::controller::model::severity::Condition;
 use crate::controller::model::snapshot::{Pod, Validator};
-use crate::controller::model::times::{is_past, later};
+use crate::controller::model::times::{PATIENCE, is_past, later};
 use crate::controller::model::verdict::Progress;
 use crate::controller::observe::convert::changed;
 use crate::controller::observe::server_pods::stored_fault;
 use crate::controller::rollout::needs::{Need, Wait};
 use crate::crd::StellarNode;
-
-/// How long something may keep a pod from running before a person is needed. Flux gives up at once on what is stalled,
-/// and a Secret that is applied together with its node may come some seconds later.
-const PATIENCE: Duration = Duration::from_secs(120);
 
 /// The condition of a Horizon or SorobanRpc, from what the controller found.
 pub(super) fn of_server(findings: &[Finding]) -> Option<Finding> {
