@@ -115,7 +115,7 @@ impl Drop for Program {
 }
 
 #[test]
-fn health_reports_catching_up_false_synced_voting_and_stuck() {
+fn health_reports_catching_up_false_synced_voting_and_cut_off() {
     let core = Arc::new(Mutex::new(Core {
         state: "Catching up",
         ledger: 100,
@@ -132,12 +132,10 @@ fn health_reports_catching_up_false_synced_voting_and_stuck() {
         (core.ledger, core.step) = (0, 0);
     });
     program.says(503, "no ledger has closed yet");
-    change(|core| (core.ledger, core.step) = (200, 1));
+    // The node's clock is ahead.
+    change(|core| (core.ledger, core.step, core.age) = (200, 1, 40));
     program.says(200, "");
-    // Without a quorum, stellar-core's state stays the same for a while.
-    change(|core| (core.step, core.age) = (0, 40));
-    program.says(503, "is 40 s old, 24 s is too old");
-    change(|core| (core.step, core.age, core.peers) = (1, 2, 0));
+    change(|core| core.peers = 0);
     program.says(503, "no peer is connected");
     change(|core| core.peers = 1);
     program.says(200, "");

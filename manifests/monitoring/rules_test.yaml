@@ -180,6 +180,9 @@ tests:
       - { series: 'stellar_core_ledger_age{namespace="goes-on", pod="w-0", network="n"}', values: "5x180" }
       - { series: 'stellar_core_ledger_age{namespace="catches-up", pod="v-0", network="n"}', values: "90000x180" }
       - { series: 'stellar_core_catching_up{namespace="catches-up", pod="v-0", network="n"}', values: "1x180" }
+      # So does a node whose clock is ahead.
+      - { series: 'stellar_core_ledger_age{namespace="clock", pod="v-0", network="n"}', values: "90x180" }
+      - { series: 'stellar_core_ledger_num{namespace="clock", pod="v-0", network="n"}', values: "100+12x180" }
     alert_rule_test:
       - { alertname: StellarLedgerStalled, eval_time: 15m, exp_alerts: [] }
       - alertname: StellarLedgerStalled

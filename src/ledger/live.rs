@@ -1,6 +1,7 @@
 //! What the `health` container says of the ledgers of a running stellar-core, and how such reports show a fork.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
@@ -9,6 +10,10 @@ use super::upgrade::Vote;
 
 /// The path of the report. The query `at=5,38` asks for earlier ledgers.
 pub(crate) const PATH: &str = "/ledger";
+
+/// After this time without a new ledger, a stellar-core stands still. An overloaded network takes 20 s for one, and
+/// stellar-core itself gives up after 35 s. A poll adds 1 s and two probes 10 s, so a pod shows a halt within 45 s.
+pub(crate) const STILL_AFTER: Duration = Duration::from_secs(33);
 
 /// Most earlier ledgers in a report.
 pub(crate) const MOST_ASKED: usize = 8;

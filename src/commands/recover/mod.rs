@@ -128,7 +128,7 @@ impl RecoverArgs {
             group.withdraw(&rows).await?;
             writeln!(
                 out,
-                "Validators are Ready, so nothing was changed. A halt shows after 35 s."
+                "Validators are Ready, so nothing was changed. A halt shows within 45 s."
             )?;
             let is_done = Progress::of(&rows) == Progress::Done;
             return Ok(if is_done { ExitCode::SUCCESS } else { ExitCode::FAILURE });

@@ -9,10 +9,7 @@ use std::time::{Duration, Instant};
 use super::live::Target;
 use crate::controller::model::starts::{Live, Pace};
 use crate::ledger::Ledger;
-use crate::ledger::live::Report;
-
-/// After this time without a new ledger, a pod stands still. With a validator down, a ledger takes up to 10 s.
-const STILL_AFTER: Duration = Duration::from_secs(20);
+use crate::ledger::live::{Report, STILL_AFTER};
 
 /// How long the last ledger of a node is kept without an answer. The status of a validator has it long before that.
 const KEPT_FOR: Duration = Duration::from_secs(600);
@@ -113,10 +110,10 @@ mod tests {
             (18, "ab", Some(18), Rising, Some(18)),
             (20, "b", Some(20), RisenSinceWait, Some(20)),
             (22, "bc", None, Rising, Some(20)),
-            (39, "bc", Some(20), Rising, Some(20)),
-            (40, "bc", Some(20), Still, Some(20)),
-            (639, "", None, Still, Some(20)),
-            (640, "", None, Still, None),
+            (52, "bc", Some(20), Rising, Some(20)),
+            (53, "bc", Some(20), Still, Some(20)),
+            (652, "", None, Still, Some(20)),
+            (653, "", None, Still, None),
         ] {
             let mut target = Target::default();
             target.waiting = Arc::new(waiting.chars().map(String::from).collect());

@@ -1,6 +1,6 @@
 //! Which validators of a group vote now.
 //!
-//! Ready alone does not tell. A pod stays Ready for 35 s after its last ledger, and without limit on a machine that was
+//! Ready alone does not tell. A pod stays Ready for 45 s after its last ledger, and without limit on a machine that was
 //! lost in the wrong moment (kubernetes/kubernetes#125618).
 
 use std::collections::{BTreeMap, BTreeSet};

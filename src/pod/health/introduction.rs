@@ -8,6 +8,7 @@ use tokio::time::Instant;
 
 use super::connect::Connections;
 use super::stellar_core::StellarCore;
+use super::voting::trusts_one_key;
 use super::{Latest, PERIOD, PeerPort};
 use crate::ledger::introduction::{Identity, Introduction, State};
 
@@ -31,7 +32,7 @@ pub(super) struct Process {
     /// stellar-core logs each connection, so an open port is not tried again.
     accepts_peers: bool,
     has_peer: bool,
-    trusts_only_itself: bool,
+    trusts_one_key: bool,
 }
 
 impl Introducer {
@@ -94,8 +95,7 @@ impl Process {
             identity.is_validator = Some(!quorum["qset"]["validated"].is_null());
         }
         self.has_peer = info["peers"]["authenticated_count"].as_u64() > Some(0);
-        let others = ["delayed", "disagree", "missing"].map(|state| quorum["qset"][state].as_u64());
-        self.trusts_only_itself = quorum["qset"]["agree"] == 1 && others.iter().all(|count| *count <= Some(0));
+        self.trusts_one_key = trusts_one_key(info);
     }
 
     fn state(&self, is_gone: bool, closes_ledgers: bool) -> State {
@@ -103,7 +103,7 @@ impl Process {
             (false, true) if is_gone => State::CommandPortClosed,
             (false, _) => State::Starting,
             (true, false) => State::PeerPortClosed,
-            (true, true) if closes_ledgers && (self.has_peer || self.trusts_only_itself) => State::InSync,
+            (true, true) if closes_ledgers && (self.has_peer || self.trusts_one_key) => State::InSync,
             (true, true) => State::Behind,
         }
     }

@@ -376,11 +376,8 @@ async fn poll(core: &StellarCore, mut judge: VotingJudge, begin: Instant, latest
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         ticks.tick().await;
-        let asked = begin.elapsed();
         let heard = match core.info().await {
-            // The reported age was correct at some time between the request and now; the time of the request makes the
-            // ledger older, never younger.
-            Ok(answer) => Latest::new(judge.answer(asked, &answer), Some(&answer)),
+            Ok(answer) => Latest::new(judge.answer(begin.elapsed(), &answer), Some(&answer)),
             Err(silence) => Latest {
                 is_gone: matches!(silence, Silence::Gone(_)),
                 ..Latest::new(judge.silence(begin.elapsed(), silence), None)

@@ -1,10 +1,11 @@
-//! Decides from the answers of `/info` whether a validator votes.
+//! Decides from the answers of `/info` whether a validator votes, or a watcher follows the ledger.
 //!
-//! `info.state == "Synced!"` alone does not prove it: a starting validator forces SCP and reports this state for up to
-//! 35 s without any message from peers (`CONSENSUS_STUCK_TIMEOUT_SECONDS`). So a validator starts to vote when it is
-//! synced and connected, a ledger has closed since stellar-core started, and that ledger is younger than [`YOUNG`]. It
-//! stops when it reports another state or its last ledger is older than [`OLD`], and needs a new ledger to start again.
-//! Between the two ages nothing changes, so a slow network does not flap.
+//! `info.state == "Synced!"` alone does not prove it. A starting validator forces SCP and reports this state for up to
+//! 35 s without any message from peers (`CONSENSUS_STUCK_TIMEOUT_SECONDS`), and while it replays the ledgers that they
+//! send. Nor does a high `ledger.age` disprove it: that is the node's wall clock minus the start of the nomination.
+//!
+//! So a validator starts to vote when it is connected and has closed two ledgers in sync, the second in real time. It
+//! stops when it loses sync or its peers, or has closed no ledger for [`STILL_AFTER`].
 //!
 //! A main thread that resolves names answers no request for seconds. So a missing answer alone changes nothing; the
 //! last ledger just gets older.
@@ -15,13 +16,14 @@ use std::time::Duration;
 
 use serde_json::Value;
 
-/// Age of the last ledger at which a validator has lost its quorum. With one of four validators dead, a ledger takes up
-/// to 10 s, and the age, which counts from the start of nomination, reaches 15 s. The kubelet adds 10 s (two probes)
-/// and the next answer 1 s, so the pod is not ready after 35 s, when stellar-core gives up as well.
-const OLD: Duration = Duration::from_secs(24);
-/// Age below which a ledger shows that its network closes ledgers. At a steady pace, a ledger that closes is half as
-/// old as when the next one closes. With half of [`OLD`], a steady pace does not flap.
-const YOUNG: Duration = Duration::from_secs(12);
+use crate::ledger::live::STILL_AFTER;
+
+/// By how much close times may outrun our clock in real time: they are whole seconds, and a poll takes another.
+const ROUNDING: Duration = Duration::from_secs(2);
+/// Age up to which the ledger of the first answer counts as one of the two. That saves a restarted sidecar a ledger.
+const JUST_CLOSED: Duration = Duration::from_secs(5);
+/// Most decided ledgers that a voter has yet to apply. With parallel apply, stellar-core says `Synced!` further behind.
+const MOST_UNAPPLIED: u64 = 4;
 /// Longest quoted part of a text from stellar-core.
 const LONGEST_TEXT: usize = 160;
 
@@ -44,7 +46,7 @@ impl Verdict {
             Self::Voting { ledger, until } if now < *until => Ok(*ledger),
             Self::Voting { ledger, .. } => Err(format!(
                 "stellar-core does not answer, and ledger {ledger} is {} s old by now",
-                OLD.as_secs()
+                STILL_AFTER.as_secs()
             )),
             Self::NotVoting(reason) => Err(reason.clone()),
         }
@@ -82,37 +84,45 @@ struct Process {
     /// Start time that it reports.
     started_on: Option<String>,
     voting: bool,
-    /// Voting starts with a ledger after this one: the first one seen, or the last one before voting stopped.
-    baseline: u64,
     last: Ledger,
 }
 
 #[derive(Clone, Copy, Debug)]
 struct Ledger {
     number: u64,
+    close_time: Duration,
+    /// Time of the first answer with it.
     seen: Duration,
-    age: Duration,
+    /// Whether stellar-core closed it in sync, and has stayed so.
+    in_sync: bool,
 }
 
 impl Ledger {
-    fn age(self, now: Duration) -> Duration {
-        self.age + now.saturating_sub(self.seen)
-    }
-
-    /// The last ledger after this answer. A repeated ledger ages at least by our own clock, since stellar-core's clock
-    /// may be set back.
-    fn next(self, now: Duration, info: &Info<'_>) -> Self {
-        let least = if self.number == info.ledger {
-            self.age(now)
-        } else {
-            Duration::ZERO
-        };
+    fn new(now: Duration, info: &Info<'_>, in_sync: bool) -> Self {
         Self {
             number: info.ledger,
+            close_time: info.close_time,
             seen: now,
-            age: info.age.max(least),
+            in_sync,
         }
     }
+
+    fn age(self, now: Duration) -> Duration {
+        now.saturating_sub(self.seen)
+    }
+
+    /// Whether `next` took as long here as in its network. A replay is faster. Only differences count, so the clocks need
+    /// not agree.
+    fn leads_in_real_time_to(self, next: Self) -> bool {
+        next.close_time.saturating_sub(self.close_time) <= self.age(next.seen) + ROUNDING
+    }
+}
+
+/// Whether the quorum set in the object `info` has a single key. A validator that trusts only itself needs no peer. If
+/// the key is another's, its ledgers stop without one.
+pub(super) fn trusts_one_key(info: &Value) -> bool {
+    let count = |state| info["quorum"]["qset"][state].as_u64().unwrap_or(0);
+    ["agree", "delayed", "disagree", "missing"].map(count) == [1, 0, 0, 0]
 }
 
 /// The relevant fields of an answer.
@@ -122,8 +132,11 @@ struct Info<'a> {
     /// What stellar-core waits for, if reported.
     status: Option<&'a str>,
     ledger: u64,
+    /// The last ledger that consensus has decided.
+    decided: u64,
+    close_time: Duration,
     age: Duration,
-    peers: u64,
+    lacks_peers: bool,
 }
 
 impl<'a> Info<'a> {
@@ -139,17 +152,21 @@ impl<'a> Info<'a> {
             started_on: text("/startedOn"),
             status: text("/status/0"),
             ledger: number("/ledger/num").ok_or(incomplete)?,
+            // The answer describes the slot before that one (`ApplicationImpl::getJsonInfo`).
+            decided: number("/quorum/qset/ledger").map_or(0, |slot| slot.saturating_add(1)),
+            close_time: Duration::from_secs(number("/ledger/closeTime").unwrap_or(0)),
             age: number("/ledger/age").map(Duration::from_secs).ok_or(incomplete)?,
             // Older versions have no block `peers`.
-            peers: number("/peers/authenticated_count").unwrap_or(0),
+            lacks_peers: number("/peers/authenticated_count").unwrap_or(0) == 0 && !trusts_one_key(info),
         })
     }
 
     /// The reason why this state does not vote; `None` if synced.
     fn unsynced(&self) -> Option<String> {
-        let ledger = self.ledger;
+        let (ledger, decided) = (self.ledger, self.decided);
         match (self.state, self.status) {
-            ("Synced!", _) => None,
+            ("Synced!", _) if decided.saturating_sub(ledger) <= MOST_UNAPPLIED => None,
+            ("Synced!", _) => Some(format!("catching up, ledger {ledger}: its network is at {decided}")),
             ("Catching up", None) => Some(format!("catching up, ledger {ledger}")),
             ("Catching up", Some(status)) => Some(format!("catching up, ledger {ledger}: {}", clipped(status))),
             (state, _) => Some(format!(
@@ -171,48 +188,48 @@ impl Process {
         Self {
             started_on: info.started_on.map(str::to_owned),
             voting: false,
-            baseline: info.ledger,
-            last: Ledger {
-                number: info.ledger,
-                seen: now,
-                age: info.age,
-            },
+            last: Ledger::new(now, info, info.age <= JUST_CLOSED),
         }
+    }
+
+    fn note(&mut self, now: Duration, info: &Info<'_>) {
+        self.lapse(now);
+        let before = self.last;
+        if info.ledger != before.number {
+            self.last = Ledger::new(now, info, info.ledger > before.number);
+            self.voting |= before.in_sync && before.leads_in_real_time_to(self.last);
+        }
+        self.last.in_sync &= info.unsynced().is_none();
+        self.voting &= self.last.in_sync;
     }
 
     /// The reason why it does not vote at this time, after this answer.
     fn obstacle(&self, now: Duration, info: &Info<'_>, alone: bool) -> Option<String> {
         let (number, age) = (self.last.number, self.last.age(now));
-        let limit = if self.voting || age >= OLD { OLD } else { YOUNG };
         if let Some(reason) = info.unsynced() {
             return Some(reason);
         }
-        if age >= limit {
-            let (age, limit) = (age.as_secs(), limit.as_secs());
-            return Some(format!("ledger {number} is {age} s old, {limit} s is too old"));
-        }
-        if info.peers == 0 && !alone {
+        if info.lacks_peers && !alone {
             return Some("no peer is connected".to_owned());
         }
-        (!self.voting && number <= self.baseline).then(|| {
-            let baseline = self.baseline;
-            format!(
-                "no ledger has closed yet since stellar-core was first seen or stopped voting, at ledger {baseline}"
-            )
-        })
+        if age >= STILL_AFTER {
+            return Some(format!(
+                "no ledger has closed for {} s, since ledger {number}",
+                age.as_secs()
+            ));
+        }
+        (!self.voting).then(|| format!("no ledger has closed yet in step with its network, at ledger {number}"))
     }
 
     /// Stops voting if the last ledger has become too old.
     fn lapse(&mut self, now: Duration) {
-        if self.last.age(now) >= OLD {
-            self.stop();
+        if self.last.age(now) >= STILL_AFTER {
+            (self.voting, self.last.in_sync) = (false, false);
         }
     }
 
     fn stop(&mut self) {
-        if std::mem::take(&mut self.voting) {
-            self.baseline = self.last.number;
-        }
+        self.voting = false;
     }
 
     fn settle(&mut self, obstacle: Option<String>) -> Verdict {
@@ -220,14 +237,13 @@ impl Process {
             self.stop();
             return Verdict::NotVoting(reason);
         }
-        self.voting = true;
         self.verdict()
     }
 
     fn verdict(&self) -> Verdict {
         Verdict::Voting {
             ledger: self.last.number,
-            until: self.last.seen + OLD.saturating_sub(self.last.age),
+            until: self.last.seen + STILL_AFTER,
         }
     }
 }
@@ -249,8 +265,7 @@ impl VotingJudge {
         let known = self.process.take();
         let same = known.filter(|known| known.started_on.as_deref() == info.started_on);
         let mut process = same.unwrap_or_else(|| Process::new(now, &info));
-        process.lapse(now);
-        process.last = process.last.next(now, &info);
+        process.note(now, &info);
         let obstacle = process.obstacle(now, &info, self.alone);
         let verdict = process.settle(obstacle);
         self.process = Some(process);

@@ -13,6 +13,7 @@ pub(crate) fn info(state: &str, num: u64, age: u64, peers: u64) -> String {
     [
         ("\"Synced!\"", json!(state).to_string()),
         ("\"num\" : 8", format!("\"num\" : {num}")),
+        ("\"ledger\" : 7", format!("\"ledger\" : {}", num.saturating_sub(1))),
         ("\"age\" : 1", format!("\"age\" : {age}")),
         (
             "\"authenticated_count\" : 3",
@@ -25,6 +26,13 @@ pub(crate) fn info(state: &str, num: u64, age: u64, peers: u64) -> String {
     })
 }
 
+/// An answer with these changes of its object `info`.
+fn patched(answer: &str, changes: &Value) -> String {
+    let mut answer: Value = serde_json::from_str(answer).unwrap();
+    json_patch::merge(&mut answer["info"], changes);
+    answer.to_string()
+}
+
 /// The answer at one moment.
 #[derive(Clone, Debug)]
 enum Heard {
@@ -32,12 +40,16 @@ enum Heard {
     Info(&'static str, u64, u64, u64),
     /// The same from a process that started later.
     Restarted(&'static str, u64, u64, u64),
+    /// `Synced!`, with a ledger, its close time, and the time on the node's clock.
+    Dated(u64, u64, u64),
+    /// `Synced!`, with the last closed ledger, and the last that consensus has decided.
+    Applying(u64, u64),
     Text(&'static str),
     Blocked,
     Gone,
 }
 
-use Heard::{Blocked, Gone, Info as Says, Restarted, Text};
+use Heard::{Applying, Blocked, Dated, Gone, Info as Says, Restarted, Text};
 
 fn hear(judge: &mut VotingJudge, now: Duration, heard: &Heard) -> Result<u64, String> {
     let verdict = match heard {
@@ -45,6 +57,14 @@ fn hear(judge: &mut VotingJudge, now: Duration, heard: &Heard) -> Result<u64, St
         Restarted(state, num, age, peers) => {
             let later = info(state, *num, *age, *peers).replace("2026-11-28T", "2026-11-29T");
             judge.answer(now, &later)
+        }
+        Dated(num, closed, clock) => {
+            let answer = info("Synced!", *num, clock.saturating_sub(*closed), 3);
+            judge.answer(now, &patched(&answer, &json!({ "ledger": { "closeTime": closed } })))
+        }
+        Applying(num, decided) => {
+            let quorum = json!({ "quorum": { "qset": { "ledger": decided - 1 } } });
+            judge.answer(now, &patched(&info("Synced!", *num, 0, 3), &quorum))
         }
         Text(text) => judge.answer(now, text),
         Blocked => judge.silence(now, Silence::Unanswered("did not answer".to_owned())),
@@ -93,16 +113,17 @@ fn a_start() {
             (1, Text(r#"{"error":"booting"}"#), Err("booting")),
             (2, Says("Booting", 1, 0, 0), Err("Booting")),
             (3, Says("Joining SCP", 1, 900, 1), Err("Joining SCP")),
-            (4, Says("Synced!", 1, 901, 3), Err("too old")),
-            (5, Says("Synced!", 2, 0, 3), Ok(2)),
+            (4, Says("Synced!", 1, 901, 3), Err("no ledger")),
+            (5, Says("Synced!", 2, 0, 3), Err("no ledger")),
+            (10, Says("Synced!", 3, 0, 3), Ok(3)),
         ],
     );
     follow(
         "the false Synced! after a restart that heard nobody",
         &[
-            (0, Says("Synced!", 39, 142, 0), Err("too old")),
-            (1, Says("Synced!", 39, 143, 0), Err("too old")),
-            (34, Says("Synced!", 39, 176, 0), Err("too old")),
+            (0, Says("Synced!", 39, 142, 0), Err("no peer")),
+            (1, Says("Synced!", 39, 143, 0), Err("no peer")),
+            (34, Says("Synced!", 39, 176, 0), Err("no peer")),
             (35, Says("Joining SCP", 39, 177, 0), Err("Joining SCP")),
         ],
     );
@@ -132,16 +153,18 @@ fn catching_up_is_a_state_of_its_own() {
     follow(
         "away for 140 s, back through the archive",
         &[
-            (0, Says("Synced!", 39, 142, 3), Err("too old")),
+            (0, Says("Synced!", 39, 142, 3), Err("no ledger")),
             (3, Says("Catching up", 39, 145, 3), Err("catching up, ledger 39")),
             (200, Says("Catching up", 63, 260, 3), Err("catching up, ledger 63")),
             // However far it has jumped, and however young that ledger is.
             (209, Says("Catching up", 80, 2, 3), Err("catching up, ledger 80")),
-            (210, Says("Synced!", 81, 2, 3), Ok(81)),
+            (210, Says("Synced!", 81, 2, 3), Err("no ledger")),
+            (215, Says("Synced!", 82, 2, 3), Ok(82)),
             // The validator fell behind.
             (230, Says("Catching up", 83, 9, 3), Err("catching up, ledger 83")),
-            (231, Says("Synced!", 83, 10, 3), Err("stopped voting, at ledger 83")),
-            (232, Says("Synced!", 85, 1, 3), Ok(85)),
+            (231, Says("Synced!", 83, 10, 3), Err("no ledger")),
+            (232, Says("Synced!", 85, 1, 3), Err("no ledger")),
+            (237, Says("Synced!", 86, 1, 3), Ok(86)),
         ],
     );
     let mut waiting: Value = serde_json::from_str(&info("Catching up", 39, 200, 3)).unwrap();
@@ -155,33 +178,70 @@ fn catching_up_is_a_state_of_its_own() {
 }
 
 #[test]
-fn it_stops_and_comes_back_with_a_new_young_ledger() {
+fn ledgers_that_it_replays_as_synced_do_not_count_whatever_its_clock_says() {
+    for clock in [1000, 1060, 5000] {
+        follow(
+            "its peers send what it missed",
+            &[
+                (0, Dated(39, 1000, clock), Err("no ledger")),
+                (2, Dated(40, 1005, clock + 2), Err("no ledger")),
+                (4, Dated(41, 1010, clock + 4), Err("no ledger")),
+                (5, Dated(52, 1065, clock + 5), Err("no ledger")),
+                (10, Dated(53, 1070, clock + 10), Ok(53)),
+            ],
+        );
+    }
+    follow(
+        "it missed only the last ledger of a halted network",
+        &[
+            (0, Dated(39, 1000, 1600), Err("no ledger")),
+            (8, Dated(40, 1005, 1608), Err("no ledger")),
+            (20, Dated(40, 1005, 1620), Err("no ledger")),
+        ],
+    );
+}
+
+#[test]
+fn it_stops_and_comes_back_with_new_ledgers() {
     let voting = [
         (0, Says("Synced!", 100, 2, 3), Err("no ledger")),
         (4, Says("Synced!", 101, 1, 3), Ok(101)),
     ];
-    let rest: [(&str, Vec<Row>); 7] = [
+    let rest: [(&str, Vec<Row>); 9] = [
         (
             "its quorum is gone: 2 of 4",
             vec![
                 (13, Says("Synced!", 101, 10, 3), Ok(101)),
-                (26, Says("Synced!", 101, 23, 1), Ok(101)),
-                (27, Says("Synced!", 101, 24, 1), Err("24 s old")),
+                (36, Says("Synced!", 101, 33, 1), Ok(101)),
+                (37, Says("Synced!", 101, 34, 1), Err("for 33 s")),
                 (38, Says("Joining SCP", 101, 35, 1), Err("Joining SCP")),
-                (90, Says("Synced!", 101, 87, 3), Err("too old")),
                 // A clock that is set back does not make a ledger new.
-                (91, Says("Synced!", 101, 0, 3), Err("too old")),
-                // A ledger that closed long ago does not prove that the next one will.
-                (95, Says("Synced!", 102, 12, 3), Err("12 s is too old")),
+                (91, Says("Synced!", 101, 0, 3), Err("for 87 s")),
+                // One ledger after a halt does not prove that the next one will close.
+                (95, Says("Synced!", 102, 1, 3), Err("no ledger")),
                 (99, Says("Synced!", 103, 5, 3), Ok(103)),
             ],
         ),
         (
-            "its own clock stands still",
+            "its own clock jumps ahead, and then stands still",
             vec![
-                (26, Says("Synced!", 101, 1, 3), Ok(101)),
-                (27, Says("Synced!", 101, 1, 3), Err("24 s old, 24 s is too old")),
+                (5, Says("Synced!", 101, 3600, 3), Ok(101)),
+                (36, Says("Synced!", 101, 3600, 3), Ok(101)),
+                (37, Says("Synced!", 101, 3600, 3), Err("for 33 s")),
             ],
+        ),
+        (
+            "it applies ledgers more slowly than its network decides them",
+            vec![
+                (29, Applying(102, 106), Ok(102)),
+                (39, Applying(103, 108), Err("catching up, ledger 103")),
+                (44, Applying(109, 109), Err("no ledger")),
+                (49, Applying(110, 110), Ok(110)),
+            ],
+        ),
+        (
+            "its ledger falls",
+            vec![(9, Says("Synced!", 50, 1, 3), Err("no ledger"))],
         ),
         (
             "names do not resolve: three times 6 s",
@@ -199,10 +259,10 @@ fn it_stops_and_comes_back_with_a_new_young_ledger() {
             "names do not resolve for 40 s",
             vec![
                 (6, Blocked, Ok(101)),
-                (26, Blocked, Ok(101)),
-                (27, Blocked, Err("did not answer")),
-                (44, Says("Synced!", 101, 41, 3), Err("too old")),
-                (46, Says("Synced!", 104, 13, 3), Err("12 s is too old")),
+                (36, Blocked, Ok(101)),
+                (37, Blocked, Err("did not answer")),
+                (44, Says("Synced!", 101, 41, 3), Err("for 40 s")),
+                (46, Says("Synced!", 108, 3, 3), Err("no ledger")),
                 (47, Says("Synced!", 109, 2, 3), Ok(109)),
             ],
         ),
@@ -244,8 +304,8 @@ fn a_verdict_ends_without_a_further_answer() {
     let mut judge = VotingJudge::new(false);
     judge.answer(seconds(0), &info("Synced!", 100, 2, 3));
     let verdict = judge.answer(seconds(10), &info("Synced!", 101, 4, 3));
-    assert_eq!(verdict.at(seconds(29)), Ok(101));
-    assert!(verdict.at(seconds(30)).unwrap_err().contains("does not answer"));
+    assert_eq!(verdict.at(seconds(42)), Ok(101));
+    assert!(verdict.at(seconds(43)).unwrap_err().contains("does not answer"));
 }
 
 #[test]
@@ -274,11 +334,24 @@ fn who_is_its_own_quorum_needs_no_peer() {
     );
 }
 
+#[test]
+fn stellar_core_tells_that_it_is_its_own_quorum() {
+    for (agree, missing, delayed, votes) in [(1, 0, 0, true), (1, 3, 0, false), (1, 0, 1, false), (0, 1, 0, false)] {
+        let quorum = json!({ "quorum": { "qset": { "agree": agree, "missing": missing, "delayed": delayed } } });
+        let mut judge = VotingJudge::new(false);
+        judge.answer(seconds(0), &patched(&info("Synced!", 7, 1, 0), &quorum));
+        let verdict = judge.answer(seconds(5), &patched(&info("Synced!", 8, 1, 0), &quorum));
+        assert_eq!(verdict.at(seconds(5)).is_ok(), votes, "{quorum}");
+    }
+}
+
 /// A network: how long each ledger takes, in milliseconds. The next nomination begins 5 s after the last one, or when
 /// that ledger has closed if it takes longer. A ledger's age counts from its nomination, in whole seconds of the clock.
 struct Network {
     /// Start of nomination and close time of each ledger, from ledger 1 on.
     ledgers: Vec<(u64, u64)>,
+    /// Seconds by which the node's clock is ahead.
+    skew: i64,
 }
 
 impl Network {
@@ -291,14 +364,15 @@ impl Network {
         });
         Self {
             ledgers: ledgers.collect(),
+            skew: 0,
         }
     }
 
-    /// The last ledger that has closed, its age, and when it closed.
-    fn at(&self, now: u64) -> Option<(u64, u64, u64)> {
+    /// The last ledger that has closed, and its age.
+    fn at(&self, now: u64) -> Option<(u64, u64)> {
         let number = self.ledgers.iter().take_while(|(_, close)| *close <= now).count();
-        let (begin, close) = *self.ledgers.get(number.checked_sub(1)?)?;
-        Some((number as u64, now / 1000 - begin / 1000, close))
+        let (begin, _) = *self.ledgers.get(number.checked_sub(1)?)?;
+        Some((number as u64, now / 1000 - begin / 1000))
     }
 
     /// The verdicts of each second, `offset` ms after it, until `end`; stellar-core does not answer in the spans
@@ -307,12 +381,12 @@ impl Network {
         let mut judge = VotingJudge::new(false);
         let moments = (0..end / 1000).map(|second| second * 1000 + offset);
         let said = moments.filter_map(|now| {
-            let (number, age, _) = self.at(now)?;
+            let (number, age) = self.at(now)?;
             let blocked = silent.iter().any(|(from, to)| (*from..*to).contains(&now));
             let heard = if blocked {
                 Blocked
             } else {
-                Says("Synced!", number, age, 2)
+                Dated(number, now / 1000 - age, (now / 1000).saturating_add_signed(self.skew))
             };
             Some((now, hear(&mut judge, Duration::from_millis(now), &heard).is_ok()))
         });
@@ -330,7 +404,7 @@ fn one_dead_of_four_never_flaps() {
     let oldest = (0..end)
         .step_by(100)
         .filter_map(|now| network.at(now))
-        .map(|(_, age, _)| age)
+        .map(|(_, age)| age)
         .max();
     assert!(oldest >= Some(14), "{oldest:?}");
     for offset in [0, 250, 500, 999] {
@@ -342,12 +416,12 @@ fn one_dead_of_four_never_flaps() {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 64, failure_persistence: None, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: 32, failure_persistence: None, ..ProptestConfig::default() })]
 
-    /// Ledgers take up to 10 s, the oldest is 20 s old, and some answers are missing for 3 s.
+    /// Ledgers take up to 24 s, and some answers are missing for 3 s.
     #[test]
-    fn no_pace_up_to_ten_seconds_flaps(
-        durations in proptest::collection::vec(100_u64..10_000, 5..40),
+    fn no_uneven_pace_flaps(
+        durations in proptest::collection::vec(100_u64..24_000, 5..20),
         offset in 0_u64..1000,
         silences in proptest::collection::btree_set(4_u64..60, 0..5),
     ) {
@@ -359,20 +433,26 @@ proptest! {
         prop_assert!(said.iter().skip_while(|(_, voting)| !voting).all(|(_, voting)| *voting), "{said:?}");
     }
 
-    /// At a steady pace, the validator either starts to vote and continues, or never votes. (Ages are whole seconds, so
-    /// between 10 s and 13 s either may happen.)
+    /// With any clock it votes from the third ledger on, and a halt shows in time for two probes within 45 s.
     #[test]
-    fn no_steady_pace_flaps(duration in prop_oneof![100_u64..10_000, 13_000_u64..60_000], offset in 0_u64..1000) {
-        let network = Network::new(&[duration; 20]);
-        let end = network.ledgers.last().unwrap().1;
-        let said = network.verdicts(offset, end, &[]);
-        let mut once_it_votes = said.iter().skip_while(|(_, voting)| !voting).peekable();
-        prop_assert_eq!(once_it_votes.peek().is_some(), duration < 10_000);
-        prop_assert!(once_it_votes.all(|(_, voting)| *voting), "{said:?}");
+    fn a_steady_pace_votes_until_it_halts(duration in 100_u64..31_000, offset in 0_u64..1000, skew in -60_i64..120) {
+        let network = Network { skew, ..Network::new(&[duration; 6]) };
+        let (third, last) = (network.ledgers[2].1, network.ledgers[5].1);
+        for (now, voting) in network.verdicts(offset, last + 40_000, &[]) {
+            prop_assert!(voting || !(third + 1000..=last).contains(&now), "{now}");
+            prop_assert!(!voting || now < last + 34_000, "{now}");
+        }
     }
 
-    /// For any history and any missing answers, the verdict is not voting 24 s after the last ledger, and before the
-    /// first ledger that closes under observation.
+    /// stellar-core itself loses sync after 35 s, so such a network would flap.
+    #[test]
+    fn a_pace_that_looks_like_halts_never_votes(duration in 34_000_u64..60_000, skew in -60_i64..120) {
+        let network = Network { skew, ..Network::new(&[duration; 4]) };
+        prop_assert!(network.verdicts(0, 5 * duration, &[]).iter().all(|(_, voting)| !voting));
+    }
+
+    /// For any history and any missing answers, the verdict is not voting 33 s after the first answer with the last
+    /// ledger, and before the first ledger that closes under observation.
     #[test]
     fn nobody_votes_without_ledgers(
         durations in proptest::collection::vec(100_u64..30_000, 1..20),
@@ -382,9 +462,13 @@ proptest! {
         let network = Network::new(&durations);
         let end = network.ledgers.last().unwrap().1 + 60_000;
         let silent: Vec<_> = silences.iter().map(|(from, long)| (*from, from + long)).collect();
+        let (mut last, mut told) = (0, 0);
         for (now, voting) in network.verdicts(offset, end, &silent) {
-            let (number, _, closed) = network.at(now).unwrap();
-            prop_assert!(!voting || (number > 1 && now - closed <= 24_000), "{now} {number} {closed}");
+            let (number, _) = network.at(now).unwrap();
+            if number > last && !silent.iter().any(|(from, to)| (*from..*to).contains(&now)) {
+                (last, told) = (number, now);
+            }
+            prop_assert!(!voting || (last > 1 && now - told < 33_000), "{now} {last} {told}");
         }
     }
 }

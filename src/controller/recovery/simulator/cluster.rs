@@ -12,7 +12,7 @@ use crate::ledger::marker::Marker;
 use crate::ledger::start::{Archives, Role, Started};
 
 /// How long a pod stays Ready after its last ledger.
-const STALE: i64 = 35;
+const STALE: i64 = 45;
 
 /// The number with which a tenant's own history begins. It claims to be far ahead.
 const TENANT_AHEAD: u32 = 100_000;

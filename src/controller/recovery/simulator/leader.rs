@@ -5,7 +5,7 @@ use crate::controller::model::starts::{Live, Pace};
 use crate::ledger::live::Report;
 
 /// Seconds without a new ledger after which a pod stands still.
-const STILL_AFTER: i64 = 20;
+const STILL_AFTER: i64 = crate::ledger::live::STILL_AFTER.as_secs().cast_signed();
 
 /// Seconds for which the last ledger of a node is kept without an answer.
 const KEPT_FOR: i64 = 600;

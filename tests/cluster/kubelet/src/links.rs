@@ -28,7 +28,7 @@ const RENDERS: &str = "render-config";
 /// The init container that may change that config.
 pub(crate) const AWAITS: &str = "await-ledger";
 
-/// How long a pod stays Ready without a quorum. A real one does for up to 35 s.
+/// How long a pod stays Ready without a quorum. A real one does for up to 45 s.
 const STALE: Duration = Duration::from_secs(15);
 
 /// Quorums and ledgers cost the square of a network's size, so larger networks have none.
