@@ -5,7 +5,8 @@
 use super::context::Context;
 use super::join;
 use crate::crd::ValidatorConfig;
-use crate::kubernetes::core_container::{self, Described};
+use crate::kubernetes::core_container;
+pub use crate::kubernetes::core_container::{Container, Port, parse_port};
 use crate::labels;
 use crate::util::json::Json;
 
@@ -14,23 +15,6 @@ use crate::util::json::Json;
 pub struct ValidatorSet<'a> {
     object: &'a Json<'a>,
     expected_port: u16,
-}
-
-/// A container of the pod template, with its index.
-#[derive(Clone, Copy, Debug)]
-pub struct Container<'a> {
-    pub index: usize,
-    pub value: &'a Json<'a>,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Port<'a> {
-    /// Index in the container's `ports`.
-    pub index: usize,
-    /// The name; empty if it has none.
-    pub name: &'a str,
-    /// The number as written, even out of range.
-    pub number: i64,
 }
 
 impl<'a> ValidatorSet<'a> {
@@ -104,12 +88,7 @@ impl<'a> ValidatorSet<'a> {
     }
 
     pub fn containers(&self) -> impl Iterator<Item = Container<'a>> + Clone + use<'a> {
-        let list = self.object["spec"]["template"]["spec"]["containers"].as_array();
-        list.into_iter()
-            .flatten()
-            .enumerate()
-            .filter(|(_, value)| value.is_object())
-            .map(|(index, value)| Container { index, value })
+        core_container::containers(self.object)
     }
 
     /// The other containers that run at the same time as the core container: containers and sidecars.
@@ -139,50 +118,4 @@ impl<'a> ValidatorSet<'a> {
     fn valid_annotation(&self) -> Option<u16> {
         parse_port(self.port_annotation()?)
     }
-}
-
-impl<'a> Container<'a> {
-    /// The name; empty if it has none.
-    pub fn name(&self) -> &'a str {
-        self.value["name"].as_str().unwrap_or_default()
-    }
-
-    pub fn ports(&self) -> impl Iterator<Item = Port<'a>> + use<'a> {
-        let list = self.value["ports"].as_array();
-        list.into_iter().flatten().enumerate().filter_map(|(index, port)| {
-            let tcp = port["protocol"].as_str().is_none_or(|protocol| protocol == "TCP");
-            let number = port["containerPort"].as_i64().filter(|_| tcp)?;
-            let name = port["name"].as_str().unwrap_or_default();
-            Some(Port { index, name, number })
-        })
-    }
-
-    /// The port with one of the usual names.
-    pub fn peer_port(&self) -> Option<Port<'a>> {
-        self.ports().find(|port| labels::PEER_PORT_NAMES.contains(&port.name))
-    }
-
-    pub fn env(&self, name: &str) -> Option<&'a Json<'a>> {
-        self.value["env"].as_array()?.iter().find(|entry| entry["name"] == name)
-    }
-}
-
-impl Described for Container<'_> {
-    fn name(&self) -> &str {
-        Container::name(self)
-    }
-
-    fn has_peer_port(&self) -> bool {
-        self.peer_port().is_some()
-    }
-
-    fn has_port(&self, number: u16) -> bool {
-        self.ports().any(|port| port.number == i64::from(number))
-    }
-}
-
-/// Parses the port of an annotation: digits only, 1 to 65535.
-pub fn parse_port(text: &str) -> Option<u16> {
-    let digits = !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
-    text.parse().ok().filter(|port| digits && *port > 0)
 }

@@ -203,7 +203,7 @@ pub struct ValidatorConfig {
 
 /// The peer port of a validator that names none: stellar-core's own default (`Config.cpp`, `DEFAULT_PEER_PORT`).
 pub fn default_peer_port() -> u16 {
-    11625
+    crate::kubernetes::core_container::DEFAULT_PEER_PORT
 }
 
 impl ValidatorConfig {

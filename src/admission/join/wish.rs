@@ -5,19 +5,15 @@
 use serde_json::Value;
 
 use crate::admission::mutate::{known_peers, sets_known_peers};
-use crate::admission::stateful_set::{Container, ValidatorSet, parse_port};
+use crate::admission::stateful_set::{Container, ValidatorSet};
 use crate::admission::validate::unknown_annotations;
 use crate::admission::verdict::Verdict;
-use crate::crd::default_peer_port;
-use crate::kubernetes::core_container;
+use crate::kubernetes::core_container::{self, CorePort, setting};
 use crate::kubernetes::field_error::FieldError;
 use crate::kubernetes::join::Added;
 use crate::kubernetes::names::{is_label_value, is_subdomain};
 use crate::labels;
 use crate::util::json::Json;
-
-/// Usual names of stellar-core's command port. The first is that of SDF's chart.
-const COMMAND_PORT_NAMES: [&str; 3] = ["core", "command", "http"];
 
 /// Whether the StatefulSet is that of a StellarNode.
 pub(super) fn is_built(object: &Json<'_>) -> bool {
@@ -33,14 +29,6 @@ pub(crate) fn label<'a>(object: &'a Json<'a>) -> Option<(String, &'a str)> {
 
 pub(super) fn annotation<'a>(object: &'a Json<'a>, name: &str) -> Option<(String, &'a str)> {
     setting(object, "annotations", name)
-}
-
-fn setting<'a>(object: &'a Json<'a>, kind: &str, name: &str) -> Option<(String, &'a str)> {
-    let mut places = [("", object), ("spec.template.", &object["spec"]["template"])].into_iter();
-    places.find_map(|(path, place)| {
-        let value = place["metadata"][kind][name].as_str()?;
-        Some((format!("{path}metadata.{kind}[{name}]"), value))
-    })
 }
 
 fn items<'a>(list: &'a Json<'a>) -> impl Iterator<Item = &'a Json<'a>> + Clone {
@@ -77,24 +65,16 @@ fn read(object: &Json<'_>, verdict: &mut Verdict) -> Option<Added> {
     }
     check_places(object, verdict);
     check_names(&object["spec"]["template"]["spec"], verdict);
-    let core = core(object, set).map_err(|error| verdict.error(error)).ok()?;
-    let peer = port(
-        object,
-        core,
-        labels::PEER_PORT,
-        &labels::PEER_PORT_NAMES,
-        default_peer_port(),
-    );
-    let command = port(
-        object,
-        core,
-        labels::COMMAND_PORT,
-        &COMMAND_PORT_NAMES,
-        labels::HTTP_PORT,
-    );
-    let [peer, command] = [peer, command].map(|port| port.map_err(|error| verdict.error(error)).ok());
+    let core = core_container::of_set(object)
+        .map_err(|error| verdict.error(error))
+        .ok()?;
+    let [peer, command] =
+        core_container::ports(object, core).map(|port| port.map_err(|error| verdict.error(error)).ok());
     let (peer, command) = peer.zip(command)?;
     check_ports(set, core, [&peer, &command], verdict);
+    for doubt in [peer.doubt, command.doubt].into_iter().flatten() {
+        verdict.warn(doubt);
+    }
     let variable = core.env(labels::KNOWN_PEERS);
     if variable.is_some_and(|own| *own != Json::from(&known_peers(list))) {
         verdict.warn(sets_known_peers(core, list));
@@ -147,60 +127,7 @@ fn check_names(pod: &Json<'_>, verdict: &mut Verdict) {
     }
 }
 
-fn core<'a>(object: &Json<'_>, set: ValidatorSet<'a>) -> Result<Container<'a>, FieldError> {
-    if let Some((field, name)) = annotation(object, labels::CORE_CONTAINER_NAME) {
-        let message = || format!("the pod has no container {name:?}: write the name of the one that runs stellar-core");
-        return set
-            .containers()
-            .find(|one| one.name() == name)
-            .ok_or_else(|| FieldError::invalid(field, message()));
-    }
-    let dialled = annotation(object, labels::PEER_PORT).and_then(|(_, text)| parse_port(text));
-    core_container::find(&set.containers(), || dialled.unwrap_or_else(default_peer_port)).ok_or_else(|| {
-        let message = format!(
-            "no container is known as stellar-core: name it in the annotation {}",
-            labels::CORE_CONTAINER_NAME
-        );
-        FieldError::invalid("spec.template.spec.containers", message)
-    })
-}
-
-/// A port of stellar-core, and the field that sets it.
-struct Port {
-    field: String,
-    number: u16,
-}
-
-/// The port in the annotation, else the one with a usual name, else the default.
-fn port(
-    object: &Json<'_>,
-    core: Container<'_>,
-    annotated: &str,
-    names: &[&str],
-    default: u16,
-) -> Result<Port, FieldError> {
-    let ports = format!("spec.template.spec.containers[{}].ports", core.index);
-    let declared = names
-        .iter()
-        .find_map(|name| core.ports().find(|port| port.name == *name));
-    let (field, text) = match (annotation(object, annotated), declared) {
-        (Some((field, text)), _) => (field, text.to_owned()),
-        (None, Some(port)) => (
-            format!("{ports}[{}].containerPort", port.index),
-            port.number.to_string(),
-        ),
-        (None, None) => (ports, default.to_string()),
-    };
-    match parse_port(&text) {
-        Some(number) => Ok(Port { field, number }),
-        None => Err(FieldError::invalid(
-            field,
-            format!("{text:?} is not a port: write a whole number from 1 to 65535, for example {default}"),
-        )),
-    }
-}
-
-fn check_ports(set: ValidatorSet<'_>, core: Container<'_>, [peer, command]: [&Port; 2], verdict: &mut Verdict) {
+fn check_ports(set: ValidatorSet<'_>, core: Container<'_>, [peer, command]: [&CorePort; 2], verdict: &mut Verdict) {
     let mut refuse = |field: &str, number: u16, owner: &str| {
         verdict.error(FieldError::invalid(
             field,
@@ -211,7 +138,7 @@ fn check_ports(set: ValidatorSet<'_>, core: Container<'_>, [peer, command]: [&Po
     if peer.number == command.number {
         refuse(&peer.field, peer.number, "stellar-core's HTTP port");
     }
-    for Port { field, number } in [peer, command] {
+    for CorePort { field, number, .. } in [peer, command] {
         if *number == health {
             refuse(field, health, of_sidecar);
         } else if let Some(other) = set.others_with(core, *number).next() {
