@@ -5,16 +5,15 @@ use std::collections::BTreeMap;
 use serde_json::{Value, json};
 
 use super::config;
+use super::helm::Helm;
 use super::input::{Input, InputError};
-use super::node::{Imported, OldVolume, Origin, Release, list, named};
+use super::node::{Imported, Origin, Release, list, name_of, named};
 use super::pod::{self, is_set};
 use super::reader::ConfigFile;
-use crate::commands::check::placeholders::FILL_IN;
+use super::volumes::OldVolumes;
 use crate::labels;
 
 const CONFIG: &str = "stellar-core.cfg";
-/// The working directory of the official image.
-const WORKING_DIR: &str = "/etc/stellar";
 /// The fields of a pod and of its main container that a StellarNode has under the same name.
 const KEPT: [&str; 10] = [
     "affinity",
@@ -88,7 +87,9 @@ impl<'a> Workload<'a> {
         {
             return None;
         }
-        let is_near = |other: &&Value| other["metadata"]["namespace"] == set["metadata"]["namespace"];
+        let is_near = |other: &&Value| {
+            other["metadata"]["namespace"] == set["metadata"]["namespace"] && !std::ptr::eq(*other, set)
+        };
         let neighbours: Vec<_> = objects.iter().filter(is_near).collect();
         let pod = &set["spec"]["template"]["spec"];
         let containers = list(&pod["containers"]).iter();
@@ -170,29 +171,17 @@ impl<'a> Workload<'a> {
         }
     }
 
+    fn pod_name(&self) -> String {
+        let ordinal = self.set["spec"]["ordinals"]["start"].as_u64().unwrap_or_default();
+        format!("{}-{ordinal}", name_of(self.set))
+    }
+
+    /// Keeps the mounts that are not of a PVC.
     fn volumes(&self, node: &mut Imported) {
-        node.spec["storage"] = json!({ "size": "100Gi", "storageClass": FILL_IN });
-        let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
-        for mount in list(&self.core["volumeMounts"])
-            .iter()
-            .filter(|mount| *mount != self.config_mount)
-        {
-            let mut templates = list(&self.set["spec"]["volumeClaimTemplates"]).iter();
-            if let Some(claim) =
-                templates.find(|claim| claim["metadata"]["name"] == mount["name"] && node.volume.is_none())
-            {
-                let (size, class) = (
-                    &claim["spec"]["resources"]["requests"]["storage"],
-                    &claim["spec"]["storageClassName"],
-                );
-                node.merge(&json!({ "storage": { "size": size, "storageClass": class } }));
-                node.volume = Some(OldVolume {
-                    claim: format!("{}-{}", name_of(claim), labels::pod_name(&node.name)),
-                    mount: text(&mount["mountPath"]),
-                    sub_path: text(&mount["subPath"]),
-                    working_dir: self.core["workingDir"].as_str().unwrap_or(WORKING_DIR).to_owned(),
-                });
-            } else if mount["mountPath"] != "/var/lib/stellar" {
+        node.volumes = OldVolumes::of(self.set, self.core, &self.pod_name(), &self.neighbours);
+        for mount in list(&self.core["volumeMounts"]) {
+            let is_replaced = mount == self.config_mount || mount["mountPath"] == "/var/lib/stellar";
+            if !is_replaced && node.volumes.claim_of(&mount["name"]).is_none() {
                 node.add("volumeMounts", mount.clone());
                 if let Some(volume) = named(&self.pod["volumes"], &mount["name"]) {
                     node.add("volumes", volume.clone());
@@ -210,13 +199,14 @@ impl<'a> Workload<'a> {
                 && selector.is_some_and(|all| all.iter().all(|(key, value)| own_labels[key] == *value))
         });
         let mut release = Release {
-            name: self.set["metadata"]["labels"]["release"].as_str().map(str::to_owned),
-            config_map: name_of(self.config_map).to_owned(),
+            helm: Helm::of(self.set, node),
+
             replaced: budgets
                 .map(|budget| format!("poddisruptionbudget/{}", name_of(budget)))
                 .collect(),
-            router: None,
+            ..Release::of(&node.name, Some(self.pod_name()))
         };
+        release.config_map = release.helm.as_ref().map(|_| name_of(self.config_map).to_owned());
         if object(&self.neighbours, "Service", &node.name).is_some_and(|service| service["spec"]["clusterIP"] == "None")
         {
             release.replaced.push(format!("service/{}", node.name));
@@ -264,8 +254,4 @@ fn object<'a>(objects: &[&'a Value], kind: &str, name: &str) -> Option<&'a Value
         .iter()
         .copied()
         .find(|object| object["kind"] == kind && name_of(object) == name)
-}
-
-fn name_of(object: &Value) -> &str {
-    object["metadata"]["name"].as_str().unwrap_or_default()
 }

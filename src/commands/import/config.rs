@@ -6,6 +6,7 @@ use toml::Table;
 use super::input::InputError;
 use super::node::{Imported, Origin, Secret, list};
 use super::reader::{ConfigFile, add_entry, entries, text};
+use super::volumes::{self, BUCKETS, DATABASE};
 use super::{archives, passwords};
 use crate::commands::check::placeholders::FILL_IN;
 use crate::core_config::{self, OF_QUORUM, Seed, foreign};
@@ -30,8 +31,6 @@ const CONVERTED: [&str; 5] = [
 ];
 /// Begins a seed or a database that stellar-core reads from a file (`SecretManager.cpp`).
 const FROM_FILE: &str = "$FILE:";
-const BUCKETS: &str = "buckets";
-const DATABASE: &str = "stellar.db";
 
 /// Adds the settings of a config to a node.
 pub(super) fn convert(file: &ConfigFile, node: &mut Imported) -> Result<(), InputError> {
@@ -47,7 +46,9 @@ pub(super) fn convert(file: &ConfigFile, node: &mut Imported) -> Result<(), Inpu
         BUCKETS.to_owned(),
     ));
     database(file, node)?;
-    check_paths(node);
+    if !node.is_on_machine() {
+        volumes::plan(node);
+    }
     drop_unread(file, &mut config, node)?;
     sort(config, node);
     if file.input.name == node.input.name {
@@ -310,35 +311,4 @@ fn reachable(keywords: &str, node: &mut Imported) -> String {
     };
     let others = format!(" {keywords} ").replace(&format!(" {key}={host} "), " ");
     format!("{}{password} {key}={FILL_IN}", others.trim())
-}
-
-/// Says which files of the old pod do not reach the new one.
-fn check_paths(node: &mut Imported) {
-    if node.is_on_machine() {
-        return;
-    }
-    let mut has_ledger = true;
-    for (old, new) in node
-        .paths
-        .iter()
-        .filter(|(_, new)| new == DATABASE || !new.contains(".db"))
-    {
-        match node.volume.as_ref().and_then(|volume| volume.holds(old)).as_deref() {
-            Some("") => node.notes.push(format!(
-                "{old} is the top of the volume: move its files into {new}/ before the start"
-            )),
-            Some(_) => {}
-            None => {
-                has_ledger &= new != BUCKETS && new != DATABASE;
-                node.notes.push(format!(
-                    "{old} is not on the old pod's own PVC, and the steps do not keep it"
-                ));
-            }
-        }
-    }
-    if !has_ledger {
-        // A part of a ledger would hold the new pod.
-        node.volume = None;
-        node.note("the new pod starts on an empty volume, and has to catch up from the archives of others");
-    }
 }

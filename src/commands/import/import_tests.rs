@@ -22,34 +22,45 @@ struct Import {
 
 pub(super) struct Written {
     pub(super) root: TempDir,
-    said: String,
+    pub(super) said: String,
 }
 
 impl Written {
-    fn read(&self, path: &str) -> String {
+    pub(super) fn read(&self, path: &str) -> String {
         fs::read_to_string(self.root.path().join(path)).unwrap()
     }
 
-    fn object(&self, path: &str) -> Value {
+    pub(super) fn object(&self, path: &str) -> Value {
         documents(path, &self.read(path)).unwrap().remove(0)
     }
 
-    fn spec(&self) -> Value {
+    pub(super) fn spec(&self) -> Value {
         self.object("node.yaml")["spec"].take()
     }
 
-    fn config(&self, field: &str) -> Value {
+    pub(super) fn config(&self, field: &str) -> Value {
         self.spec()["validatorConfig"][field].take()
     }
 
     #[track_caller]
-    fn says(&self, words: &str) {
+    pub(super) fn says(&self, words: &str) {
         assert!(self.said.contains(words), "{words}: {}", self.said);
+    }
+
+    #[track_caller]
+    pub(super) fn omits(&self, words: &str) {
+        assert!(!self.said.contains(words), "{words}: {}", self.said);
+    }
+
+    #[track_caller]
+    pub(super) fn says_before_stop(&self, words: &str) {
+        let (before, _) = self.said.split_once(". Stop the old ").expect("a step that stops it");
+        assert!(before.contains(words), "{words}: {}", self.said);
     }
 
     /// Expects a text in a file of `secrets` that only its owner reads, and nowhere else.
     #[track_caller]
-    fn hides(&self, secret: &str) {
+    pub(super) fn hides(&self, secret: &str) {
         fn count(path: &Path, secret: &str) -> usize {
             if path.is_dir() {
                 return fs::read_dir(path)
@@ -69,7 +80,7 @@ impl Written {
 
 /// Imports texts as the files `0`, `1` and so on.
 #[allow(clippy::unwrap_in_result, reason = "the error is that of the command alone")]
-fn run(texts: &[&str], flags: &[&str]) -> Result<Written, String> {
+pub(super) fn run(texts: &[&str], flags: &[&str]) -> Result<Written, String> {
     let (inputs, root, mut out) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap(), Vec::new());
     let mut arguments = vec!["import".into(), root.path().to_owned()];
     for (number, text) in texts.iter().enumerate() {
@@ -92,7 +103,7 @@ pub(super) fn import(text: &str) -> Written {
     run(&[text], &[]).unwrap()
 }
 
-fn key(number: u8) -> String {
+pub(super) fn key(number: u8) -> String {
     Seed::of_bytes([number; 32]).unwrap().public_key().to_owned()
 }
 
@@ -468,7 +479,7 @@ fn a_release_of_the_chart_keeps_its_pod_settings_and_its_service() {
     assert!(written.read("configmap.yaml").contains("http://old.stellar.svc"));
     for words in [
         "get pvc ledger-old-0",
-        "statefulset/old poddisruptionbudget/old service/old",
+        "pod/old-0 poddisruptionbudget/old service/old",
         "the container exporter",
     ] {
         written.says(words);
@@ -485,7 +496,7 @@ fn a_ledger_outside_of_the_volume_is_not_handed_over() {
     ] {
         let written = import(&release(&config(0, paths)));
         written.says("has to catch up");
-        written.says("get statefulset/old &&");
+        written.says("get pvc ledger-old-0");
         assert!(!written.said.contains("delete pvc"));
     }
 }

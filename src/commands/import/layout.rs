@@ -7,6 +7,7 @@ use serde_saphyr::ser::Error;
 
 use super::node::{Imported, Secret};
 use super::organisation;
+use super::volumes::SOURCES_DIR;
 use crate::commands::init::template::{for_shell, quoted, substitute};
 use crate::commands::init::write::SECRETS;
 use crate::crd::default_peer_port;
@@ -148,13 +149,13 @@ fn for_move(node: &Imported) -> Vec<(String, String)> {
         );
         (
             ("rename.sh", include_str!("templates/rename.sh")),
-            node.renames(),
+            node.transfer.moves.clone(),
             image,
         )
     };
-    let claim = match node.is_on_machine() {
-        true => Some(include_str!("templates/new-claim.template")),
-        false => node.volume.as_ref().map(|_| include_str!("templates/claim.template")),
+    let claim = match node.transfer.handed_over {
+        Some(_) => Some(include_str!("templates/claim.template")),
+        None => (!paths.is_empty()).then_some(include_str!("templates/new-claim.template")),
     };
     let mut templates = Vec::from_iter(claim.map(|template| ("claim.template", template)));
     if !paths.is_empty() {
@@ -171,13 +172,23 @@ fn for_move(node: &Imported) -> Vec<(String, String)> {
     let placement: String = placement
         .filter_map(|field| Some(format!("\n  {field}: {}", node.spec.get(field)?)))
         .collect();
+    let sources = (1..).zip(&node.transfer.sources).map(|(number, claim)| {
+        let (path, claim) = (quoted(&format!("{SOURCES_DIR}/{claim}")), quoted(claim));
+        (
+            format!("\n        - {{ name: old-{number}, mountPath: {path}, readOnly: true }}"),
+            format!("\n    - {{ name: old-{number}, persistentVolumeClaim: {{ claimName: {claim} }} }}"),
+        )
+    });
+    let (mounts, volumes): (String, String) = sources.unzip();
     let values = [
         ("{name}", &*node.name),
+        ("{mounts}", &mounts),
+        ("{volumes}", &volumes),
         ("{namespace}", &node.namespace),
         ("{claim}", &labels::pod_claim_name(&node.name)),
         ("{image}", &quoted(&image)),
         ("{placement}", &placement),
-        ("${paths}", &calls(paths, node.is_on_machine())),
+        ("${paths}", &calls(&paths)),
     ];
     templates
         .into_iter()
@@ -186,11 +197,7 @@ fn for_move(node: &Imported) -> Vec<(String, String)> {
 }
 
 /// The lines of a script that call `$1` for each pair of paths.
-fn calls(mut paths: Vec<(String, String)>, keeps_order: bool) -> String {
-    if !keeps_order {
-        // A path moves before the directory that holds it.
-        paths.sort_by(|one, other| other.cmp(one));
-    }
+fn calls(paths: &[(String, String)]) -> String {
     let lines = paths
         .iter()
         .map(|(old, new)| format!("\"$1\" {} {new}", for_shell(old)));

@@ -7,12 +7,14 @@
 //! | `node` | what is known of one node |
 //! | `config`, `archives`, `passwords` | the keys of a config → fields and Secrets |
 //! | `chart`, `stellar_k8s`, `pod` | the objects of SDF's chart and of Stellar-K8s → a config and further fields |
+//! | `volumes`, `helm` | where the ledger is and how it moves; the release that owns the old objects |
 //! | `organisation` | what the validators of one home domain share |
 //! | `layout`, `steps` | the files, and the printed text |
 
 mod archives;
 mod chart;
 mod config;
+mod helm;
 #[cfg(test)]
 mod import_tests;
 pub(super) mod input;
@@ -26,6 +28,9 @@ pub(super) mod reader;
 mod scripts_tests;
 mod stellar_k8s;
 mod steps;
+mod volumes;
+#[cfg(test)]
+mod volumes_tests;
 
 use std::io::{self, Write};
 use std::path::PathBuf;
@@ -177,7 +182,9 @@ fn judge(nodes: &mut [Imported]) -> Result<(), InputError> {
     for (node, report) in nodes.iter_mut().zip(check(&files).0) {
         let unfilled = placeholders::errors(&node.object());
         let has_open_domain = node.spec["validatorConfig"]["homeDomain"] == FILL_IN;
-        let mut errors = report.errors.iter().filter(|error| !unfilled.contains(error));
+        let has_open_size = node.spec["storage"]["size"] == FILL_IN;
+        let errors = report.errors.iter().filter(|error| !unfilled.contains(error));
+        let mut errors = errors.filter(|error| !(has_open_size && error.field == "spec.storage.size"));
         // `config` has found a domain with which the set is valid.
         if let Some(error) = errors.find(|error| !(has_open_domain && error.field.ends_with(".quorumSet"))) {
             return Err(node.error(&error.field, &error.message));

@@ -1,11 +1,13 @@
 //! What is known of one node that moves.
 
 use std::collections::BTreeMap;
-use std::path::{Component, Path};
+use std::path::Path;
 
 use serde_json::{Value, json};
 
+use super::helm::Helm;
 use super::input::{Input, InputError};
+use super::volumes::{OldVolumes, Transfer};
 use crate::core_config::Keys;
 use crate::crd::Network;
 use crate::labels;
@@ -21,37 +23,30 @@ pub(super) enum Origin {
     StellarK8s,
 }
 
-/// The objects of a Helm release that the steps name.
+/// The objects around a StatefulSet that the steps name.
 #[derive(Debug, Default)]
 pub(super) struct Release {
-    pub(super) name: Option<String>,
-    pub(super) config_map: String,
+    pub(super) helm: Option<Helm>,
+    /// As `kind/name`.
+    pub(super) workload: String,
+    /// `None` for a Deployment.
+    pub(super) pod: Option<String>,
+    /// The ConfigMap that is deleted at the end.
+    pub(super) config_map: Option<String>,
     /// Those that are deleted with the StatefulSet, as `kind/name`.
     pub(super) replaced: Vec<String>,
     /// The Deployment in front of the archive.
     pub(super) router: Option<String>,
 }
 
-/// The PVC of the old pod.
-#[derive(Debug)]
-pub(super) struct OldVolume {
-    pub(super) claim: String,
-    pub(super) mount: String,
-    /// The directory of the volume that is mounted there.
-    pub(super) sub_path: String,
-    pub(super) working_dir: String,
-}
-
-impl OldVolume {
-    /// A path of the old pod, from the top of the volume; `None` if it is elsewhere.
-    pub(super) fn holds(&self, path: &str) -> Option<String> {
-        let whole = Path::new(&self.working_dir).join(path);
-        let inner = Path::new(&self.sub_path).join(whole.strip_prefix(&self.mount).ok()?);
-        let parts = inner.components().map(|part| match part {
-            Component::Normal(name) => name.to_str(),
-            _ => None,
-        });
-        Some(parts.collect::<Option<Vec<_>>>()?.join("/"))
+impl Release {
+    pub(super) fn of(name: &str, pod: Option<String>) -> Self {
+        let kind = if pod.is_some() { "statefulset" } else { "deployment" };
+        Self {
+            workload: format!("{kind}/{name}"),
+            pod,
+            ..Self::default()
+        }
     }
 }
 
@@ -78,7 +73,8 @@ pub(super) struct Imported {
     pub(super) secrets: BTreeMap<Secret, BTreeMap<String, String>>,
     /// The objects beside the StellarNode.
     pub(super) objects: Vec<Value>,
-    pub(super) volume: Option<OldVolume>,
+    pub(super) volumes: OldVolumes,
+    pub(super) transfer: Transfer,
     /// The old path of each file and directory, and its name on the new volume. The main database is the last.
     pub(super) paths: Vec<(String, String)>,
     /// The line of the key from which a field came.
@@ -104,7 +100,8 @@ impl Imported {
             public_key: None,
             secrets: BTreeMap::new(),
             objects: Vec::new(),
-            volume: None,
+            volumes: OldVolumes::default(),
+            transfer: Transfer::default(),
             paths: Vec::new(),
             lines: BTreeMap::new(),
             dropped: BTreeMap::new(),
@@ -218,15 +215,6 @@ impl Imported {
             Some((volume, inner.to_str()?.trim_end_matches('/').to_owned()))
         })
     }
-
-    /// The paths that change on the old volume.
-    pub(super) fn renames(&self) -> Vec<(String, String)> {
-        let on_volume = self
-            .paths
-            .iter()
-            .filter_map(|(old, new)| Some((self.volume.as_ref()?.holds(old)?, new.clone())));
-        on_volume.filter(|(old, new)| !old.is_empty() && old != new).collect()
-    }
 }
 
 /// The items of a list; none for anything else.
@@ -237,4 +225,14 @@ pub(super) fn list(value: &Value) -> &[Value] {
 /// The item of a list with this name.
 pub(super) fn named<'a>(items: &'a Value, name: &Value) -> Option<&'a Value> {
     list(items).iter().find(|item| item["name"] == *name)
+}
+
+pub(super) fn name_of(object: &Value) -> &str {
+    object["metadata"]["name"].as_str().unwrap_or_default()
+}
+
+/// The spec of the pods of an object of any kind.
+pub(super) fn pod_of(object: &Value) -> &Value {
+    let spec = object.pointer("/spec/jobTemplate/spec").unwrap_or(&object["spec"]);
+    spec.pointer("/template/spec").unwrap_or(spec)
 }

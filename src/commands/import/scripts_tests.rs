@@ -8,6 +8,7 @@ use tempfile::TempDir;
 
 use super::import_tests::{archive_in, config, import, release};
 use super::passwords;
+use super::volumes_tests::Old;
 
 /// The old and the new name of each file.
 const FILES: [(&str, &str); 6] = [
@@ -64,6 +65,45 @@ fn the_files_are_renamed_after_any_interruption() {
         ));
         assert!(renames(&volume, "") && renames(&volume, ""), "{moves}");
         assert_moved(volume.path());
+    }
+}
+
+#[test]
+fn a_ledger_on_several_volumes_arrives_on_one_after_any_interruption() {
+    let settings = format!(
+        "DATABASE='sqlite3:///db/node.db'\nBUCKET_DIR_PATH='/b'\n{}",
+        archive_in("a", "/h")
+    );
+    let script = Old::new(&settings, &["db:/db", "b:/b", "h:/h"])
+        .import()
+        .read("move/rename.sh");
+    let files = [
+        ("b-old-0/bucket-1.xdr", "buckets/bucket-1.xdr"),
+        ("b-old-0/history/queued", "buckets/history/queued"),
+        ("b-old-0/lost+found/1", "lost+found/1"),
+        ("db-old-0/node.db", "stellar.db"),
+        ("db-old-0/node.db-wal", "stellar.db-wal"),
+        ("h-old-0/.well-known/state", "history/.well-known/state"),
+    ];
+    for calls in 0..11 {
+        let all = old_volume(&files.map(|(old, _)| old));
+        let volume = all.path().join("b-old-0");
+        let script = script.replace("/old/", &format!("{}/", all.path().display()));
+        let runs = |calls: u8| {
+            let counted = |name| format!("{name}() {{ test $((n -= 1)) -ge 0 || exit 1; command {name} \"$@\"; }}");
+            let text = format!(
+                "n={calls}; sync() {{ :; }}; {}; {}\n{script}",
+                counted("mv"),
+                counted("cp")
+            );
+            let output = Command::new("sh").args(["-c", &text]).current_dir(&volume).output();
+            output.unwrap().status.success()
+        };
+        assert!(!runs(calls) && runs(99) && runs(0), "{calls}");
+        for (old, new) in files {
+            assert_eq!(fs::read_to_string(volume.join(new)).expect(new), old);
+        }
+        assert!(files[3..].iter().all(|(old, _)| all.path().join(old).exists()));
     }
 }
 

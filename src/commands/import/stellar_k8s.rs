@@ -4,9 +4,10 @@ use serde_json::{Value, json};
 
 use super::config;
 use super::input::{Input, InputError};
-use super::node::{Imported, OldVolume, Origin, list};
+use super::node::{Imported, Origin, list};
 use super::pod::{self, is_set};
 use super::reader::ConfigFile;
+use super::volumes::OldVolumes;
 use crate::commands::check::placeholders::FILL_IN;
 use crate::core_config;
 use crate::labels;
@@ -158,13 +159,7 @@ fn validator(node: &mut Imported) -> Result<(), InputError> {
     if let Some(reference) = database(node) {
         node.set("database", json!({ "secretKeyRef": reference }));
     }
-    let (claim, mount) = (labels::claim_name(&node.name), MOUNT.to_owned());
-    node.volume = Some(OldVolume {
-        claim,
-        working_dir: mount.clone(),
-        mount,
-        sub_path: String::new(),
-    });
+    node.volumes = old_volumes(node);
     // Its quorumSet is the whole stellar-core.cfg of the old pod.
     let mut file = config_in("quorumSet", node)?;
     if node.get("knownPeers").is_string() {
@@ -191,6 +186,20 @@ fn validator(node: &mut Imported) -> Result<(), InputError> {
         }
     }
     Ok(())
+}
+
+fn old_volumes(node: &Imported) -> OldVolumes {
+    let with = |own: Value, field: &str| [&[own], list(&node.spec[field])].concat();
+    let claim = json!({ "claimName": labels::claim_name(&node.name) });
+    let volumes = with(json!({ "name": "data", "persistentVolumeClaim": claim }), "volumes");
+    let mounts = with(json!({ "name": "data", "mountPath": MOUNT }), "volumeMounts");
+    let core = json!({ "workingDir": MOUNT, "volumeMounts": mounts });
+    OldVolumes::of(
+        &json!({ "spec": { "volumes": volumes } }),
+        &core,
+        &labels::pod_name(&node.name),
+        &[],
+    )
 }
 
 /// Takes a field with TOML out of `validatorConfig`.

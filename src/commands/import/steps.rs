@@ -1,7 +1,8 @@
 //! The text that `import` prints: what it left out, what is left to fill in, and the steps of each move. Pure.
 
+use super::helm::Helm;
 use super::layout::has_load_balancer;
-use super::node::{Imported, Origin};
+use super::node::{Imported, Origin, Release};
 use crate::commands::check::placeholders::{FILL_IN, has_placeholder};
 use crate::commands::init::template::{for_shell, substitute};
 use crate::labels;
@@ -9,6 +10,8 @@ use crate::util::text::plain;
 
 /// The file that keeps the text.
 pub(super) const FILE: &str = "steps.txt";
+/// Joins the commands of a step.
+const AND: &str = " &&\n";
 
 pub(super) fn text(root: &str, nodes: &[Imported], files: &[(String, String)]) -> String {
     // No command may take it for an option.
@@ -79,72 +82,140 @@ fn placeholders(root: &str, files: &[(String, String)]) -> Vec<String> {
 }
 
 /// The names of a node's sections, each with whether it applies.
-fn sections(node: &Imported) -> Vec<(&'static str, bool)> {
-    let has_volume = node.volume.is_some();
-    let release = match &node.origin {
-        Origin::Chart(release) => Some(release),
-        Origin::Machine { .. } | Origin::StellarK8s => None,
-    };
+fn sections(node: &Imported, release: &Release) -> Vec<(&'static str, bool)> {
+    let (old_claim, has_moves) = (node.transfer.handed_over.as_ref(), !node.transfer.moves.is_empty());
+    let has_volume = old_claim.is_some() || has_moves;
     vec![
         ("check", true),
         ("prepare", node.is_on_machine()),
         ("copy", node.is_on_machine()),
-        ("keep and stop", has_volume),
-        ("stop", !has_volume && !node.is_on_machine()),
+        ("ask helm", matches!(release.helm, Some(Helm::Unnamed))),
+        ("keep", !node.volumes.claims.is_empty()),
+        ("stop", !node.is_on_machine()),
         (
             "bind",
-            node.volume
-                .as_ref()
-                .is_some_and(|old| old.claim != labels::pod_claim_name(&node.name)),
+            old_claim.is_some_and(|old| *old != labels::pod_claim_name(&node.name)),
         ),
-        ("rename", !node.renames().is_empty()),
+        ("create", old_claim.is_none() && has_moves),
+        ("rename", has_moves),
         ("start", !has_volume),
         ("start on volume", has_volume),
         ("address", has_load_balancer(node)),
         ("expose", node.is_on_machine() && !has_load_balancer(node)),
-        ("router", release.is_some_and(|release| release.router.is_some())),
+        ("router", release.router.is_some()),
         ("wait", node.is_validator()),
-        ("forget", release.is_some_and(|release| release.name.is_some())),
+        ("forget", release.helm.is_some()),
+        ("old config", release.config_map.is_some()),
     ]
 }
 
 fn steps(node: &Imported, directory: &str) -> Vec<String> {
-    let (name, word) = (&node.name, |text: &str| for_shell(&plain(text)));
-    let kind = if node.is_validator() {
-        "statefulset"
-    } else {
-        "deployment"
+    let bare = Release::of(&node.name, node.is_validator().then(|| labels::pod_name(&node.name)));
+    let release = match &node.origin {
+        Origin::Chart(release) => release,
+        Origin::Machine { .. } | Origin::StellarK8s => &bare,
     };
-    let (mut old, mut stop) = (vec![format!("{kind}/{name}")], "delete");
+    let mut values = words(node, release);
+    values.push(("{directory}", directory.to_owned()));
+    let forget = match release.helm {
+        Some(Helm::Named { .. }) => "known release",
+        Some(Helm::Unnamed) | None => "asked release",
+    };
+    values.extend([
+        ("{retain}", retain(node, &values)),
+        ("{delete}", delete(node, release, &values)),
+        ("{resume}", fill("resume", &values)),
+        ("{forget}", fill(forget, &values)),
+    ]);
+    fill_each(sections(node, release), &values)
+}
+
+/// A placeholder of the sections, and its text.
+type Word = (&'static str, String);
+
+fn words(node: &Imported, release: &Release) -> Vec<Word> {
+    // A Deployment that is deleted in the foreground outlives its pods.
+    let pod = release
+        .pod
+        .as_ref()
+        .map_or_else(|| release.workload.clone(), |pod| format!("pod/{pod}"));
+    let old: Vec<_> = [&pod]
+        .into_iter()
+        .chain(&release.replaced)
+        .map(|object| word(object))
+        .collect();
+    let claims: Vec<_> = node.volumes.claims.iter().map(|claim| word(&claim.name)).collect();
+    let loss = match &node.transfer.left[..] {
+        [] => String::new(),
+        left => format!(
+            ". NO STEP MOVES {}, so first save what you need",
+            plain(&left.join(", "))
+        ),
+    };
     let mut values = vec![
-        ("{name}", name.clone()),
-        ("{workload}", format!("{kind}/{name}")),
-        ("{kubectl}", format!("kubectl -n {}", node.namespace)),
-        ("{namespace}", node.namespace.clone()),
-        ("{directory}", directory.to_owned()),
-        ("{claim}", labels::pod_claim_name(name)),
+        ("{name}", node.name.clone()),
+        ("{workload}", release.workload.clone()),
+        ("{kubectl}", format!("kubectl -n {}", word(&node.namespace))),
+        ("{namespace}", word(&node.namespace)),
+        ("{claim}", labels::pod_claim_name(&node.name)),
+        ("{claims}", claims.join(", ")),
+        ("{old}", old.join(" ")),
+        ("{pod}", pod),
+        ("{loss}", loss),
     ];
-    values.extend(node.volume.as_ref().map(|old| ("{old_claim}", word(&old.claim))));
-    match &node.origin {
-        Origin::Machine { address } => values.push(("{address}", plain(address.as_deref().unwrap_or("its DNS name")))),
-        Origin::Chart(release) => {
-            old.extend(release.replaced.iter().map(|object| word(object)));
-            values.push(("{config_map}", word(&release.config_map)));
-            values.extend(release.name.as_ref().map(|name| ("{release}", word(name))));
-            values.extend(release.router.as_ref().map(|name| ("{router}", word(name))));
-        }
-        Origin::StellarK8s => stop = "delete orphans",
+    values.extend(
+        node.transfer
+            .handed_over
+            .as_ref()
+            .map(|name| ("{old_claim}", word(name))),
+    );
+    values.extend(release.config_map.as_ref().map(|name| ("{config_map}", word(name))));
+    values.extend(release.router.as_ref().map(|name| ("{router}", word(name))));
+    if let Some(Helm::Named { name, namespace }) = &release.helm {
+        values.extend([("{release}", word(name)), ("{release_namespace}", word(namespace))]);
     }
-    values.push(("{old}", old.join(" ")));
+    if let Origin::Machine { address } = &node.origin {
+        values.push(("{address}", plain(address.as_deref().unwrap_or("its DNS name"))));
+    }
+    values
+}
+
+/// The commands that protect each volume of the old pod, whatever it holds.
+fn retain(node: &Imported, values: &[Word]) -> String {
+    let each = node.volumes.claims.iter().flat_map(|claim| {
+        let values = [values, &[("{each_claim}", word(&claim.name))]].concat();
+        fill_each([("retain", true), ("disown", claim.is_ephemeral)], &values)
+    });
+    let reserve = fill_each([("reserve", node.transfer.handed_over.is_some())], values);
+    each.chain(reserve).collect::<Vec<_>>().join(AND)
+}
+
+/// The commands that stop the old pod. A StatefulSet can own PVCs that the input does not show, so it takes nothing along.
+fn delete(node: &Imported, release: &Release, values: &[Word]) -> String {
+    let is_of_operator = matches!(node.origin, Origin::StellarK8s);
+    let parts = [
+        // Without a PVC, no earlier command has failed in a wrong namespace.
+        ("find", node.volumes.claims.is_empty()),
+        ("retired", is_of_operator),
+        ("orphan", release.pod.is_some()),
+        ("delete", true),
+        ("delete leftovers", is_of_operator),
+    ];
+    fill_each(parts, values).join(AND)
+}
+
+fn word(text: &str) -> String {
+    for_shell(&plain(text))
+}
+
+fn fill_each(sections: impl IntoIterator<Item = (&'static str, bool)>, values: &[Word]) -> Vec<String> {
+    let applied = sections.into_iter().filter(|(_, applies)| *applies);
+    applied.map(|(name, _)| fill(name, values)).collect()
+}
+
+fn fill(name: &str, values: &[Word]) -> String {
     let values: Vec<(&str, &str)> = values.iter().map(|(name, value)| (*name, &**value)).collect();
-    let whole = |name| {
-        substitute(
-            section(name),
-            &[("{delete}", section(stop)), ("{resume}", section("resume"))],
-        )
-    };
-    let applied = sections(node).into_iter().filter(|(_, applies)| *applies);
-    applied.map(|(name, _)| substitute(&whole(name), &values)).collect()
+    substitute(section(name), &values)
 }
 
 fn section(name: &str) -> &'static str {

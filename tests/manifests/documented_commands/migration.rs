@@ -240,10 +240,11 @@ async fn a_validator_of_another_operator_keeps_its_volume_passphrase_and_databas
     let deployed = section("## 3. Install the operator").install(alone);
     assert_eq!(types(kept), before);
 
-    let [check, stop, bind, start, wait] = &printed_steps(&shell, "moved")[..] else {
-        panic!("five steps")
+    let [check, keep, stop, bind, start, wait] = &printed_steps(&shell, "moved")[..] else {
+        panic!("six steps")
     };
     shell.types(check);
+    shell.types(keep);
     shell.types(stop);
     // The simulated kubelet keeps a volume's last ledger in this file.
     let kubelet = Cluster::connect().kubeconfig().with_file_name("kubelet");

@@ -17,5 +17,7 @@ spec:{placement}
       command: [sleep, "604800"]
       workingDir: /data
       securityContext: { allowPrivilegeEscalation: false, capabilities: { drop: [ALL] } }
-      volumeMounts: [{ name: data, mountPath: /data }]
-  volumes: [{ name: data, persistentVolumeClaim: { claimName: {claim} } }]
+      volumeMounts:
+        - { name: data, mountPath: /data }{mounts}
+  volumes:
+    - { name: data, persistentVolumeClaim: { claimName: {claim} } }{volumes}
