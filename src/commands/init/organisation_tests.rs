@@ -328,6 +328,28 @@ fn a_trusted_config_that_cannot_work_writes_nothing() {
 }
 
 #[test]
+fn a_trusted_file_that_adds_nobody_is_named() {
+    let passphrase = "NETWORK_PASSPHRASE='Public Global Stellar Network ; September 2015'";
+    for text in [
+        "",
+        "\u{feff} \r\n",
+        "# moved",
+        "KNOWN_PEERS=[]",
+        "HTTP_PORT=1",
+        passphrase,
+    ] {
+        let (directory, said) = init_with(MAINNET, &[&others(3), text]);
+        let error = format!("{:#}", said.unwrap_err());
+        assert!(error.contains("/1: it names no validator"), "{error}");
+        assert_eq!(fs::read_dir(&directory).unwrap().count(), 0);
+    }
+    for text in [&others(1), "KNOWN_PEERS=['a.example']"] {
+        let said = init_with(MAINNET, &[&others(3), text]).1.unwrap();
+        assert!(said.contains("/1: it adds no validator"), "{said}");
+    }
+}
+
+#[test]
 fn flags_that_describe_no_organisation_are_refused() {
     for flags in [
         &["--network=mainnet"][..],

@@ -8,6 +8,16 @@ use crate::commands::import::reader::{ConfigFile, add_entry, entries, text};
 use crate::core_config::{ConfigError, pitfalls, sdf};
 use crate::crd::Network;
 
+/// The keys that count in a file.
+const OF_TRUST: [&str; 6] = [
+    "VALIDATORS",
+    "HOME_DOMAINS",
+    "KNOWN_PEERS",
+    "PREFERRED_PEERS",
+    "UNSAFE_QUORUM",
+    "FAILURE_SAFETY",
+];
+
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum TrustError {
     #[error(
@@ -44,7 +54,14 @@ impl Trust {
         files.sort_by_key(|file| file.is_published);
         for file in &files {
             check(file, network, home_domain)?;
+            let known = entries(&trust.config, "VALIDATORS").len();
             trust.add(file)?;
+            if entries(&trust.config, "VALIDATORS").len() == known {
+                trust.notes.push(format!(
+                    "{}: it adds no validator to those of the other files",
+                    file.input.name
+                ));
+            }
         }
         let validators = entries(&trust.config, "VALIDATORS");
         for domain in entries(&trust.config, "HOME_DOMAINS").iter().filter_map(domain_of) {
@@ -168,6 +185,16 @@ fn check(file: &ConfigFile, network: &Network, home_domain: &str) -> Result<(), 
         all.try_for_each(|(place, entry)| {
             problem(entry).map_or(Ok(()), |message| Err(file.error(key, Some(place), message)))
         })?;
+    }
+    let is_set = |key: &&str| {
+        file.table
+            .get(*key)
+            .is_some_and(|value| !value.as_array().is_some_and(Vec::is_empty))
+    };
+    if !OF_TRUST.iter().any(is_set) {
+        let message = "it names no validator of another organisation and no setting of a quorum set, as after a failed \
+                       download: get it again, or leave it out";
+        return Err(file.input.error(None, message));
     }
     Ok(())
 }
