@@ -108,3 +108,19 @@ fn packing_is_reproducible() {
     });
     assert!(one == two, "the image does not depend on time or directory");
 }
+
+#[test]
+fn the_image_does_not_depend_on_the_umask() {
+    let script =
+        r#"umask "$1"; "$0/root" /bin/sh root; "$0/pack" image.tar a:1 root; sha256sum image.tar; stat -c %a root/usr"#;
+    let [usual, group, private] = ["022", "027", "077"].map(|umask| {
+        let directory = tempfile::tempdir().expect("a directory");
+        done(
+            Command::new("sh")
+                .args(["-ec", script, &format!("{ROOT}/image"), umask])
+                .current_dir(&directory),
+        )
+    });
+    assert!(usual.ends_with("\n755"), "{usual}");
+    assert_eq!([&group, &private], [&usual; 2]);
+}
