@@ -1,18 +1,79 @@
 //! Gives each archive that a validator publishes its place in the new pod. Pure.
 
-use std::collections::BTreeSet;
-
 use serde_json::json;
 use toml::{Table, Value};
 
 use super::node::{Imported, Secret};
 use super::reader::text;
+use super::{needs, passwords};
 use crate::commands::check::placeholders::FILL_IN;
 use crate::core_config::pod_paths::{DATA_DIR, HISTORY_SUBDIR};
 use crate::labels;
 
 /// Moves one archive into `history`: the first in a directory, or else the first that it writes. The others stay.
 pub(super) fn convert(config: &mut Table, node: &mut Imported) {
+    move_directories(config, node);
+    let mut uses_aws = false;
+    for (place, command) in commands(config) {
+        // A copy from a directory has its note.
+        if !place.starts_with("HISTORY.") || directory(command, "/{0}").is_none() {
+            needs::of_command(&place, command, node);
+        }
+        uses_aws |= needs::programs(command)
+            .iter()
+            .any(|program| program.rsplit('/').next() == Some("aws"));
+        passwords::hide_command(&place, command, node);
+    }
+    if let Some(Value::Table(mut kept)) = config.remove("HISTORY") {
+        let written = kept
+            .iter()
+            .find(|(_, archive)| archive.get("put").is_some() && archive.get("get").is_some());
+        if let Some(name) = written
+            .map(|(name, _)| name.clone())
+            .filter(|_| node.get("history").is_null())
+        {
+            node.set(
+                "history",
+                json!({ "publish": "Commands", "commands": kept.remove(&name) }),
+            );
+        }
+        if !kept.is_empty() {
+            config.insert("HISTORY".to_owned(), kept.into());
+        }
+    }
+    if uses_aws && node.is_on_machine() {
+        ask_for_aws(node);
+    }
+}
+
+/// Each command, with the name of its archive.
+fn commands(config: &mut Table) -> Vec<(String, &mut String)> {
+    let mut found = Vec::new();
+    for (key, value) in config.iter_mut() {
+        match (key.as_str(), value) {
+            ("VALIDATORS", Value::Array(all)) => {
+                found.extend(all.iter_mut().filter_map(|entry| {
+                    Some((format!("HISTORY of {}", entry.get("NAME")?), entry.get_mut("HISTORY")?))
+                }));
+            }
+            ("HISTORY", Value::Table(all)) => {
+                for (name, archive) in all.iter_mut() {
+                    let commands = archive.as_table_mut().into_iter().flatten();
+                    found.extend(commands.map(|(_, command)| (format!("HISTORY.{name}"), command)));
+                }
+            }
+            _ => {}
+        }
+    }
+    let texts = found.into_iter().filter_map(|(place, value)| match value {
+        Value::String(command) => Some((place, command)),
+        _ => None,
+    });
+    texts.collect()
+}
+
+/// Gives each archive that it writes to a directory a place on the volume.
+fn move_directories(config: &mut Table, node: &mut Imported) {
     let Some(Value::Table(given)) = config.remove("HISTORY") else {
         return;
     };
@@ -22,7 +83,7 @@ pub(super) fn convert(config: &mut Table, node: &mut Imported) {
         if let Some(commands) = archive.as_table_mut() {
             commands.retain(|_, command| command.as_str() != Some(""));
         }
-        let local = |key, file| directory(text(&archive, key)?, file).filter(|path| node.mounted(path).is_none());
+        let local = |key, file| directory(text(&archive, key)?, file).filter(|path| !node.keeps(path));
         match (local("put", "/{1}"), local("get", "/{0}")) {
             (Some(path), _) if directories == 0 => {
                 directories = 1;
@@ -42,22 +103,7 @@ pub(super) fn convert(config: &mut Table, node: &mut Imported) {
         }
         kept.insert(name, archive);
     }
-    let programs = programs(&kept);
-    let written = kept
-        .iter()
-        .find(|(_, archive)| archive.get("put").is_some() && archive.get("get").is_some());
-    if let Some(name) = written.map(|(name, _)| name.clone()).filter(|_| directories == 0) {
-        node.set(
-            "history",
-            json!({ "publish": "Commands", "commands": kept.remove(&name) }),
-        );
-    }
-    if node.is_on_machine() {
-        ask_for(&programs, node);
-    }
-    if !kept.is_empty() {
-        config.insert("HISTORY".to_owned(), kept.into());
-    }
+    config.insert("HISTORY".to_owned(), kept.into());
 }
 
 /// The directory in a command that only copies a file on its machine.
@@ -72,7 +118,7 @@ fn on_volume(name: &str, path: String, node: &mut Imported) {
     node.set("history", json!({ "publish": "Volume" }));
     node.note(format!(
         "HISTORY.{name} moves from {path} to {HISTORY_SUBDIR}/ on the volume. The pod serves it inside the cluster, at \
-         http://{}.svc:{}/",
+         http://{}.svc:{}/. If a web server publishes it now, route that URL there",
         labels::pod_host(&node.name, &node.namespace),
         labels::HISTORY_PORT
     ));
@@ -88,32 +134,16 @@ fn copied_to(path: &str) -> Value {
     toml::toml! { get = get put = put mkdir = mkdir }.into()
 }
 
-fn programs(archives: &Table) -> BTreeSet<String> {
-    let commands = archives.values().filter_map(Value::as_table).flat_map(Table::values);
-    commands
-        .filter_map(|command| Some(command.as_str()?.split_ascii_whitespace().next()?.to_owned()))
-        .collect()
-}
-
-/// Asks for what the commands found on the old machine: programs and credentials.
-fn ask_for(programs: &BTreeSet<String>, node: &mut Imported) {
-    for program in programs {
-        if !["aws", "curl", "cp", "mkdir", "sh"].contains(&program.as_str()) {
-            node.note(format!(
-                "an archive needs {program} and its credentials in the pod: see docs/archives.md"
-            ));
-        }
-    }
-    if programs.iter().any(|program| program.rsplit('/').next() == Some("aws")) {
-        for name in ["AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY", "AWS_DEFAULT_REGION"] {
-            let reference = node.keep_secret(Secret::Archive, name, FILL_IN);
-            match node.get("history")["publish"] == "Commands" {
-                true => node.set("history", json!({ "credentialsSecretRef": reference["name"] })),
-                false => node.add(
-                    "env",
-                    json!({ "name": name, "valueFrom": { "secretKeyRef": reference } }),
-                ),
-            }
+/// Asks for the credentials that the AWS CLI found on the old machine.
+fn ask_for_aws(node: &mut Imported) {
+    for name in ["AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY", "AWS_DEFAULT_REGION"] {
+        let reference = node.keep_secret(Secret::Archive, name, FILL_IN);
+        match node.get("history")["publish"] == "Commands" {
+            true => node.set("history", json!({ "credentialsSecretRef": reference["name"] })),
+            false => node.add(
+                "env",
+                json!({ "name": name, "valueFrom": { "secretKeyRef": reference } }),
+            ),
         }
     }
 }

@@ -7,7 +7,7 @@ use super::input::InputError;
 use super::node::{Imported, Origin, Secret, list};
 use super::reader::{ConfigFile, add_entry, entries, text};
 use super::volumes::{self, BUCKETS, DATABASE};
-use super::{archives, passwords};
+use super::{archives, needs};
 use crate::commands::check::placeholders::FILL_IN;
 use crate::core_config::{self, OF_QUORUM, Seed, foreign};
 use crate::crd::Network;
@@ -39,7 +39,6 @@ pub(super) fn convert(file: &ConfigFile, node: &mut Imported) -> Result<(), Inpu
     network(file, node)?;
     seed(file, &mut config, node)?;
     quorum(file, &mut config, node)?;
-    passwords::hide_commands(&mut config, node);
     archives::convert(&mut config, node);
     node.paths.push((
         file.text("BUCKET_DIR_PATH").unwrap_or(BUCKETS).to_owned(),
@@ -50,6 +49,7 @@ pub(super) fn convert(file: &ConfigFile, node: &mut Imported) -> Result<(), Inpu
         volumes::plan(node);
     }
     drop_unread(file, &mut config, node)?;
+    needs::of_keys(&config, node);
     sort(config, node);
     if file.input.name == node.input.name {
         for (key, field) in FIELDS
@@ -289,15 +289,16 @@ fn reachable(keywords: &str, node: &mut Imported) -> String {
             .find_map(|line| line.strip_prefix(key)?.strip_prefix('='))
     };
     let host = value("hostaddr").or_else(|| value("host")).unwrap_or_default();
-    let is_loopback = host
-        .parse::<std::net::IpAddr>()
-        .is_ok_and(|address| address.is_loopback());
-    if !(is_loopback || host.starts_with('/') || ["", "localhost"].contains(&host)) {
+    needs::of_connection(value, node);
+    if !host.split(',').all(needs::is_local) {
+        host.split(',').for_each(|name| needs::host("DATABASE", name, node));
         return keywords.to_owned();
     }
-    node.note(
-        "PostgreSQL runs beside the old node. Let the new pod reach it, and write that host into secrets/database.env",
-    );
+    node.note(match node.is_on_machine() {
+        true => "PostgreSQL runs beside the old node. Let the new pod reach it, and write that host into secrets/database.env",
+        false => "DATABASE names no other host, and a PostgreSQL or proxy in the old pod stops with it. Run that elsewhere, and \
+                  write its host into secrets/database.env",
+    });
     // Of two values for one keyword, the last counts.
     let key = if value("hostaddr").is_some() {
         "hostaddr"

@@ -479,7 +479,7 @@ fn a_release_of_the_chart_keeps_its_pod_settings_and_its_service() {
     assert!(written.read("configmap.yaml").contains("http://old.stellar.svc"));
     for words in [
         "get pvc ledger-old-0",
-        "pod/old-0 poddisruptionbudget/old service/old",
+        "pod/old-0 service/old poddisruptionbudget/old",
         "the container exporter",
     ] {
         written.says(words);

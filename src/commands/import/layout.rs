@@ -10,7 +10,6 @@ use super::organisation;
 use super::volumes::SOURCES_DIR;
 use crate::commands::init::template::{for_shell, quoted, substitute};
 use crate::commands::init::write::SECRETS;
-use crate::crd::default_peer_port;
 use crate::labels;
 
 const BASE: &str = "base";
@@ -122,11 +121,10 @@ pub(super) fn has_load_balancer(node: &Imported) -> bool {
 }
 
 fn load_balancer(node: &Imported) -> String {
-    let port = node.get("peerPort").as_u64().unwrap_or(default_peer_port().into());
     let values = [
         ("{service}", &*format!("{}-peers", node.name)),
         ("{instance}", &quoted(&node.name)),
-        ("{port}", &port.to_string()),
+        ("{port}", &node.peer_port().to_string()),
     ];
     substitute(include_str!("../init/templates/organisation/peers.yaml"), &values)
 }

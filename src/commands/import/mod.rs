@@ -1,17 +1,23 @@
 //! `stellar-operator import`: writes the kustomizations of nodes that run elsewhere, and prints the steps that move them.
 //! It talks to no cluster.
 //!
+//! Each volume, port, address, file and program of the old node is carried over, or named before the step that stops it.
+//!
 //! | module | what it is for |
 //! |---|---|
 //! | `input`, `reader` | a text with its place; a `stellar-core.cfg` or `stellar.toml` in it, also for `init --trust` |
 //! | `node` | what is known of one node |
 //! | `config`, `archives`, `passwords` | the keys of a config → fields and Secrets |
-//! | `chart`, `stellar_k8s`, `pod` | the objects of SDF's chart and of Stellar-K8s → a config and further fields |
+//! | `workload`, `chart`, `stellar_k8s`, `pod` | a StatefulSet, Deployment or StellarNode → a config and further fields |
+//! | `needs`, `addresses` | what the old node reaches, and how others reach it |
 //! | `volumes`, `helm` | where the ledger is and how it moves; the release that owns the old objects |
 //! | `organisation` | what the validators of one home domain share |
 //! | `layout`, `steps` | the files, and the printed text |
 
+mod addresses;
 mod archives;
+#[cfg(test)]
+mod carried_tests;
 mod chart;
 mod config;
 mod helm;
@@ -19,6 +25,7 @@ mod helm;
 mod import_tests;
 pub(super) mod input;
 mod layout;
+mod needs;
 mod node;
 mod organisation;
 pub(super) mod passwords;
@@ -31,6 +38,7 @@ mod steps;
 mod volumes;
 #[cfg(test)]
 mod volumes_tests;
+mod workload;
 
 use std::io::{self, Write};
 use std::path::PathBuf;
@@ -47,8 +55,9 @@ use crate::core_config::Keys;
 use crate::kubernetes::names::{is_image, namespace};
 use crate::labels;
 use input::{Input, InputError};
-use node::{Imported, Origin};
+use node::{Imported, Origin, name_of};
 use reader::ConfigFile;
+use workload::Workload;
 
 /// Most bytes of a file. A hundred StellarNodes with mainnet's quorum set take a quarter of that.
 const MOST_BYTES: u64 = 8 << 20;
@@ -108,7 +117,7 @@ impl ImportArgs {
 
     fn read(&self) -> Result<Vec<Imported>, ImportError> {
         let version = self.core_version.as_deref().unwrap_or(FILL_IN);
-        let (mut nodes, mut configs) = (Vec::new(), Vec::new());
+        let (mut nodes, mut manifests, mut configs) = (Vec::new(), Vec::new(), Vec::new());
         for path in &self.files {
             let input = Input::from(read_at_most(path, MOST_BYTES).map_err(ImportError::Read)?);
             // In a pipeline this is the output of a command that failed.
@@ -118,11 +127,14 @@ impl ImportArgs {
                     .into());
             }
             match input.is_yaml() {
-                true => nodes.extend(self.of_manifests(&input)?),
+                true => manifests.push(input),
                 false => configs.push(ConfigFile::read(input, Keys::of(version))?),
             }
         }
-        let own: Vec<_> = configs.iter().filter(|file| !file.is_published).collect();
+        let mut own: Vec<_> = configs.iter().filter(|file| !file.is_published).collect();
+        for input in &manifests {
+            nodes.extend(self.of_manifests(input, &mut own)?);
+        }
         if self.name.len() > own.len() {
             return Err(ImportError::UnusedFlag("--name"));
         }
@@ -141,6 +153,10 @@ impl ImportArgs {
             node.spec = json!({ "nodeType": "Validator", "version": version });
             node.spec["storage"] = json!({ "size": "100Gi", "storageClass": FILL_IN });
             config::convert(file, &mut node)?;
+            node.note(format!(
+                "its address stays with the old machine: peers that dial port {} there, and firewalls that admit it, need the new one",
+                node.peer_port()
+            ));
             nodes.push(node);
         }
         match configs.first().filter(|_| nodes.is_empty()) {
@@ -152,22 +168,46 @@ impl ImportArgs {
         }
     }
 
-    fn of_manifests(&self, input: &Input) -> Result<Vec<Imported>, ImportError> {
+    /// The nodes of a file. If it has only a workload without a config, that takes the only one of `configs`.
+    fn of_manifests(&self, input: &Input, configs: &mut Vec<&ConfigFile>) -> Result<Vec<Imported>, ImportError> {
         let documents = documents(&input.name, &input.text).map_err(ImportError::Read)?;
         let objects: Vec<Value> = documents.into_iter().flat_map(items).collect();
-        let mut nodes = Vec::new();
-        for object in &objects {
+        let (mut nodes, mut others) = (Vec::new(), Vec::new());
+        for object in objects.iter().filter(|object| object["kind"] == labels::KIND) {
             let namespace = object["metadata"]["namespace"].as_str().unwrap_or(&self.namespace);
-            match object["kind"].as_str() {
-                Some(labels::KIND) => nodes.push(stellar_k8s::convert(input, object, namespace)?),
-                Some("StatefulSet") => nodes.extend(chart::convert(input, object, namespace, &objects)?),
-                _ => {}
+            nodes.push(stellar_k8s::convert(input, object, namespace)?);
+        }
+        for workload in Workload::all(&objects, &self.namespace) {
+            // The config that a Deployment mounts is mostly that of a captive core.
+            match workload
+                .config
+                .as_ref()
+                .filter(|_| workload.set["kind"] == "StatefulSet")
+            {
+                Some(config) => {
+                    let config = input.inner(&format!("ConfigMap {}", name_of(config.config_map)), config.text);
+                    nodes.push(chart::convert(input, &workload, config)?);
+                }
+                None => others.push(workload),
             }
         }
-        if nodes.is_empty() {
-            let message = "it has no StellarNode, and no StatefulSet with the ConfigMap of its stellar-core.cfg: give the \
-                           output of `helm get manifest` or of `kubectl get stellarnodes -o yaml`";
-            return Err(input.error(None, message).into());
+        if others.len() + nodes.len() > 1 {
+            others.retain(Workload::seems_to_run_core);
+        }
+        match (nodes.first_mut(), &others[..], &configs[..]) {
+            (Some(first), ..) => first
+                .notes
+                .extend(others.iter().map(|other| format!("not imported: {}", other.advice()))),
+            (None, [workload], [config]) => {
+                nodes.push(chart::convert(input, workload, config.input.clone())?);
+                configs.clear();
+            }
+            (None, [workload, ..], _) => return Err(input.error(None, workload.advice()).into()),
+            (None, [], _) => {
+                let message = "it has no StellarNode, and no StatefulSet with the ConfigMap of its stellar-core.cfg: give the \
+                               output of `helm get manifest` or of `kubectl get stellarnodes -o yaml`";
+                return Err(input.error(None, message).into());
+            }
         }
         Ok(nodes)
     }

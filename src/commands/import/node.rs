@@ -9,7 +9,7 @@ use super::helm::Helm;
 use super::input::{Input, InputError};
 use super::volumes::{OldVolumes, Transfer};
 use crate::core_config::Keys;
-use crate::crd::Network;
+use crate::crd::{Network, default_peer_port};
 use crate::labels;
 
 /// Where a node runs now.
@@ -139,6 +139,10 @@ impl Imported {
         Keys::of(self.spec["version"].as_str().unwrap_or_default())
     }
 
+    pub(super) fn peer_port(&self) -> u64 {
+        self.get("peerPort").as_u64().unwrap_or(default_peer_port().into())
+    }
+
     /// A field of `validatorConfig`.
     pub(super) fn get(&self, field: &str) -> &Value {
         &self.spec["validatorConfig"][field]
@@ -192,7 +196,10 @@ impl Imported {
     }
 
     pub(super) fn note(&mut self, note: impl Into<String>) {
-        self.notes.push(note.into());
+        let note = note.into();
+        if !self.notes.contains(&note) {
+            self.notes.push(note);
+        }
     }
 
     /// An error about a field, at the line from which it came.
@@ -204,6 +211,12 @@ impl Imported {
             .map(|(_, line)| *line);
         let line = line.or_else(|| self.input.line_of_field(&self.name, field));
         self.input.error(line, format!("{field} of {}: {message}", self.name))
+    }
+
+    /// Whether the new pod mounts what the old one has at a path. An emptyDir comes back empty.
+    pub(super) fn keeps(&self, path: &str) -> bool {
+        self.mounted(path)
+            .is_some_and(|(volume, _)| volume.get("emptyDir").is_none())
     }
 
     /// The volume of the spec that is mounted above a path, and the path within that volume.

@@ -4,14 +4,16 @@ use std::sync::LazyLock;
 
 use regex::Regex;
 use serde_json::{Value, json};
-use toml::Table;
 
 use super::node::{Imported, Secret, list};
+use super::pod::is_set;
 use crate::commands::init::template::for_shell;
 use crate::util::seeds::has_seed;
 
 /// Where the pod mounts the commands that hold a password.
 const MOUNT: &str = "/etc/archive-commands";
+/// The warning about a text that stays.
+const UNREAD: &str = "may hold a password of a form that import does not know: read node.yaml before you commit it";
 
 static PASSWORD: LazyLock<Option<Regex>> = LazyLock::new(|| {
     let forms = [
@@ -32,27 +34,25 @@ pub(crate) fn has_password(text: &str) -> bool {
     has_seed(text) || PASSWORD.as_ref().is_none_or(|pattern| pattern.is_match(text))
 }
 
-/// Replaces each command with a password by a script in a Secret: stellar-core expands no variable in a command.
-pub(super) fn hide_commands(config: &mut Table, node: &mut Imported) {
-    let mut commands = Vec::new();
-    for (key, value) in config.iter_mut() {
-        match (key.as_str(), value) {
-            ("VALIDATORS", toml::Value::Array(all)) => {
-                commands.extend(all.iter_mut().filter_map(|entry| entry.get_mut("HISTORY")));
-            }
-            ("HISTORY", toml::Value::Table(all)) => {
-                let archives = all.iter_mut().filter_map(|(_, archive)| archive.as_table_mut());
-                commands.extend(archives.flat_map(Table::iter_mut).map(|(_, command)| command));
-            }
-            _ => {}
-        }
-    }
-    commands.retain(|command| command.as_str().is_some_and(has_password));
-    for (number, command) in (1..).zip(commands) {
-        let text = command.as_str().unwrap_or_default();
+/// Whether a command has no room for a password: only switches, subcommands, and paths without a long run of letters.
+fn is_plain(command: &str) -> bool {
+    static WORD: LazyLock<Option<Regex>> =
+        LazyLock::new(|| Regex::new(r"^(-[a-zA-Z]{1,5}|--[a-z-]+|s3|cp|\d{1,3}|[\w./:-]*\{[01]\}[\w./-]*)$").ok());
+    let mut arguments = command.split_ascii_whitespace().skip(1);
+    let is_token = |part: &str| part.len() >= 24 || part.len() >= 10 && part.contains(char::is_uppercase);
+    arguments.all(|word| WORD.as_ref().is_some_and(|pattern| pattern.is_match(word)))
+        && !command.split(|sign: char| !sign.is_alphanumeric()).any(is_token)
+}
+
+/// Replaces a command with a password by a script in a Secret, because stellar-core expands no variable in a command.
+/// Warns of one that may have a password of an unknown form.
+pub(super) fn hide_command(place: &str, command: &mut String, node: &mut Imported) {
+    if has_password(command) {
+        let files = node.secrets.get(&Secret::Files).into_iter().flatten();
+        let number = files.filter(|(file, _)| file.ends_with(".sh")).count() + 1;
         // With the node's name, `check` does not take two validators' scripts for one archive.
         let file = format!("{}-{number}.sh", node.name);
-        let reference = node.keep_secret(Secret::Files, &file, &script(text));
+        let reference = node.keep_secret(Secret::Files, &file, &script(command));
         node.add(
             "volumes",
             json!({ "name": "archive-commands", "secret": { "secretName": reference["name"] } }),
@@ -62,10 +62,12 @@ pub(super) fn hide_commands(config: &mut Table, node: &mut Imported) {
             json!({ "name": "archive-commands", "mountPath": MOUNT, "readOnly": true }),
         );
         node.note(format!(
-            "a command of an archive seems to hold a password, and is now the script secrets/{file}"
+            "a command of {place} seems to hold a password, and is now the script secrets/{file}"
         ));
-        let files = if text.contains("{1}") { "{0} {1}" } else { "{0}" };
-        *command = format!("sh {MOUNT}/{file} {files}").into();
+        let files = if command.contains("{1}") { "{0} {1}" } else { "{0}" };
+        *command = format!("sh {MOUNT}/{file} {files}");
+    } else if !is_plain(command) {
+        node.note(format!("a command of {place} {UNREAD}"));
     }
 }
 
@@ -90,7 +92,7 @@ pub(super) fn script(command: &str) -> String {
 pub(super) fn hide_variables(node: &mut Imported) {
     let mut spec = node.spec.take();
     let sidecars = (0..list(&spec["sidecars"]).len()).map(|place| format!("/sidecars/{place}/env"));
-    let mut count = 0;
+    let (mut count, mut open) = (0, Vec::new());
     for pointer in sidecars.chain(["/env".to_owned()]) {
         for variable in spec
             .pointer_mut(&pointer)
@@ -107,8 +109,27 @@ pub(super) fn hide_variables(node: &mut Imported) {
                     "{name} seems to hold a password, and its value is now secrets/variable-{count}"
                 ));
                 *variable = json!({ "name": name, "valueFrom": { "secretKeyRef": reference } });
+            } else if let Some(name) = variable["name"].as_str().filter(|_| is_set(&variable["value"])) {
+                open.push(name.to_owned());
             }
         }
+    }
+    if !open.is_empty() {
+        node.note(format!("the value of {} {UNREAD}", open.join(", ")));
+    }
+    if list(&spec["sidecars"])
+        .iter()
+        .any(|sidecar| is_set(&sidecar["command"]) || is_set(&sidecar["args"]))
+    {
+        node.note(format!("the command of a sidecar {UNREAD}"));
+    }
+    if spec["podAnnotations"]
+        .as_object()
+        .into_iter()
+        .flatten()
+        .any(|(key, value)| has_password(&format!("{key}={value}").replace(['"', '\\'], "")))
+    {
+        node.note(format!("podAnnotations {UNREAD}"));
     }
     node.spec = spec;
 }

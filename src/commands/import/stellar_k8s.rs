@@ -197,7 +197,7 @@ fn old_volumes(node: &Imported) -> OldVolumes {
     OldVolumes::of(
         &json!({ "spec": { "volumes": volumes } }),
         &core,
-        &labels::pod_name(&node.name),
+        Some(&labels::pod_name(&node.name)),
         &[],
     )
 }

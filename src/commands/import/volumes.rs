@@ -60,7 +60,8 @@ struct Place<'a> {
 }
 
 impl OldVolumes {
-    pub(super) fn of(workload: &Value, core: &Value, pod: &str, neighbours: &[&Value]) -> Self {
+    /// `pod` is the name of the pod, which a Deployment does not fix.
+    pub(super) fn of(workload: &Value, core: &Value, pod: Option<&str>, neighbours: &[&Value]) -> Self {
         let claim = |name, volume: &Value, spec: &Value| Claim {
             name,
             is_ephemeral: false,
@@ -71,7 +72,7 @@ impl OldVolumes {
         let templates = list(&workload["spec"]["volumeClaimTemplates"]).iter();
         let templates = templates.map(|one| {
             claim(
-                format!("{}-{pod}", name_of(one)),
+                format!("{}-{}", name_of(one), pod.unwrap_or_default()),
                 &one["metadata"]["name"],
                 &one["spec"],
             )
@@ -79,7 +80,7 @@ impl OldVolumes {
         let volumes = &pod_of(workload)["volumes"];
         let others = list(volumes).iter().filter_map(|volume| {
             if let Some(template) = volume["ephemeral"].get("volumeClaimTemplate") {
-                let name = format!("{pod}-{}", volume["name"].as_str()?);
+                let name = format!("{}-{}", pod?, volume["name"].as_str()?);
                 return Some(Claim {
                     is_ephemeral: true,
                     ..claim(name, &volume["name"], &template["spec"])
