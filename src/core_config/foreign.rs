@@ -4,8 +4,8 @@ use toml::de::DeTable;
 use toml::{Table, Value};
 
 use super::keys::{self, Judgement};
-use super::quorum::{entry_problems, examine, for_member};
-use super::{Keys, check};
+use super::quorum::{entry_problems, examine, examine_watcher, for_member};
+use super::{Keys, QuorumSet, check};
 
 /// A problem, with its key of the top level and the number of its entry in that list.
 #[derive(Debug)]
@@ -78,10 +78,15 @@ fn first_bad_entry(config: &Table) -> Option<Fault<'static>> {
     })
 }
 
-/// The first problem of the quorum set, in the pod of the validator with this key.
-pub(crate) fn quorum_problem(config: &Table, own: Option<&str>) -> Option<String> {
+/// The quorum set and its first problem, in the pod of the validator with this key.
+pub(crate) fn quorum_of(config: &Table, own: Option<&str>) -> (Option<QuorumSet>, Option<String>) {
     let consensus = examine(&for_member(config, own.unwrap_or_default()), own);
-    consensus.problems.into_vec().into_iter().next()
+    (consensus.set, consensus.problems.into_vec().into_iter().next())
+}
+
+/// The quorum set of a node that does not vote.
+pub(crate) fn watched_set(config: &Table) -> Option<QuorumSet> {
+    examine_watcher(config).set
 }
 
 /// The first problem of a validator's keys in combination, at a key without which it is gone.

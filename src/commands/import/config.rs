@@ -5,11 +5,11 @@ use toml::Table;
 
 use super::input::InputError;
 use super::node::{Imported, Origin, Secret, list};
-use super::reader::{ConfigFile, add_entry, entries, text};
+use super::reader::{ConfigFile, add_entry, entries, seed_and_name, text};
 use super::volumes::{self, BUCKETS, DATABASE};
 use super::{archives, needs};
 use crate::commands::check::placeholders::FILL_IN;
-use crate::core_config::{self, OF_QUORUM, Seed, foreign};
+use crate::core_config::{self, OF_QUORUM, QuorumSet, Seed, foreign};
 use crate::crd::Network;
 use crate::labels;
 use crate::util::postgres;
@@ -131,16 +131,22 @@ fn seed(file: &ConfigFile, config: &mut Table, node: &mut Imported) -> Result<()
         None => node.keep_secret(Secret::Seed, labels::SEED_KEY, FILL_IN),
         Some(given) if given.starts_with(FROM_FILE) => from_file(given, Secret::Seed, labels::SEED_KEY, node),
         Some(given) => {
-            let seed = Seed::parse(given).map_err(|error| {
+            let (seed, name) = seed_and_name(given);
+            let seed = Seed::parse(seed).map_err(|error| {
                 file.error(
                     "NODE_SEED",
                     None,
                     format!("{error}: correct NODE_SEED, or remove it and fill it in later"),
                 )
             })?;
-            // The pod knows its seed only as `self`.
-            if let Some(name) = given.split_whitespace().nth(1).filter(|name| *name != "self") {
-                core_config::substitute(config, &format!("${name}"), seed.public_key());
+            // The pod knows its seed only as `self`, unless another validator has that name.
+            if let Some(name) = name.filter(|name| *name != "self") {
+                let is_taken = core_config::write(config).contains("self\"");
+                core_config::substitute(
+                    config,
+                    &format!("${name}"),
+                    if is_taken { seed.public_key() } else { "$self" },
+                );
             }
             node.public_key = Some(seed.public_key().to_owned());
             node.keep_secret(Secret::Seed, labels::SEED_KEY, seed.expose())
@@ -172,10 +178,12 @@ fn from_file(given: &str, secret: Secret, key: &str, node: &mut Imported) -> Val
 
 fn quorum(file: &ConfigFile, config: &mut Table, node: &mut Imported) -> Result<(), InputError> {
     let is_whole = !matches!(node.origin, Origin::StellarK8s);
-    let Some(key) = ["QUORUM_SET", "VALIDATORS"]
+    let is_watcher = is_whole && config.get("NODE_IS_VALIDATOR") != Some(&true.into());
+    let may_be_alone = !is_watcher && file.text("NODE_HOME_DOMAIN").is_some();
+    let mut keys = ["QUORUM_SET", "VALIDATORS"]
         .into_iter()
-        .find(|key| config.contains_key(*key))
-    else {
+        .chain(may_be_alone.then_some("HOME_DOMAINS"));
+    let Some(key) = keys.find(|key| config.contains_key(*key)) else {
         let message = "it has neither [QUORUM_SET] nor [[VALIDATORS]]: give the config with which the validator runs";
         return if is_whole {
             Err(file.input.error(None, message))
@@ -183,31 +191,51 @@ fn quorum(file: &ConfigFile, config: &mut Table, node: &mut Imported) -> Result<
             Ok(())
         };
     };
-    let is_watcher = is_whole && config.get("NODE_IS_VALIDATOR") != Some(&true.into());
-    if is_watcher {
-        node.note(
-            "NODE_IS_VALIDATOR is not true, so the old node only watches. The new one votes, and stellar-core counts it to a \
-             set of [[VALIDATORS]]: no other node may vote with its seed",
-        );
-    }
     let own = node.public_key.as_deref();
-    let problem = match config.contains_key("VALIDATORS") && file.text("NODE_HOME_DOMAIN").is_none() {
+    let watched = foreign::watched_set(config);
+    let (set, problem) = match config.contains_key("VALIDATORS") && file.text("NODE_HOME_DOMAIN").is_none() {
         true => leave_domain_open(config, own),
-        false => foreign::quorum_problem(config, own),
+        false => foreign::quorum_of(config, own),
     };
-    let cause = if is_watcher {
-        "this node only watches, and as a validator it is refused: "
-    } else {
-        ""
+    let change = match [watched, set].map(|set| set.map(thresholds)) {
+        [Some(old), Some(new)] if old != new => {
+            format!(". stellar-core adds it to [[VALIDATORS]], so the threshold of its set goes from {old} to {new}")
+        }
+        _ => String::new(),
     };
-    problem.map_or(Ok(()), |problem| {
-        Err(file.error(key, None, format!("{cause}{problem}")))
-    })
+    match (problem, is_watcher) {
+        (Some(problem), false) => return Err(file.error(key, None, problem)),
+        (Some(problem), true) => {
+            let message = format!("this node only watches, and as a validator it is refused: {problem}{change}");
+            return Err(file.error(key, None, message));
+        }
+        (None, true) => node.note(format!(
+            "NODE_IS_VALIDATOR is not true, so the old node only watches. The new one votes, and no other node may vote with its seed{change}"
+        )),
+        (None, false) if key == "HOME_DOMAINS" => {
+            config.extend(toml::toml! { QUORUM_SET = { VALIDATORS = ["$self"] } });
+            node.note("it lists no other validator, so it trusts only itself: quorumSet now says that as [QUORUM_SET]");
+        }
+        (None, false) => {}
+    }
+    Ok(())
 }
 
-/// Leaves the home domain to fill in. It also gets an entry, unless a listed domain lacks a validator. Returns the
-/// problem of a set that is valid with no domain.
-fn leave_domain_open(config: &mut Table, own: Option<&str>) -> Option<String> {
+/// The threshold of a set, with those of its inner sets: `2 of 2 (2 of 3, 3 of 5)`.
+fn thresholds(set: QuorumSet) -> String {
+    let top = format!("{} of {}", set.threshold, set.entries());
+    let mut inner: Vec<_> = set.inner.into_iter().map(thresholds).collect();
+    inner.sort();
+    if inner.is_empty() {
+        top
+    } else {
+        format!("{top} ({})", inner.join(", "))
+    }
+}
+
+/// Leaves the home domain to fill in. It also gets an entry, unless a listed domain lacks a validator. Returns the set,
+/// and its problem if it is valid with no domain.
+fn leave_domain_open(config: &mut Table, own: Option<&str>) -> (Option<QuorumSet>, Option<String>) {
     config.insert("NODE_HOME_DOMAIN".to_owned(), FILL_IN.into());
     let lacks_one = |entry: &&toml::Value| {
         let members = entries(config, "VALIDATORS")
@@ -225,7 +253,9 @@ fn leave_domain_open(config: &mut Table, own: Option<&str>) -> Option<String> {
             text(entry, "HOME_DOMAIN").unwrap_or_default().into(),
         );
         // Without a problem there, that domain is taken for its own.
-        foreign::quorum_problem(&trial, own)?;
+        if let valid @ (_, None) = foreign::quorum_of(&trial, own) {
+            return valid;
+        }
     }
     // A higher quality needs three validators.
     add_entry(
@@ -233,7 +263,7 @@ fn leave_domain_open(config: &mut Table, own: Option<&str>) -> Option<String> {
         "HOME_DOMAINS",
         toml::toml! { HOME_DOMAIN = FILL_IN QUALITY = "MEDIUM" }.into(),
     );
-    foreign::quorum_problem(config, own)
+    foreign::quorum_of(config, own)
 }
 
 fn database(file: &ConfigFile, node: &mut Imported) -> Result<(), InputError> {

@@ -239,6 +239,41 @@ fn the_name_of_the_seed_still_means_the_validator() {
 }
 
 #[test]
+fn a_single_validator_trusts_itself_as_self() {
+    let (set, domain) = (
+        "[QUORUM_SET]\nVALIDATORS=['$main']",
+        "[[HOME_DOMAINS]]\nHOME_DOMAIN='a.example'\nQUALITY='MEDIUM'",
+    );
+    for (name, quorum) in [("main", set), ("main node's key", set), ("", domain)] {
+        let written = import(&format!(
+            "NETWORK_PASSPHRASE='Ours ; 1'\nNODE_SEED=\"{} {name}\"\nNODE_IS_VALIDATOR=true\nNODE_HOME_DOMAIN='a.example'\n\
+             UNSAFE_QUORUM=true\nFAILURE_SAFETY=0\n{quorum}",
+            sample(0)
+        ));
+        assert!(
+            written
+                .config("quorumSet")
+                .as_str()
+                .unwrap()
+                .contains("VALIDATORS=[\"$self\"]")
+        );
+        written.hides(&sample(0));
+    }
+}
+
+#[test]
+fn a_watcher_is_told_how_its_set_changes() {
+    let watcher = |more| config(12, more).replace("NODE_", "#");
+    let written = import(&watcher(""));
+    written.says("from 3 of 4 (2 of 3, 2 of 3, 2 of 3, 2 of 3) to 4 of 5 (2 of 3");
+    let error = run(&[&watcher("FAILURE_SAFETY=3")], &[]).err().unwrap();
+    assert!(
+        error.contains("to 4 of 5") && !error.contains("THRESHOLD_PERCENT"),
+        "{error}"
+    );
+}
+
+#[test]
 fn what_it_cannot_know_is_left_to_fill_in() {
     let without = |own, keys: &str| config(own, "").replace(keys, "#");
     for (text, words) in [

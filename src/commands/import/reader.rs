@@ -66,7 +66,7 @@ impl ConfigFile {
     }
 
     pub(super) fn seed(&self) -> Option<Seed> {
-        Seed::parse(self.text("NODE_SEED")?).ok()
+        Seed::parse(seed_and_name(self.text("NODE_SEED")?).0).ok()
     }
 
     /// Turns a stellar.toml into the config of a node that trusts its validators.
@@ -166,6 +166,12 @@ impl ConfigFile {
         }
         Ok(())
     }
+}
+
+/// The two words of `NODE_SEED` that stellar-core reads (`parseNodeID`).
+pub(super) fn seed_and_name(text: &str) -> (&str, Option<&str>) {
+    let mut words = text.split_whitespace();
+    (words.next().unwrap_or_default(), words.next())
 }
 
 /// The commands that read archives, each with its key and the number of its entry.

@@ -48,9 +48,13 @@ pub(crate) fn examine(document: &Table, own: Option<&str>) -> Consensus {
 
 /// The problems of a document as the config of a node that does not vote, such as a captive core. It may lack a quorum set.
 pub(crate) fn watcher_problems(document: &Table) -> Problems {
+    examine_watcher(document).problems
+}
+
+pub(super) fn examine_watcher(document: &Table) -> Consensus {
     let mut reader = Reader::new(document, SELF);
     reader.is_validator = false;
-    reader.read().problems
+    reader.read()
 }
 
 /// The problems of the entries of `HOME_DOMAINS` and `VALIDATORS`, whatever set they make.

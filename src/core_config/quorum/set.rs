@@ -85,10 +85,17 @@ impl Reader<'_> {
             Some(number) => usize::try_from(number).unwrap_or(0),
         };
         let tolerated = blocking.saturating_sub(1);
+        let [lower, raise] = match self.document.contains_key("QUORUM_SET") {
+            true => [
+                "lower THRESHOLD_PERCENT (67 is usual)",
+                "raise THRESHOLD_PERCENT (67 is usual)",
+            ],
+            false => ["list more VALIDATORS or home domains"; 2],
+        };
         if wanted >= blocking {
             self.problems.push(format!(
-                "the quorum set stops when {blocking} of its validators fail, and FAILURE_SAFETY requires a tolerance of {wanted}: lower \
-                 THRESHOLD_PERCENT (67 is usual), or set FAILURE_SAFETY to {tolerated}"
+                "the quorum set stops when {blocking} of its validators fail, and FAILURE_SAFETY requires a tolerance of {wanted}: \
+                 {lower}, or set FAILURE_SAFETY to {tolerated}"
             ));
         }
         if !self.is_unsafe() {
@@ -100,8 +107,8 @@ impl Reader<'_> {
             }
             if set.threshold < least {
                 self.problems.push(format!(
-                    "the quorum set needs {} of its {entries} entries, {least} is the safe minimum: raise \
-                     THRESHOLD_PERCENT (67 is usual), or set UNSAFE_QUORUM=true",
+                    "the quorum set needs {} of its {entries} entries, {least} is the safe minimum: \
+                     {raise}, or set UNSAFE_QUORUM=true",
                     set.threshold
                 ));
             }
