@@ -9,6 +9,7 @@ use std::process::Command;
 
 use serde::Deserialize as _;
 use serde_json::Value;
+use serde_saphyr::budget::BudgetBreach;
 
 use super::CheckError;
 use crate::admission::context::Context;
@@ -17,6 +18,12 @@ use crate::crd::{Network, NodeType, StellarNode};
 use crate::util::text::without_seeds;
 use crate::webhook::wire::strict_json::Strict;
 
+/// Most bytes of a file of manifests.
+const MOST_BYTES: u64 = 64 << 20;
+/// Most keys and values of its YAML. Manifests take some 15 bytes for each, and the parsed tree ten times as much.
+const MOST_VALUES: usize = 2_000_000;
+const MOST_LEVELS: usize = 64;
+const MOST_ALIASES: usize = 50_000;
 /// The files of a directory that kubectl reads (`FileExtensions` of cli-runtime).
 const EXTENSIONS: [&str; 3] = ["json", "yaml", "yml"];
 /// The files that make a directory a kustomization (`RecognizedKustomizationFileNames` of kustomize).
@@ -86,14 +93,15 @@ pub(super) fn kustomized(directory: &Path) -> Result<(String, String), CheckErro
             String::from_utf8_lossy(&output.stderr).trim().to_owned(),
         )));
     }
-    Ok((file, String::from_utf8_lossy(&output.stdout).into_owned()))
+    let text = decoded(&*output.stdout, MOST_BYTES).map_err(|error| failed(error.to_string()))?;
+    Ok((file, text))
 }
 
 /// Name and text of a file; `-` is standard input.
 ///
 /// As with kubectl, a byte order mark selects UTF-16, and U+FFFD replaces what is not UTF-8.
 pub(crate) fn read(path: &Path) -> Result<(String, String), CheckError> {
-    read_at_most(path, u64::MAX)
+    read_at_most(path, MOST_BYTES)
 }
 
 /// Like [`read`], for a config of stellar-core. It stops reading one that the TOML reader would refuse for its size.
@@ -134,11 +142,46 @@ pub(crate) fn documents(file: &str, text: &str) -> Result<Vec<Value>, CheckError
     if let Ok(documents) = json.collect() {
         return Ok(documents);
     }
-    let documents: Vec<Value> = serde_saphyr::from_multiple(text).map_err(|error| CheckError::Parse {
-        file: file.to_owned(),
-        reason: reason(&error.to_string(), text),
+    // The parser's defaults refuse the output of a large chart, and an anchor that a hundred objects use.
+    let budget = serde_saphyr::budget! {
+        max_nodes: MOST_VALUES,
+        max_documents: MOST_VALUES,
+        max_merge_keys: MOST_VALUES,
+        max_events: usize::MAX,
+        max_depth: MOST_LEVELS,
+        max_aliases: MOST_ALIASES,
+        max_anchors: MOST_ALIASES,
+        enforce_alias_anchor_ratio: false,
+    };
+    let documents = serde_saphyr::from_multiple_with_options(text, serde_saphyr::options! { budget: budget });
+    let file = file.to_owned();
+    let documents: Vec<Value> = documents.map_err(|error| match limit(&error) {
+        Some(limit) => CheckError::Read {
+            file,
+            source: io::Error::other(limit),
+        },
+        None => CheckError::Parse {
+            file,
+            reason: reason(&error.to_string(), text),
+        },
     })?;
     Ok(documents.into_iter().filter(|document| !document.is_null()).collect())
+}
+
+/// The limit that a file exceeds, if that is the error.
+fn limit(error: &serde_saphyr::Error) -> Option<String> {
+    let serde_saphyr::Error::Budget { breach, .. } = error.without_snippet() else {
+        return None;
+    };
+    let (most, what) = match breach {
+        BudgetBreach::Nodes { .. } | BudgetBreach::Documents { .. } => (MOST_VALUES, "keys and values: split the file"),
+        BudgetBreach::Aliases { .. } | BudgetBreach::Anchors { .. } => {
+            (MOST_ALIASES, "anchors or aliases: split the file")
+        }
+        BudgetBreach::Depth { .. } => (MOST_LEVELS, "levels: leave out the object that nests so deeply"),
+        _ => return None,
+    };
+    Some(format!("it has more than {most} {what}"))
 }
 
 /// The first line of the parser's error. Below it the parser shows the place again, and in it it names its own options.

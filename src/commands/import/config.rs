@@ -58,7 +58,7 @@ pub(super) fn convert(file: &ConfigFile, node: &mut Imported) -> Result<(), Inpu
         {
             let line = foreign::line_of(&file.input.text, key, None);
             node.lines
-                .extend(line.map(|line| (format!("spec.validatorConfig.{field}"), line)));
+                .extend(line.map(|line| (format!("spec.validatorConfig.{field}"), file.input.lines_before + line)));
         }
     }
     Ok(())

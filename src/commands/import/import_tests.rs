@@ -429,6 +429,34 @@ fn bad_input_gets_its_line_and_writes_nothing() {
 }
 
 #[test]
+fn manifests_are_read_up_to_their_stated_limits() {
+    let long = format!("kind: ConfigMap\nall: |\n{}", "  row\n".repeat(31_000));
+    for before in [
+        long.clone(),
+        "---\nkind: Role\n".repeat(1100),
+        format!("a: &a 1\nb: [{}]\n", "*a,".repeat(200)),
+    ] {
+        import(&(before + &release(&config(0, ON_VOLUME)))).says("Wrote old");
+    }
+    for (text, words) in [
+        (long.clone() + &release(&config(0, "PEERPORT=1")), "line 31012: "),
+        (
+            long + &release(&config(0, "A")),
+            "line 31008: the config that begins here is not TOML: line 5",
+        ),
+        (
+            format!("a: {}{}", "[".repeat(65), "]".repeat(65)),
+            "more than 64 levels",
+        ),
+    ] {
+        let error = run(&[&text], &[]).err().expect(words);
+        assert!(error.contains(words), "{error}");
+    }
+    let endless = crate::commands::check::manifests::read(Path::new("/dev/zero")).unwrap_err();
+    assert!(format!("{:#}", anyhow::Error::from(endless)).contains("more than 67108864 bytes"));
+}
+
+#[test]
 fn a_field_of_another_type_causes_no_panic() {
     let fields = [
         "network",

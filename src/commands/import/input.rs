@@ -7,6 +7,8 @@ use std::rc::Rc;
 pub(crate) struct Input {
     pub(crate) name: String,
     pub(crate) text: Rc<str>,
+    /// The lines of the file before the text.
+    pub(super) lines_before: usize,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -32,6 +34,7 @@ impl From<(String, String)> for Input {
         Self {
             name,
             text: text.into(),
+            lines_before: 0,
         }
     }
 }
@@ -40,7 +43,11 @@ impl Input {
     pub(crate) fn error(&self, line: Option<usize>, message: impl Into<String>) -> InputError {
         let (file, message) = (self.name.clone(), message.into());
         match line {
-            Some(line) => InputError::Line { file, line, message },
+            Some(line) => InputError::Line {
+                file,
+                line: self.lines_before + line,
+                message,
+            },
             None => InputError::File { file, message },
         }
     }
@@ -58,10 +65,13 @@ impl Input {
     pub(super) fn inner(&self, what: &str, text: &str) -> Self {
         let [outer, inner] =
             [&*self.text, text.trim_end()].map(|text| text.lines().map(str::trim).collect::<Vec<_>>().join("\n"));
-        Self::from(match outer.split_once(&inner) {
-            Some((before, _)) => (self.name.clone(), "\n".repeat(before.matches('\n').count()) + text),
-            None => (format!("{}: {what}", self.name), text.to_owned()),
-        })
+        match outer.split_once(&inner) {
+            Some((before, _)) => Self {
+                lines_before: before.matches('\n').count(),
+                ..Self::from((self.name.clone(), text.to_owned()))
+            },
+            None => Self::from((format!("{}: {what}", self.name), text.to_owned())),
+        }
     }
 
     /// The line of a field such as `spec.storage.size` in the object with this name, or of its nearest parent.

@@ -32,7 +32,11 @@ pub(crate) struct ConfigFile {
 
 impl ConfigFile {
     pub(crate) fn read(input: Input, version: Keys) -> Result<Self, InputError> {
-        let table = parse_given("it", &input.text).map_err(|error| input.error(None, error.to_string()))?;
+        let (what, line) = match input.lines_before {
+            0 => ("it", None),
+            _ => ("the config that begins here", Some(1)),
+        };
+        let table = parse_given(what, &input.text).map_err(|error| input.error(line, error.to_string()))?;
         let is_of_sep_1 =
             |entry: &Value| entry.get("HOME_DOMAIN").is_none() && entry.get("ALIAS").or(entry.get("HOST")).is_some();
         let is_published = OF_SEP_1.iter().any(|key| table.contains_key(*key))
