@@ -19,7 +19,6 @@ mod links;
 mod quorum;
 mod reasons;
 mod refused;
-mod renamed_files;
 mod rights;
 mod rooms;
 mod tiers;

@@ -1,4 +1,4 @@
-//! `docs/migration.md` names refused settings of existing StellarNodes and their alternatives. `check` must agree.
+//! `docs/import.md` names refused settings of existing StellarNodes and their alternatives. `check` must agree.
 
 use std::process::Command;
 
@@ -38,8 +38,8 @@ fn check(part: &str) -> (bool, String) {
 
 #[test]
 fn documented_refusals_are_refused_and_their_alternatives_pass() {
-    let migration = read("docs/migration.md");
-    let table = rows(section(&migration, "## StellarNodes in use"));
+    let page = read("docs/import.md");
+    let table = rows(section(&page, "## StellarNodes in use"));
     assert!(table.len() > 8, "{table:?}");
     for row in table.into_iter().skip(1) {
         let [before, why, after] = row.as_slice() else {
@@ -56,8 +56,8 @@ fn documented_refusals_are_refused_and_their_alternatives_pass() {
 
 #[test]
 fn fields_of_unsupported_features_are_unknown() {
-    let migration = read("docs/migration.md");
-    let last = section(&migration, "## StellarNodes in use")
+    let page = read("docs/import.md");
+    let last = section(&page, "## StellarNodes in use")
         .split("Fields for what this operator does not do")
         .nth(1)
         .expect("a paragraph");

@@ -83,21 +83,21 @@ async fn a_validator_of_sdfs_chart_moves_with_its_volume() {
     let alone = Alone::new();
     types("kubectl create namespace stellar");
     let (deployed, shell) = (
-        Section::of("docs/sdf-chart.md", "## Install the operator").install(alone),
+        Section::of("docs/migration.md", "## 3. Install the operator").install(alone),
         Shell::new(),
     );
     run_release(&deployed, &shell).await;
     let volume = volume_of(OLD_CLAIM);
-    let page = Section::of("docs/sdf-chart.md", "# From SDF's Helm chart");
-    let said = shell.types(&page.block("helm get").replace("mycore", "old"));
+    let page = Section::of("docs/migration.md", "## 4. Import");
+    let said = shell.types(&page.block("helm get").replace("RELEASE", "old"));
     assert!(
-        said.starts_with(&page.block("Wrote").replace("mycore", "old")),
+        said.starts_with(&page.block("Wrote").replace("RELEASE", "old")),
         "{said}"
     );
 
     types("kubectl label namespace stellar pod-security.kubernetes.io/enforce=restricted");
     // This release has no router, and a simulated pod has no shell.
-    for step in printed_steps(&shell, "old")
+    for step in printed_steps(&shell, "moved")
         .iter()
         .filter(|step| !step.contains("rollout restart"))
     {
@@ -123,7 +123,7 @@ async fn an_existing_volume_is_handed_over_by_hand() {
 
     // The pod for renaming files also runs in a restricted namespace. A simulated pod has no shell.
     types("kubectl label namespace stellar pod-security.kubernetes.io/enforce=restricted");
-    let rename = Section::of("docs/sdf-chart.md", "## Rename the files");
+    let rename = Section::of("docs/import.md", "## Rename the files");
     shell.write("files.yaml", &rename.block("kind: Pod"));
     shell.types(&rename.block("kubectl exec").replace("kubectl exec", "# kubectl exec"));
     shell.types(&rename.block("kubectl delete"));
