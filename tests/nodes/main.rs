@@ -10,6 +10,7 @@
 mod absence;
 mod backup;
 mod external_archives;
+mod import;
 mod local_port;
 mod network;
 mod own_stateful_sets;
