@@ -15,7 +15,7 @@ use kube::api::{DeleteParams, ListParams, Patch, PatchParams, PostParams, Precon
 use kube::core::{DeserializeGuard, NamespaceResourceScope};
 use kube::{Api, Client, Resource, ResourceExt as _};
 use serde::de::DeserializeOwned;
-use serde_json::json;
+use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 
 use super::init::images::Images;
@@ -55,6 +55,14 @@ pub(crate) enum ResetError {
     Api(#[from] ApiError),
     #[error("the nodes have changed since that list, so nothing was deleted: repeat `stellar-operator reset`")]
     Changed,
+    #[error(
+        "the Deployment {0} names another database than its spec, so neither was emptied: repeat `stellar-operator reset` once the validators vote"
+    )]
+    OtherDatabase(String),
+    #[error(
+        "{0} stays stopped: another Horizon uses its database, which may hold lost ledgers. Delete that StellarNode and repeat `stellar-operator reset`, or follow the steps by hand in docs/backup.md"
+    )]
+    InUse(String),
     #[error("--timeout is over, and it still waits for {0}")]
     Late(String),
     #[error("psql has failed: see `kubectl logs {pod} --namespace {namespace}`. docs/backup.md has the steps by hand")]
@@ -138,6 +146,8 @@ impl Reset {
         if self.targets().await? != targets {
             return Err(ResetError::Changed);
         }
+        let (left, targets): (Vec<_>, Vec<_>) = targets.iter().partition(|one| matches!(one.data, Data::InUse(_)));
+        let targets = &targets;
         for Target { name, .. } in targets {
             let own = format!("{}={},{}={name}", labels::NAME, labels::STELLAR_NODE, labels::INSTANCE);
             let running = ListParams::default()
@@ -152,8 +162,8 @@ impl Reset {
         for Target { name, data, .. } in targets {
             match data {
                 Data::Claim(claim) => self.delete::<PersistentVolumeClaim>(claim).await?,
-                Data::Database(_) => Box::pin(self.empty_database(name, out)).await?,
-                Data::Shared(_) => continue,
+                Data::Database { .. } => Box::pin(self.empty_database(name, data, out)).await?,
+                Data::Shared(_) | Data::InUse(_) => continue,
             }
             writeln!(out, "  {name}: its data is deleted")?;
         }
@@ -179,15 +189,19 @@ impl Reset {
             );
             writeln!(out, "  {name}: {}", state.await?)?;
         }
-        Ok(())
+        left.first()
+            .map_or(Ok(()), |one| Err(ResetError::InUse(one.name.clone())))
     }
 
-    async fn empty_database(&self, node: &str, out: &mut dyn Write) -> Result<(), ResetError> {
+    async fn empty_database(&self, node: &str, listed: &Data, out: &mut dyn Write) -> Result<(), ResetError> {
         let (pods, name) = (self.api::<Pod>(), labels::reset_pod_name(node));
-        let deployment = deadline(self.api::<Deployment>().get(node)).await?;
+        let deployment: Value = serde_json::to_value(deadline(self.api::<Deployment>().get(node)).await?)?;
+        if target::database_of(&deployment).as_ref() != Some(listed) {
+            return Err(ResetError::OtherDatabase(node.to_owned()));
+        }
         let image = Images::read()?.fill("{private.postgres.image}:{private.postgres.tag}");
         let image = self.psql_image.as_ref().unwrap_or(&image);
-        let pod: Box<Pod> = serde_json::from_value(target::emptying_pod(&json!(deployment), &name, image))?;
+        let pod: Box<Pod> = serde_json::from_value(target::emptying_pod(&deployment, &name, image))?;
         // The pod of an interrupted run must not empty the database once Horizon has started.
         match deadline(pods.get_metadata_opt(&name)).await? {
             Some(old) if old.owner_references() != pod.owner_references() => return Err(ResetError::NameTaken(name)),

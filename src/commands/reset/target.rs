@@ -24,18 +24,25 @@ pub(super) struct Target {
 #[derive(Debug, PartialEq)]
 pub(super) enum Data {
     Claim(String),
-    /// With the name of its Secret.
-    Database(String),
-    /// A database with which this other Horizon goes on.
+    Database {
+        secret: String,
+        key: String,
+    },
+    /// A database that was emptied or compared for this other Horizon, under the same plan.
     Shared(String),
+    /// A database that may hold lost ledgers, and that this other Horizon uses. The node stays stopped.
+    InUse(String),
 }
 
 impl fmt::Display for Data {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Claim(name) => write!(f, "the PVC {name}"),
-            Self::Database(secret) => write!(f, "everything in schema public of the database in Secret {secret}"),
+            Self::Database { secret, .. } => {
+                write!(f, "everything in schema public of the database in Secret {secret}")
+            }
             Self::Shared(other) => write!(f, "nothing, because {other} uses its database and needs no reset"),
+            Self::InUse(other) => write!(f, "nothing, and it stays stopped, because {other} uses its database"),
         }
     }
 }
@@ -44,6 +51,18 @@ impl fmt::Display for Data {
 fn plan_of(node: &CompleteNode) -> Option<&String> {
     let hold = node.added.status.recovery.as_ref()?.hold.as_ref()?;
     (hold.needs_reset && node.annotations().get(labels::RESET) != Some(&hold.plan)).then_some(&hold.plan)
+}
+
+/// Whether the data of a node is known to hold no ledger that this plan lost.
+fn is_cleared(node: &CompleteNode, plan: &String) -> bool {
+    let hold = node
+        .added
+        .status
+        .recovery
+        .as_ref()
+        .and_then(|status| status.hold.as_ref());
+    node.annotations().get(labels::RESET) == Some(plan)
+        || hold.is_some_and(|hold| hold.plan == *plan && !hold.needs_reset)
 }
 
 fn database(node: &CompleteNode) -> Option<(&str, &str)> {
@@ -63,17 +82,35 @@ pub(super) fn find(nodes: &[CompleteNode], networks: Option<&[Network]>) -> Vec<
     let target = |node: &CompleteNode| {
         let (name, plan) = (node.name_any(), plan_of(node)?.clone());
         let keeps_it = |other: &&CompleteNode| database(other) == database(node) && plan_of(other).is_none();
-        let data = match (node.base.spec.node_type, nodes.iter().find(keeps_it)) {
+        let other = nodes
+            .iter()
+            .filter(keeps_it)
+            .max_by_key(|other| is_cleared(other, &plan));
+        let data = match (node.base.spec.node_type, other) {
             (NodeType::Validator, _) => return None,
             (NodeType::SorobanRpc, _) => Data::Claim(labels::claim_name(&name)),
-            (NodeType::Horizon, Some(other)) => Data::Shared(other.name_any()),
-            (NodeType::Horizon, None) => Data::Database(database(node)?.0.to_owned()),
+            (NodeType::Horizon, Some(other)) if is_cleared(other, &plan) => Data::Shared(other.name_any()),
+            (NodeType::Horizon, Some(other)) => Data::InUse(other.name_any()),
+            (NodeType::Horizon, None) => database(node).map(|(secret, key)| Data::Database {
+                secret: secret.to_owned(),
+                key: key.to_owned(),
+            })?,
         };
         Some(Target { name, plan, data })
     };
     let is_chosen =
         |node: &&CompleteNode| networks.is_none_or(|all| all.contains(&Network::parse(&node.base.spec.network)));
     nodes.iter().filter(is_chosen).filter_map(target).collect()
+}
+
+/// The database that the [`emptying_pod`] of a Deployment would empty. A Deployment can lag behind its spec.
+pub(super) fn database_of(deployment: &Value) -> Option<Data> {
+    let env = deployment["spec"]["template"]["spec"]["containers"][0]["env"].as_array()?;
+    let source = &env.iter().rfind(|one| one["name"] == "DATABASE_URL")?["valueFrom"]["secretKeyRef"];
+    Some(Data::Database {
+        secret: source["name"].as_str()?.to_owned(),
+        key: source["key"].as_str()?.to_owned(),
+    })
 }
 
 /// A pod like those of this Deployment of Horizon, with psql in its place. So the credentials stay in the cluster.
@@ -142,12 +179,37 @@ mod tests {
         );
         let expected = [
             Data::Claim("rpc-data".into()),
-            Data::Database("a".into()),
+            Data::Database {
+                secret: "a".into(),
+                key: labels::DATABASE_URL_KEY.into(),
+            },
             Data::Shared("writer".into()),
         ];
         assert_eq!(
             found.into_iter().map(|target| target.data).collect::<Vec<_>>(),
             expected
         );
+    }
+
+    #[test]
+    fn a_horizon_that_came_after_the_plan_releases_no_other() {
+        let mut added = node("added", Some("a"), false, "");
+        added.added.status.recovery = None;
+        let found = find(&[node("horizon", Some("a"), true, ""), added], None);
+        assert_eq!(found[0].data, Data::InUse("added".into()));
+    }
+
+    #[test]
+    fn a_deployment_that_lags_has_another_database_than_the_listed_one() {
+        let listed = find(&[node("horizon", Some("new"), true, "")], None)
+            .pop()
+            .map(|one| one.data);
+        let usual = labels::DATABASE_URL_KEY;
+        for (name, key, is_same) in [("new", usual, true), ("old", usual, false), ("new", "other", false)] {
+            let env =
+                json!([{ "name": "DATABASE_URL", "valueFrom": { "secretKeyRef": { "name": name, "key": key } } }]);
+            let deployment = json!({ "spec": { "template": { "spec": { "containers": [{ "env": env }] } } } });
+            assert_eq!(database_of(&deployment) == listed, is_same, "{name} {key}");
+        }
     }
 }
