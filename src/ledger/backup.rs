@@ -1,5 +1,6 @@
 //! What a pod says of the copy of its archive in an object store.
 
+use std::fmt;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
@@ -8,6 +9,8 @@ use super::Ledger;
 
 /// The variable with the URL of the copy.
 pub(crate) const URL_ENV: &str = "STELLAR_BACKUP";
+/// The variable with the `AWS_REGION` of the Secret. On EKS, a webhook sets `AWS_REGION` to the region of the cluster.
+pub(crate) const REGION_ENV: &str = "STELLAR_BACKUP_REGION";
 /// Where the `history` container answers with its [`Progress`].
 pub(crate) const PATH: &str = "/backup";
 
@@ -29,6 +32,8 @@ pub(crate) enum Reading {
     },
     /// It is of another network, or does not lead through the ledger on the volume.
     Foreign,
+    /// A variable of the Secret is invalid.
+    Misconfigured,
     #[serde(other)]
     Unreadable,
 }
@@ -37,7 +42,7 @@ impl Reading {
     pub(crate) fn ledger(self) -> Option<Ledger> {
         match self {
             Self::Holds { ledger, .. } => Some(ledger),
-            Self::Empty | Self::Foreign | Self::Unreadable => None,
+            Self::Empty | Self::Foreign | Self::Misconfigured | Self::Unreadable => None,
         }
     }
 }
@@ -49,6 +54,9 @@ pub(crate) struct Progress {
     /// The newest ledger that it has found both on its volume and in the copy; 0 before that.
     pub(crate) ledger: u32,
     pub(crate) obstacle: Option<Obstacle>,
+    /// The variable or the file that causes the obstacle.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) culprit: Option<Name>,
     /// The `health` container adds this, so that it also tells of a `history` container that hangs.
     pub(crate) is_stale: bool,
 }
@@ -70,6 +78,46 @@ pub(crate) enum Obstacle {
     Foreign,
     /// The volume lacks the next checkpoint.
     Gap,
+    /// A variable of the Secret is invalid.
+    Misconfigured,
     #[serde(other)]
     Failure,
+}
+
+/// The name of a variable, or the path of a file in an archive. It is a claim, so its length and characters are limited.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(try_from = "String", into = "String")]
+pub(crate) struct Name([u8; Self::LONGEST]);
+
+impl Name {
+    /// The path of a bucket file has 94 characters.
+    const LONGEST: usize = 95;
+}
+
+impl TryFrom<String> for Name {
+    type Error = &'static str;
+
+    fn try_from(text: String) -> Result<Self, Self::Error> {
+        let is_plain = text
+            .bytes()
+            .all(|byte| byte.is_ascii_alphanumeric() || b"_-./".contains(&byte));
+        let mut padded = [0; Self::LONGEST];
+        let start = padded.get_mut(..text.len()).filter(|_| is_plain);
+        start
+            .ok_or("it names no variable or file")?
+            .copy_from_slice(text.as_bytes());
+        Ok(Self(padded))
+    }
+}
+
+impl fmt::Display for Name {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(String::from_utf8_lossy(&self.0).trim_end_matches('\0'))
+    }
+}
+
+impl From<Name> for String {
+    fn from(name: Name) -> Self {
+        name.to_string()
+    }
 }

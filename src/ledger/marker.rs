@@ -81,6 +81,7 @@ impl Marker {
             earlier_keys: marker.map(|marker| marker.earlier_keys(key)).unwrap_or_default(),
             archives: None,
             backup: None,
+            culprit: None,
         }
     }
 }

@@ -7,7 +7,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::Ledger;
-use super::backup::Reading;
+use super::backup::{Name, Reading};
 use crate::peers::NodeId;
 
 /// The exit code with which `await-ledger` reports in a pod without `report-ledger` (`EX_TEMPFAIL` of `sysexits.h`). The
@@ -32,6 +32,9 @@ pub(crate) struct VolumeReport {
     /// Absent without `history.backup`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) backup: Option<Reading>,
+    /// The variable or the file that keeps the backup from being read.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) culprit: Option<Box<Name>>,
 }
 
 /// What the archives outside of its volume hold to which a validator would publish.

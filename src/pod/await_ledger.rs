@@ -158,13 +158,20 @@ impl AwaitLedger {
             let held = ledger.map_or_else(|| "no ledger that can be read".to_owned(), |held| held.to_string());
             println!("{}: its volume holds {held}; it reports that, and waits", self.node);
             let volume = Marker::report(before.as_ref(), ledger, &key);
-            let backup = match &self.backup {
-                Some(url) => Some(restore::read(url, &self.archive(), config.passphrase(), ledger).await),
-                None => ledger.and_then(|own| self.excerpt()?.read(own, clock::now().into())),
+            let (backup, culprit) = match &self.backup {
+                Some(url) => {
+                    let (reading, culprit) = restore::read(url, &self.archive(), config.passphrase(), ledger).await;
+                    (Some(reading), culprit.map(Box::new))
+                }
+                None => (
+                    ledger.and_then(|own| self.excerpt()?.read(own, clock::now().into())),
+                    None,
+                ),
             };
             self.report(&to_text(&VolumeReport {
                 archives,
                 backup,
+                culprit,
                 ..volume
             }))
         };

@@ -9,7 +9,7 @@
 //! | `history` | sidecar | serves the archive on the volume, and those of the other members; keeps its backup |
 
 pub(crate) mod await_ledger;
-mod backup;
+pub(crate) mod backup;
 pub mod health;
 pub mod history;
 mod own_group;

@@ -193,6 +193,7 @@ pub fn check(files: &[(String, String)]) -> (Vec<Report>, Vec<CheckError>) {
     let mut comparisons = organisation::verdicts(&found);
     for (source, comparison) in found.iter().zip(&mut comparisons) {
         comparison.errors.extend(seeds::error(source, &found));
+        comparison.errors.extend(secrets::backup_error(source, &found));
     }
     let reports = found.into_iter().zip(comparisons).map(|(found, comparison)| {
         let unfilled = placeholders::errors(&found.object);

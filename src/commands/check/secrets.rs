@@ -3,6 +3,11 @@
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use serde_json::Value;
 
+use super::SourceObject;
+use crate::crd::BackupUrl;
+use crate::kubernetes::field_error::FieldError;
+use crate::pod::backup::settings::Settings;
+
 pub(super) const MAPS: [&str; 2] = ["stringData", "data"];
 
 pub(super) struct Entry<'a> {
@@ -26,4 +31,64 @@ pub(super) fn entries(object: &Value) -> impl Iterator<Item = Entry<'_>> {
             Some(Entry { map, key, value })
         })
     })
+}
+
+/// The Secret in the node's own file, or else the only one of that name. `None` if the manifests do not show its values.
+pub(super) fn find<'a>(node: &SourceObject<'_>, name: &str, objects: &'a [SourceObject<'_>]) -> Option<&'a Value> {
+    let is_named = |secret: &&SourceObject<'_>| {
+        let metadata = &secret.object["metadata"];
+        secret.object["kind"] == "Secret"
+            && metadata["name"] == name
+            && metadata["namespace"] == node.object["metadata"]["namespace"]
+    };
+    let (near, far): (Vec<_>, Vec<_>) = objects
+        .iter()
+        .filter(is_named)
+        .partition(|secret| secret.file == node.file);
+    let ((&[secret], _) | ([], &[secret])) = (&near[..], &far[..]) else {
+        return None;
+    };
+    let secret = &secret.object;
+    let mut maps = MAPS.iter().filter_map(|map| secret[map].as_object());
+    // Another program fills an empty Secret, and SOPS has encrypted the values.
+    (!maps.all(serde_json::Map::is_empty) && secret.get("sops").is_none()).then_some(secret)
+}
+
+/// The error for a value in the backup's Secret that the pod would refuse.
+pub(super) fn backup_error(node: &SourceObject<'_>, objects: &[SourceObject<'_>]) -> Option<FieldError> {
+    let backup = &node.object["spec"]["validatorConfig"]["history"]["backup"];
+    let name = backup["credentialsSecretRef"].as_str()?;
+    let url: BackupUrl = backup["url"].as_str()?.parse().ok()?;
+    let given: Vec<_> = entries(find(node, name, objects)?).collect();
+    let settings = Settings::new(given.iter().rev().map(|entry| (entry.key, &entry.value)));
+    let error = settings.client(&url.bucket).err()?;
+    let message = format!("key {} of Secret {name}: {}", error.key, error.fix);
+    Some(FieldError::invalid(
+        "spec.validatorConfig.history.backup.credentialsSecretRef",
+        message,
+    ))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    #[test]
+    fn a_slip_in_the_secret_of_the_backup_is_named_by_its_key() {
+        for (endpoint, is_named) in [("localhost:9000", true), ("http://localhost:9000 \r\n", false)] {
+            let history = json!({ "publish": "Volume", "backup": { "url": "s3://a/b", "credentialsSecretRef": "s3" } });
+            let node = json!({
+                "apiVersion": crate::labels::API_VERSION, "kind": "StellarNode", "metadata": { "name": "a" },
+                "spec": { "nodeType": "Validator", "network": "A ; b", "version": "27", "validatorConfig": { "history": history } },
+            });
+            let values =
+                json!({ "AWS_ACCESS_KEY_ID": "a", "AWS_SECRET_ACCESS_KEY": "b", "AWS_ENDPOINT_URL": endpoint });
+            let secret =
+                json!({ "apiVersion": "v1", "kind": "Secret", "metadata": { "name": "s3" }, "stringData": values });
+            let (reports, _) = super::super::check(&[node, secret].map(|one| ("file".to_owned(), one.to_string())));
+            let said = format!("{reports:?}");
+            assert_eq!(said.contains("key AWS_ENDPOINT_URL of Secret s3"), is_named, "{said}");
+            assert!(!said.contains("localhost"));
+        }
+    }
 }

@@ -11,8 +11,7 @@ pub(super) fn error(node: &SourceObject<'_>, objects: &[SourceObject<'_>]) -> Op
     public_key(node, &node.node()?.spec.validator_config?, objects)?.err()
 }
 
-/// The key of the seed in the validator's own file, or else in the only Secret of that name. `None` if the manifests do
-/// not show the seed.
+/// The key of the validator's seed; `None` if the manifests do not show the seed.
 pub(super) fn public_key(
     node: &SourceObject<'_>,
     config: &ValidatorConfig,
@@ -21,25 +20,8 @@ pub(super) fn public_key(
     let SeedSource::Secret(reference) = config.seed_source()? else {
         return None;
     };
-    let is_named = |secret: &&SourceObject<'_>| {
-        let metadata = &secret.object["metadata"];
-        secret.object["kind"] == "Secret"
-            && metadata["name"] == *reference.name
-            && metadata["namespace"] == node.object["metadata"]["namespace"]
-    };
-    let (near, far): (Vec<_>, Vec<_>) = objects
-        .iter()
-        .filter(is_named)
-        .partition(|secret| secret.file == node.file);
-    let (([secret], _) | ([], [secret])) = (&near[..], &far[..]) else {
-        return None;
-    };
-    let (secret, key) = (&secret.object, &*reference.key);
+    let (secret, key) = (secrets::find(node, &reference.name, objects)?, &*reference.key);
     let maps = || secrets::MAPS.iter().filter_map(|map| secret[map].as_object());
-    // Another program fills an empty Secret, and SOPS has encrypted the values.
-    if maps().all(serde_json::Map::is_empty) || secret.get("sops").is_some() {
-        return None;
-    }
     let read = match secrets::entries(secret).find(|entry| entry.key == key) {
         // It has an error of its own.
         Some(entry) if has_placeholder(&entry.value) => return None,

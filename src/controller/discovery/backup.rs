@@ -18,10 +18,18 @@ pub(super) fn status(validator: &Validator, observed: &Observed) -> Option<Backu
 }
 
 pub(super) fn trouble(progress: Progress) -> Option<Trouble> {
+    let culprit = progress.culprit.map(String::from).unwrap_or_default();
     let remedy = match progress.obstacle {
         Some(Obstacle::Foreign) => {
             let message = format!("the backup holds another history, so nothing is copied: {NEW_PATH}");
             return Some(Trouble::new(TroubleReason::ForeignBackup, &message));
+        }
+        Some(Obstacle::Misconfigured) => {
+            let message = format!(
+                "key {culprit} of the backup's Secret is invalid, so nothing is copied: correct it as the log of container \
+                 history says, and run `stellar-operator restart --all`"
+            );
+            return Some(Trouble::new(TroubleReason::BackupMisconfigured, &message));
         }
         _ if !progress.is_stale => return None,
         Some(Obstacle::Gap) => &format!("its archive lacks the next one. If all say so, {NEW_PATH}"),
@@ -78,5 +86,13 @@ mod tests {
                 .insert(validator.pod.clone().unwrap().uid, from_text(answer));
             assert_eq!(status(&validator, &observed).map(|status| status.ledger), expected);
         }
+    }
+
+    #[test]
+    fn a_culprit_is_named_at_once_if_it_is_plain() {
+        let answer = |name: &str| from_text(&format!(r#"{{"obstacle":"misconfigured","culprit":"{name}"}}"#));
+        let found = answer("AWS_REGION").and_then(trouble).unwrap();
+        assert!(found.message.starts_with("key AWS_REGION of"), "{found:?}");
+        assert_eq!([answer("run this"), answer(&"A".repeat(96))], [None, None]);
     }
 }

@@ -71,6 +71,7 @@ fn lost_report(status: &ContainerStatus) -> Option<(VolumeReport, Timestamp)> {
         earlier_keys: Vec::new(),
         archives: None,
         backup: None,
+        culprit: None,
     };
     (status.restart_count > 0).then_some((unknown, since))
 }

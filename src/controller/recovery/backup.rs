@@ -82,11 +82,11 @@ pub(super) fn against_plan(
         return Some((LedgerReason::ForeignArchive, why));
     }
     let mut waiting = group.wanted().filter(|member| member.waiting().is_some());
-    let unread = waiting.find(|member| member.backup() == Some(Reading::Unreadable));
-    if let Some(member) = unread.filter(|_| Clause::BackupIsRead.applies()) {
+    let unread = waiting.find_map(|member| Some((member, why_unread(member)?)));
+    if let Some((member, cause)) = unread.filter(|_| Clause::BackupIsRead.applies()) {
         let (id, list) = (&member.validator.id, &member.validator.list);
         let why = format!(
-            "the backup of {id} cannot be read, and may hold later ledgers. `kubectl logs {pod} --namespace {namespace} -c \
+            "the backup of {id} cannot be read, and may hold later ledgers{cause}. `kubectl logs {pod} --namespace {namespace} -c \
              {container}` says why. Correct the bucket or the credentials, or give it {NEW_PATH}. Then run: \
              kubectl delete pods --namespace {namespace} --field-selector status.phase=Pending -l {label}={list}",
             pod = labels::pod_name(&id.name),
@@ -100,6 +100,16 @@ pub(super) fn against_plan(
     let is_restore = plan.status.from_backup && Clause::BackupAtRest.applies();
     let why = is_restore.then(|| await_rest(group, recovery)).flatten()?;
     Some((LedgerReason::Comparing, why))
+}
+
+/// What the pod knows of the cause, as the end of a sentence; `None` if it has read its backup.
+fn why_unread(member: &Participant<'_>) -> Option<String> {
+    match (member.backup()?, &member.report()?.culprit) {
+        (Reading::Empty | Reading::Holds { .. } | Reading::Foreign, _) => None,
+        (Reading::Misconfigured, Some(key)) => Some(format!(": key {key} of its Secret is invalid")),
+        (Reading::Unreadable, Some(file)) => Some(format!(": {file} is missing or damaged")),
+        (_, None) => Some(String::new()),
+    }
 }
 
 /// Has a young backup read again once validators that still run would have added to it.

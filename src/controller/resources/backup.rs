@@ -8,7 +8,7 @@ use super::{Subject, new_hist};
 use crate::core_config::pod_paths::{CATCHUP_CONFIG, CONFIG_DIR, CONFIG_FILE, PREPARED, REPORT_FILE, RESTORE_TARGET};
 use crate::crd::{BackupConfig, Publish};
 use crate::labels::{AWAIT_CONTAINER, HEALTH_CONTAINER, HISTORY_CONTAINER, REPORT_CONTAINER};
-use crate::ledger::backup::URL_ENV;
+use crate::ledger::backup::{REGION_ENV, URL_ENV};
 
 fn of<'a>(subject: &'a Subject<'_>) -> Option<&'a BackupConfig> {
     let backup = subject.added.validator_config.history.backup.as_ref();
@@ -31,11 +31,13 @@ pub(super) fn add_to(template: &mut Value, subject: &Subject<'_>) {
         env.push(json!({ "name": URL_ENV, "value": backup.url }));
         let kept = subject.added.validator_config.history.keep_ledgers.filter(|_| restores);
         env.extend(kept.map(|ledgers| json!({ "name": "HISTORY_KEEP_LEDGERS", "value": ledgers.to_string() })));
-        container["env"] = json!(env);
         if let Some(secret) = backup.credentials_secret_ref.as_ref().filter(|_| calls_store) {
             // Optional: a validator votes without its backup.
             container["envFrom"] = json!([{ "secretRef": { "name": secret, "optional": true } }]);
+            let region = json!({ "name": secret, "key": "AWS_REGION", "optional": true });
+            env.push(json!({ "name": REGION_ENV, "valueFrom": { "secretKeyRef": region } }));
         }
+        container["env"] = json!(env);
     }
 }
 

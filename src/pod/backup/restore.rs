@@ -11,7 +11,7 @@ use super::headers::Headers;
 use super::{Backup, BackupError};
 use crate::crd::BackupUrl;
 use crate::ledger::Ledger;
-use crate::ledger::backup::{LONGEST_SILENCE, Reading};
+use crate::ledger::backup::{LONGEST_SILENCE, Name, Reading};
 use crate::util::clock;
 
 /// Time for the store's first answers. A validator that joins a running network waits that long for one that hangs.
@@ -23,16 +23,27 @@ const SHORT_SILENCE: Duration = Duration::from_secs(60);
 /// Checkpoints that are fetched side by side.
 const AT_ONCE: usize = 8;
 
-/// What the copy holds for a volume of this network with this ledger. A failure is printed.
-pub(crate) async fn read(url: &BackupUrl, directory: &Path, passphrase: Option<&str>, own: Option<Ledger>) -> Reading {
+/// What the copy holds for a volume of this network with this ledger. A failure is printed, and its culprit returned.
+pub(crate) async fn read(
+    url: &BackupUrl,
+    directory: &Path,
+    passphrase: Option<&str>,
+    own: Option<Ledger>,
+) -> (Reading, Option<Name>) {
     let reading = async {
         let backup = Backup::open(url, directory)?;
         backup.read(passphrase, own, clock::now().into()).await
     };
-    Box::pin(reading).await.unwrap_or_else(|error| {
-        println!("the backup {url} cannot be read: {error}");
-        Reading::Unreadable
-    })
+    let error = match Box::pin(reading).await {
+        Ok(reading) => return (reading, None),
+        Err(error) => error,
+    };
+    println!("the backup {url} cannot be read: {error}");
+    let reading = match error {
+        BackupError::Setting(_) => Reading::Misconfigured,
+        _ => Reading::Unreadable,
+    };
+    (reading, error.culprit())
 }
 
 /// The reading of a copy that got its newest checkpoint at the time `written`.

@@ -308,3 +308,12 @@ fn an_external_archive_is_offered_only_to_a_volume_of_its_history() {
         assert_eq!(read(own, second), expected, "{own}");
     }
 }
+
+#[tokio::test]
+async fn the_copy_of_a_late_joiner_holds_no_earlier_checkpoint() {
+    let copy = MAIN.volume(&[15, 23]).await;
+    let backup = History(20).volume(&[7, 15, 23]).await.with(&copy);
+    for (number, is_held) in [(7, false), (15, true), (23, false)] {
+        assert_eq!(backup.holds(number).await.unwrap(), is_held, "{number}");
+    }
+}

@@ -1,15 +1,14 @@
 //! Adds the checkpoints on a volume to the copy, each only if it follows the last one there.
 
 use std::convert::Infallible;
-use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::sync::watch;
 use tracing::{debug, warn};
 
 use super::archive::{Checkpoint, End, Existing};
-use super::{Backup, BackupError};
-use crate::crd::BackupUrl;
+use super::{Backup, BackupError, LazyBackup};
 use crate::ledger::backup::{Obstacle, Progress};
 
 /// Time between two looks at the volume, and between two attempts after a failure.
@@ -19,23 +18,24 @@ const AFTER_FAILURE: Duration = Duration::from_secs(20);
 const ABANDONED: Duration = Duration::from_secs(60);
 
 /// Copies until it is dropped. No failure ends it: a sidecar that ends would make its validator not Ready.
-pub(crate) async fn follow(url: BackupUrl, directory: PathBuf, progress: watch::Sender<Progress>) -> Infallible {
+pub(in crate::pod) async fn follow(shared: Arc<LazyBackup>, progress: watch::Sender<Progress>) -> Infallible {
     loop {
         let copying = async {
-            let backup = Backup::open(&url, &directory)?;
+            let backup = shared.get().await?;
             loop {
                 backup.upload(&progress).await?;
                 tokio::time::sleep(PERIOD).await;
             }
         };
         let Err(error): Result<Infallible, BackupError> = Box::pin(copying).await;
-        warn!(%url, %error, "the backup gets no checkpoint");
+        warn!(url = %shared.url, %error, "the backup gets no checkpoint");
         let obstacle = match error {
             BackupError::Foreign => Obstacle::Foreign,
             BackupError::Gap => Obstacle::Gap,
+            BackupError::Setting(_) => Obstacle::Misconfigured,
             _ => Obstacle::Failure,
         };
-        progress.send_modify(|progress| progress.obstacle = Some(obstacle));
+        progress.send_modify(|progress| (progress.obstacle, progress.culprit) = (Some(obstacle), error.culprit()));
         tokio::time::sleep(AFTER_FAILURE).await;
     }
 }
@@ -78,6 +78,24 @@ impl Backup {
                 return Err(BackupError::Foreign);
             }
             last = self.append(next).await?;
+        }
+    }
+
+    /// Whether the copy has all files of this checkpoint of the volume.
+    pub(crate) async fn holds(&self, number: u32) -> Result<bool, BackupError> {
+        let compared = async {
+            let copied = self.copy.listed(number).await?;
+            self.copy.check(&copied).await?;
+            // An interrupted pruning leaves a state without headers.
+            Ok(self
+                .volume
+                .headers(number)
+                .await?
+                .is_none_or(|own| own == copied.headers))
+        };
+        match compared.await {
+            Err(BackupError::Damaged(_)) => Ok(false),
+            compared => compared,
         }
     }
 

@@ -9,9 +9,11 @@ pub(super) mod layout;
 mod members;
 mod prune;
 mod relay;
+mod task;
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Router;
@@ -23,7 +25,7 @@ use axum::routing::get;
 use tower_http::services::ServeDir;
 use tracing::{debug, info};
 
-use super::backup::upload;
+use super::backup::{LazyBackup, upload};
 use super::own_group::OwnGroup;
 use crate::crd::{BackupUrl, LEAST_KEPT_LEDGERS};
 use crate::ledger::{backup, to_text};
@@ -100,20 +102,22 @@ impl History {
         let handle = axum_server::Handle::new();
         http::limit_socket_buffers(&listener, SOCKET_BUFFER)?;
         let mut app = router(dir.clone()).merge(members::router(group));
-        let mut copied = None;
-        if let Some(url) = self.backup {
+        let copy = self.backup.map(|url| Arc::new(LazyBackup::new(url, dir.clone())));
+        if let Some(copy) = copy.clone() {
             let (sender, progress) = tokio::sync::watch::channel(backup::Progress::default());
-            tokio::spawn(upload::follow(url, dir.clone(), sender));
-            copied = Some(progress.clone());
+            let failures = sender.clone();
+            tokio::spawn(task::supervise(
+                "backup",
+                move || upload::follow(Arc::clone(&copy), sender.clone()),
+                move || failures.send_modify(|progress| progress.obstacle = Some(backup::Obstacle::Failure)),
+            ));
             app = app.route(
                 backup::PATH,
                 get(move || std::future::ready(to_text(&*progress.borrow()))),
             );
         }
         if let Some(ledgers) = self.keep_ledgers {
-            prune::start(dir, ledgers, move || {
-                copied.as_ref().map_or(u32::MAX, |copied| copied.borrow().ledger)
-            })?;
+            prune::start(dir, ledgers, copy)?;
         }
         let mut serving = std::pin::pin!(serve_within(listener, app, handle.clone(), LIMITS));
         tokio::select! {

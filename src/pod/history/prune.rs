@@ -5,17 +5,23 @@
 
 use std::collections::BTreeSet;
 use std::io::{self, Read as _};
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Duration;
 
 use cap_std::ambient_authority;
 use cap_std::fs::Dir;
-use tracing::{info, warn};
+use tokio::runtime::Handle;
+use tracing::{error, info, warn};
 
 use super::layout::{LARGEST_STATE, STATE, State, bucket_path, checkpoint_of, checkpoint_path, state_path};
+use crate::pod::backup::LazyBackup;
 
 /// Time between two passes. Each reads the states of all checkpoints that stay.
 const PERIOD: Duration = Duration::from_secs(3600);
+/// The same after a first pass that waits for the backup. It doubles up to [`PERIOD`].
+const FIRST_PAUSE: Duration = Duration::from_secs(5);
 /// Most checkpoints that are deleted together. The names of their buckets take a few MiB.
 const BATCH: usize = 4096;
 /// The files of a checkpoint beside its state (stellar-core, `docs/history.md`).
@@ -37,54 +43,76 @@ fn cannot(action: &'static str, path: impl Into<PathBuf>) -> impl FnOnce(io::Err
 
 /// Prunes now and after each period. The thread ends with the process: a pass may stop anywhere.
 ///
-/// `copied` gives the newest ledger in the backup, and nothing from there on is deleted.
-pub(super) fn start(dir: PathBuf, kept_ledgers: u32, copied: impl Fn() -> u32 + Send + 'static) -> io::Result<()> {
+/// With a backup, it deletes only the checkpoints that the copy holds.
+pub(super) fn start(dir: PathBuf, kept_ledgers: u32, backup: Option<Arc<LazyBackup>>) -> io::Result<()> {
+    let runtime = Handle::current();
     let passes = move || {
+        let mut pause = FIRST_PAUSE;
         loop {
-            match prune(&dir, kept_ledgers, copied(), BATCH) {
-                Ok(0) => {}
-                Ok(checkpoints) => info!(checkpoints, "old checkpoints deleted"),
-                Err(error) => warn!(error = &error as &dyn std::error::Error, "the archive is not pruned"),
+            let mut waits = false;
+            let may_delete = |ledger| {
+                let Some(backup) = &backup else { return Ok(true) };
+                let is_held = runtime.block_on(async { Box::pin(backup.get().await?.holds(ledger)).await });
+                waits |= !matches!(is_held, Ok(true));
+                is_held.map_err(io::Error::other)
+            };
+            match catch_unwind(AssertUnwindSafe(|| prune(&dir, kept_ledgers, may_delete, BATCH))) {
+                Ok(Ok(0)) => {}
+                Ok(Ok(checkpoints)) => info!(checkpoints, "old checkpoints deleted"),
+                Ok(Err(error)) => warn!(error = &error as &dyn std::error::Error, "the archive is not pruned"),
+                Err(_) => error!("pruning has failed, and starts again"),
             }
-            std::thread::sleep(PERIOD);
+            std::thread::sleep(if waits { pause } else { PERIOD });
+            pause = PERIOD.min(pause * 2);
         }
     };
     std::thread::Builder::new().spawn(passes).map(drop)
 }
 
 /// Returns the number of checkpoints that it deleted.
-fn prune(dir: &Path, kept_ledgers: u32, copied: u32, batch: usize) -> Result<usize, PruneError> {
+fn prune(
+    dir: &Path,
+    kept_ledgers: u32,
+    mut may_delete: impl FnMut(u32) -> io::Result<bool>,
+    batch: usize,
+) -> Result<usize, PruneError> {
     let archive = Archive(Dir::open_ambient_dir(dir, ambient_authority()).map_err(cannot("open", dir))?);
+    let first_kept = archive
+        .state(STATE.trim_start_matches('/'))?
+        .ledger
+        .saturating_sub(kept_ledgers);
+    let mut expired = Vec::new();
+    archive.each_checkpoint(Path::new("history"), &mut |ledger| {
+        // The state of ledger 0 marks an initialised archive.
+        expired.extend((1..first_kept).contains(&ledger).then_some(ledger));
+        Ok(())
+    })?;
+    expired.sort_unstable();
     let mut deleted = 0;
-    loop {
-        match archive.prune_oldest(kept_ledgers, copied, batch)? {
-            0 => return Ok(deleted),
-            more => deleted += more,
+    for candidates in expired.chunks(batch) {
+        let mut old = BTreeSet::new();
+        for &ledger in candidates {
+            if may_delete(ledger).map_err(cannot("check the backup of", state_path(ledger)))? {
+                old.insert(ledger);
+            }
         }
+        if !old.is_empty() {
+            archive.delete_checkpoints(&old, first_kept)?;
+        }
+        deleted += old.len();
     }
+    Ok(deleted)
 }
 
 /// The directory of an archive. No link leads out of it.
 struct Archive(Dir);
 
 impl Archive {
-    fn prune_oldest(&self, kept_ledgers: u32, copied: u32, batch: usize) -> Result<usize, PruneError> {
+    fn delete_checkpoints(&self, old: &BTreeSet<u32>, first_kept: u32) -> Result<(), PruneError> {
         let root = STATE.trim_start_matches('/');
         let modified = |path: &str| self.0.metadata(path)?.modified();
         let published = modified(root).map_err(cannot("read", root))?;
         let newest = self.state(root)?;
-        let first_kept = newest.ledger.saturating_sub(kept_ledgers).min(copied);
-        let mut old = BTreeSet::new();
-        self.each_checkpoint(Path::new("history"), &mut |ledger| {
-            // The state of ledger 0 marks an initialised archive.
-            if (1..first_kept).contains(&ledger) && old.len() < batch {
-                old.insert(ledger);
-            }
-            Ok(())
-        })?;
-        if old.is_empty() {
-            return Ok(0);
-        }
         // An old state that cannot be read leaves its buckets behind. One that stays ends the pass.
         let states = old.iter().filter_map(|ledger| self.state(&state_path(*ledger)).ok());
         let mut unused = BTreeSet::new();
@@ -92,8 +120,11 @@ impl Archive {
         let mut keep = |state: State| state.buckets.iter().for_each(|hash| _ = unused.remove(hash));
         keep(newest);
         self.each_checkpoint(Path::new("history"), &mut |ledger| {
-            if ledger >= first_kept {
-                keep(self.state(&state_path(ledger))?);
+            if ledger > 0 && !old.contains(&ledger) {
+                match self.state(&state_path(ledger)) {
+                    Err(_) if ledger < first_kept => {}
+                    state => keep(state?),
+                }
             }
             Ok(())
         })?;
@@ -103,14 +134,14 @@ impl Archive {
                 self.delete(&path)?;
             }
         }
-        for ledger in &old {
+        for ledger in old {
             for category in CATEGORIES {
                 self.delete(&checkpoint_path(category, *ledger))?;
             }
             // Last, because the next pass finds the rest by it.
             self.delete(&state_path(*ledger))?;
         }
-        Ok(old.len())
+        Ok(())
     }
 
     /// Visits the last ledger of each checkpoint that has a state below `dir`.
