@@ -42,7 +42,8 @@ impl Settings {
         let trimmed = variables
             .into_iter()
             .map(|(key, value)| (trim(key.as_ref()), trim(value.as_ref())));
-        let mut all: BTreeMap<_, _> = trimmed.filter(|(_, value)| !value.is_empty()).collect();
+        let mut all: BTreeMap<_, _> = trimmed.collect();
+        all.retain(|_, value| !value.is_empty());
         if let Some(region) = all.remove(REGION_ENV) {
             all.insert("AWS_REGION".to_owned(), region);
         }
