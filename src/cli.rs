@@ -12,6 +12,7 @@ use std::process::ExitCode;
 use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 use clap_complete::Shell;
 
+use crate::commands::backup::BackupArgs;
 use crate::commands::check::{CheckArgs, CheckError};
 use crate::commands::config::{ShowConfig, ShowError};
 use crate::commands::crd::{CrdArgs, CrdError};
@@ -107,6 +108,8 @@ enum Command {
     /// It lists the PVCs and databases, asks, and waits until the nodes serve. Your account needs to list and patch
     /// stellarnodes, to get deployments, to get and delete PVCs, and to list, get, create and delete pods.
     Reset(ResetArgs),
+    /// Check the backup of a private network, or copy one checkpoint of it to a new prefix, without a cluster
+    Backup(BackupArgs),
     /// Ask whether a stellar-core listens at an address, whose, and on which network
     ///
     /// It connects as a peer does, with a fresh key. Exit code: 0 if each address has a stellar-core of the network, or
@@ -266,6 +269,9 @@ impl Cli {
                 Ok(ExitCode::SUCCESS)
             }
             Command::Reset(args) => Ok(printed(args.run(&mut std::io::stdout().lock()).await)),
+            Command::Backup(args) => Ok(printed(
+                Box::pin(args.run(&mut std::io::stdout(), &mut std::io::stderr())).await,
+            )),
             Command::Recover(args) => Ok(printed(Box::pin(args.run(&mut std::io::stdout())).await)),
             Command::Manifests(args) => Ok(printed(args.run(&mut std::io::stdout().lock()))),
             Command::Init(args) => Ok(printed(args.run(&mut std::io::stdout().lock()))),

@@ -710,8 +710,8 @@ tests:
         exp_alerts:
           - exp_labels: { severity: warning, namespace: d, reason: BackupStale }
             exp_annotations:
-              summary: "Validators in d that copy no checkpoints to their backup (BackupStale): 4."
-              description: A restore would lose the ledgers after status.backup.ledger. The condition BackupCurrent says why.
+              summary: "Validators in d whose backup is behind or damaged (BackupStale): 4."
+              description: A restore would lose the ledgers after status.backup.ledger. The condition BackupCurrent says why, and names a damaged file.
               runbook_url: docs/operations.md#stellarbackupstale
       - { eval_time: 4m, alertname: StellarStorageUnhealthy, exp_alerts: [] }
       - { eval_time: 4m, alertname: StellarReleaseTooOld, exp_alerts: [] }

@@ -1,5 +1,6 @@
 //! The subcommands that people type.
 
+pub(crate) mod backup;
 pub mod check;
 pub mod config;
 pub mod crd;

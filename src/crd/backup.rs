@@ -22,11 +22,28 @@ pub(crate) struct BackupConfig {
 }
 
 /// What is safe outside of the cluster.
-#[derive(Clone, Copy, Debug, Deserialize, Serialize, JsonSchema, PartialEq)]
+#[derive(Clone, Copy, Debug, Default, Deserialize, Serialize, JsonSchema, PartialEq)]
+#[serde(rename_all = "camelCase")]
 pub(crate) struct BackupStatus {
-    /// The newest ledger of this validator that its pod has found in the backup.
+    /// The newest ledger of this validator that its pod has checked in the backup.
     #[schemars(extend("format" = "int64"))]
     pub(crate) ledger: u32,
+    /// The backup has every checkpoint from this ledger on. It falls while older history is copied.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(extend("format" = "int64"))]
+    pub(crate) first_ledger: Option<u32>,
+    /// The number of older checkpoints that cannot be copied, because they are damaged or lie below a hole. They stay on the volume.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(extend("format" = "int64"))]
+    pub(crate) uncopied_checkpoints: Option<u32>,
+}
+
+/// How far a download from the backup is.
+#[derive(Clone, Copy, Debug, Deserialize, Serialize, JsonSchema, PartialEq)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct RestoreStatus {
+    /// The bytes that the pod has read so far.
+    pub(crate) fetched_bytes: i64,
 }
 
 /// A place in an object store. Its characters need no quotes in a shell, in YAML, or for a kubelet.

@@ -17,7 +17,7 @@ use serde_json::Value;
 use super::status::readable;
 use super::{
     BackupConfig, BackupStatus, LEAST_KEPT_LEDGERS, LedgerStatus, MOST_VOLUMES, Mount, OrganisationStatus,
-    RecoveryStatus, StellarNode, Upgrades, volumes,
+    RecoveryStatus, RestoreStatus, StellarNode, Upgrades, volumes,
 };
 
 /// A StellarNode with every field of its definition. Use it with `Api<CompleteNode>`: a `replace` drops nothing.
@@ -120,6 +120,9 @@ pub struct AddedStatus {
     /// What history.backup has made safe outside of the cluster. Absent while the pod does not tell.
     #[serde(default, deserialize_with = "readable", skip_serializing_if = "Option::is_none")]
     pub(crate) backup: Option<BackupStatus>,
+    /// How far the download from the backup is. Present only while the pod restores.
+    #[serde(default, deserialize_with = "readable", skip_serializing_if = "Option::is_none")]
+    pub(crate) restore: Option<RestoreStatus>,
 }
 
 fn is_default<T: Default + PartialEq>(value: &T) -> bool {

@@ -28,7 +28,7 @@ mod types;
 pub(crate) mod upgrades;
 mod volumes;
 
-pub(crate) use backup::{BackupConfig, BackupStatus, BackupUrl};
+pub(crate) use backup::{BackupConfig, BackupStatus, BackupUrl, RestoreStatus};
 pub use complete::{AddedFields, AddedSpec, AddedStatus, AddedValidatorConfig, CompleteNode, Lenient};
 pub use core::{DatabaseConfig, PeersAs, SecretKeyRef};
 pub use exclusive::SeedSource;

@@ -196,7 +196,7 @@ pub struct ValidatorConfig {
     /// A database of the validator's own in place of SQLite on the volume. It is given from the start or never.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub database: Option<DatabaseConfig>,
-    /// Resources of the operator's containers in the pod: render-config, await-ledger, health and history, each. What it does not name keeps its default: cpu 50m and memory 64Mi, as request and as limit.
+    /// Resources of the operator's containers in the pod: render-config, await-ledger, health and history, each. With history.backup, await-ledger has those of stellar-core. What it does not name keeps its default: cpu 50m and memory 64Mi, as request and as limit.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub helper_resources: Option<ResourceRequirements>,
 }

@@ -11,6 +11,8 @@ use super::Ledger;
 pub(crate) const URL_ENV: &str = "STELLAR_BACKUP";
 /// The variable with the `AWS_REGION` of the Secret. On EKS, a webhook sets `AWS_REGION` to the region of the cluster.
 pub(crate) const REGION_ENV: &str = "STELLAR_BACKUP_REGION";
+/// The variable with the address at which a restore reports.
+pub(crate) const LISTEN_ENV: &str = "STELLAR_RESTORE_LISTEN";
 /// Where the `history` container answers with its [`Progress`].
 pub(crate) const PATH: &str = "/backup";
 
@@ -30,8 +32,10 @@ pub(crate) enum Reading {
         /// Seconds until validators that still run would have written the next one; 0 once they are over.
         rests_in: u64,
     },
-    /// It is of another network, or does not lead through the ledger on the volume.
+    /// It is of another network, or has another ledger than the volume.
     Foreign,
+    /// It lacks the ledgers that follow the one on the volume.
+    OutOfReach,
     /// A variable of the Secret is invalid.
     Misconfigured,
     #[serde(other)]
@@ -42,32 +46,31 @@ impl Reading {
     pub(crate) fn ledger(self) -> Option<Ledger> {
         match self {
             Self::Holds { ledger, .. } => Some(ledger),
-            Self::Empty | Self::Foreign | Self::Misconfigured | Self::Unreadable => None,
+            Self::Empty | Self::Foreign | Self::OutOfReach | Self::Misconfigured | Self::Unreadable => None,
         }
     }
 }
 
-/// How far the uploads of a running pod are.
+/// How far the uploads of a pod are, or its restore.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub(crate) struct Progress {
-    /// The newest ledger that it has found both on its volume and in the copy; 0 before that.
+    /// The newest ledger of its volume that it has checked in the copy; 0 without one.
     pub(crate) ledger: u32,
+    /// The copy has all checkpoints from this ledger on.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) first: Option<u32>,
+    /// Older checkpoints of the volume that it could not add.
+    pub(crate) uncopied: u32,
+    /// The bytes that a restore has read. Only `await-ledger` says this, while it answers in place of `health`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) fetched: Option<u64>,
     pub(crate) obstacle: Option<Obstacle>,
     /// The variable or the file that causes the obstacle.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) culprit: Option<Name>,
-    /// The `health` container adds this, so that it also tells of a `history` container that hangs.
+    /// Whether the copy is far behind the volume. `health` also sets it if the ledger stands still, as when `history` hangs.
     pub(crate) is_stale: bool,
-}
-
-impl Progress {
-    pub(crate) fn at(ledger: u32) -> Self {
-        Self {
-            ledger,
-            ..Self::default()
-        }
-    }
 }
 
 /// Why the last upload failed.
@@ -78,6 +81,8 @@ pub(crate) enum Obstacle {
     Foreign,
     /// The volume lacks the next checkpoint.
     Gap,
+    /// The copy lacks a sound file, and so does the volume.
+    Damaged,
     /// A variable of the Secret is invalid.
     Misconfigured,
     #[serde(other)]

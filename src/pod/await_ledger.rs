@@ -6,12 +6,16 @@
 
 use std::fs;
 use std::io;
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Duration;
 
+use axum::Router;
+use axum::routing::get;
 use serde_json::Value;
 use tokio::signal::unix::{SignalKind, signal};
+use tokio::sync::watch;
 
 use super::backup::external::Excerpt;
 use super::backup::{Backup, BackupError, restore};
@@ -19,13 +23,15 @@ use super::render_config::{parse_peers_as, write_private};
 use crate::core_config::recovery::Rendered;
 use crate::core_config::{ConfigError, Seed, pod_paths};
 use crate::crd::{BackupUrl, PeersAs};
-use crate::ledger::backup::URL_ENV;
+use crate::ledger::backup::{LISTEN_ENV, Progress, URL_ENV};
+use crate::ledger::checkup::{self, Checkup};
 use crate::ledger::marker::Marker;
 use crate::ledger::start::{Archives, Order, REPORTED, Role, Started, VolumeReport};
 use crate::ledger::{Ledger, from_text, to_text};
 use crate::peers::{NodeId, PeerList, REPORT_LIMIT, Report};
 use crate::util::clock;
 use crate::util::error_chain::on_one_line;
+use crate::util::http::{self, PlainLimits};
 
 /// Interval between two looks at the pod's annotations.
 const PERIOD: Duration = Duration::from_millis(100);
@@ -74,9 +80,12 @@ pub(crate) struct AwaitLedger {
     /// The backup of the archive beside the marker, s3://BUCKET/PREFIX. It is only read.
     #[arg(long, env = URL_ENV)]
     backup: Option<BackupUrl>,
-    /// A restore fetches only this many of the newest ledgers.
+    /// Has no effect: the history container fetches older ledgers, as many as it keeps.
     #[arg(long, env = "HISTORY_KEEP_LEDGERS")]
     keep_ledgers: Option<u32>,
+    /// The address at which a restore reports its progress.
+    #[arg(long, env = LISTEN_ENV)]
+    listen: Option<SocketAddr>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
@@ -248,14 +257,12 @@ impl AwaitLedger {
             backup.expect(checkpoint).await?;
             write(&begun, &String::from(checkpoint))?;
         }
-        println!("{}: fetches {url} up to {checkpoint}", self.node);
-        let kept = self
-            .keep_ledgers
-            .map_or(0, |kept| checkpoint.number.saturating_sub(kept));
-        let first = own
-            .filter(|own| !own.is_genesis())
-            .map_or(kept, |own| own.number.min(kept));
-        Ok(backup.fetch(first, checkpoint.number).await?)
+        println!("{}: fetches {checkpoint} from {url}", self.node);
+        let progress = watch::Sender::default();
+        if let Some(address) = self.listen {
+            tokio::spawn(serve_checkup(address, progress.subscribe()));
+        }
+        Ok(backup.restore(checkpoint, own, &progress).await?)
     }
 
     fn excerpt(&self) -> Option<Excerpt> {
@@ -308,6 +315,30 @@ impl AwaitLedger {
     /// The kubelet mounts this file alone, so it cannot be replaced.
     fn report(&self, text: &str) -> Result<(), AwaitError> {
         fs::write(&self.report, text).map_err(failed(&self.report))
+    }
+}
+
+/// Answers the operator in place of the `health` container, which starts later. The restore goes on if that fails.
+async fn serve_checkup(address: SocketAddr, progress: watch::Receiver<Progress>) {
+    let answer = move || {
+        let backup = Some(*progress.borrow());
+        std::future::ready(to_text(&Checkup {
+            backup,
+            ..Checkup::default()
+        }))
+    };
+    let app = Router::new().route(checkup::PATH, get(answer));
+    let serving = async {
+        http::serve_within(
+            http::listen(address)?,
+            app,
+            axum_server::Handle::new(),
+            PlainLimits::default(),
+        )
+        .await
+    };
+    if let Err(error) = serving.await {
+        println!("the progress cannot be reported at {address}: {error}");
     }
 }
 

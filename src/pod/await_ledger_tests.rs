@@ -30,6 +30,7 @@ impl Pod {
             report: dir.path().join("report"),
             backup: None,
             keep_ledgers: None,
+            listen: None,
         };
         let pod = Self { dir, command };
         pod.render(1);

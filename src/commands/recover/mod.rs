@@ -32,6 +32,8 @@ use progress::{Changes, Progress, Row};
 
 /// Interval between two looks at the StellarNodes.
 const PERIOD: Duration = Duration::from_secs(1);
+/// The default of `--timeout`.
+const PATIENCE: Duration = Duration::from_secs(15 * 60);
 /// How long a halt must show after a confirmation. Pods that waited long look halted until they have started and voted.
 const LASTING_HALT: Duration = Duration::from_secs(30);
 
@@ -46,9 +48,9 @@ pub(crate) struct RecoverArgs {
     /// After a fork or a halt, also stop validators that are Ready or close ledgers, without asking
     #[arg(long)]
     stop_voters: bool,
-    /// How long to wait for the network to vote; the operator goes on after that
-    #[arg(long, default_value = "15m", value_parser = duration)]
-    timeout: Duration,
+    /// How long to wait for the network to vote; the operator goes on after that. Default: 15m after the last progress of a restore
+    #[arg(long, value_parser = duration)]
+    timeout: Option<Duration>,
     #[command(flatten)]
     connection: Connection,
 }
@@ -107,12 +109,16 @@ impl RecoverArgs {
                 namespace,
                 networks: Some(network::of_group(&members, &name)),
                 psql_image: None,
-                timeout: self.timeout,
+                timeout: self.patience(),
             };
             // `--yes` confirms a plan, and never a deletion.
             Box::pin(reset.offer(self.yes.then_some(false), out)).await?;
         }
         Ok(code)
+    }
+
+    fn patience(&self) -> Duration {
+        self.timeout.unwrap_or(PATIENCE)
     }
 
     async fn recover(&self, group: &Group<'_>, out: &mut dyn Write) -> Result<ExitCode, RecoverError> {
@@ -164,8 +170,9 @@ impl RecoverArgs {
 
     /// Shows what the operator does, and confirms its plans, until the network votes or a person has to act.
     async fn follow(&self, group: &Group<'_>, out: &mut dyn Write) -> Result<ExitCode, RecoverError> {
-        let (mut end, mut confirmed) = (Instant::now() + self.timeout, None);
+        let (mut end, mut confirmed) = (Instant::now() + self.patience(), None);
         let (mut changes, mut unhalted) = (Changes::default(), Instant::now());
+        let mut fetched = 0;
         while Instant::now() < end {
             tokio::time::sleep(PERIOD).await;
             let rows = match group.rows().await {
@@ -175,6 +182,10 @@ impl RecoverArgs {
             };
             if rows.iter().all(|row| row.is_untyped() || row.is_suspended) && rows.iter().any(Row::is_untyped) {
                 return Err(RecoverError::OldOperator);
+            }
+            let total = rows.iter().filter_map(|row| row.fetched).fold(0, i64::saturating_add);
+            if std::mem::replace(&mut fetched, total) < total && self.timeout.is_none() {
+                end = Instant::now() + PATIENCE;
             }
             let progress = Progress::of(&rows);
             if progress != Progress::Halted {
@@ -205,7 +216,7 @@ impl RecoverArgs {
                         writeln!(out, "Refused. {} Then run this command again.", plain(&lack))?;
                     } else if self.yes || is_confirmed("Go on?", out)? {
                         group.confirm(&rows, &plan.hash).await?;
-                        (end, confirmed) = (Instant::now() + self.timeout, Some(plan.hash.clone()));
+                        (end, confirmed) = (Instant::now() + self.patience(), Some(plan.hash.clone()));
                         unhalted = Instant::now();
                         continue;
                     } else {

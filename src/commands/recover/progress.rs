@@ -9,6 +9,7 @@ use crate::controller::model::conditions::ConditionType;
 use crate::controller::model::ledger_note::{LedgerCondition, LedgerReason};
 use crate::controller::model::plan_text;
 use crate::controller::model::starts::Request;
+use crate::controller::model::troubles::{Trouble, TroubleReason};
 use crate::crd::{CompleteNode, RecoveryPhase, RecoveryPlan, RecoveryStatus};
 use crate::labels;
 use crate::util::text::plain;
@@ -27,13 +28,26 @@ pub(super) struct Row {
     status: RecoveryStatus,
     /// The message of its condition `Ledger`. It is only shown.
     message: Option<String>,
+    /// The bytes that its restore has fetched; `None` while that waits for a repair.
+    pub(super) fetched: Option<i64>,
+    /// What to say of its restore.
+    restore: Option<String>,
 }
 
 impl Row {
     pub(super) fn of(CompleteNode { base, added }: &CompleteNode) -> Self {
         let mut conditions = base.status.iter().flat_map(|status| &status.conditions);
         let note = LedgerCondition::of(base).filter(|note| note.reason != LedgerReason::NewSeed);
+        let fetched = added.status.restore.map(|restore| restore.fetched_bytes);
+        let damage = Trouble::of(base)
+            .into_iter()
+            .find(|one| one.reason == TroubleReason::BackupDamaged);
         Self {
+            fetched: fetched.filter(|_| damage.is_none()),
+            restore: fetched.map(|bytes| match damage {
+                Some(damage) => damage.message,
+                None => format!("it has fetched {:.1} MB of the backup", bytes as f64 / 1e6),
+            }),
             name: base.name_any(),
             is_suspended: base.spec.suspended,
             request: base.annotations().get(labels::RECOVER).map(|text| Request::parse(text)),
@@ -68,7 +82,7 @@ impl Row {
     }
 
     fn state(&self) -> &str {
-        match &self.message {
+        match self.restore.as_ref().or(self.message.as_ref()) {
             Some(message) => message,
             None if self.is_suspended => "it is suspended",
             None if self.votes => "it votes",
@@ -169,6 +183,7 @@ impl Changes {
             seen.looks = if seen.state == state { seen.looks + 1 } else { 1 };
             state.clone_into(&mut seen.state);
             let is_news = match row.status.phase {
+                _ if row.restore.is_some() => true,
                 Some(phase) => matches!(phase, RecoveryPhase::Recovering | RecoveryPhase::Following),
                 None => row.votes && row.request.is_some() && !seen.shown.is_empty(),
             };
@@ -311,6 +326,27 @@ mod tests {
             assert!(printed.starts_with(first) && printed.contains(said), "{printed}");
             assert_eq!(printed.contains("No ledger is lost"), facts["lossless"] == true);
             assert!(!printed.contains('\u{1b}'));
+        }
+    }
+
+    #[test]
+    fn a_restore_shows_its_bytes_or_the_file_that_it_waits_for() {
+        let damage = json!({
+            "type": "BackupCurrent", "status": "False", "reason": "BackupDamaged", "message": "a file is damaged",
+            "lastTransitionTime": "2026-01-01T00:00:00Z",
+        });
+        for (conditions, fetched, said) in [
+            (json!([]), Some(2_500_000), "  a: it has fetched 2.5 MB of the backup\n"),
+            (json!([damage]), None, "  a: a file is damaged\n"),
+        ] {
+            let node = json!({
+                "metadata": { "name": "a" },
+                "spec": { "nodeType": "Validator", "network": "A b", "version": "27" },
+                "status": { "conditions": conditions, "restore": { "fetchedBytes": 2_500_000 } },
+            });
+            let (rows, mut out) = ([Row::of(&serde_json::from_value(node).unwrap())], Vec::new());
+            Changes::default().show(&rows, &mut out).unwrap();
+            assert_eq!((rows[0].fetched, &*String::from_utf8(out).unwrap()), (fetched, said));
         }
     }
 }

@@ -1,9 +1,9 @@
-//! Decides `status.backup` and the condition `BackupCurrent`. Pure.
+//! Decides `status.backup`, `status.restore` and the condition `BackupCurrent`. Pure.
 
 use crate::controller::model::snapshot::Validator;
 use crate::controller::model::troubles::{Trouble, TroubleReason};
 use crate::controller::observe::observed::Observed;
-use crate::crd::BackupStatus;
+use crate::crd::{BackupStatus, RestoreStatus};
 use crate::ledger::backup::{Obstacle, Progress, STALE_AFTER};
 
 const NEW_PATH: &str = "give all validators a new path in validatorConfig.history.backup.url";
@@ -13,8 +13,23 @@ pub(super) fn status(validator: &Validator, observed: &Observed) -> Option<Backu
         // A new leader has not asked yet.
         return observed.roster.of(&validator.id).volume.backup;
     };
-    let ledger = answer.as_ref()?.backup?.ledger;
-    (ledger > 0).then_some(BackupStatus { ledger })
+    let Progress {
+        ledger,
+        first,
+        uncopied,
+        ..
+    } = answer.as_ref()?.backup?;
+    (ledger > 0).then_some(BackupStatus {
+        ledger,
+        first_ledger: first,
+        uncopied_checkpoints: Some(uncopied).filter(|count| *count > 0),
+    })
+}
+
+pub(super) fn restore(validator: &Validator, observed: &Observed) -> Option<RestoreStatus> {
+    let answer = observed.checkups.get(&validator.pod.as_ref()?.uid)?.as_ref()?;
+    let fetched_bytes = answer.backup?.fetched?.try_into().ok()?;
+    Some(RestoreStatus { fetched_bytes })
 }
 
 pub(super) fn trouble(progress: Progress) -> Option<Trouble> {
@@ -31,13 +46,24 @@ pub(super) fn trouble(progress: Progress) -> Option<Trouble> {
             );
             return Some(Trouble::new(TroubleReason::BackupMisconfigured, &message));
         }
+        Some(Obstacle::Damaged) => {
+            let effect = match progress.fetched {
+                Some(_) => "the restore goes on once it is repaired",
+                None => "this validator has no sound copy",
+            };
+            let message = format!(
+                "{culprit} is missing or damaged in the backup, and {effect}. `stellar-operator backup verify` says what can \
+                 be restored; see docs/backup.md, \"A damaged file\""
+            );
+            return Some(Trouble::new(TroubleReason::BackupDamaged, &message));
+        }
         _ if !progress.is_stale => return None,
-        Some(Obstacle::Gap) => &format!("its archive lacks the next one. If all say so, {NEW_PATH}"),
+        Some(Obstacle::Gap) => &format!("its archive lacks the next checkpoint. If all say so, {NEW_PATH}"),
         Some(Obstacle::Failure) => "the log of container history says why",
-        None => "check that its stellar-core closes ledgers and publishes them",
+        None => "unless status.backup.ledger rises, check that its stellar-core closes ledgers and publishes them",
     };
     let message = format!(
-        "no checkpoint has reached the backup for {} minutes: {remedy}",
+        "the backup lacks the ledgers of the last {} minutes or more: {remedy}",
         STALE_AFTER.as_secs() / 60
     );
     Some(Trouble::new(TroubleReason::BackupStale, &message))
@@ -60,6 +86,7 @@ mod tests {
                 Some(TroubleReason::BackupStale),
             ),
             (r#"{"isStale":true}"#, Some(TroubleReason::BackupStale)),
+            (r#"{"obstacle":"damaged"}"#, Some(TroubleReason::BackupDamaged)),
             (r#"{"obstacle":"foreign"}"#, Some(TroubleReason::ForeignBackup)),
         ] {
             assert_eq!(
@@ -74,8 +101,11 @@ mod tests {
     fn the_status_outlasts_a_leader_and_claims_no_more_than_the_pod() {
         let validator = member("a", "10.0.0.1");
         let mut observed = Observed::new(snapshot(Vec::new()), Roster::default());
-        observed.roster.of_mut(&validator.id).volume.backup = Some(BackupStatus { ledger: 63 });
-        assert_eq!(status(&validator, &observed), Some(BackupStatus { ledger: 63 }));
+        observed.roster.of_mut(&validator.id).volume.backup = Some(BackupStatus {
+            ledger: 63,
+            ..BackupStatus::default()
+        });
+        assert_eq!(status(&validator, &observed).map(|status| status.ledger), Some(63));
         for (answer, expected) in [
             (r#"{"backup":{"ledger":127}}"#, Some(127)),
             (r#"{"backup":{}}"#, None),

@@ -282,6 +282,7 @@ impl Plan {
                 recovery: self.recovery.statuses.get(node).cloned(),
                 organisation: self.organisations.statuses.get(node).cloned(),
                 backup: validator.and_then(|validator| backup::status(validator, observed)),
+                restore: validator.and_then(|validator| backup::restore(validator, observed)),
             },
             recovery_read: observed.stored_recovery(node).cloned(),
         }

@@ -35,6 +35,7 @@ pub(crate) enum TroubleReason {
     BackupStale,
     ForeignBackup,
     BackupMisconfigured,
+    BackupDamaged,
 }
 
 impl TroubleReason {
@@ -46,16 +47,19 @@ impl TroubleReason {
         match self {
             Self::BytesLow | Self::InodesLow | Self::VolumeFull | Self::DataCorrupt => STORAGE,
             Self::ReleaseTooOld | Self::PeersAreNewer => PROTOCOL,
-            Self::BackupStale | Self::ForeignBackup | Self::BackupMisconfigured => BACKUP,
+            Self::BackupStale | Self::ForeignBackup | Self::BackupMisconfigured | Self::BackupDamaged => BACKUP,
         }
     }
 
     /// Why it keeps a pod from being Ready; `None` if it only warns.
     pub(crate) fn as_cause(self) -> Option<&'static str> {
         match self {
-            Self::BytesLow | Self::InodesLow | Self::BackupStale | Self::ForeignBackup | Self::BackupMisconfigured => {
-                None
-            }
+            Self::BytesLow
+            | Self::InodesLow
+            | Self::BackupStale
+            | Self::ForeignBackup
+            | Self::BackupMisconfigured
+            | Self::BackupDamaged => None,
             Self::VolumeFull => Some("its volume is full"),
             Self::DataCorrupt => Some("its data is corrupt"),
             Self::ReleaseTooOld => Some("its release is too old"),

@@ -18,6 +18,8 @@ use crate::ledger::Ledger;
 use crate::ledger::backup::{LONGEST_SILENCE, Reading};
 
 const NEW_PATH: &str = "a new path in validatorConfig.history.backup.url";
+/// Time after which a pod that missed a file of the backup looks for it again.
+const AWAIT_REPAIR: Duration = Duration::from_secs(120);
 
 pub(super) fn allows_genesis(member: &Participant<'_>) -> bool {
     matches!(member.backup(), None | Some(Reading::Empty)) || !Clause::GenesisOnEmptyBackup.applies()
@@ -81,8 +83,23 @@ pub(super) fn against_plan(
         );
         return Some((LedgerReason::ForeignArchive, why));
     }
-    let mut waiting = group.wanted().filter(|member| member.waiting().is_some());
-    let unread = waiting.find_map(|member| Some((member, why_unread(member)?)));
+    let waiting = || group.wanted().filter(|member| member.waiting().is_some());
+    if let Some(member) = waiting().find(|member| member.backup() == Some(Reading::OutOfReach)) {
+        let why = format!(
+            "the backup has later ledgers than the volume of {}, and does not reach back to it, so the two cannot be \
+             compared. Suspend that validator, or give it a newer volume. To go on from the backup alone, keep a snapshot \
+             of its volume and give it an empty one",
+            member.validator.id
+        );
+        return Some((LedgerReason::ArchiveAhead, why));
+    }
+    for (member, (report, since)) in group.wanted().filter_map(|member| Some((member, member.waiting()?))) {
+        let misses_file = report.backup == Some(Reading::Unreadable) && report.culprit.is_some();
+        if misses_file && group.is_over(*since, AWAIT_REPAIR, recovery) {
+            group.ask_again(member, recovery);
+        }
+    }
+    let unread = waiting().find_map(|member| Some((member, why_unread(member)?)));
     if let Some((member, cause)) = unread.filter(|_| Clause::BackupIsRead.applies()) {
         let (id, list) = (&member.validator.id, &member.validator.list);
         let why = format!(
@@ -105,7 +122,7 @@ pub(super) fn against_plan(
 /// What the pod knows of the cause, as the end of a sentence; `None` if it has read its backup.
 fn why_unread(member: &Participant<'_>) -> Option<String> {
     match (member.backup()?, &member.report()?.culprit) {
-        (Reading::Empty | Reading::Holds { .. } | Reading::Foreign, _) => None,
+        (Reading::Empty | Reading::Holds { .. } | Reading::Foreign | Reading::OutOfReach, _) => None,
         (Reading::Misconfigured, Some(key)) => Some(format!(": key {key} of its Secret is invalid")),
         (Reading::Unreadable, Some(file)) => Some(format!(": {file} is missing or damaged")),
         (_, None) => Some(String::new()),
@@ -133,7 +150,7 @@ fn await_rest(group: &RecoveryGroup<'_>, recovery: &mut Recovery) -> Option<Stri
         }
     }
     Some(format!(
-        "the backup has just got ledger {}, so the old validators may still run: stop them if they do. The plan comes once \
+        "the backup has just got ledger {}, so the old validators may still run: stop them if they write to this prefix. The plan comes once \
          the backup stands still, within {} minutes",
         newest?,
         LONGEST_SILENCE.as_secs() / 60

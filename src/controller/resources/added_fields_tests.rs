@@ -112,6 +112,24 @@ fn the_history_sidecar_can_delete_only_where_the_spec_asks_for_it() {
     }
 }
 
+#[test]
+fn a_restore_has_the_resources_of_stellar_core_and_the_sidecar_can_refill() {
+    let history = json!({ "publish": "Volume", "backup": { "url": "s3://a/b" } });
+    let config = json!({ "quorum": { "from": "Group" }, "history": history });
+    for resources in [Value::Null, json!({ "limits": { "cpu": "2" } })] {
+        let more = json!({ "network": "Mine ; 2026", "resources": resources, "validatorConfig": config });
+        let mut built = json!({ "spec": { "template": template("Validator", &more).unwrap() } });
+        request_defaults(&mut built, &Network::parse("Mine ; 2026"));
+        let named = |name: &str| {
+            containers(&built["spec"]["template"])
+                .find(|one| one["name"] == name)
+                .unwrap()
+        };
+        assert_eq!(named("await-ledger")["resources"], named("stellar-core")["resources"]);
+        assert_eq!(named("history")["volumeMounts"][0]["readOnly"], false);
+    }
+}
+
 /// The first three are the hashes that the releases stored. Another value restarts nodes at an upgrade.
 #[test]
 fn only_a_spec_that_uses_an_added_field_has_another_hash() {

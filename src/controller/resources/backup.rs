@@ -4,11 +4,11 @@
 
 use serde_json::{Value, json};
 
-use super::{Subject, new_hist};
+use super::{Subject, compute, new_hist};
 use crate::core_config::pod_paths::{CATCHUP_CONFIG, CONFIG_DIR, CONFIG_FILE, PREPARED, REPORT_FILE, RESTORE_TARGET};
 use crate::crd::{BackupConfig, Publish};
-use crate::labels::{AWAIT_CONTAINER, HEALTH_CONTAINER, HISTORY_CONTAINER, REPORT_CONTAINER};
-use crate::ledger::backup::{REGION_ENV, URL_ENV};
+use crate::labels::{AWAIT_CONTAINER, HEALTH_CONTAINER, HEALTH_PORT, HISTORY_CONTAINER, REPORT_CONTAINER};
+use crate::ledger::backup::{LISTEN_ENV, REGION_ENV, URL_ENV};
 
 fn of<'a>(subject: &'a Subject<'_>) -> Option<&'a BackupConfig> {
     let backup = subject.added.validator_config.history.backup.as_ref();
@@ -29,8 +29,10 @@ pub(super) fn add_to(template: &mut Value, subject: &Subject<'_>) {
         }
         let mut env = container["env"].as_array().cloned().unwrap_or_default();
         env.push(json!({ "name": URL_ENV, "value": backup.url }));
-        let kept = subject.added.validator_config.history.keep_ledgers.filter(|_| restores);
-        env.extend(kept.map(|ledgers| json!({ "name": "HISTORY_KEEP_LEDGERS", "value": ledgers.to_string() })));
+        if restores {
+            env.push(json!({ "name": LISTEN_ENV, "value": format!("[::]:{HEALTH_PORT}") }));
+            compute::as_of_core(container, subject.spec.resources.as_ref());
+        }
         if let Some(secret) = backup.credentials_secret_ref.as_ref().filter(|_| calls_store) {
             // Optional: a validator votes without its backup.
             container["envFrom"] = json!([{ "secretRef": { "name": secret, "optional": true } }]);

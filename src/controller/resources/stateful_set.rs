@@ -299,7 +299,7 @@ fn history(subject: &Subject<'_>) -> Value {
         "ports": [{ "name": labels::HISTORY_CONTAINER, "containerPort": labels::HISTORY_PORT, "protocol": "TCP" }],
         "volumeMounts": [{
             "name": DATA_VOLUME, "mountPath": pod_paths::HISTORY_DIR, "subPath": pod_paths::HISTORY_SUBDIR,
-            "readOnly": kept.is_none(),
+            "readOnly": kept.is_none() && subject.added.validator_config.history.backup.is_none(),
         }, { "name": PEERS_VOLUME, "mountPath": pod_paths::PEERS_DIR, "readOnly": true }],
         "resources": compute::of_helper(subject.config.helper_resources.as_ref()),
         "securityContext": container_security(),

@@ -1,263 +1,347 @@
-//! The files of a history archive, on a volume or in an object store.
+//! Reads and checks a history archive, on a volume or in an object store.
 
+use std::collections::{BTreeSet, VecDeque};
+use std::path::PathBuf;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::SystemTime;
 
+use axum::body::Bytes;
+use futures::{StreamExt as _, TryStreamExt as _, stream};
+use object_store::local::LocalFileSystem;
 use object_store::path::Path;
-use object_store::{Error, ObjectMeta, ObjectStore, ObjectStoreExt as _, PutMode};
+use object_store::prefix::PrefixStore;
+use object_store::{Error, GetResult, ObjectMeta, ObjectStore, ObjectStoreExt as _};
 use tokio::sync::Mutex;
 
-use super::BackupError;
+use super::content::Check;
 use super::headers::{self, Headers, LENGTHS};
+use super::settings::Settings;
+use super::{BackupError, unless_damaged};
+use crate::crd::BackupUrl;
 use crate::ledger::Ledger;
 use crate::pod::history::layout::{
-    LARGEST_STATE, STATE, State, bucket_path, checkpoint_of, checkpoint_path, state_path,
+    Hash, LARGEST_STATE, State, bucket_path, checkpoint_of, checkpoint_path, hash_of_bucket, state_path,
 };
 
-/// The smallest part of an upload that S3 accepts. A larger file moves in parts, so that it fits the container's 64Mi.
-pub(super) const PART: u64 = 5 * 1024 * 1024;
-/// Files up to this size may move side by side.
-const SMALL: u64 = 512 * 1024;
+/// Requests that run side by side.
+pub(super) const AT_ONCE: usize = 8;
+/// Checked bucket files that an archive remembers. A checkpoint names up to 66, and shares most with its neighbours.
+const REMEMBERED: usize = 512;
 
-/// What happens to a file that is there already.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Existing {
-    Keep,
-    Replace,
+/// What an archive has under a name.
+#[derive(Debug)]
+pub(super) enum Found<T> {
+    Missing,
+    Damaged,
+    Sound(T),
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum End {
-    Oldest,
-    Newest,
+impl<T> Found<T> {
+    pub(super) fn sound(self) -> Option<T> {
+        match self {
+            Self::Sound(file) => Some(file),
+            Self::Missing | Self::Damaged => None,
+        }
+    }
+
+    pub(super) fn required(self, path: String) -> Result<T, BackupError> {
+        self.sound().ok_or(BackupError::Damaged(path))
+    }
 }
 
-/// A checkpoint whose state is there.
+/// A small file, and what it says.
+#[derive(Debug)]
+pub(super) struct Parsed<T> {
+    pub(super) content: T,
+    pub(super) bytes: Bytes,
+    pub(super) meta: ObjectMeta,
+}
+
+impl<T> Parsed<T> {
+    pub(super) fn written(&self) -> SystemTime {
+        self.meta.last_modified.into()
+    }
+}
+
+/// A state and its headers, which agree.
 #[derive(Debug)]
 pub(super) struct Checkpoint {
-    pub(super) state: State,
-    pub(super) headers: Headers,
-    pub(super) written: SystemTime,
+    pub(super) state: Parsed<State>,
+    pub(super) headers: Parsed<Headers>,
 }
 
 impl Checkpoint {
+    pub(super) fn last(&self) -> Ledger {
+        self.headers.content.last
+    }
+
     pub(super) fn number(&self) -> u32 {
-        self.state.ledger
+        self.last().number
     }
 
-    /// A bucket has the name of its content, and the empty one has no file.
-    fn buckets(&self) -> impl Iterator<Item = String> {
-        let filled = self
-            .state
-            .buckets
-            .iter()
-            .filter(|hash| hash.contains(|digit| digit != '0'));
-        filled.map(|hash| bucket_path(hash))
+    /// The paths of its bucket files. The empty bucket has none.
+    pub(super) fn buckets(&self) -> BTreeSet<String> {
+        let hashes = self.state.content.buckets.iter();
+        let filled = hashes.filter(|hash| hash.contains(|digit| digit != '0'));
+        filled.map(|hash| bucket_path(hash)).collect()
     }
 
-    fn transactions(&self) -> [String; 2] {
-        ["transactions", "results"].map(|category| checkpoint_path(category, self.number()))
+    /// The paths of all files that it needs, other than the state and the headers.
+    pub(super) fn files(&self) -> Vec<String> {
+        self.buckets().into_iter().chain(transactions(self.number())).collect()
     }
 }
 
+pub(super) fn transactions(checkpoint: u32) -> [String; 2] {
+    ["transactions", "results"].map(|category| checkpoint_path(category, checkpoint))
+}
+
+pub(super) fn headers_path(checkpoint: u32) -> String {
+    checkpoint_path("ledger", checkpoint)
+}
+
+/// This file is optional: a validator that replayed the checkpoint has no votes of it.
+pub(super) fn votes_path(checkpoint: u32) -> String {
+    checkpoint_path("scp", checkpoint)
+}
+
 #[derive(Debug)]
-pub(super) struct Archive {
-    store: Box<dyn ObjectStore>,
+pub(crate) struct Archive {
+    pub(super) store: Box<dyn ObjectStore>,
+    /// `None` for an object store.
+    pub(super) directory: Option<PathBuf>,
     /// Held while a large file arrives.
-    large: Mutex<()>,
+    pub(super) large: Mutex<()>,
+    /// Hash and size of the bucket files that passed their check, in the order of their last use.
+    checked: Mutex<VecDeque<(Hash, u64)>>,
+    bytes_read: AtomicU64,
 }
 
 impl Archive {
     pub(super) fn new(store: impl ObjectStore) -> Self {
         Self {
             store: Box::new(store),
+            directory: None,
             large: Mutex::default(),
+            checked: Mutex::default(),
+            bytes_read: AtomicU64::default(),
         }
     }
 
-    /// The number of its first or last checkpoint. It does not trust the root state, which a slow writer can set back.
-    pub(super) async fn end(&self, end: End) -> Result<Option<u32>, BackupError> {
-        let mut directories = vec![Path::from("history")];
+    /// Sends no request.
+    pub(crate) fn in_store(url: &BackupUrl, settings: &Settings) -> Result<Self, BackupError> {
+        Ok(Self::new(PrefixStore::new(
+            settings.client(&url.bucket)?,
+            url.prefix.as_str(),
+        )))
+    }
+
+    pub(super) fn on_volume(directory: &std::path::Path) -> Result<Self, BackupError> {
+        Ok(Self {
+            directory: Some(directory.to_owned()),
+            ..Self::new(LocalFileSystem::new_with_prefix(directory)?.with_fsync(true))
+        })
+    }
+
+    pub(crate) fn bytes_read(&self) -> u64 {
+        self.bytes_read.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn count(&self, read: &[u8]) {
+        self.bytes_read.fetch_add(read.len() as u64, Ordering::Relaxed);
+    }
+
+    /// The last checkpoint with a state. It does not trust the root state, which a slow writer can set back.
+    pub(super) async fn newest(&self) -> Result<Option<u32>, BackupError> {
+        self.newest_up_to(u32::MAX).await
+    }
+
+    pub(super) async fn newest_up_to(&self, ledger: u32) -> Result<Option<u32>, BackupError> {
+        self.search(ledger, false).await
+    }
+
+    pub(super) async fn oldest(&self) -> Result<Option<u32>, BackupError> {
+        self.search(u32::MAX, true).await
+    }
+
+    async fn search(&self, limit: u32, wants_oldest: bool) -> Result<Option<u32>, BackupError> {
+        let (mut directories, last_path) = (vec![Path::from("history")], state_path(limit));
         while let Some(directory) = directories.pop() {
-            let mut listed = self.store.list_with_delimiter(Some(&directory)).await?;
-            let states = listed
+            let listed = self.store.list_with_delimiter(Some(&directory)).await?;
+            let numbers = listed
                 .objects
                 .iter()
-                .map(|file| std::path::Path::new(file.location.as_ref()));
-            let numbers = states.filter_map(checkpoint_of).filter(|number| *number > 0);
-            listed.common_prefixes.sort();
-            let found = match end {
-                End::Newest => numbers.max(),
-                End::Oldest => {
-                    listed.common_prefixes.reverse();
-                    numbers.min()
-                }
-            };
-            if found.is_some() {
+                .filter_map(number_of)
+                .filter(|number| *number <= limit);
+            if let found @ Some(_) = if wants_oldest { numbers.min() } else { numbers.max() } {
                 return Ok(found);
             }
-            directories.extend(listed.common_prefixes);
+            let mut inner = listed.common_prefixes;
+            inner.retain(|directory| directory.as_ref() < last_path.as_str());
+            inner.sort();
+            if wants_oldest {
+                inner.reverse();
+            }
+            directories.extend(inner);
         }
         Ok(None)
     }
 
-    pub(super) async fn checkpoint(&self, number: u32) -> Result<Option<Checkpoint>, BackupError> {
-        let path = state_path(number);
-        let Some((text, written)) = self.read(&path, LARGEST_STATE).await? else {
-            return Ok(None);
-        };
-        let state = State::parse(&text).filter(|state| state.ledger == number);
-        let headers = self.headers(number).await?;
-        Ok(Some(Checkpoint {
-            state: state.ok_or(BackupError::Damaged(path))?,
-            headers: headers.ok_or_else(|| BackupError::Damaged(checkpoint_path("ledger", number)))?,
-            written,
-        }))
+    /// The checkpoints with a state whose numbers have these upper 16 bits. A request lists a thousand.
+    pub(super) async fn checkpoints_of_block(&self, block: u32) -> Result<BTreeSet<u32>, BackupError> {
+        let directory = Path::from(format!("history/{:02x}/{:02x}", block >> 8, block & 0xff));
+        let (mut files, mut numbers) = (self.store.list(Some(&directory)), BTreeSet::new());
+        while let Some(file) = files.try_next().await? {
+            numbers.extend(number_of(&file));
+        }
+        Ok(numbers)
     }
 
-    /// A checkpoint that was listed.
-    pub(super) async fn listed(&self, number: u32) -> Result<Checkpoint, BackupError> {
-        let found = self.checkpoint(number).await?;
-        found.ok_or_else(|| BackupError::Damaged(state_path(number)))
+    pub(super) async fn checkpoint(&self, number: u32) -> Result<Box<Checkpoint>, BackupError> {
+        let state = self.state(number).await?.required(state_path(number))?;
+        let headers = self.headers(number).await?.required(headers_path(number))?;
+        match headers.content.vouch_for(&state.content) {
+            true => Ok(Box::new(Checkpoint { state, headers })),
+            false => Err(BackupError::Damaged(state_path(number))),
+        }
     }
 
-    /// `None` for a file that is missing or damaged.
-    pub(super) async fn headers(&self, number: u32) -> Result<Option<Headers>, BackupError> {
-        let file = self.read(&checkpoint_path("ledger", number), headers::LARGEST).await?;
-        Ok(file.and_then(|(packed, _)| Headers::parse(number, &packed)))
+    pub(super) async fn state(&self, number: u32) -> Result<Found<Parsed<State>>, BackupError> {
+        let parse = |text: &[u8]| State::parse(text).filter(|state| state.ledger == number);
+        self.read(&state_path(number), LARGEST_STATE, parse).await
+    }
+
+    pub(super) async fn has_state(&self, number: u32) -> Result<bool, BackupError> {
+        Ok(self.size(&state_path(number)).await?.is_some())
+    }
+
+    pub(super) async fn headers(&self, number: u32) -> Result<Found<Parsed<Headers>>, BackupError> {
+        let parse = |packed: &[u8]| Headers::parse(number, packed);
+        self.read(&headers_path(number), headers::LARGEST, parse).await
     }
 
     /// Whether a ledger belongs to its history; `None` if no checkpoint tells.
     pub(super) async fn has(&self, ledger: Ledger) -> Result<Option<bool>, BackupError> {
-        for number in [ledger.number, ledger.number.saturating_add(1)] {
-            for length in LENGTHS {
-                let checkpoint = self.checkpoint(number | (length - 1)).await?;
-                if let Some(has) = checkpoint.and_then(|checkpoint| checkpoint.headers.has(ledger)) {
-                    return Ok(Some(has));
-                }
+        let ends =
+            [ledger.number, ledger.number.saturating_add(1)].map(|number| LENGTHS.map(|length| number | (length - 1)));
+        for number in BTreeSet::from_iter(ends.concat()) {
+            let has = self
+                .headers(number)
+                .await?
+                .sound()
+                .and_then(|file| file.content.has(ledger));
+            // Headers without a state may be left over from another history.
+            if has.is_some() && self.has_state(number).await? {
+                return Ok(has);
             }
         }
         Ok(None)
     }
 
-    /// Fails if a file of the checkpoint is missing.
-    pub(super) async fn check(&self, checkpoint: &Checkpoint) -> Result<(), BackupError> {
-        for path in checkpoint.buckets().chain(checkpoint.transactions()) {
-            self.find(&path).await?.ok_or(BackupError::Damaged(path))?;
+    /// Fails if a file of the checkpoint is missing or empty. It reads none, and forgets the check of one whose size changed.
+    pub(super) async fn look_over(&self, checkpoint: &Checkpoint) -> Result<(), BackupError> {
+        let look = |path: String| async move {
+            let (size, hash) = (self.size(&path).await?.unwrap_or(0), hash_of_bucket(&path));
+            self.checked
+                .lock()
+                .await
+                .retain(|one| Some(one.0) != hash || one.1 == size);
+            (size > 0).then_some(()).ok_or(BackupError::Damaged(path))
+        };
+        side_by_side(checkpoint.files().into_iter().map(look).collect())
+            .await
+            .map(drop)
+    }
+
+    /// Reads a packed file through, unless it is a bucket that has passed before. Gives the hash of its content.
+    pub(super) async fn inspect(&self, path: &str) -> Result<Found<Hash>, BackupError> {
+        if let Some(hash) = self.recall(path).await {
+            return Ok(Found::Sound(hash));
         }
-        Ok(())
+        let file = match unless_damaged(self.open(path).await)? {
+            Some(Some(file)) => file,
+            Some(None) => return Ok(Found::Missing),
+            None => return Ok(Found::Damaged),
+        };
+        let (size, mut chunks, mut check) = (file.meta.size, file.into_stream(), Check::of(path));
+        while let Some(chunk) = chunks.try_next().await? {
+            self.count(&chunk);
+            if !check.update(&chunk) {
+                break;
+            }
+        }
+        let Some(hash) = check.finish() else {
+            return Ok(Found::Damaged);
+        };
+        self.remember(path, size).await;
+        Ok(Found::Sound(hash))
     }
 
-    /// Adds the headers of a checkpoint unless there are any. Returns whether its files here are those of this history.
-    pub(super) async fn claim(&self, from: &Self, checkpoint: &Checkpoint) -> Result<bool, BackupError> {
-        let number = checkpoint.number();
-        self.take(from, &checkpoint_path("ledger", number), Existing::Keep)
-            .await?;
-        Ok(self.headers(number).await?.as_ref() == Some(&checkpoint.headers))
+    async fn recall(&self, path: &str) -> Option<Hash> {
+        let (hash, mut checked) = (hash_of_bucket(path)?, self.checked.lock().await);
+        let place = checked.iter().position(|one| one.0 == hash)?;
+        checked.make_contiguous()[..=place].rotate_right(1);
+        Some(hash)
     }
 
-    /// Adds the files of a checkpoint. The headers vouch for its transactions, and the state for all, so they come last.
-    pub(super) async fn add(
+    pub(super) async fn remember(&self, path: &str, size: u64) {
+        if let Some(hash) = hash_of_bucket(path) {
+            let mut checked = self.checked.lock().await;
+            checked.push_front((hash, size));
+            checked.truncate(REMEMBERED);
+        }
+    }
+
+    /// Has each bucket file read again at its next use.
+    pub(super) async fn forget_checks(&self) {
+        self.checked.lock().await.clear();
+    }
+
+    pub(super) async fn size(&self, path: &str) -> Result<Option<u64>, BackupError> {
+        match self.store.head(&path.into()).await {
+            Err(Error::NotFound { .. }) => Ok(None),
+            found => Ok(Some(found?.size)),
+        }
+    }
+
+    /// One GET without a range, which not every store honours.
+    pub(super) async fn open(&self, path: &str) -> Result<Option<GetResult>, BackupError> {
+        match self.store.get(&path.into()).await {
+            Err(Error::NotFound { .. }) => Ok(None),
+            // S3's error code for a file in Glacier. object_store passes it on only as text.
+            Err(error @ Error::PermissionDenied { .. }) if error.to_string().contains("InvalidObjectState") => {
+                Err(BackupError::Damaged(path.to_owned()))
+            }
+            found => Ok(Some(found?)),
+        }
+    }
+
+    pub(super) async fn read<T>(
         &self,
-        from: &Self,
-        checkpoint: &Checkpoint,
-        existing: Existing,
-    ) -> Result<(), BackupError> {
-        for path in checkpoint.buckets() {
-            self.take(from, &path, Existing::Keep).await?;
-        }
-        let number = checkpoint.number();
-        // A validator that replayed the checkpoint has no votes of it.
-        let votes = checkpoint_path("scp", number);
-        let votes = from.find(&votes).await?.map(|_| votes);
-        let last = [checkpoint_path("ledger", number), state_path(number)];
-        for path in checkpoint.transactions().into_iter().chain(votes).chain(last) {
-            self.take(from, &path, existing).await?;
-        }
-        Ok(())
-    }
-
-    /// Makes this checkpoint the one at which stellar-core and other readers begin.
-    pub(super) async fn publish(&self, number: u32) -> Result<(), BackupError> {
-        let root = self.read(STATE, LARGEST_STATE).await?;
-        if root
-            .and_then(|(text, _)| State::parse(&text))
-            .is_none_or(|root| root.ledger < number)
-        {
-            let state = self.read(&state_path(number), LARGEST_STATE).await?;
-            let (text, _) = state.ok_or_else(|| BackupError::Damaged(state_path(number)))?;
-            self.store.put(&STATE.into(), text.into()).await?;
-        }
-        Ok(())
-    }
-
-    async fn take(&self, from: &Self, path: &str, existing: Existing) -> Result<(), BackupError> {
-        // Some stores ignore the condition of `PutMode::Create`.
-        if existing == Existing::Keep && self.find(path).await?.is_some() {
-            return Ok(());
-        }
-        let file = from.find(path).await?;
-        let size = file.ok_or_else(|| BackupError::Damaged(path.to_owned()))?.size;
-        let _alone = if size > SMALL {
-            Some(self.large.lock().await)
-        } else {
-            None
+        path: &str,
+        largest: usize,
+        parse: impl FnOnce(&[u8]) -> Option<T>,
+    ) -> Result<Found<Parsed<T>>, BackupError> {
+        let file = match unless_damaged(self.open(path).await)? {
+            Some(Some(file)) if file.meta.size <= largest as u64 => file,
+            Some(None) => return Ok(Found::Missing),
+            _ => return Ok(Found::Damaged),
         };
-        let path = Path::from(path);
-        if size > PART {
-            return self.take_in_parts(from, &path, size).await;
-        }
-        let mode = match existing {
-            Existing::Keep => PutMode::Create,
-            Existing::Replace => PutMode::Overwrite,
-        };
-        let bytes = from.store.get(&path).await?.bytes().await?;
-        match self.store.put_opts(&path, bytes.clone().into(), mode.into()).await {
-            // S3 answers so also while the write of another validator may yet fail.
-            Err(Error::AlreadyExists { .. }) => self.store.head(&path).await.map(drop)?,
-            // With AWS_CONDITIONAL_PUT=disabled, for a store that refuses the condition.
-            Err(Error::NotImplemented { .. }) => self.store.put(&path, bytes.into()).await.map(drop)?,
-            written => written.map(drop)?,
-        }
-        Ok(())
-    }
-
-    async fn take_in_parts(&self, from: &Self, path: &Path, size: u64) -> Result<(), BackupError> {
-        let mut upload = self.store.put_multipart(path).await?;
-        let parts = async {
-            for start in (0..size.div_ceil(PART)).map(|part| part * PART) {
-                let bytes = from.store.get_range(path, start..size.min(start + PART)).await?;
-                upload.put_part(bytes.into()).await?;
-            }
-            upload.complete().await
-        };
-        let written = parts.await;
-        if written.is_err() {
-            // A store charges for the parts of an open upload.
-            let _ = upload.abort().await;
-        }
-        Ok(written.map(drop)?)
-    }
-
-    async fn find(&self, path: &str) -> Result<Option<ObjectMeta>, BackupError> {
-        optional(self.store.head(&path.into()).await)
-    }
-
-    /// A small file, and when it was written.
-    async fn read(&self, path: &str, largest: usize) -> Result<Option<(Vec<u8>, SystemTime)>, BackupError> {
-        match optional(self.store.get(&path.into()).await)? {
-            Some(file) if file.meta.size > largest as u64 => Err(BackupError::Damaged(path.to_owned())),
-            Some(file) => {
-                let written = file.meta.last_modified.into();
-                Ok(Some((file.bytes().await?.into(), written)))
-            }
-            None => Ok(None),
-        }
+        let (meta, bytes) = (file.meta.clone(), Box::pin(file.bytes()).await?);
+        self.count(&bytes);
+        Ok(parse(&bytes).map_or(Found::Damaged, |content| Found::Sound(Parsed { content, bytes, meta })))
     }
 }
 
-fn optional<T>(result: Result<T, Error>) -> Result<Option<T>, BackupError> {
-    match result {
-        Err(Error::NotFound { .. }) => Ok(None),
-        other => Ok(Some(other?)),
-    }
+/// The state of ledger 0 only marks an initialised archive.
+fn number_of(file: &ObjectMeta) -> Option<u32> {
+    checkpoint_of(std::path::Path::new(file.location.as_ref())).filter(|number| *number > 0)
+}
+
+/// An error cancels none of the others, because that would leave an upload open.
+pub(super) async fn side_by_side<T>(
+    requests: Vec<impl Future<Output = Result<T, BackupError>>>,
+) -> Result<Vec<T>, BackupError> {
+    let results: Vec<_> = stream::iter(requests).buffered(AT_ONCE).collect().await;
+    results.into_iter().collect()
 }

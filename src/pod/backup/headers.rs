@@ -2,7 +2,7 @@
 //!
 //! Each record is a `LedgerHeaderHistoryEntry` behind its length (RFC 5531, record marking). In every protocol it begins
 //! with the ledger's hash, the protocol version, the hashes of the ledger before and of the transactions, and the close
-//! time (`Stellar-ledger.x`).
+//! time (`Stellar-ledger.x`). The rest is checked only if it has a known layout, so that a new protocol stops no backup.
 
 use std::io::Read as _;
 use std::time::{Duration, SystemTime};
@@ -10,11 +10,16 @@ use std::time::{Duration, SystemTime};
 use flate2::read::GzDecoder;
 
 use crate::ledger::Ledger;
+use crate::ledger::backup::{LONGEST_SILENCE, STALE_AFTER};
+use crate::pod::history::layout::{Hash, State};
+use crate::util::digest::sha256;
 
 /// The ledgers of a checkpoint with accelerated time, and of any other.
 pub(super) const LENGTHS: [u32; 2] = [8, 64];
 /// Most bytes of the file, packed or not. A record has some 430.
 pub(super) const LARGEST: usize = 256 * 1024;
+/// Below this ledger a restore replays from genesis, and takes no buckets (`target_at` in `core_config::recovery`).
+const REPLAYED_BELOW: u32 = 64;
 
 /// The ledgers of a checkpoint, each of which follows the one before.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -25,6 +30,8 @@ pub(super) struct Headers {
     earlier: Vec<u64>,
     /// One of [`LENGTHS`].
     pub(super) length: u32,
+    /// The `bucketListHash` of the last ledger.
+    bucket_list: Option<Hash>,
 }
 
 impl Headers {
@@ -34,12 +41,20 @@ impl Headers {
         let mut unpacked = GzDecoder::new(packed).take(LARGEST as u64);
         unpacked.read_to_end(&mut bytes).ok()?;
         let (mut rest, mut earlier, mut last, mut closed) = (&bytes[..], Vec::new(), None, None);
+        let mut known = None;
         while !rest.is_empty() {
             let (mark, after) = rest.split_first_chunk()?;
             let (record, after) = after.split_at_checked((u32::from_be_bytes(*mark) & 0x7fff_ffff) as usize)?;
             let word = |at: usize| Some(u64::from_be_bytes(*record.get(at..)?.first_chunk()?));
             earlier.push(word(36).filter(|before| last.is_none_or(|last| last == *before))?);
+            known = bucket_list_and_number(record);
+            if known.is_some() && !has_its_hash(record) {
+                return None;
+            }
             (rest, last, closed) = (after, word(0), word(100));
+        }
+        if known.is_some_and(|(_, number)| number != checkpoint) {
+            return None;
         }
         // The first checkpoint is one short: there is no ledger 0.
         let fits =
@@ -51,6 +66,7 @@ impl Headers {
                 hash: last?,
             },
             earlier,
+            bucket_list: known.map(|(hash, _)| hash),
             closed: closed.and_then(|seconds| SystemTime::UNIX_EPOCH.checked_add(Duration::from_secs(seconds))),
         })
     }
@@ -61,4 +77,73 @@ impl Headers {
         let hash = hashes.nth_back(self.last.number.checked_sub(ledger.number)? as usize)?;
         Some(*hash == ledger.hash)
     }
+
+    /// The end of the previous checkpoint; ledger 0 for the first.
+    pub(super) fn before(&self) -> Ledger {
+        Ledger {
+            number: self.last.number.saturating_sub(self.length),
+            hash: self.earlier.first().copied().unwrap_or_default(),
+        }
+    }
+
+    /// False if the state names other buckets than the last ledger has.
+    pub(super) fn vouch_for(&self, state: &State) -> bool {
+        self.bucket_list
+            .zip(state.bucket_list)
+            .is_none_or(|(own, named)| own == named)
+    }
+
+    /// The oldest checkpoint that an empty validator needs to go on from this one.
+    pub(super) fn first_needed(&self) -> u32 {
+        match self.last.number {
+            ..REPLAYED_BELOW => self.length - 1,
+            number => number,
+        }
+    }
+
+    /// Most time until a running network has published the next checkpoint.
+    pub(super) fn longest_silence(&self) -> Duration {
+        LONGEST_SILENCE * self.length / 64
+    }
+
+    /// Whether a network takes longer than [`STALE_AFTER`] from here to this ledger.
+    pub(super) fn is_far_behind(&self, ledger: u32) -> bool {
+        let close_time = Duration::from_secs(if self.length == 8 { 1 } else { 5 });
+        close_time * ledger.saturating_sub(self.last.number) > STALE_AFTER
+    }
+}
+
+/// The fields `bucketListHash` and `ledgerSeq`; `None` if the `StellarValue` before them has an unknown layout.
+fn bucket_list_and_number(record: &[u8]) -> Option<(Hash, u32)> {
+    fn number(bytes: &[u8]) -> Option<(u32, &[u8])> {
+        bytes
+            .split_first_chunk()
+            .map(|(number, rest)| (u32::from_be_bytes(*number), rest))
+    }
+    fn skip_opaque(bytes: &[u8]) -> Option<&[u8]> {
+        let (length, rest) = number(bytes)?;
+        rest.get(length.checked_next_multiple_of(4)? as usize..)
+    }
+    let (upgrades, rest) = number(record.get(108..)?)?;
+    let rest = match number((0..upgrades).try_fold(rest, |rest, _| skip_opaque(rest))?)? {
+        (0, rest) => rest,
+        // A signed value: an Ed25519 key behind its type, and the signature.
+        (1, rest) => skip_opaque(rest.strip_prefix(&[0; 4])?.get(32..)?)?,
+        _ => return None,
+    };
+    // The hash of the results comes first.
+    let (hash, rest) = rest.get(32..)?.split_first_chunk()?;
+    let (ledger, rest) = number(rest)?;
+    // The fixed fields take 168 bytes. Then the header may have flags, and the entry has no extension.
+    let is_known = matches!(
+        rest.get(168..)?,
+        [0, 0, 0, 0, 0, 0, 0, 0] | [0, 0, 0, 1, _, _, _, _, 0, 0, 0, 0, 0, 0, 0, 0]
+    );
+    (is_known && ledger > 0).then_some((*hash, ledger))
+}
+
+/// The header lies between its hash and the entry's empty extension.
+fn has_its_hash(record: &[u8]) -> bool {
+    let parts = record.strip_suffix(&[0; 4]).and_then(<[u8]>::split_first_chunk);
+    parts.is_some_and(|(hash, header): (&Hash, _)| *hash == sha256(header))
 }

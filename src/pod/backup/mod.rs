@@ -1,35 +1,45 @@
 //! The copy of a private network's archive in an object store.
 //!
 //! All validators write one copy, so each fills the holes of the others. A checkpoint is whole once its state is there,
-//! and no file of a whole checkpoint is ever replaced (rule R16). Nothing is deleted.
+//! and no sound file of a whole checkpoint is ever replaced (rule R16). Nothing is deleted.
 //!
 //! | module | runs in | what it is for |
 //! |---|---|---|
-//! | `upload` | `history` | adds the checkpoints on the volume that continue the copy |
-//! | `restore` | `await-ledger` | reads the copy for a comparison, and fetches it |
+//! | `upload` | `history` | keeps the volume's newest checkpoint safe in the copy |
+//! | `fill` | `history` | adds older checkpoints to the copy, and after a restore to the volume |
+//! | `restore` | `await-ledger` | reads the copy for a comparison, and fetches what a start needs |
 //! | `external` | `await-ledger` | reads an archive of the user's commands in place of the copy |
-//! | `archive` | | the files of an archive, on the volume or in the store |
+//! | `verify` | `backup verify` | checks the copy |
+//! | `extract` | `backup copy` | writes one checkpoint to a new prefix |
+//! | `lineage` | | which history may write to the copy |
+//! | `transfer` | | writes to an archive, on the volume or in the store |
+//! | `archive` | | reads one |
+//! | `content`, `headers` | | the checks of a file |
 //! | `settings` | | the variables of the Secret |
-//! | `headers` | | the hashes of a checkpoint's ledgers |
 
 mod archive;
+mod content;
 pub(super) mod external;
+pub(crate) mod extract;
+mod fill;
 mod headers;
+mod lineage;
 pub(super) mod restore;
 pub(crate) mod settings;
 #[cfg(test)]
 mod tests;
+mod transfer;
 pub(super) mod upload;
+pub(crate) mod verify;
 
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
-use object_store::local::LocalFileSystem;
-use object_store::prefix::PrefixStore;
 use tokio::sync::OnceCell;
 
 use crate::crd::BackupUrl;
-use crate::ledger::backup::Name;
-use archive::Archive;
+use crate::ledger::backup::{Name, Obstacle, Progress};
+pub(crate) use archive::Archive;
 use settings::{SettingError, Settings};
 
 #[derive(Debug, thiserror::Error)]
@@ -49,6 +59,25 @@ pub(crate) enum BackupError {
     Gap,
     #[error("it has changed since the plan: stop whatever writes to it, and delete this pod")]
     Changed,
+    #[error("the backup holds no checkpoint: check its prefix")]
+    Empty,
+    #[error("the backup holds no checkpoint that ends at or before ledger {0}")]
+    BeginsAfter(u32),
+    #[error("the new prefix holds another backup: give one that is not in use")]
+    Occupied,
+}
+
+/// `None` in place of the error for a missing or damaged file.
+fn unless_damaged<T>(result: Result<T, BackupError>) -> Result<Option<T>, BackupError> {
+    match result {
+        Err(BackupError::Damaged(_)) => Ok(None),
+        other => other.map(Some),
+    }
+}
+
+/// Time after an attempt that read so many bytes and failed. The next one may read the same large file, at a price.
+fn pause_after(bytes: u64) -> Duration {
+    Duration::from_secs((bytes / 4_000_000).clamp(20, 300))
 }
 
 /// Only the innermost cause tells a closed port from an untrusted certificate.
@@ -61,6 +90,17 @@ fn with_innermost_cause(error: &object_store::Error) -> String {
 }
 
 impl BackupError {
+    fn explain(&self, progress: &mut Progress) {
+        progress.culprit = self.culprit();
+        progress.obstacle = Some(match self {
+            Self::Foreign => Obstacle::Foreign,
+            Self::Gap => Obstacle::Gap,
+            Self::Setting(_) => Obstacle::Misconfigured,
+            Self::Damaged(_) => Obstacle::Damaged,
+            _ => Obstacle::Failure,
+        });
+    }
+
     /// The variable or the file that is at fault.
     fn culprit(&self) -> Option<Name> {
         match self {
@@ -86,11 +126,14 @@ pub(super) struct Backup {
 impl Backup {
     /// Sends no request. The variables `AWS_…` give credentials, region and endpoint.
     pub(super) fn open(url: &BackupUrl, directory: &Path) -> Result<Self, BackupError> {
-        let store = Settings::from_env().client(&url.bucket)?;
         Ok(Self {
-            volume: Archive::new(LocalFileSystem::new_with_prefix(directory)?.with_fsync(true)),
-            copy: Archive::new(PrefixStore::new(store, url.prefix.as_str())),
+            copy: Archive::in_store(url, &Settings::from_env())?,
+            volume: Archive::on_volume(directory)?,
         })
+    }
+
+    fn bytes_read(&self) -> u64 {
+        self.volume.bytes_read() + self.copy.bytes_read()
     }
 }
 

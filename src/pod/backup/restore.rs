@@ -1,27 +1,30 @@
-//! Reads the copy for a comparison, and fetches it for a plan. Neither writes to the store.
+//! Reads the copy for a comparison, and fetches what the start of a plan needs. Neither writes to the store.
 
 use std::path::Path;
 use std::time::{Duration, SystemTime};
 
+use axum::body::Bytes;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
-use tokio::time::timeout;
+use object_store::PutMode;
+use tokio::sync::watch;
+use tokio::time::{sleep, timeout};
 
-use super::archive::{End, Existing};
+use super::archive::{AT_ONCE, Archive, headers_path};
+use super::fill::REFILL;
 use super::headers::Headers;
-use super::{Backup, BackupError};
+use super::{Backup, BackupError, pause_after};
 use crate::crd::BackupUrl;
 use crate::ledger::Ledger;
-use crate::ledger::backup::{LONGEST_SILENCE, Name, Reading};
+use crate::ledger::backup::{Name, Progress, Reading};
+use crate::pod::history::layout::checkpoint_path;
 use crate::util::clock;
 
 /// Time for the store's first answers. A validator that joins a running network waits that long for one that hangs.
 const TO_ANSWER: Duration = Duration::from_secs(5);
 /// Time for the rest of a reading.
 const TO_READ: Duration = Duration::from_secs(20);
-/// [`LONGEST_SILENCE`] for checkpoints of eight ledgers.
-const SHORT_SILENCE: Duration = Duration::from_secs(60);
-/// Checkpoints that are fetched side by side.
-const AT_ONCE: usize = 8;
+/// Time between two reports of a download.
+const PERIOD: Duration = Duration::from_secs(5);
 
 /// What the copy holds for a volume of this network with this ledger. A failure is printed, and its culprit returned.
 pub(crate) async fn read(
@@ -48,15 +51,10 @@ pub(crate) async fn read(
 
 /// The reading of a copy that got its newest checkpoint at the time `written`.
 pub(super) fn holding(newest: &Headers, written: SystemTime, now: SystemTime) -> Reading {
-    let silence = if newest.length > 8 {
-        LONGEST_SILENCE
-    } else {
-        SHORT_SILENCE
-    };
     let age = now.duration_since(written).unwrap_or_default();
     Reading::Holds {
         ledger: newest.last,
-        rests_in: silence.saturating_sub(age).as_secs(),
+        rests_in: newest.longest_silence().saturating_sub(age).as_secs(),
     }
 }
 
@@ -67,58 +65,127 @@ impl Backup {
         own: Option<Ledger>,
         now: SystemTime,
     ) -> Result<Reading, BackupError> {
-        let newest = timeout(TO_ANSWER, self.copy.end(End::Newest)).await;
+        let newest = timeout(TO_ANSWER, self.copy.newest()).await;
         let Some(newest) = newest.map_err(|_| BackupError::Late)?? else {
             return Ok(Reading::Empty);
         };
         let reading = async {
-            let newest = self.copy.listed(newest).await?;
-            let ledger = newest.headers.last;
+            let newest = self.copy.checkpoint(newest).await?;
+            let ledger = newest.last();
             let is_one_history = match own.filter(|own| !own.is_genesis()) {
-                None => true,
+                _ if newest.state.content.is_of_another_network(passphrase) => Some(false),
+                None => Some(true),
                 // stellar-core replays each ledger after its own.
-                Some(own) if own.number <= ledger.number => self.copy.has(own).await? == Some(true),
-                Some(_) => self.volume.has(ledger).await? != Some(false),
+                Some(own) if own.number <= ledger.number => self.copy.has(own).await?,
+                Some(_) => self.volume.has(ledger).await?.or(Some(true)),
             };
-            if !is_one_history || newest.state.is_of_another_network(passphrase) {
-                return Ok(Reading::Foreign);
+            match is_one_history {
+                Some(true) => self.copy.look_over(&newest).await?,
+                Some(false) => return Ok(Reading::Foreign),
+                None => return Ok(Reading::OutOfReach),
             }
-            self.copy.check(&newest).await?;
-            Ok(holding(&newest.headers, newest.written, now))
+            Ok(holding(&newest.headers.content, newest.state.written(), now))
         };
         timeout(TO_READ, reading).await.map_err(|_| BackupError::Late)?
     }
 
-    /// Fails unless the copy still ends at this ledger.
+    /// Fails unless the copy still ends at this ledger. Damaged headers are left to [`Self::restore`].
     pub(crate) async fn expect(&self, ledger: Ledger) -> Result<(), BackupError> {
-        let newest = self.copy.end(End::Newest).await?.ok_or(BackupError::Changed)?;
-        let is_same = self.copy.listed(newest).await?.headers.last == ledger;
+        let is_same = self.copy.newest().await? == Some(ledger.number) && self.copy.has(ledger).await? != Some(false);
         is_same.then_some(()).ok_or(BackupError::Changed)
     }
 
-    /// Adds the checkpoints from ledger `first` to `last` to the volume. A second call goes on where the first ended.
-    pub(crate) async fn fetch(&self, first: u32, last: u32) -> Result<(), BackupError> {
-        let first = first.max(self.copy.end(End::Oldest).await?.unwrap_or_default());
-        let length = self.copy.listed(last).await?.headers.length;
-        let numbers = stream::iter((first..=last).rev().step_by(length as usize));
-        let fetches = numbers.map(|number| self.fetch_one(number));
-        fetches.buffer_unordered(AT_ONCE).try_collect::<()>().await?;
-        self.volume.publish(last).await
+    /// Fetches until the volume has what it needs. It names a damaged file, and waits for its repair.
+    pub(crate) async fn restore(
+        &self,
+        planned: Ledger,
+        own: Option<Ledger>,
+        progress: &watch::Sender<Progress>,
+    ) -> Result<(), BackupError> {
+        let report_bytes = || progress.send_modify(|progress| progress.fetched = Some(self.copy.bytes_read()));
+        report_bytes();
+        loop {
+            let (before, mut fetching) = (self.copy.bytes_read(), Box::pin(self.fetch(planned, own)));
+            let fetched = loop {
+                if let Ok(fetched) = timeout(PERIOD, &mut fetching).await {
+                    break fetched;
+                }
+                println!("{:.1} MB fetched", self.copy.bytes_read() as f64 / 1e6);
+                report_bytes();
+            };
+            let Err(error @ BackupError::Damaged(_)) = fetched else {
+                return fetched;
+            };
+            println!("the restore waits for a repair of the backup: {error}");
+            progress.send_modify(|progress| error.explain(progress));
+            sleep(pause_after(self.copy.bytes_read() - before)).await;
+        }
     }
 
-    async fn fetch_one(&self, number: u32) -> Result<(), BackupError> {
-        let fetch = async {
-            let checkpoint = self.copy.listed(number).await?;
-            match self.volume.claim(&self.copy, &checkpoint).await? {
-                true => self.volume.add(&self.copy, &checkpoint, Existing::Keep).await,
-                false => Err(BackupError::Foreign),
+    /// One attempt. It also checks the files that an earlier one left on the volume.
+    ///
+    /// A state comes only after all that its restore needs. So a failed attempt leaves no checkpoint that the sidecar would
+    /// upload after the restore of an earlier ledger.
+    pub(super) async fn fetch(&self, planned: Ledger, own: Option<Ledger>) -> Result<(), BackupError> {
+        let Self { volume, copy } = self;
+        let checkpoint = copy.checkpoint(planned.number).await?;
+        if checkpoint.last() != planned {
+            return Err(BackupError::Changed);
+        }
+        let headers = &checkpoint.headers.content;
+        Box::pin(volume.add_replayed(copy, headers, own.filter(|own| !own.is_genesis()))).await?;
+        volume.add(copy, &checkpoint).await?;
+        if let Err(error) = Box::pin(volume.add_previous(copy, headers)).await {
+            println!("Stellar RPC may start only at the next checkpoint: {error}");
+        }
+        volume.write(REFILL, Bytes::new(), PutMode::Overwrite).await?;
+        volume.publish(&checkpoint).await
+    }
+}
+
+impl Archive {
+    /// Adds what stellar-core replays before the checkpoint `end`, from the ledger of a used volume or on an empty one.
+    pub(super) async fn add_replayed(
+        &self,
+        from: &Self,
+        end: &Headers,
+        own: Option<Ledger>,
+    ) -> Result<(), BackupError> {
+        let first = own.map_or(end.first_needed(), |own| {
+            own.number.saturating_add(1) | (end.length - 1)
+        });
+        let add = |number: u32| async move {
+            let headers = from.headers(number).await?.required(headers_path(number))?;
+            if own.is_some() {
+                self.add_headers(from, &headers).await?;
+                self.take(from, &checkpoint_path("transactions", number)).await?;
+            } else {
+                self.add(from, &*from.checkpoint(number).await?).await?;
             }
+            Ok::<_, BackupError>(headers.content)
         };
-        match fetch.await {
-            // A hole in old history must not keep the network down. stellar-core fails if it needs the checkpoint.
-            Err(error @ BackupError::Damaged(_)) => println!("checkpoint {number} is left out: {error}"),
-            fetched => fetched?,
+        let numbers = stream::iter((first..end.last.number).step_by(end.length as usize));
+        // Whole checkpoints share their bucket files.
+        let added = numbers.map(add).buffered(if own.is_some() { AT_ONCE } else { 1 });
+        let (mut chain, mut last) = (added.chain(stream::iter([Ok(end.clone())])), own);
+        while let Some(headers) = chain.try_next().await? {
+            if last.is_some_and(|last| headers.has(last) == Some(false)) {
+                return Err(BackupError::Damaged(headers_path(headers.last.number)));
+            }
+            last = Some(headers.last);
         }
         Ok(())
+    }
+
+    /// Adds the checkpoint before `end`. The captive core of Stellar RPC starts two ledgers before the newest one.
+    pub(super) async fn add_previous(&self, from: &Self, end: &Headers) -> Result<(), BackupError> {
+        let before = end.before();
+        if before.number == 0 {
+            return Ok(());
+        }
+        match from.checkpoint(before.number).await? {
+            previous if previous.last() == before => self.add(from, &previous).await,
+            _ => Err(BackupError::Damaged(headers_path(before.number))),
+        }
     }
 }

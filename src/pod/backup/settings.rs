@@ -55,6 +55,22 @@ impl Settings {
         Self::new(std::env::vars_os().map(|(key, value)| (text(key), text(value))))
     }
 
+    /// Whether it has a key, or the variables of a role.
+    pub(crate) fn has_credentials(&self) -> bool {
+        let sources: [&[&str]; 4] = [
+            &[KEY_ID],
+            &["AWS_WEB_IDENTITY_TOKEN_FILE", "AWS_ROLE_ARN"],
+            &[
+                "AWS_CONTAINER_CREDENTIALS_FULL_URI",
+                "AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE",
+            ],
+            &["AWS_CONTAINER_CREDENTIALS_RELATIVE_URI"],
+        ];
+        sources
+            .iter()
+            .any(|keys| keys.iter().all(|key| self.0.contains_key(*key)))
+    }
+
     /// Sends no request.
     pub(crate) fn client(&self, bucket: &str) -> Result<AmazonS3, SettingError> {
         for (name, key, value) in self.of_store() {

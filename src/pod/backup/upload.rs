@@ -1,118 +1,278 @@
-//! Adds the checkpoints on a volume to the copy, each only if it follows the last one there.
+//! Keeps the newest checkpoint of a volume safe in the copy.
 
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::sync::watch;
+use tokio::time::{Instant, sleep, sleep_until};
 use tracing::{debug, warn};
 
-use super::archive::{Checkpoint, End, Existing};
-use super::{Backup, BackupError, LazyBackup};
-use crate::ledger::backup::{Obstacle, Progress};
+use super::archive::{Checkpoint, headers_path};
+use super::fill::Fill;
+use super::headers::Headers;
+use super::{Backup, BackupError, LazyBackup, pause_after, unless_damaged};
+use crate::ledger::Ledger;
+use crate::ledger::backup::Progress;
 
-/// Time between two looks at the volume, and between two attempts after a failure.
+/// Time between two looks at the volume.
 const PERIOD: Duration = Duration::from_secs(3);
-const AFTER_FAILURE: Duration = Duration::from_secs(20);
-/// Time after which the half of a checkpoint of another history counts as abandoned.
-const ABANDONED: Duration = Duration::from_secs(60);
+/// Time after which the bucket files of the newest checkpoint are read back again.
+pub(super) const READ_BACK: Duration = Duration::from_secs(23 * 3600);
+/// Time for the other validators to add a checkpoint that is damaged on this volume, before it becomes a hole.
+const BEFORE_HOLE: Duration = Duration::from_secs(20);
 
 /// Copies until it is dropped. No failure ends it: a sidecar that ends would make its validator not Ready.
-pub(in crate::pod) async fn follow(shared: Arc<LazyBackup>, progress: watch::Sender<Progress>) -> Infallible {
+pub(in crate::pod) async fn follow(
+    shared: Arc<LazyBackup>,
+    kept_ledgers: Option<u32>,
+    progress: watch::Sender<Progress>,
+) -> Infallible {
+    let report = |error: BackupError| {
+        warn!(url = %shared.url, %error, "the backup is not current");
+        progress.send_modify(|progress| error.explain(progress));
+    };
+    let backup = loop {
+        match shared.get().await {
+            Ok(backup) => break backup,
+            Err(error) => report(error),
+        }
+        sleep(pause_after(0)).await;
+    };
+    let mut uploader = Uploader::new(backup, kept_ledgers, &progress);
     loop {
-        let copying = async {
-            let backup = shared.get().await?;
-            loop {
-                backup.upload(&progress).await?;
-                tokio::time::sleep(PERIOD).await;
+        let before = backup.bytes_read();
+        if let Err(error) = Box::pin(uploader.round()).await {
+            report(error);
+            sleep(pause_after(backup.bytes_read() - before)).await;
+        }
+    }
+}
+
+pub(super) struct Uploader<'a> {
+    backup: &'a Backup,
+    progress: &'a watch::Sender<Progress>,
+    /// The volume's newest checkpoint, once it is safe.
+    safe: Option<Headers>,
+    read_back: Instant,
+    fill: Fill<'a>,
+}
+
+impl<'a> Uploader<'a> {
+    pub(super) fn new(backup: &'a Backup, kept_ledgers: Option<u32>, progress: &'a watch::Sender<Progress>) -> Self {
+        Self {
+            backup,
+            progress,
+            safe: None,
+            read_back: Instant::now(),
+            fill: Fill::new(backup, kept_ledgers, progress),
+        }
+    }
+
+    /// Makes the newest checkpoint safe, and spends one period on older ones. At rest it sends no request.
+    pub(super) async fn round(&mut self) -> Result<(), BackupError> {
+        if self.read_back.elapsed() >= READ_BACK {
+            self.backup.copy.forget_checks().await;
+            (self.safe, self.read_back) = (None, Instant::now());
+        }
+        let safe = self.safe.take();
+        self.safe = match self.backup.volume.newest().await? {
+            Some(newest) if safe.as_ref().is_none_or(|safe| safe.last.number != newest) => {
+                Box::pin(self.upload(newest)).await?
             }
+            _ => safe,
         };
-        let Err(error): Result<Infallible, BackupError> = Box::pin(copying).await;
-        warn!(url = %shared.url, %error, "the backup gets no checkpoint");
-        let obstacle = match error {
-            BackupError::Foreign => Obstacle::Foreign,
-            BackupError::Gap => Obstacle::Gap,
-            BackupError::Setting(_) => Obstacle::Misconfigured,
-            _ => Obstacle::Failure,
+        let end = Instant::now() + PERIOD;
+        if let Some(safe) = self.safe.take() {
+            Box::pin(self.fill.work(&safe, end)).await?;
+            self.safe = Some(safe);
+        }
+        sleep_until(end).await;
+        Ok(())
+    }
+
+    /// Returns the headers of that checkpoint; `None` if another writer came first, so that the next round decides again.
+    async fn upload(&self, newest: u32) -> Result<Option<Headers>, BackupError> {
+        let copied = match self.backup.copy.newest().await? {
+            None => {
+                self.progress
+                    .send_modify(|progress| (progress.ledger, progress.first) = (0, None));
+                Box::pin(self.backup.begin(newest)).await?
+            }
+            copied => copied,
         };
-        progress.send_modify(|progress| (progress.obstacle, progress.culprit) = (Some(obstacle), error.culprit()));
-        tokio::time::sleep(AFTER_FAILURE).await;
+        let Some(copied) = copied else { return Ok(None) };
+        let common = self.backup.common_end(newest, copied).await;
+        let mut end = common.inspect_err(|error| self.doubt(error))?;
+        self.progress
+            .send_modify(|progress| progress.is_stale = end.is_far_behind(newest));
+        // Also before new checkpoints, which share its buckets. Its damage must not stop them.
+        let mut secured = Box::pin(self.secure(&end, newest)).await;
+        if end.last.number < newest {
+            let appended = Box::pin(self.append_all(&mut end, newest)).await;
+            if end.last.number > copied {
+                secured = Box::pin(self.secure(&end, newest)).await;
+            }
+            appended?;
+        }
+        secured?;
+        self.progress
+            .send_modify(|progress| (progress.obstacle, progress.culprit) = (None, None));
+        Ok(Some(end).filter(|end| end.last.number == newest))
+    }
+
+    /// Adds the checkpoints after `end` in their order, and moves it along. It never jumps: a used volume needs each ledger
+    /// since its own, and the sidecar of an earlier release prunes all below the copy's end.
+    async fn append_all(&self, end: &mut Headers, newest: u32) -> Result<(), BackupError> {
+        let Backup { volume, copy } = self.backup;
+        let (mut last, mut holes, mut damaged) = (end.last, Vec::new(), None::<String>);
+        while last.number < newest {
+            let number = last.number.saturating_add(end.length);
+            let headers = volume.headers(number).await?.sound().ok_or(BackupError::Gap)?.content;
+            if headers.before() != last {
+                return Err(BackupError::Foreign);
+            }
+            last = headers.last;
+            let append = async {
+                let checkpoint = volume.checkpoint(number).await?;
+                match damaged.as_ref().filter(|path| checkpoint.buckets().contains(*path)) {
+                    Some(path) => Err(BackupError::Damaged(path.clone())),
+                    None => self.backup.append(&checkpoint, &holes).await,
+                }
+            };
+            match Box::pin(append).await {
+                Ok(false) => return Ok(()),
+                Ok(true) => {
+                    debug!(ledger = number, "checkpoint copied");
+                    if headers.first_needed() == number {
+                        self.report_safe(&headers, newest);
+                    }
+                    (*end, holes, damaged) = (headers, Vec::new(), None);
+                }
+                Err(BackupError::Damaged(path)) => {
+                    if holes.is_empty() && copy.reaches(number, BEFORE_HOLE).await? {
+                        return Ok(());
+                    }
+                    holes.push(number);
+                    damaged = Some(path);
+                }
+                Err(error) => return Err(error),
+            }
+        }
+        damaged.map_or(Ok(()), |path| Err(BackupError::Damaged(path)))
+    }
+
+    /// Reads back what a restore of this checkpoint fetches, and repairs it from the volume.
+    async fn secure(&self, end: &Headers, newest: u32) -> Result<(), BackupError> {
+        let needed = async {
+            let checkpoint = self.backup.checkpoint_at(end.last).await?;
+            unless_damaged(self.backup.copy.look_over(&checkpoint).await)?;
+            let mut before = self.backup.repair(&checkpoint).await?;
+            while before.number >= end.first_needed() {
+                before = self.backup.repair(&*self.backup.checkpoint_at(before).await?).await?;
+            }
+            self.backup.copy.publish(&checkpoint).await?;
+            Ok(before)
+        };
+        let before = needed.await.inspect_err(|error| self.doubt(error))?;
+        // Stellar RPC begins in the checkpoint before. A validator that has just joined lacks it.
+        let previous = async {
+            let Backup { volume, copy } = self.backup;
+            if before.number > 0 && (volume.has_state(before.number).await? || copy.has_state(before.number).await?) {
+                self.backup.repair(&*self.backup.checkpoint_at(before).await?).await?;
+            }
+            Ok(())
+        };
+        let repaired = previous.await;
+        self.report_safe(end, newest);
+        repaired
+    }
+
+    fn report_safe(&self, end: &Headers, newest: u32) {
+        self.progress.send_modify(|progress| {
+            (progress.ledger, progress.is_stale) = (end.last.number, end.is_far_behind(newest));
+        });
+    }
+
+    /// Any older checkpoint may need a damaged file too, so no ledger is known to be safe.
+    fn doubt(&self, error: &BackupError) {
+        if matches!(error, BackupError::Damaged(_)) {
+            self.progress.send_modify(|progress| progress.ledger = 0);
+        }
     }
 }
 
 impl Backup {
-    /// One pass. It sends no request while the copy has the volume's newest checkpoint.
-    pub(super) async fn upload(&self, progress: &watch::Sender<Progress>) -> Result<(), BackupError> {
-        let newest = self.volume.end(End::Newest).await?;
-        let Some(newest) = newest.filter(|newest| *progress.borrow() != Progress::at(*newest)) else {
-            return Ok(());
-        };
-        let mut last = match self.copy.end(End::Newest).await? {
-            Some(number) => self.copy.listed(number).await?,
-            None => {
-                progress.send_modify(|progress| progress.ledger = 0);
-                let oldest = self.volume.end(End::Oldest).await?.unwrap_or(newest);
-                self.append(self.volume.listed(oldest).await?).await?
-            }
-        };
-        let own = self.volume.listed(newest).await?;
-        let is_one_history = match last.number() > newest {
-            _ if own.state.is_of_another_network(last.state.passphrase.as_deref()) => Some(false),
-            true => self.copy.has(own.headers.last).await?,
-            false => self.volume.has(last.headers.last).await?,
-        };
-        if !is_one_history.ok_or(BackupError::Gap)? {
-            return Err(BackupError::Foreign);
+    /// Writes the first checkpoint of an empty copy, and returns its number; `None` if another writer came first.
+    async fn begin(&self, newest: u32) -> Result<Option<u32>, BackupError> {
+        let mut first = self.volume.checkpoint(newest).await?;
+        let number = first.headers.content.first_needed();
+        if number < newest {
+            first = unless_damaged(self.volume.checkpoint(number).await)?.ok_or(BackupError::Gap)?;
         }
-        loop {
-            self.copy.publish(last.number()).await?;
-            progress.send_replace(Progress::at(last.number().min(newest)));
-            if last.number() >= newest {
-                return Ok(());
-            }
-            let next = self
-                .volume
-                .checkpoint(last.number().saturating_add(last.headers.length));
-            let next = next.await?.ok_or(BackupError::Gap)?;
-            if next.headers.has(last.headers.last) != Some(true) {
-                return Err(BackupError::Foreign);
-            }
-            last = self.append(next).await?;
+        self.copy.forget_checks().await;
+        self.copy.take_all(&self.volume, first.buckets()).await?;
+        let has_won = self.copy.win_origin(first.last()).await?
+            && self.copy.win_headers(&self.volume, &first.headers).await?
+            // The wait for the headers may have cost the origin.
+            && self.copy.has_origin(first.last()).await?;
+        if has_won {
+            self.copy.complete(&self.volume, &first).await?;
         }
+        Ok(has_won.then_some(number))
     }
 
-    /// Whether the copy has all files of this checkpoint of the volume.
+    /// Adds a checkpoint, and the headers of the holes that link it to the copy. Returns false if another history came first.
+    async fn append(&self, checkpoint: &Checkpoint, holes: &[u32]) -> Result<bool, BackupError> {
+        self.copy.take_all(&self.volume, checkpoint.buckets()).await?;
+        for number in [holes, &[checkpoint.number()]].concat() {
+            let headers = self.volume.headers(number).await?.sound().ok_or(BackupError::Gap)?;
+            if !self.copy.win_headers(&self.volume, &headers).await? {
+                return Ok(false);
+            }
+        }
+        self.copy.complete(&self.volume, checkpoint).await?;
+        Ok(true)
+    }
+
+    /// The checkpoint that ends at a ledger of the copy's history, from the copy or else from the volume.
+    async fn checkpoint_at(&self, ledger: Ledger) -> Result<Box<Checkpoint>, BackupError> {
+        let found = match self.copy.checkpoint(ledger.number).await {
+            Err(error @ BackupError::Damaged(_)) => {
+                unless_damaged(self.volume.checkpoint(ledger.number).await)?.ok_or(error)?
+            }
+            found => found?,
+        };
+        let is_linked = found.last() == ledger;
+        is_linked
+            .then_some(found)
+            .ok_or_else(|| BackupError::Damaged(headers_path(ledger.number)))
+    }
+
+    /// Returns the ledger before the checkpoint.
+    async fn repair(&self, checkpoint: &Checkpoint) -> Result<Ledger, BackupError> {
+        self.copy.add(&self.volume, checkpoint).await?;
+        Ok(checkpoint.headers.content.before())
+    }
+
+    /// Whether the copy has this checkpoint of the volume. It reads the files back, and repairs them while it still can.
     pub(crate) async fn holds(&self, number: u32) -> Result<bool, BackupError> {
         let compared = async {
-            let copied = self.copy.listed(number).await?;
-            self.copy.check(&copied).await?;
-            // An interrupted pruning leaves a state without headers.
-            Ok(self
-                .volume
-                .headers(number)
-                .await?
-                .is_none_or(|own| own == copied.headers))
-        };
-        match compared.await {
-            Err(BackupError::Damaged(_)) => Ok(false),
-            compared => compared,
-        }
-    }
-
-    async fn append(&self, checkpoint: Checkpoint) -> Result<Checkpoint, BackupError> {
-        let mut existing = Existing::Keep;
-        if !self.copy.claim(&self.volume, &checkpoint).await? {
-            // A cluster was lost during this upload, or the other side of a fork is at it now.
-            tokio::time::sleep(ABANDONED).await;
-            if !self.copy.claim(&self.volume, &checkpoint).await? {
-                if self.copy.checkpoint(checkpoint.number()).await?.is_some() {
-                    return Err(BackupError::Foreign);
+            let checkpoint = match self.volume.headers(number).await?.sound() {
+                Some(own) if self.copy.has(own.content.last).await? != Some(true) => return Ok(false),
+                Some(own) => self.checkpoint_at(own.content.last).await?,
+                // An interrupted pruning leaves a state without headers. Nothing links its files, so they repair nothing.
+                None => {
+                    let (own, copied) = (
+                        self.volume.state(number).await?.sound(),
+                        self.copy.checkpoint(number).await?,
+                    );
+                    let is_same = own.is_some_and(|own| own.content.buckets == copied.state.content.buckets);
+                    return Ok(is_same && self.copy.faults_among(copied.files()).await?.is_empty());
                 }
-                existing = Existing::Replace;
-            }
-        }
-        self.copy.add(&self.volume, &checkpoint, existing).await?;
-        debug!(ledger = checkpoint.number(), "checkpoint copied");
-        Ok(checkpoint)
+            };
+            self.repair(&checkpoint).await.map(|_| true)
+        };
+        Ok(self.copy.has_state(number).await? && unless_damaged(Box::pin(compared).await)? == Some(true))
     }
 }

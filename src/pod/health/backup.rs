@@ -31,8 +31,8 @@ pub(super) async fn follow<F: Future<Output = Option<Progress>>>(
         if last.ledger > highest {
             (highest, since) = (last.ledger, Instant::now());
         }
-        last.is_stale = since.elapsed() >= STALE_AFTER;
-        checkup.send_modify(|checkup| checkup.backup = Some(last));
+        let is_stale = last.is_stale || since.elapsed() >= STALE_AFTER;
+        checkup.send_modify(|checkup| checkup.backup = Some(Progress { is_stale, ..last }));
         tokio::time::sleep(PERIOD).await;
     }
 }
@@ -52,9 +52,22 @@ mod tests {
         ];
         for (answer, is_stale) in answers {
             let (checkup, begin) = (watch::Sender::new(Checkup::default()), Instant::now());
-            let ask = || std::future::ready(answer(begin.elapsed().as_secs() as u32).map(Progress::at));
+            let ask = || {
+                std::future::ready(answer(begin.elapsed().as_secs() as u32).map(|ledger| Progress {
+                    ledger,
+                    ..Progress::default()
+                }))
+            };
             let _ = tokio::time::timeout(STALE_AFTER * 2, follow(ask, &checkup)).await;
             assert_eq!(checkup.borrow().backup.unwrap().is_stale, is_stale);
         }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_backup_that_is_far_behind_its_volume_is_stale_at_once() {
+        let checkup = watch::Sender::new(Checkup::default());
+        let ask = || std::future::ready(from_text(r#"{"ledger":63,"isStale":true}"#));
+        let _ = tokio::time::timeout(PERIOD, follow(ask, &checkup)).await;
+        assert!(checkup.borrow().backup.unwrap().is_stale);
     }
 }

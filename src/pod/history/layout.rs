@@ -4,10 +4,15 @@ use std::path::Path;
 
 use serde_json::Value;
 
+use crate::util::digest::sha256;
+
 /// The file that says how far an archive goes (stellar-core, `HistoryArchiveState::wellKnownRemoteName`).
 pub(crate) const STATE: &str = "/.well-known/stellar-history.json";
 /// Most bytes of such a state, which has some 6,000.
 pub(crate) const LARGEST_STATE: usize = 64 * 1024;
+
+/// A SHA-256.
+pub(crate) type Hash = [u8; 32];
 
 /// The state of a checkpoint.
 #[derive(Debug)]
@@ -16,6 +21,8 @@ pub(crate) struct State {
     /// The state of an old release has none.
     pub(crate) passphrase: Option<String>,
     pub(crate) buckets: Vec<String>,
+    /// The hash of its bucket lists; `None` for a version that may compute it otherwise.
+    pub(crate) bucket_list: Option<Hash>,
 }
 
 impl State {
@@ -30,6 +37,7 @@ impl State {
             ledger,
             passphrase,
             buckets,
+            bucket_list: bucket_list(&state),
         })
     }
 
@@ -39,6 +47,31 @@ impl State {
             .zip(passphrase)
             .is_some_and(|(own, other)| own != other)
     }
+}
+
+/// As `HistoryArchiveState::getBucketListHash`. A level that cannot be read gives a hash that no ledger has.
+fn bucket_list(state: &Value) -> Option<Hash> {
+    let of_level = |level: &Value| {
+        let hashes = ["curr", "snap"]
+            .into_iter()
+            .filter_map(|key| parse_hash(level[key].as_str()?));
+        sha256(&hashes.flatten().collect::<Vec<_>>())
+    };
+    let of_list = |key: &str| {
+        let levels = state[key].as_array().into_iter().flatten();
+        sha256(&levels.flat_map(of_level).collect::<Vec<_>>())
+    };
+    match state["version"].as_u64()? {
+        1 => Some(of_list("currentBuckets")),
+        2 => Some(sha256(&["currentBuckets", "hotArchiveBuckets"].map(of_list).concat())),
+        _ => None,
+    }
+}
+
+fn parse_hash(hex: &str) -> Option<Hash> {
+    let (high, low) = hex.split_at_checked(32).filter(|_| hex.len() == 64)?;
+    let [high, low] = [high, low].map(|half| u128::from_str_radix(half, 16).ok().map(u128::to_be_bytes));
+    [high?, low?].concat().try_into().ok()
 }
 
 /// Any hash counts as a bucket, wherever it stands: protocol 23 added a second list, and a later one may add a third.
@@ -61,6 +94,11 @@ pub(super) fn path_of(category: &str, hex: &str, suffix: &str) -> String {
 
 pub(crate) fn bucket_path(hash: &str) -> String {
     path_of("bucket", hash, "xdr.gz")
+}
+
+/// The hash in the path of a bucket file; `None` for any other file.
+pub(crate) fn hash_of_bucket(path: &str) -> Option<Hash> {
+    parse_hash(path.strip_suffix(".xdr.gz")?.rsplit_once("/bucket-")?.1)
 }
 
 pub(crate) fn checkpoint_path(category: &str, ledger: u32) -> String {

@@ -2,7 +2,7 @@
 //!
 //! Read-only: GET and HEAD of regular files, with ranges, without listings, and confined to the directory (`beneath`).
 //! The directory may appear later; until then every file is 404. The sidecar has no rights at the API server.
-//! It changes the directory only with `--keep-ledgers` (`prune`), and copies it to an object store with `--backup`.
+//! It changes the directory only with `--keep-ledgers` (`prune`), and with `--backup` after a restore.
 
 mod beneath;
 pub(super) mod layout;
@@ -108,7 +108,7 @@ impl History {
             let failures = sender.clone();
             tokio::spawn(task::supervise(
                 "backup",
-                move || upload::follow(Arc::clone(&copy), sender.clone()),
+                move || upload::follow(Arc::clone(&copy), self.keep_ledgers, sender.clone()),
                 move || failures.send_modify(|progress| progress.obstacle = Some(backup::Obstacle::Failure)),
             ));
             app = app.route(

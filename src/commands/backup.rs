@@ -1,0 +1,270 @@
+//! `stellar-operator backup`: checks a backup, or copies one checkpoint of it. It contacts no cluster.
+
+use std::cell::Cell;
+use std::io::{self, Write};
+use std::path::{Path, PathBuf};
+use std::process::ExitCode;
+use std::time::{Duration, SystemTime};
+
+use jiff::SignedDuration;
+
+use crate::crd::BackupUrl;
+use crate::pod::backup::extract::Extract;
+use crate::pod::backup::settings::Settings;
+use crate::pod::backup::verify::Verdict;
+use crate::pod::backup::{Archive, BackupError};
+use crate::util::clock;
+use crate::util::text::plain;
+
+/// Where `init` writes the variables of the Secret.
+const ENV_FILE: &str = "secrets/backup.env";
+/// Most bytes of that file, as of a Secret.
+const LARGEST_ENV_FILE: usize = 1024 * 1024;
+/// Time between two lines of progress.
+const PERIOD: Duration = Duration::from_secs(5);
+
+/// Arguments of `backup`.
+#[derive(Clone, Debug, clap::Args)]
+pub(crate) struct BackupArgs {
+    /// A file with the variables of the backup's Secret. Default: the environment if it has credentials, or else secrets/backup.env
+    #[arg(long, global = true, value_name = "FILE")]
+    env_file: Option<PathBuf>,
+    #[command(subcommand)]
+    action: Action,
+}
+
+#[derive(Clone, Debug, clap::Subcommand)]
+enum Action {
+    /// Read and check what a restore needs, and name each missing or damaged file
+    ///
+    /// It writes nothing. Exit code: 0 if the newest checkpoint can be restored and no checked file is at fault, or else 1.
+    Verify {
+        /// The backup, s3://BUCKET/PREFIX
+        url: BackupUrl,
+        /// Check all history
+        #[arg(long)]
+        all: bool,
+    },
+    /// Check what the restore of one checkpoint needs, and write it to a new prefix
+    ///
+    /// A restore from that prefix is a drill, a return to an earlier ledger, or the way past a lost file. Repeat the command
+    /// after an interruption.
+    Copy {
+        /// The backup, s3://BUCKET/PREFIX. It is only read
+        from: BackupUrl,
+        /// The new prefix, in the same store
+        to: BackupUrl,
+        /// Take the newest checkpoint that ends at or before this ledger
+        #[arg(long, value_name = "NUMBER")]
+        to_ledger: Option<u32>,
+    },
+}
+
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum BackupCommandError {
+    #[error(
+        "no credentials: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, in the environment or in {ENV_FILE}, or give --env-file"
+    )]
+    NoCredentials,
+    #[error("{} cannot be read", .0.display())]
+    EnvFile(PathBuf, #[source] io::Error),
+    #[error("FROM and TO are the same: give a new prefix")]
+    SamePrefix,
+    #[error(
+        "{0} is missing or damaged. Repair it and repeat the command, or copy the ledger that `stellar-operator backup verify` names to another prefix"
+    )]
+    Damaged(String),
+    #[error(transparent)]
+    Backup(#[from] BackupError),
+    #[error("the result cannot be written")]
+    Output(#[from] io::Error),
+}
+
+impl BackupArgs {
+    /// Progress goes to `err`.
+    pub(crate) async fn run(&self, out: &mut dyn Write, err: &mut dyn Write) -> Result<ExitCode, BackupCommandError> {
+        let settings = self.settings(err)?;
+        match &self.action {
+            Action::Verify { url, all } => {
+                let (archive, reached) = (Archive::in_store(url, &settings)?, Cell::new(None));
+                let verifying = Box::pin(archive.verify(*all, |number| reached.set(Some(number))));
+                let verdict = with_progress(verifying, &archive, &reached, err).await?;
+                Ok(show_verdict(&verdict, url, clock::now().into(), out)?)
+            }
+            Action::Copy { from, to, .. } if from == to => Err(BackupCommandError::SamePrefix),
+            Action::Copy { from, to, to_ledger } => {
+                let (source, target) = (Archive::in_store(from, &settings)?, Archive::in_store(to, &settings)?);
+                let copying = Box::pin(target.extract(&source, *to_ledger));
+                match with_progress(copying, &source, &Cell::new(None), err).await {
+                    Err(BackupError::Damaged(path)) => return Err(BackupCommandError::Damaged(path)),
+                    extract => show_next_steps(&extract?, to, out)?,
+                }
+                Ok(ExitCode::SUCCESS)
+            }
+        }
+    }
+
+    /// One source gives all variables, so that the keys of one store never go to the endpoint of another.
+    fn settings(&self, err: &mut dyn Write) -> Result<Settings, BackupCommandError> {
+        let environment = Settings::from_env();
+        let usual = Some(Path::new(ENV_FILE)).filter(|file| !environment.has_credentials() && file.exists());
+        let (settings, source) = match self.env_file.as_deref().or(usual) {
+            Some(file) => {
+                let read = std::fs::File::open(file).and_then(parse_env_file);
+                let settings = read.map_err(|error| BackupCommandError::EnvFile(file.to_owned(), error))?;
+                (settings, file.to_string_lossy())
+            }
+            None => (environment, "the environment".into()),
+        };
+        // Without any, object_store would ask the metadata service of a cloud.
+        if !settings.has_credentials() {
+            return Err(BackupCommandError::NoCredentials);
+        }
+        writeln!(err, "The credentials come from {}.", plain(&source))?;
+        Ok(settings)
+    }
+}
+
+/// Reads the lines `KEY=VALUE` as kustomize does, so that the command sees what the pods see.
+fn parse_env_file(file: impl io::Read) -> io::Result<Settings> {
+    let text = io::read_to_string(file.take(LARGEST_ENV_FILE as u64 + 1))?;
+    if text.len() > LARGEST_ENV_FILE {
+        return Err(io::ErrorKind::FileTooLarge.into());
+    }
+    let pairs = text.lines().filter_map(|line| line.split_once('='));
+    Ok(Settings::new(pairs.filter(|(_, value)| {
+        value.trim() != super::check::placeholders::FILL_IN
+    })))
+}
+
+async fn with_progress<T>(
+    mut work: impl Future<Output = T> + Unpin,
+    source: &Archive,
+    reached: &Cell<Option<u32>>,
+    err: &mut dyn Write,
+) -> T {
+    loop {
+        if let Ok(result) = tokio::time::timeout(PERIOD, &mut work).await {
+            return result;
+        }
+        let place = reached.get().map(|number| format!(", back to ledger {number}"));
+        let _ = writeln!(
+            err,
+            "  {:.1} MB read{}",
+            source.bytes_read() as f64 / 1e6,
+            place.unwrap_or_default()
+        );
+    }
+}
+
+fn show_verdict(verdict: &Verdict, url: &BackupUrl, now: SystemTime, out: &mut dyn Write) -> io::Result<ExitCode> {
+    let Verdict {
+        passphrase,
+        end,
+        oldest,
+        restorable,
+        faults,
+    } = verdict;
+    writeln!(out, "Network: {}", plain(passphrase.as_deref().unwrap_or("unknown")))?;
+    writeln!(out, "Checked: the checkpoints from {oldest} to {end}")?;
+    for path in faults {
+        writeln!(out, "Missing or damaged: {path}")?;
+    }
+    let Some(restorable) = restorable else {
+        writeln!(out, "No ledger can be restored until these files are repaired.")?;
+        return Ok(ExitCode::FAILURE);
+    };
+    let age = restorable
+        .closed
+        .map(|closed| now.duration_since(closed).unwrap_or_default().as_secs());
+    let age = age.map(|seconds| format!(", closed {:#} ago", SignedDuration::from_secs(seconds.cast_signed())));
+    writeln!(out, "Can be restored: {}{}", restorable.ledger, age.unwrap_or_default())?;
+    let number = restorable.ledger.number;
+    if number < *end {
+        writeln!(
+            out,
+            "A restore of ledger {end} waits until its files are repaired. To give up the ledgers after {number}:\n  \
+             stellar-operator backup copy {url} s3://{}/NEW-PREFIX --to-ledger {number}",
+            url.bucket
+        )?;
+    }
+    Ok(if faults.is_empty() {
+        ExitCode::SUCCESS
+    } else {
+        ExitCode::FAILURE
+    })
+}
+
+fn show_next_steps(extract: &Extract, to: &BackupUrl, out: &mut dyn Write) -> io::Result<()> {
+    writeln!(
+        out,
+        "Network: {}",
+        plain(extract.passphrase.as_deref().unwrap_or("unknown"))
+    )?;
+    writeln!(out, "{to} holds {}.", extract.ledger)?;
+    if let Some(why) = &extract.left_out {
+        writeln!(out, "Stellar RPC can start only at the next checkpoint, because {why}.")?;
+    }
+    writeln!(
+        out,
+        "Next, as docs/backup.md shows:\n  \
+         1. For a drill, write a network with this passphrase, new seeds and no right to write the real prefix.\n     \
+         To take the real network back, suspend its validators, take snapshots, and wipe all their volumes.\n  \
+         2. Give all validators {to} as validatorConfig.history.backup.url, and start them.\n  \
+         3. Run stellar-operator recover in their namespace.\n\
+         For {} min the new prefix looks as if validators wrote to it, and the plan waits. That is no reason to stop any.",
+        extract.silence.as_secs() / 60
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::ledger::Ledger;
+    use crate::pod::backup::verify::Restorable;
+
+    #[test]
+    fn an_env_file_counts_once_it_is_filled_in() {
+        for (text, has_credentials) in [
+            ("\u{feff}AWS_ACCESS_KEY_ID=a\r\nAWS_SECRET_ACCESS_KEY=b=\r\n", true),
+            ("# AWS_ACCESS_KEY_ID=a\n", false),
+            (include_str!("init/templates/private/backup.txt"), false),
+        ] {
+            assert_eq!(
+                parse_env_file(text.as_bytes()).unwrap().has_credentials(),
+                has_credentials,
+                "{text}"
+            );
+        }
+        assert!(parse_env_file(io::repeat(b'#')).is_err());
+    }
+
+    #[test]
+    fn any_fault_fails_the_verification() {
+        for (number, fault, code, said) in [
+            (Some(127), None, ExitCode::SUCCESS, "closed 1m 30s ago\n"),
+            (Some(127), Some("file"), ExitCode::FAILURE, "Missing or damaged: file\n"),
+            (Some(63), Some("file"), ExitCode::FAILURE, "--to-ledger 63\n"),
+            (None, Some("file"), ExitCode::FAILURE, "No ledger can be restored"),
+        ] {
+            let closed = Some(SystemTime::UNIX_EPOCH);
+            let verdict = Verdict {
+                passphrase: Some("A\u{1b}[2J".to_owned()),
+                end: 127,
+                oldest: 63,
+                restorable: number.map(|number| Restorable {
+                    ledger: Ledger { number, hash: 1 },
+                    closed,
+                }),
+                faults: fault.into_iter().map(str::to_owned).collect(),
+            };
+            let (now, mut out) = (SystemTime::UNIX_EPOCH + Duration::from_secs(90), Vec::new());
+            assert_eq!(
+                show_verdict(&verdict, &"s3://a/b".parse().unwrap(), now, &mut out).unwrap(),
+                code
+            );
+            let out = String::from_utf8(out).unwrap();
+            assert!(out.contains(said) && !out.contains('\u{1b}'), "{out}");
+        }
+    }
+}

@@ -1,0 +1,80 @@
+//! Writes what the restore of one checkpoint needs to a new prefix.
+//!
+//! Unlike an upload, it writes the state first and the headers last. In between, every release finds the newest checkpoint
+//! of that prefix damaged, so no network begins on it or goes on from an earlier ledger.
+
+use std::time::Duration;
+
+use object_store::PutMode;
+
+use super::archive::{Archive, Checkpoint, Found, votes_path};
+use super::{BackupError, unless_damaged};
+use crate::ledger::Ledger;
+use crate::pod::history::layout::state_path;
+
+#[derive(Debug)]
+pub(crate) struct Extract {
+    pub(crate) ledger: Ledger,
+    pub(crate) passphrase: Option<String>,
+    /// Time for which the new prefix looks as if validators still wrote to it.
+    pub(crate) silence: Duration,
+    /// Why it lacks the checkpoint before, in which Stellar RPC begins.
+    pub(crate) left_out: Option<BackupError>,
+}
+
+impl Archive {
+    /// Takes the newest checkpoint up to `limit`. A second call goes on where the first ended.
+    pub(crate) async fn extract(&self, from: &Self, limit: Option<u32>) -> Result<Extract, BackupError> {
+        let begun = self.newest().await?;
+        let number = match (begun, limit) {
+            // The source may have grown since the interruption.
+            (Some(begun), None) if matches!(self.headers(begun).await?, Found::Missing) => begun,
+            (_, None) => from.newest().await?.ok_or(BackupError::Empty)?,
+            (_, Some(limit)) => from.newest_up_to(limit).await?.ok_or(BackupError::BeginsAfter(limit))?,
+        };
+        if begun.is_some_and(|begun| begun != number) {
+            return Err(BackupError::Occupied);
+        }
+        let checkpoint = from.checkpoint(number).await?;
+        from.look_over(&checkpoint).await?;
+        self.reserve(&checkpoint, begun.is_some()).await?;
+        self.take_all(from, checkpoint.files()).await?;
+        unless_damaged(self.take(from, &votes_path(number)).await)?;
+        let headers = &checkpoint.headers.content;
+        Box::pin(self.add_replayed(from, headers, None)).await?;
+        let left_out = match Box::pin(self.add_previous(from, headers)).await {
+            Err(error @ BackupError::Damaged(_)) => Some(error),
+            added => added.map(|()| None)?,
+        };
+        self.publish(&checkpoint).await?;
+        self.add_headers(from, &checkpoint.headers).await?;
+        Ok(Extract {
+            ledger: headers.last,
+            silence: headers.longest_silence(),
+            passphrase: checkpoint.state.content.passphrase,
+            left_out,
+        })
+    }
+
+    /// Writes the state and the origin. It fails if the prefix holds anything other than an attempt at this checkpoint.
+    async fn reserve(&self, checkpoint: &Checkpoint, is_begun: bool) -> Result<(), BackupError> {
+        let (last, state) = (checkpoint.last(), &checkpoint.state.bytes);
+        let is_claimed = self.has_origin(last).await?;
+        let is_free = matches!(self.origin().await?, Found::Missing)
+            && matches!(self.headers(last.number).await?, Found::Missing);
+        if !is_claimed && !is_free {
+            return Err(BackupError::Occupied);
+        }
+        if !is_begun {
+            self.write(&state_path(last.number), state.clone(), PutMode::Create)
+                .await?;
+        }
+        let is_own = self
+            .state(last.number)
+            .await?
+            .sound()
+            .is_some_and(|found| found.bytes == *state)
+            && (is_claimed || self.set_origin(last, PutMode::Create).await?);
+        is_own.then_some(()).ok_or(BackupError::Occupied)
+    }
+}

@@ -1,0 +1,168 @@
+//! Decides which history may write to a copy (rule R16).
+//!
+//! One conditional write, that of [`ORIGIN`], decides who begins the copy. That of its headers decides who adds a checkpoint.
+
+use std::time::{Duration, SystemTime};
+
+use object_store::{PutMode, UpdateVersion};
+use serde::{Deserialize, Serialize};
+use tokio::time::{Instant, sleep};
+
+use super::archive::{Archive, Found, Parsed, headers_path};
+use super::headers::Headers;
+use super::{Backup, BackupError, unless_damaged};
+use crate::ledger::{Ledger, to_text};
+use crate::pod::history::layout::LARGEST_STATE;
+use crate::util::clock;
+
+/// The sides of a fork have different newest checkpoints, so they contend for this fixed name. Older copies lack it.
+pub(super) const ORIGIN: &str = ".well-known/stellar-backup.json";
+/// Age at which a claim without its checkpoint counts as abandoned. A writer uploads the buckets before it claims.
+const ABANDONED: Duration = Duration::from_secs(60);
+/// Time between two looks at the copy while another writer is at work.
+const PERIOD: Duration = Duration::from_secs(2);
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct Origin {
+    /// The end of the checkpoint that was written first.
+    ledger: Ledger,
+}
+
+impl Archive {
+    pub(super) async fn origin(&self) -> Result<Found<Parsed<Origin>>, BackupError> {
+        self.read(ORIGIN, LARGEST_STATE, |text| serde_json::from_slice(text).ok())
+            .await
+    }
+
+    pub(super) async fn has_origin(&self, ledger: Ledger) -> Result<bool, BackupError> {
+        Ok(self
+            .origin()
+            .await?
+            .sound()
+            .is_some_and(|origin| origin.content.ledger == ledger))
+    }
+
+    /// Returns whether the origin is this ledger afterwards.
+    pub(super) async fn set_origin(&self, ledger: Ledger, mode: PutMode) -> Result<bool, BackupError> {
+        self.write(ORIGIN, to_text(&Origin { ledger }).into(), mode).await?;
+        self.has_origin(ledger).await
+    }
+
+    /// Returns whether the checkpoint that ends at this ledger may begin the copy.
+    pub(super) async fn win_origin(&self, ledger: Ledger) -> Result<bool, BackupError> {
+        let (patience, mode) = match self.origin().await? {
+            Found::Missing => (Duration::ZERO, PutMode::Create),
+            Found::Damaged => (ABANDONED, PutMode::Overwrite),
+            Found::Sound(origin) if origin.content.ledger == ledger => return Ok(self.newest().await?.is_none()),
+            Found::Sound(origin) => {
+                let version = |e_tag| UpdateVersion {
+                    e_tag: Some(e_tag),
+                    version: None,
+                };
+                let patience = until_abandoned(origin.written());
+                (
+                    patience,
+                    origin
+                        .meta
+                        .e_tag
+                        .map(version)
+                        .map_or(PutMode::Overwrite, PutMode::Update),
+                )
+            }
+        };
+        Ok(!self.reaches(1, patience).await? && self.set_origin(ledger, mode).await?)
+    }
+
+    /// Returns whether these headers, which follow the end of the copy, are the ones that it has afterwards.
+    pub(super) async fn win_headers(&self, from: &Self, headers: &Parsed<Headers>) -> Result<bool, BackupError> {
+        let Some(written) = self.claim(headers).await? else {
+            return Ok(true);
+        };
+        // A cluster was lost during this upload, or the other side of a fork is at it now.
+        let is_abandoned = !self
+            .reaches(headers.content.last.number, until_abandoned(written))
+            .await?
+            && self.claim(headers).await?.is_none_or(|now| now == written);
+        if is_abandoned {
+            Box::pin(self.add_headers(from, headers)).await?;
+        }
+        Ok(is_abandoned)
+    }
+
+    /// Whether other writers bring the copy to this ledger in time.
+    pub(super) async fn reaches(&self, ledger: u32, patience: Duration) -> Result<bool, BackupError> {
+        let end = Instant::now() + patience;
+        while self.newest().await? < Some(ledger) {
+            if Instant::now() >= end {
+                return Ok(false);
+            }
+            sleep(PERIOD).await;
+        }
+        Ok(true)
+    }
+}
+
+fn until_abandoned(written: SystemTime) -> Duration {
+    ABANDONED.saturating_sub(
+        SystemTime::from(clock::now())
+            .duration_since(written)
+            .unwrap_or_default(),
+    )
+}
+
+impl Backup {
+    /// The headers of the last checkpoint that the volume and the copy share, by the numbers of their newest ones.
+    pub(super) async fn common_end(&self, own: u32, copied: u32) -> Result<Headers, BackupError> {
+        let (shorter, longer) = match own < copied {
+            true => (&self.volume, &self.copy),
+            false => (&self.copy, &self.volume),
+        };
+        let headers = match shorter.headers(own.min(copied)).await?.sound() {
+            Some(file) => file.content,
+            None if own < copied => return Err(BackupError::Gap),
+            None => {
+                let proved = unless_damaged(Box::pin(self.lost_headers(copied)).await)?.flatten();
+                return proved.ok_or_else(|| BackupError::Damaged(headers_path(copied)));
+            }
+        };
+        match longer.has(headers.last).await? {
+            Some(true) => Ok(headers),
+            Some(false) => Err(BackupError::Foreign),
+            None => {
+                let both = self
+                    .volume
+                    .state(own)
+                    .await?
+                    .sound()
+                    .zip(self.copy.state(copied).await?.sound());
+                let differ = both.is_some_and(|(own, copied)| {
+                    own.content.is_of_another_network(copied.content.passphrase.as_deref())
+                });
+                Err(if differ { BackupError::Foreign } else { BackupError::Gap })
+            }
+        }
+    }
+
+    /// The volume's headers in place of the copy's newest. They must lead back to its history, and fit each state on the way.
+    async fn lost_headers(&self, newest: u32) -> Result<Option<Headers>, BackupError> {
+        let mut own = self.volume.checkpoint(newest).await?;
+        let headers = own.headers.content.clone();
+        loop {
+            let state = self.copy.state(own.number()).await?.sound();
+            if state.is_some_and(|state| state.content.buckets != own.state.content.buckets) {
+                return Ok(None);
+            }
+            let before = own.headers.content.before();
+            if self.copy.has_origin(own.last()).await? {
+                return Ok(Some(headers));
+            }
+            if let Some(is_linked) = self.copy.has(before).await? {
+                return Ok(is_linked.then_some(headers));
+            }
+            own = self.volume.checkpoint(before.number).await?;
+            if own.last() != before || !self.copy.has_state(before.number).await? {
+                return Ok(None);
+            }
+        }
+    }
+}

@@ -1,0 +1,89 @@
+//! The checks of single files.
+
+use super::super::content::Check;
+use super::super::headers::Headers;
+use super::*;
+
+#[test]
+fn a_packed_file_passes_only_whole_and_a_bucket_only_under_its_name() {
+    let passes = |path: &str, file: &[u8]| {
+        let mut check = Check::of(path);
+        file.chunks(7).all(|chunk| check.update(chunk)) && check.finish().is_some()
+    };
+    for path in [MAIN.bucket(7, 0), checkpoint_path("results", 7)] {
+        let file = MAIN.file(&path);
+        assert!(passes(&path, &file));
+        assert_eq!((0..file.len()).find(|length| passes(&path, &file[..*length])), None);
+        assert!(!passes(&path, &[&file[..], b"more"].concat()));
+        assert!(!passes(&MAIN.bucket(15, 0), &file));
+    }
+}
+
+#[test]
+fn only_the_whole_chain_of_a_checkpoint_is_read() {
+    let mut source = Synthetic::new(64, 0);
+    let all = [
+        source.next_checkpoint().remove(0).1,
+        source.next_checkpoint().remove(0).1,
+    ]
+    .concat();
+    let records: Vec<_> = all.chunks(all.len() / 127).collect();
+    let of = |first: usize, last: usize| records[first - 1..last].concat();
+    let changed = |at: usize| {
+        let mut records = of(8, 15);
+        records[at] ^= 2;
+        records
+    };
+    for (checkpoint, content, length) in [
+        (7, of(1, 7), Some(8)),
+        (63, of(56, 63), Some(8)),
+        (63, of(1, 63), Some(64)),
+        (127, of(64, 127), Some(64)),
+        (15, of(9, 15), None),
+        (15, [of(7, 10), of(12, 15)].concat(), None),
+        (23, of(8, 15), None),
+        (15, changed(200), None),
+        // A kind of value that a later protocol adds.
+        (15, changed(119), Some(8)),
+        (15, b"<html>".to_vec(), None),
+    ] {
+        let read = Headers::parse(checkpoint, &pack(".gz", &content));
+        assert_eq!(read.map(|read| read.length), length, "{checkpoint}");
+    }
+    let headers = Headers::parse(95, &MAIN.file(&headers_path(95))).unwrap();
+    let found = [86, 87, 90, 91, 96].map(|number| headers.has(FORK.ledger(number)));
+    assert_eq!(found, [None, Some(true), Some(true), Some(false), None]);
+    assert_eq!([995, 996].map(|ledger| headers.is_far_behind(ledger)), [false, true]);
+}
+
+#[tokio::test]
+async fn a_large_file_moves_once_and_leaves_nothing_behind() {
+    let content = [1, 2, 3].repeat(transfer::PART / 2);
+    let shared = synthetic::sha256(&content);
+    let path = synthetic::path("bucket", &synthetic::hex(&shared));
+    let history = History::of(Synthetic {
+        shared,
+        ..Synthetic::new(8, 3)
+    });
+    let (copy, file, directory) = (
+        history.archive(7..=63).await,
+        pack(&path, &content),
+        tempfile::tempdir().unwrap(),
+    );
+    let open = || Backup {
+        volume: Archive::on_volume(directory.path()).unwrap(),
+        copy: copy.open(),
+    };
+    let [fetched, left] = [path.clone(), format!("{path}#1")].map(|path| directory.path().join(path));
+
+    copy.put(&path, file[..file.len() - 1].to_vec()).await;
+    open().fetch(history.ledger(63), None).await.unwrap_err();
+    assert!(!fetched.exists() && !left.exists());
+
+    std::fs::write(&left, "of a killed process").unwrap();
+    copy.put(&path, file.clone()).await;
+    let backup = open();
+    backup.fetch(history.ledger(63), None).await.unwrap();
+    assert!(std::fs::read(fetched).unwrap() == file && !left.exists());
+    assert_eq!(backup.bytes_read() / file.len() as u64, 1);
+}

@@ -1,0 +1,111 @@
+//! Archives with the layout and the hashes of stellar-core's. The benchmark uses them too.
+
+use std::io::Write as _;
+
+use flate2::Compression;
+use flate2::write::GzEncoder;
+use ring::digest::{SHA256, digest};
+use serde_json::json;
+
+pub(crate) const NETWORK: &str = "A ; 2026";
+pub(crate) const ROOT: &str = ".well-known/stellar-history.json";
+
+/// Gives one checkpoint after the other. Ledger N closes at second N.
+pub(crate) struct Synthetic {
+    /// The ledgers of a checkpoint.
+    pub(crate) length: u32,
+    /// Level N of the bucket list changes with every 4^Nth checkpoint.
+    pub(crate) levels: u32,
+    /// It leaves the main history after this ledger.
+    pub(crate) fork: u32,
+    /// The hash of a further bucket that each checkpoint names.
+    pub(crate) shared: Vec<u8>,
+    /// The hash of each ledger so far, by its number.
+    pub(crate) hashes: Vec<Vec<u8>>,
+}
+
+impl Synthetic {
+    pub(crate) fn new(length: u32, levels: u32) -> Self {
+        Self {
+            length,
+            levels,
+            fork: u32::MAX,
+            shared: vec![0; 32],
+            hashes: vec![vec![0; 32]],
+        }
+    }
+
+    /// Path and unpacked content of each file of the next checkpoint. The buckets come first, from level 0 on.
+    pub(crate) fn next_checkpoint(&mut self) -> Vec<(String, Vec<u8>)> {
+        let first = self.hashes.len() as u32;
+        let last = first | (self.length - 1);
+        let side = |ledger: u32| if ledger > self.fork { self.fork } else { 0 };
+        let (mut files, mut levels, mut list) = (Vec::new(), Vec::new(), Vec::new());
+        for level in 0..self.levels {
+            let changed = (last - last % (self.length << (2 * level).min(24))) | (self.length - 1);
+            let content = format!("level {level} at {changed} of side {}", side(changed)).into_bytes();
+            let hash = sha256(&content);
+            levels.push(json!({ "curr": hex(&hash), "next": { "state": 0 }, "snap": hex(&self.shared) }));
+            list.extend(sha256(&[&hash[..], &self.shared].concat()));
+            files.push((path("bucket", &hex(&hash)), content));
+        }
+        let mut records = Vec::new();
+        for number in first..=last {
+            let header = [
+                &27_u32.to_be_bytes()[..],
+                &self.hashes[number as usize - 1],
+                &side(number).to_be_bytes().repeat(8),
+                &u64::from(number).to_be_bytes(),
+                // No upgrades, no signature, and the hash of the results.
+                &[0; 40],
+                &sha256(if number == last { &list } else { &[] }),
+                &number.to_be_bytes(),
+                &[0; 172],
+            ]
+            .concat();
+            let (hash, mark) = (sha256(&header), 0x8000_0000 + 36 + header.len() as u32);
+            records.extend([&mark.to_be_bytes()[..], &hash, &header, &[0; 4]].concat());
+            self.hashes.push(hash);
+        }
+        let name = format!("{last:08x}");
+        files.push((path("ledger", &name), records));
+        for category in ["transactions", "results", "scp"] {
+            files.push((
+                path(category, &name),
+                format!("{category} at {last} of side {}", side(last)).into(),
+            ));
+        }
+        let state =
+            json!({ "version": 1, "currentLedger": last, "networkPassphrase": NETWORK, "currentBuckets": levels });
+        files.extend([path("history", &name), ROOT.to_owned()].map(|path| (path, state.to_string().into())));
+        files
+    }
+}
+
+/// The content as a file with this path holds it.
+pub(crate) fn pack(path: &str, content: &[u8]) -> Vec<u8> {
+    if !path.ends_with(".gz") {
+        return content.to_vec();
+    }
+    let mut file = GzEncoder::new(Vec::new(), Compression::none());
+    file.write_all(content).unwrap();
+    file.finish().unwrap()
+}
+
+pub(crate) fn path(category: &str, hex: &str) -> String {
+    let suffix = if category == "history" { "json" } else { "xdr.gz" };
+    format!(
+        "{category}/{}/{}/{}/{category}-{hex}.{suffix}",
+        &hex[..2],
+        &hex[2..4],
+        &hex[4..6]
+    )
+}
+
+pub(crate) fn sha256(bytes: &[u8]) -> Vec<u8> {
+    digest(&SHA256, bytes).as_ref().to_vec()
+}
+
+pub(crate) fn hex(bytes: &[u8]) -> String {
+    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
+}

@@ -1,0 +1,212 @@
+//! Writes the files of one archive to another. A file appears only after it has passed its check.
+//!
+//! The caller has shown that the checkpoint belongs to the history of the archive that gets it.
+
+use std::time::SystemTime;
+
+use axum::body::Bytes;
+use futures::TryStreamExt as _;
+use object_store::{Error, MultipartUpload, ObjectStoreExt as _, PutMode};
+use tracing::warn;
+
+use super::archive::{Archive, Checkpoint, Found, Parsed, headers_path, side_by_side, transactions, votes_path};
+use super::content::Check;
+use super::headers::Headers;
+use super::{BackupError, unless_damaged};
+use crate::pod::history::layout::{LARGEST_STATE, STATE, State, state_path};
+
+/// The smallest part of an upload that S3 accepts. A larger file moves in parts, so that it fits the container's 64Mi.
+pub(super) const PART: usize = 5 * 1024 * 1024;
+/// Files up to this size may move side by side.
+const SMALL: u64 = 512 * 1024;
+
+impl Archive {
+    /// Makes a checkpoint whole and sound here. It reads back the files that are here, and takes the others.
+    pub(super) async fn add(&self, from: &Self, checkpoint: &Checkpoint) -> Result<(), BackupError> {
+        self.take_all(from, checkpoint.buckets()).await?;
+        Box::pin(self.add_headers(from, &checkpoint.headers)).await?;
+        Box::pin(self.complete(from, checkpoint)).await
+    }
+
+    /// Adds headers, also in place of half a checkpoint of another history.
+    pub(super) async fn add_headers(&self, from: &Self, headers: &Parsed<Headers>) -> Result<(), BackupError> {
+        let number = headers.content.last.number;
+        if self.claim(headers).await?.is_none() {
+            return Ok(());
+        }
+        if self.has_state(number).await? {
+            return Err(BackupError::Foreign);
+        }
+        // Headers vouch for the transactions beside them, so they come last.
+        for path in transactions(number).into_iter().chain([votes_path(number)]) {
+            unless_damaged(self.transfer(from, &path, PutMode::Overwrite).await)?;
+        }
+        self.write(&headers_path(number), headers.bytes.clone(), PutMode::Overwrite)
+            .await
+    }
+
+    /// Adds headers unless sound ones are here. If those are of another history, it returns when they were written.
+    pub(super) async fn claim(&self, headers: &Parsed<Headers>) -> Result<Option<SystemTime>, BackupError> {
+        let number = headers.content.last.number;
+        let present = match self.headers(number).await? {
+            Found::Sound(present) => present,
+            other => {
+                let path = headers_path(number);
+                self.write(&path, headers.bytes.clone(), mode_for(&other)).await?;
+                self.headers(number).await?.required(path)?
+            }
+        };
+        Ok((present.content != headers.content).then(|| present.written()))
+    }
+
+    /// Adds the rest of a checkpoint whose buckets and headers are here. The state comes last, and makes it whole.
+    pub(super) async fn complete(&self, from: &Self, checkpoint: &Checkpoint) -> Result<(), BackupError> {
+        let number = checkpoint.number();
+        unless_damaged(self.take(from, &votes_path(number)).await)?;
+        let mode = match self.state(number).await? {
+            Found::Sound(state) if checkpoint.headers.content.vouch_for(&state.content) => {
+                return self.take_all(from, transactions(number)).await;
+            }
+            other => mode_for(&other),
+        };
+        for path in transactions(number) {
+            // Without a state, a sound file may be left over from another history.
+            match self.inspect(&path).await? {
+                Found::Sound(here) if from.inspect(&path).await?.sound() == Some(here) => {}
+                other => self.transfer(from, &path, mode_for(&other)).await?,
+            }
+        }
+        // Another history may have taken this upload for an abandoned one.
+        if self.claim(&checkpoint.headers).await?.is_some() {
+            return Err(BackupError::Foreign);
+        }
+        self.write(&state_path(number), checkpoint.state.bytes.clone(), mode)
+            .await
+    }
+
+    /// Makes this checkpoint the one at which stellar-core and other readers begin, unless a later one is.
+    pub(super) async fn publish(&self, checkpoint: &Checkpoint) -> Result<(), BackupError> {
+        match self.read(STATE, LARGEST_STATE, State::parse).await? {
+            Found::Sound(root) if root.content.ledger >= checkpoint.number() => Ok(()),
+            _ => {
+                self.write(STATE, checkpoint.state.bytes.clone(), PutMode::Overwrite)
+                    .await
+            }
+        }
+    }
+
+    pub(super) async fn take_all(
+        &self,
+        from: &Self,
+        paths: impl IntoIterator<Item = String>,
+    ) -> Result<(), BackupError> {
+        let take = |path: String| async move { self.take(from, &path).await };
+        let requests = paths.into_iter().map(take).collect();
+        side_by_side(requests).await.map(drop)
+    }
+
+    /// Takes a packed file unless a sound one is here.
+    pub(super) async fn take(&self, from: &Self, path: &str) -> Result<(), BackupError> {
+        match self.inspect(path).await? {
+            Found::Sound(_) => {}
+            Found::Missing => self.transfer(from, path, PutMode::Create).await?,
+            Found::Damaged => {
+                self.transfer(from, path, PutMode::Overwrite).await?;
+                warn!(path, "a damaged file was replaced");
+            }
+        }
+        Ok(())
+    }
+
+    async fn transfer(&self, from: &Self, path: &str, mode: PutMode) -> Result<(), BackupError> {
+        let size = from
+            .size(path)
+            .await?
+            .ok_or_else(|| BackupError::Damaged(path.to_owned()))?;
+        let _alone = if size > SMALL {
+            Some(self.large.lock().await)
+        } else {
+            None
+        };
+        let mut upload = None;
+        let streamed = Box::pin(self.stream(from, path, mode, &mut upload)).await;
+        match (&streamed, upload) {
+            (Ok(()), _) => self.remember(path, size).await,
+            // A store charges for the parts of an open upload.
+            (Err(_), Some(mut upload)) => _ = upload.abort().await,
+            (Err(_), None) => {}
+        }
+        streamed
+    }
+
+    async fn stream(
+        &self,
+        from: &Self,
+        path: &str,
+        mode: PutMode,
+        upload: &mut Option<Box<dyn MultipartUpload>>,
+    ) -> Result<(), BackupError> {
+        let damaged = || BackupError::Damaged(path.to_owned());
+        let file = from.open(path).await?.ok_or_else(damaged)?;
+        let mut part = Vec::with_capacity(file.meta.size.min(PART as u64) as usize);
+        let (mut chunks, mut check) = (file.into_stream(), Check::of(path));
+        while let Some(mut chunk) = chunks.try_next().await? {
+            from.count(&chunk);
+            if !check.update(&chunk) {
+                return Err(damaged());
+            }
+            // R2 wants parts of one size.
+            while part.len() + chunk.len() > PART {
+                part.extend_from_slice(&chunk.split_to(PART - part.len()));
+                let upload = match upload {
+                    Some(upload) => upload,
+                    None => {
+                        self.sweep(path).await;
+                        upload.insert(self.store.put_multipart(&path.into()).await?)
+                    }
+                };
+                upload.put_part(part.into()).await?;
+                part = Vec::with_capacity(PART);
+            }
+            part.extend_from_slice(&chunk);
+        }
+        check.finish().ok_or_else(damaged)?;
+        let Some(upload) = upload else {
+            return self.write(path, part.into(), mode).await;
+        };
+        upload.put_part(part.into()).await?;
+        Ok(upload.complete().await.map(drop)?)
+    }
+
+    /// If the condition of `mode` fails, the file of the other writer stays.
+    pub(super) async fn write(&self, path: &str, bytes: Bytes, mode: PutMode) -> Result<(), BackupError> {
+        self.sweep(path).await;
+        let path = path.into();
+        match self.store.put_opts(&path, bytes.clone().into(), mode.into()).await {
+            // S3 answers so also while the write of another validator may yet fail.
+            Err(Error::AlreadyExists { .. } | Error::Precondition { .. }) => self.store.head(&path).await.map(drop)?,
+            // With AWS_CONDITIONAL_PUT=disabled, for a store that refuses the condition.
+            Err(Error::NotImplemented { .. }) => self.store.put(&path, bytes.into()).await.map(drop)?,
+            written => written.map(drop)?,
+        }
+        Ok(())
+    }
+
+    /// Deletes what killed processes left of a file on the volume: object_store writes to `PATH#1`, `PATH#2` and so on.
+    async fn sweep(&self, path: &str) {
+        let Some(directory) = &self.directory else { return };
+        for attempt in 1..=u32::MAX {
+            let staged = directory.join(format!("{}#{attempt}", path.trim_start_matches('/')));
+            if tokio::fs::remove_file(staged).await.is_err() {
+                return;
+            }
+        }
+    }
+}
+
+fn mode_for<T>(present: &Found<T>) -> PutMode {
+    match present {
+        Found::Missing => PutMode::Create,
+        Found::Damaged | Found::Sound(_) => PutMode::Overwrite,
+    }
+}
