@@ -1,6 +1,6 @@
 # All targets. `make` alone prints them.
 .DEFAULT_GOAL := help
-.PHONY: help prerequisites install demo test ci test-all programs programs-e2e programs-all local smoke check simulation search e2e parallel serial rbac mission promises one-by-one rights quick one versions real-node real-scenario real-bucket real-branches real-payments node-images real-node-joins real-node-faults real-node-restores real-node-doubts real-node-halts real-node-growth real-node-starts real-node-organisation instructions image image-or-skip packaging installed compatibility minimum-rust upgrade control-plane-faults histories soak sbom release publish hostile bench fuzz faults leaders-killed scale generate up down
+.PHONY: help prerequisites install demo test ci test-all programs programs-e2e programs-all local smoke check simulation search e2e parallel serial rbac mission promises one-by-one rights quick one versions real-node real-scenario real-bucket real-branches real-payments node-images real-node-joins real-node-faults real-node-restores real-node-doubts real-node-halts real-node-growth real-node-starts real-node-organisation instructions image image-or-skip packaging installed compatibility minimum-rust upgrade control-plane-faults histories soak sbom release publish hostile bench bench-backup fuzz faults leaders-killed scale generate up down
 
 # Build everything before a cluster starts, so that progress is visible.
 BUILD = cargo build --workspace --bins
@@ -234,6 +234,9 @@ hostile: ## Honest reviews, probes and memory while clients mean the webhook har
 
 bench: ## Figures: pure paths, instructions, the webhook under load compared with three others
 	@benches/run
+
+bench-backup: ## Requests, time and memory of a first backup and of a restore, by the age of the network
+	@cargo bench --workspace --quiet --bench backup
 
 fuzz: ## A million invalid inputs for the webhook
 	STELLAR_FUZZ_INPUTS=$${STELLAR_FUZZ_INPUTS:-1000000} cargo test --workspace --release --test fuzz -- --nocapture

@@ -1,0 +1,215 @@
+//! What a first backup and a restore cost, by the age of the network. It needs rclone 1.65 or later, and 5 GB of disk.
+//!
+//! The program runs as in a pod, on synthetic archives. A proxy before `rclone serve s3` counts and delays each request.
+
+#![allow(clippy::unwrap_used, clippy::expect_used, reason = "a benchmark fails by panicking")]
+
+#[path = "../src/pod/backup/tests/synthetic.rs"]
+mod synthetic;
+
+use std::fs::{self, File};
+use std::io::Write as _;
+use std::net::SocketAddr;
+use std::path::Path;
+use std::process::Stdio;
+use std::sync::Mutex;
+use std::time::{Duration, Instant};
+
+use axum::extract::Request;
+use axum::http::{HeaderMap, Method, StatusCode, header};
+use flate2::Compression;
+use flate2::write::GzEncoder;
+use hyper_util::client::legacy::Client;
+use hyper_util::rt::TokioExecutor;
+use serde_json::{Value, json};
+use synthetic::{NETWORK, ROOT, Synthetic, hex, pack};
+use test_kit::wait_for;
+use tokio::net::{TcpListener, TcpStream};
+use tokio::process::{Child, Command};
+
+const LATENCY: Duration = Duration::from_millis(30);
+const PATIENCE: Duration = Duration::from_secs(900);
+const MB: u64 = 1_000_000;
+
+/// Requests, and the bytes of their bodies and answers.
+static TRAFFIC: Mutex<(u64, u64)> = Mutex::new((0, 0));
+
+#[derive(Debug)]
+struct Cost {
+    requests: u64,
+    bytes: u64,
+    time: Duration,
+    /// The most anonymous memory of the process. The kernel can drop the pages of its program file.
+    kib: u64,
+}
+
+#[tokio::main]
+async fn main() {
+    if Command::new("rclone").arg("version").output().await.is_err() {
+        return println!("skipped: the benchmark of the backup: install rclone 1.65 or later");
+    }
+    println!(
+        "| checkpoints | large file | until | requests | seconds | MB moved | MiB of memory |\n|---|---|---|---|---|---|---|"
+    );
+    let mut rows = Vec::new();
+    for (checkpoints, megabytes) in [(81, 0), (810, 0), (8100, 0), (81, 1000)] {
+        let costs = measure(checkpoints, megabytes).await;
+        for (
+            until,
+            Cost {
+                requests,
+                bytes,
+                time,
+                kib,
+            },
+        ) in ["safe", "restored"].into_iter().zip(&costs)
+        {
+            let (seconds, moved, memory) = (time.as_secs_f64(), *bytes as f64 / MB as f64, kib / 1024);
+            println!(
+                "| {checkpoints} | {megabytes} MB | {until} | {requests} | {seconds:.1} | {moved:.1} | {memory} |"
+            );
+            assert!(
+                *bytes < (megabytes + 10) * MB && memory < 64,
+                "a file must move once, within 64 MiB"
+            );
+        }
+        rows.push(costs);
+    }
+    for (young, old) in rows[0].iter().zip(&rows[2]) {
+        assert!(old.requests <= 2 * young.requests, "{young:?} {old:?}");
+    }
+}
+
+/// The first backup of an archive, and the restore from a store that has all of it.
+async fn measure(checkpoints: u32, megabytes: u64) -> [Cost; 2] {
+    let directory = tempfile::tempdir().unwrap();
+    let (root, archive) = (directory.path(), directory.path().join("store/bucket/whole"));
+    let (last, hash) = write_archive(&archive, checkpoints, megabytes);
+    let (_rclone, store) = serve(&root.join("store")).await;
+    let program = |arguments: &str| {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_stellar-operator"));
+        command
+            .args(arguments.split(' '))
+            .current_dir(root)
+            .env_clear()
+            .env("RUST_LOG", "warn");
+        command.envs([("AWS_ACCESS_KEY_ID", "id"), ("AWS_SECRET_ACCESS_KEY", "secret")]);
+        command.env("AWS_ENDPOINT_URL", format!("http://{store}"));
+        command.stdout(Stdio::null()).kill_on_drop(true).spawn().unwrap()
+    };
+
+    let (address, client) = (
+        free_address().await,
+        Client::builder(TokioExecutor::new()).build_http::<String>(),
+    );
+    let sidecar = program(&format!(
+        "history --dir store/bucket/whole --backup s3://bucket/first --listen {address}"
+    ));
+    let safe = cost(sidecar, async |_| {
+        let Ok(answer) = client.get(format!("http://{address}/backup").parse().unwrap()).await else {
+            return false;
+        };
+        let body = axum::body::to_bytes(axum::body::Body::new(answer.into_body()), 1024)
+            .await
+            .unwrap();
+        serde_json::from_slice::<Value>(&body).unwrap()["ledger"] == last
+    })
+    .await;
+
+    let seed = stellar_strkey::ed25519::PrivateKey([1; 32]).as_unredacted().to_string();
+    let config = format!("NETWORK_PASSPHRASE=\"{NETWORK}\"\nNODE_SEED=\"{}\"\n", seed.as_str());
+    let order = json!({ "pod": "1", "role": { "restore": format!("{last}:{hash}") } });
+    write(&root.join("core.cfg"), config.as_bytes());
+    write(&root.join("order.json"), order.to_string().as_bytes());
+    fs::create_dir(root.join("history")).unwrap();
+    let waiter = program(
+        "await-ledger --step wait --backup s3://bucket/whole --node stellar/a --pod-uid 1 --cluster-domain cluster.local \
+         --config ./core.cfg --marker ./marker --offline-info ./info --order-dir . --report ./report",
+    );
+    let restored = cost(waiter, async |waiter| {
+        waiter
+            .try_wait()
+            .unwrap()
+            .inspect(|status| assert!(status.success()))
+            .is_some()
+    })
+    .await;
+    [safe, restored]
+}
+
+async fn cost(mut process: Child, is_done: impl AsyncFn(&mut Child) -> bool) -> Cost {
+    let (begin, status, mut kib) = (Instant::now(), format!("/proc/{}/status", process.id().unwrap()), 0);
+    while !is_done(&mut process).await {
+        assert!(begin.elapsed() < PATIENCE);
+        let status = fs::read_to_string(&status).unwrap_or_default();
+        let resident = status.split_whitespace().skip_while(|word| *word != "RssAnon:").nth(1);
+        kib = kib.max(resident.map_or(0, |kib| kib.parse().unwrap()));
+        tokio::time::sleep(LATENCY).await;
+    }
+    let time = begin.elapsed();
+    let _ = process.kill().await;
+    let (requests, bytes) = std::mem::take(&mut *TRAFFIC.lock().unwrap());
+    Cost {
+        requests,
+        bytes,
+        time,
+        kib,
+    }
+}
+
+/// Returns the number and the short hash of its last ledger.
+fn write_archive(directory: &Path, checkpoints: u32, megabytes: u64) -> (u32, String) {
+    // A bucket list has two buckets for each power of four of its ledgers.
+    let last = checkpoints * 64 - 1;
+    let mut source = Synthetic::new(64, last.ilog2());
+    if megabytes > 0 {
+        let (block, mut hash) = (vec![1; MB as usize], ring::digest::Context::new(&ring::digest::SHA256));
+        (0..megabytes).for_each(|_| hash.update(&block));
+        source.shared = hash.finish().as_ref().to_vec();
+        let path = directory.join(synthetic::path("bucket", &hex(&source.shared)));
+        write(&path, &[]);
+        let mut file = GzEncoder::new(File::create(path).unwrap(), Compression::none());
+        (0..megabytes).for_each(|_| file.write_all(&block).unwrap());
+        file.finish().unwrap();
+    }
+    for (path, content) in (0..checkpoints).flat_map(|_| source.next_checkpoint()) {
+        if path == ROOT || !directory.join(&path).exists() {
+            write(&directory.join(&path), &pack(&path, &content));
+        }
+    }
+    (last, hex(&source.hashes[last as usize][..8]))
+}
+
+fn write(path: &Path, bytes: &[u8]) {
+    fs::create_dir_all(path.parent().unwrap()).unwrap();
+    fs::write(path, bytes).unwrap();
+}
+
+async fn free_address() -> SocketAddr {
+    TcpListener::bind("127.0.0.1:0").await.unwrap().local_addr().unwrap()
+}
+
+/// The store, and the address of its proxy.
+async fn serve(directory: &Path) -> (Child, SocketAddr) {
+    let (store, mut command) = (free_address().await, Command::new("rclone"));
+    command
+        .args(["serve", "s3", ".", "--addr", &store.to_string()])
+        .current_dir(directory);
+    let rclone = command.stderr(Stdio::null()).kill_on_drop(true).spawn().unwrap();
+    wait_for("rclone", PATIENCE, async || TcpStream::connect(store).await.ok()).await;
+    let client = Client::builder(TokioExecutor::new()).build_http();
+    let forward = move |mut request: Request| async move {
+        let length = |headers: &HeaderMap| headers.get(header::CONTENT_LENGTH)?.to_str().ok()?.parse::<u64>().ok();
+        let (is_get, sent) = (request.method() == Method::GET, length(request.headers()));
+        TRAFFIC.lock().unwrap().0 += 1;
+        tokio::time::sleep(LATENCY).await;
+        *request.uri_mut() = format!("http://{store}{}", request.uri()).parse().unwrap();
+        let answer = client.request(request).await.map_err(|_| StatusCode::BAD_GATEWAY)?;
+        TRAFFIC.lock().unwrap().1 += if is_get { length(answer.headers()) } else { sent }.unwrap_or(0);
+        Ok::<_, StatusCode>(answer)
+    };
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let proxy = listener.local_addr().unwrap();
+    tokio::spawn(async move { axum::serve(listener, axum::Router::new().fallback(forward)).await });
+    (rclone, proxy)
+}
