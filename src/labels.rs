@@ -52,8 +52,21 @@ pub(crate) const CORE_CONTAINER_NAME: &str = "stellar.org/core-container";
 pub(crate) const COMMAND_PORT: &str = "stellar.org/command-port";
 /// Annotation of a guest without a volume claim: with `true`, its pod may be replaced.
 pub(crate) const ACCEPT_DATA_LOSS: &str = "stellar.org/accept-data-loss";
+/// Annotation of a guest: the volume with its ledger.
+pub(crate) const LEDGER_VOLUME: &str = "stellar.org/ledger-volume";
+/// Annotation of a guest: the requests and limits of its sidecar.
+pub(crate) const SIDECAR_RESOURCES: &str = "stellar.org/sidecar-resources";
+/// Annotation of a guest: the Secret with which its pod pulls the operator's image.
+pub(crate) const SIDECAR_PULL_SECRET: &str = "stellar.org/sidecar-pull-secret";
 /// The annotations that only a guest has, on the StatefulSet or on its pod template.
-pub(crate) const JOIN_ANNOTATIONS: [&str; 3] = [CORE_CONTAINER_NAME, COMMAND_PORT, ACCEPT_DATA_LOSS];
+pub(crate) const JOIN_ANNOTATIONS: [&str; 6] = [
+    CORE_CONTAINER_NAME,
+    COMMAND_PORT,
+    ACCEPT_DATA_LOSS,
+    LEDGER_VOLUME,
+    SIDECAR_RESOURCES,
+    SIDECAR_PULL_SECRET,
+];
 /// Annotation of a guest's pod template: what admission added, see `Added`.
 pub(crate) const ADDED: &str = "stellar.org/added";
 /// Annotation of a guest: what its sidecar said last, see `Standing`.

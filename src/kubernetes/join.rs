@@ -1,5 +1,7 @@
 //! What admission and discovery both read of a guest: a user's own StatefulSet with the label [`JOIN`](labels::JOIN).
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 
 use super::stored::is_ours;
@@ -19,12 +21,18 @@ pub(crate) struct Added {
     pub(crate) container: String,
     pub(crate) peer_port: u16,
     pub(crate) command_port: u16,
-    /// Whether that container can write to a volume claim.
+    /// Whether that container keeps its ledger on a volume claim.
     pub(crate) has_claim: bool,
     /// Whether its variable `KNOWN_PEERS` is from admission.
     pub(crate) added_variable: bool,
     /// Whether its peer port is.
     pub(crate) added_port: bool,
+    /// The pull secret that is from admission.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) pull_secret: Option<String>,
+    /// The amounts of the sidecar that are not its defaults.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) resources: BTreeMap<String, String>,
 }
 
 impl Added {

@@ -4,8 +4,10 @@
 //! annotations ask for, the stored template stays, and so does the pod. Otherwise admission takes out what it added
 //! before, and adds what is asked for now.
 //!
-//! `wish` reads and judges what is asked for, and `template` adds and removes.
+//! `wish` reads and judges what is asked for, `template` adds and removes, and `ledger` tells whether a new pod keeps the
+//! ledger.
 
+mod ledger;
 mod template;
 #[cfg(test)]
 pub(crate) mod tests;
@@ -22,7 +24,7 @@ use crate::labels;
 use crate::util::json::Json;
 pub(crate) use template::Sidecar;
 use template::put;
-pub(super) use wish::label;
+pub(crate) use wish::label;
 
 /// Most JSON values in what admission copies of a guest. SDF's chart has 150.
 const MOST_VALUES: usize = 5000;
@@ -63,6 +65,12 @@ pub(super) fn mutate(object: &Json<'_>, old: Option<&Json<'_>>, sidecar: &Sideca
     // A StellarNode that takes it over replaces the pod in a slot.
     let is_asked = before.as_ref().is_none_or(|before| wish::of(before).0 != wanted) && !wish::is_built(object);
     if let Some(stored) = stored.as_ref().filter(|_| !is_edited && !is_asked) {
+        if template::sidecar_of(&sent).is_some_and(|sent| Some(sent) != template::sidecar_of(stored)) {
+            warnings.push(format!(
+                "spec.template.spec.containers: the webhook undoes changes of its sidecar: set its resources with the annotation {}",
+                labels::SIDECAR_RESOURCES
+            ));
+        }
         set["spec"]["template"] = stored["spec"]["template"].clone();
     } else {
         let opts_in = had.is_none() && wanted.is_some();
@@ -71,12 +79,15 @@ pub(super) fn mutate(object: &Json<'_>, old: Option<&Json<'_>>, sidecar: &Sideca
             has_only_pod_0(object)?;
         }
         let replaces_pod = old.is_some_and(|old| old["spec"]["replicas"] != 0) && replaces_pods(object);
-        if let Some(pod) = wanted
-            .as_ref()
-            .or(had.as_ref())
-            .filter(|_| replaces_pod && (opts_in || !is_edited))
-        {
-            warnings.push(replacement(object, before.as_ref(), &pod.container)?);
+        if let Some(pod) = wanted.as_ref().or(had.as_ref()).filter(|_| replaces_pod) {
+            if let Some(old) = old.filter(|_| opts_in || is_asked) {
+                keeps_ledger(object, old, &pod.container)?;
+            }
+            warnings.push(format!(
+                "{}: this change replaces the pod at once. Before you change the next validator, wait until \
+                 `stellar-operator peers` shows that this one votes",
+                labels::JOIN
+            ));
         }
         match &wanted {
             Some(wanted) => {
@@ -102,19 +113,25 @@ pub(super) fn mutate(object: &Json<'_>, old: Option<&Json<'_>>, sidecar: &Sideca
     Ok(Mutation { patch, warnings })
 }
 
-/// The warning that admission replaces a running pod, or the refusal if that loses its ledger.
-fn replacement(object: &Json<'_>, before: Option<&Value>, container: &str) -> Result<String, FieldError> {
-    let is_accepted = wish::annotation(object, labels::ACCEPT_DATA_LOSS).is_some_and(|(_, value)| value == "true");
-    if is_accepted || before.is_some_and(|before| wish::has_claim(&before.into(), container)) {
-        return Ok(format!(
-            "{}: this change replaces the pod at once. Before you change the next validator, wait until `stellar-operator \
-             peers` shows that this one votes",
-            labels::JOIN
-        ));
+/// Refuses a replacement that the operator causes, if it loses the ledger of the running pod.
+fn keeps_ledger(object: &Json<'_>, old: &Json<'_>, container: &str) -> Result<(), FieldError> {
+    let is_accepted = [object, old]
+        .iter()
+        .any(|set| wish::is_true(set, labels::ACCEPT_DATA_LOSS));
+    let named = wish::ledger_volume(object).or_else(|| wish::ledger_volume(old));
+    if is_accepted || ledger::has_claim(old, container, named) {
+        return Ok(());
+    }
+    let [now, before] = [object, old].map(|set| wish::items(&set["spec"]["volumeClaimTemplates"]).count());
+    if now > before {
+        let message = "its pod has no PVC, and Kubernetes adds no volumeClaimTemplates to a stored StatefulSet: \
+                       copy the ledger out of its pod, delete it, and create it again";
+        return Err(FieldError::forbidden("spec.template", message));
     }
     let message = format!(
-        "this change replaces the pod, and container {container:?} has no PVC, so its ledger would be lost: to accept that, add \
-         the annotation {}: \"true\" to the StatefulSet or its pod template",
+        "this change replaces the pod, and container {container:?} has no PVC that is known to hold its ledger: name that \
+         volume in the annotation {}, or accept the loss with {}: \"true\", on the StatefulSet or its pod template",
+        labels::LEDGER_VOLUME,
         labels::ACCEPT_DATA_LOSS
     );
     Err(FieldError::forbidden("spec.template", message))
@@ -126,14 +143,16 @@ pub(super) fn check(object: &Json<'_>) -> Verdict {
         Ok(set) => wish::of(&bare(&set, added(object).as_ref())),
         Err(error) => (None, Verdict::refusing(error)),
     };
+    wish::check_switch(object, &mut verdict);
     if let Err(error) = has_only_pod_0(object) {
         verdict.error(error);
     }
-    let is_accepted = wish::annotation(object, labels::ACCEPT_DATA_LOSS).is_some_and(|(_, value)| value == "true");
+    let is_accepted = wish::is_true(object, labels::ACCEPT_DATA_LOSS);
     if let Some(Added { container, .. }) = wanted.filter(|wanted| !wanted.has_claim && !is_accepted) {
         verdict.warn(format!(
-            "spec.volumeClaimTemplates: container {container:?} has no PVC, so each new pod loses the ledger: give it one, in \
-             SDF's chart with core.persistence.enabled"
+            "spec.volumeClaimTemplates: container {container:?} has no PVC that is known to hold its ledger, so each new pod \
+             may lose it: create the StatefulSet with one, in SDF's chart with core.persistence.enabled, or name its volume in \
+             the annotation {}", labels::LEDGER_VOLUME
         ));
     }
     verdict

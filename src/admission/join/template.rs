@@ -37,7 +37,8 @@ impl Sidecar {
     /// A plain container without probes: no failure of it keeps stellar-core from starting, or stops it.
     fn container(&self, node: &str, added: &Added) -> Value {
         // Equal, so that a pod with guaranteed resources keeps that class.
-        let amount = json!({ "cpu": "50m", "memory": "64Mi" });
+        let mut amount = json!({ "cpu": "50m", "memory": "64Mi" });
+        json_patch::merge(&mut amount, &json!(added.resources));
         let mut container = json!({
             "name": labels::HEALTH_CONTAINER,
             "image": self.image,
@@ -105,6 +106,9 @@ pub(super) fn add(set: &mut Value, added: &Added, sidecar: &Sidecar, given: Opti
         }
     }
     push(pod, "containers", container);
+    if let Some(name) = &added.pull_secret {
+        push(pod, "imagePullSecrets", json!({ "name": name }));
+    }
     // The pod must start before the first list. The mode is the API server's default.
     let list = json!({ "name": added.list, "optional": true, "defaultMode": 0o644 });
     push(
@@ -127,6 +131,9 @@ pub(super) fn remove(template: &mut Value, added: &Added) {
         });
     }
     take(pod, "containers", is_sidecar);
+    if let Some(name) = &added.pull_secret {
+        take(pod, "imagePullSecrets", |one| one["name"] == *name);
+    }
     take(pod, "volumes", |one| one["name"] == labels::JOIN_VOLUME);
 }
 

@@ -185,6 +185,105 @@ fn admission_replaces_no_pod_that_would_lose_its_ledger() {
 }
 
 #[test]
+fn leaving_loses_no_ledger_unasked_wherever_the_label_stood() {
+    let stored = created(&with(chart("a"), "/spec/volumeClaimTemplates", &json!([])));
+    let refusal = admit(&unlabelled(stored.clone()), Some(&stored), "").unwrap_err();
+    assert!(refusal.message.contains("accept-data-loss"), "{refusal}");
+    let refusal = admit(
+        &chart("a"),
+        Some(&unlabelled(bare(&stored, added(&(&stored).into()).as_ref()))),
+        "",
+    )
+    .unwrap_err();
+    assert!(refusal.message.contains("create it again"), "{refusal}");
+}
+
+#[test]
+fn only_the_volume_of_the_ledger_counts_as_its_claim() {
+    for (claimed, fleeting, named, expected) in [
+        ("/var/lib/stellar", "/rendered", None, true),
+        ("/mnt/one", "/tmp", None, true),
+        ("/var/lib/stellar", "/var/lib/stellar/logs", None, true),
+        ("/var/log/stellar", "/tmp", None, false),
+        ("/data/history", "/tmp", None, false),
+        ("/mnt/one", "/var/lib/stellar", None, false),
+        ("/data", "/data/buckets", None, false),
+        ("/mnt/one", "/mnt/two", None, false),
+        ("/mnt/one", "/mnt/two", Some("ledger"), true),
+        ("/data", "/mnt/two", Some("other"), false),
+    ] {
+        let mounts = json!([{ "name": "ledger", "mountPath": claimed }, { "name": "other", "mountPath": fleeting }]);
+        let set = with(chart("a"), &format!("{POD}/containers/0/volumeMounts"), &mounts);
+        let set = with(set, POD, &json!({ "volumes": [{ "name": "other", "emptyDir": {} }] }));
+        let stored = created(&with(set, OWN, &json!({ "stellar.org/ledger-volume": named })));
+        assert_eq!(
+            added(&(&stored).into()).unwrap().has_claim,
+            expected,
+            "{claimed} {fleeting}"
+        );
+    }
+}
+
+#[test]
+fn the_sidecar_gets_the_resources_and_the_pull_secret_of_the_annotations() {
+    let wishes = json!({
+        "stellar.org/sidecar-resources": "memory=128Mi, cpu=100m", "stellar.org/sidecar-pull-secret": "mirror",
+    });
+    for own in [json!(null), json!([{ "name": "mirror" }])] {
+        let written = with(
+            with(chart("a"), OF_PODS, &wishes),
+            POD,
+            &json!({ "imagePullSecrets": own }),
+        );
+        let (stored, amount) = (created(&written), json!({ "cpu": "100m", "memory": "128Mi" }));
+        let resources = &template::sidecar_of(&stored).unwrap()["resources"];
+        assert_eq!(*resources, json!({ "requests": amount, "limits": amount }));
+        assert_eq!(
+            stored.pointer(POD).unwrap()["imagePullSecrets"],
+            json!([{ "name": "mirror" }])
+        );
+        assert_eq!(updated(&unlabelled(stored.clone()), &stored), unlabelled(written));
+    }
+    for bad in ["100m", "cpu=much", "memory=128", "memory=16Mi", "cpu=0", "disk=1Gi"] {
+        let set = with(chart("a"), OWN, &json!({ "stellar.org/sidecar-resources": bad }));
+        assert!(!check(&(&set).into()).passes(), "{bad}");
+    }
+}
+
+#[test]
+fn a_change_that_does_not_do_what_it_seems_to_gets_a_warning() {
+    let stored = created(&chart("a"));
+    let sidecar = format!("{POD}/containers/2/resources/limits/cpu");
+    for (path, value, words) in [
+        (
+            OF_PODS,
+            json!({ labels::PAUSE_RESTARTS: "true" }),
+            "on the StatefulSet itself",
+        ),
+        (OF_PODS, json!({ "a": "b" }), "replaces the pod at once"),
+        (OF_PODS, json!({ labels::PEER_PORT: "700" }), "below 1024"),
+        (&sidecar, json!("1"), "stellar.org/sidecar-resources"),
+        (LABELS, json!({ labels::JOIN: "true" }), "names a list"),
+    ] {
+        let set = with(stored.clone(), path, &value);
+        let mutation = mutate(&(&set).into(), Some(&(&stored).into()), &Sidecar::default()).unwrap();
+        let warnings = [mutation.warnings, check(&(&set).into()).warnings].concat();
+        assert!(warnings.concat().contains(words), "{words}: {warnings:?}");
+    }
+}
+
+#[test]
+fn a_value_that_means_off_joins_no_list() {
+    for value in ["false", "no", "off", "0", "none", "disabled"] {
+        let errors = check(&(&with(chart("a"), LABELS, &json!({ labels::JOIN: value }))).into()).errors;
+        assert!(
+            errors.iter().any(|one| one.message.contains("remove the label")),
+            "{value}"
+        );
+    }
+}
+
+#[test]
 fn admission_locks_out_no_pod_that_was_stored_without_it() {
     for path in ["/spec/replicas", "/spec/ordinals/start"] {
         let stored = with(chart("a"), path, &json!(3));

@@ -2,16 +2,21 @@
 //!
 //! Each may stand on the StatefulSet or on its pod template: the values of SDF's chart reach only the latter.
 
+use std::collections::BTreeMap;
+
 use serde_json::Value;
 
+use super::ledger::has_claim;
 use crate::admission::mutate::{known_peers, sets_known_peers};
+use crate::admission::rules;
 use crate::admission::stateful_set::{Container, ValidatorSet};
 use crate::admission::validate::unknown_annotations;
 use crate::admission::verdict::Verdict;
 use crate::kubernetes::core_container::{self, CorePort, setting};
 use crate::kubernetes::field_error::FieldError;
 use crate::kubernetes::join::Added;
-use crate::kubernetes::names::{is_label_value, is_subdomain};
+use crate::kubernetes::names::{is_label_value, is_subdomain, not_a_name};
+use crate::kubernetes::quantity::Quantity;
 use crate::labels;
 use crate::util::json::Json;
 
@@ -31,20 +36,16 @@ pub(super) fn annotation<'a>(object: &'a Json<'a>, name: &str) -> Option<(String
     setting(object, "annotations", name)
 }
 
-fn items<'a>(list: &'a Json<'a>) -> impl Iterator<Item = &'a Json<'a>> + Clone {
+pub(super) fn items<'a>(list: &'a Json<'a>) -> impl Iterator<Item = &'a Json<'a>> + Clone {
     list.as_array().into_iter().flatten()
 }
 
-/// Whether the container of this name can write to a volume that outlives its pod.
-pub(super) fn has_claim(object: &Json<'_>, container: &str) -> bool {
-    let pod = &object["spec"]["template"]["spec"];
-    let claimed = items(&pod["volumes"]).filter(|volume| volume["persistentVolumeClaim"].is_object());
-    let claims = items(&object["spec"]["volumeClaimTemplates"]).map(|claim| &claim["metadata"]);
-    let names: std::collections::BTreeSet<&str> =
-        claims.chain(claimed).filter_map(|one| one["name"].as_str()).collect();
-    let core = items(&pod["containers"]).filter(|one| one["name"] == container);
-    let mut mounts = core.flat_map(|core| items(&core["volumeMounts"]));
-    mounts.any(|mount| mount["readOnly"] != true && mount["name"].as_str().is_some_and(|name| names.contains(name)))
+pub(super) fn is_true(object: &Json<'_>, name: &str) -> bool {
+    annotation(object, name).is_some_and(|(_, value)| value == "true")
+}
+
+pub(super) fn ledger_volume<'a>(object: &'a Json<'a>) -> Option<&'a str> {
+    annotation(object, labels::LEDGER_VOLUME).map(|(_, name)| name)
 }
 
 /// What to add to a StatefulSet as its user wrote it; `None` if it is no guest, or cannot work.
@@ -79,17 +80,80 @@ fn read(object: &Json<'_>, verdict: &mut Verdict) -> Option<Added> {
     if variable.is_some_and(|own| *own != Json::from(&known_peers(list))) {
         verdict.warn(sets_known_peers(core, list));
     }
+    rules::port::warn_if_privileged(&peer.field, peer.number.into(), &peer.number.to_string(), verdict);
+    let pull_secret = pull_secret(object).map_err(|error| verdict.error(error));
+    let resources = resources(object).map_err(|error| verdict.error(error));
     Some(Added {
+        pull_secret: pull_secret.ok()?,
+        resources: resources.ok()?,
         list: list.to_owned(),
         container: core.name().to_owned(),
         peer_port: peer.number,
         command_port: command.number,
-        has_claim: has_claim(object, core.name()),
+        has_claim: has_claim(object, core.name(), ledger_volume(object)),
         added_variable: variable.is_none(),
         added_port: !core
             .ports()
             .any(|port| port.number == i64::from(peer.number) || port.name == labels::PEER_PORT_NAME),
     })
+}
+
+/// The pull secret that the pod lacks for its sidecar.
+fn pull_secret(object: &Json<'_>) -> Result<Option<String>, FieldError> {
+    let Some((field, name)) = annotation(object, labels::SIDECAR_PULL_SECRET) else {
+        return Ok(None);
+    };
+    if !is_subdomain(name) {
+        return Err(FieldError::invalid(field, not_a_name(name, "Secret")));
+    }
+    let mut own = items(&object["spec"]["template"]["spec"]["imagePullSecrets"]);
+    Ok(own.all(|one| one["name"] != name).then(|| name.to_owned()))
+}
+
+/// The amounts that replace those of the sidecar, in the form of `kubectl set resources`.
+fn resources(object: &Json<'_>) -> Result<BTreeMap<String, String>, FieldError> {
+    /// What the sidecar needs at least.
+    const LEAST: [(&str, &str); 3] = [("cpu", "10m"), ("memory", "32Mi"), ("ephemeral-storage", "32Mi")];
+    const LONGEST_AMOUNT: usize = 16;
+    let Some((field, text)) = annotation(object, labels::SIDECAR_RESOURCES) else {
+        return Ok(BTreeMap::new());
+    };
+    let amounts = text.split(',').map(|part| {
+        let (name, amount) = part
+            .split_once('=')
+            .map(|(name, amount)| (name.trim(), amount.trim()))?;
+        let (_, least) = LEAST.iter().find(|(known, _)| *known == name)?;
+        let is_enough = amount.len() <= LONGEST_AMOUNT && Quantity::parse(amount) >= Quantity::parse(least);
+        is_enough.then(|| (name.to_owned(), amount.to_owned()))
+    });
+    amounts.collect::<Option<_>>().ok_or_else(|| {
+        let least = LEAST.map(|(name, amount)| format!("{name}={amount}")).join(",");
+        let message = format!(
+            "the sidecar cannot run with {text:?}: write, for example, cpu=100m,memory=128Mi. The least is {least}"
+        );
+        FieldError::invalid(field, message)
+    })
+}
+
+/// The label names a list, but people also write it as a switch. A stored StatefulSet keeps such a list, so [`of`] takes it.
+pub(super) fn check_switch(object: &Json<'_>, verdict: &mut Verdict) {
+    let Some((field, list)) = label(object) else { return };
+    let names = format!("{list:?} names a list of peers, and is no switch");
+    match list {
+        "false" | "no" | "n" | "off" | "0" | "none" | "null" | "never" | "disable" | "disabled" => {
+            verdict.error(FieldError::invalid(
+                field,
+                format!("{names}: to stay out, remove the label"),
+            ));
+        }
+        "true" | "yes" | "y" | "on" | "1" | "enable" | "enabled" => {
+            verdict.warn(format!(
+                "{field}: {names}: the usual list is {}",
+                labels::DEFAULT_PEERS_CONFIG_MAP
+            ));
+        }
+        _ => {}
+    }
 }
 
 /// The StatefulSet and its pod template must agree.
@@ -106,6 +170,15 @@ fn check_places(object: &Json<'_>, verdict: &mut Verdict) {
             let message = format!("{own:?} is not the {of_pods:?} of the pod template: remove one of the two");
             verdict.error(FieldError::invalid(format!("metadata.{kind}[{name}]"), message));
         }
+    }
+    if template["metadata"]["annotations"]
+        .get(labels::PAUSE_RESTARTS)
+        .is_some()
+    {
+        verdict.warn(format!(
+            "spec.template.metadata.annotations[{}]: each change of it replaces the pod: write it on the StatefulSet itself",
+            labels::PAUSE_RESTARTS
+        ));
     }
     unknown_annotations(object, None).for_each(|warning| verdict.warn(warning));
     unknown_annotations(template, None).for_each(|warning| verdict.warn(format!("spec.template.{warning}")));

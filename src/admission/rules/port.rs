@@ -11,16 +11,18 @@ pub(crate) fn check(field: &str, number: Option<i64>, found: &str, verdict: &mut
             field,
             format!("{found} is stellar-core's HTTP port: write another peer port, for example 11625"),
         )),
-        Some(number @ 1..=65535) => {
-            if number < 1024 {
-                verdict.warn(format!(
-                    "{field}: {found} is below 1024; whether a non-root process can bind it depends on the node: 11625 is safe"
-                ));
-            }
-        }
+        Some(number @ 1..=65535) => warn_if_privileged(field, number, found, verdict),
         _ => verdict.error(FieldError::invalid(
             field,
             format!("{found} is not a port: write a whole number from 1 to 65535, for example 11625"),
         )),
+    }
+}
+
+pub(crate) fn warn_if_privileged(field: &str, number: i64, found: &str, verdict: &mut Verdict) {
+    if number < 1024 {
+        verdict.warn(format!(
+            "{field}: {found} is below 1024; whether a non-root process can bind it depends on the node: 11625 is safe"
+        ));
     }
 }

@@ -5,7 +5,7 @@ use std::cmp::Reverse;
 use jiff::Timestamp;
 
 use super::{list_of, restarts};
-use crate::controller::model::conditions::{ConditionType, Finding, PeersReady};
+use crate::controller::model::conditions::{ConditionType, Finding, PeersReady, PodBlocked};
 use crate::controller::model::guest::Guest;
 use crate::controller::model::options::Options;
 use crate::controller::model::severity::Condition;
@@ -70,10 +70,17 @@ pub(super) fn of(
         says(NeedsPerson, "SeedInUse", &message)
     });
     let blocked = validator.blocked().map(|why| {
+        let annotation = match why.reason {
+            _ if guest.has_sidecar => None,
+            PodBlocked::ImagePullBackOff => Some(("pull secret", labels::SIDECAR_PULL_SECRET)),
+            PodBlocked::PodRefused => Some(("resources", labels::SIDECAR_RESOURCES)),
+            _ => None,
+        };
+        let advice = annotation.map(|(what, name)| format!("; the annotation {name} sets the {what} of its sidecar"));
         says(
             if why.passes { Waiting } else { NeedsPerson },
             why.reason.into(),
-            &why.message,
+            &format!("{}{}", why.message, advice.unwrap_or_default()),
         )
     });
     let (mut state, due) = of_state(snapshot, options, validator, guest);
@@ -113,7 +120,7 @@ fn of_stateful_set(validator: &Validator, guest: &Guest) -> Option<GuestConditio
         (
             "NameInUse",
             format!(
-                "the StellarNode {node} stands for it, so the label {} does not: delete that StellarNode",
+                "StellarNode {node} already covers this StatefulSet, so {} has no effect: delete that StellarNode",
                 labels::JOIN
             ),
         )
@@ -207,7 +214,8 @@ fn of_state(
             "SidecarUnreachable",
             short,
             format!(
-                "its sidecar does not answer: let the operator reach port {health} of its pod, in each NetworkPolicy"
+                "its sidecar does not answer: let the operator reach port {health} of its pod, in each NetworkPolicy and \
+                 service mesh"
             ),
         ),
         State::Starting => (
