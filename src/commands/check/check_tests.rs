@@ -31,6 +31,28 @@ fn fields(text: &str) -> Vec<Vec<String>> {
 }
 
 #[test]
+fn a_label_to_join_that_has_no_effect_gets_a_warning() {
+    let guest = include_str!("../../../tests/data/own-statefulset.yaml").replace("NAME", "a");
+    let label = ", stellar.org/join: stellar-peers }";
+    let service = format!("apiVersion: v1\nkind: Service\nmetadata:\n  labels: {{ a: b{label}\n");
+    for (text, warns) in [
+        (guest.replace("kind: StatefulSet", "kind: Deployment"), true),
+        (guest.replace("kind: StatefulSet", "kind: DaemonSet"), true),
+        (guest.replace("org/join", "org/jion"), true),
+        (
+            guest.replace(label, &format!(" }}\n      annotations: {{ a: b{label}")),
+            true,
+        ),
+        (guest.replace("managed-by: Helm", "managed-by: stellar-operator"), true),
+        (node(&format!("a, labels: {{ a: b{label}"), "11625"), true),
+        (format!("{guest}---\n{service}"), false),
+        (service, true),
+    ] {
+        assert_eq!(printed(&text).contains("has no effect"), warns, "{text}");
+    }
+}
+
+#[test]
 fn yaml_and_json_of_many_documents() {
     let port = "spec.validatorConfig.peerPort";
     let pod = "apiVersion: v1\nkind: Pod\n";

@@ -11,6 +11,7 @@
 mod check_tests;
 mod formats;
 mod identity;
+mod idle_label;
 pub(crate) mod manifests;
 #[cfg(test)]
 mod mistakes_tests;
@@ -191,7 +192,11 @@ pub fn check(files: &[(String, String)]) -> (Vec<Report>, Vec<CheckError>) {
     let context = Manifests(found.iter().filter_map(SourceObject::node).collect());
     let schema = crd::schema();
     let mut comparisons = organisation::verdicts(&found);
+    let has_guests = found.iter().any(|source| idle_label::is_guest(&source.object));
     for (source, comparison) in found.iter().zip(&mut comparisons) {
+        comparison
+            .warnings
+            .extend(idle_label::warning(&source.object, has_guests));
         comparison.errors.extend(seeds::error(source, &found));
         comparison.errors.extend(secrets::backup_error(source, &found));
     }
