@@ -133,10 +133,11 @@ spec:
             description: A network whose quorum sets consist of this group has stopped closing ledgers or is about to stop.
             runbook_url: docs/operations.md#stellargrouplosesquorum
         - alert: StellarLedgerStalled
-          # A validator that catches up has an old ledger while its network goes on. StellarGroupLosesQuorum covers
-          # groups of three or more.
+          # A validator that catches up has an old ledger while its network goes on, and so has one whose clock is ahead.
+          # StellarGroupLosesQuorum covers groups of three or more.
           expr: >-
             min by (namespace, network) (stellar_core_ledger_age unless stellar_core_catching_up == 1) > 60
+            unless on (namespace, network) (changes(stellar_core_ledger_num[2m]) > 0 unless stellar_core_catching_up == 1)
             unless on (namespace) ALERTS{alertname="StellarGroupLosesQuorum"}
           for: 5m
           labels:

@@ -1961,6 +1961,11 @@ spec:
                     items:
                       type: string
                     type: array
+                  waitingSpec:
+                    description: >-
+                      The hash of a changed spec that came while the validator voted. That spec waits
+                      for its turn even if the validator stops voting.
+                    type: string
                 type: object
               peers:
                 description: What this validator knows of its peers, and whether a restart is pending.
