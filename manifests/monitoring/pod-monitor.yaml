@@ -11,3 +11,15 @@ spec:
       app.kubernetes.io/component: validator
   podMetricsEndpoints:
     - port: health
+---
+# The pods of StatefulSets with the label stellar.org/join.
+apiVersion: monitoring.coreos.com/v1
+kind: PodMonitor
+metadata:
+  name: stellar-joined
+spec:
+  selector:
+    matchExpressions:
+      - { key: stellar.org/joined, operator: Exists }
+  podMetricsEndpoints:
+    - port: stellar-health

@@ -203,9 +203,12 @@ fn one_dashboard_is_enough_for_several_releases() {
 fn monitoring_objects_get_their_own_labels() {
     let objects = with(&json!({ "monitoring": { "enabled": true, "labels": { "release": "prometheus" } } }));
     for kind in ["ServiceMonitor", "PodMonitor", "PrometheusRule"] {
-        let labels = &only(&objects, kind)["metadata"]["labels"];
-        assert_eq!(labels["release"], "prometheus", "{kind}");
-        assert_eq!(labels["app.kubernetes.io/name"], "stellar-operator", "{kind}");
+        assert_ne!(of_kind(&objects, kind).count(), 0, "{kind}");
+        for object in of_kind(&objects, kind) {
+            let labels = &object["metadata"]["labels"];
+            assert_eq!(labels["release"], "prometheus", "{kind}");
+            assert_eq!(labels["app.kubernetes.io/name"], "stellar-operator", "{kind}");
+        }
     }
 }
 

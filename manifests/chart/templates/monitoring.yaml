@@ -58,6 +58,24 @@ spec:
   podMetricsEndpoints:
     - port: health
 ---
+# The pods of StatefulSets with the label stellar.org/join.
+apiVersion: monitoring.coreos.com/v1
+kind: PodMonitor
+metadata:
+  name: stellar-joined
+  namespace: {{ .Release.Namespace }}
+  labels:
+    {{- include "stellar-operator.labels" . | nindent 4 }}
+    {{- with .Values.monitoring.labels }}
+    {{- toYaml . | nindent 4 }}
+    {{- end }}
+spec:
+  selector:
+    matchExpressions:
+      - { key: stellar.org/joined, operator: Exists }
+  podMetricsEndpoints:
+    - port: stellar-health
+---
 apiVersion: monitoring.coreos.com/v1
 kind: PrometheusRule
 metadata:
