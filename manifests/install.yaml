@@ -1963,6 +1963,11 @@ spec:
                     items:
                       type: string
                     type: array
+                  waitingSpec:
+                    description: >-
+                      The hash of a changed spec that came while the validator voted. That spec waits
+                      for its turn even if the validator stops voting.
+                    type: string
                 type: object
               peers:
                 description: What this validator knows of its peers, and whether a restart is pending.
@@ -2812,6 +2817,56 @@ kind: ValidatingAdmissionPolicy
 metadata:
   labels:
     app.kubernetes.io/name: stellar-operator
+  name: stellar-operator-protect
+spec:
+  failurePolicy: Fail
+  matchConstraints:
+    namespaceSelector:
+      matchExpressions:
+      - key: kubernetes.io/metadata.name
+        operator: NotIn
+        values:
+        - kube-system
+    resourceRules:
+    - apiGroups:
+      - apps
+      apiVersions:
+      - v1
+      operations:
+      - UPDATE
+      resources:
+      - statefulsets
+  validations:
+  - expression: '!variables.held[0] || object.spec.updateStrategy.type == ''OnDelete'''
+    message: stellar.org/protect needs updateStrategy OnDelete; remove that field
+      from your manifest, or wait until the webhook of stellar-operator is back
+  - expression: variables.held[0] || !variables.held[1] || (!variables.asks[0] &&
+      object.spec.template == oldObject.spec.template && oldObject.status.?observedGeneration.orValue(0)
+      == oldObject.metadata.generation && oldObject.status.?updatedReplicas.orValue(0)
+      == oldObject.status.?replicas.orValue(0))
+    message: stellar-operator still replaces the pods of this StatefulSet; keep the
+      annotation stellar.org/held, or wait until its webhook is back
+  - expression: variables.held[0] || !variables.asks[0] || (variables.asks[1] && object.spec.template
+      == oldObject.spec.template)
+    message: the webhook of stellar-operator could not apply stellar.org/protect;
+      run `stellar-operator check` on this manifest, or wait until the webhook is
+      back
+  variables:
+  - expression: '[object, oldObject].map(set, set.metadata.?annotations[?''stellar.org/held''].orValue('''').startsWith(''{''))'
+    name: held
+  - expression: '[object, oldObject].map(set, set.metadata.?labels[?''app.kubernetes.io/managed-by''].orValue('''')
+      != ''stellar-operator'' && (''stellar.org/join'' in set.metadata.?labels.orValue({})
+      || ''stellar.org/join'' in set.spec.template.?metadata.?labels.orValue({}))
+      && (set.metadata.?annotations[?''stellar.org/protect''].orValue('''') == ''true''
+      || set.spec.template.?metadata.?annotations[?''stellar.org/protect''].orValue('''')
+      == ''true''))'
+    name: asks
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  labels:
+    app.kubernetes.io/name: stellar-operator
   name: stellar-operator-scale
 spec:
   failurePolicy: Fail
@@ -2830,10 +2885,16 @@ spec:
       resources:
       - pods
   validations:
-  - expression: object.metadata.labels[?'apps.kubernetes.io/pod-index'].orValue('0')
-      == '0'
+  - expression: variables.ordinal == 0 || object.metadata.?annotations[?'stellar.org/added'].orValue('').contains('"distinctSeeds":true')
     message: a StatefulSet with the label stellar.org/join has one pod, because two
-      with one seed harm consensus; write replicas 1, and no ordinals
+      with one seed harm consensus; write replicas 1 and no ordinals, or give each
+      pod its own seed and add the annotation stellar.org/distinct-seeds=true
+  - expression: variables.ordinal < 32
+    message: a StatefulSet with the label stellar.org/join has at most 32 pods; write
+      another one for the rest
+  variables:
+  - expression: int(object.metadata.labels[?'apps.kubernetes.io/pod-index'].orValue('0'))
+    name: ordinal
 ---
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding
@@ -2854,6 +2915,17 @@ metadata:
   name: stellar-operator-one-pod
 spec:
   policyName: stellar-operator-one-pod
+  validationActions:
+  - Deny
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  labels:
+    app.kubernetes.io/name: stellar-operator
+  name: stellar-operator-protect
+spec:
+  policyName: stellar-operator-protect
   validationActions:
   - Deny
 ---
@@ -2942,15 +3014,18 @@ webhooks:
   failurePolicy: Ignore
   matchConditions:
   - expression: '[object, oldObject].exists(set, set != null && ( ''stellar.org/join''
-      in set.metadata.?labels.orValue({}) || set.spec.template.?metadata.?labels.orValue({}).exists(key,
-      key in [''stellar.org/join'', ''stellar.org/joined'']) || (set.metadata.?labels[?''app.kubernetes.io/name''].orValue('''')
+      in set.metadata.?labels.orValue({}) || ''stellar.org/held'' in set.metadata.?annotations.orValue({})
+      || set.spec.template.?metadata.?labels.orValue({}).exists(key, key in [''stellar.org/join'',
+      ''stellar.org/joined'']) || (set.metadata.?labels[?''app.kubernetes.io/name''].orValue('''')
       == ''stellar-node'' && set.metadata.?labels[?''app.kubernetes.io/component''].orValue('''')
       == ''validator'')))'
     name: of-a-validator
   - expression: request.operation == 'CREATE' || object.spec.template != oldObject.spec.template
       || ['stellar.org/join', 'stellar.org/joined'].exists(key, object.metadata.?labels[?key]
       != oldObject.metadata.?labels[?key]) || ('stellar.org/joined' in object.metadata.?labels.orValue({})
-      && object.metadata.?annotations != oldObject.metadata.?annotations)
+      && object.metadata.?annotations != oldObject.metadata.?annotations) || ('stellar.org/held'
+      in oldObject.metadata.?annotations.orValue({}) && (object.spec.updateStrategy
+      != oldObject.spec.updateStrategy || object.metadata.?labels != oldObject.metadata.?labels))
     name: template-or-join-changed
   matchPolicy: Equivalent
   name: statefulsets.mutate.stellar.org

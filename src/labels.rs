@@ -58,8 +58,14 @@ pub(crate) const LEDGER_VOLUME: &str = "stellar.org/ledger-volume";
 pub(crate) const SIDECAR_RESOURCES: &str = "stellar.org/sidecar-resources";
 /// Annotation of a guest: the Secret with which its pod pulls the operator's image.
 pub(crate) const SIDECAR_PULL_SECRET: &str = "stellar.org/sidecar-pull-secret";
+/// Annotation of a guest: with `true`, no two of its pods share a seed, so it may have several.
+pub(crate) const DISTINCT_SEEDS: &str = "stellar.org/distinct-seeds";
+/// Annotation of a guest: with `true`, the operator replaces its outdated pods, each in a slot.
+pub(crate) const PROTECT: &str = "stellar.org/protect";
 /// The annotations that only a guest has, on the StatefulSet or on its pod template.
-pub(crate) const JOIN_ANNOTATIONS: [&str; 6] = [
+pub(crate) const JOIN_ANNOTATIONS: [&str; 8] = [
+    DISTINCT_SEEDS,
+    PROTECT,
     CORE_CONTAINER_NAME,
     COMMAND_PORT,
     ACCEPT_DATA_LOSS,
@@ -71,6 +77,16 @@ pub(crate) const JOIN_ANNOTATIONS: [&str; 6] = [
 pub(crate) const ADDED: &str = "stellar.org/added";
 /// Annotation of a guest: what its sidecar said last, see `Standing`.
 pub(crate) const STANDING: &str = "stellar.org/standing";
+/// Annotation of a protected guest: its earlier update strategy, see `Held`.
+pub(crate) const HELD: &str = "stellar.org/held";
+/// Annotation of a protected guest: the revision and the identity with which its pod last voted, see `Proven`.
+pub(crate) const PROVEN: &str = "stellar.org/proven";
+/// Annotation of a guest: the uid of a pod to replace in its slot.
+pub(crate) const REPLACE: &str = "stellar.org/replace";
+/// Annotation of a guest: the digest of the last [`RESTART`] that the operator passed on to its pods.
+pub(crate) const RESTART_SEEN: &str = "stellar.org/restart-seen";
+/// Annotation of a guest's pod: the labels that the operator added to it.
+pub(crate) const LABELLED: &str = "stellar.org/labelled";
 /// Annotation of a guest's pod: changes with its list, so that the kubelet mounts that at once.
 pub(crate) const LIST_VERSION: &str = "stellar.org/list-version";
 
@@ -176,6 +192,11 @@ pub(crate) fn is_annotation(name: &str) -> bool {
             ADDED,
             STANDING,
             LIST_VERSION,
+            HELD,
+            PROVEN,
+            REPLACE,
+            RESTART_SEEN,
+            LABELLED,
         ]
         .contains(&name)
 }

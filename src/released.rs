@@ -34,7 +34,7 @@ pub fn decide(snapshot: &Snapshot, options: &Options) -> Plan {
 
 /// Plans the changes of all budgets, as if no validator had an organisation.
 pub fn plan(snapshot: &Snapshot, options: &Options, groups: &[Group<'_>]) -> Vec<BudgetStep> {
-    budgets::plan_with(snapshot, options, groups, &BTreeMap::new(), &BTreeMap::new()).0
+    budgets::plan_with(snapshot, options, groups, &BTreeMap::new(), &BTreeMap::new(), |_| false).0
 }
 
 impl Caches {

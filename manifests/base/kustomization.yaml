@@ -14,6 +14,7 @@ resources:
   - admission-policy.yaml
   - one-pod-policy.yaml
   - scale-policy.yaml
+  - protect-policy.yaml
   - disruption-budget.yaml
   - network-policy.yaml
 configurations:

@@ -26,8 +26,8 @@ rules:
   - apiGroups: [apps]
     resources: [controllerrevisions]
     verbs: [get]
-  # Patched with the annotation that lets a waiting validator start. Deleted only if it is not Ready and Kubernetes does
-  # not replace it.
+  # Patched with the annotation that lets a waiting validator start. Deleted only if Kubernetes does not replace it: it is
+  # not Ready, or its StatefulSet leaves that to the operator.
   - apiGroups: [""]
     resources: [pods]
     verbs: [get, list, watch, patch, delete]

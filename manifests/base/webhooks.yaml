@@ -62,6 +62,7 @@ webhooks:
         expression: >-
           [object, oldObject].exists(set, set != null && (
           'stellar.org/join' in set.metadata.?labels.orValue({}) ||
+          'stellar.org/held' in set.metadata.?annotations.orValue({}) ||
           set.spec.template.?metadata.?labels.orValue({}).exists(key, key in ['stellar.org/join', 'stellar.org/joined']) ||
           (set.metadata.?labels[?'app.kubernetes.io/name'].orValue('') == 'stellar-node' &&
           set.metadata.?labels[?'app.kubernetes.io/component'].orValue('') == 'validator')))
@@ -72,7 +73,9 @@ webhooks:
           ['stellar.org/join', 'stellar.org/joined'].exists(key,
           object.metadata.?labels[?key] != oldObject.metadata.?labels[?key]) ||
           ('stellar.org/joined' in object.metadata.?labels.orValue({}) &&
-          object.metadata.?annotations != oldObject.metadata.?annotations)
+          object.metadata.?annotations != oldObject.metadata.?annotations) ||
+          ('stellar.org/held' in oldObject.metadata.?annotations.orValue({}) &&
+          (object.spec.updateStrategy != oldObject.spec.updateStrategy || object.metadata.?labels != oldObject.metadata.?labels))
     failurePolicy: Ignore
     reinvocationPolicy: IfNeeded
     matchPolicy: Equivalent

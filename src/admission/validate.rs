@@ -12,6 +12,7 @@ use super::stateful_set::ValidatorSet;
 pub use super::verdict::Verdict;
 use super::verdict::without_indices;
 use crate::kubernetes::field_error::FieldError;
+use crate::kubernetes::join::ordinal_of_record;
 use crate::kubernetes::names::distance;
 use crate::labels;
 use crate::util::json::Json;
@@ -138,9 +139,9 @@ pub(super) fn unknown_annotations<'a>(
             .is_some_and(|rest| rest.starts_with('/'))
     };
     let is_new = move |name: &str| old.is_none_or(|old| old["metadata"]["annotations"].get(name).is_none());
-    let unknown = object["metadata"]["annotations"]
-        .names()
-        .filter(move |name| has_prefix(name) && !labels::is_annotation(name) && is_new(name));
+    let unknown = object["metadata"]["annotations"].names().filter(move |name| {
+        has_prefix(name) && !labels::is_annotation(name) && ordinal_of_record(name).is_none() && is_new(name)
+    });
     unknown.map(|name| {
         let nearest = labels::USER_ANNOTATIONS
             .iter()

@@ -3,12 +3,13 @@
 use std::io::{self, Write};
 
 use kube::api::{ListParams, Patch, PatchParams};
-use kube::{Api, Client};
+use kube::{Api, Client, ResourceExt as _};
 use serde_json::json;
 
 use crate::crd::{GuardedNode, NodeType, StellarNode};
 use crate::kubernetes::api::{ApiError, deadline};
-use crate::kubernetes::watched::StatefulSet;
+use crate::kubernetes::join::{record_name, split_pod_name};
+use crate::kubernetes::watched::{Pod, StatefulSet};
 use crate::labels;
 use crate::run::connection::{Connection, ConnectionError};
 use crate::util::clock;
@@ -16,7 +17,7 @@ use crate::util::clock;
 /// Arguments of `restart`.
 #[derive(Clone, Debug, clap::Args)]
 pub struct RestartArgs {
-    /// The validators: StellarNodes, or StatefulSets with the label stellar.org/join
+    /// The validators: StellarNodes, StatefulSets with the label stellar.org/join, or single pods of those
     #[arg(value_name = "NAME", required_unless_present = "all")]
     names: Vec<String>,
     /// Every validator of the namespace that is not suspended
@@ -62,6 +63,7 @@ impl RestartArgs {
         if names.is_empty() {
             writeln!(out, "no validator runs in the namespace {namespace}")?;
         }
+        let pods: Api<Pod> = Api::namespaced(client.clone(), &namespace);
         let api: Api<StellarNode> = Api::namespaced(client, &namespace);
         let patch = json!({ "metadata": { "annotations": { labels::RESTART: clock::now().to_string() } } });
         let (parameters, patch) = (PatchParams::default(), Patch::Merge(&patch));
@@ -71,14 +73,28 @@ impl RestartArgs {
                 source,
             };
             let node = deadline(api.get(name)).await;
-            if node.as_ref().is_err_and(|error| error.code() == Some(404))
-                && guests.iter().any(|set| set.metadata.name.as_ref() == Some(name))
-            {
-                deadline(sets.patch_metadata(name, &parameters, &patch))
-                    .await
-                    .map_err(failed)?;
-                writeln!(out, "statefulset/{name} restarts once, in its slot")?;
-                continue;
+            let is_missing = node.as_ref().is_err_and(|error| error.code() == Some(404));
+            match guest_named(&guests, name).filter(|_| is_missing) {
+                Some((set, Some(ordinal))) => {
+                    let pod = deadline(pods.get_metadata(&format!("{set}-{ordinal}")))
+                        .await
+                        .map_err(failed)?;
+                    let request =
+                        json!({ "metadata": { "annotations": { record_name(labels::REPLACE, ordinal): pod.uid() } } });
+                    deadline(sets.patch_metadata(set, &parameters, &Patch::Merge(request)))
+                        .await
+                        .map_err(failed)?;
+                    writeln!(out, "pod/{set}-{ordinal} restarts once, in its slot")?;
+                    continue;
+                }
+                Some((set, None)) => {
+                    deadline(sets.patch_metadata(set, &parameters, &patch))
+                        .await
+                        .map_err(failed)?;
+                    writeln!(out, "statefulset/{set} restarts once, in its slot")?;
+                    continue;
+                }
+                None => {}
             }
             let node = node.map_err(failed)?;
             if node.spec.node_type != NodeType::Validator {
@@ -91,6 +107,16 @@ impl RestartArgs {
         }
         Ok(())
     }
+}
+
+/// The StatefulSet that a name means, and the ordinal if it means one of several pods.
+fn guest_named<'a>(guests: &[StatefulSet], name: &'a str) -> Option<(&'a str, Option<u32>)> {
+    let find = |name: &str| guests.iter().find(|set| set.name_any() == name);
+    find(name).map(|_| (name, None)).or_else(|| {
+        let (set, ordinal) = split_pod_name(name)?;
+        let has_several = find(set)?.has_distinct_seeds();
+        (has_several || ordinal == 0).then_some((set, has_several.then_some(ordinal)))
+    })
 }
 
 /// An account that may restart StellarNodes needs no permission for StatefulSets.

@@ -180,6 +180,9 @@ async fn read_with_pause(client: &Client, namespace: &str) -> Result<Observed, A
             validator.paused = true;
         }
     }
+    for record in &mut observed.roster.unlisted {
+        record.validator.paused = true;
+    }
     Ok(observed)
 }
 

@@ -1,14 +1,23 @@
 //! What admission and discovery both read of a guest: a user's own StatefulSet with the label [`JOIN`](labels::JOIN).
 
 use std::collections::BTreeMap;
+use std::ops::Not;
 
+use kube::ResourceExt as _;
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
 
-use super::stored::is_ours;
+use super::stored::{StoredStatefulSet as _, is_ours};
 use super::watched::StatefulSet;
 use crate::labels;
 use crate::util::digest;
 
+/// Most pods of one StatefulSet.
+pub(crate) const MOST_PODS: u32 = 32;
+/// The value of [`HELD`](labels::HELD) with which the operator ends a hold. `kubectl replace` merely omits the annotation.
+pub(crate) const RELEASED: &str = "released";
+/// The annotations that a StatefulSet has for each of its pods, so that they outlive the pod.
+const RECORDS: [&str; 4] = [labels::MEMBER, labels::STANDING, labels::PROVEN, labels::REPLACE];
 /// Most characters of a request for a restart that count.
 const LONGEST_REQUEST: usize = 256;
 
@@ -33,12 +42,66 @@ pub(crate) struct Added {
     /// The amounts of the sidecar that are not its defaults.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) resources: BTreeMap<String, String>,
+    /// Whether it may have several pods. The admission policy on pods reads this field.
+    #[serde(skip_serializing_if = "Not::not")]
+    pub(crate) distinct_seeds: bool,
+    /// Whether Kubernetes creates each of them only while the lower ones are Ready.
+    #[serde(skip_serializing_if = "Not::not")]
+    pub(crate) is_ordered: bool,
 }
 
 impl Added {
     pub(crate) fn parse(text: &str) -> Option<Self> {
         serde_json::from_str(text).ok()
     }
+}
+
+/// The annotation [`HELD`](labels::HELD): the `OnDelete` of this StatefulSet is the operator's.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Held {
+    /// The `updateStrategy` that its user wants.
+    pub(crate) strategy: Value,
+    /// Describes the pods while the template no longer does.
+    pub(crate) pods: Added,
+}
+
+impl Held {
+    pub(crate) fn parse(text: &str) -> Option<Self> {
+        serde_json::from_str(text).ok()
+    }
+}
+
+/// The name of a record of this pod. That of pod 0 has no number, so it stays when its StatefulSet gets more pods.
+pub(crate) fn record_name(record: &str, ordinal: u32) -> String {
+    match ordinal {
+        0 => record.to_owned(),
+        _ => format!("{record}.{ordinal}"),
+    }
+}
+
+/// The pod of which this annotation is a record.
+pub(crate) fn ordinal_of_record(name: &str) -> Option<u32> {
+    RECORDS.iter().find_map(|record| match name.strip_prefix(record)? {
+        "" => Some(0),
+        number => ordinal(number.strip_prefix('.')?).filter(|ordinal| *ordinal != 0),
+    })
+}
+
+/// The StatefulSet and the ordinal in the name of a pod, or in the name `POD.STATEFULSET` of its member.
+pub(crate) fn split_pod_name(name: &str) -> Option<(&str, u32)> {
+    let (pod, owner) = name
+        .split_once('.')
+        .map_or((name, None), |(pod, owner)| (pod, Some(owner)));
+    let (set, number) = pod.rsplit_once('-')?;
+    owner
+        .is_none_or(|owner| owner == set)
+        .then_some((set, ordinal(number)?))
+}
+
+fn ordinal(text: &str) -> Option<u32> {
+    text.parse()
+        .ok()
+        .filter(|number: &u32| *number < MOST_PODS && number.to_string() == text)
 }
 
 /// What a pod template has of this value of the annotation [`RESTART`](labels::RESTART).
@@ -48,22 +111,36 @@ pub(crate) fn restart_digest(request: &str) -> String {
 }
 
 impl StatefulSet {
-    /// The list that it joins; `None` unless it is a guest.
+    /// The list that it joins, or that its pods leave one at a time; `None` unless it is a guest.
     pub(crate) fn joins(&self) -> Option<&String> {
-        let own = self.metadata.labels.as_ref();
-        let of_pods = || {
-            self.spec
-                .as_ref()?
-                .template
-                .metadata
-                .as_ref()?
-                .labels
-                .as_ref()?
-                .get(labels::JOIN)
-        };
-        let list = own.and_then(|all| all.get(labels::JOIN)).or_else(of_pods)?;
-        let mut owners = self.metadata.owner_references.iter().flatten();
-        let is_built = own.is_some_and(is_ours) || owners.any(|owner| owner.kind == labels::KIND);
+        let leaves = || self.labels().get(labels::JOINED).filter(|_| self.held().is_some());
+        let list = self.label().or_else(leaves)?;
+        let mut owners = self.owner_references().iter();
+        let is_built = is_ours(self.labels()) || owners.any(|owner| owner.kind == labels::KIND);
         (!is_built).then_some(list)
+    }
+
+    /// The label [`JOIN`](labels::JOIN), here or on its pod template.
+    pub(crate) fn label(&self) -> Option<&String> {
+        let of_pods = || self.template()?.labels.as_ref()?.get(labels::JOIN);
+        self.labels().get(labels::JOIN).or_else(of_pods)
+    }
+
+    pub(crate) fn of_template(&self, annotation: &str) -> Option<&String> {
+        self.template()?.annotations.as_ref()?.get(annotation)
+    }
+
+    pub(crate) fn held(&self) -> Option<Held> {
+        Held::parse(self.annotations().get(labels::HELD)?)
+    }
+
+    /// What admission last found of its pods.
+    pub(crate) fn added(&self) -> Option<Added> {
+        let added = self.of_template(labels::ADDED).and_then(|text| Added::parse(text));
+        added.or_else(|| Some(self.held()?.pods))
+    }
+
+    pub(crate) fn has_distinct_seeds(&self) -> bool {
+        self.added().is_some_and(|added| added.distinct_seeds)
     }
 }

@@ -23,7 +23,7 @@ fn program(text: &str) -> String {
 
 fn is_test(file: &str) -> bool {
     let endings = ["tests.rs", "samples.rs", "/fixtures.rs"];
-    endings.iter().any(|ending| file.ends_with(ending)) || file.contains("/recovery/simulator/")
+    endings.iter().any(|ending| file.ends_with(ending)) || file.contains("/simulator/")
 }
 
 /// The path of a file's module as names: `src/tls/plan.rs` is `tls`, `plan`.

@@ -15,6 +15,10 @@ stellar-operator{{ if not .Values.watch.allNamespaces }}-{{ .Release.Namespace }
 stellar-operator-one-pod{{ if not .Values.watch.allNamespaces }}-{{ .Release.Namespace }}{{ end }}
 {{- end }}
 
+{{- define "stellar-operator.protectName" -}}
+stellar-operator-protect{{ if not .Values.watch.allNamespaces }}-{{ .Release.Namespace }}{{ end }}
+{{- end }}
+
 {{- define "stellar-operator.scaleName" -}}
 stellar-operator-scale{{ if not .Values.watch.allNamespaces }}-{{ .Release.Namespace }}{{ end }}
 {{- end }}

@@ -21,7 +21,7 @@
 - apiGroups: [apps]
   resources: [controllerrevisions]
   verbs: [get]
-# Deleted only if it is not Ready and Kubernetes does not replace it, in that validator's slot.
+# Deleted only if Kubernetes does not replace it, in that validator's slot.
 - apiGroups: [""]
   resources: [pods]
   verbs: [get, list, watch, patch, delete]

@@ -19,9 +19,17 @@ spec:
         apiVersions: [v1]
         operations: [CREATE]
         resources: [pods]
+  variables:
+    - name: ordinal
+      expression: int(object.metadata.labels[?'apps.kubernetes.io/pod-index'].orValue('0'))
   validations:
-    - expression: object.metadata.labels[?'apps.kubernetes.io/pod-index'].orValue('0') == '0'
-      message: a StatefulSet with the label stellar.org/join has one pod, because two with one seed harm consensus; write replicas 1, and no ordinals
+    # The webhook copies stellar.org/distinct-seeds into this annotation of the pod template.
+    - expression: >-
+        variables.ordinal == 0 ||
+        object.metadata.?annotations[?'stellar.org/added'].orValue('').contains('"distinctSeeds":true')
+      message: a StatefulSet with the label stellar.org/join has one pod, because two with one seed harm consensus; write replicas 1 and no ordinals, or give each pod its own seed and add the annotation stellar.org/distinct-seeds=true
+    - expression: variables.ordinal < 32
+      message: a StatefulSet with the label stellar.org/join has at most 32 pods; write another one for the rest
 ---
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding

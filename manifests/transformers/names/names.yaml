@@ -49,6 +49,16 @@ replacements:
           - spec.policyName
   - source:
       kind: ValidatingAdmissionPolicy
+      name: stellar-operator-protect
+      fieldPath: metadata.name
+    targets:
+      - select:
+          kind: ValidatingAdmissionPolicyBinding
+          name: stellar-operator-protect
+        fieldPaths:
+          - spec.policyName
+  - source:
+      kind: ValidatingAdmissionPolicy
       name: stellar-operator-scale
       fieldPath: metadata.name
     targets:

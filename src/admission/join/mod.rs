@@ -5,8 +5,11 @@
 //! before, and adds what is asked for now.
 //!
 //! `wish` reads and judges what is asked for, `template` adds and removes, and `ledger` tells whether a new pod keeps the
-//! ledger.
+//! ledger. `hold` leaves the replacement of pods to the operator.
 
+mod hold;
+#[cfg(test)]
+mod hold_tests;
 mod ledger;
 mod template;
 #[cfg(test)]
@@ -19,7 +22,7 @@ use serde_json::{Value, json};
 use super::mutate::{Mutation, replaces_pods};
 use super::verdict::Verdict;
 use crate::kubernetes::field_error::FieldError;
-use crate::kubernetes::join::{Added, restart_digest};
+use crate::kubernetes::join::{Added, MOST_PODS, ordinal_of_record, restart_digest};
 use crate::labels;
 use crate::util::json::Json;
 pub(crate) use template::Sidecar;
@@ -28,20 +31,19 @@ pub(crate) use wish::label;
 
 /// Most JSON values in what admission copies of a guest. SDF's chart has 150.
 const MOST_VALUES: usize = 5000;
-/// The annotations of discovery on a guest.
-const RECORDS: [&str; 4] = [
-    labels::MEMBER,
-    labels::STANDING,
-    labels::LAST_RESTART,
-    labels::SLOT_GIVEN_BACK,
-];
+/// The annotations of discovery on a guest, apart from those for each pod.
+const RECORDS: [&str; 3] = [labels::LAST_RESTART, labels::SLOT_GIVEN_BACK, labels::RESTART_SEEN];
 /// Those on its pod template.
 const RESTARTS: [&str; 2] = [labels::RESTART, labels::RESTARTS];
 
 /// Whether this StatefulSet is a guest, or still has what admission added to one.
 pub(super) fn concerns(object: &Json<'_>, old: Option<&Json<'_>>) -> bool {
     object["kind"] == "StatefulSet"
-        && (label(object).is_some() || [object].into_iter().chain(old).any(|one| added(one).is_some()))
+        && (label(object).is_some()
+            || [object]
+                .into_iter()
+                .chain(old)
+                .any(|one| added(one).is_some() || hold::of(one).is_some()))
 }
 
 fn added(object: &Json<'_>) -> Option<Added> {
@@ -52,18 +54,30 @@ fn added(object: &Json<'_>) -> Option<Added> {
 pub(super) fn mutate(object: &Json<'_>, old: Option<&Json<'_>>, sidecar: &Sidecar) -> Result<Mutation, FieldError> {
     let (sent, had) = (copy(object)?, old.and_then(added));
     let stored = old.and_then(|old| copy(old).ok());
+    let was_held = old.and_then(hold::of).is_some();
     // A merge can drop the annotation and keep the sidecar.
     let mut set = bare(&sent, added(object).or_else(|| had.clone()).as_ref());
-    if let Some(stored) = stored.as_ref().filter(|_| had.is_some()) {
+    if let Some(stored) = stored.as_ref().filter(|_| had.is_some() || was_held) {
         keep_annotations(&mut set, stored);
     }
     let (wanted, mut warnings) = (wish::of(&set).0, Vec::new());
+    let held = hold::update(&mut set, object, old, wanted.as_ref())?;
     let before = stored.as_ref().map(|stored| bare(stored, had.as_ref()));
     let is_edited = before
         .as_ref()
         .is_none_or(|before| before["spec"]["template"] != set["spec"]["template"]);
+    let has_left = label(object).is_none() && !wish::is_built(object);
+    // An earlier release may have chosen another port for the same template, and an annotation corrects that.
+    let is_other_port = had
+        .as_ref()
+        .zip(wanted.as_ref())
+        .is_some_and(|(had, wanted)| had.command_port != wanted.command_port);
+    let corrects_port = is_other_port && names_port(object) && !old.is_some_and(names_port);
     // A StellarNode that takes it over replaces the pod in a slot.
-    let is_asked = before.as_ref().is_none_or(|before| wish::of(before).0 != wanted) && !wish::is_built(object);
+    let is_asked = before
+        .as_ref()
+        .is_none_or(|before| corrects_port || wish::of(before).0 != wanted)
+        && !wish::is_built(object);
     if let Some(stored) = stored.as_ref().filter(|_| !is_edited && !is_asked) {
         if template::sidecar_of(&sent).is_some_and(|sent| Some(sent) != template::sidecar_of(stored)) {
             warnings.push(format!(
@@ -75,42 +89,66 @@ pub(super) fn mutate(object: &Json<'_>, old: Option<&Json<'_>>, sidecar: &Sideca
     } else {
         let opts_in = had.is_none() && wanted.is_some();
         // Validation only warns of what is already stored, and the other pods would not come back.
-        if opts_in && old.is_some() {
-            has_only_pod_0(object)?;
+        if wanted.is_some() && old.is_some() && had.as_ref().is_none_or(|had| had.distinct_seeds) {
+            check_pods(object)?;
         }
-        let replaces_pod = old.is_some_and(|old| old["spec"]["replicas"] != 0) && replaces_pods(object);
-        if let Some(pod) = wanted.as_ref().or(had.as_ref()).filter(|_| replaces_pod) {
-            if let Some(old) = old.filter(|_| opts_in || is_asked) {
+        let running = old.filter(|old| old["spec"]["replicas"] != 0 && object["spec"]["replicas"] != 0);
+        let running = running.filter(|_| held.is_some() || replaces_pods(object));
+        if let Some((old, pod)) = running.zip(wanted.as_ref().or(had.as_ref())) {
+            // The pods of a held StatefulSet may be older than its template, so only the operator can judge them.
+            if (opts_in || is_asked) && !(was_held && wanted.is_some()) {
                 keeps_ledger(object, old, &pod.container)?;
             }
-            warnings.push(format!(
-                "{}: this change replaces the pod at once. Before you change the next validator, wait until \
-                 `stellar-operator peers` shows that this one votes",
-                labels::JOIN
-            ));
+            warnings.extend(held.is_none().then(unprotected));
         }
-        match &wanted {
-            Some(wanted) => {
-                let given = template::sidecar_of(&sent)
-                    .filter(|given| Some(*given) != stored.as_ref().and_then(template::sidecar_of));
-                template::add(&mut set, wanted, sidecar, given);
-                // The new pod is the restart that somebody asked for.
-                if let Some(request) = object["metadata"]["annotations"][labels::RESTART].as_str() {
-                    put(
-                        &mut set["spec"]["template"],
-                        "annotations",
-                        labels::RESTART,
-                        Some(&restart_digest(request)),
-                    );
-                }
+        if let Some(wanted) = &wanted {
+            let given = template::sidecar_of(&sent)
+                .filter(|given| Some(*given) != stored.as_ref().and_then(template::sidecar_of));
+            template::add(&mut set, wanted, sidecar, given);
+            // The new pod is the restart that somebody asked for. Where the operator deletes pods, the digest would only
+            // keep a rollback from giving the earlier revision.
+            let request = object["metadata"]["annotations"][labels::RESTART].as_str();
+            if let Some(request) = request.filter(|_| held.is_none() && !wanted.distinct_seeds) {
+                put(
+                    &mut set["spec"]["template"],
+                    "annotations",
+                    labels::RESTART,
+                    Some(&restart_digest(request)),
+                );
             }
-            None if label(object).is_none() && !wish::is_built(object) => drop_annotations(&mut set),
-            None => {}
+        } else if has_left && had.is_some() {
+            for name in RESTARTS {
+                put(&mut set["spec"]["template"], "annotations", name, None);
+            }
         }
     }
-    put(&mut set, "labels", labels::JOINED, label(object).map(|(_, list)| list));
+    if has_left && held.is_none() {
+        for name in records(&set).iter().map(String::as_str).chain([labels::RESTART]) {
+            put(&mut set, "annotations", name, None);
+        }
+    }
+    let list = label(object).map(|(_, list)| list);
+    put(
+        &mut set,
+        "labels",
+        labels::JOINED,
+        list.or(held.as_ref().map(|held| &*held.pods.list)),
+    );
     let patch = json_patch::diff(&sent, &set);
     Ok(Mutation { patch, warnings })
+}
+
+fn names_port(object: &Json<'_>) -> bool {
+    wish::annotation(object, labels::COMMAND_PORT).is_some()
+}
+
+fn unprotected() -> String {
+    format!(
+        "{}: this change replaces the pod at once, whether or not the other validators vote. With the annotation {}: \"true\", \
+         the operator replaces one pod at a time",
+        labels::JOIN,
+        labels::PROTECT
+    )
 }
 
 /// Refuses a replacement that the operator causes, if it loses the ledger of the running pod.
@@ -144,8 +182,18 @@ pub(super) fn check(object: &Json<'_>) -> Verdict {
         Err(error) => (None, Verdict::refusing(error)),
     };
     wish::check_switch(object, &mut verdict);
-    if let Err(error) = has_only_pod_0(object) {
+    hold::check(object, &mut verdict);
+    if let Err(error) = check_pods(object) {
         verdict.error(error);
+    }
+    let mut containers = wish::items(&object["spec"]["template"]["spec"]["containers"]);
+    if wanted.as_ref().is_some_and(|wanted| wanted.is_ordered)
+        && containers.any(|one| one["readinessProbe"].is_object())
+    {
+        verdict.warn(
+            "spec.podManagementPolicy: with OrderedReady, a pod starts only once the lower ones are Ready. If their probe needs a \
+             quorum, a halted network cannot start: create the StatefulSet with Parallel",
+        );
     }
     let is_accepted = wish::is_true(object, labels::ACCEPT_DATA_LOSS);
     if let Some(Added { container, .. }) = wanted.filter(|wanted| !wanted.has_claim && !is_accepted) {
@@ -158,17 +206,25 @@ pub(super) fn check(object: &Json<'_>) -> Verdict {
     verdict
 }
 
-/// The admission policy refuses any other pod of a guest.
-fn has_only_pod_0(object: &Json<'_>) -> Result<(), FieldError> {
-    if let Some(replicas) = object["spec"]["replicas"].as_i64().filter(|count| *count > 1) {
+/// The admission policy refuses the same pods.
+fn check_pods(object: &Json<'_>) -> Result<(), FieldError> {
+    let replicas = object["spec"]["replicas"].as_i64().unwrap_or(1);
+    if replicas > 1 && !wish::is_true(object, labels::DISTINCT_SEEDS) {
         let message = format!(
-            "{replicas} pods would run with one seed, which harms consensus: write 1, and another StatefulSet for each further node"
+            "{replicas} pods would run with one seed, which harms consensus: write 1, or give each pod its own seed and add the \
+             annotation {}: \"true\"",
+            labels::DISTINCT_SEEDS
         );
+        return Err(FieldError::invalid("spec.replicas", message));
+    }
+    if replicas > MOST_PODS.into() {
+        let message =
+            format!("{replicas} pods are too many: write at most {MOST_PODS}, and another StatefulSet for the rest");
         return Err(FieldError::invalid("spec.replicas", message));
     }
     if let Some(start) = object["spec"]["ordinals"]["start"].as_i64().filter(|start| *start != 0) {
         let message = format!(
-            "only pod 0 may run, and not pod {start}: remove the label {}, or move its volume to pod 0 and write 0",
+            "only pod 0 may be the first, and not pod {start}: remove the label {}, or move its volume to pod 0 and write 0",
             labels::JOIN
         );
         return Err(FieldError::invalid("spec.ordinals.start", message));
@@ -178,12 +234,14 @@ fn has_only_pod_0(object: &Json<'_>) -> Result<(), FieldError> {
 
 /// The parts of a StatefulSet that admission reads or changes.
 fn copy(object: &Json<'_>) -> Result<Value, FieldError> {
-    const PARTS: [(&str, &str); 7] = [
+    const PARTS: [(&str, &str); 9] = [
         ("metadata", "name"),
         ("metadata", "namespace"),
         ("metadata", "labels"),
         ("metadata", "annotations"),
         ("metadata", "ownerReferences"),
+        ("spec", "podManagementPolicy"),
+        ("spec", "updateStrategy"),
         ("spec", "template"),
         ("spec", "volumeClaimTemplates"),
     ];
@@ -241,15 +299,17 @@ fn keep_annotations(set: &mut Value, stored: &Value) {
             }
         }
     };
-    keep(set, stored, &RECORDS);
+    let records = records(stored);
+    keep(set, stored, &records.iter().map(String::as_str).collect::<Vec<_>>());
     keep(&mut set["spec"]["template"], &stored["spec"]["template"], &RESTARTS);
 }
 
-fn drop_annotations(set: &mut Value) {
-    for name in RECORDS.into_iter().chain([labels::RESTART]) {
-        put(set, "annotations", name, None);
-    }
-    for name in RESTARTS {
-        put(&mut set["spec"]["template"], "annotations", name, None);
-    }
+/// The names of the annotations of discovery that this StatefulSet has.
+fn records(set: &Value) -> Vec<String> {
+    let names = set["metadata"]["annotations"]
+        .as_object()
+        .into_iter()
+        .flat_map(|all| all.keys());
+    let is_record = |name: &&String| RECORDS.contains(&name.as_str()) || ordinal_of_record(name).is_some();
+    names.filter(is_record).cloned().collect()
 }

@@ -64,6 +64,10 @@ impl Sidecar {
                 "seccompProfile": { "type": "RuntimeDefault" },
             },
         });
+        if added.distinct_seeds {
+            let name = json!({ "apiVersion": "v1", "fieldPath": "metadata.name" });
+            container["env"] = json!([{ "name": "POD_NAME", "valueFrom": { "fieldRef": name } }]);
+        }
         if self.names_user {
             container["securityContext"]["runAsUser"] = json!(USER);
         }
@@ -88,6 +92,7 @@ fn is_sidecar(container: &Value) -> bool {
 pub(super) fn add(set: &mut Value, added: &Added, sidecar: &Sidecar, given: Option<&Value>) {
     // With `generateName` the name comes after admission. stellar-core drops a connection to itself.
     let [namespace, name] = ["namespace", "name"].map(|field| set["metadata"][field].as_str().unwrap_or("unknown"));
+    let name = if added.distinct_seeds { "$(POD_NAME)" } else { name };
     let container = sidecar.container(&format!("{namespace}/{name}"), added);
     let container = given
         .filter(|given| given["args"] == container["args"])

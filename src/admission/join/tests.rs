@@ -3,8 +3,8 @@ use proptest::prelude::*;
 use super::*;
 
 const POD: &str = "/spec/template/spec";
-const OWN: &str = "/metadata/annotations";
-const OF_PODS: &str = "/spec/template/metadata/annotations";
+pub(super) const OWN: &str = "/metadata/annotations";
+pub(super) const OF_PODS: &str = "/spec/template/metadata/annotations";
 const LABELS: &str = "/spec/template/metadata/labels";
 
 /// A guest of the shape of SDF's chart, as its user wrote it.
@@ -30,7 +30,7 @@ pub(crate) fn with(mut set: Value, path: &str, value: &Value) -> Value {
     set
 }
 
-fn admit(set: &Value, old: Option<&Value>, image: &str) -> Result<Value, FieldError> {
+pub(crate) fn admit(set: &Value, old: Option<&Value>, image: &str) -> Result<Value, FieldError> {
     let sidecar = Sidecar {
         image: image.to_owned(),
         ..Sidecar::default()
@@ -48,11 +48,11 @@ pub(crate) fn created(set: &Value) -> Value {
     admit(set, None, "first").unwrap()
 }
 
-fn updated(set: &Value, old: &Value) -> Value {
+pub(super) fn updated(set: &Value, old: &Value) -> Value {
     admit(set, Some(old), "next").unwrap()
 }
 
-fn unlabelled(set: Value) -> Value {
+pub(super) fn unlabelled(set: Value) -> Value {
     let none = json!({ labels::JOIN: null });
     with(with(set, LABELS, &none), "/metadata/labels", &none)
 }
@@ -302,6 +302,16 @@ fn only_a_changed_template_gets_a_sidecar_or_a_newer_one() {
             (image(&annotated), image(&restarted)),
             (image(&stored), Some(json!("next")))
         );
+    }
+}
+
+#[test]
+fn only_an_annotation_corrects_the_port_that_an_earlier_release_chose() {
+    let mistaken = created(&with(chart("a"), OWN, &json!({ labels::COMMAND_PORT: "8000" })));
+    let stored = with(mistaken, OWN, &json!({ labels::COMMAND_PORT: null }));
+    for (name, port) in [("other", 8000), (labels::COMMAND_PORT, 11626)] {
+        let new = updated(&with(stored.clone(), OWN, &json!({ name: "11626" })), &stored);
+        assert_eq!(added(&(&new).into()).unwrap().command_port, port);
     }
 }
 

@@ -83,7 +83,10 @@ fn read(object: &Json<'_>, verdict: &mut Verdict) -> Option<Added> {
     rules::port::warn_if_privileged(&peer.field, peer.number.into(), &peer.number.to_string(), verdict);
     let pull_secret = pull_secret(object).map_err(|error| verdict.error(error));
     let resources = resources(object).map_err(|error| verdict.error(error));
+    let distinct_seeds = is_true(object, labels::DISTINCT_SEEDS);
     Some(Added {
+        distinct_seeds,
+        is_ordered: distinct_seeds && object["spec"]["podManagementPolicy"] != "Parallel",
         pull_secret: pull_secret.ok()?,
         resources: resources.ok()?,
         list: list.to_owned(),
@@ -169,6 +172,17 @@ fn check_places(object: &Json<'_>, verdict: &mut Verdict) {
         {
             let message = format!("{own:?} is not the {of_pods:?} of the pod template: remove one of the two");
             verdict.error(FieldError::invalid(format!("metadata.{kind}[{name}]"), message));
+        }
+    }
+    for (field, value) in [labels::PROTECT, labels::DISTINCT_SEEDS]
+        .iter()
+        .filter_map(|name| annotation(object, name))
+    {
+        if !["true", "false"].contains(&value) {
+            verdict.error(FieldError::invalid(
+                field,
+                format!("unsupported value {value:?}: write \"true\" or \"false\""),
+            ));
         }
     }
     if template["metadata"]["annotations"]

@@ -11,10 +11,10 @@ mod next;
 mod quorum;
 mod rows;
 mod select;
-mod settings;
+pub(super) mod settings;
 mod stored;
 mod table;
-mod view;
+pub(super) mod view;
 
 use std::convert::Infallible;
 use std::io::{self, Write};

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use super::settings::Part;
 use crate::controller::discovery::decide::{ListWrite, Plan};
+use crate::controller::guests::{Change, GuestWrite};
 use crate::controller::model::ledger_note::LedgerReason;
 use crate::controller::model::snapshot::{Slot, Snapshot};
 use crate::controller::peering::budgets::BudgetStep;
@@ -33,6 +34,17 @@ fn of_part(snapshot: &Snapshot, plan: &Plan) -> Vec<String> {
         };
         lines.push(format!("record on StatefulSet {}: {what}", record.workload));
     }
+    lines.extend(
+        plan.guests
+            .writes
+            .iter()
+            .filter_map(|GuestWrite { change, object, .. }| match change {
+                Change::Records => Some(format!("record on StatefulSet {object}: the state of its pods")),
+                Change::Restart => Some(format!("restart the watcher {object}")),
+                Change::Release => Some(format!("give StatefulSet {object} its update strategy back")),
+                Change::Pod | Change::Watch(_) => None,
+            }),
+    );
     lines.extend(plan.lists.iter().map(|write| list(snapshot, write)));
     for removal in &plan.removals {
         let id = &removal.id;

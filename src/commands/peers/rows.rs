@@ -43,6 +43,9 @@ pub(crate) struct Row {
     /// The ConfigMap of its peer group.
     pub(crate) list: String,
     pub(crate) pod: Option<String>,
+    /// Its StatefulSet, if that has several pods.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) stateful_set: Option<String>,
     pub(crate) address: Option<String>,
     /// Whether the pod is Ready, which means that it votes.
     pub(crate) ready: bool,
@@ -67,6 +70,11 @@ pub(crate) struct Row {
 }
 
 impl Row {
+    /// The names by which a user can ask for it.
+    pub(crate) fn names(&self) -> impl Iterator<Item = &String> {
+        [&self.name].into_iter().chain(&self.stateful_set)
+    }
+
     /// Escapes control characters in all texts.
     fn plain(mut self) -> Self {
         let Self {
@@ -75,6 +83,7 @@ impl Row {
             network,
             list,
             pod,
+            stateful_set,
             address,
             ready: _,
             known: _,
@@ -88,7 +97,7 @@ impl Row {
             live: _,
         } = &mut self;
         let texts = [namespace, name, network, list, status, why].into_iter();
-        for text in texts.chain([pod, address, pending_restart].into_iter().flatten()) {
+        for text in texts.chain([pod, stateful_set, address, pending_restart].into_iter().flatten()) {
             *text = plain(text);
         }
         self
@@ -154,6 +163,7 @@ fn row(validator: &Validator, plan: &Plan, part: &Part) -> Row {
         ready: validator.is_voting(),
         known: peers.known,
         loaded: peers.loaded,
+        stateful_set: None,
         up_to_date: loaded_view(validator).map(|view| plan.view(validator) == Some(view)),
         pending_restart: peers.pending_restart,
         health: if is_invalid {
@@ -182,6 +192,7 @@ fn row_of_guest(validator: &Validator, plan: &Plan) -> Option<Row> {
         address: peers.address,
         ready: validator.is_voting(),
         known: peers.known,
+        stateful_set: Some(validator.stateful_set().to_owned()).filter(|set| *set != validator.id.name),
         loaded: None,
         up_to_date: None,
         pending_restart: peers.pending_restart,
@@ -333,6 +344,7 @@ mod tests {
     fn no_text_of_a_tenant_is_obeyed_by_a_terminal() {
         let evil = "a\u{1b}[2J\r\nb\u{9b}1m\u{202e}";
         let row = Row {
+            stateful_set: None,
             namespace: evil.to_owned(),
             name: evil.to_owned(),
             network: evil.to_owned(),

@@ -62,14 +62,15 @@ impl Selection {
 
     /// The rows to show.
     pub(crate) fn of(&self, mut rows: Vec<Row>, labelled: Option<&Labelled>) -> Vec<Row> {
-        rows.retain(|row| self.has(&row.namespace, &row.name, labelled));
+        rows.retain(|row| row.names().any(|name| self.has(&row.namespace, name, labelled)));
         rows
     }
 
     /// The given names that no row and no unreadable StellarNode has.
     pub(crate) fn missing(&self, rows: &[Row], unreadable: &[&NodeId]) -> Vec<&str> {
-        let is_there =
-            |name: &str| rows.iter().any(|row| row.name == name) || unreadable.iter().any(|node| node.name == name);
+        let is_there = |name: &str| {
+            rows.iter().flat_map(Row::names).any(|own| own == name) || unreadable.iter().any(|node| node.name == name)
+        };
         let names = self.names.iter().map(String::as_str);
         names.filter(|name| !is_there(name)).collect()
     }

@@ -11,7 +11,7 @@ use crate::controller::model::published_settings::{PublishedSettings, spacing_of
 use crate::controller::observe::observed::Observed;
 
 /// The options, and the flags among them that were given: all others come from the operator.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct GivenOptions {
     options: Options,
     /// Names of the given flags, without their dashes.

@@ -145,6 +145,7 @@ mod tests {
 
     fn row(name: &str, up_to_date: Option<bool>) -> Row {
         Row {
+            stateful_set: None,
             namespace: "stellar".to_owned(),
             name: name.to_owned(),
             network: "testnet".to_owned(),

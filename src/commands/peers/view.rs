@@ -52,6 +52,16 @@ pub(crate) struct View<'a> {
 }
 
 impl Source {
+    /// One namespace, with the settings of its operator.
+    pub(crate) fn of(connection: Connection) -> Self {
+        Self {
+            all_namespaces: false,
+            operator_namespace: None,
+            connection,
+            options: GivenOptions::default(),
+        }
+    }
+
     /// Reads all objects once, and watches them from then on. Warns of the kinds that the account may not read and
     /// that count here.
     pub(crate) async fn open(&self, counts: impl Fn(OptionalKind) -> bool) -> Result<View<'_>, PeersCommandError> {

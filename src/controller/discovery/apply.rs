@@ -12,12 +12,13 @@ use k8s_openapi::api::coordination::v1::Lease;
 use k8s_openapi::api::core::v1::{ConfigMap, Pod};
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use kube::api::{Patch, PatchParams, Preconditions};
-use kube::{Api, Client};
+use kube::{Api, Client, ResourceExt as _};
 use serde::Serialize;
 use serde_json::{Value, json};
 
 use super::decide::{ListRemoval, ListWrite, Plan, RecordWrite};
 use crate::controller::apply::{ApplyError, annotate_stateful_set, apply_object_with, ensure};
+use crate::controller::guests::{Change, GuestWrite};
 use crate::controller::model::node::Node;
 use crate::controller::model::snapshot::{
     self, LastRestart, ListId, PublishedList, Slot, SlotLease, Snapshot, Validator, Workload,
@@ -141,15 +142,14 @@ pub async fn remove_list(client: &Client, removal: &ListRemoval) -> Result<(), A
 
 /// Writes or removes the PodDisruptionBudget of a group.
 pub async fn budget(client: &Client, step: &BudgetStep) -> Result<(), ApplyError> {
-    budget_of(client, step, 0, false).await
+    budget_of(client, step, resources::disruption_budget).await
 }
 
-/// The same for a group that should have `pods` pods.
+/// The same, with what builds the budget from its name and its evictions.
 pub(super) async fn budget_of(
     client: &Client,
     step: &BudgetStep,
-    pods: u32,
-    is_strict: bool,
+    build: impl Fn(&str, u32) -> Value,
 ) -> Result<(), ApplyError> {
     match step {
         BudgetStep::Write {
@@ -158,16 +158,16 @@ pub(super) async fn budget_of(
             seen,
         } => {
             let api: Api<PodDisruptionBudget> = Api::namespaced(client.clone(), &id.namespace);
-            let mut body = match is_strict {
-                true => resources::strict_disruption_budget(&id.name, *max_unavailable, pods),
-                false => resources::disruption_budget_of(&id.name, *max_unavailable, pods),
-            };
+            let mut body = build(&id.name, *max_unavailable);
             if let Some(version) = seen {
                 body["metadata"]["resourceVersion"] = json!(version);
                 // The two exclude each other: a null removes the one that we do not set.
                 for limit in ["minAvailable", "maxUnavailable"] {
                     body["spec"][limit] = body["spec"][limit].take();
                 }
+                // The same for the label that guests lack.
+                let selector = &mut body["spec"]["selector"]["matchLabels"];
+                selector[labels::NAME] = selector[labels::NAME].take();
                 deadline(api.patch(&id.name, &merge(labels::MANAGER), &Patch::Merge(&body))).await?;
             } else {
                 let object = serde_json::from_value(body)?;
@@ -257,19 +257,37 @@ pub async fn restart(client: &Client, snapshot: &Snapshot, plan: &Plan, slot: &S
     Ok(())
 }
 
-/// Restarts a guest for the request with this digest.
-pub(super) async fn restart_guest(
-    client: &Client,
-    namespace: &str,
-    workload: &Workload,
-    request: &str,
-) -> Result<(), ApplyError> {
-    let api: Api<StatefulSet> = Api::namespaced(client.clone(), namespace);
-    let patch = json!({
-        "metadata": { "resourceVersion": workload.resource_version },
-        "spec": { "template": { "metadata": { "annotations": { labels::RESTART: request } } } },
-    });
-    deadline(api.patch(&workload.name, &merge(labels::MANAGER_ROLLOUT), &Patch::Merge(&patch))).await?;
+/// Patches the StatefulSet or the pod of a guest.
+pub(super) async fn guest(client: &Client, write: &GuestWrite) -> Result<(), ApplyError> {
+    let GuestWrite {
+        node,
+        change,
+        object,
+        patch,
+    } = write;
+    let (namespace, params) = (&node.namespace, merge(labels::MANAGER_ROLLOUT));
+    let pods: Api<Pod> = Api::namespaced(client.clone(), namespace);
+    match change {
+        Change::Records => annotate_stateful_set(client, namespace, object, labels::MANAGER_ROLLOUT, patch).await?,
+        Change::Restart | Change::Release => {
+            let sets: Api<StatefulSet> = Api::namespaced(client.clone(), namespace);
+            deadline(sets.patch_metadata(object, &params, &Patch::Merge(patch))).await?;
+        }
+        Change::Pod => _ = deadline(pods.patch_metadata(object, &params, &Patch::Merge(patch))).await?,
+        Change::Watch(owner) => {
+            let found = deadline(pods.get_metadata_opt(object)).await?;
+            let unwatched = found.filter(|pod| {
+                let mut owners = pod.owner_references().iter();
+                !pod.labels().contains_key(labels::JOINED)
+                    && owners.any(|one| one.controller == Some(true) && one.uid == *owner)
+            });
+            if let Some(pod) = unwatched {
+                let mut patch = patch.clone();
+                patch["metadata"]["resourceVersion"] = json!(pod.resource_version());
+                deadline(pods.patch_metadata(object, &params, &Patch::Merge(patch))).await?;
+            }
+        }
+    }
     Ok(())
 }
 

@@ -46,12 +46,13 @@ pub(super) fn leave_out(plan: &mut Plan, snapshot: &Snapshot, awaited: &BTreeSet
     removals.retain(|removal| !held.contains(&removal.id.namespace));
     budgets.retain(|(BudgetStep::Write { id, .. } | BudgetStep::Remove { id, .. })| !held.contains(&id.namespace));
     reports.retain(|node, _| is_free(node));
-    slots.retain(|network, _| {
+    slots.retain(|network, planned| {
         let validators = snapshot
             .validators
             .iter()
             .filter(|one| one.network.short_hash() == network);
         let holders = snapshot.slots.get(network).into_iter().flat_map(|lease| &lease.slots);
+        let holders = holders.chain(planned.write.iter().flat_map(|write| &write.slots));
         validators
             .map(|one| &one.id)
             .chain(holders.map(|slot| &slot.node))

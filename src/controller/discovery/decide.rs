@@ -11,7 +11,7 @@ use ahash::AHashMap;
 use jiff::Timestamp;
 
 use super::{backup, confine, group_metrics, probing, servers, shared_seeds, troubles};
-use crate::controller::guests::{self, GuestPlan};
+use crate::controller::guests::{self, Decided, GuestPlan};
 use crate::controller::model::conditions::{ConditionType, PeersReady, PodBlocked};
 use crate::controller::model::ledger_note::LedgerReason;
 use crate::controller::model::options::Options;
@@ -34,6 +34,7 @@ use crate::controller::peering::quorum::{Generator, Hold, Made, changes_until};
 use crate::controller::peering::tally::is_in;
 use crate::controller::recovery::{self, Input, Recovery, restarts};
 use crate::controller::rollout::guard::Guard;
+use crate::controller::rollout::guest_pods::GuestPods;
 use crate::controller::rollout::needs::{self, Need, Wait};
 use crate::controller::rollout::plan::{PlannedSlots, SlotPlan};
 use crate::controller::rollout::{older_sets, slots};
@@ -117,6 +118,7 @@ pub fn make_plan(observed: &Observed, options: &Options) -> Plan {
         volumes: _,
         consumers: _,
         strict_budgets: _,
+        guest_budgets: _,
         programs,
         probes,
         shared_keys,
@@ -126,7 +128,7 @@ pub fn make_plan(observed: &Observed, options: &Options) -> Plan {
         awaited,
         spacing: _,
     } = observed;
-    let mut plan = plan_groups(observed, options);
+    let (mut plan, decided) = plan_groups(observed, options);
     plan.upgrades = upgrades::plan(snapshot, roster, programs);
     shared_seeds::report(shared_keys, snapshot, &mut plan.reports, &mut plan.group_metrics);
     if let Some(probes) = probes {
@@ -135,7 +137,7 @@ pub fn make_plan(observed: &Observed, options: &Options) -> Plan {
     servers::report(servers, &mut plan);
     plan.troubles = troubles::find(observed.all_examined(), checkups);
     troubles::explain(&plan.troubles, &mut plan.reports);
-    plan.guests = guests::plan(observed, options, &mut plan.reports);
+    plan.guests = guests::plan(observed, options, decided, &mut plan.reports);
     plan.wake = plan.wake.into_iter().chain(plan.guests.wake).min();
     confine::leave_out(&mut plan, snapshot, awaited);
     if !plan.upgrades.parameters.is_empty() || !plan.upgrades.reminders.is_empty() {
@@ -154,7 +156,7 @@ pub(crate) fn claim_namespaces<'a>(observed: &'a Observed, options: &Options) ->
 }
 
 /// Plans the lists, ledgers, quorum sets and restarts of all groups.
-fn plan_groups(observed: &Observed, options: &Options) -> Plan {
+fn plan_groups(observed: &Observed, options: &Options) -> (Plan, Decided) {
     let Observed {
         snapshot,
         roster,
@@ -183,6 +185,12 @@ fn plan_groups(observed: &Observed, options: &Options) -> Plan {
             });
         }
     }
+    let of_guests = plan
+        .records
+        .extract_if(.., |write| roster.of(&write.node).guest.is_some());
+    let members = of_guests.map(|write| (write.node, write.member)).collect();
+    let guest_pods = GuestPods::new(observed, options, &groups);
+    needs.extend(guests::restarts::of_pods(snapshot, options, &guest_pods));
     let input = Input {
         snapshot,
         roster,
@@ -203,7 +211,11 @@ fn plan_groups(observed: &Observed, options: &Options) -> Plan {
     let organisation_guard = OrganisationGuard::new(snapshot, roster, observed.spacing);
     plan.organisations = organisation_guard.plan();
     let evictions = &plan.organisations.evictions;
-    (plan.budgets, plan.strict_budgets) = budgets::plan_with(snapshot, options, &groups, evictions, strict_budgets);
+    let drains = guests::drains::plan(snapshot, options, &guest_pods, evictions);
+    let has_guests = |list: &ListId| drains.budgets.contains_key(list);
+    (plan.budgets, plan.strict_budgets) =
+        budgets::plan_with(snapshot, options, &groups, evictions, strict_budgets, has_guests);
+    plan.budgets.extend(drains.steps(observed));
     let unseen = SlotLease {
         resource_version: None,
         readable: true,
@@ -211,8 +223,11 @@ fn plan_groups(observed: &Observed, options: &Options) -> Plan {
     };
     let guard = Guard::new(snapshot, options, &groups)
         .with_volumes(volumes)
+        .with_guests(&guest_pods)
         .with_organisations(&organisation_guard);
-    for network in groups::networks(snapshot, &groups) {
+    let mut networks = groups::networks(snapshot, &groups);
+    networks.extend(guest_pods.lists.values().map(|list| list.lease.as_str()));
+    for network in networks {
         let lease = snapshot.slots.get(network).unwrap_or(&unseen);
         let lease = restarts::without_void_slots(lease, &groups, &recovery);
         let mut slots = slots::plan(snapshot, options, network, &lease, &groups, &needs, &guard);
@@ -255,8 +270,9 @@ fn plan_groups(observed: &Observed, options: &Options) -> Plan {
     report_ledgers(&recovery, observed, &mut plan.reports);
     plan.recovery = recovery;
     plan.wake = wake(snapshot, options, &groups, &plan);
+    let turns = guests::turns::plan(snapshot, options, &guest_pods, &needs, &plan.slots);
     plan.views = groups.into_iter().map(|group| (group.id, group.views)).collect();
-    plan
+    (plan, Decided { members, turns, drains })
 }
 
 impl Plan {

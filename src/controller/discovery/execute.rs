@@ -23,7 +23,7 @@ use super::unwritten::{self, Subject, Unwritten, lines};
 use super::{apply, introductions, maintenance};
 use crate::controller::ControllerConfig;
 use crate::controller::apply::{ApplyError, StatusPatcher, recorder};
-use crate::controller::guests::Change;
+use crate::controller::guests::{GuestWrite, turns};
 use crate::controller::model::budget::Expected;
 use crate::controller::model::options::Spacing;
 use crate::controller::model::published_settings::PublishedSettings;
@@ -34,6 +34,7 @@ use crate::controller::observe::observed::Observed;
 use crate::controller::peering::budgets::BudgetStep;
 use crate::controller::peering::groups;
 use crate::controller::recovery::stragglers;
+use crate::controller::resources;
 use crate::controller::rollout::plan::{PlannedSlots, Step};
 use crate::controller::status::events::{EventReason, Events, Reporting};
 use crate::labels;
@@ -196,7 +197,12 @@ impl Execution<'_> {
         let (BudgetStep::Write { id, .. } | BudgetStep::Remove { id, .. }) = step;
         let budget = format!("{}/{}", id.namespace, id.name);
         let pods = Expected::of(&self.observed.snapshot.validators).pods(id);
-        match apply::budget_of(&self.executor.client, step, pods, self.plan.strict_budgets.contains(id)).await {
+        let build = |list: &str, evictions| match self.plan.guests.drains.budgets.get(id) {
+            Some(budget) => resources::budget_with_guests(list, budget.least()),
+            None if self.plan.strict_budgets.contains(id) => resources::strict_disruption_budget(list, evictions, pods),
+            None => resources::disruption_budget_of(list, evictions, pods),
+        };
+        match apply::budget_of(&self.executor.client, step, build).await {
             Ok(()) => {}
             // A user's own budget of this name protects the validators as well.
             Err(error) if error.is_conflict() => {
@@ -230,6 +236,7 @@ impl Execution<'_> {
         let client = &self.executor.client;
         let (node, result) = match step {
             Step::Restart(slot) | Step::ApplyTemplate(slot) => (&slot.node, self.take_down(step, slot).await),
+            Step::GiveBack(slot) if slot.deletes_pod() => (&slot.node, self.keep_pod(slot).await),
             Step::GiveBack(slot) => (
                 &slot.node,
                 apply::give_back(client, &self.observed.snapshot, slot).await,
@@ -294,7 +301,7 @@ impl Execution<'_> {
         let seen = caches.observe_now(client, &namespaces, now).await?;
         let mut seen = self.observed.with_objects_of(seen);
         self.executor.answers.mark(&mut seen.snapshot);
-        if !introductions::are_current(&seen, &slot.uid, &namespaces).await {
+        if !introductions::are_current(&seen, slot, &namespaces).await {
             return Err(ApplyError::Outdated);
         }
         let asked = Instant::now();
@@ -302,6 +309,9 @@ impl Execution<'_> {
         let decided = make_plan(&seen, &config.options);
         if !decided.slots.values().any(|slots| slots.steps.contains(step)) {
             return Err(ApplyError::Outdated);
+        }
+        if slot.deletes_pod() {
+            return self.delete_pod(&seen, slot).await;
         }
         let write = Box::pin(self.restart(slot));
         if !has_answered || !decided.organisations.reporters.contains(&slot.node) {
@@ -319,8 +329,12 @@ impl Execution<'_> {
         if slot.cause != Cause::SpecChanged {
             return apply::restart(client, &self.observed.snapshot, self.plan, slot).await;
         }
-        if self.observed.roster.of(&slot.node).guest.is_some() {
-            return self.change_guest(&slot.node, &Change::Restart).await;
+        if let Some((validator, guest)) = self.observed.guest(&slot.uid) {
+            return apply::guest(
+                client,
+                &GuestWrite::restart(validator, guest).ok_or(ApplyError::Outdated)?,
+            )
+            .await;
         }
         let node = caches.cached_node(&slot.node).ok_or(ApplyError::Outdated)?;
         let node = node.whole().map_err(|_| ApplyError::Outdated)?;
@@ -352,6 +366,10 @@ impl Execution<'_> {
                 "RestartForPeers",
                 "the members of its group changed: restarting it to load the list".to_owned(),
             ),
+            Step::ApplyTemplate(slot) if slot.deletes_pod() => {
+                let (holder, _) = self.observed.guest(&slot.uid)?;
+                ("RestartForSpec", format!("{}: deleting its pod", turns::cause(holder)))
+            }
             Step::ApplyTemplate(slot) => {
                 let mut validators = self.observed.snapshot.validators.iter();
                 let holder = validators.find(|validator| validator.uid == slot.uid)?;

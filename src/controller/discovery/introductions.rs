@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use super::sidecars::{self, Question, Sidecar};
 use crate::controller::model::guest::Guest;
-use crate::controller::model::snapshot::Validator;
+use crate::controller::model::snapshot::{Slot, Validator};
 use crate::controller::observe::observed::Observed;
 use crate::labels;
-use crate::ledger::introduction::{Introduction, PATH, State};
+use crate::ledger::introduction::{Introduction, PATH};
 
 /// Time between two rounds. They take the place of a readiness probe.
 const INTERVAL: Duration = Duration::from_secs(2);
@@ -33,26 +33,18 @@ pub(super) fn targets(observed: &Observed) -> Vec<Target> {
         .collect()
 }
 
-/// Whether a restart of the validator with this uid rests on what the guests of its network say now, in these namespaces.
-/// A standing can be as old as the last leader.
-pub(super) async fn are_current(observed: &Observed, holder: &str, namespaces: &BTreeSet<&str>) -> bool {
-    let network = observed
-        .snapshot
-        .validators
-        .iter()
-        .find(|one| one.uid == holder)
-        .map(|one| &one.network);
+/// Whether the restart in this slot rests on what the guests of its list and network say now, in these namespaces. A standing
+/// can be as old as the last leader.
+pub(super) async fn are_current(observed: &Observed, slot: &Slot, namespaces: &BTreeSet<&str>) -> bool {
+    let mut validators = observed.snapshot.validators.iter();
+    let network = validators.find(|one| one.uid == slot.uid).map(|one| &one.network);
     let questions = observed.guests().filter_map(|(validator, _, guest)| {
         let is_near = namespaces.contains(validator.id.namespace.as_str()) && Some(&validator.network) == network;
-        let counts = validator.uid == holder || (is_near && validator.is_voting());
-        let stored = guest.standing_of(validator.pod.as_ref()).filter(|_| counts)?.state;
+        let is_up = guest.presence(validator.pod.as_ref()).is_up();
+        let counts = validator.uid == slot.uid || (is_up && (is_near || validator.list == slot.group));
+        let stored = guest.standing_of(validator.pod.as_ref()).filter(|_| counts)?;
         let answer = ask(target(validator, guest)?);
-        Some(async move {
-            answer
-                .await
-                .1
-                .is_some_and(|now| (now.state == State::InSync) == (stored == State::InSync))
-        })
+        Some(async move { stored.agrees_with(&answer.await.1.unwrap_or_default()) })
     });
     let questions: Vec<_> = questions.collect();
     !sidecars::answers(questions).await.contains(&false)

@@ -50,8 +50,8 @@ pub(super) fn targets(observed: &Observed) -> Vec<Target> {
         (validator.id.namespace.clone(), network)
     };
     let able = observed.snapshot.validators.iter().filter_map(|validator| {
-        let details =
-            Some(observed.roster.of(&validator.id)).filter(|details| details.has_sidecar || details.guest.is_some())?;
+        let details = Some(observed.roster.of(&validator.id))
+            .filter(|details| details.has_sidecar || details.guest.as_ref().is_some_and(|guest| !guest.is_bare))?;
         Some((validator, details, validator.pod.as_ref()?))
     });
     let waits = |start: Option<&Start>| {

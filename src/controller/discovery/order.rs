@@ -43,7 +43,9 @@ pub type Writer<'a, 'w> = &'w (dyn Fn(Write<'a>) -> BoxFuture<'w, ()> + Sync);
 
 /// Makes the writes of a plan. The others wait for the records until `patience` ends.
 pub async fn execute<'a, 'w>(plan: &'a Plan, patience: BoxFuture<'w, ()>, write: Writer<'a, 'w>) {
-    let records = all(each(&plan.records, Write::Record, write)).boxed();
+    let mut records = each(&plan.records, Write::Record, write);
+    records.extend(each(&plan.guests.writes, Write::Guest, write));
+    let records = all(records).boxed();
     let late = match future::select(records, patience).await {
         Either::Left(_) => ready(()).boxed(),
         Either::Right(((), records)) => records,
@@ -59,7 +61,6 @@ pub async fn execute<'a, 'w>(plan: &'a Plan, patience: BoxFuture<'w, ()>, write:
         all(each(&plan.recovery.orders, Write::Order, write)),
         all(each(&plan.recovery.reminders, Write::Reminder, write)),
         all(each(&plan.recovery.stops, Write::Recall, write)),
-        all(each(&plan.guests.writes, Write::Guest, write)),
     );
 }
 

@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 
 use jiff::Timestamp;
 
-use super::{list_of, restarts};
+use super::{Decided, list_of, restarts, turns};
 use crate::controller::model::conditions::{ConditionType, Finding, PeersReady, PodBlocked};
 use crate::controller::model::guest::Guest;
 use crate::controller::model::options::Options;
@@ -16,13 +16,16 @@ use crate::controller::observe::observed::Observed;
 use crate::controller::rollout::wait::Wait;
 use crate::controller::status::peers::PeersReport;
 use crate::crd::Network;
+use crate::kubernetes::join::MOST_PODS;
 use crate::labels;
 use crate::ledger::introduction::State;
-use crate::peers::NodeId;
 use crate::util::text::plain;
 
 /// The type of the condition.
 pub(crate) const CONDITION: &str = "Connected";
+
+/// The reason of a guest that serves its peers and closes no ledgers.
+pub(crate) const NOT_IN_SYNC: &str = "NotInSync";
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct GuestCondition {
@@ -41,7 +44,7 @@ impl GuestCondition {
     }
 }
 
-fn says(severity: Severity, reason: &'static str, message: &str) -> GuestCondition {
+pub(super) fn says(severity: Severity, reason: &'static str, message: &str) -> GuestCondition {
     GuestCondition {
         severity,
         reason,
@@ -56,10 +59,15 @@ pub(super) fn of(
     validator: &Validator,
     guest: &Guest,
     report: Option<&PeersReport>,
+    decided: &Decided,
 ) -> (GuestCondition, Option<Timestamp>) {
     let snapshot = &observed.snapshot;
     if let Some(condition) = of_stateful_set(validator, guest) {
         return (condition, None);
+    }
+    let turn = decided.turns.get(&validator.uid);
+    if let Some(turn) = turn.filter(|turn| turn.is_cure) {
+        return (turn.condition.clone(), None);
     }
     let shared = observed.shared_keys.get(&validator.id).map(|shared| {
         let message = format!(
@@ -84,7 +92,19 @@ pub(super) fn of(
         )
     });
     let (mut state, due) = of_state(snapshot, options, validator, guest);
+    let budget = decided
+        .drains
+        .budgets
+        .get(&validator.list)
+        .filter(|_| guest.budget.is_some() && turn.is_none());
+    let awaited = budget
+        .and_then(|budget| budget.awaited.as_ref())
+        .filter(|awaited| **awaited != validator.id || !validator.is_voting());
+    if let Some((awaited, command)) = awaited.zip(turns::deletion(validator)) {
+        state.message += &format!("; a drain waits until {awaited} votes and is Ready; to move it anyway: {command}");
+    }
     let findings = report.iter().flat_map(|report| &report.conditions);
+    let findings = findings.filter(|one| !guest.is_restarted_alone() || one.condition() == ConditionType::Reachable);
     if let Some(restart) = findings
         .clone()
         .find(|one| one.reason == PeersReady::RestartPending.into())
@@ -100,23 +120,35 @@ pub(super) fn of(
         )),
         Wait::For(_) | Wait::Until(..) => None,
     });
-    let first = [shared, blocked, of_list(snapshot, validator), Some(state.clone())]
+    let wait = turn
+        .filter(|turn| turn.condition.severity == Waiting)
+        .map(|turn| &turn.condition);
+    let turn = turn.map(|turn| turn.condition.clone());
+    let first = [shared, blocked, turn, of_list(snapshot, validator), Some(state.clone())]
         .into_iter()
         .flatten();
     let all = first.chain(findings.filter_map(of_restart)).chain(held);
-    (all.min_by_key(|one| Reverse(one.severity)).unwrap_or(state), due)
+    let mut gravest = all.min_by_key(|one| Reverse(one.severity)).unwrap_or(state);
+    // The change that waits may be the cure of a graver fault.
+    if let Some(wait) = wait.filter(|wait| wait.reason != gravest.reason) {
+        gravest.message += &format!("; {}", wait.message);
+    }
+    (gravest, due)
 }
 
 fn of_stateful_set(validator: &Validator, guest: &Guest) -> Option<GuestCondition> {
-    let NodeId { namespace, name } = &validator.id;
-    let Some(workload) = validator.workload.as_ref().filter(|_| !validator.deleting) else {
-        return Some(says(
+    let (namespace, name) = (&validator.id.namespace, validator.stateful_set());
+    let leaving = || {
+        says(
             Waiting,
             "Leaving",
             "it has left its list, and its pod has not ended yet",
-        ));
+        )
     };
-    let (reason, message) = if let Some(node) = &guest.claimed_by {
+    let Some(workload) = validator.workload.as_ref().filter(|_| !validator.deleting) else {
+        return Some(leaving());
+    };
+    let (reason, message) = if let Some(node) = &guest.set.claimed_by {
         (
             "NameInUse",
             format!(
@@ -124,24 +156,38 @@ fn of_stateful_set(validator: &Validator, guest: &Guest) -> Option<GuestConditio
                 labels::JOIN
             ),
         )
-    } else if workload.replicas > 1 {
+    } else if guest.set.replicas > MOST_PODS && guest.is_one_of_several() {
+        (
+            "TooManyPods",
+            format!(
+                "it asks for too many pods: kubectl scale statefulset {name} --namespace {namespace} --replicas {MOST_PODS}"
+            ),
+        )
+    } else if guest.set.replicas > 1 && !guest.is_one_of_several() && guest.set.is_admitted {
         (
             "SecondPod",
             format!(
-                "it asks for several pods, and two with one seed harm consensus: kubectl scale statefulset {name} --namespace {namespace} --replicas 1"
+                "it asks for several pods, and two with one seed harm consensus: kubectl scale statefulset {name} --namespace {namespace} --replicas 1. If each has its own seed, add the annotation {}: \"true\"",
+                labels::DISTINCT_SEEDS
             ),
         )
-    } else if guest.added.is_none() {
+    } else if !guest.set.is_admitted {
         (
             "NotAdmitted",
             format!(
-                "it was stored while the webhook was down, and has no sidecar for this list. To add one, which replaces the pod: \
+                "it was stored while the webhook was down, so its label and annotations have no effect. To apply them, which replaces its pods: \
              kubectl rollout restart statefulset {name} --namespace {namespace}"
             ),
         )
+    } else if workload.replicas == 0 && guest.ordinal > 0 {
+        return Some(leaving());
     } else if workload.replicas == 0 {
         return Some(says(Fine, "Stopped", "it is scaled to 0"));
-    } else if workload.waits_for_person && validator.pod.is_none() && validator.blocked().is_none() {
+    } else if workload.waits_for_person
+        && !guest.is_protected()
+        && validator.pod.is_none()
+        && validator.blocked().is_none()
+    {
         return Some(says(
             Waiting,
             "Starting",
@@ -197,8 +243,10 @@ fn of_state(
     validator: &Validator,
     guest: &Guest,
 ) -> (GuestCondition, Option<Timestamp>) {
-    let Some((standing, added)) = guest.standing_of(validator.pod.as_ref()).zip(guest.added.as_ref()) else {
+    let Some((standing, added)) = guest.standing_of(validator.pod.as_ref()).zip(guest.set.added.as_ref()) else {
         let message = match &validator.pod {
+            None if guest.is_protected() => "it waits for its pod",
+            Some(_) if guest.is_bare => "its pod has no sidecar, and counts by its readiness",
             None => {
                 "it has no pod with the sidecar yet. With podManagementPolicy OrderedReady, delete an older pod that is not Ready"
             }
@@ -254,7 +302,7 @@ fn of_state(
             return (says(Fine, "Voting", "it closes ledgers with its network"), None);
         }
         State::Behind | State::InSync => (
-            "NotInSync",
+            NOT_IN_SYNC,
             long,
             "its stellar-core waits for its quorum, or catches up: its log says which".to_owned(),
         ),

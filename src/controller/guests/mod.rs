@@ -1,38 +1,63 @@
 //! What discovery does for guests beyond what it does for any validator. Pure.
 //!
-//! This file records what their sidecars say, and has their kubelets mount a new list at once. `restarts` finds the
-//! reasons to restart one, and `condition` says how each is.
+//! This file plans the writes to their StatefulSets and pods. `records` says what those remember, `restarts` finds the reasons
+//! to restart one, and `drains` plans their budgets. `condition` says how each is, with its place in a rollout from `turns`.
 
 pub(crate) mod condition;
+pub(crate) mod drains;
+mod records;
 pub(crate) mod restarts;
 #[cfg(test)]
+mod simulator;
+#[cfg(test)]
 mod tests;
+pub(crate) mod turns;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use jiff::Timestamp;
+use serde_json::{Value, json};
 
-use super::model::guest::{Guest, Standing};
+use super::model::guest::{Guest, Protection};
 use super::model::options::Options;
-use super::model::snapshot::{Pod, Snapshot, Validator};
+use super::model::snapshot::{MemberRecord, Snapshot, Validator};
 use super::model::times::{is_credible, is_past, later};
 use super::observe::observed::Observed;
 use super::recovery::REMINDER;
 use super::status::peers::PeersReport;
 use crate::crd::PeersStatus;
-use crate::ledger::introduction::{Identity, Introduction, State};
+use crate::kubernetes::join::{RELEASED, record_name};
+use crate::labels;
+use crate::ledger::introduction::Introduction;
+use crate::ledger::to_text;
 use crate::peers::{NodeId, PeerList};
 use condition::GuestCondition;
+use drains::Drains;
+use turns::Turn;
 
 /// Longest time after which a kubelet mounts a changed ConfigMap unasked: its sync period, with jitter.
 const KUBELET_SYNC: Duration = Duration::from_secs(90);
 
+/// Labels or annotations to write; `None` removes one.
+type Edits = BTreeMap<String, Option<String>>;
+
+/// What the plan of the groups has decided about guests.
+#[derive(Debug, Default)]
+pub(crate) struct Decided {
+    /// The memberships that change.
+    pub(crate) members: BTreeMap<NodeId, Option<MemberRecord>>,
+    pub(crate) turns: BTreeMap<String, Turn>,
+    pub(crate) drains: Drains,
+}
+
 #[derive(Debug, Default, PartialEq)]
 pub(crate) struct GuestPlan {
+    /// At most one for each object, because each has a precondition.
     pub(crate) writes: Vec<GuestWrite>,
     /// A StatefulSet has no room for these. Events, metrics and `stellar-operator peers` show them.
     pub(crate) statuses: BTreeMap<NodeId, (GuestCondition, PeersStatus)>,
+    pub(crate) drains: Drains,
     pub(crate) wake: Option<Timestamp>,
 }
 
@@ -40,60 +65,168 @@ pub(crate) struct GuestPlan {
 pub(crate) struct GuestWrite {
     pub(crate) node: NodeId,
     pub(crate) change: Change,
+    /// The name of its StatefulSet or pod.
+    pub(crate) object: String,
+    /// A merge patch.
+    pub(crate) patch: Value,
 }
 
 #[derive(Debug, PartialEq)]
 pub(crate) enum Change {
-    Standing(Standing),
-    /// The annotation of its pod. Any change of a pod makes its kubelet mount the newest list.
-    Reminder(String),
-    /// The restart that a person asked for. A watcher needs no slot for it.
+    /// Annotations of its StatefulSet.
+    Records,
+    /// The restart that a person asked for, by a new template.
     Restart,
+    /// Gives its StatefulSet the update strategy of its user back.
+    Release,
+    /// Labels and annotations of its pod.
+    Pod,
+    /// Labels a pod that no watch has, if the StatefulSet with this uid controls it.
+    Watch(String),
+}
+
+impl GuestWrite {
+    fn to_set(validator: &Validator, change: Change, mut patch: Value) -> Option<Self> {
+        let workload = validator.workload.as_ref()?;
+        patch["metadata"]["resourceVersion"] = json!(workload.resource_version);
+        Some(Self {
+            node: validator.id.clone(),
+            change,
+            object: workload.name.clone(),
+            patch,
+        })
+    }
+
+    pub(crate) fn restart(validator: &Validator, guest: &Guest) -> Option<Self> {
+        let metadata = json!({ "annotations": { labels::RESTART: guest.set.requested_restart.as_ref()? } });
+        Self::to_set(
+            validator,
+            Change::Restart,
+            json!({ "spec": { "template": { "metadata": metadata } } }),
+        )
+    }
 }
 
 /// Takes the guests out of `reports`, which are for StellarNodes.
-pub(crate) fn plan(observed: &Observed, options: &Options, reports: &mut BTreeMap<NodeId, PeersReport>) -> GuestPlan {
+pub(crate) fn plan(
+    observed: &Observed,
+    options: &Options,
+    decided: Decided,
+    reports: &mut BTreeMap<NodeId, PeersReport>,
+) -> GuestPlan {
     let (snapshot, mut plan) = (&observed.snapshot, GuestPlan::default());
+    let mut sets: BTreeMap<&str, (Vec<_>, Edits)> = BTreeMap::new();
     for (validator, details, guest) in observed.guests() {
         let (id, answer) = (&validator.id, details.answers.introduction.as_ref());
-        let mut changes = Vec::new();
-        if let Some(pod) = validator.pod.as_ref().filter(|pod| !pod.deleting && guest.has_sidecar) {
-            let list = list_of(snapshot, validator);
-            let standing = answer.map(|answer| standing(validator, pod, guest, answer, list, snapshot.now));
-            changes.extend(
-                standing
-                    .filter(|new| Some(new) != guest.standing.as_ref())
-                    .map(Change::Standing),
-            );
-            changes.extend(
-                list.and_then(|list| reminder(guest, answer, list, snapshot.now))
-                    .map(Change::Reminder),
-            );
+        let (guests, edits) = sets.entry(&guest.set.uid).or_default();
+        guests.push((validator, guest));
+        records::update(snapshot, validator, guest, answer, edits);
+        if let Some(member) = decided.members.get(id).filter(|_| guest.is_validator()) {
+            edits.insert(record_name(labels::MEMBER, guest.ordinal), member.as_ref().map(to_text));
         }
-        if changes.is_empty()
-            && guest.is_watcher()
-            && restarts::requested(snapshot, options, validator, guest).is_some_and(|need| need.wait.is_none())
-        {
-            changes.push(Change::Restart);
-        }
-        plan.writes.extend(changes.into_iter().map(|change| GuestWrite {
-            node: id.clone(),
-            change,
-        }));
+        let unseen = unseen_pod(validator, guest);
+        let is_repeated = unseen.is_some() || guest.reminder.as_ref().is_some_and(|text| text.contains(' '));
+        plan.writes
+            .extend(unseen.or_else(|| of_pod(snapshot, validator, guest, answer, &decided.drains)));
         let report = guest.is_validator().then(|| reports.remove(id)).flatten();
-        let (condition, due) = condition::of(observed, options, validator, guest, report.as_ref());
-        let reminded = guest
-            .reminder
-            .as_ref()
-            .filter(|text| text.contains(' '))
-            .map(|_| later(snapshot.now, REMINDER));
-        plan.wake = [plan.wake, due, reminded].into_iter().flatten().min();
+        let (condition, due) = condition::of(observed, options, validator, guest, report.as_ref(), &decided);
+        let again = is_repeated.then(|| later(snapshot.now, REMINDER));
+        plan.wake = [plan.wake, due, again].into_iter().flatten().min();
         plan.statuses.insert(
             id.clone(),
             (condition, report.map(|report| report.peers).unwrap_or_default()),
         );
     }
+    let writes = sets
+        .values()
+        .filter_map(|(guests, edits)| of_set(snapshot, options, guests, edits));
+    plan.writes.extend(writes);
+    plan.drains = decided.drains;
     plan
+}
+
+fn of_set(
+    snapshot: &Snapshot,
+    options: &Options,
+    guests: &[(&Validator, &Guest)],
+    edits: &Edits,
+) -> Option<GuestWrite> {
+    let &(validator, guest) = guests.first()?;
+    if !edits.is_empty() {
+        return GuestWrite::to_set(
+            validator,
+            Change::Records,
+            json!({ "metadata": { "annotations": edits } }),
+        );
+    }
+    // Other StatefulSets wait for its last pod only while it is a guest.
+    let is_done = || guest.set.is_up_to_date && guests.iter().all(|(one, _)| turns::slot_of(snapshot, one).is_none());
+    if let Some(Protection::Ends(strategy)) = &guest.set.protection
+        && is_done()
+    {
+        let patch = json!({ "metadata": { "annotations": { labels::HELD: RELEASED } }, "spec": { "updateStrategy": strategy } });
+        return GuestWrite::to_set(validator, Change::Release, patch);
+    }
+    // A single watcher without protection needs no slot.
+    restarts::requested(snapshot, options, validator, guest)
+        .filter(|need| guest.is_watcher() && need.wait.is_none())?;
+    GuestWrite::restart(validator, guest)
+}
+
+/// A pod from before the label, or from after it, matches no watch. A new label replaces no pod.
+fn unseen_pod(validator: &Validator, guest: &Guest) -> Option<GuestWrite> {
+    (guest.is_protected() && guest.set.has_unseen_pods && validator.pod.is_none()).then(|| GuestWrite {
+        node: validator.id.clone(),
+        change: Change::Watch(guest.set.uid.clone()),
+        object: format!("{}-{}", validator.stateful_set(), guest.ordinal),
+        patch: json!({ "metadata": {
+            "labels": { labels::JOINED: validator.list.name },
+            "annotations": { labels::LABELLED: labels::JOINED },
+        } }),
+    })
+}
+
+fn of_pod(
+    snapshot: &Snapshot,
+    validator: &Validator,
+    guest: &Guest,
+    answer: Option<&Introduction>,
+    drains: &Drains,
+) -> Option<GuestWrite> {
+    let pod = validator.pod.as_ref().filter(|pod| !pod.deleting)?;
+    let budget = drains
+        .selected
+        .contains(&validator.uid)
+        .then(|| labels::peers_value(&validator.list.name));
+    let is_needed = |label: &&str| {
+        if *label == labels::PEERS {
+            budget.is_some()
+        } else {
+            guest.is_protected()
+        }
+    };
+    let (mut ours, gone): (Vec<&str>, Vec<&str>) = guest.labelled.iter().copied().partition(is_needed);
+    let mut edited: Edits = gone.into_iter().map(|label| (label.to_owned(), None)).collect();
+    if budget.is_some() && budget != guest.budget {
+        edited.insert(labels::PEERS.to_owned(), budget);
+        ours.push(labels::PEERS);
+        ours.dedup();
+    }
+    let mut annotations = Edits::new();
+    if !edited.is_empty() {
+        annotations.insert(labels::LABELLED.to_owned(), (!ours.is_empty()).then(|| ours.join(" ")));
+    }
+    // Any change of a pod makes its kubelet mount the newest list.
+    let list = list_of(snapshot, validator).filter(|_| guest.has_sidecar);
+    if let Some(text) = list.and_then(|list| reminder(guest, answer, list, snapshot.now)) {
+        annotations.insert(labels::LIST_VERSION.to_owned(), Some(text));
+    }
+    (!annotations.is_empty()).then(|| GuestWrite {
+        node: validator.id.clone(),
+        change: Change::Pod,
+        object: pod.name.clone(),
+        patch: json!({ "metadata": { "resourceVersion": pod.resource_version, "labels": edited, "annotations": annotations } }),
+    })
 }
 
 /// The published list of a guest, unless it is known to be of another network.
@@ -103,44 +236,6 @@ fn list_of<'a>(snapshot: &'a Snapshot, validator: &Validator) -> Option<&'a Peer
         validator.network.passphrase(),
     );
     (network.is_empty() || list.other_network(network).is_none()).then_some(list)
-}
-
-/// What a new pod has not told yet stays as it was, so that a restart removes no member (rule R5).
-fn standing(
-    validator: &Validator,
-    pod: &Pod,
-    guest: &Guest,
-    answer: &Introduction,
-    list: Option<&PeerList>,
-    now: Timestamp,
-) -> Standing {
-    let told = answer.core.as_ref().filter(|core| core.is_sound());
-    let core = told.map(|told| {
-        let before = guest.core().filter(|before| before.network == told.network);
-        Identity {
-            is_validator: told.is_validator.or_else(|| before?.is_validator),
-            has_ledgers: told.has_ledgers || (guest.has_claim() && before.is_some_and(|before| before.has_ledgers)),
-            ..told.clone()
-        }
-    });
-    let lacks = |list: &PeerList| {
-        answer.delivered != Some(list.version) && list.others(&validator.id).any(|peer| peer.address.is_some())
-    };
-    let state = match answer.state {
-        state if state.serves() && told.is_none() => State::Unanswered,
-        State::Behind if !answer.has_peer && list.is_some_and(lacks) => State::Undelivered,
-        state => state,
-    };
-    let same = guest
-        .standing
-        .as_ref()
-        .filter(|old| old.pod == pod.uid && old.state == state && is_credible(old.since, now));
-    Standing {
-        pod: pod.uid.clone(),
-        state,
-        since: same.map_or(now, |old| old.since),
-        core: core.or_else(|| guest.core().cloned()),
-    }
 }
 
 /// A kubelet can see the pod change before the list does. So the value changes in each period until the list has arrived.

@@ -1,14 +1,15 @@
-//! The two reasons to restart a guest: a person asks, or its sidecar could not deliver the list.
+//! The reasons to restart a guest: a person asks, its protected template changed, or its sidecar could not deliver the list.
 
 use std::collections::BTreeMap;
 
-use crate::controller::model::guest::Guest;
+use crate::controller::model::guest::{Guest, Presence};
 use crate::controller::model::options::{Options, RestartMode};
 use crate::controller::model::roster::Roster;
 use crate::controller::model::snapshot::{Cause, Snapshot, Validator};
 use crate::controller::model::times::{is_past, later};
 use crate::controller::peering::groups::Group;
-use crate::controller::rollout::wait::{Need, Wait, by_hand, link_hash, pause, pending_hash};
+use crate::controller::rollout::guest_pods::{GuestList, GuestPod, GuestPods};
+use crate::controller::rollout::wait::{Need, Wait, by_hand, link_hash, pause, pending_hash, restartable};
 use crate::labels;
 use crate::ledger::introduction::State;
 use crate::peers::NodeId;
@@ -24,6 +25,9 @@ pub(crate) fn adjust(
     for validator in group.validators.iter().chain(&group.other_network) {
         let Some(guest) = roster.guest(validator) else { continue };
         needs.remove(&validator.id);
+        if guest.is_restarted_alone() {
+            continue;
+        }
         let need = requested(snapshot, options, validator, guest)
             .or_else(|| undelivered(snapshot, options, group, validator, guest));
         needs.extend(need.map(|need| (validator.id.clone(), vec![need])));
@@ -31,13 +35,11 @@ pub(crate) fn adjust(
 }
 
 pub(super) fn requested(snapshot: &Snapshot, options: &Options, validator: &Validator, guest: &Guest) -> Option<Need> {
-    let is_ours = guest.added.is_some() && guest.claimed_by.is_none() && validator.is_wanted();
-    let hash = pending_hash("restart", guest.requested_restart.as_ref().filter(|_| is_ours)?);
-    let loses_ledger = || {
-        let why = "it has no PVC, so a restart loses its ledger. To accept that";
-        (!guest.has_claim() && !guest.accepts_data_loss)
-            .then(|| annotation(why, validator, labels::ACCEPT_DATA_LOSS, "true"))
-    };
+    let is_ours = guest.set.added.is_some()
+        && guest.set.claimed_by.is_none()
+        && !guest.is_restarted_alone()
+        && validator.is_wanted();
+    let hash = pending_hash("restart", guest.set.requested_restart.as_ref().filter(|_| is_ours)?);
     // A validator that does not vote gets its slot whatever the others do.
     let may_vote_unseen = || {
         let pod = validator.pod.as_ref()?;
@@ -45,11 +47,64 @@ pub(super) fn requested(snapshot: &Snapshot, options: &Options, validator: &Vali
     };
     Some(Need {
         cause: Cause::SpecChanged,
-        wait: held_back(snapshot, options, validator, &hash)
-            .or_else(loses_ledger)
+        wait: held_back(snapshot, options, validator, guest, &hash)
+            .or_else(|| loses_ledger(validator, guest))
             .or_else(may_vote_unseen),
         hash,
     })
+}
+
+/// The needs of the guests whose pods the operator deletes.
+pub(crate) fn of_pods(
+    snapshot: &Snapshot,
+    options: &Options,
+    pods: &GuestPods<'_>,
+) -> impl Iterator<Item = (NodeId, Vec<Need>)> {
+    let all = pods
+        .lists
+        .values()
+        .flat_map(|list| list.pods.iter().map(move |pod| (list, pod)));
+    all.filter_map(|(list, pod)| Some((pod.validator.id.clone(), vec![new_pod(snapshot, options, list, pod)?])))
+}
+
+fn new_pod(snapshot: &Snapshot, options: &Options, list: &GuestList<'_>, own: &GuestPod<'_>) -> Option<Need> {
+    let GuestPod {
+        validator,
+        guest,
+        presence,
+    } = *own;
+    let (workload, pod) = restartable(validator).filter(|_| guest.set.is_admitted)?;
+    if !(guest.is_protected() && validator.is_outdated()) && guest.replace.as_ref() != Some(&pod.uid) {
+        return None;
+    }
+    let hash = pending_hash(&pod.uid, workload.update_revision.as_ref()?);
+    // Its record is what the new pod is compared with.
+    let is_unknown = presence == Presence::Unheard || (presence.is_up() && guest.is_protected() && !own.is_recorded());
+    let unknown = || is_unknown.then(|| Wait::For("the operator has not heard from its pod yet".into()));
+    let lower = || {
+        guest.set.added.as_ref().filter(|added| added.is_ordered)?;
+        let mut lower = list
+            .pods
+            .iter()
+            .filter(|other| other.guest.set.uid == guest.set.uid && other.guest.ordinal < guest.ordinal);
+        let id = &lower.find(|other| other.guest.ready_since.is_none())?.validator.id;
+        Some(Wait::For(
+            format!("with OrderedReady, it would get no new pod until {id} is Ready").into(),
+        ))
+    };
+    Some(Need {
+        cause: Cause::SpecChanged,
+        wait: held_back(snapshot, options, validator, guest, &hash)
+            .or_else(|| loses_ledger(validator, guest))
+            .or_else(unknown)
+            .or_else(lower),
+        hash,
+    })
+}
+
+fn loses_ledger(validator: &Validator, guest: &Guest) -> Option<Wait> {
+    let why = "it has no PVC for its ledger, so a restart loses that. To accept the loss";
+    (!guest.has_claim && !guest.accepts_data_loss).then(|| annotation(why, validator, labels::ACCEPT_DATA_LOSS, "true"))
 }
 
 /// A new pod mounts the list anew, and gets it in `KNOWN_PEERS`. That is tried once for the same members (rule R2).
@@ -68,7 +123,7 @@ fn undelivered(
         validator.workload.as_ref()?.last_restart.as_ref(),
     );
     // On SDF's networks its organisation is not known.
-    let is_allowed = options.restart != RestartMode::Never && guest.has_claim() && validator.network.is_private();
+    let is_allowed = options.restart != RestartMode::Never && guest.has_claim && validator.network.is_private();
     if !is_allowed || !group.is_published() || last.is_some_and(|last| last.view == *view) {
         return None;
     }
@@ -78,7 +133,7 @@ fn undelivered(
         options.propagation + options.live_wait,
     );
     let wait = match is_past(since, span, snapshot.now) {
-        true => held_back(snapshot, options, validator, &hash),
+        true => held_back(snapshot, options, validator, guest, &hash),
         false => Some(Wait::Until(
             later(since, span),
             "first its sidecar has some time to deliver the list".into(),
@@ -91,9 +146,9 @@ fn undelivered(
     })
 }
 
-fn held_back(snapshot: &Snapshot, options: &Options, validator: &Validator, hash: &str) -> Option<Wait> {
+fn held_back(snapshot: &Snapshot, options: &Options, validator: &Validator, guest: &Guest, hash: &str) -> Option<Wait> {
     let second_pod = || {
-        (validator.workload.as_ref()?.replicas > 1)
+        (guest.set.replicas > 1 && !guest.is_one_of_several())
             .then(|| Wait::ForPerson("its StatefulSet has more than one pod".into()))
     };
     let unapproved = || {
@@ -101,13 +156,13 @@ fn held_back(snapshot: &Snapshot, options: &Options, validator: &Validator, hash
         waits.then(|| annotation("it waits for approval", validator, labels::APPROVE_RESTART, hash))
     };
     pause(snapshot, validator)
-        .or_else(|| by_hand(validator))
+        .or_else(|| by_hand(validator).filter(|_| !guest.is_protected()))
         .or_else(second_pod)
         .or_else(unapproved)
 }
 
-fn annotation(why: &str, validator: &Validator, annotation: &str, value: &str) -> Wait {
-    let NodeId { namespace, name } = &validator.id;
+pub(super) fn annotation(why: &str, validator: &Validator, annotation: &str, value: &str) -> Wait {
+    let (namespace, name) = (&validator.id.namespace, validator.stateful_set());
     Wait::ForPerson(
         format!("{why}: kubectl annotate statefulset {name} --namespace {namespace} --overwrite {annotation}={value}")
             .into(),

@@ -7,6 +7,7 @@ use serde_json::{Value, json};
 use super::*;
 use crate::admission::join::tests::{chart, created, with};
 use crate::controller::discovery::decide::{Plan, make_plan};
+use crate::controller::model::guest::Standing;
 use crate::controller::model::options::{AddressMode, RestartMode};
 use crate::controller::model::quorum::MadeQuorum;
 use crate::controller::model::snapshot::PublishedList;
@@ -18,11 +19,12 @@ use crate::controller::samples::{self, at, list_id};
 use crate::core_config::QuorumSet;
 use crate::crd::Network;
 use crate::labels;
+use crate::ledger::introduction::{Identity, State};
 use crate::ledger::{from_text, to_text};
 
 const PRIVATE: &str = "Ours ; 2026";
 
-fn key(index: usize) -> String {
+pub(super) fn key(index: usize) -> String {
     format!(
         "{}",
         stellar_strkey::ed25519::PublicKey([u8::try_from(index).unwrap(); 32])
@@ -33,7 +35,7 @@ fn id(name: &str) -> NodeId {
     NodeId::new("stellar", name)
 }
 
-fn cached<K: Cached + serde::de::DeserializeOwned>(object: Value) -> Arc<K> {
+pub(super) fn cached<K: Cached + serde::de::DeserializeOwned>(object: Value) -> Arc<K> {
     let mut object: K = serde_json::from_value(object).unwrap();
     object.trim();
     Arc::new(object)
@@ -304,9 +306,9 @@ fn an_answer_is_stored_once_and_silence_forgets_no_identity() {
             has_peer: false,
         });
         let mut writes = make_plan(&observed, &Options::default()).guests.writes.into_iter();
-        let written = writes.find_map(|write| match write.change {
-            Change::Standing(standing) => Some((standing.state, standing.core)),
-            _ => None,
+        let written = writes.find_map(|write| {
+            let standing: Standing = from_text(write.patch["metadata"]["annotations"][labels::STANDING].as_str()?)?;
+            Some((standing.state, standing.core))
         });
         assert_eq!(written, expected.map(|state| (state, core.clone())));
     }
@@ -392,4 +394,20 @@ fn a_guest_is_in_no_generated_quorum_set_and_holds_back_a_newer_protocol() {
         vote.message.contains("stellar/g0, which supports only protocol 26"),
         "{vote:?}"
     );
+}
+
+#[test]
+fn a_pod_with_the_name_of_a_stateful_set_gets_a_longer_one() {
+    let several =
+        json!({ "metadata": { "annotations": { labels::DISTINCT_SEEDS: "true" } }, "spec": { "replicas": 2 } });
+    let objects = Objects {
+        stateful_sets: [with(chart("core"), "", &several), chart("core-1")]
+            .map(|set| cached(created(&set)))
+            .into(),
+        ..Objects::default()
+    };
+    let observed = objects.observe(at(0));
+    let names: Vec<&str> = observed.guests().map(|(one, ..)| &*one.id.name).collect();
+    assert_eq!(names, ["core-0", "core-1", "core-1.core"]);
+    assert_eq!(crate::kubernetes::join::split_pod_name(names[2]), Some(("core", 1)));
 }

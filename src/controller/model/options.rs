@@ -169,6 +169,11 @@ pub(crate) struct Spacing {
 }
 
 impl Spacing {
+    /// A time in which at least that many ledgers close: stellar-core aims at 5 s for each.
+    pub(crate) fn span(self) -> Duration {
+        Duration::from_secs(6) * self.ledgers.into()
+    }
+
     pub(crate) const NONE: Self = Self { ledgers: 0 };
 }
 

@@ -92,7 +92,8 @@ impl Objects {
             }
         }
         let nodes = validators.len();
-        for record in guests::records(self, &events, |set| claimant(set, known)) {
+        let is_node = |id: &NodeId| known.instances.get(id).is_some_and(|one| one.node.is_some());
+        for record in guests::records(self, &events, |set| claimant(set, known), is_node) {
             match record.details.guest.as_ref().is_some_and(|guest| guest.is_validator()) {
                 true => validators.push(roster.enrol(record)),
                 false => roster.unlisted.push(record),

@@ -36,6 +36,7 @@ use crate::controller::model::scope::{Scope, ScopePart};
 use crate::controller::model::snapshot::Snapshot;
 use crate::crd::{GuardedNode, Network, NodeType, StellarNode};
 use crate::kubernetes::api::{ApiError, watched};
+use crate::kubernetes::join::split_pod_name;
 use crate::kubernetes::list::list_in_parts;
 use crate::kubernetes::watched::{Pod, StatefulSet};
 use crate::labels;
@@ -298,11 +299,14 @@ impl Caches {
         self.nodes.iter().find_map(|store| store.get(&reference))
     }
 
-    /// The guest of that name.
+    /// The StatefulSet of the guest of that name.
     pub(crate) fn guest(&self, id: &NodeId) -> Option<Arc<StatefulSet>> {
-        let reference = ObjectRef::new(&id.name).within(&id.namespace);
-        let found = self.stateful_sets.iter().find_map(|store| store.get(&reference));
-        found.filter(|set| set.joins().is_some())
+        let named = |name: &str| {
+            let reference = ObjectRef::new(name).within(&id.namespace);
+            let found = self.stateful_sets.iter().find_map(|store| store.get(&reference));
+            found.filter(|set| set.joins().is_some())
+        };
+        named(&id.name).or_else(|| named(split_pod_name(&id.name)?.0).filter(|set| set.has_distinct_seeds()))
     }
 
     /// What the caches say.

@@ -174,8 +174,8 @@ pub(super) fn json_annotation<T: DeserializeOwned>(annotations: &BTreeMap<String
 /// The membership in a StatefulSet's annotation. Anyone with write access to StatefulSets can forge it, and its address
 /// goes into the lists of other namespaces. So a record with an address that the operator cannot have written is
 /// ignored.
-fn member(annotations: &BTreeMap<String, String>, id: &NodeId) -> Option<MemberRecord> {
-    let record: MemberRecord = json_annotation(annotations, labels::MEMBER)?;
+pub(super) fn member(annotations: &BTreeMap<String, String>, name: &str, id: &NodeId) -> Option<MemberRecord> {
+    let record: MemberRecord = json_annotation(annotations, name)?;
     (port_of_address(id, &record.address) == Some(record.port)).then_some(record)
 }
 
@@ -197,7 +197,7 @@ pub(super) fn convert_workload(object: &StatefulSet, id: &NodeId) -> Workload {
         history: pods.and_then(|pods| served_history(pods.spec.as_ref()?)),
         spec_hash: template::of_stored(object),
         drift: Drift::of(&object.metadata),
-        member: member(annotations, id),
+        member: member(annotations, labels::MEMBER, id),
         last_restart: json_annotation(annotations, labels::LAST_RESTART),
         given_back: annotations
             .get(labels::SLOT_GIVEN_BACK)

@@ -175,7 +175,7 @@ fn a_record_longer_than_ours_is_ignored() {
         });
         let text = record.to_string() + &" ".repeat(spaces);
         let annotations = BTreeMap::from([(labels::MEMBER.to_owned(), text)]);
-        member(&annotations, &NodeId::new("stellar", "validator-1")).is_some()
+        member(&annotations, labels::MEMBER, &NodeId::new("stellar", "validator-1")).is_some()
     };
     assert!(believed(0) && !believed(LONGEST_RECORD));
 }

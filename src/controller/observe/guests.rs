@@ -4,38 +4,40 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
+use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use kube::ResourceExt as _;
 
 use super::assemble::{Objects, best_pod, explain};
 use super::blocked::LastEvents;
-use super::convert::{convert_pod, convert_workload, json_annotation};
+use super::convert::{convert_pod, convert_workload, json_annotation, leaves_updates_to_a_person, member};
 use super::namespaces::pauses;
 use super::observed::Observed;
 use crate::controller::exclusivity::shared_keys::{MAX_NAMED, SharedKey};
-use crate::controller::model::guest::{Guest, Standing};
+use crate::controller::model::guest::{Guest, GuestSet, NEW_POD, Protection, Standing};
 use crate::controller::model::roster::{Details, Record};
 use crate::controller::model::snapshot::{self, ListId, Validator, Workload};
 use crate::controller::model::template;
 use crate::controller::model::verdict::Verdict;
 use crate::controller::model::votes::Program;
+use crate::controller::resources::budget_with_guests;
 use crate::crd::{Network, default_peer_port};
-use crate::kubernetes::join::{Added, restart_digest};
+use crate::kubernetes::join::{Added, MOST_PODS, ordinal_of_record, record_name, restart_digest, split_pod_name};
 use crate::kubernetes::names::is_subdomain;
-use crate::kubernetes::stored::StoredStatefulSet as _;
 use crate::kubernetes::watched::{Pod, StatefulSet};
 use crate::labels;
-use crate::ledger::introduction::{Identity, State};
+use crate::ledger::introduction::Identity;
 use crate::peers::NodeId;
 
 /// Stands for the hash of a spec. Only a request for a restart changes the identity of a guest's template.
 const TEMPLATE: &str = "guest";
 
 /// The record of each guest, and of each pod that outlives one. `claimant` finds the StellarNode that stands for a
-/// StatefulSet.
+/// StatefulSet, and `is_node` tells the names of StellarNodes.
 pub(super) fn records(
     objects: &Objects,
     events: &LastEvents<'_>,
     claimant: impl Fn(&StatefulSet) -> Option<String>,
+    is_node: impl Fn(&NodeId) -> bool,
 ) -> Vec<Record> {
     let mut pods: BTreeMap<NodeId, Vec<Arc<Pod>>> = BTreeMap::new();
     for pod in objects
@@ -49,21 +51,73 @@ pub(super) fn records(
                 .push(Arc::clone(pod));
         }
     }
-    let guests = objects.stateful_sets.iter().filter_map(|set| {
-        let (list, id) = (set.joins()?, NodeId::new(set.namespace()?, set.name_any()));
-        let own = pods.remove(&id).unwrap_or_default();
-        let pod = best_pod(&own, Some(set), &id.name);
-        let mut guest = guest(set, list, pod.as_deref());
-        guest.runs |= !own.is_empty();
-        guest.claimed_by = claimant(set);
-        let mut record = record(validator(id, list, set, pod.as_deref(), &guest), guest);
-        explain(&mut record.validator, Some(set), pod.as_deref(), events);
-        Some(record)
+    let sets = objects.stateful_sets.iter().filter_map(|set| {
+        let list = set.joins()?;
+        Some((NodeId::new(set.namespace()?, set.name_any()), (&**set, list)))
     });
-    let mut records: Vec<Record> = guests.collect();
-    records.extend(pods.into_iter().filter_map(|(id, pods)| left_over(id, pods.first()?)));
+    let sets: BTreeMap<NodeId, (&StatefulSet, &String)> = sets.collect();
+    let of_pod = |set: &NodeId, pod: String| {
+        let mut id = NodeId::new(&set.namespace, pod);
+        if sets.contains_key(&id) || is_node(&id) {
+            id.name = format!("{}.{}", id.name, set.name);
+        }
+        id
+    };
+    let mut records = Vec::new();
+    for (id, (set, list)) in &sets {
+        let own = pods.remove(id).unwrap_or_default();
+        let has_several = set.has_distinct_seeds();
+        let places = places(set, &own, has_several);
+        let shared = Arc::new(guest_set(set, list, &places, claimant(set)));
+        for (ordinal, pod) in places {
+            let id = if has_several {
+                of_pod(id, format!("{}-{ordinal}", id.name))
+            } else {
+                id.clone()
+            };
+            let mut guest = guest(set, Arc::clone(&shared), ordinal, pod.as_deref());
+            guest.runs |= !own.is_empty();
+            let mut record = record(validator(id, list, set, pod.as_deref(), &guest), guest);
+            explain(&mut record.validator, Some(set), pod.as_deref(), events);
+            records.push(record);
+        }
+    }
+    for (id, pods) in &pods {
+        let name = |pod: &Pod| {
+            if pods.len() > 1 {
+                of_pod(id, pod.name_any())
+            } else {
+                id.clone()
+            }
+        };
+        records.extend(pods.iter().filter_map(|pod| left_over(name(pod), pod)));
+    }
     records.sort_by(|one, other| one.validator.id.cmp(&other.validator.id));
     records
+}
+
+/// The pods of a StatefulSet, by ordinal.
+type Places = BTreeMap<u32, Option<Arc<Pod>>>;
+
+fn replicas(set: &StatefulSet) -> u32 {
+    set.spec
+        .as_ref()
+        .and_then(|spec| spec.replicas)
+        .map_or(1, i32::unsigned_abs)
+}
+
+/// The ordinals that have a pod or are to get one. The first also stands for a StatefulSet without pods.
+fn places(set: &StatefulSet, pods: &[Arc<Pod>], has_several: bool) -> Places {
+    let name = set.name_any();
+    if !has_several {
+        return [(0, best_pod(pods, Some(set), &name))].into();
+    }
+    let own = pods.iter().filter_map(|pod| {
+        let pod = best_pod(std::slice::from_ref(pod), Some(set), &name)?;
+        Some((split_pod_name(&pod.name_any())?.1, Some(pod)))
+    });
+    let wanted = 0..replicas(set).clamp(1, MOST_PODS);
+    wanted.map(|ordinal| (ordinal, None)).chain(own).collect()
 }
 
 fn record(validator: Validator, guest: Guest) -> Record {
@@ -74,49 +128,117 @@ fn record(validator: Validator, guest: Guest) -> Record {
     Record::new(validator, details)
 }
 
-fn of_template<'a>(set: &'a StatefulSet, annotation: &str) -> Option<&'a String> {
-    set.template()?.annotations.as_ref()?.get(annotation)
-}
-
 /// A user's annotation, on the StatefulSet or on its pod template.
 fn setting<'a>(set: &'a StatefulSet, annotation: &str) -> Option<&'a String> {
     set.annotations()
         .get(annotation)
-        .or_else(|| of_template(set, annotation))
+        .or_else(|| set.of_template(annotation))
 }
 
-fn guest(set: &StatefulSet, list: &str, pod: Option<&Pod>) -> Guest {
-    let added = of_template(set, labels::ADDED).and_then(|text| Added::parse(text));
-    let standing: Option<Standing> = json_annotation(set.annotations(), labels::STANDING);
-    let request = set.annotations().get(labels::RESTART).map(|text| restart_digest(text));
-    let present = set.status.as_ref().and_then(|status| status.replicas);
-    Guest {
-        added: added.filter(|added| added.list == list && is_subdomain(list) && added.peer_port != 0),
-        standing: standing.filter(|standing| standing.core.as_ref().is_none_or(Identity::is_sound)),
-        claimed_by: None,
-        runs: set.spec.as_ref().and_then(|spec| spec.replicas) != Some(0) || present > Some(0),
-        has_sidecar: pod.is_some_and(|pod| started(pod, labels::HEALTH_CONTAINER).is_some()),
-        accepts_data_loss: setting(set, labels::ACCEPT_DATA_LOSS).is_some_and(|value| value == "true"),
-        requested_restart: request.filter(|request| Some(request) != of_template(set, labels::RESTART)),
-        reminder: pod.and_then(|pod| pod.annotations().get(labels::LIST_VERSION).cloned()),
+fn is_true(value: Option<&String>) -> bool {
+    value.is_some_and(|value| value == "true")
+}
+
+fn guest_set(set: &StatefulSet, list: &str, places: &Places, claimed_by: Option<String>) -> GuestSet {
+    let (annotations, status) = (set.annotations(), set.status.clone().unwrap_or_default());
+    let added = set
+        .added()
+        .filter(|added| added.list == list && is_subdomain(list) && added.peer_port != 0);
+    let has_label = set.label().is_some();
+    let is_asked = has_label && is_true(setting(set, labels::PROTECT));
+    let held = set.held().filter(|_| leaves_updates_to_a_person(set));
+    let request = annotations.get(labels::RESTART).map(|text| restart_digest(text));
+    let served = [set.of_template(labels::RESTART), annotations.get(labels::RESTART_SEEN)];
+    let is_stale = |name: &&String| ordinal_of_record(name).is_some_and(|ordinal| !places.contains_key(&ordinal));
+    let present = status.replicas.unwrap_or_default();
+    GuestSet {
+        uid: set.uid().unwrap_or_default(),
+        replicas: replicas(set),
+        is_admitted: added.is_some()
+            && has_label == set.of_template(labels::ADDED).is_some()
+            && (held.is_some() || !is_asked),
+        claimed_by,
+        protection: held.map(|held| {
+            if is_asked {
+                Protection::Lasts
+            } else {
+                Protection::Ends(held.strategy)
+            }
+        }),
+        requested_restart: request.filter(|request| !served.contains(&Some(request))),
+        has_unseen_pods: usize::try_from(present).is_ok_and(|present| present > places.values().flatten().count()),
+        is_up_to_date: status.observed_generation == set.metadata.generation
+            && status.updated_replicas.unwrap_or_default() == present,
+        // Without admission it is not known which pods it has (rule R5).
+        stale_records: annotations
+            .keys()
+            .filter(|_| added.is_some())
+            .filter(is_stale)
+            .cloned()
+            .collect(),
+        added,
     }
 }
 
+fn guest(set: &StatefulSet, shared: Arc<GuestSet>, ordinal: u32, pod: Option<&Pod>) -> Guest {
+    let (annotations, name) = (set.annotations(), |record| record_name(record, ordinal));
+    let standing: Option<Standing> = json_annotation(annotations, &name(labels::STANDING));
+    let of_pod = |name| pod?.annotations().get(name);
+    let running = of_pod(labels::ADDED).and_then(|text| Added::parse(text));
+    let is_bare = pod.is_some() && running.is_none();
+    let had_claim = running.is_none_or(|running| running.has_claim) || setting(set, labels::LEDGER_VOLUME).is_some();
+    // A rollback also takes back the acceptance that came with the withdrawn template.
+    let accepted = setting(set, labels::ACCEPT_DATA_LOSS).or_else(|| of_pod(labels::ACCEPT_DATA_LOSS));
+    Guest {
+        ordinal,
+        standing: standing.filter(|standing| standing.core.as_ref().is_none_or(Identity::is_sound)),
+        proven: json_annotation(annotations, &name(labels::PROVEN)),
+        replace: annotations.get(&name(labels::REPLACE)).cloned(),
+        runs: shared.replicas > 0 || shared.has_unseen_pods,
+        has_sidecar: !is_bare && pod.is_some_and(|pod| started(pod, labels::HEALTH_CONTAINER).is_some()),
+        is_bare: is_bare && shared.protection.is_some(),
+        ready_since: pod.and_then(|pod| convert_pod(pod, default_peer_port()).voting_since),
+        has_claim: had_claim && shared.added.as_ref().is_some_and(|added| added.has_claim),
+        accepts_data_loss: is_true(accepted),
+        reminder: of_pod(labels::LIST_VERSION).cloned(),
+        budget: pod.and_then(|pod| pod.labels().get(labels::PEERS).cloned()),
+        labelled: pod.map(labelled).unwrap_or_default(),
+        set: shared,
+    }
+}
+
+fn labelled(pod: &Pod) -> Vec<&'static str> {
+    let named = pod.annotations().get(labels::LABELLED).map_or("", String::as_str);
+    [labels::JOINED, labels::PEERS]
+        .into_iter()
+        .filter(|label| named.contains(label))
+        .collect()
+}
+
 fn validator(id: NodeId, list: &str, set: &StatefulSet, pod: Option<&Pod>, guest: &Guest) -> Validator {
-    let stored = of_template(set, labels::RESTART).map(String::as_str);
+    let (stored, whole) = (
+        set.of_template(labels::RESTART).map(String::as_str),
+        convert_workload(set, &id),
+    );
+    let given_back = pod.and_then(|pod| pod.annotations().get(labels::SLOT_GIVEN_BACK)?.parse().ok());
     let workload = Workload {
-        ours: guest.added.is_some(),
+        ours: guest.set.added.is_some(),
+        replicas: (guest.ordinal < guest.set.replicas).into(),
+        member: member(set.annotations(), &record_name(labels::MEMBER, guest.ordinal), &id),
+        given_back: whole.given_back.max(given_back),
         spec_hash: Some(template::identity(TEMPLATE, stored)),
         // Whatever its containers are called, and whatever annotations a StellarNode left on it.
         reports: false,
         history: None,
         drift: None,
         assumed: None,
-        ..convert_workload(set, &id)
+        ..whole
     };
     Validator {
         network: Network::parse(guest.core().map_or("", |core| &core.network)),
+        uid: record_name(&guest.set.uid, guest.ordinal),
         spec_port: guest
+            .set
             .added
             .as_ref()
             .map_or_else(default_peer_port, |added| added.peer_port),
@@ -124,10 +246,10 @@ fn validator(id: NodeId, list: &str, set: &StatefulSet, pod: Option<&Pod>, guest
         deleting: set.metadata.deletion_timestamp.is_some(),
         paused: pauses(setting(set, labels::PAUSE_RESTARTS)),
         approved: set.annotations().get(labels::APPROVE_RESTART).cloned(),
-        spec_hash: Some(template::identity(
-            TEMPLATE,
-            guest.requested_restart.as_deref().or(stored),
-        )),
+        spec_hash: Some(match guest.is_restarted_alone() {
+            true => NEW_POD.to_owned(),
+            false => template::identity(TEMPLATE, guest.set.requested_restart.as_deref().or(stored)),
+        }),
         public_key: guest.core().map(|core| core.public_key.clone()),
         workload: Some(workload),
         pod: pod.map(|pod| convert(pod, guest)),
@@ -173,6 +295,7 @@ fn leaver(id: NodeId, list: &str, metadata: &ObjectMeta) -> Validator {
 fn left_over(id: NodeId, pod: &Pod) -> Option<Record> {
     let guest = Guest {
         runs: true,
+        labelled: labelled(pod),
         ..Guest::default()
     };
     let validator = Validator {
@@ -188,26 +311,28 @@ fn started(pod: &Pod, container: &str) -> Option<jiff::Timestamp> {
     Some(state.running.as_ref()?.started_at.as_ref()?.0)
 }
 
-/// The condition Ready is not read: the probe of SDF's chart passes at ledger 1, without a peer.
+/// The condition Ready counts only without a sidecar: the probe of SDF's chart passes at ledger 1, without a peer.
 fn convert(object: &Pod, guest: &Guest) -> snapshot::Pod {
-    let added: Added = json_annotation(object.annotations(), labels::ADDED).unwrap_or_default();
+    let own: Option<Added> = json_annotation(object.annotations(), labels::ADDED);
+    let added = own.or_else(|| guest.set.added.clone()).unwrap_or_default();
+    let any = convert_pod(object, added.peer_port);
     let mut pod = snapshot::Pod {
         port: Some(added.peer_port).filter(|port| *port != 0),
-        started: started(object, &added.container),
+        started: started(object, &added.container).or(any.started.filter(|_| guest.is_bare)),
         dials_peers: true,
         list: None,
         rendered: None,
         report: None,
-        ..convert_pod(object, added.peer_port)
+        ..any
     };
     // A sidecar without its image keeps the pod Pending.
     pod.running |= pod.started.is_some();
-    let standing = guest.standing_of(Some(&pod));
-    let is_validator = guest.core().is_some_and(|core| core.is_validator == Some(true));
-    let votes = standing.is_some_and(|standing| standing.state == State::InSync && is_validator);
-    pod.ready = standing.is_some_and(|standing| standing.state.serves());
-    pod.voting_since = standing.filter(|_| votes).map(|standing| standing.since);
-    pod.silent_since = standing.filter(|_| !votes).map(|standing| standing.since);
+    let (standing, presence) = (guest.standing_of(Some(&pod)), guest.presence(Some(&pod)));
+    pod.ready = presence.is_up() || standing.is_some_and(|standing| standing.state.serves());
+    pod.voting_since = presence.since().filter(|_| !guest.is_watcher());
+    pod.silent_since = standing
+        .filter(|_| pod.voting_since.is_none())
+        .map(|standing| standing.since);
     pod
 }
 
@@ -215,7 +340,10 @@ fn convert(object: &Pod, guest: &Guest) -> snapshot::Pod {
 pub(super) fn programs(observed: &Observed) -> Vec<Program> {
     let known = observed.guests().filter_map(|(validator, _, guest)| {
         Some(Program {
-            version: format!("{}.0.0", guest.core().filter(|_| guest.claimed_by.is_none())?.protocol?),
+            version: format!(
+                "{}.0.0",
+                guest.core().filter(|_| guest.set.claimed_by.is_none())?.protocol?
+            ),
             node: validator.id.clone(),
             network: Some(validator.network.clone()).filter(Network::is_private)?,
             is_replaced: false,
@@ -261,6 +389,31 @@ pub(super) fn shared_keys(observed: &Observed) -> BTreeMap<NodeId, SharedKey> {
                 },
             )
         })
+    });
+    found.collect()
+}
+
+/// The budgets that are as the operator writes one for protected guests, each with the pods that it keeps.
+pub(super) fn budgets(objects: &Objects) -> BTreeMap<ListId, u32> {
+    let found = objects.budgets.iter().filter_map(|budget| {
+        let spec = budget.spec.as_ref()?;
+        spec.selector
+            .as_ref()?
+            .match_labels
+            .as_ref()
+            .filter(|all| all.len() == 1)?;
+        let Some(IntOrString::Int(least)) = spec.min_available else {
+            return None;
+        };
+        let (name, least) = (budget.name_any(), u32::try_from(least).ok()?);
+        let is_ours = serde_json::json!(spec) == budget_with_guests(&name, least)["spec"];
+        is_ours.then_some((
+            ListId {
+                namespace: budget.namespace()?,
+                name,
+            },
+            least,
+        ))
     });
     found.collect()
 }

@@ -40,6 +40,8 @@ pub struct Observed {
     pub(crate) programs: Vec<Program>,
     /// The disruption budgets that protect pods that are not Ready, too, with the evictions that each allows.
     pub(crate) strict_budgets: BTreeMap<ListId, u32>,
+    /// The disruption budgets that cover guests, with the pods that each keeps.
+    pub(crate) guest_budgets: BTreeMap<ListId, u32>,
     /// The condition `Reachable` of each validator that has one; `None` without `--probe-peers`.
     pub(crate) probes: Option<BTreeMap<NodeId, Finding>>,
     /// The validators whose pod reports the same public key as another pod.
@@ -65,6 +67,7 @@ impl Observed {
             consumers: Vec::new(),
             programs: Vec::new(),
             strict_budgets: BTreeMap::new(),
+            guest_budgets: BTreeMap::new(),
             probes: None,
             shared_keys: BTreeMap::new(),
             servers: BTreeMap::new(),
@@ -82,6 +85,7 @@ impl Observed {
             consumers: consumers::find(nodes, &objects.pods),
             programs: votes::programs(nodes, &objects.pods),
             strict_budgets: organisations::strict_budgets(&snapshot, objects),
+            guest_budgets: guests::budgets(objects),
             shared_keys: shared_keys::find(&objects.nodes, &objects.stateful_sets, &objects.pods),
             servers: server_pods::find(&objects.nodes, &objects.pods, &objects.refusals),
             examined: troubles::of_servers(&objects.nodes, &objects.pods),
@@ -113,6 +117,11 @@ impl Observed {
         listed
             .chain(unlisted)
             .filter_map(|(one, details)| Some((one, details, details.guest.as_deref()?)))
+    }
+
+    pub(crate) fn guest(&self, uid: &str) -> Option<(&Validator, &Guest)> {
+        self.guests()
+            .find_map(|(one, _, guest)| (one.uid == uid).then_some((one, guest)))
     }
 
     /// Puts the answers of pods into the records.
@@ -171,6 +180,7 @@ impl Observed {
             roster: newer.roster,
             programs: newer.programs,
             strict_budgets: newer.strict_budgets,
+            guest_budgets: newer.guest_budgets,
             shared_keys: newer.shared_keys,
             servers: newer.servers,
             examined: newer.examined,

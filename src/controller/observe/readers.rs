@@ -5,6 +5,7 @@ use kube::{Resource, ResourceExt as _};
 
 use super::cached_node::CachedNode;
 use super::stores::wait_for_stores;
+use crate::kubernetes::join::MOST_PODS;
 use crate::kubernetes::watched::StatefulSet;
 
 /// Each has one store for each part of the scope.
@@ -35,8 +36,15 @@ impl Readers {
             .stateful_sets
             .iter()
             .flat_map(Store::state)
-            .filter(|set| set.joins().is_some());
-        self.nodes.iter().map(Store::len).sum::<usize>() + guests.count()
+            .filter(|set| set.joins().is_some())
+            .map(|set| {
+                if set.has_distinct_seeds() {
+                    MOST_PODS as usize
+                } else {
+                    1
+                }
+            });
+        self.nodes.iter().map(Store::len).sum::<usize>() + guests.sum::<usize>()
     }
 
     pub(super) fn has(&self, namespace: &str, name: &str) -> bool {

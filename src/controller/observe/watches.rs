@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use futures::{FutureExt as _, Stream, StreamExt as _};
 use kube::core::NamespaceResourceScope;
 use kube::runtime::WatchStreamExt as _;
-use kube::runtime::reflector::{Store, store};
+use kube::runtime::reflector::{ObjectRef, Store, store};
 use kube::runtime::watcher::{self, Event, watcher};
 use kube::{Api, Client, Resource};
 use serde::de::DeserializeOwned;
@@ -80,7 +80,7 @@ impl Watches {
     {
         let (reader, mut writer) = store::<K>();
         let (changed, triggers) = (Arc::clone(&self.changed), self.triggers.clone());
-        let readers = readers.clone();
+        let (readers, cached) = (readers.clone(), reader.clone());
         let (mut seen, mut digests, mut outage) = (Seen::default(), Digests::default(), Outage::default());
         let follow = async move {
             let mut events = pin!(events.default_backoff());
@@ -90,9 +90,14 @@ impl Watches {
                 };
                 let due = digests.update(&event, K::trigger);
                 let event = trimmed(event, &readers);
+                // A StatefulSet or a pod that has just left its list no longer shows that it was on one.
+                let before = match &event {
+                    Event::Apply(object) if K::CAN_LEAVE => cached.get(&ObjectRef::from_obj(object)),
+                    _ => None,
+                };
                 writer.apply_watcher_event(&event);
                 triggers.send(due);
-                if seen.is_news(&event, &readers) {
+                if seen.is_news(&event, &readers) || before.is_some_and(|before| before.concerns(&readers)) {
                     changed.notify_one();
                 }
             }

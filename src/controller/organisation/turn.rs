@@ -3,8 +3,6 @@
 //! A version can fail minutes after its start. So a new template waits until the others have taken part for the
 //! [`Spacing`]. That also covers one that crashes now and then, or that got its template out of turn.
 
-use std::time::Duration;
-
 use jiff::Timestamp;
 
 use super::colleagues::Colleague;
@@ -16,8 +14,6 @@ use crate::ledger::maintenance::MaintenanceReport;
 
 /// The seconds of a ledger that stellar-core aims at.
 const USUAL_LEDGER: u64 = 5;
-/// The same with a margin, for where a time stands for a least number of ledgers.
-const SLOW_LEDGER: Duration = Duration::from_secs(6);
 
 /// The wait for colleagues that only the pod's report tells of. Validators beside each other share slots, and need no
 /// windows.
@@ -68,7 +64,7 @@ pub(super) fn too_soon(
         .filter(|(since, _)| is_credible(*since, now))
         .max_by_key(|(since, _)| *since)?;
     let (name, ledgers) = (newest.name(), spacing.ledgers);
-    let end = later(since, SLOW_LEDGER * ledgers.into());
+    let end = later(since, spacing.span());
     (end > now)
         .then(|| format!("it waits until {end}, when {name} of its organisation has voted for {ledgers} ledgers"))
 }

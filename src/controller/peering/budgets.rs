@@ -32,6 +32,7 @@ type Limits = BTreeMap<ListId, u32>;
 
 /// Plans the changes of all budgets, and names those that are to be strict. Organisations limit the `evictions` of some
 /// groups, and some stored budgets are `strict`. While some StellarNode cannot be parsed, budgets of missing groups stay.
+/// It leaves out each budget that `has_guests`.
 ///
 /// Kubernetes evicts a pod that is not Ready under a strict budget only while another pod is. So a single validator that
 /// may go gets an ordinary one.
@@ -41,6 +42,7 @@ pub(crate) fn plan_with(
     groups: &[Group<'_>],
     evictions: &Limits,
     strict: &Limits,
+    has_guests: impl Fn(&ListId) -> bool,
 ) -> (Vec<BudgetStep>, BTreeSet<ListId>) {
     let expected = LazyCell::new(|| Expected::of(&snapshot.validators));
     let strictly = evictions.iter().filter(|(id, most)| expected.pods(id) > **most);
@@ -49,6 +51,7 @@ pub(crate) fn plan_with(
         .iter()
         .filter(|group| {
             !options.no_disruption_budgets
+                && !has_guests(&group.id)
                 && (!group.nodes.is_empty() || group.other_network.iter().any(|one| selects(one)))
         })
         .map(|group| (&group.id, *evictions.get(&group.id).unwrap_or(&options.max_unavailable)))
@@ -69,7 +72,7 @@ pub(crate) fn plan_with(
     let removals = snapshot
         .budgets
         .iter()
-        .filter(|(id, _)| all_read && !wanted.contains_key(id))
+        .filter(|(id, _)| all_read && !wanted.contains_key(id) && !has_guests(id))
         .map(|(id, budget)| BudgetStep::Remove {
             id: id.clone(),
             uid: budget.uid.clone(),

@@ -1,9 +1,12 @@
 //! What guests mean for the start of a doubted volume. The operator can neither hold their pods nor read their volumes.
 
+use std::collections::BTreeSet;
+
 use super::group::RecoveryGroup;
 use super::participant::Participant;
 use super::plan::Plan;
 use crate::controller::model::guest::Guest;
+use crate::controller::model::snapshot::Validator;
 use crate::controller::model::starts::Pace;
 
 /// Most guests that a message names.
@@ -62,18 +65,19 @@ pub(super) fn against_plan(group: &RecoveryGroup<'_>, plan: &Plan<'_, '_>) -> Op
     let has_begun = plan.is_confirmed && plan.source.runs() && plan.source.reported().is_some();
     let mut running = all(group)
         .filter(|(_, guest)| guest.runs)
-        .map(|(member, _)| &member.validator.id)
+        .map(|(member, _)| member.validator)
         .peekable();
-    let namespace = &running.peek().filter(|_| !plan.is_lossless && !has_begun)?.namespace;
-    let names = running
-        .filter(|id| id.namespace == *namespace)
-        .map(|id| id.name.as_str());
+    let namespace = &running.peek().filter(|_| !plan.is_lossless && !has_begun)?.id.namespace;
+    let names: BTreeSet<&str> = running
+        .filter(|one| one.id.namespace == *namespace)
+        .map(Validator::stateful_set)
+        .collect();
     Some(format!(
         "no quorum votes, and StatefulSets of this network may hold later ledgers: `stellar-operator peers` shows what they \
          lack. To go on from ledger {} and lose any later one, stop them: kubectl scale statefulset {} --namespace \
          {namespace} --replicas 0. Then run: {}",
         plan.newest.number,
-        names.take(MAX_NAMES).collect::<Vec<_>>().join(" "),
+        names.into_iter().take(MAX_NAMES).collect::<Vec<_>>().join(" "),
         group.command()
     ))
 }

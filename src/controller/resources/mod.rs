@@ -225,6 +225,21 @@ pub(crate) fn strict_disruption_budget(list: &str, max_unavailable: u32, pods: u
     budget
 }
 
+/// The budget of a group with protected guests, whose pods have their user's name. It keeps `least` pods.
+pub(crate) fn budget_with_guests(list: &str, least: u32) -> Value {
+    let mut budget = disruption_budget(list, 0);
+    budget["spec"] = json!({
+        "minAvailable": least,
+        "selector": { "matchLabels": { labels::PEERS: labels::peers_value(list) } },
+        // A guest that is not Ready may vote. But a strict budget that keeps no pod would never let that one go.
+        "unhealthyPodEvictionPolicy": if least > 0 { labels::STRICT_EVICTION } else { "AlwaysAllow" },
+    });
+    budget["metadata"]["annotations"] = json!({ "kubernetes.io/description":
+        "A drain waits while another validator does not vote. `stellar-operator peers` names it. To move a pod anyway, delete it."
+    });
+    budget
+}
+
 /// An apply of a StatefulSet's `replicas` alone, for the field manager that scales.
 pub fn scale(name: &str, namespace: &str, replicas: i32) -> Value {
     json!({

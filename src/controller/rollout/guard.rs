@@ -10,6 +10,7 @@ use std::rc::Rc;
 
 use jiff::Timestamp;
 
+use super::guest_pods::GuestPods;
 use super::older_sets;
 use super::quorums::{Effect, Quorums, has_older_set};
 use crate::controller::model::options::{Options, QuorumGuard};
@@ -29,6 +30,7 @@ pub struct Guard<'a> {
     groups: &'a [Group<'a>],
     volumes: &'a Volumes,
     organisations: Option<&'a OrganisationGuard<'a>>,
+    guests: Option<&'a GuestPods<'a>>,
     /// What organisations have answered. The released plan of slots has room only for the text.
     held: RefCell<BTreeMap<NodeId, Hold>>,
     known: RefCell<Known<'a>>,
@@ -61,6 +63,7 @@ impl<'a> Guard<'a> {
             groups,
             volumes: &Volumes::Ignored,
             organisations: None,
+            guests: None,
             held: RefCell::default(),
             known: RefCell::default(),
         }
@@ -77,6 +80,18 @@ impl<'a> Guard<'a> {
             organisations: Some(organisations),
             ..self
         }
+    }
+
+    /// The same, with the guests whose pods the operator deletes.
+    pub(crate) fn with_guests(self, guests: &'a GuestPods<'a>) -> Self {
+        Self {
+            guests: Some(guests),
+            ..self
+        }
+    }
+
+    pub(super) fn guests(&self) -> Option<&'a GuestPods<'a>> {
+        self.guests
     }
 
     pub(super) fn organisations(&self) -> Option<&'a OrganisationGuard<'a>> {

@@ -3,9 +3,10 @@
 //!
 //! `guard` holds back what the `quorums` of the others cannot spare, and warns by their `older_sets`, too. `progress`
 //! tracks a slot in use, `unavailable` finds the validators that do not vote or are about to go down, and `wait` names
-//! what a restart waits for.
+//! what a restart waits for. `guest_pods` adds the rules for the pods that the operator deletes.
 
 pub mod guard;
+pub(crate) mod guest_pods;
 #[cfg(test)]
 mod link_needs_tests;
 pub mod needs;

@@ -12,8 +12,12 @@ use crate::controller::model::times::{is_credible, is_past, later};
 /// How long a returned slot counts against its holder: other waiting validators go first.
 const RECENT: Duration = Duration::from_secs(3600);
 
-/// Whether the write of this slot has happened, as seen on the StatefulSet.
+/// Whether the write of this slot has happened, as seen on the StatefulSet or its pod.
 pub(crate) fn is_triggered(slot: &Slot, validator: &Validator) -> bool {
+    if slot.deletes_pod() {
+        let pod = validator.pod.as_ref();
+        return pod.is_none_or(|pod| pod.deleting || slot.pod_uid.as_ref() != Some(&pod.uid));
+    }
     validator.workload.as_ref().is_some_and(|workload| match slot.cause {
         // A change by hand after the write is put right later. managedFields have whole seconds.
         Cause::SpecChanged => {

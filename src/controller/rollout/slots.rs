@@ -4,6 +4,8 @@
 //! Pure. The operator takes and frees a slot by writing the network's Lease. It uses a slot (a [`Step`]) only after it
 //! has read the slot from that Lease.
 
+mod deletions;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -17,6 +19,7 @@ use super::progress::{
     serves_without_voting,
 };
 use super::unavailable::{members_not_voting, unavailable_others};
+use crate::controller::model::guest::Presence;
 use crate::controller::model::options::Options;
 use crate::controller::model::snapshot::{Cause, ListId, Slot, SlotLease, Snapshot, Validator, Workload};
 use crate::controller::model::times::{is_past, later};
@@ -115,11 +118,11 @@ impl<'a> Planner<'a, '_> {
 
     /// The next state of a slot; `None` if it has ended.
     fn judge(&mut self, slot: &Slot, all: &[Slot]) -> Option<Slot> {
-        let validator = self
-            .snapshot
-            .validators
-            .iter()
-            .find(|validator| validator.uid == slot.uid);
+        let guest = self.guard.guests().and_then(|guests| guests.holder(slot));
+        let mut listed = self.snapshot.validators.iter().map(|validator| &**validator);
+        let validator = guest
+            .map(|guest| guest.validator)
+            .or_else(|| listed.find(|validator| validator.uid == slot.uid));
         if self.snapshot.unreadable.contains(&slot.node) {
             self.watch_deadline(slot);
             return Some(slot.clone());
@@ -139,10 +142,10 @@ impl<'a> Planner<'a, '_> {
             self.watch_deadline(&slot);
             return Some(slot);
         }
-        if triggered {
-            self.judge_used(slot, validator, workload)
-        } else {
-            self.judge_unused(slot, validator, workload, all)
+        match guest {
+            _ if !triggered => self.judge_unused(slot, validator, workload, all),
+            Some(guest) => self.judge_deleted(slot, guest),
+            None => self.judge_used(slot, validator, workload),
         }
     }
 
@@ -272,7 +275,9 @@ impl<'a> Planner<'a, '_> {
             return None;
         }
         let others: Vec<&Slot> = all.iter().filter(|other| other.uid != slot.uid).collect();
-        if self.refuses(validator, need, &others).is_some() {
+        // The holder is down already, and the others may be so because of it.
+        let goes_on = slot.began.is_some() && self.guest(validator).is_some_and(|guest| !guest.presence.is_up());
+        if !goes_on && self.refuses(validator, need, &others).is_some() {
             return None;
         }
         Some(match slot.cause {
@@ -283,7 +288,7 @@ impl<'a> Planner<'a, '_> {
 
     /// Gives new slots, as many as allowed.
     fn give(&mut self, slots: &mut Vec<Slot>) {
-        for (validator, group) in self.candidates() {
+        for validator in self.candidates() {
             if slots.iter().any(|slot| slot.uid == validator.uid) {
                 continue;
             }
@@ -301,10 +306,15 @@ impl<'a> Planner<'a, '_> {
                 let others: Vec<&Slot> = slots.iter().collect();
                 match self.refuses(validator, need, &others) {
                     None => {
-                        given = Some(self.slot_for(validator, group.id.clone(), need));
+                        given = Some(self.slot_for(validator, validator.list.clone(), need));
                         break;
                     }
-                    Some(reason) => refused = Some(reason),
+                    Some(wait) => {
+                        if let Wait::Until(time, _) = wait {
+                            self.wake_at(time);
+                        }
+                        refused = Some(wait.reason().to_owned());
+                    }
                 }
             }
             match given {
@@ -317,20 +327,20 @@ impl<'a> Planner<'a, '_> {
         }
     }
 
-    /// The validators of this network that need a restart, each with its group, in the order in which they may get one.
+    /// The validators of this network that need a restart, in the order in which they may get one.
     /// First those that returned no slot lately, so that a restart that the API server refuses does not take every
     /// slot. Then the namespace whose last slot is the longest ago, so that no tenant takes every slot by asking again.
     /// Within it, validators that do not vote come first: they cost no quorum.
-    fn candidates(&self) -> Vec<(&'a Validator, &'a Group<'a>)> {
-        let mut candidates = Vec::new();
+    fn candidates(&self) -> Vec<&'a Validator> {
+        let mut candidates = self.needy_guests();
         for group in self.groups {
             let all = group.validators.iter().chain(&group.other_network).copied();
             let own = all.filter(|validator| {
                 validator.network.short_hash() == self.network && self.needs.contains_key(&validator.id)
             });
-            candidates.extend(own.map(|validator| (validator, group)));
+            candidates.extend(own.filter(|validator| self.guest(validator).is_none()));
         }
-        candidates.sort_by_cached_key(|(validator, _)| {
+        candidates.sort_by_cached_key(|validator| {
             let given_back = given_back_lately(validator, self.snapshot.now);
             let served = self.served.get(&validator.id.namespace);
             (given_back, served, validator.is_voting(), &validator.id)
@@ -341,9 +351,16 @@ impl<'a> Planner<'a, '_> {
     /// The reason why a validator may not go down while others hold these slots; `None` if it may.
     ///
     /// The organisation comes last: its reason names a command, which works only if nothing else holds the restart back.
-    fn refuses(&self, validator: &Validator, need: &Need, others: &[&Slot]) -> Option<String> {
+    fn refuses(&self, validator: &Validator, need: &Need, others: &[&Slot]) -> Option<Wait> {
+        let wait = |why: String| Wait::For(why.into());
         self.network_refuses(validator, need.cause, others)
-            .or_else(|| self.guard.organisation_holds(validator, need.cause, &need.hash, others))
+            .map(wait)
+            .or_else(|| self.guard.guests()?.holds(validator, self.network, others))
+            .or_else(|| {
+                self.guard
+                    .organisation_holds(validator, need.cause, &need.hash, others)
+                    .map(wait)
+            })
     }
 
     /// The same, by the slots, members and quorum sets that this operator knows.
@@ -355,8 +372,10 @@ impl<'a> Planner<'a, '_> {
             |slot: &Slot| slot.group == validator.list || group.is_some_and(|group| group.includes(&slot.group));
         // Reconnecting a split group never costs a voter, and a stuck node may be waiting for it.
         let links = cause == Cause::NotLinked && !validator.is_voting();
+        let guest = self.guest(validator);
+        let is_repair = guest.is_some_and(|guest| guest.needs_repair());
         let stalled = others.iter().find(|slot| is_of_group(slot) && is_over(slot));
-        if let Some(slot) = stalled.filter(|_| !links) {
+        if let Some(slot) = stalled.filter(|_| !links && !is_repair) {
             return Some(format!(
                 "the restart of {} has not ended within its deadline",
                 self.holder(slot)
@@ -376,7 +395,7 @@ impl<'a> Planner<'a, '_> {
             return None;
         }
         let Some(group) = group else {
-            return Some("its group is not known".to_owned());
+            return guest.is_none().then(|| "its group is not known".to_owned());
         };
         let unavailable = unavailable_others(self.snapshot, self.options, self.lease, validator, others);
         if let Some((node, reason)) = unavailable
@@ -427,7 +446,9 @@ impl<'a> Planner<'a, '_> {
             cause: need.cause,
             spec_hash: validator.spec_hash.clone().filter(|_| need.cause == Cause::SpecChanged),
             pod_uid: validator.pod.as_ref().map(|pod| pod.uid.clone()),
-            voting: validator.is_voting(),
+            voting: self
+                .guest(validator)
+                .map_or(validator.is_voting(), |guest| guest.presence != Presence::Down),
         }
     }
 

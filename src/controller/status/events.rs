@@ -16,6 +16,7 @@ use crate::controller::model::severity::Condition;
 use crate::controller::observe::caches::Caches;
 use crate::crd::StellarNode;
 use crate::kubernetes::api::deadline;
+use crate::kubernetes::join::split_pod_name;
 use crate::peers::NodeId;
 use crate::util::text::plain;
 
@@ -105,9 +106,13 @@ impl Events {
 
     /// The same on the StatefulSet of a guest.
     pub(crate) fn report_on_guest(&self, id: &NodeId, kind: EventType, reason: &str, action: &str, note: &str) {
-        if let Some(set) = self.caches.guest(id) {
-            self.queue(set.object_ref(&()), kind, reason, action, note);
-        }
+        let Some(set) = self.caches.guest(id) else { return };
+        // Events with the same action show only the first note.
+        let (action, note) = match split_pod_name(&id.name).filter(|_| set.name_any() != id.name) {
+            Some((name, ordinal)) => (format!("{action}{ordinal}"), format!("pod {name}-{ordinal}: {note}")),
+            None => (action.to_owned(), note.to_owned()),
+        };
+        self.queue(set.object_ref(&()), kind, reason, &action, &note);
     }
 
     fn queue(&self, reference: ObjectReference, kind: EventType, reason: &str, action: &str, note: &str) {

@@ -80,7 +80,7 @@ fn switching_to_one_namespace_removes_the_rights_in_the_others() {
     types("kubectl apply --server-side -k manifests/overlays/namespace");
     for line in [
         "kubectl delete validatingwebhookconfigurations,mutatingwebhookconfigurations stellar-operator",
-        "kubectl delete validatingadmissionpolicies,validatingadmissionpolicybindings stellar-operator stellar-operator-one-pod stellar-operator-scale",
+        "kubectl delete validatingadmissionpolicies,validatingadmissionpolicybindings stellar-operator stellar-operator-one-pod stellar-operator-scale stellar-operator-protect",
         "kubectl delete clusterrolebindings,clusterroles stellar-operator stellar-operator-nodes stellar-operator-view stellar-operator-edit --ignore-not-found",
     ] {
         types(line);

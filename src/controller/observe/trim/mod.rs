@@ -29,6 +29,7 @@ use super::triggers;
 use crate::controller::model::verdict::Verdict;
 use crate::controller::model::{ledger_note, votes};
 use crate::crd::GuardedNode;
+use crate::kubernetes::join::ordinal_of_record;
 use crate::kubernetes::watched::{ClaimTemplate, Pod, PodStatus, StatefulSet, StatefulSetSpec};
 use crate::labels;
 use crate::util::text::plain;
@@ -57,6 +58,8 @@ const LONGEST_REASON: usize = 1024;
 pub(crate) trait Cached: Resource<DynamicType = ()> {
     /// Whether trimming depends on the StellarNodes, whose cache must then be complete first.
     const AFTER_NODES: bool = false;
+    /// Whether a change can end what [`concerns`](Self::concerns) finds.
+    const CAN_LEAVE: bool = false;
 
     /// Drops the fields that no code reads.
     fn trim(&mut self);
@@ -169,8 +172,16 @@ impl Cached for CachedNode {
 }
 
 impl Cached for StatefulSet {
+    const CAN_LEAVE: bool = true;
+
     fn trim(&mut self) {
+        let all = self.joins().map(|_| self.annotations()).into_iter().flatten();
+        let records = all.filter(|(name, text)| ordinal_of_record(name) > Some(0) && text.len() <= LONGEST_ANNOTATION);
+        let records: Vec<_> = records.map(|(name, text)| (name.clone(), text.clone())).collect();
         trim_metadata(&mut self.metadata);
+        if let Some(all) = &mut self.metadata.annotations {
+            all.extend(records);
+        }
         self.spec = self.spec.take().map(|spec| StatefulSetSpec {
             replicas: spec.replicas,
             selector: trimmed_selector(spec.selector),
@@ -226,6 +237,8 @@ fn is_data(claim: &ClaimTemplate) -> bool {
 }
 
 impl Cached for Pod {
+    const CAN_LEAVE: bool = true;
+
     fn trim(&mut self) {
         trim_metadata(&mut self.metadata);
         self.spec = self.spec.take().map(only_containers);

@@ -34,6 +34,8 @@ pub(crate) fn trimmed_template(template: PodTemplateSpec) -> PodTemplateSpec {
                     labels::ADDED,
                     labels::ACCEPT_DATA_LOSS,
                     labels::PAUSE_RESTARTS,
+                    labels::PROTECT,
+                    labels::LEDGER_VOLUME,
                 ],
             ),
             labels: only(metadata.labels, &[labels::NETWORK, labels::JOIN]),

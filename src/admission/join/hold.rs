@@ -1,0 +1,92 @@
+//! Holds a protected guest at `OnDelete`, so that only the operator replaces its pods.
+//!
+//! The hold outlasts the annotation [`PROTECT`](labels::PROTECT) and the label: removing them can change the pod template.
+
+use serde_json::{Value, json};
+
+use super::template::put;
+use super::wish;
+use crate::admission::verdict::Verdict;
+use crate::kubernetes::field_error::FieldError;
+use crate::kubernetes::join::{Added, Held, RELEASED};
+use crate::labels;
+use crate::ledger::to_text;
+use crate::util::json::Json;
+
+const ON_DELETE: &str = "OnDelete";
+/// Most bytes of a strategy as JSON. The API server never validates one that admission replaces.
+const LONGEST_STRATEGY: usize = 200;
+
+pub(super) fn of(object: &Json<'_>) -> Option<Held> {
+    Held::parse(object["metadata"]["annotations"][labels::HELD].as_str()?)
+}
+
+fn is_asked(object: &Json<'_>) -> bool {
+    wish::label(object).is_some() && wish::is_true(object, labels::PROTECT)
+}
+
+/// Begins, keeps or ends the hold of `set`, the copy of `object`. Returns the hold that it has then.
+pub(super) fn update(
+    set: &mut Value,
+    object: &Json<'_>,
+    old: Option<&Json<'_>>,
+    wanted: Option<&Added>,
+) -> Result<Option<Held>, FieldError> {
+    let (stored, sent) = (old.and_then(of), of(object));
+    let is_released = wish::is_built(object) || object["metadata"]["annotations"][labels::HELD] == RELEASED;
+    let lasts = stored.is_some() && !(is_released && old.is_some_and(|old| replaces_nothing(object, old)));
+    if lasts && wish::is_built(object) {
+        let message = format!(
+            "the operator still replaces its pods for {}: first run `stellar-operator wait`",
+            labels::PROTECT
+        );
+        return Err(FieldError::forbidden("spec.updateStrategy", message));
+    }
+    // A second call for one request brings the hold of the first.
+    let before = sent.or(stored);
+    let strategy = match (&set["spec"]["updateStrategy"], &before) {
+        (sent, Some(before)) if sent["type"] == ON_DELETE => &before.strategy,
+        (sent, _) => sent,
+    };
+    let strategy = match strategy.is_object() && strategy.to_string().len() <= LONGEST_STRATEGY {
+        true => strategy.clone(),
+        false => json!({ "type": "RollingUpdate" }),
+    };
+    let pods = wanted.or(before.as_ref().map(|before| &before.pods));
+    let Some(pods) = pods.filter(|_| lasts || is_asked(object)) else {
+        if before.is_some() {
+            set["spec"]["updateStrategy"] = strategy;
+        }
+        put(set, "annotations", labels::HELD, None);
+        return Ok(None);
+    };
+    let pods = Added {
+        pull_secret: None,
+        ..pods.clone()
+    };
+    let held = Held { strategy, pods };
+    // All of it: Kubernetes refuses `OnDelete` beside the defaulted `rollingUpdate`.
+    set["spec"]["updateStrategy"] = json!({ "type": ON_DELETE });
+    put(set, "annotations", labels::HELD, Some(&to_text(&held)));
+    Ok(Some(held))
+}
+
+/// Whether each pod already has the template of this request. The admission policy asks the same.
+fn replaces_nothing(object: &Json<'_>, old: &Json<'_>) -> bool {
+    let count = |name: &str| old["status"][name].as_i64().unwrap_or_default();
+    object["spec"]["template"] == old["spec"]["template"]
+        && old["metadata"]["generation"].as_i64() == Some(count("observedGeneration"))
+        && count("updatedReplicas") == count("replicas")
+}
+
+/// Only `check` sees a strategy that admission has not replaced.
+pub(super) fn check(object: &Json<'_>, verdict: &mut Verdict) {
+    let strategy = &object["spec"]["updateStrategy"];
+    if is_asked(object) && strategy.is_object() && strategy["type"] != ON_DELETE {
+        verdict.warn(format!(
+            "spec.updateStrategy: {} replaces it with {ON_DELETE}, and this manifest is refused while the webhook is down: remove \
+             the field",
+            labels::PROTECT
+        ));
+    }
+}

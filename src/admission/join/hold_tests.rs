@@ -1,0 +1,123 @@
+//! The annotations for several pods and for protection.
+
+use super::tests::{OF_PODS, OWN, admit, chart, created, unlabelled, updated, with};
+use super::*;
+use crate::kubernetes::join::RELEASED;
+
+fn rolling() -> Value {
+    json!({ "type": "RollingUpdate", "rollingUpdate": { "partition": 0 } })
+}
+
+/// Four running pods without the label, as the API server stores them.
+fn plain() -> Value {
+    let stored = json!({
+        "metadata": { "generation": 1 },
+        "spec": { "replicas": 4, "updateStrategy": rolling() },
+        "status": { "observedGeneration": 1, "replicas": 4, "updatedReplicas": 4 },
+    });
+    with(unlabelled(chart("a")), "", &stored)
+}
+
+fn protected(place: &str) -> Value {
+    let labelled = with(plain(), "/spec/template", &chart("a")["spec"]["template"]);
+    with(
+        labelled,
+        place,
+        &json!({ labels::PROTECT: "true", labels::DISTINCT_SEEDS: "true" }),
+    )
+}
+
+fn is_held(set: &Value) -> bool {
+    set["spec"]["updateStrategy"] == json!({ "type": "OnDelete" })
+        && hold::of(&set.into()).is_some_and(|held| held.strategy == rolling())
+}
+
+#[test]
+fn only_the_operator_ends_a_hold_and_only_after_the_last_pod() {
+    for place in [OWN, OF_PODS] {
+        let stored = updated(&protected(place), &plain());
+        assert!(is_held(&stored) && check(&(&stored).into()).warnings.is_empty());
+        assert_eq!(updated(&stored, &plain()), stored, "a second call for one request");
+        let stored = with(stored, OWN, &json!({ "stellar.org/member.3": "a record" }));
+        for again in [
+            protected(place),
+            with(stored.clone(), "/spec/updateStrategy", &rolling()),
+        ] {
+            assert_eq!(updated(&again, &stored), stored);
+        }
+        let leaving = updated(&plain(), &stored);
+        assert!(is_held(&leaving) && leaving["spec"]["template"] == plain()["spec"]["template"]);
+        assert_eq!(updated(&plain(), &leaving), leaving);
+        let release = |set: &Value| {
+            let sent = with(set.clone(), OWN, &json!({ labels::HELD: RELEASED }));
+            updated(&with(sent, "/spec/updateStrategy", &rolling()), set)
+        };
+        assert!(is_held(&release(&stored)), "it still asks for protection");
+        for early in [json!({ "updatedReplicas": 3 }), json!({ "observedGeneration": 0 })] {
+            assert!(is_held(&release(&with(leaving.clone(), "/status", &early))), "{early}");
+        }
+        assert_eq!(release(&leaving), plain());
+    }
+}
+
+#[test]
+fn protection_on_the_stateful_set_replaces_no_pod_and_ends_the_warning() {
+    let unprotected = created(&chart("a"));
+    let stored = updated(
+        &with(chart("a"), OWN, &json!({ labels::PROTECT: "true" })),
+        &unprotected,
+    );
+    assert_eq!(stored["spec"]["template"], unprotected["spec"]["template"]);
+    let warns = [unprotected, stored].map(|old| {
+        let new = with(old.clone(), OF_PODS, &json!({ "a": "b" }));
+        let mutation = mutate(&(&new).into(), Some(&(&old).into()), &Sidecar::default()).unwrap();
+        mutation.warnings.concat().contains(labels::PROTECT)
+    });
+    assert_eq!(warns, [true, false]);
+}
+
+#[test]
+fn what_would_lose_a_pod_or_its_ledger_is_refused() {
+    let fleeting = |set| with(set, "/spec/volumeClaimTemplates", &json!([]));
+    let stored = created(&protected(OWN));
+    let outdated = with(stored.clone(), "/status/updatedReplicas", &json!(1));
+    let built = json!({ labels::MANAGED_BY: labels::OPERATOR });
+    for (new, old, words) in [
+        (
+            with(protected(OWN), OWN, &json!({ labels::DISTINCT_SEEDS: null })),
+            stored,
+            labels::DISTINCT_SEEDS,
+        ),
+        (
+            with(protected(OWN), "/spec/replicas", &json!(33)),
+            plain(),
+            "at most 32",
+        ),
+        (fleeting(protected(OWN)), fleeting(plain()), labels::ACCEPT_DATA_LOSS),
+        (
+            fleeting(plain()),
+            created(&fleeting(protected(OWN))),
+            labels::ACCEPT_DATA_LOSS,
+        ),
+        (
+            with(outdated.clone(), "/metadata/labels", &built),
+            outdated,
+            "stellar-operator wait",
+        ),
+    ] {
+        let refusal = admit(&new, Some(&old), "").unwrap_err();
+        assert!(refusal.message.contains(words), "{words}: {refusal}");
+    }
+}
+
+#[test]
+fn check_names_what_works_against_the_annotations() {
+    for (path, value, words) in [
+        ("/spec", json!({}), "spec.updateStrategy"),
+        ("/spec/podManagementPolicy", json!("OrderedReady"), "with Parallel"),
+        (OWN, json!({ labels::PROTECT: "yes" }), "unsupported value"),
+    ] {
+        let verdict = check(&(&with(protected(OWN), path, &value)).into());
+        assert!(format!("{verdict:?}").contains(words), "{words}: {verdict:?}");
+    }
+}

@@ -1,0 +1,112 @@
+//! Lets the PodDisruptionBudget of a group go by the votes of its protected guests.
+//!
+//! Kubernetes counts the selected pods that are Ready. So a pod gets the budget's label only once it votes. After an eviction,
+//! the next one thus waits for a vote, also while the operator is down.
+
+use std::cell::LazyCell;
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::controller::model::budget::{Expected, selects};
+use crate::controller::model::guest::Presence;
+use crate::controller::model::options::Options;
+use crate::controller::model::snapshot::{ListId, Snapshot};
+use crate::controller::observe::observed::Observed;
+use crate::controller::peering::budgets::BudgetStep;
+use crate::controller::rollout::guest_pods::{GuestList, GuestPod, GuestPods};
+use crate::peers::NodeId;
+
+#[derive(Debug, Default, PartialEq)]
+pub(crate) struct Drains {
+    pub(crate) budgets: BTreeMap<ListId, Budget>,
+    /// The uids of the guests whose pods their budget is to select.
+    pub(super) selected: BTreeSet<String>,
+}
+
+#[derive(Debug, PartialEq)]
+pub(crate) struct Budget {
+    pub(crate) pods: u32,
+    pub(crate) evictions: u32,
+    /// The validator for which a drain waits, if it waits.
+    pub(super) awaited: Option<NodeId>,
+}
+
+impl Budget {
+    pub(crate) fn least(&self) -> u32 {
+        self.pods.saturating_sub(self.evictions)
+    }
+}
+
+impl Drains {
+    /// The writes of the budgets that are not stored so.
+    pub(crate) fn steps(&self, observed: &Observed) -> impl Iterator<Item = BudgetStep> {
+        let due = self
+            .budgets
+            .iter()
+            .filter(|(id, budget)| observed.guest_budgets.get(*id) != Some(&budget.least()));
+        due.map(|(id, budget)| BudgetStep::Write {
+            id: id.clone(),
+            max_unavailable: budget.evictions,
+            seen: observed
+                .snapshot
+                .budgets
+                .get(id)
+                .map(|seen| seen.resource_version.clone()),
+        })
+    }
+}
+
+/// `limits` are the evictions that organisations allow.
+pub(crate) fn plan(
+    snapshot: &Snapshot,
+    options: &Options,
+    pods: &GuestPods<'_>,
+    limits: &BTreeMap<ListId, u32>,
+) -> Drains {
+    let (mut drains, nodes) = (Drains::default(), LazyCell::new(|| Expected::of(&snapshot.validators)));
+    let is_covered = |pod: &GuestPod<'_>| pod.guest.is_protected() && pod.guest.owes_vote();
+    for (id, list) in &pods.lists {
+        let covered: Vec<&GuestPod<'_>> = list.pods.iter().filter(|pod| is_covered(pod)).collect();
+        if covered.is_empty() || options.no_disruption_budgets {
+            continue;
+        }
+        let selected = covered.iter().filter(|pod| is_selected(pod, list));
+        drains.selected.extend(selected.map(|pod| pod.validator.uid.clone()));
+        // Kubernetes takes these two kinds for healthy, or does not miss them.
+        let hidden = covered
+            .iter()
+            .find(|pod| pod.guest.budget.is_some() && pod.guest.ready_since.is_some() && !pod.presence.is_up());
+        let members = list.group.iter().flat_map(|group| group.own_members());
+        let members = members
+            .filter(|member| !member.record.never_voted)
+            .map(|member| member.validator);
+        let absent: Vec<_> = members.filter(|one| !one.is_voting()).collect();
+        let uncounted = absent
+            .iter()
+            .find(|one| !selects(one) && !pods.get(one).as_ref().is_some_and(is_covered));
+        let evictions = match hidden.is_some() || uncounted.is_some() {
+            true => 0,
+            false => limits.get(*id).copied().unwrap_or(1),
+        };
+        let missed = covered
+            .iter()
+            .find(|pod| !pod.presence.is_up() || pod.guest.ready_since.is_none());
+        let budget = Budget {
+            pods: nodes
+                .pods(id)
+                .saturating_add(u32::try_from(covered.len()).unwrap_or(u32::MAX)),
+            evictions,
+            awaited: missed
+                .map(|pod| pod.validator)
+                .or(absent.first().copied())
+                .map(|one| one.id.clone()),
+        };
+        drains.budgets.insert((*id).clone(), budget);
+    }
+    drains
+}
+
+/// A pod that is known not to vote must not block the drain of its node. In a halt that is known of all, and they stay.
+fn is_selected(pod: &GuestPod<'_>, list: &GuestList<'_>) -> bool {
+    let stays = || pod.presence != Presence::Down || !list.has_voter();
+    pod.presence.is_up() || (pod.guest.budget.is_some() && stays())
+}

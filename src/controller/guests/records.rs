@@ -1,0 +1,117 @@
+//! What the StatefulSet of a guest remembers of it.
+
+use jiff::Timestamp;
+
+use super::{Edits, list_of};
+use crate::controller::model::guest::{Guest, Proven, Role, Standing};
+use crate::controller::model::snapshot::{Pod, Snapshot, Validator};
+use crate::controller::model::times::is_credible;
+use crate::controller::rollout::wait::pending_hash;
+use crate::kubernetes::join::record_name;
+use crate::labels;
+use crate::ledger::introduction::{Identity, Introduction, State};
+use crate::ledger::to_text;
+use crate::peers::PeerList;
+
+/// Adds the annotations that are to change. `answer` is what its sidecar told this leader.
+pub(super) fn update(
+    snapshot: &Snapshot,
+    validator: &Validator,
+    guest: &Guest,
+    answer: Option<&Introduction>,
+    edits: &mut Edits,
+) {
+    let mut write = |record, text| edits.insert(record_name(record, guest.ordinal), text);
+    let pod = validator.pod.as_ref().filter(|pod| !pod.deleting);
+    let told = pod.filter(|_| guest.has_sidecar).zip(answer);
+    let told = told.map(|(pod, answer)| {
+        standing(
+            validator,
+            pod,
+            guest,
+            answer,
+            list_of(snapshot, validator),
+            snapshot.now,
+        )
+    });
+    if let Some(new) = told.as_ref().filter(|_| told != guest.standing) {
+        write(labels::STANDING, Some(to_text(new)));
+    }
+    let proven = proven(
+        validator,
+        guest,
+        guest.is_bare || (told.is_some() && told == guest.standing),
+    );
+    if proven != guest.proven {
+        write(labels::PROVEN, proven.as_ref().map(to_text));
+    }
+    let is_complete = guest.is_restarted_alone() && !guest.set.has_unseen_pods;
+    if let Some(request) = guest.set.requested_restart.as_ref().filter(|_| is_complete) {
+        write(labels::REPLACE, pod.map(|pod| pod.uid.clone()));
+        edits.insert(labels::RESTART_SEEN.to_owned(), Some(request.clone()));
+    }
+    edits.extend(guest.set.stale_records.iter().map(|name| (name.clone(), None)));
+}
+
+/// The hash by which a person approves the new role of a guest.
+pub(super) fn approval(validator: &Validator, role: &Role) -> String {
+    pending_hash(validator.pod.as_ref().map_or("", |pod| &pod.uid), &to_text(role))
+}
+
+/// `is_current` tells whether its presence holds now: a standing can be as old as the last leader.
+fn proven(validator: &Validator, guest: &Guest, is_current: bool) -> Option<Proven> {
+    let workload = validator
+        .workload
+        .as_ref()
+        .filter(|_| guest.is_protected() && validator.is_wanted())?;
+    let (pod, mut proven) = (validator.pod.as_ref(), guest.proven.clone().unwrap_or_default());
+    let approved = guest
+        .new_role(pod)
+        .filter(|role| validator.approved == Some(approval(validator, role)));
+    proven.role = approved.or(proven.role).or_else(|| guest.role());
+    if let Some(pod) = pod.filter(|_| is_current && workload.observed && guest.presence(pod).is_up()) {
+        if proven.revision != pod.revision {
+            proven.earlier = std::mem::replace(&mut proven.revision, pod.revision.clone());
+        }
+        proven.template.clone_from(&workload.update_revision);
+    }
+    (proven != Proven::default()).then_some(proven)
+}
+
+/// What a new pod has not told yet stays as it was, so that a restart removes no member (rule R5).
+fn standing(
+    validator: &Validator,
+    pod: &Pod,
+    guest: &Guest,
+    answer: &Introduction,
+    list: Option<&PeerList>,
+    now: Timestamp,
+) -> Standing {
+    let told = answer.core.as_ref().filter(|core| core.is_sound());
+    let core = told.map(|told| {
+        let before = guest.core().filter(|before| before.network == told.network);
+        Identity {
+            is_validator: told.is_validator.or_else(|| before?.is_validator),
+            has_ledgers: told.has_ledgers || (guest.has_claim && before.is_some_and(|before| before.has_ledgers)),
+            ..told.clone()
+        }
+    });
+    let lacks = |list: &PeerList| {
+        answer.delivered != Some(list.version) && list.others(&validator.id).any(|peer| peer.address.is_some())
+    };
+    let state = match answer.state {
+        state if state.serves() && told.is_none() => State::Unanswered,
+        State::Behind if !answer.has_peer && list.is_some_and(lacks) => State::Undelivered,
+        state => state,
+    };
+    let same = guest
+        .standing
+        .as_ref()
+        .filter(|old| old.pod == pod.uid && old.state == state && is_credible(old.since, now));
+    Standing {
+        pod: pod.uid.clone(),
+        state,
+        since: same.map_or(now, |old| old.since),
+        core: core.or_else(|| guest.core().cloned()),
+    }
+}

@@ -1,0 +1,246 @@
+//! Tests: named situations, each for one StatefulSet of four pods and for four of one.
+
+use serde_json::json;
+
+use super::world::Version::*;
+use super::world::{PRIVATE, Values, World};
+use crate::controller::model::options::RestartMode;
+use crate::labels;
+
+fn both(edit: fn(&mut Values)) -> [World; 2] {
+    [&[4][..], &[1; 4]].map(|sizes| World::new(PRIVATE, sizes, 0, edit))
+}
+
+impl World {
+    #[track_caller]
+    fn ends_with(&mut self, deletions: usize) {
+        assert!(self.finishes(600), "{:#?}", self.operator.said);
+        assert_eq!(self.operator.deleted.len(), deletions, "{:?}", self.operator.deleted);
+    }
+
+    /// The first guest with this reason.
+    #[track_caller]
+    fn with_reason(&self, reason: &str) -> String {
+        let found = self.operator.said.iter().find(|(_, said)| said.reason == reason);
+        found
+            .unwrap_or_else(|| panic!("{reason}: {:#?}", self.operator.said))
+            .0
+            .clone()
+    }
+
+    fn names(&self) -> Vec<String> {
+        self.pods.keys().cloned().collect()
+    }
+}
+
+#[test]
+fn a_bad_version_reaches_one_pod_and_a_rollback_heals_it_past_the_deadline() {
+    for bad in [Mute, Crashing, Silent, OtherKey, OtherNetwork, Watcher(0)] {
+        for mut world in both(|_| {}) {
+            world.upgrade_all(|values| values.version = bad);
+            world.run(150);
+            assert_eq!((world.count(bad), world.able()), (1, 3), "{bad:?}");
+            world.with_reason(if [Mute, Crashing, Silent].contains(&bad) {
+                "DeadlineExceeded"
+            } else {
+                "IdentityChanged"
+            });
+            world.upgrade_all(|values| values.version = Good(0));
+            world.ends_with(2);
+        }
+    }
+}
+
+#[test]
+fn a_rollback_heals_three_bad_pods_of_four() {
+    for (bad, is_ordered) in [(Mute, false), (Crashing, false), (Silent, false), (Mute, true)] {
+        for sizes in [&[4][..], &[1; 4]] {
+            let mut world = World::new(PRIVATE, sizes, 0, |values| values.is_ordered = is_ordered);
+            world.upgrade_all(|values| values.version = bad);
+            world.run(30);
+            world.names()[1..3].iter().for_each(|name| world.delete(name));
+            world.run(30);
+            assert_eq!(world.count(bad), 3, "{bad:?}: the last one keeps its template");
+            world.upgrade_all(|values| values.version = Good(0));
+            world.ends_with(4);
+        }
+    }
+}
+
+#[test]
+fn a_rollback_heals_a_version_that_hangs_after_it_has_voted() {
+    for mut world in both(|_| {}) {
+        world.upgrade_all(|values| values.version = Good(1));
+        world.ends_with(4);
+        world.hung = Some(Good(1));
+        world.run(20);
+        world.upgrade_all(|values| values.version = Good(0));
+        world.ends_with(8);
+    }
+}
+
+#[test]
+fn a_network_that_needs_all_three_gets_no_bad_version_for_its_halt() {
+    let mut world = World::new(PRIVATE, &[3], 0, |_| {});
+    for bad in [Mute, Crashing] {
+        world.upgrade_all(|values| values.version = bad);
+        world.run(150);
+        assert_eq!((world.count(bad), world.count(Good(0))), (1, 2));
+    }
+    world.upgrade_all(|values| values.version = Good(1));
+    world.ends_with(5);
+}
+
+#[test]
+fn running_pods_join_and_leave_one_at_a_time_and_keep_nothing_of_the_operator() {
+    for mut world in both(|values| values.joins = false) {
+        world.upgrade_all(|values| (values.joins, values.version) = (true, Silent));
+        world.run(60);
+        world.upgrade_all(|values| (values.joins, values.version) = (false, Good(0)));
+        world.ends_with(2);
+        for (joins, deletions) in [(true, 6), (false, 10)] {
+            world.upgrade_all(|values| values.joins = joins);
+            world.ends_with(deletions);
+        }
+        let objects = world
+            .sets
+            .iter()
+            .map(|set| &set.object)
+            .chain(world.pods.values().map(|pod| &pod.object));
+        let text: String = objects.map(ToString::to_string).collect();
+        assert!(
+            !text.contains("stellar.org") && world.operator.budget.is_none(),
+            "{text}"
+        );
+    }
+}
+
+#[test]
+fn scaling_and_a_new_name_are_no_restart_of_the_others() {
+    let mut world = World::new(PRIVATE, &[1; 4], 0, |_| {});
+    for (replicas, listed) in [
+        (1, "s0-0 s1 s2 s3"),
+        (3, "s0-0 s0-1 s0-2 s1 s2 s3"),
+        (1, "s0-0 s1 s2 s3"),
+    ] {
+        world.upgrade(0, |values| (values.has_several, values.replicas) = (true, replicas));
+        world.ends_with(1);
+        let members = world
+            .operator
+            .stored
+            .lists
+            .values()
+            .flat_map(|list| &list.list.as_ref().unwrap().members);
+        assert_eq!(
+            members.map(|member| &*member.node.name).collect::<Vec<_>>().join(" "),
+            listed
+        );
+        assert_eq!(world.sets[0].object.to_string().contains("member.2"), replicas == 3);
+    }
+}
+
+#[test]
+fn each_wait_for_a_person_ends_by_the_command_that_it_names() {
+    for (reason, version, has_claim, restart, deletions) in [
+        ("IdentityChanged", OtherKey, true, RestartMode::Changed, [1, 2]),
+        ("WaitsForPerson", Good(1), true, RestartMode::Manual, [0, 1]),
+        ("WaitsForPerson", Good(1), false, RestartMode::Changed, [0, 4]),
+    ] {
+        let mut world = World::new(PRIVATE, &[4], 0, |values| values.has_claim = has_claim);
+        world.operator.options.restart = restart;
+        world.upgrade_all(|values| values.version = version);
+        world.run(100);
+        let before = world.operator.deleted.len();
+        assert!(world.obey(&world.with_reason(reason)));
+        world.run(200);
+        assert_eq!([before, world.operator.deleted.len()], deletions, "{reason}");
+    }
+}
+
+#[test]
+fn a_pause_holds_a_change_and_a_request_restarts_each_pod_once() {
+    let mut world = World::new(PRIVATE, &[4], 0, |_| {});
+    world.annotate(0, labels::PAUSE_RESTARTS, &json!("true"));
+    world.annotate(0, labels::RESTART, &json!("now"));
+    world.run(60);
+    world.with_reason("Paused");
+    world.operator.requests = world.names().into_iter().map(|name| (name, 1)).collect();
+    world.annotate(0, labels::PAUSE_RESTARTS, &json!(null));
+    world.ends_with(4);
+}
+
+#[test]
+fn a_public_network_keeps_the_spacing_and_watchers_go_one_at_a_time() {
+    let gaps = |world: &World| {
+        world
+            .operator
+            .deleted
+            .windows(2)
+            .map(|two| two[1].0 - two[0].0)
+            .min()
+            .unwrap()
+    };
+    let [private, public] = [PRIVATE, "testnet"].map(|network| {
+        let mut world = World::new(network, &[4], 0, |_| {});
+        world.upgrade_all(|values| values.version = Good(1));
+        world.ends_with(4);
+        gaps(&world)
+    });
+    assert!(private < 60 && public > 60, "{private} {public}");
+    let mut world = World::new(PRIVATE, &[5, 2], 0, |values| {
+        values.version = if values.replicas == 2 { Watcher(0) } else { Good(0) }
+    });
+    world.upgrade(1, |values| values.version = Watcher(1));
+    world.ends_with(2);
+    assert_eq!(gaps(&world), private);
+    assert_eq!(world.operator.budget.unwrap()["spec"]["minAvailable"], 4);
+}
+
+#[test]
+fn a_drain_waits_for_a_vote_also_without_the_operator() {
+    for mut world in both(|_| {}) {
+        let names = world.names();
+        world.operator.away_until = world.now + 50;
+        assert!(world.evict(&names[0]) && !world.evict(&names[1]));
+        world.run(40);
+        assert!(world.pods[&names[0]].is_ready() && !world.evict(&names[1]));
+        world.run(30);
+        assert!(world.evict(&names[1]));
+        world.run(30);
+        world.upgrade(0, |values| values.version = Mute);
+        world.run(60);
+        assert!(
+            !world.evict(&names[3]) && world.evict(&names[0]),
+            "only the one that does not vote may go"
+        );
+        assert!(
+            world
+                .operator
+                .said
+                .values()
+                .last()
+                .unwrap()
+                .message
+                .contains("kubectl delete pod")
+        );
+    }
+}
+
+#[test]
+fn one_of_several_pods_restarts_alone_without_protection() {
+    let mut world = World::new(PRIVATE, &[4], 0, |values| values.is_protected = false);
+    let uid = world.pods["s0-2"].object["metadata"]["uid"].clone();
+    world.annotate(0, "stellar.org/replace.2", &uid);
+    world.operator.requests.insert("s0-2".to_owned(), 1);
+    world.ends_with(1);
+    assert!(world.operator.budget.is_none());
+}
+
+#[test]
+fn a_pod_of_another_owner_is_never_deleted() {
+    let mut world = World::new(PRIVATE, &[4], 0, |_| {});
+    world.pods.get_mut("s0-0").unwrap().object["metadata"]["ownerReferences"][0]["uid"] = json!("another");
+    world.upgrade_all(|values| values.version = Good(1));
+    world.run(60);
+    assert_eq!(world.operator.deleted, []);
+}

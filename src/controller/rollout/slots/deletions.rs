@@ -1,0 +1,73 @@
+//! The slots in which the operator deletes the pod of a guest.
+
+use super::Planner;
+use crate::controller::model::guest::Presence;
+use crate::controller::model::snapshot::{Cause, Slot, Validator};
+use crate::controller::model::times::{is_credible, is_past, later};
+use crate::controller::rollout::guest_pods::GuestPod;
+
+impl<'a> Planner<'a, '_> {
+    pub(super) fn guest(&self, validator: &Validator) -> Option<GuestPod<'a>> {
+        self.guard.guests()?.get(validator)
+    }
+
+    /// The guests of this Lease that need a new pod.
+    pub(super) fn needy_guests(&self) -> Vec<&'a Validator> {
+        let lists = self.guard.guests().into_iter().flat_map(|guests| guests.lists.values());
+        let pods = lists
+            .filter(|list| list.lease == self.network)
+            .flat_map(|list| &list.pods);
+        pods.map(|pod| pod.validator)
+            .filter(|validator| self.needs.contains_key(&validator.id))
+            .collect()
+    }
+
+    /// A slot whose pod was deleted. It ends when the new pod does what the old one did, in the same role.
+    pub(super) fn judge_deleted(&mut self, slot: &Slot, holder: GuestPod<'_>) -> Option<Slot> {
+        let (validator, now, min_ready) = (holder.validator, self.snapshot.now, self.options.min_ready);
+        let pod = validator.pod.as_ref();
+        if let Some(since) = holder.presence.since() {
+            let unseen = min_ready.saturating_sub(pod.and_then(|pod| pod.voted_for).unwrap_or(min_ready));
+            if unseen.is_zero() && (is_past(since, min_ready, now) || !is_credible(since, now)) {
+                return None;
+            }
+            self.wake_at(later(since, min_ready));
+            self.wake_at(later(now, unseen));
+        } else if let Some(need) = self.ready_need(validator, Cause::SpecChanged) {
+            return Some(self.renewed(slot, validator, need));
+        } else {
+            let serves = pod.is_some_and(|pod| pod.ready) && holder.guest.new_role(pod).is_none();
+            if (serves && !slot.voting) || self.yields_to_repair(holder) {
+                return None;
+            }
+        }
+        self.watch_deadline(slot);
+        Some(slot.clone())
+    }
+
+    /// Whether another pod of the list needs the slot: the holder may lack its quorum until that one is repaired. No voter
+    /// goes meanwhile, because the holder is down. A pod that may vote unseen waits until the network shows a halt.
+    fn yields_to_repair(&mut self, holder: GuestPod<'_>) -> bool {
+        let Some(list) = self
+            .guard
+            .guests()
+            .and_then(|guests| guests.lists.get(&holder.validator.list))
+        else {
+            return false;
+        };
+        let started = holder
+            .validator
+            .pod
+            .as_ref()
+            .filter(|pod| !pod.deleting)
+            .and_then(|pod| pod.started);
+        let tried = started.map(|started| later(started, self.options.propagation));
+        tried.into_iter().for_each(|time| self.wake_at(time));
+        let is_halted = tried.is_some_and(|time| time <= self.snapshot.now) && !list.has_voter();
+        list.pods.iter().any(|other| {
+            other.needs_repair()
+                && self.ready_need(other.validator, Cause::SpecChanged).is_some()
+                && (other.presence == Presence::Down || is_halted)
+        })
+    }
+}
