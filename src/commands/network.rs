@@ -249,6 +249,16 @@ pub(crate) enum NoNetwork {
 }
 
 impl Choice {
+    /// Whether the guests of this peer list are meant. Without a flag all are.
+    pub(super) fn includes(&self, list: &str, members: &[Member]) -> bool {
+        let reads_it = |name: &str| {
+            members
+                .iter()
+                .any(|one| one.name == name.trim_matches('-') && one.group.as_deref() == Some(list))
+        };
+        self.group.as_deref().is_none_or(|group| group == list) && self.name.as_deref().is_none_or(reads_it)
+    }
+
     /// The network: the given one, or else that of a plain `init`, or else the only one. `lacks` names what
     /// the members were read from.
     pub(super) fn among(&self, members: &[Member], namespace: &str, lacks: &'static str) -> Result<Chosen, NoNetwork> {

@@ -2,11 +2,13 @@
 //!
 //! It reads statuses, and asks no pod. So it needs only the role `view`, and knows no more than the operator.
 
+mod guests;
 mod report;
 mod stages;
 #[cfg(test)]
 mod stages_tests;
 
+use std::collections::BTreeSet;
 use std::io::{self, Write};
 use std::process::ExitCode;
 use std::time::Duration;
@@ -18,9 +20,10 @@ use kube::{Api, Client, ResourceExt};
 use tokio::time::{Instant, sleep};
 
 use super::network::{Choice, NoNetwork};
+use super::peers::PeersCommandError;
 use crate::crd::CompleteNode;
 use crate::kubernetes::api::{ApiError, deadline};
-use crate::kubernetes::watched::Pod;
+use crate::kubernetes::watched::{Pod, StatefulSet};
 use crate::labels;
 use crate::run::connection::{Connection, ConnectionError};
 use crate::util::durations::duration;
@@ -35,7 +38,8 @@ const PERIOD: Duration = Duration::from_secs(1);
 pub(crate) struct WaitArgs {
     #[command(flatten)]
     network: Choice,
-    /// How long to wait; 0s looks once
+    /// How long to wait; 0s looks once. For StatefulSets with the label stellar.org/join, it counts from the last pod that began or
+    /// ended its slot
     #[arg(long, default_value = "15m", value_parser = duration)]
     timeout: Duration,
     #[command(flatten)]
@@ -52,10 +56,10 @@ pub(crate) enum WaitError {
     Forbidden(#[source] ApiError),
     #[error("this cluster does not know {}: install the operator", labels::CRD_NAME)]
     NotInstalled,
-    #[error(
-        "it waits only for StellarNodes: `stellar-operator peers --watch` shows StatefulSets that joined by the label"
-    )]
-    OnlyGuests,
+    #[error(transparent)]
+    Guests(#[from] PeersCommandError),
+    #[error("a StatefulSet needs you: {0}")]
+    NeedsPerson(String),
     #[error("the network cannot be read")]
     Api(#[source] ApiError),
     #[error("the network is not usable within --timeout: {0}")]
@@ -69,10 +73,18 @@ impl WaitArgs {
         let began = Instant::now();
         let (client, namespace) = self.connection.open().await?;
         let mut seen = read(&client, &namespace).await?;
-        if seen.nodes.is_empty() && has_guests(&client, &namespace).await {
-            return Err(WaitError::OnlyGuests);
+        let (members, mut lists) = (seen.members(), joined_lists(&client, &namespace).await?);
+        lists.retain(|list| self.network.includes(list, &members));
+        let network = self.network.among(&members, &namespace, "StellarNode");
+        if !lists.is_empty() {
+            Box::pin(guests::wait(&self.connection, &lists, self.timeout, began, out)).await?;
+            let is_theirs_alone = self.network.group.is_some() && network.is_err();
+            if is_theirs_alone || (seen.nodes.is_empty() && seen.unreadable.is_empty()) {
+                return Ok(ExitCode::SUCCESS);
+            }
+            seen = read(&client, &namespace).await?;
         }
-        let network = self.network.among(&seen.members(), &namespace, "StellarNode")?;
+        let network = network?;
         let mut report = Report::default();
         loop {
             let (stages, elapsed) = (stages::of(&seen, &network), began.elapsed());
@@ -99,10 +111,14 @@ impl WaitArgs {
     }
 }
 
-async fn has_guests(client: &Client, namespace: &str) -> bool {
-    let pods: Api<Pod> = Api::namespaced(client.clone(), namespace);
-    let joined = deadline(pods.list(&ListParams::default().labels(labels::JOINED).limit(1))).await;
-    joined.is_ok_and(|joined| !joined.items.is_empty())
+/// The lists that guests join. An account that waits for StellarNodes needs no permission for StatefulSets.
+async fn joined_lists(client: &Client, namespace: &str) -> Result<BTreeSet<String>, WaitError> {
+    let sets: Api<StatefulSet> = Api::namespaced(client.clone(), namespace);
+    match deadline(sets.list(&ListParams::default())).await {
+        Ok(sets) => Ok(sets.iter().filter_map(StatefulSet::joins).cloned().collect()),
+        Err(error) if error.code() == Some(403) => Ok(BTreeSet::new()),
+        Err(error) => Err(WaitError::Api(error)),
+    }
 }
 
 async fn read(client: &Client, name: &str) -> Result<Namespace, WaitError> {

@@ -3,15 +3,13 @@
 use serde_json::{Value, json};
 use test_kit::{Guests, Options, SOON, TestEnv, wait_for};
 
-use crate::commands::wait_command;
-
 #[tokio::test(flavor = "multi_thread")]
 async fn one_label_connects_stateful_sets_of_the_charts_shape() {
     let env = TestEnv::start("own-connected", Options::default()).await;
     let guests = Guests::new(env.cluster(), env.namespace(), 4);
     (1..=2).for_each(|number| guests.apply(number, &json!({})));
     guests.wait_until("Voting", &[1, 2]).await;
-    assert!(wait_command::run(&env, &["wait"]).1.contains("peers --watch"));
+    assert!(guests.run("wait").contains("the StatefulSets are up to date"));
     let pods = guests.of_pods(".metadata.uid", &[1, 2]);
     guests.apply(3, &json!({}));
     guests.apply(4, &json!({ "NODE_IS_VALIDATOR": false }));
