@@ -155,7 +155,7 @@ fn key(map: &Map<String, Value>, entry: &Index) -> Option<String> {
 }
 
 /// Writes a field and the missing objects above it. A value that is no object stays, and the field is not written.
-fn set(mut object: &mut Value, pointer: &str, value: Value) {
+pub(crate) fn set(mut object: &mut Value, pointer: &str, value: Value) {
     for token in pointer.split('/').skip(1) {
         if object.is_null() {
             *object = json!({});

@@ -6,6 +6,7 @@
 #![allow(clippy::expect_used)]
 
 mod edits;
+mod guests;
 mod inputs;
 mod promises;
 mod values;
@@ -40,6 +41,7 @@ const SHRINK: u32 = 2000;
 struct Source {
     name: &'static str,
     inputs: fn() -> BoxedStrategy<Body>,
+    promises: fn(&Rules, &[u8]) -> Result<Outcome, TestCaseError>,
     /// The share of this source in tenths.
     tenths: usize,
     /// The least percentages of useful inputs; below them the source makes mostly garbage.
@@ -53,10 +55,23 @@ struct AtLeast {
     both_allowed: usize,
 }
 
-const SOURCES: [Source; 3] = [
+const SOURCES: [Source; 4] = [
+    Source {
+        name: "labelled",
+        inputs: guests::inputs,
+        promises: guests::keep,
+        tenths: 1,
+        at_least: AtLeast {
+            readable: 100,
+            patched: 40,
+            denied: 5,
+            both_allowed: 20,
+        },
+    },
     Source {
         name: "bytes",
         inputs: inputs::bytes,
+        promises: keep,
         tenths: 1,
         at_least: AtLeast {
             readable: 0,
@@ -68,6 +83,7 @@ const SOURCES: [Source; 3] = [
     Source {
         name: "damaged",
         inputs: inputs::damaged,
+        promises: keep,
         tenths: 3,
         at_least: AtLeast {
             readable: 25,
@@ -79,7 +95,8 @@ const SOURCES: [Source; 3] = [
     Source {
         name: "edited",
         inputs: edits::edited,
-        tenths: 6,
+        promises: keep,
+        tenths: 5,
         at_least: AtLeast {
             readable: 70,
             patched: 20,
@@ -236,7 +253,7 @@ fn run(source: &Source, rules: &[Rules; 2], inputs: usize, seed: [u64; 2], count
                 return Ok(());
             }
             let rules = &rules[usize::from(known)];
-            let kept = catch_unwind(AssertUnwindSafe(|| keep(rules, &body.0))).unwrap_or_else(|panic| {
+            let kept = catch_unwind(AssertUnwindSafe(|| (source.promises)(rules, &body.0))).unwrap_or_else(|panic| {
                 let said = panic.downcast_ref::<String>().map(String::as_str);
                 let said = said.or_else(|| panic.downcast_ref::<&str>().copied());
                 Err(TestCaseError::fail(format!("a panic: {}", said.unwrap_or_default())))

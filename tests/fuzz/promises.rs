@@ -40,13 +40,13 @@ struct Reply {
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "camelCase")]
-struct Response {
+pub(crate) struct Response {
     uid: String,
-    allowed: bool,
-    patch: Option<String>,
+    pub(crate) allowed: bool,
+    pub(crate) patch: Option<String>,
     patch_type: Option<String>,
     #[serde(default)]
-    warnings: Vec<String>,
+    pub(crate) warnings: Vec<String>,
     status: Option<Value>,
 }
 
@@ -98,7 +98,7 @@ pub(crate) fn keep(rules: &Rules, body: &[u8]) -> Result<Outcome, TestCaseError>
     })
 }
 
-fn fail(error: impl std::fmt::Display) -> TestCaseError {
+pub(crate) fn fail(error: impl std::fmt::Display) -> TestCaseError {
     TestCaseError::fail(error.to_string())
 }
 
@@ -115,7 +115,7 @@ fn no_review(answer: &Answer) -> Result<(), TestCaseError> {
 }
 
 /// Reads a decision as the API server does, and checks the API server's requirements.
-fn response(answer: &Answer) -> Result<Response, TestCaseError> {
+pub(crate) fn response(answer: &Answer) -> Result<Response, TestCaseError> {
     let reply: Reply = serde_json::from_slice(&answer.body).map_err(fail)?;
     prop_assert_eq!(reply.api_version, "admission.k8s.io/v1");
     prop_assert_eq!(reply.kind, "AdmissionReview");
@@ -146,7 +146,7 @@ fn response(answer: &Answer) -> Result<Response, TestCaseError> {
     Ok(response)
 }
 
-fn patch_text(response: &Response) -> String {
+pub(crate) fn patch_text(response: &Response) -> String {
     let patch = response.patch.as_ref().and_then(|patch| STANDARD.decode(patch).ok());
     String::from_utf8(patch.unwrap_or_default()).unwrap_or_default()
 }

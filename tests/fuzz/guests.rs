@@ -1,0 +1,155 @@
+//! Reviews of StatefulSets with the label `stellar.org/join`. Their mutation also removes and refuses, so it has promises of
+//! its own.
+
+use std::sync::Arc;
+
+use proptest::prelude::*;
+use proptest::sample::select;
+use proptest::test_runner::TestCaseError;
+use serde_json::{Value, json};
+use stellar_k8s::admission::context::NoContext;
+use stellar_k8s::admission::reviewer::Rules;
+use stellar_k8s::webhook::reviewer::Reviewer as _;
+
+use crate::edits::set;
+use crate::inputs::Body;
+use crate::promises::{Outcome, fail, patch_text, response};
+
+/// The labels and annotations, each with values that people write.
+const SETTINGS: [(&str, &[&str]); 11] = [
+    ("labels/stellar.org~1join", &["stellar-peers", "other", "false"]),
+    ("annotations/stellar.org~1protect", &["true", "false"]),
+    ("annotations/stellar.org~1distinct-seeds", &["true", "false"]),
+    ("annotations/stellar.org~1accept-data-loss", &["true"]),
+    ("annotations/stellar.org~1core-container", &["core", "exporter"]),
+    ("annotations/stellar.org~1peer-port", &["11700", "11626"]),
+    ("annotations/stellar.org~1ledger-volume", &["ledger", "config"]),
+    (
+        "annotations/stellar.org~1sidecar-resources",
+        &["cpu=1,memory=1Gi", "cpu=1e99"],
+    ),
+    ("annotations/stellar.org~1sidecar-pull-secret", &["mirror"]),
+    ("annotations/stellar.org~1restart", &["now"]),
+    ("annotations/stellar.org~1held", &["released", "{}"]),
+];
+
+fn edit() -> impl Strategy<Value = (String, Value)> {
+    let setting = (select(vec!["", "/spec/template"]), select(SETTINGS.to_vec())).prop_flat_map(|(place, (name, usual))| {
+        let value = prop_oneof![6 => select(usual).prop_map(Value::from), 2 => Just(Value::Null), 1 => ".{0,12}".prop_map(Value::from)];
+        (Just(format!("{place}/metadata/{name}")), value)
+    });
+    let fields = [
+        ("/spec/replicas", json!(0)),
+        ("/spec/replicas", json!(4)),
+        ("/spec/replicas", json!(33)),
+        (
+            "/spec/updateStrategy",
+            json!({ "type": "RollingUpdate", "rollingUpdate": { "partition": 0 } }),
+        ),
+        ("/spec/updateStrategy", json!({ "type": "OnDelete" })),
+        ("/spec/volumeClaimTemplates", json!([])),
+        ("/spec/template/metadata/labels/stellar.org~1join", Value::Null),
+        (
+            "/spec/template/metadata/annotations/stellar.org~1protect",
+            json!("true"),
+        ),
+        ("/metadata/annotations", Value::Null),
+    ];
+    prop_oneof![
+        setting,
+        select(fields.map(|(field, value)| (field.to_owned(), value)).to_vec())
+    ]
+}
+
+fn edited(mut object: Value, edits: Vec<(String, Value)>) -> Value {
+    for (field, value) in edits {
+        let mut patch = Value::Null;
+        set(&mut patch, &field, value);
+        json_patch::merge(&mut object, &patch);
+    }
+    // The API server sends no empty map.
+    for place in ["/metadata", "/spec/template/metadata"] {
+        let metadata = object.pointer_mut(place).and_then(Value::as_object_mut);
+        metadata.expect("metadata").retain(|_, value| *value != json!({}));
+    }
+    object
+}
+
+fn review(object: &Value, old: &Value) -> Vec<u8> {
+    let request = json!({
+        "uid": "1", "kind": { "group": "apps", "version": "v1", "kind": "StatefulSet" }, "namespace": "stellar",
+        "operation": if old.is_null() { "CREATE" } else { "UPDATE" }, "object": object, "oldObject": old,
+    });
+    json!({ "apiVersion": "admission.k8s.io/v1", "kind": "AdmissionReview", "request": request })
+        .to_string()
+        .into()
+}
+
+/// The object after its mutation; `None` if that refuses it.
+fn mutated(rules: &Rules, object: &Value, old: &Value) -> Result<Option<Value>, TestCaseError> {
+    let (answer, mut object) = (response(&rules.mutate(&review(object, old)))?, object.clone());
+    if answer.patch.is_some() {
+        let patch: json_patch::Patch = serde_json::from_str(&patch_text(&answer)).map_err(fail)?;
+        json_patch::patch(&mut object, &patch).map_err(fail)?;
+    }
+    Ok(answer.allowed.then_some(object))
+}
+
+/// A create, or an update that merges or replaces. The stored StatefulSet has an outdated pod.
+pub(crate) fn inputs() -> BoxedStrategy<Body> {
+    let mut manifest = test_kit::Guests::stateful_set(1);
+    manifest["metadata"]["namespace"] = json!("stellar");
+    manifest["status"] = json!({ "replicas": 1 });
+    let edits = || prop::collection::vec(edit(), 0..4);
+    let reviews = (edits(), edits(), 0..3).prop_map(move |(first, second, way)| {
+        let written = edited(manifest.clone(), first);
+        let stored = mutated(&Rules::new(Arc::new(NoContext)), &written, &Value::Null);
+        Body(match (way, stored) {
+            (1, Ok(Some(stored))) => review(&edited(stored.clone(), second), &stored),
+            (2, Ok(Some(stored))) => review(&edited(written, second), &stored),
+            _ => review(&written, &Value::Null),
+        })
+    });
+    reviews.boxed()
+}
+
+pub(crate) fn keep(rules: &Rules, body: &[u8]) -> Result<Outcome, TestCaseError> {
+    let sent: Value = serde_json::from_slice(body).map_err(fail)?;
+    let (object, old) = (&sent["request"]["object"], &sent["request"]["oldObject"]);
+    let mut outcome = Outcome {
+        readable: true,
+        denied: true,
+        ..Outcome::default()
+    };
+    let Some(new) = mutated(rules, object, old)? else {
+        return Ok(outcome);
+    };
+    let validated = response(&rules.validate(&review(&new, old)))?;
+    (outcome.patched, outcome.denied, outcome.warned) =
+        (new != *object, !validated.allowed, !validated.warnings.is_empty());
+    if old["metadata"]["annotations"]["stellar.org/held"]
+        .as_str()
+        .is_some_and(|held| held.contains("strategy"))
+    {
+        prop_assert_eq!(
+            &new["spec"]["updateStrategy"],
+            &json!({ "type": "OnDelete" }),
+            "a held change is released"
+        );
+    }
+    for kept in [
+        "/spec/replicas",
+        "/spec/volumeClaimTemplates",
+        "/spec/template/spec/containers/0/args",
+    ] {
+        prop_assert_eq!(new.pointer(kept), object.pointer(kept));
+    }
+    if validated.allowed {
+        prop_assert_eq!(
+            mutated(rules, &new, old)?,
+            Some(new.clone()),
+            "a second mutation changes it"
+        );
+    }
+    Ok(outcome)
+}
