@@ -14,6 +14,7 @@ mod import;
 mod local_port;
 mod network;
 mod own_stateful_sets;
+mod protected;
 mod random_faults;
 mod store;
 

@@ -1,6 +1,5 @@
 //! One label connects StatefulSets whose configs name no usable peer.
 
-use std::process::Command;
 use std::time::Instant;
 
 use serde_json::{Value, json};
@@ -28,17 +27,6 @@ async fn close_ledgers(guests: &Guests, numbers: &[usize]) {
 fn ledger(guests: &Guests) -> u64 {
     let rows: Value = serde_json::from_str(&guests.run("peers --live -o json core-1")).unwrap();
     rows[0]["live"]["ledger"].as_u64().expect("a ledger")
-}
-
-fn helm(arguments: &[&str]) {
-    let mut helm = Command::new("helm");
-    helm.env("KUBECONFIG", test_kit::Cluster::connect().kubeconfig());
-    let output = helm
-        .args(["--namespace", NAMESPACE])
-        .args(arguments)
-        .output()
-        .expect("helm runs");
-    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
 }
 
 /// Installs or upgrades a release of the chart in the directory `SDF_CHART`, or else a StatefulSet of its shape.
@@ -74,14 +62,12 @@ fn release(guests: &Guests, number: usize, is_validator: bool) {
     });
     let file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(file.path(), values.to_string()).unwrap();
-    helm(&[
-        "upgrade",
-        "--install",
-        &format!("core-{number}"),
-        &chart,
-        "--values",
-        file.path().to_str().unwrap(),
-    ]);
+    guests
+        .helm(&format!(
+            "upgrade --install core-{number} {chart} --values {}",
+            file.path().display()
+        ))
+        .ok("a release");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -101,7 +87,7 @@ async fn of_the_chart() {
 
     FOUR.into_iter().for_each(|number| release(&guests, number, true));
     match std::env::var_os("SDF_CHART") {
-        Some(_) => helm(&["uninstall", "core-5", "core-6"]),
+        Some(_) => drop(guests.helm("uninstall core-5 core-6").ok("two releases")),
         None => drop(
             guests
                 .kubectl("delete statefulset core-5 core-6", "")

@@ -19,7 +19,7 @@ spec:
       {{ $ip := printf "10.%d.%d.%d" (randInt 1 250) (randInt 0 256) (randInt 2 255) }}
       {{/* The operator asks the sidecars of pods with these labels, so their addresses must be this machine's own. */}}
       {{ range $name, $_ := .metadata.labels }}
-      {{ if has $name (list "app.kubernetes.io/instance" "stellar.org/join" "stellar.org/joined") }}
+      {{ if has $name (list "app.kubernetes.io/instance" "stellar.org/join" "stellar.org/joined" "apps.kubernetes.io/pod-index") }}
       {{ $ip = regexReplaceAll "^[0-9]+" $ip "127" }}
       {{ end }}{{ end }}
       {{/* The API server's proxy, which leads to the operator's own pods, refuses loopback. */}}

@@ -19,7 +19,7 @@ spec:
       {{ $ip := ( PodIPWith .spec.nodeName ( or .spec.hostNetwork false ) ( or .metadata.uid "" ) ( or .metadata.name "" ) ( or .metadata.namespace "" ) ) }}
       {{/* The operator asks the sidecars of pods with these labels, so their addresses must be this machine's own. */}}
       {{ range $name, $_ := .metadata.labels }}
-      {{ if has $name (list "app.kubernetes.io/instance" "stellar.org/join" "stellar.org/joined") }}
+      {{ if has $name (list "app.kubernetes.io/instance" "stellar.org/join" "stellar.org/joined" "apps.kubernetes.io/pod-index") }}
       {{ $ip = regexReplaceAll "^[0-9]+" $ip "127" }}
       {{ end }}{{ end }}
       {{/* The API server's proxy, which leads to the operator's own pods, refuses loopback. */}}

@@ -5,6 +5,7 @@ mod live_mode;
 pub(crate) mod made_quorum;
 mod networks_apart;
 mod own_stateful_sets;
+mod protected;
 mod unlinked_mode;
 mod validator_joins;
 mod validator_suspended;

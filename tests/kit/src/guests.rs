@@ -1,6 +1,7 @@
 //! Users' own StatefulSets, seen as their user sees them.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ffi::OsStr;
 use std::process::Command;
 
 use serde_json::{Value, json};
@@ -13,7 +14,7 @@ const OF_THE_CHARTS_SHAPE: &str = include_str!("../../data/own-statefulset.yaml"
 #[derive(Debug)]
 pub struct Guests {
     cluster: Cluster,
-    namespace: String,
+    pub(crate) namespace: String,
     /// Their network and seeds. The first four are the quorum set.
     pub keys: Validators,
 }
@@ -41,18 +42,23 @@ impl Guests {
 
     /// What a command of the program prints.
     pub fn run(&self, command: &str) -> String {
-        let mut program = Command::new(operator_binary());
+        self.call(operator_binary(), command).ok(command)
+    }
+
+    /// Runs a program in their namespace.
+    pub fn call(&self, program: impl AsRef<OsStr>, command: &str) -> Output {
+        let mut program = Command::new(program);
         program
             .args(command.split(' '))
             .args(["--namespace", &self.namespace])
             .env("KUBECONFIG", self.cluster.kubeconfig());
         let output = program.output().expect("it runs");
-        assert!(
-            output.status.success(),
-            "{command}: {}",
-            String::from_utf8_lossy(&output.stderr)
-        );
-        String::from_utf8(output.stdout).expect("UTF-8")
+        let [stdout, stderr] = [output.stdout, output.stderr].map(|bytes| String::from_utf8(bytes).expect("UTF-8"));
+        Output {
+            success: output.status.success(),
+            stdout,
+            stderr,
+        }
     }
 
     /// A StatefulSet of the shape of SDF's chart.
@@ -60,8 +66,8 @@ impl Guests {
         serde_saphyr::from_str(&OF_THE_CHARTS_SHAPE.replace("NAME", &format!("core-{number}"))).expect("YAML")
     }
 
-    /// Applies one of them, with these keys in place of those of a validator's config.
-    pub fn apply(&self, number: usize, changes: &Value) {
+    /// The config of one of them, with these keys in place of those of a validator's.
+    pub(crate) fn config(&self, number: usize, changes: &Value) -> String {
         let trusted: Vec<&str> = (1..=4).map(|one| self.keys.public_key(one)).collect();
         let mut config = json!({
             "NETWORK_PASSPHRASE": self.keys.passphrase(), "NODE_SEED": self.keys.seed(number), "NODE_IS_VALIDATOR": true,
@@ -72,9 +78,14 @@ impl Guests {
         for (key, value) in changes.as_object().expect("keys") {
             config[key] = value.clone();
         }
+        toml::to_string(&config).expect("TOML")
+    }
+
+    /// Applies one of them, with these changes of its config.
+    pub fn apply(&self, number: usize, changes: &Value) {
         let config = json!({
             "apiVersion": "v1", "kind": "ConfigMap", "metadata": { "name": format!("core-{number}") },
-            "data": { "stellar-core.cfg": toml::to_string(&config).expect("TOML") },
+            "data": { "stellar-core.cfg": self.config(number, changes) },
         });
         self.kubectl("apply -f -", &format!("{config}\n{}", Self::stateful_set(number)))
             .ok("a StatefulSet");

@@ -17,6 +17,7 @@ mod loss;
 mod operator;
 mod paths;
 pub mod random;
+mod releases;
 mod validators;
 mod wait;
 
@@ -27,5 +28,6 @@ pub use load::{Counts, Load};
 pub use loss::Loss;
 pub use operator::{Balancer, Call, Fate, Operator, Pair, Proxy, free_port};
 pub use paths::{operator_binary, root};
+pub use releases::Release;
 pub use validators::{EIGHT, FIVE, FOUR, SIX, THREE, TWO, Validators};
 pub use wait::{PATIENCE, SOON, wait_for};

@@ -39,7 +39,7 @@ impl Sidecars {
             .as_ref()
             .is_some_and(|status| status.phase.as_deref() == Some("Running"));
         let is_stopped = pod.metadata.deletion_timestamp.is_some() || pod.annotations().contains_key(BLOCKED);
-        let is_wanted = pod.labels().contains_key("stellar.org/joined") || pod.annotations().contains_key(WANTED);
+        let is_wanted = pod.annotations().contains_key("stellar.org/added") || pod.annotations().contains_key(WANTED);
         if !runs || is_stopped || !is_wanted {
             return self.forget(pod);
         }
@@ -90,7 +90,7 @@ async fn live(
         arguments.program_of(sidecar),
     );
     let mut prepared = prepared.map_err(|reason| anyhow::anyhow!("{reason:?}"))?;
-    let core = Arc::new(Core::start(&directory.join("volumes"), networks)?);
+    let core = Arc::new(Core::start(&directory.join("volumes"), &pod.name_any(), networks)?);
     // One socket stands for both ports. Nothing listens at the pod's own address.
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await?;
     let port = listener.local_addr()?.port();

@@ -48,14 +48,16 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 impl Core {
-    /// Reads `stellar-core.cfg` from one of these volumes, and the seed from there or from a file `seed`.
-    pub(crate) fn start(volumes: &Path, networks: Networks) -> anyhow::Result<Self> {
+    /// Reads `POD.cfg` or `stellar-core.cfg` from one of these volumes, and the seed from there or from a file `seed`.
+    pub(crate) fn start(volumes: &Path, pod: &str, networks: Networks) -> anyhow::Result<Self> {
         let read = |name: &str| {
             let all = std::fs::read_dir(volumes).ok()?.flatten().map(|volume| volume.path());
             let mut rendered_first = [volumes.join("config")].into_iter().chain(all);
             rendered_first.find_map(|volume| std::fs::read_to_string(volume.join(name)).ok())
         };
-        let text = read("stellar-core.cfg").context("no volume has a stellar-core.cfg")?;
+        let text = read(&format!("{pod}.cfg"))
+            .or_else(|| read("stellar-core.cfg"))
+            .context("no volume has a stellar-core.cfg")?;
         let config = serde_json::to_value(text.parse::<toml::Table>()?)?;
         let seed = config["NODE_SEED"].as_str().map(str::to_owned).or_else(|| read("seed"));
         let core = Self {
@@ -113,6 +115,9 @@ impl Core {
     }
 
     fn peer_count(&self) -> usize {
+        if self.config["PREFERRED_PEERS_ONLY"] == true && self.config["PREFERRED_PEERS"].is_null() {
+            return 0;
+        }
         let known = self.config["KNOWN_PEERS"]
             .as_array()
             .into_iter()

@@ -145,6 +145,8 @@ func (n *node) admit(p *peer) error {
 		return errors.New("shutting down")
 	case n.banned[p.hello.id]:
 		return errors.New("node is banned")
+	case n.c.flag("PREFERRED_PEERS_ONLY", false) && len(n.c.preferred) == 0 && len(n.c.texts("PREFERRED_PEER_KEYS")) == 0:
+		return errors.New("peer rejected: it is not preferred")
 	case p.outbound && outbound >= n.c.target || !p.outbound && inbound >= 8*n.c.target:
 		return errors.New("peer rejected: all available slots are taken")
 	}
