@@ -1,9 +1,28 @@
 //! A private network comes back from its directory and its bucket.
 
+use std::fs;
+
 use test_kit::wait_for;
 
 use crate::network::{LONG, Network};
 use crate::store::{STORE, Store};
+
+/// A directory whose credentials are still to be filled in.
+async fn with_backup() -> Network {
+    let network = Network::new("--throwaway --backup s3://bucket/own").await;
+    network.edit(
+        "secrets/backup.env",
+        "# AWS_ENDPOINT_URL=https://s3.example.org",
+        &format!("AWS_ENDPOINT_URL=http://{STORE}"),
+    );
+    network
+}
+
+fn fill_in(network: &Network) {
+    for value in ["access", "secret", "eu-west-1"] {
+        network.edit("secrets/backup.env", "FILL_IN", value);
+    }
+}
 
 /// A pod adds a checkpoint only if it names the hash of the one before.
 async fn is_safe_beyond(network: &Network, ledger: u32) {
@@ -37,21 +56,14 @@ async fn a_lost_network_is_restored_from_its_backup() {
     let Some(store) = Store::start(&["--auth-key", "access,secret"]) else {
         return;
     };
-    let network = Network::new("--throwaway --backup s3://bucket/own").await;
-    network.edit(
-        "secrets/backup.env",
-        "# AWS_ENDPOINT_URL=https://s3.example.org",
-        &format!("AWS_ENDPOINT_URL=http://{STORE}"),
-    );
+    let network = with_backup().await;
     network.directory("apply");
     network
         .until_all(r#"conditions[?(@.type=="Ledger")].reason"#, |reason| {
             reason == "ArchiveUnreadable"
         })
         .await;
-    for value in ["access", "secret", "eu-west-1"] {
-        network.edit("secrets/backup.env", "FILL_IN", value);
-    }
+    fill_in(&network);
     network.directory("apply");
     let advice =
         network.kubectl(r#"get stellarnode validator-1 -o jsonpath={.status.conditions[?(@.type=="Ledger")].message}"#);
@@ -76,4 +88,51 @@ async fn a_lost_network_is_restored_from_its_backup() {
     // Below ledger 64 a restore replays, and above it takes the buckets.
     is_safe_beyond(&network, first + 64).await;
     lose_and_restore(&network, &store).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_restore_names_a_damaged_file_and_a_copy_returns_to_an_earlier_ledger() {
+    const CREDENTIALS: &str = "--env-file own/secrets/backup.env";
+    if std::env::var_os("STELLAR_CORE_IMAGE").is_none() {
+        return println!("skipped: a damaged bucket file: set STELLAR_CORE_IMAGE");
+    }
+    let Some(store) = Store::start(&["--auth-key", "access,secret", "--dir-cache-time", "1s"]) else {
+        return;
+    };
+    let network = with_backup().await;
+    fill_in(&network);
+    network.directory("apply");
+    is_safe_beyond(&network, 90).await;
+    network.lose().await;
+    let files = store.files();
+    let (last, bucket) = (files.last_checkpoint("own"), files.needed_bucket("own"));
+    let (sound, name) = (fs::read(bucket).unwrap(), bucket.file_name().unwrap().to_str().unwrap());
+    assert!(
+        network
+            .run(&format!(
+                "backup copy s3://bucket/own s3://bucket/earlier --to-ledger 80 {CREDENTIALS}"
+            ))
+            .0
+    );
+
+    fs::write(bucket, &sound[..sound.len() / 2]).unwrap();
+    network.directory("apply");
+    let recover = network.once_it_says("recover --yes", name);
+    let (is_sound, said) = network.run(&format!("backup verify s3://bucket/own {CREDENTIALS}"));
+    assert!(!is_sound && said.contains(name));
+    fs::write(bucket, sound).unwrap();
+    println!("{}", recover.last_line_of_success());
+    is_safe_beyond(&network, last + 8).await;
+    assert!(
+        network
+            .run(&format!("backup verify --all s3://bucket/own {CREDENTIALS}"))
+            .0
+    );
+
+    network.lose().await;
+    network.edit("every-validator.yaml", "s3://bucket/own", "s3://bucket/earlier");
+    network.directory("apply");
+    let (has_recovered, said) = network.run("recover --yes");
+    assert!(has_recovered && said.contains("restores ledger 79 from"));
+    is_safe_beyond(&network, 79).await;
 }

@@ -114,7 +114,11 @@ impl Network {
 
     fn program(&self, command: &str) -> Command {
         let mut program = Command::new(operator_binary());
-        program.args(command.split(' ').chain(["--namespace", NAMESPACE]));
+        program.args(command.split(' '));
+        // It contacts no cluster.
+        if !command.starts_with("backup ") {
+            program.args(["--namespace", NAMESPACE]);
+        }
         program
             .env("KUBECONFIG", self.cluster.kubeconfig())
             .current_dir(&self.work);
@@ -122,7 +126,11 @@ impl Network {
     }
 
     pub(crate) fn forward(&self, flags: &str) -> Process {
-        Process::once_it_says(&mut self.program(&format!("forward {flags}")), "Ctrl-C")
+        self.once_it_says(&format!("forward {flags}"), "Ctrl-C")
+    }
+
+    pub(crate) fn once_it_says(&self, command: &str, words: &str) -> Process {
+        Process::once_it_says(&mut self.program(command), words)
     }
 
     /// The last ledger in the `/info` of a validator; null if it does not answer.

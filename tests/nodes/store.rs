@@ -78,6 +78,18 @@ impl Files {
         states.filter_map(|path| checkpoint_of(path)).max().unwrap_or(0)
     }
 
+    /// A bucket file that the newest checkpoint below this prefix needs.
+    pub(crate) fn needed_bucket(&self, prefix: &str) -> &Path {
+        let name = format!("history-{:08x}.json", self.last_checkpoint(prefix));
+        let (_, state) = self.0.iter().find(|(path, _)| path.ends_with(&name)).unwrap();
+        let state: serde_json::Value = serde_json::from_slice(state).unwrap();
+        let levels = state["currentBuckets"].as_array().unwrap().iter();
+        let mut names = levels.map(|level| format!("bucket-{}.xdr.gz", level["curr"].as_str().unwrap()));
+        names
+            .find_map(|name| self.0.keys().find(|path| path.ends_with(&name)))
+            .unwrap()
+    }
+
     /// The content of the files below a prefix. stellar-core packs a file anew for each upload, and gzip records the time.
     pub(crate) fn unpacked(mut self, prefix: &str) -> Self {
         self.0.retain(|path, _| path.iter().any(|part| part == prefix));
