@@ -1394,7 +1394,7 @@ spec:
                     description: Whether stellar-core fetches history from the archives in historyArchiveUrls.
                     type: boolean
                   helperResources:
-                    description: "Resources of the operator's containers in the pod: render-config, await-ledger, health and history, each. What it does not name keeps its default: cpu 50m and memory 64Mi, as request and as limit."
+                    description: "Resources of the operator's containers in the pod: render-config, await-ledger, health and history, each. With history.backup, await-ledger has those of stellar-core. What it does not name keeps its default: cpu 50m and memory 64Mi, as request and as limit."
                     nullable: true
                     properties:
                       claims:
@@ -1869,8 +1869,24 @@ spec:
                   What history.backup has made safe outside of the cluster. Absent while the pod
                   does not tell.
                 properties:
+                  firstLedger:
+                    description: >-
+                      The backup has every checkpoint from this ledger on. It falls while older
+                      history is copied.
+                    format: int64
+                    maximum: 9.223372036854775e+18
+                    minimum: 0.0
+                    type: integer
                   ledger:
-                    description: The newest ledger of this validator that its pod has found in the backup.
+                    description: The newest ledger of this validator that its pod has checked in the backup.
+                    format: int64
+                    maximum: 9.223372036854775e+18
+                    minimum: 0.0
+                    type: integer
+                  uncopiedCheckpoints:
+                    description: >-
+                      The number of older checkpoints that cannot be copied, because they are damaged
+                      or lie below a hole. They stay on the volume.
                     format: int64
                     maximum: 9.223372036854775e+18
                     minimum: 0.0
@@ -2265,6 +2281,18 @@ spec:
                 minimum: -2147483648.0
                 nullable: true
                 type: integer
+              restore:
+                description: How far the download from the backup is. Present only while the pod restores.
+                properties:
+                  fetchedBytes:
+                    description: The bytes that the pod has read so far.
+                    format: int64
+                    maximum: 9.223372036854775e+18
+                    minimum: -9.223372036854775e+18
+                    type: integer
+                required:
+                - fetchedBytes
+                type: object
               selector:
                 description: Selects its pods, for whoever scales it.
                 nullable: true

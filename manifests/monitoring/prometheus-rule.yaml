@@ -83,8 +83,8 @@ spec:
           labels:
             severity: warning
           annotations:
-            summary: "Validators in {{ $labels.namespace }} that copy no checkpoints to their backup ({{ $labels.reason }}): {{ $value }}."
-            description: A restore would lose the ledgers after status.backup.ledger. The condition BackupCurrent says why.
+            summary: "Validators in {{ $labels.namespace }} whose backup is behind or damaged ({{ $labels.reason }}): {{ $value }}."
+            description: A restore would lose the ledgers after status.backup.ledger. The condition BackupCurrent says why, and names a damaged file.
             runbook_url: docs/operations.md#stellarbackupstale
         - alert: StellarStorageUnhealthy
           # A kubelet has no metrics of a local path or an emptyDir. The range bridges the restarts of a container that fails.
