@@ -75,7 +75,7 @@ impl Alone {
         let all = self.cluster_scoped();
         let policies = all.iter().filter(|name| name.starts_with("validatingadmissionpolicy."));
         let policies: Vec<&String> = policies.collect();
-        assert_eq!(policies.len(), 3, "{all:?}");
+        assert_eq!(policies.len(), 4, "{all:?}");
         for policy in policies {
             let read = [
                 "wait",
