@@ -213,8 +213,21 @@ impl Subject<'_> {
         }
     }
 
+    /// Whether it is listed by name before its pod serves, and its StatefulSet does not record that yet. A status that said
+    /// `Joined` would stand in for the record, and read as a member that has voted.
+    fn awaits_record(&self) -> bool {
+        let Validator {
+            workload, mirror, pod, ..
+        } = self.validator;
+        workload
+            .as_ref()
+            .is_some_and(|workload| workload.ours && workload.member.is_none())
+            && mirror.is_none()
+            && pod.as_ref().is_none_or(|pod| !pod.ready)
+    }
+
     fn joined(&self, member: Option<&Member<'_>>) -> Finding {
-        match member {
+        match member.filter(|_| !self.awaits_record()) {
             Some(member) => Finding::new(Joined::Ready, true, format!("joined at {}", member.record.joined)),
             None if self.validator.suspended => Finding::new(Joined::Suspended, false, "it is suspended"),
             None => Finding::new(Joined::NeverReady, false, "its pod has not been ready yet"),

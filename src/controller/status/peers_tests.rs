@@ -10,7 +10,7 @@ use crate::controller::discovery::decide::decide;
 use crate::controller::discovery::shared_seeds;
 use crate::controller::exclusivity::shared_keys::SharedKey;
 use crate::controller::model::conditions::{ConditionType, Finding, SeedInUse};
-use crate::controller::model::options::{Options, RestartMode};
+use crate::controller::model::options::{AddressMode, Options, RestartMode};
 use crate::controller::model::snapshot::{LastRestart, SlotLease, Snapshot, Validator};
 use crate::controller::observe::assemble::Objects;
 use crate::controller::samples;
@@ -361,4 +361,23 @@ fn a_longer_list_alone_is_told_from_another_change() {
     assert!(peers_part(&node, &report, now).is_some() && lacks_only_the_count(&node, &report, now));
     report.peers.address = None;
     assert!(!lacks_only_the_count(&node, &report, now));
+}
+
+#[test]
+fn a_validator_that_is_listed_by_name_joins_in_its_status_only_after_its_record() {
+    let options = Options {
+        address_mode: AddressMode::Dns,
+        ..Options::default()
+    };
+    let mut validator = samples::newcomer("a", "10.0.0.1");
+    validator.pod = None;
+    for is_recorded in [false, true] {
+        let mut plan = decide(&samples::snapshot(vec![validator.clone()]), &options);
+        let mut conditions = plan.reports[&validator.id].conditions.iter();
+        assert_eq!(
+            conditions.any(|one| one.condition() == ConditionType::Joined && one.status),
+            is_recorded
+        );
+        samples::workload(&mut validator).member = plan.records.pop().and_then(|write| write.member);
+    }
 }
