@@ -153,9 +153,10 @@ fn unprotected() -> String {
 
 /// Refuses a replacement that the operator causes, if it loses the ledger of the running pod.
 fn keeps_ledger(object: &Json<'_>, old: &Json<'_>, container: &str) -> Result<(), FieldError> {
-    let is_accepted = [object, old]
-        .iter()
-        .any(|set| wish::is_true(set, labels::ACCEPT_DATA_LOSS));
+    // A rollback drops the acceptance together with the label.
+    let accepted =
+        wish::annotation(object, labels::ACCEPT_DATA_LOSS).or_else(|| wish::annotation(old, labels::ACCEPT_DATA_LOSS));
+    let is_accepted = accepted.is_some_and(|(_, value)| value == "true");
     let named = wish::ledger_volume(object).or_else(|| wish::ledger_volume(old));
     if is_accepted || ledger::has_claim(old, container, named) {
         return Ok(());

@@ -199,6 +199,20 @@ fn leaving_loses_no_ledger_unasked_wherever_the_label_stood() {
 }
 
 #[test]
+fn a_request_can_withdraw_the_acceptance_of_a_loss() {
+    let fleeting = with(chart("a"), "/spec/volumeClaimTemplates", &json!([]));
+    let stored = created(&with(fleeting, OWN, &json!({ labels::ACCEPT_DATA_LOSS: "true" })));
+    for (value, is_allowed) in [(None, true), (Some("false"), false)] {
+        let sent = with(
+            unlabelled(stored.clone()),
+            OWN,
+            &json!({ labels::ACCEPT_DATA_LOSS: value }),
+        );
+        assert_eq!(admit(&sent, Some(&stored), "").is_ok(), is_allowed, "{value:?}");
+    }
+}
+
+#[test]
 fn only_the_volume_of_the_ledger_counts_as_its_claim() {
     for (claimed, fleeting, named, expected) in [
         ("/var/lib/stellar", "/rendered", None, true),
