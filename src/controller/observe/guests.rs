@@ -186,7 +186,7 @@ fn guest(set: &StatefulSet, shared: Arc<GuestSet>, ordinal: u32, pod: Option<&Po
     let of_pod = |name| pod?.annotations().get(name);
     let running = of_pod(labels::ADDED).and_then(|text| Added::parse(text));
     let is_bare = pod.is_some() && running.is_none();
-    let had_claim = running.is_none_or(|running| running.has_claim) || setting(set, labels::LEDGER_VOLUME).is_some();
+    let had_claim = running.is_none_or(|running| running.has_claim);
     // A rollback also takes back the acceptance that came with the withdrawn template.
     let accepted = setting(set, labels::ACCEPT_DATA_LOSS).or_else(|| of_pod(labels::ACCEPT_DATA_LOSS));
     Guest {

@@ -244,3 +244,13 @@ fn a_pod_of_another_owner_is_never_deleted() {
     world.run(60);
     assert_eq!(world.operator.deleted, []);
 }
+
+#[test]
+fn a_claim_that_comes_with_the_template_does_not_hold_the_ledger_of_the_running_pod() {
+    let mut world = World::new(PRIVATE, &[4], 0, |values| values.has_claim = false);
+    world.upgrade_all(|values| (values.has_claim, values.version) = (true, Good(1)));
+    world.annotate(0, labels::LEDGER_VOLUME, &json!("ledger"));
+    world.run(60);
+    assert_eq!(world.operator.deleted, []);
+    world.with_reason("WaitsForPerson");
+}

@@ -35,7 +35,6 @@ pub(crate) fn trimmed_template(template: PodTemplateSpec) -> PodTemplateSpec {
                     labels::ACCEPT_DATA_LOSS,
                     labels::PAUSE_RESTARTS,
                     labels::PROTECT,
-                    labels::LEDGER_VOLUME,
                 ],
             ),
             labels: only(metadata.labels, &[labels::NETWORK, labels::JOIN]),
