@@ -31,6 +31,7 @@ use crate::pod::await_ledger::AwaitLedger;
 use crate::pod::health::{Health, HealthError};
 use crate::pod::history::{History, HistoryError};
 use crate::pod::render_config::{RenderConfig, RenderError};
+use crate::pod::start::{Start, program};
 use crate::run::{self, OperatorArgs, OperatorError};
 use crate::util::error_chain::on_one_line;
 use crate::util::telemetry::{self, LogFormat};
@@ -145,6 +146,8 @@ enum Command {
     },
     /// Write a validator's stellar-core.cfg from base config, seed and peers; runs in its pod.
     RenderConfig(RenderConfig),
+    /// Prepare a validator's volume and archives, and start stellar-core; runs in stellar-core's image.
+    Start(Start),
     /// Hold a validator until the ledger on its volume was compared with those of its network; runs in its pod.
     AwaitLedger(AwaitLedger),
     /// Report over HTTP whether the stellar-core in the same pod takes part in consensus, and tell it of peers and upgrades.
@@ -189,7 +192,7 @@ pub enum CliError {
 }
 
 /// The subcommands that people do not type.
-const IN_PODS: [&str; 5] = ["run", "render-config", "await-ledger", "health", "history"];
+const IN_PODS: [&str; 6] = ["run", "render-config", "start", "await-ledger", "health", "history"];
 /// Name of the program as a plugin of kubectl with all subcommands.
 const PLUGIN: &str = "kubectl-stellar";
 /// Name of the program as a plugin of kubectl that has the arguments of `peers` alone.
@@ -209,7 +212,7 @@ impl Cli {
     /// Parses a command line. Fails if the arguments are invalid, or ask for help. The error prints the message or the
     /// help.
     pub fn read(arguments: impl IntoIterator<Item = OsString>) -> Result<Self, clap::Error> {
-        let arguments: Vec<OsString> = arguments.into_iter().collect();
+        let arguments = program::without_loader(arguments.into_iter().collect());
         let called = arguments.first().and_then(|name| Path::new(name).file_stem());
         if called == Some(PEERS_PLUGIN.as_ref()) {
             return Self::read_as_peers(arguments);
@@ -285,6 +288,7 @@ impl Cli {
                 Ok(printed(Box::pin(args.run(&mut std::io::stdout())).await))
             }
             Command::SorobanLimits(args) => Ok(printed(Box::pin(args.run(&mut std::io::stdout())).await)),
+            Command::Start(command) => Ok(printed(command.run().await)),
             Command::AwaitLedger(command) => Ok(printed(Box::pin(command.run()).await)),
             Command::Probe(args) => Ok(args.run(&mut std::io::stdout().lock()).await?),
             Command::Check(args) => Ok(args.run(&mut std::io::stdout().lock(), &mut std::io::stderr().lock())?),

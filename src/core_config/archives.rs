@@ -100,7 +100,18 @@ pub(crate) fn written_by(history: Option<&HistoryConfig>, core_config: Option<&s
     let given = text
         .and_then(|text| document::parse_given("coreConfig", text).ok())
         .unwrap_or_default();
-    let given = tables(&given).filter_map(|(name, archive)| {
+    own.chain(external(&given)).collect()
+}
+
+/// Whether a rendered config has the archive on the volume.
+pub(super) fn has_volume(config: &Table) -> bool {
+    config.get(HISTORY).and_then(|archives| archives.get(VOLUME)) == Some(&on_volume(IN_POD.dir))
+}
+
+/// The other archives that a config writes.
+pub(super) fn external(config: &Table) -> impl Iterator<Item = (String, HistoryCommands)> {
+    let others = tables(config).filter(|(name, _)| *name != VOLUME || !has_volume(config));
+    others.filter_map(|(name, archive)| {
         let command = |key: &str| archive.get(key)?.as_str().map(str::to_owned);
         let commands = HistoryCommands {
             get: command("get")?,
@@ -108,8 +119,21 @@ pub(crate) fn written_by(history: Option<&HistoryConfig>, core_config: Option<&s
             mkdir: command("mkdir").filter(|mkdir| !mkdir.is_empty()),
         };
         Some((name.clone(), commands))
-    });
-    own.chain(given).collect()
+    })
+}
+
+/// A word of an archive's command with these files for `{0}` and `{1}`, as stellar-core formats it.
+pub(crate) fn with_files(word: &str, [first, second]: [&str; 2]) -> String {
+    let fields = [("{0}", first), ("{1}", second), ("{{", "{"), ("}}", "}")];
+    let (mut text, mut rest) = (String::new(), word);
+    while let Some((before, from)) = rest.find(['{', '}']).map(|brace| rest.split_at(brace)) {
+        // Admission refuses any other brace.
+        let known = fields.into_iter().find(|(field, _)| from.starts_with(field));
+        let (field, value) = known.unwrap_or((&from[..1], &from[..1]));
+        text.extend([before, value]);
+        rest = &from[field.len()..];
+    }
+    text + rest
 }
 
 /// Whether `coreConfig` uses the name of the archive on the volume for another one.

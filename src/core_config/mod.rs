@@ -53,7 +53,7 @@ pub(crate) mod upgrades;
 mod version;
 
 pub(crate) use archives::{
-    COMMANDS as COMMANDS_ARCHIVE, examine_archives, host_of as archive_host, sidecar_url, written_by,
+    COMMANDS as COMMANDS_ARCHIVE, examine_archives, host_of as archive_host, sidecar_url, with_files, written_by,
 };
 pub use archives::{
     GroupArchives, NONE_READABLE, VOLUME as VOLUME_ARCHIVE, command_problem, published, publishes, takes_name_of_volume,

@@ -50,6 +50,18 @@ pub const HISTORY_STATE: &str = "/data/history/.well-known/stellar-history.json"
 pub const NEW_HIST_BEGUN: &str = "/data/.history-begun";
 /// The file that says that the ledger on the volume was compared with those of its network.
 pub(crate) const LEDGER_MARKER: &str = "/data/.ledger-compared";
+/// The directory with the copy of this program, and the same relative to the pod's scratch volume.
+pub(crate) const PROGRAM_DIR: &str = "/tmp/.stellar-operator";
+pub(crate) const PROGRAM_SUBDIR: &str = ".stellar-operator";
+/// The names of the program and of its dynamic loader there.
+pub(crate) const PROGRAM: &str = "stellar-operator";
+pub(crate) const LOADER: &str = "loader";
+/// The variables of `spec.env` that would load the image's libraries into this program. The template prefixes their names,
+/// and the program gives them back to its children.
+pub(crate) const LOADER_ENV: [&str; 2] = ["LD_PRELOAD", "LD_AUDIT"];
+pub(crate) const FOR_CHILDREN: &str = "STELLAR_CORE_";
+/// The document that the containers of a pod pass on.
+pub(crate) const HANDOVER: &str = "/tmp/.stellar-operator/handover.json";
 /// The output of `stellar-core offline-info`, which `new-db` leaves for `await-ledger`.
 pub(crate) const OFFLINE_INFO: &str = "/tmp/offline-info.json";
 /// File beside it, in which `new-hist` leaves the last checkpoint of each external archive that it has read.
@@ -62,6 +74,11 @@ pub(crate) const PREPARED: &str = "/tmp/ledger-prepared";
 pub(crate) const START_DIR: &str = "/etc/stellar/start";
 pub(crate) const ORDER_FILE: &str = "order.json";
 pub(crate) const ORDER_PEERS_FILE: &str = "peers.json";
+/// Files there with the pod's uid, and its annotations [`labels::VOLUME`] and [`labels::EMPTY_DATABASE`]. The user's
+/// environment could replace a variable.
+pub(crate) const UID_FILE: &str = "uid";
+pub(crate) const VOLUME_FILE: &str = "volume";
+pub(crate) const EMPTY_DATABASE_FILE: &str = "empty-database";
 /// Files that `await-ledger` leaves beside the config: the config of a run that replaces the saved vote, and config and
 /// target of `stellar-core catchup`.
 pub(crate) const FORGET_CONFIG: &str = "forget-vote.cfg";

@@ -6,7 +6,7 @@ use toml::{Table, Value};
 
 use super::render::peers_key;
 use super::{ConfigError, Seed, address, archives, document};
-use crate::crd::PeersAs;
+use crate::crd::{HistoryCommands, PeersAs};
 use crate::ledger::Ledger;
 use crate::ledger::start::{Order, Role, Source};
 use crate::peers::{NodeId, PeerList};
@@ -37,6 +37,20 @@ impl Rendered {
 
     pub(crate) fn passphrase(&self) -> Option<&str> {
         self.0.get("NETWORK_PASSPHRASE")?.as_str()
+    }
+
+    /// It may contain a password.
+    pub(crate) fn database(&self) -> &str {
+        self.0.get("DATABASE").and_then(Value::as_str).unwrap_or_default()
+    }
+
+    pub(crate) fn publishes_to_volume(&self) -> bool {
+        archives::has_volume(&self.0)
+    }
+
+    /// The archives that it writes by the user's commands, each with its name.
+    pub(crate) fn external_archives(&self) -> impl Iterator<Item = (String, HistoryCommands)> {
+        archives::external(&self.0)
     }
 
     fn seed_and_alias(&self) -> (&str, &str) {

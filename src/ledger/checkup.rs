@@ -1,4 +1,4 @@
-//! What the `health` container says of the room on its volume, of its backup, and of the protocols of its stellar-core.
+//! What the `health` container says of the room on its volume, of its backup, of its start, and of the protocols of its stellar-core.
 //!
 //! It answers also while stellar-core does not. The container of an earlier release has no such path.
 
@@ -9,7 +9,7 @@ use super::backup::Progress;
 pub(crate) const PATH: &str = "/checkup";
 
 /// An absent part is unknown.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct Checkup {
     pub(crate) bytes: Option<Room>,
@@ -18,6 +18,58 @@ pub(crate) struct Checkup {
     pub(crate) protocols: Option<Protocols>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) backup: Option<Progress>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) starting: Option<Starting>,
+}
+
+/// What keeps a pod busy before its stellar-core follows the ledger.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct Starting {
+    pub(crate) step: Step,
+    /// From history archives, since stellar-core began.
+    pub(crate) failed_downloads: u64,
+    /// stellar-core's own status line.
+    pub(crate) note: String,
+}
+
+impl Starting {
+    pub(crate) const LONGEST_NOTE: usize = 200;
+
+    pub(crate) fn at(step: Step) -> Self {
+        Self {
+            step,
+            failed_downloads: 0,
+            note: String::new(),
+        }
+    }
+}
+
+/// The steps of a start in stellar-core's image, in their order.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, strum::Display)]
+#[serde(rename_all = "camelCase")]
+pub(crate) enum Step {
+    #[strum(to_string = "reading the config")]
+    ReadConfig,
+    #[strum(to_string = "checking the database")]
+    CheckDatabase,
+    #[strum(to_string = "creating the database")]
+    CreateDatabase,
+    #[strum(to_string = "upgrading the database")]
+    UpgradeDatabase,
+    #[strum(to_string = "reading the ledger")]
+    ReadLedger,
+    #[strum(to_string = "checking the archives")]
+    CheckArchives,
+    #[strum(to_string = "restoring the ledger")]
+    Restore,
+    #[strum(to_string = "catching up")]
+    CatchUp,
+    #[strum(to_string = "dropping the saved vote")]
+    ForgetVote,
+    #[strum(to_string = "starting stellar-core")]
+    #[serde(other)]
+    Exec,
 }
 
 /// Bytes or inodes of a file system, without those that only root may use.

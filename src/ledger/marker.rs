@@ -11,7 +11,7 @@ use super::start::{Order, Role, VolumeReport};
 /// Most public keys in a marker: the present one, and earlier ones that a quorum set may still name.
 const MAX_KEYS: usize = 3;
 
-/// The script of `new-db` searches this file for the quoted name of the volume, and for the word `after`.
+/// The script of formats 3 to 5 searches this file for the quoted name of the volume, and for the word `after`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct Marker {

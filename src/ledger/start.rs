@@ -14,6 +14,12 @@ use crate::peers::NodeId;
 /// kubelet starts it again, and then it waits.
 pub(crate) const REPORTED: u8 = 75;
 
+/// The reason in a line of its log with which stellar-core ends.
+pub(crate) fn fatal_line(line: &str) -> Option<&str> {
+    let marks = ["Got an exception: ", "current exception: ", "fatal error "];
+    marks.iter().find_map(|mark| line.get(line.find(mark)?..))
+}
+
 /// What the volume of a waiting pod holds.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -45,17 +51,6 @@ pub(crate) struct Archives {
     pub(crate) checkpoint: u32,
     /// Whether one of them could not be read.
     pub(crate) has_unread: bool,
-}
-
-impl Archives {
-    /// Parses what `new-hist` leaves: a line for each archive, which is a number if it was read.
-    pub(crate) fn parse(text: &str) -> Self {
-        let mut checkpoints = text.lines().map(|line| line.parse().ok());
-        Self {
-            checkpoint: checkpoints.clone().flatten().max().unwrap_or(0),
-            has_unread: checkpoints.any(|checkpoint| checkpoint.is_none()),
-        }
-    }
 }
 
 /// Lets a waiting pod start.

@@ -1,9 +1,10 @@
 //! The subcommand `await-ledger`: holds a validator of a private network until its volume was compared with the others.
 //!
-//! It runs in two init containers after `new-db` and `new-hist`. A volume whose marker admits it passes both at once. For
+//! It runs in two init containers after `new-db`. A volume whose marker admits it passes both at once. For
 //! any other the first reports what it holds, and the second waits for the operator's order. The core container does what
 //! needs stellar-core.
 
+use std::collections::VecDeque;
 use std::fs;
 use std::io;
 use std::net::SocketAddr;
@@ -11,27 +12,23 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Duration;
 
-use axum::Router;
-use axum::routing::get;
-use serde_json::Value;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::watch;
 
-use super::backup::external::Excerpt;
 use super::backup::{Backup, BackupError, restore};
-use super::render_config::{parse_peers_as, write_private};
+use super::render_config::{parse_peers_as, write_private, write_whole};
+use super::start::handover::{Handover, Task};
+use super::{interim, script_files};
 use crate::core_config::recovery::Rendered;
 use crate::core_config::{ConfigError, Seed, pod_paths};
 use crate::crd::{BackupUrl, PeersAs};
-use crate::ledger::backup::{LISTEN_ENV, Progress, URL_ENV};
-use crate::ledger::checkup::{self, Checkup};
+use crate::ledger::backup::{LISTEN_ENV, URL_ENV};
+use crate::ledger::checkup::Checkup;
 use crate::ledger::marker::Marker;
-use crate::ledger::start::{Archives, Order, REPORTED, Role, Started, VolumeReport};
+use crate::ledger::start::{Order, REPORTED, Role, Started, VolumeReport};
 use crate::ledger::{Ledger, from_text, to_text};
 use crate::peers::{NodeId, PeerList, REPORT_LIMIT, Report};
-use crate::util::clock;
 use crate::util::error_chain::on_one_line;
-use crate::util::http::{self, PlainLimits};
 
 /// Interval between two looks at the pod's annotations.
 const PERIOD: Duration = Duration::from_millis(100);
@@ -59,9 +56,12 @@ pub(crate) struct AwaitLedger {
     /// The marker on the validator's volume.
     #[arg(long)]
     marker: PathBuf,
-    /// The output of `stellar-core offline-info`; the file may be absent.
+    /// The document that the containers of the pod pass on.
+    #[arg(long, default_value = pod_paths::HANDOVER, hide = true)]
+    handover: PathBuf,
+    /// The output of `stellar-core offline-info`, in a pod that starts from shell scripts; the file may be absent.
     #[arg(long)]
-    offline_info: PathBuf,
+    offline_info: Option<PathBuf>,
     /// The directory in which the order appears.
     #[arg(long)]
     order_dir: PathBuf,
@@ -113,6 +113,8 @@ pub(crate) enum AwaitError {
     Backup(#[from] BackupError),
     #[error("its order names a backup, and it has none: delete this pod")]
     NoBackup,
+    #[error("container new-db has left no findings: delete this pod")]
+    NoHandover,
     #[error("the termination signal cannot be received")]
     Signal(#[source] io::Error),
 }
@@ -143,18 +145,11 @@ impl AwaitLedger {
 
     async fn pass(&self) -> Result<ExitCode, AwaitError> {
         let has_reported = remove(&self.beside(HAS_REPORTED))?;
-        for left_over in [
-            pod_paths::FORGET_CONFIG,
-            pod_paths::CATCHUP_TARGET,
-            pod_paths::RESTORE_TARGET,
-        ] {
-            remove(&self.beside(left_over))?;
-        }
+        let mut handover = self.read_handover()?;
         let config = Rendered::parse(&fs::read_to_string(&self.config).map_err(failed(&self.config))?)?;
         let key = config.seed()?.public_key().to_owned();
-        let (before, ledger) = (self.read_marker()?, self.read_ledger());
-        let archives = read(&self.offline_info.with_file_name(pod_paths::CHECKPOINTS))?;
-        let archives = archives.as_deref().map(Archives::parse);
+        let (before, ledger, archives) = (self.read_marker()?, handover.ledger, handover.archives());
+        let offered = handover.longest.as_ref().and_then(|longest| longest.reading);
 
         let is_behind = ledger
             .zip(archives)
@@ -172,10 +167,7 @@ impl AwaitLedger {
                     let (reading, culprit) = restore::read(url, &self.archive(), config.passphrase(), ledger).await;
                     (Some(reading), culprit.map(Box::new))
                 }
-                None => (
-                    ledger.and_then(|own| self.excerpt()?.read(own, clock::now().into())),
-                    None,
-                ),
+                None => (offered, None),
             };
             self.report(&to_text(&VolumeReport {
                 archives,
@@ -195,10 +187,14 @@ impl AwaitLedger {
             (_, None) => {
                 let order = self.order(ledger).await;
                 let marker = Marker::ordered(before.clone(), &self.volume, &order);
+                let mut tasks = VecDeque::new();
                 if let Role::Restore(checkpoint) = order.role {
-                    Box::pin(self.restore(checkpoint, ledger, &config)).await?;
+                    tasks.push_back(Box::pin(self.restore(checkpoint, &handover, &config)).await?);
                 }
-                (marker, self.obey(&order, config.clone(), &key)?)
+                let started = self.obey(&order, config.clone(), &key, &mut tasks)?;
+                handover.tasks = tasks;
+                self.write_handover(&handover)?;
+                (marker, started)
             }
         };
         started.has_new_seed = marker.runs_with(&key);
@@ -215,12 +211,25 @@ impl AwaitLedger {
         Ok(read(&self.marker)?.as_deref().and_then(from_text))
     }
 
-    fn read_ledger(&self) -> Option<Ledger> {
-        let text = fs::read_to_string(&self.offline_info).ok()?;
-        // Lines of the log may stand around the answer.
-        let start = if text.starts_with('{') { 0 } else { text.find("\n{")? };
-        let mut values = serde_json::Deserializer::from_str(&text[start..]).into_iter::<Value>();
-        Ledger::of_info(&values.next()?.ok()?["info"])
+    /// What `new-db` has found.
+    fn read_handover(&self) -> Result<Handover, AwaitError> {
+        if let Some(offline_info) = &self.offline_info {
+            for left_over in script_files::OF_TASKS {
+                remove(&self.beside(left_over))?;
+            }
+            return script_files::read(offline_info).map_err(failed(offline_info));
+        }
+        read(&self.handover)?
+            .as_deref()
+            .and_then(from_text)
+            .ok_or(AwaitError::NoHandover)
+    }
+
+    fn write_handover(&self, handover: &Handover) -> Result<(), AwaitError> {
+        match self.offline_info {
+            Some(_) => script_files::write(handover, &self.config).map_err(failed(&self.config)),
+            None => write_whole(&self.handover, &to_text(handover), 0o666).map_err(failed(&self.handover)),
+        }
     }
 
     async fn order(&self, ledger: Option<Ledger>) -> Order {
@@ -235,19 +244,20 @@ impl AwaitLedger {
     }
 
     /// Prepares the catch-up of the core container.
-    async fn restore(&self, checkpoint: Ledger, own: Option<Ledger>, config: &Rendered) -> Result<(), AwaitError> {
+    async fn restore(&self, checkpoint: Ledger, found: &Handover, config: &Rendered) -> Result<Task, AwaitError> {
         let (target, restoring) = if let Some(url) = &self.backup {
-            self.fetch(url, checkpoint, own).await?;
+            self.fetch(url, checkpoint, found.ledger).await?;
             config.restoring(checkpoint.number)
         } else {
-            let (excerpt, own) = self.excerpt().zip(own).ok_or(AwaitError::NoBackup)?;
-            config.restoring_from(&excerpt.archive, own.number, checkpoint.number)
+            let (longest, own) = found.longest.as_ref().zip(found.ledger).ok_or(AwaitError::NoBackup)?;
+            config.restoring_from(&longest.archive, own.number, checkpoint.number)
         };
         write(&self.beside(pod_paths::CATCHUP_CONFIG), &restoring.text())?;
-        write(
-            &self.beside(pod_paths::RESTORE_TARGET),
-            &format!("{target} {:016x}\n", checkpoint.hash),
-        )
+        Ok(Task::Restore {
+            target,
+            ledger: checkpoint,
+            is_external: self.backup.is_none(),
+        })
     }
 
     async fn fetch(&self, url: &BackupUrl, checkpoint: Ledger, own: Option<Ledger>) -> Result<(), AwaitError> {
@@ -260,21 +270,27 @@ impl AwaitLedger {
         println!("{}: fetches {checkpoint} from {url}", self.node);
         let progress = watch::Sender::default();
         if let Some(address) = self.listen {
-            tokio::spawn(serve_checkup(address, progress.subscribe()));
+            let told = progress.subscribe();
+            tokio::spawn(interim::serve(address, move || Checkup {
+                backup: Some(*told.borrow()),
+                ..Checkup::default()
+            }));
         }
         Ok(backup.restore(checkpoint, own, &progress).await?)
-    }
-
-    fn excerpt(&self) -> Option<Excerpt> {
-        Excerpt::open(&self.offline_info.with_file_name(pod_paths::EXCERPT))
     }
 
     fn archive(&self) -> PathBuf {
         self.marker.with_file_name(pod_paths::HISTORY_SUBDIR)
     }
 
-    /// Writes the configs for an order.
-    fn obey(&self, order: &Order, mut config: Rendered, key: &str) -> Result<Started, AwaitError> {
+    /// Writes the configs for an order, and adds their tasks.
+    fn obey(
+        &self,
+        order: &Order,
+        mut config: Rendered,
+        key: &str,
+        tasks: &mut VecDeque<Task>,
+    ) -> Result<Started, AwaitError> {
         let mut started = Started {
             ledger: order.ledger,
             ..Started::default()
@@ -293,6 +309,7 @@ impl AwaitLedger {
                 );
                 let forgetting = config.forgetting_its_vote(&Seed::random()?, &Seed::random()?);
                 write(&self.beside(pod_paths::FORGET_CONFIG), &forgetting.text())?;
+                tasks.push_back(Task::ForgetVote);
             }
             Role::Follow(source) => {
                 println!("{}: follows {}", self.node, source.node);
@@ -302,7 +319,7 @@ impl AwaitLedger {
         }
         if let Some((target, catching_up)) = config.catchup(order, &self.cluster_domain) {
             write(&self.beside(pod_paths::CATCHUP_CONFIG), &catching_up.text())?;
-            write(&self.beside(pod_paths::CATCHUP_TARGET), &format!("{target}\n"))?;
+            tasks.push_front(Task::CatchUp { target });
         }
         write(&self.config, &config.text())?;
         Ok(started)
@@ -315,30 +332,6 @@ impl AwaitLedger {
     /// The kubelet mounts this file alone, so it cannot be replaced.
     fn report(&self, text: &str) -> Result<(), AwaitError> {
         fs::write(&self.report, text).map_err(failed(&self.report))
-    }
-}
-
-/// Answers the operator in place of the `health` container, which starts later. The restore goes on if that fails.
-async fn serve_checkup(address: SocketAddr, progress: watch::Receiver<Progress>) {
-    let answer = move || {
-        let backup = Some(*progress.borrow());
-        std::future::ready(to_text(&Checkup {
-            backup,
-            ..Checkup::default()
-        }))
-    };
-    let app = Router::new().route(checkup::PATH, get(answer));
-    let serving = async {
-        http::serve_within(
-            http::listen(address)?,
-            app,
-            axum_server::Handle::new(),
-            PlainLimits::default(),
-        )
-        .await
-    };
-    if let Err(error) = serving.await {
-        println!("the progress cannot be reported at {address}: {error}");
     }
 }
 

@@ -22,7 +22,8 @@ impl Pod {
             pod_uid: "pod".to_owned(),
             volume: "first".to_owned(),
             marker: dir.path().join("marker"),
-            offline_info: dir.path().join("info"),
+            handover: dir.path().join("handover"),
+            offline_info: Some(dir.path().join("info")),
             order_dir: dir.path().to_owned(),
             config: dir.path().join("stellar-core.cfg"),
             peers_as: PeersAs::Known,
@@ -49,7 +50,7 @@ impl Pod {
     fn holds(&self, number: u32) -> Option<Ledger> {
         let info = json!({ "info": { "ledger": { "num": number, "hash": "0".repeat(64) } } });
         fs::write(
-            &self.command.offline_info,
+            self.dir.path().join("info"),
             format!("a log {{line}}\n{info:#}\nanother\n"),
         )
         .unwrap();
@@ -131,7 +132,7 @@ async fn in_two_steps_a_volume_reports_and_waits_without_a_failure() {
 #[tokio::test]
 async fn a_volume_that_cannot_be_read_is_not_reported_as_empty() {
     let pod = Pod::new();
-    fs::write(&pod.command.offline_info, "No DB schema version found\n").unwrap();
+    fs::write(pod.dir.path().join("info"), "No DB schema version found\n").unwrap();
     assert_eq!(pod.reports().ledger, None);
 }
 
@@ -153,7 +154,7 @@ async fn a_follower_has_its_own_set_only_after_a_new_ledger() {
             .unwrap()
             .contains("VALIDATORS=[\"GNEWEST\"]")
     );
-    assert_eq!(pod.read(pod_paths::CATCHUP_TARGET).as_deref(), Some("127/0\n"));
+    assert_eq!(pod.read(script_files::CATCHUP_TARGET).as_deref(), Some("127/0\n"));
 
     pod.command.pod_uid = "the next".to_owned();
     pod.render(1);
@@ -161,7 +162,7 @@ async fn a_follower_has_its_own_set_only_after_a_new_ledger() {
     pod.reports();
     pod.holds(151);
     assert_eq!(pod.starts(), Started::default());
-    assert_eq!(pod.read(pod_paths::CATCHUP_TARGET), None);
+    assert_eq!(pod.read(script_files::CATCHUP_TARGET), None);
 }
 
 #[tokio::test]
@@ -186,7 +187,7 @@ async fn a_validator_far_behind_a_running_network_fetches_its_last_checkpoint_fi
         fs::write(pod.dir.path().join(pod_paths::ORDER_FILE), order.to_string()).unwrap();
         pod.starts();
         assert_eq!(
-            pod.read(pod_paths::CATCHUP_TARGET).as_deref(),
+            pod.read(script_files::CATCHUP_TARGET).as_deref(),
             target,
             "{own} {reached:?}"
         );
@@ -215,10 +216,39 @@ async fn a_volume_behind_its_archives_reports_them_in_spite_of_its_marker() {
     assert_eq!(pod.reports().archives, None);
     pod.order("pod", ledger, Role::Start);
     pod.starts();
-    let file = pod.dir.path().join(pod_paths::CHECKPOINTS);
+    let file = pod.dir.path().join(script_files::CHECKPOINTS);
     fs::write(&file, "63\nunknown\n").unwrap();
     pod.starts();
     fs::write(&file, "63\nunknown\n127\n0\n").unwrap();
     let archives = pod.reports().archives.unwrap();
     assert_eq!((archives.checkpoint, archives.has_unread), (127, true));
+}
+
+#[tokio::test]
+async fn a_restore_reaches_the_core_container_of_a_new_template_and_of_a_stored_one() {
+    let (mut pod, ledger) = (Pod::new(), Ledger { number: 127, hash: 10 });
+    pod.command.step = Some(Step::Wait);
+    pod.order("pod", pod.holds(1), Role::Restore(ledger));
+    fs::create_dir(pod.dir.path().join("archive-excerpt")).unwrap();
+    fs::write(pod.dir.path().join("archive-excerpt/end"), "127 far away").unwrap();
+    pod.starts();
+    assert_eq!(pod.read("restore-target").unwrap(), "127/0 000000000000000a\n");
+
+    let found = script_files::read(&pod.command.offline_info.take().unwrap()).unwrap();
+    assert_eq!(found.longest.as_ref().unwrap().archive, "far away");
+    assert!(matches!(pod.command.pass().await, Err(AwaitError::NoHandover)));
+    fs::write(&pod.command.handover, to_text(&found)).unwrap();
+    for _ in 0..2 {
+        pod.starts();
+        let (target, is_external) = ("127/0".to_owned(), true);
+        let tasks = [
+            Task::Restore {
+                target,
+                ledger,
+                is_external,
+            },
+            Task::ForgetVote,
+        ];
+        assert_eq!(pod.command.read_handover().unwrap().tasks, tasks);
+    }
 }

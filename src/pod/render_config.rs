@@ -5,13 +5,14 @@
 //! the config file, never into an error, the output or the report.
 
 use std::env::VarError;
-use std::fs::{self, File, OpenOptions};
+use std::fs::{self, OpenOptions};
 use std::io::{self, Write as _};
 use std::net::Ipv4Addr;
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
+use super::start::program;
 use crate::core_config::render::{Database, Members, Sources, render_with};
 use crate::core_config::{ConfigError, GroupArchives, Keys, Seed, foreign, network_of, pod_paths, quorum_set_of};
 use crate::crd::PeersAs;
@@ -78,6 +79,9 @@ pub struct RenderConfig {
     /// The file for the report of the loaded list.
     #[arg(long, env = "REPORT_FILE", default_value = pod_paths::REPORT_FILE)]
     report: PathBuf,
+    /// The directory that gets a copy of this program, for the containers with stellar-core's image.
+    #[arg(long, hide = true)]
+    copy_to: Option<PathBuf>,
 }
 
 /// `stellar-core.cfg` was not written. No variant quotes the content of a file or variable, which may be secret.
@@ -219,6 +223,9 @@ impl RenderConfig {
             let file = self.out.with_file_name(name);
             write_private(&file, &text).map_err(RenderError::writing("database's address", &file))?;
         }
+        if let Some(directory) = &self.copy_to {
+            program::copy_to(directory).map_err(RenderError::writing("copy of this program in", directory))?;
+        }
         fs::write(&self.report, report.to_message(seed.public_key()))
             .map_err(RenderError::writing("report", &self.report))?;
         println!(
@@ -340,6 +347,11 @@ pub(super) fn parse_peers_as(text: &str) -> Result<PeersAs, String> {
 
 /// Writes a file atomically, readable only by its owner.
 pub(super) fn write_private(path: &Path, text: &str) -> io::Result<()> {
+    write_whole(path, text, 0o600)
+}
+
+/// Writes a file atomically, with this mode less the umask.
+pub(super) fn write_whole(path: &Path, text: &str, mode: u32) -> io::Result<()> {
     let mut name = path.file_name().ok_or(io::ErrorKind::InvalidInput)?.to_owned();
     name.push(".new");
     let new = path.with_file_name(name);
@@ -348,7 +360,11 @@ pub(super) fn write_private(path: &Path, text: &str) -> io::Result<()> {
         Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
         Ok(()) | Err(_) => {}
     }
-    let written = create_private(&new)
+    let written = OpenOptions::new()
+        .write(true)
+        .create_new(true)
+        .mode(mode)
+        .open(&new)
         .and_then(|mut file| {
             file.write_all(text.as_bytes())?;
             file.sync_all()
@@ -359,8 +375,4 @@ pub(super) fn write_private(path: &Path, text: &str) -> io::Result<()> {
         let _ = fs::remove_file(&new);
     }
     written
-}
-
-fn create_private(path: &Path) -> io::Result<File> {
-    OpenOptions::new().write(true).create_new(true).mode(0o600).open(path)
 }

@@ -8,6 +8,7 @@ use serde_json::{Value, json};
 use super::node::{Imported, Secret, list};
 use super::pod::is_set;
 use crate::commands::init::template::for_shell;
+use crate::core_config::with_files;
 use crate::util::seeds::has_seed;
 
 /// Where the pod mounts the commands that hold a password.
@@ -73,15 +74,7 @@ pub(super) fn hide_command(place: &str, command: &mut String, node: &mut Importe
 
 /// A script that runs the same words as stellar-core does for a command.
 pub(super) fn script(command: &str) -> String {
-    let word = |word: &str| {
-        let parts = for_shell(word);
-        let parts = parts.split("{{").map(|part| {
-            part.replace("{0}", "'\"$1\"'")
-                .replace("{1}", "'\"$2\"'")
-                .replace("}}", "}")
-        });
-        parts.collect::<Vec<_>>().join("{")
-    };
+    let word = |word: &str| with_files(&for_shell(word), ["'\"$1\"'", "'\"$2\"'"]);
     format!(
         "exec {}\n",
         command.split_ascii_whitespace().map(word).collect::<Vec<_>>().join(" ")

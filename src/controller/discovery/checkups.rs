@@ -34,7 +34,11 @@ impl Question for Examination {
 
     async fn round(&mut self, asked: &[Target], before: &Checkups) -> (Checkups, bool) {
         self.0 = round(asked.to_vec(), &self.0).await;
-        let after: Checkups = self.0.iter().map(|(pod, heard)| (pod.clone(), heard.checkup)).collect();
+        let after: Checkups = self
+            .0
+            .iter()
+            .map(|(pod, heard)| (pod.clone(), heard.checkup.clone()))
+            .collect();
         let is_news = !before.iter().map(outline).eq(after.iter().map(outline));
         (after, is_news)
     }
@@ -47,16 +51,18 @@ fn outline<'a>((pod, checkup): (&'a String, &Option<Checkup>)) -> impl PartialEq
         inodes,
         protocols,
         backup,
-    } = checkup.unwrap_or_default();
+        starting,
+    } = checkup.clone().unwrap_or_default();
     (
         pod,
         [bytes, inodes].map(|room| room.and_then(Room::percent_free)),
         protocols,
         backup,
+        starting,
     )
 }
 
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Debug, Default)]
 struct Heard {
     checkup: Option<Checkup>,
     /// Rounds without an answer since then.
@@ -65,7 +71,7 @@ struct Heard {
 
 async fn round(targets: Vec<Target>, before: &BTreeMap<String, Heard>) -> BTreeMap<String, Heard> {
     let questions = targets.into_iter().map(|(pod, server)| {
-        let before = before.get(&pod).copied().unwrap_or_default();
+        let before = before.get(&pod).cloned().unwrap_or_default();
         async move { (pod, ask(server, before).await) }
     });
     sidecars::answers(questions.collect()).await.into_iter().collect()
@@ -99,7 +105,7 @@ mod tests {
         let newer = r#"{"inodes":{"free":1,"total":9,"later":0},"ofALaterRelease":[]}"#;
         let answered = round(sidecar(PATH, newer.to_owned()).await, &BTreeMap::new()).await;
         assert_eq!(
-            answered["pod"].checkup.unwrap().inodes,
+            answered["pod"].checkup.as_ref().unwrap().inodes,
             Some(Room { free: 1, total: 9 })
         );
         for silent in [
@@ -112,7 +118,7 @@ mod tests {
                 heard = round(silent.clone(), &heard).await;
                 assert_eq!(
                     heard["pod"].checkup,
-                    answered["pod"].checkup.filter(|_| missed <= KEPT_FOR)
+                    answered["pod"].checkup.clone().filter(|_| missed <= KEPT_FOR)
                 );
             }
         }

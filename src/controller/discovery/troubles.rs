@@ -39,7 +39,7 @@ pub(super) fn find<'a>(
     examined: impl IntoIterator<Item = &'a Examined> + Clone,
     checkups: &Checkups,
 ) -> BTreeMap<NodeId, Vec<Trouble>> {
-    let checkup = |one: &Examined| checkups.get(&one.pod).copied().flatten().unwrap_or_default();
+    let checkup = |one: &Examined| checkups.get(&one.pod).cloned().flatten().unwrap_or_default();
     // What a pod claims counts only in its own namespace (rule R10).
     let group = |one: &'a Examined| (&one.node.namespace, one.network.short_hash());
     let mut networks = BTreeMap::new();
@@ -52,7 +52,7 @@ pub(super) fn find<'a>(
         let network = networks.get(&group(one)).copied();
         let own = checkup(one);
         let found = [
-            storage(one, own),
+            storage(one, &own),
             release(one, own.protocols, network),
             own.backup.and_then(backup::trouble),
         ];
@@ -82,7 +82,7 @@ pub(super) fn explain(troubles: &BTreeMap<NodeId, Vec<Trouble>>, reports: &mut B
     }
 }
 
-fn storage(one: &Examined, checkup: Checkup) -> Option<Trouble> {
+fn storage(one: &Examined, checkup: &Checkup) -> Option<Trouble> {
     let rooms = [
         (TroubleReason::InodesLow, "inodes", checkup.inodes),
         (

@@ -69,7 +69,11 @@ fn a_volume_warns_before_it_is_full() {
     ] {
         let mut one = examined("a", is_ready);
         one.stored.extend(before.map(|reason| Trouble::new(reason, "")));
-        assert_eq!(reason(storage(&one, room(bytes, inodes))), expected, "{bytes} {inodes}");
+        assert_eq!(
+            reason(storage(&one, &room(bytes, inodes))),
+            expected,
+            "{bytes} {inodes}"
+        );
     }
 }
 
@@ -81,7 +85,7 @@ fn on_a_shared_disk_the_size_of_the_spec_counts() {
             inodes: Some(Room { free: 0, total: 0 }),
             ..Checkup::default()
         };
-        assert_eq!(reason(storage(&examined("a", true), checkup)), expected);
+        assert_eq!(reason(storage(&examined("a", true), &checkup)), expected);
     }
 }
 
@@ -124,7 +128,11 @@ fn only_a_node_that_does_not_vote_is_too_old() {
         (false, None, None, None),
         (true, protocols(26, 26, Some(27)), Some(27), None),
     ] {
-        let found = release(&examined("a", is_ready), own.and_then(|own| own.protocols), network);
+        let found = release(
+            &examined("a", is_ready),
+            own.as_ref().and_then(|own| own.protocols),
+            network,
+        );
         let names_both = |found: &Trouble| {
             ["protocol 26", "protocol 27"]
                 .iter()

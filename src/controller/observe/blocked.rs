@@ -17,6 +17,7 @@ use crate::controller::model::snapshot::Blocked;
 use crate::core_config::pod_paths::{HELD, KEY_REPORTED};
 use crate::kubernetes::watched::{ContainerStatus, Pod, PodStatus};
 use crate::labels;
+use crate::ledger::start::fatal_line;
 use crate::util::text::{cut, without_seeds};
 
 /// Most characters of the kubelet's words in a message.
@@ -28,8 +29,6 @@ const LONGEST_HOLD: usize = 600;
 const FAILS_AGAIN: i32 = 2;
 /// The exit code that a kubelet reports for a container that it lost, after a power cut for example.
 const LOST: i32 = 255;
-/// What begins the reason in the line with which stellar-core ends.
-const FATAL: [&str; 3] = ["Got an exception: ", "current exception: ", "fatal error "];
 /// Our containers that write to a validator's volume.
 const WRITERS: [&str; 4] = [
     labels::NEW_DB_CONTAINER,
@@ -76,14 +75,16 @@ pub(crate) fn last_words_on_the_volume(pod: &Pod) -> Option<String> {
 }
 
 /// The line with which stellar-core ended, if a termination message is the end of its log. Else the whole message.
-pub(super) fn gist(message: &str) -> &str {
-    let fatal = |line| FATAL.iter().find_map(|mark| str::get(line, str::find(line, mark)?..));
-    message.lines().rev().find_map(fatal).unwrap_or(message)
+pub(super) fn gist(ended: &ContainerStateTerminated) -> Option<&str> {
+    let message = ended.message.as_deref()?;
+    let fatal = message.lines().rev().find_map(fatal_line);
+    // A hold names its step before it quotes that line.
+    fatal.filter(|_| ended.exit_code != i32::from(HELD)).or(Some(message))
 }
 
 /// What a container said of its end. Other lines of stellar-core's log explain nothing, and may quote a command.
 fn said<'a>(name: &str, ended: &'a ContainerStateTerminated) -> &'a str {
-    let said = gist(ended.message.as_deref().unwrap_or_default());
+    let said = gist(ended).unwrap_or_default();
     let is_log = name == labels::CORE_CONTAINER && said.trim().contains('\n');
     if is_log { "" } else { said }
 }
@@ -248,7 +249,7 @@ fn ended<'a>(status: &'a ContainerStatus, state: &'a ContainerState) -> Option<&
 }
 
 fn failure(name: &str, ended: &ContainerStateTerminated) -> String {
-    let can_hold = [labels::NEW_DB_CONTAINER, labels::NEW_HIST_CONTAINER].contains(&name);
+    let can_hold = WRITERS.contains(&name);
     if let Some(why) = ended
         .message
         .as_ref()
@@ -488,7 +489,7 @@ mod tests {
 
     #[test]
     fn a_hold_keeps_the_command_at_its_end() {
-        let why = format!("{}: kubectl annotate", "x".repeat(LONGEST_WORDS));
+        let why = format!("{}: Got an exception: kubectl annotate", "x".repeat(LONGEST_WORDS));
         let all = json!([status("new-db", &ended(HELD.into(), "Error", &why), &json!({}), 0)]);
         let (_, message) = of(&json!({ "initContainerStatuses": all })).unwrap();
         assert_eq!(message, format!("container new-db holds the pod: {why}"));

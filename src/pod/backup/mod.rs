@@ -27,7 +27,7 @@ mod lineage;
 pub(super) mod restore;
 pub(crate) mod settings;
 #[cfg(test)]
-mod tests;
+pub(super) mod tests;
 mod transfer;
 pub(super) mod upload;
 pub(crate) mod verify;

@@ -13,6 +13,7 @@ mod ledgers;
 pub(crate) mod metrics;
 mod organisation;
 mod protocols;
+mod starting;
 mod stellar_core;
 mod upgrades;
 mod volume;
@@ -140,6 +141,7 @@ impl Health {
         let (organisation, judged) = (Arc::new(Organisation::new(core.clone(), members)), latest.clone());
         let (examined, checked) = watch::channel(Checkup::default());
         let following_protocols = protocols::follow(&core, latest.clone(), &examined);
+        let following_start = starting::follow(latest.clone(), history.clone(), &examined);
         let introducer = Arc::new(Introducer {
             core: core.clone(),
             peer_port: Arc::clone(&peer_port),
@@ -228,6 +230,7 @@ impl Health {
             () = arming => {}
             () = ledgers.follow(&core, followed) => {}
             () = following_protocols => {}
+            () = following_start => {}
             () = volume::follow(self.data_dir, &examined) => {}
             () = backup::follow(backup::ask, &examined), if self.backup.is_some() => {}
             () = follow_history(&core, published) => {}

@@ -75,7 +75,7 @@ fn parse_hash(hex: &str) -> Option<Hash> {
 }
 
 /// Any hash counts as a bucket, wherever it stands: protocol 23 added a second list, and a later one may add a third.
-fn add_hashes(value: &Value, hashes: &mut Vec<String>) {
+pub(crate) fn add_hashes(value: &Value, hashes: &mut Vec<String>) {
     match value {
         Value::String(text) if text.len() == 64 && text.bytes().all(|byte| byte.is_ascii_hexdigit()) => {
             hashes.push(text.clone());

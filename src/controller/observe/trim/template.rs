@@ -161,7 +161,7 @@ fn with_short_messages(mut state: ContainerState) -> ContainerState {
         waiting.message = waiting.message.as_deref().map(shortened);
     }
     if let Some(ended) = &mut state.terminated {
-        ended.message = ended.message.as_deref().map(gist).map(shortened);
+        ended.message = gist(ended).map(shortened);
         ended.container_id = None;
     }
     state

@@ -209,3 +209,8 @@ fn needed(checkpoint: u32) -> [String; 6] {
         state_path(checkpoint),
     ]
 }
+
+/// The packed headers of a checkpoint of [`MAIN`].
+pub(crate) fn main_headers(checkpoint: u32) -> Vec<u8> {
+    MAIN.file(&headers_path(checkpoint))
+}

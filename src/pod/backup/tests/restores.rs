@@ -130,11 +130,9 @@ async fn a_store_that_hangs_is_given_up() {
 fn an_external_archive_is_offered_only_to_a_volume_of_its_history() {
     let directory = tempfile::tempdir().unwrap();
     let write = |name: &str, bytes: &[u8]| std::fs::write(directory.path().join(name), bytes).unwrap();
-    write("end", b"39 far away");
     write("23", &MAIN.file(&headers_path(23)));
-    let excerpt = external::Excerpt::open(directory.path()).unwrap();
-    assert_eq!(excerpt.archive, "far away");
-    let read = |own, second| excerpt.read(own, SystemTime::UNIX_EPOCH + Duration::from_secs(second));
+    let fetch = |checkpoint: u32| std::fs::read(directory.path().join(checkpoint.to_string())).ok();
+    let read = |own, second| external::read(39, own, SystemTime::UNIX_EPOCH + Duration::from_secs(second), fetch);
     assert_eq!(read(MAIN.ledger(1), 99), None);
 
     write("39", &MAIN.file(&headers_path(39)));

@@ -1,0 +1,328 @@
+//! The database, with a fake stellar-core and a fake psql.
+
+use std::fs;
+
+use serde_json::json;
+
+use super::fixtures::{POSTGRES, Pod};
+use crate::core_config::Database;
+
+/// Deletes what stellar-core 27.1 deletes. Its PostgreSQL is the files `tables`, `comment` and `state` beside the volume.
+/// With `$EXIT` 2 it fails before it has changed anything.
+const STELLAR_CORE: &str = r#"#!/bin/sh
+echo "$*" >>../calls
+if test "$1" = upgrade-db; then echo SQLite format 3 >stellar-misc.db; exec grep -q old stellar.db; fi
+test "$1" = offline-info && exec grep -q theirs stellar.db
+grep -qs broken stellar.db && exit 3
+test "$EXIT" = 2 && exit 2
+rm -rf buckets ../comment ../state && mkdir buckets && echo genesis >buckets/bucket-0.xdr
+if test -e ../tables; then echo 9 >../tables; else echo "made $EXIT" | tee stellar.db >stellar-misc.db; fi
+exit "$EXIT"
+"#;
+const PSQL: &str = r#"#!/bin/sh
+test -e ../down && exit 2
+case $* in
+  *pg_tables*) cat ../tables ;;
+  *obj_description*) test ! -e ../drops && { test ! -e ../comment || cat ../comment; } ;;
+  *historyarchivestate*) test ! -e ../state || cat ../state ;;
+  *COMMENT*) echo "$*" | cut -d "'" -f 2 >../comment ;;
+esac
+"#;
+
+fn pod(database: Database<'_>, files: &[&str]) -> Pod {
+    let pod = Pod::new(&[("stellar-core", STELLAR_CORE), ("psql", PSQL)]);
+    pod.configure(
+        &json!({ "network": "testnet", "validatorConfig": { "quorumSet": null } }),
+        database,
+    );
+    for file in files {
+        pod.write(file, if file.starts_with(".database") { "" } else { "theirs" });
+    }
+    pod
+}
+
+pub(super) fn sqlite(files: &[&str]) -> Pod {
+    pod(Database::OnVolume, files)
+}
+
+fn by_secret(files: &[&str]) -> Pod {
+    pod(Database::Given("sqlite3://link/core"), files)
+}
+
+pub(super) fn postgres(tables: &str, files: &[&str]) -> Pod {
+    let pod = pod(POSTGRES, files);
+    pod.write("../tables", tables);
+    pod
+}
+
+fn wipe(pod: &Pod) {
+    fs::remove_dir_all(pod.path("")).unwrap();
+    fs::create_dir(pod.path("")).unwrap();
+}
+
+#[track_caller]
+fn assert_kept(pod: &Pod, files: &[&str]) {
+    assert_eq!(pod.calls("new-db"), [] as [&str; 0], "{files:?}");
+    for file in files.iter().filter(|file| !file.starts_with('.')) {
+        assert_eq!(pod.read(file), "theirs", "{file}");
+    }
+}
+
+#[test]
+fn a_database_is_created_once_beside_files_that_are_no_ledger() {
+    let others = ["lost+found/a.db", ".snapshot/hourly/stellar.db", "notes.txt"];
+    for pod in [sqlite(&others), postgres("0", &others)] {
+        pod.write("stellar.db", "");
+        assert!(pod.starts() && pod.starts());
+        assert_eq!(pod.calls(""), ["new-db --conf /config/stellar-core.cfg --console"]);
+    }
+}
+
+#[test]
+fn a_half_created_database_is_created_again() {
+    for pod in [sqlite(&[]), postgres("0", &[])] {
+        assert!(!pod.starts_with(&[("EXIT", "1")]) && !pod.starts_with(&[("EXIT", "1")]));
+        assert!(pod.starts() && pod.starts());
+        assert_eq!(pod.calls("new-db").len(), 3);
+    }
+}
+
+#[test]
+fn what_an_interrupted_start_may_have_left_is_set_aside() {
+    let files = [
+        "buckets/bucket-0.xdr",
+        "stellar.db",
+        "stellar.db-wal",
+        "stellar-misc.db",
+    ];
+    let pod = sqlite(&[]);
+    for round in ["1", "2"] {
+        _ = fs::remove_file(pod.path(".database-created"));
+        pod.write(".database-begun", "");
+        files.iter().for_each(|file| pod.write(file, "broken"));
+        assert!(pod.starts());
+        assert_eq!(pod.read("stellar.db") + &pod.read("stellar.db-wal"), "made 0\n");
+        for file in files {
+            assert_eq!(pod.read(&format!(".set-aside/{round}/{file}")), "broken", "{file}");
+        }
+    }
+}
+
+#[test]
+fn what_the_search_does_not_find_is_set_aside_on_its_own_mount() {
+    let pod = by_secret(&["../mount/core-wal", "../mount/core-copy", "buckets/.copying/1"]);
+    std::os::unix::fs::symlink("../mount", pod.path("link")).unwrap();
+    assert!(pod.starts());
+    for file in [
+        "link/.set-aside/1/core-wal",
+        "link/core-copy",
+        ".set-aside/1/buckets/.copying/1",
+    ] {
+        assert_eq!(pod.read(file), "theirs", "{file}");
+    }
+}
+
+#[test]
+fn a_failed_start_leaves_nothing_that_mixes_with_a_ledger_copied_later() {
+    let pod = sqlite(&[]);
+    assert!(!pod.starts_with(&[("EXIT", "1")]));
+    pod.write("stellar.db", "theirs");
+    pod.is_held("stellar-misc.db is missing");
+}
+
+#[test]
+fn a_ledger_in_its_place_is_kept_also_after_an_interrupted_first_start() {
+    let all = [
+        "buckets/bucket-1.xdr",
+        "buckets/bucket-2.xdr",
+        "stellar.db",
+        "stellar-misc.db",
+    ];
+    for files in [&all[..], &all[1..]] {
+        let buckets = &files[..files.len() - 2];
+        for (more, text) in [("copy.db", "theirs"), (".database-begun", "")] {
+            for (pod, files) in [(sqlite(files), files), (postgres("9", buckets), buckets)] {
+                pod.write(more, text);
+                pod.write("../comment", "StellarNode 1");
+                pod.write("../state", "{}");
+                assert!(pod.starts() && pod.starts());
+                assert_kept(&pod, files);
+            }
+        }
+    }
+}
+
+#[test]
+fn one_bucket_is_of_an_interrupted_start_only_if_postgresql_says_that_it_has_no_ledger() {
+    let pod = postgres("9", &["buckets/bucket-1.xdr", "../down"]);
+    pod.write(".database-begun", "");
+    pod.write("../comment", "StellarNode 1");
+    pod.is_held("no ledger can be read");
+    fs::remove_file(pod.path("../down")).unwrap();
+    assert!(pod.starts());
+    assert_eq!(pod.read(".set-aside/1/buckets/bucket-1.xdr"), "theirs");
+}
+
+#[test]
+fn a_ledger_in_another_place_is_kept_and_named() {
+    let bucket = "buckets/bucket-1.xdr";
+    for (files, words) in [
+        (&[bucket, "core.db"][..], "has buckets/ core.db without stellar.db"),
+        (&[bucket, "core.db", ".database-begun"], "without stellar.db"),
+        (&["buckets/publishqueue/3f.checkpoint"], "has buckets/ without"),
+        (&["core/data/bucket-1.xdr", "core/db"], "has core/ without"),
+        (&["it's $(id).sqlite3"], "has it's $(id).sqlite3 without"),
+        (&["stellar-misc.db"], "has stellar-misc.db without"),
+        (&["history/.well-known/stellar-history.json"], "has history/ without"),
+        (
+            &[bucket, "stellar.db", "stellar-misc.db", "node.db", "node.db-wal"],
+            "has node.db-wal from",
+        ),
+        (&["pg/PG_VERSION"], "has pg/ without"),
+        (&[bucket, "stellar.db", "node-misc.db"], "stellar-misc.db is missing"),
+        (
+            &[bucket, "stellar.db", ".database-created"],
+            "stellar-misc.db is missing",
+        ),
+        (
+            &[bucket, "stellar.db", "stellar-misc.db", "node.db-wal"],
+            "has node.db-wal from",
+        ),
+        (
+            &["old/bucket-1.xdr", "stellar.db", "stellar-misc.db"],
+            "buckets in old/",
+        ),
+    ] {
+        let pod = sqlite(files);
+        pod.is_held(words);
+        assert_kept(&pod, files);
+    }
+    let pod = postgres("0", &[bucket]);
+    pod.is_held("has buckets/ and its PostgreSQL database is empty");
+    assert_kept(&pod, &[bucket]);
+}
+
+#[test]
+fn the_database_of_an_old_release_needs_no_second_file() {
+    let pod = sqlite(&[]);
+    pod.write("stellar.db", "old");
+    assert!(pod.starts());
+    assert_kept(&pod, &[]);
+}
+
+#[test]
+fn an_sqlite_file_that_a_secret_names_is_kept() {
+    let files = ["../mount/core", "../mount/core-misc.db"];
+    let pod = by_secret(&files);
+    std::os::unix::fs::symlink("../mount", pod.path("link")).unwrap();
+    for begun_with in [None, Some(""), Some("link/earlier")] {
+        begun_with.inspect(|file| pod.write(".database-begun", file));
+        assert!(pod.starts());
+        assert_eq!(pod.calls(""), [] as [&str; 0]);
+        assert_eq!(pod.read("link/core"), "theirs");
+        fs::remove_file(pod.path(".database-created")).unwrap();
+    }
+}
+
+#[test]
+fn a_failed_start_does_not_make_the_tables_of_others_ours() {
+    let confirmed = postgres("12", &[]);
+    assert!(!confirmed.starts_with(&[("POD_UID", "first"), ("EMPTY_DATABASE", "first"), ("EXIT", "2")]));
+    confirmed.is_held("12 tables with no record");
+
+    let filled_since_the_count = postgres("0", &["../state"]);
+    assert!(!filled_since_the_count.starts_with(&[("EXIT", "2")]));
+    assert_eq!(filled_since_the_count.read("../comment"), "");
+}
+
+#[test]
+fn tables_of_others_go_only_if_a_person_confirms_it_for_this_pod() {
+    for comment in ["", "StellarNode 2"] {
+        let pod = postgres("12", &[".database-begun"]);
+        pod.write("../comment", comment);
+        pod.is_held(
+            "kubectl annotate pod validator-1-0 --namespace stellar --overwrite stellar.org/empty-database=pod",
+        );
+        assert!(!pod.starts_with(&[("POD_UID", "pod"), ("EMPTY_DATABASE", "an earlier pod")]));
+        assert_kept(&pod, &[]);
+        assert!(pod.starts_with(&[("POD_UID", "pod"), ("EMPTY_DATABASE", "pod")]));
+        wipe(&pod);
+        assert!(pod.starts(), "now it is ours");
+        assert_eq!(pod.calls("new-db").len(), 2);
+    }
+}
+
+#[test]
+fn a_postgresql_that_does_not_answer_is_not_empty_and_holds_only_a_new_volume() {
+    postgres("0", &["../down"]).is_held("cannot be read");
+    assert!(postgres("9", &["../down", ".database-created"]).starts());
+}
+
+#[test]
+fn buckets_wait_until_their_postgresql_has_shown_tables() {
+    let pod = postgres("0", &["buckets/bucket-1.xdr", "../down"]);
+    pod.is_held("cannot be read");
+    fs::remove_file(pod.path("../down")).unwrap();
+    pod.is_held("database is empty");
+    pod.write("../tables", "9");
+    assert!(pod.starts());
+    assert_kept(&pod, &["buckets/bucket-1.xdr"]);
+}
+
+#[test]
+fn an_empty_postgresql_also_holds_a_volume_that_has_run() {
+    postgres("0", &["buckets/bucket-1.xdr", ".database-created"])
+        .is_held("has buckets/ and its PostgreSQL database is empty");
+}
+
+#[test]
+fn a_record_that_cannot_be_read_is_not_missing() {
+    postgres("9", &["../drops"]).is_held("cannot be read");
+}
+
+#[test]
+fn without_psql_stellar_core_reads_the_database_of_buckets() {
+    let pod = postgres("9", &[]);
+    // The exit code of a wrapper that does not find its program.
+    pod.install("psql", "#!/bin/sh\nexit 127");
+    pod.is_held("has no psql");
+    pod.write("buckets/bucket-1.xdr", "theirs");
+    pod.is_held("cannot be read");
+    pod.write("stellar.db", "theirs");
+    assert!(pod.starts());
+}
+
+#[test]
+fn a_postgresql_becomes_ours_only_beside_its_buckets() {
+    let [own, other, empty] = ["a", "b", "0"].map(|digit| digit.repeat(64));
+    for (second, is_ours) in [(empty, true), (other, false)] {
+        let pod = postgres("9", &[".database-created", &format!("buckets/bucket-{own}.xdr")]);
+        pod.write("../state", &json!({ "curr": own, "snap": second }).to_string());
+        assert!(pod.starts());
+        wipe(&pod);
+        assert_eq!(pod.starts(), is_ours);
+    }
+}
+
+#[test]
+fn a_stellar_core_that_is_killed_has_not_found_the_database_broken() {
+    let files = [
+        "buckets/bucket-1.xdr",
+        "stellar.db",
+        "stellar-misc.db",
+        ".database-begun",
+    ];
+    let pod = sqlite(&files);
+    pod.install("stellar-core", "#!/bin/sh\nkill -KILL $$");
+    pod.is_held("checking the database: stellar-core offline-info gives no answer");
+    assert_kept(&pod, &files);
+}
+
+#[test]
+fn a_failure_names_its_step_and_only_the_last_words_of_stellar_core() {
+    let pod = sqlite(&[]);
+    let log = "Root account seed: secret\nx [FATAL] Got an exception: disk is full\nx [FATAL] Please report";
+    pod.install("stellar-core", &format!("#!/bin/sh\necho '{log}' >&2; exit 1"));
+    let expected = "creating the database: stellar-core new-db fails: Got an exception: disk is full";
+    assert_eq!(pod.run(&[], |_| true).unwrap_err(), expected);
+}

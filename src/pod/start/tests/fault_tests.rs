@@ -1,0 +1,149 @@
+//! Random volumes, whose start is interrupted after each action, and meets a failure at each observation.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use proptest::prelude::*;
+use proptest::test_runner::RngSeed;
+use walkdir::WalkDir;
+
+use super::archive_tests::{OURS, elsewhere, pod};
+use super::database_tests::{postgres, sqlite};
+use super::fixtures::Pod;
+use crate::pod::start::archive::FIRST_STATE;
+use crate::pod::start::host::Call;
+
+#[derive(Clone, Copy, Debug)]
+enum Fault {
+    /// The process ends after this action.
+    Interrupt(usize),
+    /// This action alone fails.
+    Refusal(usize),
+    /// This observation alone fails.
+    Blindness(usize),
+}
+
+/// Runs the container with a fault; `None` if the start does not come that far.
+fn run_with(pod: &Pod, fault: Fault) -> Option<Result<(), String>> {
+    let (counted, place) = match fault {
+        Fault::Interrupt(place) | Fault::Refusal(place) => (Call::Change, place),
+        Fault::Blindness(place) => (Call::Look, place),
+    };
+    let calls = Arc::new(AtomicUsize::new(0));
+    let counter = Arc::clone(&calls);
+    let outcome = pod.run(&[("POD_UID", "pod")], move |call| {
+        let before = counter.fetch_add(usize::from(call == counted), Ordering::Relaxed);
+        match fault {
+            Fault::Interrupt(_) => call == Call::Wait || before <= place,
+            Fault::Refusal(_) | Fault::Blindness(_) => call != counted || before != place,
+        }
+    });
+    (calls.load(Ordering::Relaxed) > place).then_some(outcome)
+}
+
+/// How many files of each name hold a ledger that the start has not made, also in hidden directories.
+fn ledgers(pod: &Pod) -> BTreeMap<String, usize> {
+    let mut found = BTreeMap::new();
+    for entry in WalkDir::new(pod.path("..")).into_iter().map(Result::unwrap) {
+        let (name, text) = (
+            entry.file_name().to_str().unwrap(),
+            fs::read_to_string(entry.path()).unwrap_or_default(),
+        );
+        if text == "theirs" || (name == "stellar-history.json" && text.contains("6399")) {
+            *found.entry(name.to_owned()).or_default() += 1;
+        }
+    }
+    found
+}
+
+/// No fault deletes a ledger or makes a start create more. The next start ends as it would have, or names its reason.
+fn check(make: impl Fn() -> Pod) {
+    let undisturbed = make();
+    let before = ledgers(&undisturbed);
+    let starts = undisturbed.starts();
+    let creates = !undisturbed.calls("new-").is_empty();
+    assert_eq!(ledgers(&undisturbed), before);
+    for kind in [Fault::Interrupt, Fault::Refusal, Fault::Blindness] {
+        for fault in (0..).map(kind) {
+            let pod = make();
+            let Some(first) = run_with(&pod, fault) else { break };
+            let next = pod.run(&[("POD_UID", "pod")], |_| true);
+            assert_eq!(ledgers(&pod), before, "{fault:?}");
+            assert!(creates || pod.calls("new-").is_empty(), "{fault:?}");
+            for message in [&first, &next].into_iter().filter_map(|outcome| outcome.as_ref().err()) {
+                let (step, why) = message.split_once(": ").unwrap();
+                assert!(step.contains("ing ") && !why.is_empty(), "{fault:?}: {message}");
+            }
+            // The fake's tables have no ledger, like those of a `new-db` that was killed.
+            let asks = next.as_ref().is_err_and(|message| message.contains("kubectl annotate"));
+            assert!(next.is_ok() == starts || asks, "{fault:?}: {next:?}");
+        }
+    }
+}
+
+fn some_of(files: &'static [&'static str]) -> impl Strategy<Value = Vec<&'static str>> {
+    prop::sample::subsequence(files, 0..files.len().min(5))
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig { cases: 16, rng_seed: RngSeed::Fixed(1), failure_persistence: None, ..ProptestConfig::default() })]
+
+    #[test]
+    fn no_fault_costs_a_ledger_in_sqlite(
+        files in some_of(&["buckets/bucket-1.xdr", "buckets/bucket-2.xdr", "stellar.db", "stellar-misc.db", "core.db-wal"]),
+        markers in some_of(&[".database-begun", ".database-created"]),
+    ) {
+        check(|| sqlite(&[&files[..], &markers].concat()));
+    }
+
+    #[test]
+    fn no_fault_costs_a_ledger_in_postgresql(
+        files in some_of(&["buckets/bucket-1.xdr", "buckets/bucket-2.xdr", ".database-begun", ".database-created"]),
+        has_ledger: bool,
+    ) {
+        check(|| match has_ledger {
+            true => postgres("9", &[&files[..], &["../state"]].concat()),
+            false => postgres("0", &files),
+        });
+    }
+}
+
+#[test]
+fn no_fault_resets_an_archive() {
+    for config in [elsewhere(), serde_json::json!({})] {
+        for (passphrase, is_doubted) in [
+            (None, true),
+            (Some(OURS), true),
+            (Some(OURS), false),
+            (Some(r#""Other""#), true),
+        ] {
+            check(|| {
+                let pod = pod(&config);
+                pod.set_doubted(is_doubted);
+                pod.write(".history-begun", "");
+                if let Some(passphrase) = passphrase {
+                    pod.publish(6399, passphrase);
+                    pod.write(&format!("history/{FIRST_STATE}"), r#"{"currentLedger": 0}"#);
+                }
+                pod
+            });
+        }
+    }
+}
+
+#[test]
+fn no_fault_starts_stellar_core_short_of_its_restore() {
+    for kind in [Fault::Interrupt, Fault::Refusal, Fault::Blindness] {
+        for fault in (0..).map(kind) {
+            let pod = Pod::about_to_restore();
+            pod.write("buckets/publishqueue/3f.checkpoint", "theirs");
+            let before = ledgers(&pod);
+            let Some(first) = run_with(&pod, fault) else { break };
+            assert!(first.is_err() || pod.read("../ledger") == "6399", "{fault:?}");
+            assert!(pod.starts() && pod.read("../ledger") == "6399", "{fault:?}");
+            assert_eq!(ledgers(&pod), before, "{fault:?}");
+        }
+    }
+}

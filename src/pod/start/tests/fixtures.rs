@@ -1,0 +1,174 @@
+//! A pod whose mounts are in one directory.
+
+use std::fs;
+use std::path::PathBuf;
+use std::process::Command;
+use std::time::Duration;
+
+use serde_json::{Value, json};
+use tempfile::TempDir;
+
+use crate::core_config::pod_paths::{HANDOVER, HISTORY_DIR};
+use crate::core_config::{self, Database, GroupArchives, Keys, Seed, Sources};
+use crate::crd::{Network, PeersAs, Publish, StellarNodeSpec};
+use crate::ledger::{from_text, to_text};
+use crate::peers::NodeId;
+use crate::pod::start::handover::Handover;
+use crate::pod::start::host::{Call, Host};
+use crate::pod::start::{Container, Prepare, report};
+
+const KEY: &str = "GDKXE2OZMJIPOSLNA6N6F2BVCI3O777I2OOC4BV7VOYUEHYX7RTRYA7Y";
+pub(super) const POSTGRES: Database<'_> = Database::Given("postgresql://host=db");
+
+pub(super) struct Pod {
+    directory: TempDir,
+    /// Whether the core container runs next, and not `new-db`.
+    pub(super) is_initialised: bool,
+}
+
+impl Pod {
+    /// `programs` has the name and the script of each fake.
+    pub(super) fn new(programs: &[(&str, &str)]) -> Self {
+        let (directory, is_initialised) = (TempDir::new().unwrap(), false);
+        for part in ["bin", "data", "tmp/.stellar-operator", "dev"] {
+            fs::create_dir_all(directory.path().join(part)).unwrap();
+        }
+        let pod = Self {
+            directory,
+            is_initialised,
+        };
+        programs.iter().for_each(|(name, script)| pod.install(name, script));
+        pod
+    }
+
+    /// A child writes the file: that of another test could inherit our descriptor, and keep the program from running.
+    pub(super) fn install(&self, name: &str, script: &str) {
+        let mut shell = Command::new("sh");
+        shell.args(["-c", r#"printf %s "$1" >"$0" && chmod +x "$0""#, name, script]);
+        assert!(shell.current_dir(self.path("../bin")).status().unwrap().success());
+    }
+
+    /// Renders the config of a validator on a private network, after these changes to its spec.
+    pub(super) fn configure(&self, changes: &Value, database: Database<'_>) {
+        let mut spec = json!({
+            "nodeType": "Validator", "network": "Private ; 2026", "version": "26.0.1",
+            "validatorConfig": {
+                "seedSecretRef": "seed",
+                "quorumSet": format!("UNSAFE_QUORUM=true\n[QUORUM_SET]\nVALIDATORS=[\"{KEY}\"]\n"),
+            },
+        });
+        json_patch::merge(&mut spec, changes);
+        let spec: StellarNodeSpec = serde_json::from_value(spec).unwrap();
+        let publishes = core_config::publishes(spec.validator_config.as_ref().unwrap(), &Network::parse(&spec.network));
+        let sources = Sources {
+            base: &core_config::base_config(&spec).unwrap(),
+            node: &NodeId::new("stellar", "validator-1"),
+            own_peers: &[],
+            list: None,
+            pod_ip: None,
+            peers_as: PeersAs::Known,
+            database,
+            keys: Keys::Listed,
+            archives: (publishes == Publish::Volume).then_some(GroupArchives {
+                dir: HISTORY_DIR,
+                cluster_domain: "cluster.local",
+            }),
+        };
+        let config = core_config::render(&sources, &Seed::of_bytes([1; 32]).unwrap());
+        self.write("../config/stellar-core.cfg", &config.unwrap());
+    }
+
+    /// Runs the container once. An error is its termination message.
+    ///
+    /// `POD_UID` and `EMPTY_DATABASE` stand for the fields of the pod.
+    pub(super) fn run(
+        &self,
+        environment: &[(&str, &str)],
+        gate: impl Fn(Call) -> bool + Send + Sync + 'static,
+    ) -> Result<(), String> {
+        for (name, file) in [("POD_UID", "uid"), ("EMPTY_DATABASE", "empty-database")] {
+            let given = environment.iter().find(|variable| variable.0 == name);
+            self.write(
+                &format!("../etc/stellar/start/{file}"),
+                given.map_or("", |variable| variable.1),
+            );
+        }
+        let mut host = Host::new(self.directory.path().into(), move |_, call| gate(call));
+        let path = format!("{}:/usr/bin:/bin", self.path("../bin").display());
+        let all = [("PATH", &*path), ("EXIT", "0")]
+            .into_iter()
+            .chain(environment.iter().copied());
+        host.environment = all.map(|(name, value)| (name.into(), value.into())).collect();
+        host.pause = Duration::ZERO;
+        let container = match self.is_initialised {
+            true => Container::Exec {
+                http_port: 0,
+                arguments: Vec::new(),
+            },
+            false => Container::Prepare(Prepare {
+                node: NodeId::new("stellar", "validator-1"),
+                uid: "1".to_owned(),
+                core_version: "26.0.1".to_owned(),
+                listen: None,
+            }),
+        };
+        container.run(&host).map_err(|hold| {
+            report(&host, &hold);
+            self.read("../dev/termination-log")
+        })
+    }
+
+    /// Whether the container succeeds.
+    pub(super) fn starts(&self) -> bool {
+        self.starts_with(&[])
+    }
+
+    pub(super) fn starts_with(&self, environment: &[(&str, &str)]) -> bool {
+        self.run(environment, |_| true).is_ok()
+    }
+
+    /// Asserts that the container holds the pod with these words, also when it runs again.
+    #[track_caller]
+    pub(super) fn is_held(&self, words: &str) {
+        for _ in 0..2 {
+            let message = self.run(&[("POD_UID", "pod")], |_| true).expect_err(words);
+            assert!(message.contains(words), "{message}");
+        }
+    }
+
+    pub(super) fn handover(&self) -> Handover {
+        from_text(&self.read(&format!("..{HANDOVER}"))).unwrap()
+    }
+
+    pub(super) fn edit_handover(&self, edit: impl FnOnce(&mut Handover)) {
+        let mut handover = self.handover();
+        edit(&mut handover);
+        self.write(&format!("..{HANDOVER}"), &to_text(&handover));
+    }
+
+    /// A file of the volume.
+    pub(super) fn path(&self, file: &str) -> PathBuf {
+        self.directory.path().join("data").join(file)
+    }
+
+    pub(super) fn write(&self, file: &str, text: &str) {
+        fs::create_dir_all(self.path(file).parent().unwrap()).unwrap();
+        fs::write(self.path(file), text).unwrap();
+    }
+
+    pub(super) fn read(&self, file: &str) -> String {
+        fs::read_to_string(self.path(file)).unwrap_or_default()
+    }
+
+    /// The lines that the fakes have added to the file `calls` beside the volume, and that begin so.
+    pub(super) fn calls(&self, start: &str) -> Vec<String> {
+        let calls = self
+            .read("../calls")
+            .replace(self.directory.path().to_str().unwrap(), "");
+        calls
+            .lines()
+            .filter(|line| line.starts_with(start))
+            .map(str::to_owned)
+            .collect()
+    }
+}

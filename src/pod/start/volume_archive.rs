@@ -1,0 +1,36 @@
+//! Initialises the archive on the validator's own volume.
+
+use super::archive::State;
+use super::hold::Hold;
+use super::host::Host;
+use super::seen::Seen;
+use super::stellar_core;
+use crate::core_config::VOLUME_ARCHIVE;
+use crate::core_config::pod_paths::{HISTORY_DIR, HISTORY_STATE, NEW_HIST_BEGUN};
+use crate::crd::Network;
+
+pub(super) fn prepare(host: &Host, network: &Network) -> Result<(), Hold> {
+    let file = host.bytes(HISTORY_STATE).filter(|bytes| !bytes.is_empty());
+    if needs_first_state(file, &host.entry(NEW_HIST_BEGUN), network)? {
+        host.make_directory(HISTORY_DIR)?;
+        host.write(NEW_HIST_BEGUN, "")?;
+        host.remove(HISTORY_STATE)?;
+        stellar_core::run(host, &["new-hist", VOLUME_ARCHIVE])?;
+    }
+    host.remove(NEW_HIST_BEGUN)
+}
+
+/// An unfinished archive, or one without its state, is initialised again. Its other files stay. Pure.
+fn needs_first_state(file: Seen<Vec<u8>>, begun: &Seen, network: &Network) -> Result<bool, Hold> {
+    let Some(state) = file.known()?.as_deref().map(State::parse) else {
+        return Ok(true);
+    };
+    // `new-hist` writes ledger 0, so a person has copied any later one here.
+    let is_blank = state.as_ref().filter(|state| state.current_ledger > 0) == Seen::Absent;
+    match state {
+        _ if is_blank && begun.exists()? => Ok(true),
+        Seen::Present(state) if state.is_foreign_to(network) => Err(Hold::ForeignVolumeArchive),
+        // A damaged state stays, and costs no vote.
+        Seen::Present(_) | Seen::Absent | Seen::Unknown(_) => Ok(false),
+    }
+}
