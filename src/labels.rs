@@ -265,7 +265,7 @@ pub(crate) const AWAIT_CONTAINER: &str = "await-ledger";
 pub(crate) const START_VOLUME: &str = "ledger-order";
 /// Name of the volume with the annotation [`UPGRADES`].
 pub(crate) const UPGRADES_VOLUME: &str = "upgrades";
-/// Name of the init container that initialises the validator's own history archives.
+/// Name of the init container that initialises the history archives in a pod of formats 2 to 5.
 pub const NEW_HIST_CONTAINER: &str = "new-hist";
 /// Name of the native sidecar that serves the archive on the validator's volume, and of its port.
 pub const HISTORY_CONTAINER: &str = "history";

@@ -31,7 +31,7 @@ pub const DATABASE: &str = "sqlite3:///data/stellar.db";
 /// The file of the database.
 pub const DATABASE_FILE: &str = "/data/stellar.db";
 /// Files that `render-config` leaves beside the config for `new-db`, if a Secret names the database: the connection
-/// service file of a PostgreSQL database, or the path of an SQLite one.
+/// service file of a PostgreSQL database, or for the script of formats 4 and 5 the path of an SQLite one.
 pub(crate) const POSTGRES_SERVICE: &str = "pg_service.conf";
 pub(crate) const SQLITE_PATH: &str = "sqlite-path";
 /// stellar-core's `BUCKET_DIR_PATH` on that volume.
@@ -62,14 +62,6 @@ pub(crate) const LOADER_ENV: [&str; 2] = ["LD_PRELOAD", "LD_AUDIT"];
 pub(crate) const FOR_CHILDREN: &str = "STELLAR_CORE_";
 /// The document that the containers of a pod pass on.
 pub(crate) const HANDOVER: &str = "/tmp/.stellar-operator/handover.json";
-/// The output of `stellar-core offline-info`, which `new-db` leaves for `await-ledger`.
-pub(crate) const OFFLINE_INFO: &str = "/tmp/offline-info.json";
-/// File beside it, in which `new-hist` leaves the last checkpoint of each external archive that it has read.
-pub(crate) const CHECKPOINTS: &str = "archive-checkpoints";
-/// The directory beside it with an excerpt of the longest of those archives.
-pub(crate) const EXCERPT: &str = "archive-excerpt";
-/// File that the core container writes once it has done what `await-ledger` left for it.
-pub(crate) const PREPARED: &str = "/tmp/ledger-prepared";
 /// Mount path of the pod's annotations with its order, and the names of the two files.
 pub(crate) const START_DIR: &str = "/etc/stellar/start";
 pub(crate) const ORDER_FILE: &str = "order.json";
@@ -79,13 +71,10 @@ pub(crate) const ORDER_PEERS_FILE: &str = "peers.json";
 pub(crate) const UID_FILE: &str = "uid";
 pub(crate) const VOLUME_FILE: &str = "volume";
 pub(crate) const EMPTY_DATABASE_FILE: &str = "empty-database";
-/// Files that `await-ledger` leaves beside the config: the config of a run that replaces the saved vote, and config and
-/// target of `stellar-core catchup`.
+/// Files that `await-ledger` leaves beside the config: the config of a run that replaces the saved vote, and that of
+/// `stellar-core catchup`.
 pub(crate) const FORGET_CONFIG: &str = "forget-vote.cfg";
 pub(crate) const CATCHUP_CONFIG: &str = "catchup.cfg";
-pub(crate) const CATCHUP_TARGET: &str = "catchup-target";
-/// The argument of `catchup` for a restore, and the hash that it must reach.
-pub(crate) const RESTORE_TARGET: &str = "restore-target";
 /// Environment variables of `await-ledger`: the annotation [`labels::VOLUME`], and the pod's uid.
 pub(crate) const VOLUME_ENV: &str = "STELLAR_VOLUME";
 pub(crate) const POD_UID_ENV: &str = "POD_UID";
@@ -120,7 +109,7 @@ pub(crate) const SUCCEED_FLAG: &str = "--succeed";
 pub const QUORUM_FLAG: &str = "--quorum-set";
 /// The exit code of `render-config` with the flag [`ONLY_KEY_FLAG`] alone (`EX_TEMPFAIL` of `sysexits.h`).
 pub const KEY_REPORTED: u8 = 75;
-/// The exit code with which `new-db` and `new-hist` keep a pod from starting (`EX_CONFIG`). Their message says why.
+/// The exit code with which a container keeps its pod from starting (`EX_CONFIG`). Its message says why.
 pub(crate) const HELD: u8 = 78;
 /// Environment variable of `render-config` with the pod's IP (`status.podIP`), to keep the validator out of its own
 /// list of peers.

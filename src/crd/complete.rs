@@ -60,7 +60,7 @@ pub struct AddedSpec {
     #[serde(default, deserialize_with = "readable", skip_serializing_if = "Vec::is_empty")]
     #[schemars(schema_with = "volumes::schema")]
     pub(crate) volumes: Vec<Value>,
-    /// Where the main container mounts those volumes. A validator's containers new-db and new-hist mount them too.
+    /// Where the main container mounts those volumes. A validator's container new-db mounts them too.
     #[serde(default, deserialize_with = "readable", skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = MOST_VOLUMES))]
     pub(crate) volume_mounts: Vec<Mount>,

@@ -62,7 +62,7 @@ pub(super) fn against_plan(
     (has_unread && !plan.is_lossless).then(|| {
         let why = format!(
             "the archive of {id} cannot be read, and may hold later ledgers. Give it {NEW_PATH}, or correct what the log \
-             of container new-hist names and run: kubectl delete pod {} --namespace {}",
+             of its init containers names and run: kubectl delete pod {} --namespace {}",
             labels::pod_name(&id.name),
             id.namespace
         );

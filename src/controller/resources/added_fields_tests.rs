@@ -53,7 +53,7 @@ fn keeping(ledgers: Option<u32>) -> Value {
 #[test]
 fn volumes_reach_the_containers_with_the_image_of_the_node_and_no_other() {
     for (node_type, expected) in [
-        ("Validator", &["new-db", "new-hist", "stellar-core"][..]),
+        ("Validator", &["new-db", "stellar-core"][..]),
         ("Horizon", &["horizon"]),
         ("SorobanRpc", &["stellar-rpc"]),
     ] {

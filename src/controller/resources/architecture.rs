@@ -11,14 +11,14 @@ const ARCH: &str = "kubernetes.io/arch";
 /// The repositories of Stellar's images on Docker Hub begin so.
 const OFFICIAL: [&str; 2] = ["stellar/", "docker.io/stellar/"];
 
-/// Adds the preference to the affinity of a finished pod template.
-pub(super) fn prefer(template: &mut Value, spec: &StellarNodeSpec) {
+/// The affinity of the spec, or else the operator's `own`, with that preference.
+pub(super) fn affinity(spec: &StellarNodeSpec, own: Value) -> Value {
+    let mut affinity = spec.pod.affinity.clone().unwrap_or(own);
     let is_official = |image: &str| OFFICIAL.iter().any(|prefix| image.starts_with(prefix));
     let has_chosen = |given: &Value| *given == json!({}) || given.to_string().contains(ARCH);
     if !spec.image.as_deref().is_none_or(is_official) || spec.pod.affinity.as_ref().is_some_and(has_chosen) {
-        return;
+        return affinity;
     }
-    let affinity = &mut template["spec"]["affinity"];
     let field = "preferredDuringSchedulingIgnoredDuringExecution";
     let given = affinity.get("nodeAffinity").and_then(|given| given[field].as_array());
     let mut terms = given.cloned().unwrap_or_default();
@@ -26,5 +26,6 @@ pub(super) fn prefer(template: &mut Value, spec: &StellarNodeSpec) {
         "weight": 100,
         "preference": { "matchExpressions": [{ "key": ARCH, "operator": "In", "values": ["amd64"] }] },
     }));
-    json_patch::merge(affinity, &json!({ "nodeAffinity": { field: terms } }));
+    json_patch::merge(&mut affinity, &json!({ "nodeAffinity": { field: terms } }));
+    affinity
 }

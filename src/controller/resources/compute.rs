@@ -22,10 +22,9 @@ const TEST: Requests = ("250m", "2Gi");
 const PRIVATE: Requests = ("100m", "256Mi");
 
 /// The containers with stellar-core's image, and the one that may restore its ledger.
-const OF_CORE: [&str; 4] = [
+const OF_CORE: [&str; 3] = [
     labels::AWAIT_CONTAINER,
     labels::NEW_DB_CONTAINER,
-    labels::NEW_HIST_CONTAINER,
     labels::CORE_CONTAINER,
 ];
 
@@ -51,14 +50,6 @@ pub(super) fn of_helper(given: Option<&ResourceRequirements>) -> Value {
         all
     };
     json!({ "requests": merged(requests), "limits": merged(limits) })
-}
-
-/// Gives an init container the resources of stellar-core. It ends before that starts, so the pod needs no more.
-pub(super) fn as_of_core(container: &mut Value, given: Option<&ResourceRequirements>) {
-    if let Some(fields) = container.as_object_mut() {
-        fields.remove("resources");
-        fields.extend(given.map(|given| ("resources".to_owned(), json!(given))));
-    }
 }
 
 /// Adds the default requests to the StatefulSet of a new validator. Without requests, its pod would be the first one

@@ -9,7 +9,12 @@ pub(super) fn annotation(name: &str) -> String {
 
 /// An item of a volume. The kubelet keeps it equal to the annotation while the pod runs.
 pub(super) fn annotation_file(path: &str, name: &str) -> Value {
-    json!({ "path": path, "fieldRef": { "fieldPath": annotation(name) } })
+    file(path, &annotation(name))
+}
+
+/// An item of a volume with the value of a field.
+pub(super) fn file(path: &str, field: &str) -> Value {
+    json!({ "path": path, "fieldRef": { "fieldPath": field } })
 }
 
 /// An environment variable with the value of a field.

@@ -5,7 +5,7 @@
 
 use serde_json::{Map, Value, json};
 
-use super::{horizon_rpc, pod_settings, stateful_set};
+use super::{containers, horizon_rpc, pod_settings};
 use crate::controller::model::node::Node;
 use crate::crd::{
     AddedSpec, GroupQuorum, HorizonConfig, KeySource, KnownPeersRef, Network, NodeType, PeersAs, RetentionPolicy,
@@ -61,7 +61,7 @@ pub(crate) fn hash_of(spec: &StellarNodeSpec, added: &AddedSpec) -> String {
     // Every spelling of a network hashes the same.
     spec.network = Network::parse(&spec.network).passphrase().to_owned();
     let image = match spec.node_type {
-        NodeType::Validator => stateful_set::CORE_IMAGE,
+        NodeType::Validator => containers::CORE_IMAGE,
         NodeType::Horizon => horizon_rpc::HORIZON_IMAGE,
         NodeType::SorobanRpc => horizon_rpc::RPC_IMAGE,
     };

@@ -6,25 +6,19 @@
 #[cfg(test)]
 mod added_fields_tests;
 mod architecture;
-mod await_ledger;
-mod backup;
 mod claim;
 mod compute;
 mod config_map;
+mod containers;
 mod downward;
-#[cfg(test)]
-mod fixtures;
 mod hash;
 pub mod horizon_rpc;
-mod new_db;
-mod new_hist;
 mod ownership;
 mod pod_settings;
-mod script;
 mod service;
 mod stateful_set;
+mod volume_name;
 
-pub(crate) use await_ledger::{awaits_ledger, name_volume, volume_of};
 pub use claim::ClaimStep;
 pub use compute::request_defaults;
 pub(crate) use hash::hash_of;
@@ -33,6 +27,7 @@ use k8s_openapi::api::apps::v1::StatefulSet;
 use kube::{Resource as _, ResourceExt as _};
 pub use ownership::{Obstacle, OtherOwner, belonging, check_ours, check_owner, is_convertible, lacks};
 use serde_json::{Value, json};
+pub(crate) use volume_name::{awaits_ledger, name_volume, volume_of};
 
 use crate::admission::context::{NoContext, OneNode};
 use crate::admission::{mutate, validate};
@@ -323,6 +318,18 @@ fn owned_metadata(name: &str, namespace: &str, node: &str, component: &str, owne
 /// The labels that select the pods of a node.
 fn selector(node: &str) -> Value {
     json!({ labels::NAME: labels::STELLAR_NODE, labels::INSTANCE: node })
+}
+
+/// An object without its null fields and empty lists, and without the nulls in its lists. So a builder can write each
+/// optional part in its place.
+fn without_empty(mut object: Value) -> Value {
+    if let Some(fields) = object.as_object_mut() {
+        for list in fields.values_mut().filter_map(Value::as_array_mut) {
+            list.retain(|item| !item.is_null());
+        }
+        fields.retain(|_, value| !value.is_null() && value.as_array().is_none_or(|list| !list.is_empty()));
+    }
+    object
 }
 
 /// The security context of each of our containers, with no privilege that it does not need.

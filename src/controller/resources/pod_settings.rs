@@ -1,101 +1,62 @@
-//! The user's pod settings of a node of any type, merged into the template that the builders made.
+//! The pod template of a node of any type, from the operator's parts and the user's settings.
 //!
 //! Absent settings change nothing; the others are copied unchanged. The webhook's rules keep them away from the fields
 //! that the operator itself needs.
 
+use std::collections::BTreeMap;
+
 use serde_json::{Map, Value, json};
 
-use crate::crd::{AddedSpec, PodSettings, Probes};
+use super::{architecture, pod_security, without_empty};
+use crate::controller::model::options::PodSecurity;
+use crate::crd::{AddedSpec, PodSettings, StellarNodeSpec};
 
-/// Merges the settings into a pod template whose first container is the main one.
-pub(super) fn merge_into(template: &mut Value, pod: &PodSettings, added: &AddedSpec) {
-    if let (Some(labels), Some(own)) = (&pod.pod_labels, template["metadata"]["labels"].as_object_mut()) {
-        for (name, value) in labels {
-            // The operator's own labels win: it selects its pods by them.
-            own.entry(name.as_str()).or_insert_with(|| json!(value));
-        }
-    }
-    let spec = &mut template["spec"];
-    for (field, value) in fields(pod) {
-        spec[field] = value;
-    }
-    if let Some(volumes) = spec["volumes"].as_array_mut() {
-        volumes.extend(added.volumes.iter().cloned());
-    }
-    let Some(containers) = spec["containers"].as_array_mut() else {
-        return;
+/// The operator's parts of a pod. The spec can replace `grace_seconds` and `affinity`.
+pub(super) struct Parts {
+    pub(super) labels: Value,
+    pub(super) annotations: BTreeMap<String, String>,
+    pub(super) grace_seconds: i64,
+    pub(super) security: PodSecurity,
+    pub(super) affinity: Value,
+    pub(super) init_containers: Vec<Value>,
+    pub(super) main: Value,
+    pub(super) volumes: Vec<Value>,
+}
+
+pub(super) fn template(own: Parts, spec: &StellarNodeSpec, added: &AddedSpec) -> Value {
+    let pod = &spec.pod;
+    // The operator's own labels win: it selects its pods by them.
+    let mut labels = json!(pod.pod_labels);
+    json_patch::merge(&mut labels, &own.labels);
+    let containers: Vec<&Value> = std::iter::once(&own.main).chain(&pod.sidecars).collect();
+    let volumes: Vec<&Value> = own.volumes.iter().chain(&added.volumes).collect();
+    json!({
+        "metadata": { "labels": labels, "annotations": own.annotations },
+        "spec": without_empty(json!({
+            "automountServiceAccountToken": false,
+            "enableServiceLinks": false,
+            "terminationGracePeriodSeconds": pod.termination_grace_period_seconds.unwrap_or(own.grace_seconds),
+            "securityContext": pod_security(own.security),
+            "affinity": architecture::affinity(spec, own.affinity),
+            "nodeSelector": pod.node_selector,
+            "tolerations": pod.tolerations,
+            "topologySpreadConstraints": pod.topology_spread_constraints,
+            "priorityClassName": pod.priority_class_name,
+            "imagePullSecrets": pod.image_pull_secrets,
+            "serviceAccountName": pod.service_account_name,
+            "initContainers": own.init_containers,
+            "containers": containers,
+            "volumes": volumes,
+        })),
+    })
+}
+
+/// The user's liveness, readiness and startup probes for the main container.
+pub(super) fn probes(pod: &PodSettings) -> [Option<Value>; 3] {
+    let Some(given) = pod.probes.as_deref() else {
+        return Default::default();
     };
-    if let Some(main) = containers.first_mut() {
-        merge_environment(main, pod);
-        merge_probes(main, pod.probes.as_deref());
-    }
-    containers.extend(pod.sidecars.iter().cloned());
-}
-
-/// The settings that replace a whole field of a pod's spec.
-fn fields(pod: &PodSettings) -> impl Iterator<Item = (&'static str, Value)> {
-    fn list<T: serde::Serialize>(items: &[T]) -> Option<Value> {
-        (!items.is_empty()).then(|| json!(items))
-    }
-    let all = [
-        ("nodeSelector", pod.node_selector.as_ref().map(|labels| json!(labels))),
-        ("tolerations", list(&pod.tolerations)),
-        ("affinity", pod.affinity.clone()),
-        (
-            "terminationGracePeriodSeconds",
-            pod.termination_grace_period_seconds.map(|seconds| json!(seconds)),
-        ),
-        ("topologySpreadConstraints", list(&pod.topology_spread_constraints)),
-        (
-            "priorityClassName",
-            pod.priority_class_name.as_ref().map(|name| json!(name)),
-        ),
-        ("imagePullSecrets", list(&pod.image_pull_secrets)),
-        (
-            "serviceAccountName",
-            pod.service_account_name.as_ref().map(|name| json!(name)),
-        ),
-    ];
-    all.into_iter().filter_map(|(field, value)| Some((field, value?)))
-}
-
-/// Adds `spec.volumeMounts` to a container that has mounts.
-pub(super) fn merge_mounts(container: &mut Value, added: &AddedSpec) {
-    if let Some(own) = container["volumeMounts"].as_array_mut() {
-        own.extend(added.volume_mounts.iter().map(|mount| json!(mount)));
-    }
-}
-
-/// Adds `spec.env` to a container.
-pub(super) fn merge_environment(container: &mut Value, pod: &PodSettings) {
-    if pod.env.is_empty() {
-        return;
-    }
-    let given = pod.env.iter().map(|variable| json!(variable));
-    match &mut container["env"] {
-        Value::Array(own) => own.extend(given),
-        none => *none = given.collect(),
-    }
-}
-
-fn merge_probes(main: &mut Value, probes: Option<&Probes>) {
-    let Some(Probes {
-        liveness,
-        readiness,
-        startup,
-    }) = probes
-    else {
-        return;
-    };
-    for (field, probe) in [
-        ("livenessProbe", liveness),
-        ("readinessProbe", readiness),
-        ("startupProbe", startup),
-    ] {
-        if let Some(probe) = probe {
-            main[field] = json!(probe);
-        }
-    }
+    [&given.liveness, &given.readiness, &given.startup].map(|probe| probe.as_ref().map(|probe| json!(probe)))
 }
 
 /// The settings as they enter the spec hash: each as one text.

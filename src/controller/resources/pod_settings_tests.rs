@@ -332,8 +332,8 @@ fn the_commands_of_archives_get_a_writable_home_and_the_environment() {
             &json!({ "env": given, "validatorConfig": { "history": commands } }),
         );
         let pod = &set["spec"]["template"]["spec"];
-        assert_eq!(pod["initContainers"][2]["name"], crate::labels::NEW_HIST_CONTAINER);
-        assert_eq!(pod["initContainers"][2]["env"], expected);
+        assert_eq!(pod["initContainers"][1]["name"], crate::labels::NEW_DB_CONTAINER);
+        assert_eq!(pod["initContainers"][1]["env"], expected);
         let mut main = pod["containers"][0]["env"].as_array().unwrap().clone();
         main.retain(|variable| variable["name"] != crate::labels::KNOWN_PEERS);
         assert_eq!(json!(main), expected);

@@ -88,3 +88,47 @@ fn with_resources_in_the_spec_every_container_has_them() {
         assert_eq!(resources["requests"], resources["limits"], "{}", container["name"]);
     }
 }
+
+/// A private validator with an external archive, and its containers.
+fn publishing() -> Vec<Value> {
+    let history = json!({
+        "publish": "Commands", "credentialsSecretRef": "bucket",
+        "commands": { "get": "aws s3 cp s3://b/{0} {1}", "put": "aws s3 cp {0} s3://b/{1}" },
+    });
+    let pod = pod(&json!({
+        "network": "Mine ; 2026", "env": [{ "name": "LD_PRELOAD", "value": "libjemalloc.so" }],
+        "validatorConfig": { "quorum": { "from": "Group" }, "history": history },
+    }));
+    ["initContainers", "containers"]
+        .map(|list| pod[list].as_array().unwrap().clone())
+        .concat()
+}
+
+#[test]
+fn each_container_runs_a_subcommand_of_this_program() {
+    for container in publishing() {
+        let words = ["command", "args"]
+            .map(|list| container[list].as_array().unwrap().clone())
+            .concat();
+        let mut words: Vec<&str> = words.iter().map(|word| word.as_str().unwrap()).collect();
+        if words.contains(&"await-ledger") {
+            words.push("--pod-uid=of-its-environment");
+        }
+        let parsed = crate::cli::Cli::read(words.iter().map(Into::into));
+        assert!(parsed.is_ok(), "{words:?}: {parsed:?}");
+    }
+}
+
+#[test]
+fn the_environment_of_archives_stays_in_stellar_cores_image_and_the_seed_out_of_the_sidecars() {
+    for container in publishing() {
+        let is_of_core = container["image"] == "stellar/stellar-core:26.0.1";
+        let has = |field: &str, word: &str| container[field].to_string().contains(&format!("{word:?}"));
+        assert_eq!([has("envFrom", "bucket"), has("volumeMounts", "/tmp")], [is_of_core; 2]);
+        assert_eq!(
+            [has("env", "STELLAR_CORE_LD_PRELOAD"), has("env", "LD_PRELOAD")],
+            [is_of_core, false]
+        );
+        assert_eq!(has("volumeMounts", CONFIG_VOLUME), container["restartPolicy"].is_null());
+    }
+}

@@ -168,7 +168,7 @@ impl World {
                     },
                     has_unread,
                 });
-                // `new-hist` holds a new volume until it has read the archive.
+                // `new-db` holds a new volume until it has read the archive.
                 if !(has_unread && report.archives.is_some() && data.marker.is_none()) {
                     pod.start.report.get_or_insert((report, at(now)));
                 }

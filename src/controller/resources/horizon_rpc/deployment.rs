@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use super::{CONFIG_DIR, DATA_DIR, Kind, Server, horizon, rpc};
 use crate::controller::model::options::PodSecurity;
 use crate::controller::resources::{
-    BuildError, architecture, claim, container_security, hash_of, pod_security, pod_settings, selector,
+    BuildError, claim, container_security, hash_of, pod_settings, selector, without_empty,
 };
 use crate::core_config::peer_port_of;
 use crate::labels::{self, CONFIG_VOLUME, DATA_VOLUME, TMP_VOLUME};
@@ -64,27 +64,24 @@ fn template(server: &Server<'_>, security: PodSecurity) -> Result<Value, BuildEr
         let name = labels::config_map_name(&server.name);
         volumes.push(json!({ "name": CONFIG_VOLUME, "configMap": { "name": name } }));
     }
-    let mut template = json!({
-        "metadata": { "labels": server.metadata(&server.name)["labels"], "annotations": annotations },
-        "spec": {
-            "automountServiceAccountToken": false,
-            "enableServiceLinks": false,
-            "terminationGracePeriodSeconds": TERMINATION_GRACE_SECONDS,
-            "securityContext": pod_security(security),
-            "affinity": { "podAntiAffinity": { "preferredDuringSchedulingIgnoredDuringExecution": [{
-                "weight": 100,
-                "podAffinityTerm": {
-                    "topologyKey": "kubernetes.io/hostname",
-                    "labelSelector": { "matchLabels": selector(&server.name) },
-                },
-            }] } },
-            "containers": [container(server)?],
-            "volumes": volumes,
+    let affinity = json!({ "podAntiAffinity": { "preferredDuringSchedulingIgnoredDuringExecution": [{
+        "weight": 100,
+        "podAffinityTerm": {
+            "topologyKey": "kubernetes.io/hostname",
+            "labelSelector": { "matchLabels": selector(&server.name) },
         },
-    });
-    pod_settings::merge_into(&mut template, &server.spec.pod, server.added);
-    architecture::prefer(&mut template, server.spec);
-    Ok(template)
+    }] } });
+    let own = pod_settings::Parts {
+        labels: server.metadata(&server.name)["labels"].take(),
+        annotations,
+        grace_seconds: TERMINATION_GRACE_SECONDS,
+        security,
+        affinity,
+        init_containers: Vec::new(),
+        main: container(server)?,
+        volumes,
+    };
+    Ok(pod_settings::template(own, server.spec, server.added))
 }
 
 fn container(server: &Server<'_>) -> Result<Value, BuildError> {
@@ -119,28 +116,29 @@ fn container(server: &Server<'_>) -> Result<Value, BuildError> {
             peer_port_of(server.kind.given().unwrap_or_default()),
         ));
     }
-    let mut container = json!({
+    mounts.extend(server.added.volume_mounts.iter().map(|mount| json!(mount)));
+    let given = server.spec.pod.env.iter().map(|variable| json!(variable));
+    let env: Vec<Value> = env.into_iter().chain(given).collect();
+    let [liveness, given_readiness, startup] = pod_settings::probes(&server.spec.pod);
+    // Only checks that it listens: a halted network or a lost database is no reason for a restart.
+    let listens = |period, failures| {
+        let socket = json!({ "port": labels::API_PORT_NAME });
+        json!({ "tcpSocket": socket, "periodSeconds": period, "failureThreshold": failures })
+    };
+    let starts = listens(STARTUP_PERIOD_SECONDS, STARTUP_SECONDS / STARTUP_PERIOD_SECONDS);
+    Ok(without_empty(json!({
         "name": name,
         "image": format!("{}:{}", server.spec.image.as_deref().unwrap_or(image), server.spec.version),
         "workingDir": DATA_DIR,
         "env": env,
         "ports": ports,
-        "readinessProbe": readiness,
-        // Only checks that it listens: a halted network or a lost database is no reason for a restart.
-        "livenessProbe": { "tcpSocket": { "port": labels::API_PORT_NAME }, "periodSeconds": 20, "failureThreshold": 6 },
-        "startupProbe": {
-            "tcpSocket": { "port": labels::API_PORT_NAME },
-            "periodSeconds": STARTUP_PERIOD_SECONDS,
-            "failureThreshold": STARTUP_SECONDS / STARTUP_PERIOD_SECONDS,
-        },
+        "readinessProbe": given_readiness.unwrap_or(readiness),
+        "livenessProbe": liveness.unwrap_or_else(|| listens(20, 6)),
+        "startupProbe": startup.unwrap_or(starts),
         "volumeMounts": mounts,
+        "resources": server.spec.resources,
         "securityContext": container_security(),
-    });
-    if let Some(resources) = &server.spec.resources {
-        container["resources"] = json!(resources);
-    }
-    pod_settings::merge_mounts(&mut container, server.added);
-    Ok(container)
+    })))
 }
 
 fn data_volume(server: &Server<'_>) -> Value {

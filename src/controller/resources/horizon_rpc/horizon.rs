@@ -75,14 +75,16 @@ pub(super) fn readiness(config: &HorizonConfig) -> Value {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::controller::resources::fixtures::Pod;
 
-    const CURL: &str = "#!/bin/sh\ncase $* in */health) echo $HEALTH ;; */offers*) echo $OFFERS ;; esac\n";
+    const CURL: &str = "curl() { case $* in */health) echo $HEALTH ;; */offers*) echo $OFFERS ;; esac; }\n";
 
     #[test]
     fn the_state_that_replicas_share_delays_only_the_start_of_a_pod() {
         let config = serde_json::from_value(json!({ "databaseSecretRef": "db" })).unwrap();
-        let pod = Pod::new(readiness(&config)["exec"].take(), &[("curl", CURL)]);
+        let (probe, scratch) = (readiness(&config), tempfile::tempdir().unwrap());
+        let script = CURL.to_owned() + &probe["exec"]["command"][2].as_str().unwrap().replace("/tmp/", "./");
+        let mut shell = std::process::Command::new("sh");
+        shell.args(["-c", &script]).current_dir(&scratch);
         for (health, offers, is_ready) in [
             ("200", "000", false),
             ("200", "500", true),
@@ -94,7 +96,7 @@ mod tests {
             ("000", "200", false),
         ] {
             let answers = [("HEALTH", health), ("OFFERS", offers)];
-            assert_eq!(pod.starts_with(&answers), is_ready, "{answers:?}");
+            assert_eq!(shell.envs(answers).status().unwrap().success(), is_ready, "{answers:?}");
         }
     }
 }

@@ -73,7 +73,7 @@ fn a_pod_does_what_the_manual_says() {
         ("does not answer otherwise", with(after_a_run(published(39, true)), "failing", "."), Reports(None, None)),
     ];
 
-    let page = include_str!("../../../../docs/existing-data.md");
+    let page = std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/docs/existing-data.md")).unwrap();
     let tables = page.split("\n\n").filter(|block| block.starts_with('|'));
     let lines: Vec<&str> = tables.flat_map(|table| table.lines().skip(2)).collect();
     let mut tested: Vec<&str> = rows.iter().map(|row| row.0).collect();

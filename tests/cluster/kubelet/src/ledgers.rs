@@ -16,16 +16,19 @@ fn read(pod: &Path) -> u64 {
     text.trim().parse().unwrap_or(1)
 }
 
-/// Leaves the answer of `stellar-core offline-info`, as the container `new-db` does.
-pub(crate) fn leave_info(pod: &Path) -> io::Result<()> {
-    let number = read(pod);
+/// Leaves what the container `new-db` finds: the ledger, and the last checkpoint of an external archive.
+pub(crate) fn leave_findings(pod: &Path, checkpoint: Option<&String>) -> io::Result<()> {
+    let (number, tmp) = (read(pod), pod.join("volumes/tmp"));
+    let mut handover = json!({ "ledger": format!("{number}:{number:016x}") });
+    // The scripts of formats 3 to 5 leave a file for each.
     let info = json!({ "info": { "ledger": { "num": number, "hash": format!("{number:016x}").repeat(4) } } });
-    std::fs::write(pod.join("volumes/tmp/offline-info.json"), info.to_string())
-}
-
-/// Leaves what the container `new-hist` does, for a pod whose annotation names the last checkpoint of its archive.
-pub(crate) fn leave_checkpoint(pod: &Path, checkpoint: &str) -> io::Result<()> {
-    std::fs::write(pod.join("volumes/tmp/archive-checkpoints"), checkpoint)
+    std::fs::write(tmp.join("offline-info.json"), info.to_string())?;
+    if let Some(checkpoint) = checkpoint {
+        std::fs::write(tmp.join("archive-checkpoints"), checkpoint)?;
+        handover["checkpoints"] = json!({ "commands": checkpoint.parse::<u32>().ok() });
+    }
+    std::fs::create_dir_all(tmp.join(".stellar-operator"))?;
+    std::fs::write(tmp.join(".stellar-operator/handover.json"), handover.to_string())
 }
 
 /// Closes a ledger on the volumes of these pods.

@@ -155,15 +155,9 @@ async fn live(client: Client, arguments: Arguments, history: History, mut pod: P
             continue;
         }
         if container.name == "new-db"
-            && let Err(error) = ledgers::leave_info(&directory)
+            && let Err(error) = ledgers::leave_findings(&directory, pod.annotations().get(CHECKPOINT))
         {
             tracing::warn!(pod = pod.name_any(), %error, "reading the ledger");
-        }
-        if container.name == "new-hist"
-            && let Some(checkpoint) = pod.annotations().get(CHECKPOINT)
-            && let Err(error) = ledgers::leave_checkpoint(&directory, checkpoint)
-        {
-            tracing::warn!(pod = pod.name_any(), %error, "reading the archive");
         }
         let done = if run::is_real(&container) {
             Box::pin(until_success(

@@ -94,7 +94,13 @@ pub(crate) fn prepare(
         Some(first) if !is_program(Some(first)) => play(first),
         _ => operator.display().to_string(),
     };
-    let arguments = words.chain(container.args.iter().flatten()).map(play).collect();
+    // No container here runs the copy of the program, and a debug build is large.
+    let flags = container
+        .args
+        .iter()
+        .flatten()
+        .filter(|flag| !flag.starts_with("--copy-to="));
+    let arguments = words.chain(flags).map(play).collect();
     let mut env: BTreeMap<_, _> = env
         .iter()
         .map(|(name, value)| (name.clone(), mapping.rewrite(value)))
