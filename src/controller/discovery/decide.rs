@@ -10,7 +10,7 @@ use std::sync::Arc;
 use ahash::AHashMap;
 use jiff::Timestamp;
 
-use super::{backup, confine, group_metrics, probing, servers, shared_seeds, troubles};
+use super::{backup, confine, group_metrics, probing, servers, shared_seeds, starting, troubles};
 use crate::controller::guests::{self, Decided, GuestPlan};
 use crate::controller::model::conditions::{ConditionType, PeersReady, PodBlocked};
 use crate::controller::model::ledger_note::LedgerReason;
@@ -131,6 +131,8 @@ pub fn make_plan(observed: &Observed, options: &Options) -> Plan {
     let (mut plan, decided) = plan_groups(observed, options);
     plan.upgrades = upgrades::plan(snapshot, roster, programs);
     shared_seeds::report(shared_keys, snapshot, &mut plan.reports, &mut plan.group_metrics);
+    let starts = starting::find(observed.all_examined(), checkups);
+    starting::report(&starts, &mut plan.reports);
     if let Some(probes) = probes {
         probing::report(probes, snapshot, &mut plan);
     }

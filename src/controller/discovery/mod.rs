@@ -23,6 +23,7 @@ mod probing;
 mod servers;
 pub(crate) mod shared_seeds;
 mod sidecars;
+mod starting;
 mod troubles;
 mod unwritten;
 
