@@ -63,7 +63,8 @@ pub(crate) fn is_refused(error: &watcher::Error) -> bool {
     matches!(error, kube::Error::Api(status) if status.code == 403)
 }
 
-/// Objects in one page of a list. A page is held in memory whole, and an object may have 1.5 MiB.
+/// Objects in one page of a list. A page is held in memory whole, and an object may have 1.5 MiB. The client of the
+/// program enlarges such a page while the objects are small (`run::pages`).
 pub const PART: u32 = 16;
 
 /// How long the API server keeps a watch open, in seconds. It then ends the watch, and the next one continues from

@@ -1,7 +1,8 @@
 //! The client for the API server. An operator at rest makes few calls, because its watches last long.
 //!
 //! A dead watch is noticed before its end. TCP's keepalive finds a lost connection. A watch can also hang on a live
-//! connection, such as one through a proxy: [`Watches::replace`] is for that. The rest of this client is kube's own.
+//! connection, such as one through a proxy: [`Watches::replace`] is for that. [`Pages`] sizes the pages of lists. The
+//! rest of this client is kube's own.
 
 use std::error::Error;
 use std::pin::Pin;
@@ -10,7 +11,7 @@ use std::time::Duration;
 
 use axum::body::{Body, Bytes, HttpBody};
 use axum::http::{Request, Response};
-use futures::StreamExt as _;
+use futures::{FutureExt as _, StreamExt as _};
 use http_body_util::BodyExt as _;
 use hyper::body::Incoming;
 use hyper_util::client::legacy;
@@ -21,13 +22,14 @@ use kube::client::retry::RetryPolicy;
 use kube::client::{ClientBuilder, ConfigExt as _};
 use tokio::sync::watch;
 use tokio::time::timeout;
-use tower::ServiceBuilder;
 use tower::retry::RetryLayer;
 use tower::timeout::Timeout;
 use tower::util::BoxCloneSyncService;
+use tower::{ServiceBuilder, ServiceExt as _};
 use tower_layer::Layer;
 use tower_service::Service;
 
+use super::pages::Pages;
 use super::proxy;
 
 /// How long a connection is silent before TCP asks whether the other side is there, and how often it then asks. A load
@@ -86,6 +88,9 @@ pub(super) fn client(config: Config) -> kube::Result<ClientBuilder<impl Calls + 
         .layer(config.extra_headers_layer()?)
         .map_err(BoxError::from)
         .service(pool);
+    let send = move |request| service.clone().oneshot(request).boxed();
+    let pages = Pages::default();
+    let service = tower::service_fn(move |request| pages.call(request, send.clone()));
     Ok(ClientBuilder::new(service, config.default_namespace))
 }
 

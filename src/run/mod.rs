@@ -5,6 +5,7 @@
 mod client;
 pub mod connection;
 pub mod leader;
+mod pages;
 mod proxy;
 mod seen;
 
