@@ -1,7 +1,7 @@
 //! Pods and StatefulSets with only the fields that a watch reads, under the names of k8s-openapi.
 //!
 //! The types of k8s-openapi have all fields in place, so even an empty container takes 2 KiB. Every Helm chart sets the
-//! label by which the operator watches, so it keeps the pods of the whole cluster. A reconcile reads its StatefulSets
+//! label by which the operator watches, so it reads the pods of the whole cluster. A reconcile reads its StatefulSets
 //! whole.
 
 use std::collections::BTreeMap;
@@ -10,11 +10,10 @@ use k8s_openapi::api::apps::v1::StatefulSetUpdateStrategy;
 use k8s_openapi::api::core::v1::{CSIVolumeSource, ContainerPort, ContainerState, EnvVar, PodCondition, PodIP};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{LabelSelector, ObjectMeta, OwnerReference, Time};
 use kube::Resource;
-use serde::{Deserialize, Deserializer};
+use serde::{Deserialize, Deserializer, Serialize};
 
 /// A pod.
-#[derive(Clone, Debug, Default, Deserialize, Resource)]
-#[cfg_attr(test, derive(serde::Serialize))]
+#[derive(Clone, Debug, Default, Serialize, Deserialize, Resource)]
 #[resource(inherit = "k8s_openapi::api::core::v1::Pod")]
 #[serde(default, rename_all = "camelCase")]
 pub struct Pod {
@@ -34,8 +33,7 @@ impl Pod {
 }
 
 /// The containers of a pod, and its volumes.
-#[derive(Clone, Debug, Default, Deserialize)]
-#[cfg_attr(test, derive(serde::Serialize))]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct PodSpec {
     pub init_containers: Option<Vec<Container>>,
@@ -45,8 +43,7 @@ pub struct PodSpec {
 }
 
 /// A container of a pod or a pod template.
-#[derive(Clone, Debug, Default, Deserialize)]
-#[cfg_attr(test, derive(serde::Serialize))]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct Container {
     #[serde(deserialize_with = "or_default")]
@@ -57,8 +54,7 @@ pub struct Container {
 }
 
 /// A volume, and the CSI driver that fills it.
-#[derive(Clone, Debug, Default, Deserialize)]
-#[cfg_attr(test, derive(serde::Serialize))]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct Volume {
     #[serde(deserialize_with = "or_default")]
@@ -67,8 +63,7 @@ pub struct Volume {
 }
 
 /// What the kubelet and the scheduler say about a pod.
-#[derive(Clone, Debug, Default, Deserialize)]
-#[cfg_attr(test, derive(serde::Serialize))]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct PodStatus {
     pub phase: Option<String>,
@@ -82,8 +77,7 @@ pub struct PodStatus {
 }
 
 /// What the kubelet says about a container.
-#[derive(Clone, Debug, Default, Deserialize)]
-#[cfg_attr(test, derive(serde::Serialize))]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct ContainerStatus {
     #[serde(deserialize_with = "or_default")]
@@ -97,8 +91,7 @@ pub struct ContainerStatus {
 }
 
 /// A StatefulSet.
-#[derive(Clone, Debug, Default, Deserialize, Resource)]
-#[cfg_attr(test, derive(serde::Serialize))]
+#[derive(Clone, Debug, Default, Serialize, Deserialize, Resource)]
 #[resource(inherit = "k8s_openapi::api::apps::v1::StatefulSet")]
 #[serde(default, rename_all = "camelCase")]
 pub struct StatefulSet {
@@ -110,8 +103,7 @@ pub struct StatefulSet {
 }
 
 /// What a StatefulSet is to be.
-#[derive(Clone, Debug, Default, Deserialize)]
-#[cfg_attr(test, derive(serde::Serialize))]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct StatefulSetSpec {
     pub replicas: Option<i32>,
@@ -124,8 +116,7 @@ pub struct StatefulSetSpec {
 }
 
 /// What the pods of a StatefulSet are made from.
-#[derive(Clone, Debug, Default, Deserialize)]
-#[cfg_attr(test, derive(serde::Serialize))]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct PodTemplateSpec {
     pub metadata: Option<ObjectMeta>,
@@ -133,8 +124,7 @@ pub struct PodTemplateSpec {
 }
 
 /// What the volume claims of a StatefulSet are made from.
-#[derive(Clone, Debug, Default, Deserialize)]
-#[cfg_attr(test, derive(serde::Serialize))]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct ClaimTemplate {
     #[serde(deserialize_with = "or_default")]
@@ -142,8 +132,7 @@ pub struct ClaimTemplate {
 }
 
 /// The metadata of a volume claim.
-#[derive(Clone, Debug, Default, Deserialize)]
-#[cfg_attr(test, derive(serde::Serialize))]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct ClaimName {
     pub name: Option<String>,
@@ -151,8 +140,7 @@ pub struct ClaimName {
 
 /// How far the controller of StatefulSets is. A change of any field triggers a reconcile, so each field that a
 /// reconcile reads must be here.
-#[derive(Clone, Debug, Default, Deserialize, Hash)]
-#[cfg_attr(test, derive(serde::Serialize))]
+#[derive(Clone, Debug, Default, Serialize, Deserialize, Hash)]
 #[serde(default, rename_all = "camelCase")]
 pub struct StatefulSetStatus {
     pub observed_generation: Option<i64>,

@@ -69,7 +69,7 @@ impl CachedNode {
                 .is_some_and(|status| status.hold.is_some())
     }
 
-    fn config(&self) -> Option<&ValidatorConfig> {
+    pub(super) fn config(&self) -> Option<&ValidatorConfig> {
         self.base.0.as_ref().ok()?.spec.validator_config.as_ref()
     }
 }

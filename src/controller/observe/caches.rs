@@ -1,9 +1,10 @@
 //! The reflector caches, and the snapshots taken from them.
 //!
 //! Watches only: no lists in steady state. Every change that concerns a StellarNode completes [`Caches::changed`]; our
-//! own status writes do not. `trim` and `kubernetes::watched` decide which fields the caches keep.
+//! own status writes do not. `trim` and `kubernetes::watched` decide which fields the caches keep, and `shelf`
+//! holds other people's objects.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::sync::Arc;
 use std::time::Instant;
 
@@ -16,7 +17,8 @@ use kube::api::ListParams;
 use kube::core::PartialObjectMeta;
 use kube::runtime::reflector::{ObjectRef, Store};
 use kube::runtime::watcher::watcher;
-use kube::{Api, Client, Resource};
+use kube::{Api, Client, Resource, ResourceExt as _};
+use serde::de::DeserializeOwned;
 
 use super::api_of;
 use super::assemble::Objects;
@@ -26,6 +28,7 @@ use super::conversions::Conversions;
 use super::namespaces::Namespaces;
 use super::observed::Observed;
 use super::readers::Readers;
+use super::shelf::{Name, Shelved};
 use super::stores::{is_complete, wait_for_stores};
 use super::trim::Cached as _;
 use super::watches::Watches;
@@ -34,7 +37,7 @@ use crate::admission::context::Context;
 use crate::controller::exclusivity::shared_keys::{self, SharedKey};
 use crate::controller::model::scope::{Scope, ScopePart};
 use crate::controller::model::snapshot::Snapshot;
-use crate::crd::{GuardedNode, Network, NodeType, StellarNode};
+use crate::crd::{GuardedNode, Network, NodeType, StellarNode, ValidatorConfig};
 use crate::kubernetes::api::{ApiError, watched};
 use crate::kubernetes::join::split_pod_name;
 use crate::kubernetes::list::list_in_parts;
@@ -71,11 +74,11 @@ pub struct Caches {
     /// The scope of each store of a kind, in this order.
     parts: Vec<ScopePart>,
     nodes: Vec<Store<CachedNode>>,
-    stateful_sets: Vec<Store<StatefulSet>>,
+    stateful_sets: Vec<Shelved<StatefulSet>>,
     /// By the selectors [`labels::PODS`].
-    pods: [Vec<Store<Pod>>; 2],
+    pods: [Vec<Shelved<Pod>>; 2],
     lists: Vec<Store<ConfigMap>>,
-    foreign: Vec<Store<PartialObjectMeta<ConfigMap>>>,
+    foreign: Vec<Shelved<PartialObjectMeta<ConfigMap>>>,
     budgets: Vec<Store<PodDisruptionBudget>>,
     /// They explain and decide nothing: no decision waits for this cache.
     refusals: Vec<Store<Event>>,
@@ -102,12 +105,15 @@ impl Caches {
         let ours = all.clone().labels(labels::LISTS_AND_SLOTS).page_size(LISTS_PAGE);
         let of_groups = all.clone().labels(labels::BUDGETS);
         let parts = scope.parts();
-        let watch_nodes =
-            |part: &ScopePart| watches.start(&Readers::default(), watcher(api_of(part, client), all.clone()));
+        let watch_nodes = |part: &ScopePart| {
+            watches
+                .start(&Readers::default(), watcher(api_of(part, client), all.clone()))
+                .store
+        };
         let nodes: Vec<Store<CachedNode>> = parts.iter().map(watch_nodes).collect();
         let mut readers = Readers::from(nodes.clone());
         let stateful_sets = watches.start_in(client, &parts, &readers, &all);
-        readers.stateful_sets.clone_from(&stateful_sets);
+        readers.stateful_sets = stores(&stateful_sets);
         let pods =
             labels::PODS.map(|selector| watches.start_in(client, &parts, &readers, &all.clone().labels(selector)));
         let lists = watches.start_in(client, &parts, &readers, &ours);
@@ -132,7 +138,7 @@ impl Caches {
         let leases = watches.start_in(client, with_slots, &readers, &ours);
         let namespaces = match scope {
             _ if without.contains(&OptionalKind::Namespaces) => Namespaces::none(),
-            Scope::All => Namespaces::Watched(watches.start(&readers, watcher(Api::all(client.clone()), all))),
+            Scope::All => Namespaces::Watched(watches.start(&readers, watcher(Api::all(client.clone()), all)).store),
             Scope::Namespaces(names) => Namespaces::Followed(watches.follow_namespaces(client, names)),
         };
         Self {
@@ -140,12 +146,12 @@ impl Caches {
             nodes,
             stateful_sets,
             pods,
-            lists,
+            lists: stores(&lists),
             foreign,
-            budgets,
-            refusals,
+            budgets: stores(&budgets),
+            refusals: stores(&refusals),
             slots_in,
-            leases,
+            leases: stores(&leases),
             namespaces,
             known: Arc::default(),
             witness: Witness::default(),
@@ -156,10 +162,10 @@ impl Caches {
     /// Waits until every cache is complete.
     pub async fn wait_until_complete(&self) {
         wait_for_stores(&self.nodes).await;
-        wait_for_stores(&self.stateful_sets).await;
-        wait_for_stores(&self.pods.concat()).await;
+        wait_for_stores(&stores(&self.stateful_sets)).await;
+        wait_for_stores(&stores(&self.pods.concat())).await;
         wait_for_stores(&self.lists).await;
-        wait_for_stores(&self.foreign).await;
+        wait_for_stores(&stores(&self.foreign)).await;
         wait_for_stores(&self.budgets).await;
         wait_for_stores(&self.leases).await;
         self.namespaces.wait_for(None).await;
@@ -176,23 +182,25 @@ impl Caches {
         }
         wait_for_stores(&self.leases).await;
         wait_for_stores(at(&self.nodes, place)).await;
-        wait_for_stores(at(&self.stateful_sets, place)).await;
+        wait_for_stores(&stores(at(&self.stateful_sets, place))).await;
         for pods in &self.pods {
-            wait_for_stores(at(pods, place)).await;
+            wait_for_stores(&stores(at(pods, place))).await;
         }
         wait_for_stores(at(&self.lists, place)).await;
-        wait_for_stores(at(&self.foreign, place)).await;
+        wait_for_stores(&stores(at(&self.foreign, place))).await;
         wait_for_stores(at(&self.budgets, place)).await;
         self.namespaces.wait_for(part.name()).await;
         for nodes in at(&self.nodes, place) {
             Cache::new(nodes, part).catch_up(client, IfForbidden::GoOn).await;
         }
         for sets in at(&self.stateful_sets, place) {
-            Cache::new(sets, part).catch_up(client, IfForbidden::GoOn).await;
+            Cache::with_shelf(sets.clone(), part)
+                .catch_up(client, IfForbidden::GoOn)
+                .await;
         }
         for (stores, selector) in self.pods.iter().zip(labels::PODS) {
             for pods in at(stores, place) {
-                let pods = Cache::new(pods, part).labels(selector);
+                let pods = Cache::with_shelf(pods.clone(), part).labels(selector);
                 pods.catch_up(client, IfForbidden::GoOn).await;
             }
         }
@@ -215,11 +223,15 @@ impl Caches {
         }
         let parts = &self.parts;
         let mut all = of("stellarnodes", &self.nodes, parts);
-        all.extend(of("statefulsets", &self.stateful_sets, parts));
-        let pods: BTreeSet<String> = self.pods.iter().flat_map(|pods| of("pods", pods, parts)).collect();
+        all.extend(of("statefulsets", &stores(&self.stateful_sets), parts));
+        let pods: BTreeSet<String> = self
+            .pods
+            .iter()
+            .flat_map(|pods| of("pods", &stores(pods), parts))
+            .collect();
         all.extend(pods);
         all.extend(of("lists among the configmaps", &self.lists, parts));
-        all.extend(of("names of the configmaps", &self.foreign, parts));
+        all.extend(of("names of the configmaps", &stores(&self.foreign), parts));
         all.extend(of("poddisruptionbudgets", &self.budgets, parts));
         all.extend(of("leases", &self.leases, std::slice::from_ref(&self.slots_in)));
         all.extend(self.namespaces.incomplete());
@@ -266,9 +278,9 @@ impl Caches {
         all(&self.nodes)
     }
 
-    /// All pods with an instance label, of StellarNodes or not, and those of guests.
+    /// The pods of StellarNodes and guests, and others with an instance label that have a seed.
     pub fn all_pods(&self) -> Vec<Arc<Pod>> {
-        all(&self.pods.concat())
+        read(&self.pods.concat(), &names_of_nodes(&self.cached_nodes()))
     }
 
     /// The Events about pods that do not run.
@@ -285,7 +297,7 @@ impl Caches {
 
     /// The validators whose pod reports the same public key as another pod.
     pub fn shared_keys(&self) -> BTreeMap<NodeId, SharedKey> {
-        shared_keys::find(&self.nodes(), &all(&self.stateful_sets), &self.all_pods())
+        shared_keys::find(&self.nodes(), &all(&stores(&self.stateful_sets)), &self.all_pods())
     }
 
     /// The StellarNode of that name, parsed or not.
@@ -303,7 +315,7 @@ impl Caches {
     pub(crate) fn guest(&self, id: &NodeId) -> Option<Arc<StatefulSet>> {
         let named = |name: &str| {
             let reference = ObjectRef::new(name).within(&id.namespace);
-            let found = self.stateful_sets.iter().find_map(|store| store.get(&reference));
+            let found = self.stateful_sets.iter().find_map(|sets| sets.store.get(&reference));
             found.filter(|set| set.joins().is_some())
         };
         named(&id.name).or_else(|| named(split_pod_name(&id.name)?.0).filter(|set| set.has_distinct_seeds()))
@@ -311,7 +323,7 @@ impl Caches {
 
     /// What the caches say.
     pub(crate) fn observe(&self, now: Timestamp) -> Observed {
-        self.observe_with(self.all_pods(), now)
+        self.observe_with(&BTreeSet::new(), Vec::new(), now)
     }
 
     /// The same, but it lists the pods of these namespaces now: a silent watch does not prove that nothing
@@ -322,11 +334,7 @@ impl Caches {
         namespaces: &BTreeSet<&str>,
         now: Timestamp,
     ) -> Result<Observed, ApiError> {
-        let mut pods = self.all_pods();
-        pods.retain(|pod| {
-            let namespace = pod.metadata.namespace.as_deref();
-            namespace.is_none_or(|namespace| !namespaces.contains(namespace))
-        });
+        let mut pods = Vec::new();
         for namespace in namespaces {
             for selector in labels::PODS {
                 let api: Api<Pod> = Api::namespaced(client.clone(), namespace);
@@ -340,7 +348,7 @@ impl Caches {
                 list_in_parts(&api, selected, take).await?;
             }
         }
-        Ok(self.observe_with(pods, now))
+        Ok(self.observe_with(namespaces, pods, now))
     }
 
     /// The snapshot alone of what the caches say, with the pods of these namespaces listed now.
@@ -353,14 +361,20 @@ impl Caches {
         Ok(self.observe_now(client, namespaces, now).await?.snapshot)
     }
 
-    fn observe_with(&self, pods: Vec<Arc<Pod>>, now: Timestamp) -> Observed {
+    /// `listed` replaces the cached pods of these namespaces.
+    fn observe_with(&self, namespaces: &BTreeSet<&str>, listed: Vec<Arc<Pod>>, now: Timestamp) -> Observed {
         let nodes = self.cached_nodes();
+        let names = names_of_nodes(&nodes);
+        let mut pods = read(&self.pods.concat(), &names);
+        pods.retain(|pod| !namespaces.contains(pod.metadata.namespace.as_deref().unwrap_or_default()));
+        pods.extend(listed);
+        let stateful_sets = read(&self.stateful_sets, &names);
         let objects = Objects {
             nodes: bases(&nodes),
-            stateful_sets: all(&self.stateful_sets),
-            pods,
             lists: all(&self.lists),
-            foreign: all(&self.foreign),
+            foreign: read(&self.foreign, &names_of_lists(&nodes, &stateful_sets, &pods)),
+            stateful_sets,
+            pods,
             budgets: all(&self.budgets),
             leases: all(&self.leases),
             refusals: all(&self.refusals),
@@ -378,6 +392,37 @@ where
     K: Resource<DynamicType = ()> + Clone + 'static,
 {
     stores.iter().flat_map(Store::state).collect()
+}
+
+fn stores<K: Resource<DynamicType = ()> + Clone>(caches: &[Shelved<K>]) -> Vec<Store<K>> {
+    caches.iter().map(|cache| cache.store.clone()).collect()
+}
+
+fn read<K>(caches: &[Shelved<K>], names: &HashSet<Name>) -> Vec<Arc<K>>
+where
+    K: Resource<DynamicType = ()> + Clone + DeserializeOwned,
+{
+    caches.iter().flat_map(|cache| cache.read(names)).collect()
+}
+
+fn names_of_nodes(nodes: &[Arc<CachedNode>]) -> HashSet<Name> {
+    nodes
+        .iter()
+        .filter_map(|node| Some(Name::beside(&**node, node.meta().name.as_ref()?)))
+        .collect()
+}
+
+/// The lists that validators may refer to. The pod of a guest can outlive its StatefulSet.
+fn names_of_lists(nodes: &[Arc<CachedNode>], sets: &[Arc<StatefulSet>], pods: &[Arc<Pod>]) -> HashSet<Name> {
+    let of_nodes = nodes.iter().map(|node| {
+        let list = node.config().map(ValidatorConfig::known_peers_config_map);
+        Name::beside(&**node, list.unwrap_or(labels::DEFAULT_PEERS_CONFIG_MAP))
+    });
+    let of_sets = sets.iter().filter_map(|set| Some(Name::beside(&**set, set.joins()?)));
+    let of_pods = pods
+        .iter()
+        .filter_map(|pod| Some(Name::beside(&**pod, pod.labels().get(labels::JOINED)?)));
+    of_nodes.chain(of_sets).chain(of_pods).collect()
 }
 
 impl Context for Caches {

@@ -4,25 +4,21 @@
 //! validator that was resumed meanwhile, and discovery could take a new member off its list. This module must not
 //! restart a watch: the webhook needs it.
 
-use std::collections::HashMap;
 use std::fmt::Debug;
 
 use kube::api::ListParams;
 use kube::core::{NamespaceResourceScope, PartialObjectMeta};
 use kube::runtime::reflector::Store;
-use kube::{Client, Resource, ResourceExt as _};
+use kube::{Client, Resource};
 use tokio::time::{sleep, timeout};
 
 use super::api_of;
+use super::shelf::{Shelved, Versions, id_and_version};
 use super::stores::POLL_INTERVAL;
 use crate::controller::model::scope::ScopePart;
 use crate::kubernetes::api::ApiError;
 use crate::kubernetes::list::list_in_parts;
-use crate::kubernetes::stored::version;
 use crate::util::retry::retry_after;
-
-/// The resource version of each object, by uid.
-type Versions = HashMap<Option<String>, Option<u64>>;
 
 /// What to do if the operator may not list the objects, as in a watched namespace that was deleted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -34,7 +30,7 @@ pub(crate) enum IfForbidden {
 
 /// A cache, and the objects that it watches.
 pub(crate) struct Cache<'a, K: Resource<DynamicType = ()> + 'static> {
-    store: &'a Store<K>,
+    objects: Shelved<K>,
     part: &'a ScopePart,
     selected: ListParams,
 }
@@ -43,9 +39,18 @@ impl<'a, K> Cache<'a, K>
 where
     K: Resource<DynamicType = (), Scope = NamespaceResourceScope> + Clone + Debug,
 {
-    pub(crate) fn new(store: &'a Store<K>, part: &'a ScopePart) -> Self {
+    /// For a kind that has all its objects in the store.
+    pub(crate) fn new(store: &Store<K>, part: &'a ScopePart) -> Self {
+        Self::with_shelf(Shelved::new(store.clone()), part)
+    }
+
+    pub(super) fn with_shelf(objects: Shelved<K>, part: &'a ScopePart) -> Self {
         let selected = ListParams::default();
-        Self { store, part, selected }
+        Self {
+            objects,
+            part,
+            selected,
+        }
     }
 
     /// For a cache that watches only the objects of this label selector.
@@ -59,7 +64,7 @@ where
         let (kind, part) = (K::plural(&()), self.part);
         let mut missed: Option<Missed> = None;
         for attempt in 1.. {
-            let cached = self.cached();
+            let cached = self.objects.versions();
             let problem = match self.stored(client).await {
                 Ok(stored) => {
                     let missed = missed.get_or_insert_with(|| Missed::new(cached, &stored));
@@ -85,7 +90,7 @@ where
 
     async fn wait_for(&self, missed: &mut Missed) {
         loop {
-            missed.forget_seen(&self.cached());
+            missed.forget_seen(&self.objects.versions());
             if missed.written.is_empty() && missed.deleted.is_empty() {
                 return;
             }
@@ -93,16 +98,11 @@ where
         }
     }
 
-    fn cached(&self) -> Versions {
-        let objects = self.store.state().into_iter();
-        objects.map(|object| (object.uid(), version(object.meta()))).collect()
-    }
-
     async fn stored(&self, client: &Client) -> Result<Versions, ApiError> {
         let mut stored = Versions::new();
         let api = api_of::<PartialObjectMeta<K>>(self.part, client);
         list_in_parts(&api, self.selected.clone(), |page| {
-            stored.extend(page.iter().map(|object| (object.uid(), version(object.meta()))));
+            stored.extend(page.iter().map(|object| id_and_version(object.meta())));
         })
         .await?;
         Ok(stored)

@@ -7,6 +7,7 @@
 //! | `triggers` | the events that trigger a reconcile |
 //! | `stores`, `catch_up` | the waits for a cache: until it is complete, and as new as the API server |
 //! | `trim`, `readers` | the fields that a cache keeps |
+//! | `shelf`, `packed` | how a cache keeps other people's objects |
 //! | `namespaces` | the namespaces whose restarts are paused |
 //! | [`assemble`], [`convert`], `details` | Kubernetes objects → a snapshot, and the record of each validator |
 //! | `guests` | the same for users' own StatefulSets |
@@ -42,8 +43,10 @@ mod memory_tests;
 pub(crate) mod namespaces;
 pub mod observed;
 mod organisations;
+mod packed;
 mod readers;
 pub(crate) mod server_pods;
+mod shelf;
 pub(crate) mod starts;
 pub(crate) mod stores;
 mod triggers;

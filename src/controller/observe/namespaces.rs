@@ -88,7 +88,7 @@ impl Namespaces {
     }
 }
 
-fn is_paused(metadata: &ObjectMeta) -> bool {
+pub(super) fn is_paused(metadata: &ObjectMeta) -> bool {
     let annotations = metadata.annotations.as_ref();
     pauses(annotations.and_then(|annotations| annotations.get(labels::PAUSE_RESTARTS)))
 }

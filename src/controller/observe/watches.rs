@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use futures::{FutureExt as _, Stream, StreamExt as _};
 use kube::core::NamespaceResourceScope;
 use kube::runtime::WatchStreamExt as _;
-use kube::runtime::reflector::{ObjectRef, Store, store};
+use kube::runtime::reflector::{ObjectRef, store};
 use kube::runtime::watcher::{self, Event, watcher};
 use kube::{Api, Client, Resource};
 use serde::de::DeserializeOwned;
@@ -19,6 +19,7 @@ use tokio::task::JoinSet;
 use super::api_of;
 use super::namespaces::{Pauses, follow_namespaces};
 use super::readers::Readers;
+use super::shelf::Shelved;
 use super::triggers::{Digests, Triggers, digest_of};
 use super::trim::Cached;
 use crate::controller::model::scope::ScopePart;
@@ -51,7 +52,7 @@ impl Watches {
         parts: &[ScopePart],
         readers: &Readers,
         config: &watcher::Config,
-    ) -> Vec<Store<K>>
+    ) -> Vec<Shelved<K>>
     where
         K: Cached + Resource<Scope = NamespaceResourceScope> + Clone + Debug + DeserializeOwned + Send + Sync + 'static,
     {
@@ -74,11 +75,12 @@ impl Watches {
         &mut self,
         readers: &Readers,
         events: impl Stream<Item = watcher::Result<Event<K>>> + Send + 'static,
-    ) -> Store<K>
+    ) -> Shelved<K>
     where
         K: Cached + Clone + Debug + DeserializeOwned + Send + Sync + 'static,
     {
         let (reader, mut writer) = store::<K>();
+        let reader = Shelved::new(reader);
         let (changed, triggers) = (Arc::clone(&self.changed), self.triggers.clone());
         let (readers, cached) = (readers.clone(), reader.clone());
         let (mut seen, mut digests, mut outage) = (Seen::default(), Digests::default(), Outage::default());
@@ -92,12 +94,18 @@ impl Watches {
                 let event = trimmed(event, &readers);
                 // A StatefulSet or a pod that has just left its list no longer shows that it was on one.
                 let before = match &event {
-                    Event::Apply(object) if K::CAN_LEAVE => cached.get(&ObjectRef::from_obj(object)),
+                    Event::Apply(object) if K::CAN_LEAVE => cached.store.get(&ObjectRef::from_obj(object)),
                     _ => None,
                 };
+                let mut shelf = cached.lock();
+                let (Some(event), is_wanted) = shelf.sort(event, K::place) else {
+                    continue;
+                };
                 writer.apply_watcher_event(&event);
+                drop(shelf);
                 triggers.send(due);
-                if seen.is_news(&event, &readers) || before.is_some_and(|before| before.concerns(&readers)) {
+                if seen.is_news(&event, &readers) || is_wanted || before.is_some_and(|before| before.concerns(&readers))
+                {
                     changed.notify_one();
                 }
             }
@@ -202,7 +210,7 @@ mod tests {
     async fn a_watch_that_goes_on_keeps_the_caches() {
         let mut watches = Watches::default();
         let events = stream::iter([Ok(Event::<ConfigMap>::Init), Ok(Event::InitDone)]).chain(stream::pending());
-        let store = watches.start(&Readers::default(), events);
+        let store = watches.start(&Readers::default(), events).store;
         watches.changed.notified().await;
         store.wait_until_ready().await.unwrap();
         let broken = tokio::time::timeout(Duration::from_millis(10), watches.broken.notified());

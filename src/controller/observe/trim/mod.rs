@@ -23,14 +23,18 @@ use kube::{Resource, ResourceExt as _};
 
 use super::blocked::may_block;
 use super::cached_node::CachedNode;
+use super::namespaces::is_paused;
 use super::readers::Readers;
+use super::shelf::Place;
 use super::starts::awaits_checkpoint;
 use super::triggers;
+use crate::controller::exclusivity::seeds::seeds_of;
 use crate::controller::model::verdict::Verdict;
 use crate::controller::model::{ledger_note, votes};
 use crate::crd::GuardedNode;
 use crate::kubernetes::join::ordinal_of_record;
-use crate::kubernetes::watched::{ClaimTemplate, Pod, PodStatus, StatefulSet, StatefulSetSpec};
+use crate::kubernetes::stored::is_ours;
+use crate::kubernetes::watched::{ClaimTemplate, Pod, PodSpec, PodStatus, StatefulSet, StatefulSetSpec};
 use crate::labels;
 use crate::util::text::plain;
 use template::{
@@ -67,6 +71,11 @@ pub(crate) trait Cached: Resource<DynamicType = ()> {
     /// Drops the fields that no code reads, given these StellarNodes.
     fn trim_for_nodes(&mut self, _readers: &Readers) {
         self.trim();
+    }
+
+    /// Where the cache keeps the trimmed object.
+    fn place(&self) -> Place {
+        Place::Store
     }
 
     /// A digest of what discovery reads of the status of a node.
@@ -123,6 +132,16 @@ fn is_of_a_node(object: &impl Resource, readers: &Readers) -> bool {
         return false;
     };
     readers.has(&namespace, instance)
+}
+
+/// Whether a pod or a StatefulSet counts under any name: it is labelled as a node's, or it has a seed (rule R11).
+fn is_stellar(object: &impl Resource, pod: Option<&PodSpec>) -> bool {
+    is_ours(object.labels())
+        || object
+            .labels()
+            .get(labels::NAME)
+            .is_some_and(|name| name == labels::STELLAR_NODE)
+        || pod.is_some_and(|pod| !seeds_of(pod).is_empty())
 }
 
 impl Cached for GuardedNode {
@@ -201,6 +220,15 @@ impl Cached for StatefulSet {
         self.trim();
     }
 
+    fn place(&self) -> Place {
+        let pod = self.spec.as_ref().and_then(|spec| spec.template.spec.as_ref());
+        let is_owned = self.owner_references().iter().any(|owner| owner.kind == labels::KIND);
+        if is_owned || self.joins().is_some() || is_stellar(self, pod) {
+            return Place::Store;
+        }
+        Place::under(self.labels().get(labels::INSTANCE), self)
+    }
+
     fn trigger(&self) -> Option<u64> {
         triggers::of_stateful_set(self)
     }
@@ -259,6 +287,18 @@ impl Cached for Pod {
         });
     }
 
+    fn place(&self) -> Place {
+        let mut statuses = self
+            .status
+            .iter()
+            .flat_map(|status| &status.init_container_statuses)
+            .flatten();
+        if self.labels().contains_key(labels::JOINED) || statuses.any(reports) || is_stellar(self, self.spec.as_ref()) {
+            return Place::Store;
+        }
+        Place::under(self.labels().get(labels::INSTANCE), self)
+    }
+
     fn concerns(&self, readers: &Readers) -> bool {
         self.labels().contains_key(labels::JOINED) || is_of_a_node(self, readers)
     }
@@ -296,16 +336,34 @@ impl Cached for PartialObjectMeta<ConfigMap> {
         self.metadata.owner_references = None;
     }
 
-    /// Only ConfigMaps whose name some node uses for its list.
-    fn concerns(&self, readers: &Readers) -> bool {
-        readers.read(self)
+    fn place(&self) -> Place {
+        Place::under(self.metadata.name.as_ref(), self)
+    }
+
+    /// The shelf knows the names of the lists.
+    fn concerns(&self, _readers: &Readers) -> bool {
+        false
     }
 }
 
 impl Cached for PartialObjectMeta<Namespace> {
+    const CAN_LEAVE: bool = true;
+
     fn trim(&mut self) {
         trim_metadata(&mut self.metadata);
         self.metadata.labels = None;
+    }
+
+    fn place(&self) -> Place {
+        if is_paused(&self.metadata) {
+            Place::Store
+        } else {
+            Place::Nowhere
+        }
+    }
+
+    fn concerns(&self, _readers: &Readers) -> bool {
+        is_paused(&self.metadata)
     }
 }
 

@@ -259,15 +259,12 @@ fn most_of_an_object_is_dropped() {
 fn only_objects_of_a_node_trigger_a_decision() {
     let (reader, mut writer) = store::<CachedNode>();
     let no_nodes = vec![reader.clone()].into();
-    assert!(!pod().concerns(&no_nodes) && !stateful_set().concerns(&no_nodes) && !foreign().concerns(&no_nodes));
+    assert!(!pod().concerns(&no_nodes) && !stateful_set().concerns(&no_nodes));
     writer.apply_watcher_event(&Event::Apply(serde_json::from_value(json!(node())).unwrap()));
     let nodes = vec![reader].into();
-    assert!(pod().concerns(&nodes) && stateful_set().concerns(&nodes) && foreign().concerns(&nodes));
+    assert!(pod().concerns(&nodes) && stateful_set().concerns(&nodes));
     let mut other = pod();
     other.metadata.namespace = Some("elsewhere".to_owned());
-    assert!(!other.concerns(&nodes));
-    let mut other = foreign();
-    other.metadata.name = Some("kube-root-ca.crt".to_owned());
     assert!(!other.concerns(&nodes));
 }
 
