@@ -5,6 +5,7 @@
 //! | [`mutate`](mod@mutate) | adds defaults and injected fields |
 //! | [`validate`](mod@validate) | refuses invalid objects |
 //! | `join` | does both for a user's own StatefulSet |
+//! | `additions`, `annotations` | what these three share |
 //! | [`rules`] | the rules, one file per subject |
 //! | `verdict` | what the rules found |
 //! | [`context`] | the other objects that the rules may read |
@@ -12,6 +13,8 @@
 //! | [`decide`] | decides a review |
 //! | [`reviewer`] | the interface to the [`webhook`](crate::webhook) |
 
+mod additions;
+mod annotations;
 pub mod context;
 pub mod decide;
 pub(crate) mod join;

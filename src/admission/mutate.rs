@@ -5,28 +5,21 @@
 //! the same with the webhook up or down.
 
 use json_patch::jsonptr::PointerBuf;
-use json_patch::{AddOperation, Patch, PatchOperation};
+use json_patch::{AddOperation, PatchOperation};
 use serde_json::{Value, json};
 
+pub use super::additions::Mutation;
+use super::additions::{known_peers, peer_port, replaces_pods, sets_known_peers};
+use super::annotations::unknown_annotations;
 use super::context::Context;
 use super::join::{self, Sidecar};
 use super::stateful_set::{Container, ValidatorSet, parse_port};
-use super::validate::unknown_annotations;
 use crate::crd::default_peer_port;
 use crate::labels;
 use crate::util::json::Json;
 
 /// Room for the path of any addition, in bytes.
 const LONGEST_PATH: usize = 48;
-
-/// The additions to an object, and the warnings for its author.
-#[derive(Clone, Debug, Default, PartialEq)]
-pub struct Mutation {
-    /// Operations on the object; empty if nothing is missing.
-    pub patch: Patch,
-    /// Warnings, one line each.
-    pub warnings: Vec<String>,
-}
 
 /// The additions to an object. `old` is the stored object on an update, `None` on a create.
 pub fn mutate(object: &Json<'_>, old: Option<&Json<'_>>, context: &dyn Context) -> Mutation {
@@ -128,13 +121,6 @@ fn stateful_set(object: &Json<'_>, old: Option<&Json<'_>>, set: ValidatorSet<'_>
     mutation
 }
 
-/// Whether Kubernetes replaces the pods of a StatefulSet when its template changes.
-pub(super) fn replaces_pods(set: &Json<'_>) -> bool {
-    let strategy = &set["spec"]["updateStrategy"];
-    let partition = strategy["rollingUpdate"]["partition"].as_i64().unwrap_or_default();
-    set["spec"]["replicas"] != 0 && strategy["type"] != "OnDelete" && partition == 0
-}
-
 /// Whether somebody changed the template that the operator built: each restart by the operator changes one of these
 /// annotations, unless it puts such a change right.
 fn is_by_hand(object: &Json<'_>, old: &Json<'_>) -> bool {
@@ -153,28 +139,6 @@ fn moved_port(set: ValidatorSet<'_>, old: &Json<'_>) -> Option<u16> {
     let same = set.port_annotation() == old.port_annotation() && annotated == before;
     let usable = now != 0 && now != labels::HTTP_PORT;
     (set.owner().is_none() && same && now != before && usable).then_some(now)
-}
-
-/// The variable with the list. It is optional: a pod must start before the first discovery.
-pub(super) fn known_peers(config_map: &str) -> Value {
-    json!({
-        "name": labels::KNOWN_PEERS,
-        "valueFrom": { "configMapKeyRef": { "name": config_map, "key": labels::KNOWN_PEERS, "optional": true } },
-    })
-}
-
-/// The warning for a container with another such variable.
-pub(super) fn sets_known_peers(core: Container<'_>, config_map: &str) -> String {
-    format!(
-        "container {:?} sets {} itself and was left alone: remove that env to have the peers that the operator finds, \
-         from ConfigMap {config_map:?}",
-        core.name(),
-        labels::KNOWN_PEERS,
-    )
-}
-
-pub(super) fn peer_port(port: u16) -> Value {
-    json!({ "name": labels::PEER_PORT_NAME, "containerPort": port, "protocol": "TCP" })
 }
 
 impl Mutation {

@@ -3,7 +3,6 @@
 //! The input is raw JSON. A field of an unexpected type counts as absent.
 
 use super::context::Context;
-use super::join;
 use crate::crd::ValidatorConfig;
 use crate::kubernetes::core_container;
 pub use crate::kubernetes::core_container::{Container, Port, parse_port};
@@ -22,7 +21,7 @@ impl<'a> ValidatorSet<'a> {
         let label = |name: &str| object["metadata"]["labels"][name].as_str();
         let is_validator =
             label(labels::NAME) == Some(labels::STELLAR_NODE) && label(labels::COMPONENT) == Some(labels::VALIDATOR);
-        (is_validator || join::label(object).is_some()).then_some(Self {
+        (is_validator || join_label(object).is_some()).then_some(Self {
             object,
             expected_port: crate::crd::default_peer_port(),
         })
@@ -118,4 +117,20 @@ impl<'a> ValidatorSet<'a> {
     fn valid_annotation(&self) -> Option<u16> {
         parse_port(self.port_annotation()?)
     }
+}
+
+/// Whether the StatefulSet is that of a StellarNode.
+pub(super) fn is_built(object: &Json<'_>) -> bool {
+    let mut owners = object["metadata"]["ownerReferences"].as_array().into_iter().flatten();
+    object["metadata"]["labels"][labels::MANAGED_BY] == labels::OPERATOR
+        || owners.any(|owner| owner["kind"] == labels::KIND)
+}
+
+/// The field and the value of the label [`JOIN`](labels::JOIN); `None` unless it is a guest.
+pub(crate) fn join_label<'a>(object: &'a Json<'a>) -> Option<(String, &'a str)> {
+    core_container::setting(object, "labels", labels::JOIN).filter(|_| !is_built(object))
+}
+
+pub(super) fn items<'a>(list: &'a Json<'a>) -> impl Iterator<Item = &'a Json<'a>> + Clone {
+    list.as_array().into_iter().flatten()
 }

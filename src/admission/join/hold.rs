@@ -6,6 +6,7 @@ use serde_json::{Value, json};
 
 use super::template::put;
 use super::wish;
+use crate::admission::stateful_set::{is_built, join_label};
 use crate::admission::verdict::Verdict;
 use crate::kubernetes::field_error::FieldError;
 use crate::kubernetes::join::{Added, Held, RELEASED};
@@ -22,7 +23,7 @@ pub(super) fn of(object: &Json<'_>) -> Option<Held> {
 }
 
 fn is_asked(object: &Json<'_>) -> bool {
-    wish::label(object).is_some() && wish::is_true(object, labels::PROTECT)
+    join_label(object).is_some() && wish::is_true(object, labels::PROTECT)
 }
 
 /// Begins, keeps or ends the hold of `set`, the copy of `object`. Returns the hold that it has then.
@@ -33,9 +34,9 @@ pub(super) fn update(
     wanted: Option<&Added>,
 ) -> Result<Option<Held>, FieldError> {
     let (stored, sent) = (old.and_then(of), of(object));
-    let is_released = wish::is_built(object) || object["metadata"]["annotations"][labels::HELD] == RELEASED;
+    let is_released = is_built(object) || object["metadata"]["annotations"][labels::HELD] == RELEASED;
     let lasts = stored.is_some() && !(is_released && old.is_some_and(|old| replaces_nothing(object, old)));
-    if lasts && wish::is_built(object) {
+    if lasts && is_built(object) {
         let message = format!(
             "the operator still replaces its pods for {}: first run `stellar-operator wait`",
             labels::PROTECT

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use super::wish::items;
+use crate::admission::stateful_set::items;
 use crate::util::json::Json;
 
 /// Words of a path that holds a ledger.

@@ -19,7 +19,9 @@ mod wish;
 use serde::Deserialize as _;
 use serde_json::{Value, json};
 
-use super::mutate::{Mutation, replaces_pods};
+use super::additions::{Mutation, replaces_pods};
+pub(crate) use super::stateful_set::join_label as label;
+use super::stateful_set::{is_built, items};
 use super::verdict::Verdict;
 use crate::kubernetes::field_error::FieldError;
 use crate::kubernetes::join::{Added, MOST_PODS, ordinal_of_record, restart_digest};
@@ -27,7 +29,6 @@ use crate::labels;
 use crate::util::json::Json;
 pub(crate) use template::Sidecar;
 use template::put;
-pub(crate) use wish::label;
 
 /// Most JSON values in what admission copies of a guest. SDF's chart has 150.
 const MOST_VALUES: usize = 5000;
@@ -66,25 +67,20 @@ pub(super) fn mutate(object: &Json<'_>, old: Option<&Json<'_>>, sidecar: &Sideca
     let is_edited = before
         .as_ref()
         .is_none_or(|before| before["spec"]["template"] != set["spec"]["template"]);
-    let has_left = label(object).is_none() && !wish::is_built(object);
-    // An earlier release may have chosen another port for the same template, and an annotation corrects that.
-    let is_other_port = had
+    let has_left = label(object).is_none() && !is_built(object);
+    let corrects_port = had
         .as_ref()
         .zip(wanted.as_ref())
-        .is_some_and(|(had, wanted)| had.command_port != wanted.command_port);
-    let corrects_port = is_other_port && names_port(object) && !old.is_some_and(names_port);
+        .is_some_and(|(had, wanted)| corrects_port(object, old, had, wanted));
     // A StellarNode that takes it over replaces the pod in a slot.
     let is_asked = before
         .as_ref()
         .is_none_or(|before| corrects_port || wish::of(before).0 != wanted)
-        && !wish::is_built(object);
+        && !is_built(object);
+    let given =
+        template::sidecar_of(&sent).filter(|given| Some(*given) != stored.as_ref().and_then(template::sidecar_of));
     if let Some(stored) = stored.as_ref().filter(|_| !is_edited && !is_asked) {
-        if template::sidecar_of(&sent).is_some_and(|sent| Some(sent) != template::sidecar_of(stored)) {
-            warnings.push(format!(
-                "spec.template.spec.containers: the webhook undoes changes of its sidecar: set its resources with the annotation {}",
-                labels::SIDECAR_RESOURCES
-            ));
-        }
+        warnings.extend(given.map(|_| sidecar_undone()));
         set["spec"]["template"] = stored["spec"]["template"].clone();
     } else {
         let opts_in = had.is_none() && wanted.is_some();
@@ -102,19 +98,10 @@ pub(super) fn mutate(object: &Json<'_>, old: Option<&Json<'_>>, sidecar: &Sideca
             warnings.extend(held.is_none().then(unprotected));
         }
         if let Some(wanted) = &wanted {
-            let given = template::sidecar_of(&sent)
-                .filter(|given| Some(*given) != stored.as_ref().and_then(template::sidecar_of));
             template::add(&mut set, wanted, sidecar, given);
-            // The new pod is the restart that somebody asked for. Where the operator deletes pods, the digest would only
-            // keep a rollback from giving the earlier revision.
-            let request = object["metadata"]["annotations"][labels::RESTART].as_str();
-            if let Some(request) = request.filter(|_| held.is_none() && !wanted.distinct_seeds) {
-                put(
-                    &mut set["spec"]["template"],
-                    "annotations",
-                    labels::RESTART,
-                    Some(&restart_digest(request)),
-                );
+            // Where the operator deletes pods, the digest would only keep a rollback from giving the earlier revision.
+            if held.is_none() && !wanted.distinct_seeds {
+                fulfil_restart(&mut set, object);
             }
         } else if has_left && had.is_some() {
             for name in RESTARTS {
@@ -123,23 +110,43 @@ pub(super) fn mutate(object: &Json<'_>, old: Option<&Json<'_>>, sidecar: &Sideca
         }
     }
     if has_left && held.is_none() {
-        for name in records(&set).iter().map(String::as_str).chain([labels::RESTART]) {
-            put(&mut set, "annotations", name, None);
-        }
+        forget_records(&mut set);
     }
     let list = label(object).map(|(_, list)| list);
-    put(
-        &mut set,
-        "labels",
-        labels::JOINED,
-        list.or(held.as_ref().map(|held| &*held.pods.list)),
-    );
+    let list = list.or(held.as_ref().map(|held| &*held.pods.list));
+    put(&mut set, "labels", labels::JOINED, list);
     let patch = json_patch::diff(&sent, &set);
     Ok(Mutation { patch, warnings })
 }
 
+/// Records that the new pod is the restart that the user asked for.
+fn fulfil_restart(set: &mut Value, object: &Json<'_>) {
+    if let Some(request) = object["metadata"]["annotations"][labels::RESTART].as_str() {
+        let template = &mut set["spec"]["template"];
+        put(template, "annotations", labels::RESTART, Some(&restart_digest(request)));
+    }
+}
+
+fn forget_records(set: &mut Value) {
+    for name in records(set).iter().map(String::as_str).chain([labels::RESTART]) {
+        put(set, "annotations", name, None);
+    }
+}
+
+/// An earlier release may have chosen another port for the same template, and a new annotation corrects that.
+fn corrects_port(object: &Json<'_>, old: Option<&Json<'_>>, had: &Added, wanted: &Added) -> bool {
+    had.command_port != wanted.command_port && names_port(object) && !old.is_some_and(names_port)
+}
+
 fn names_port(object: &Json<'_>) -> bool {
     wish::annotation(object, labels::COMMAND_PORT).is_some()
+}
+
+fn sidecar_undone() -> String {
+    format!(
+        "spec.template.spec.containers: the webhook undoes changes of its sidecar: set its resources with the annotation {}",
+        labels::SIDECAR_RESOURCES
+    )
 }
 
 fn unprotected() -> String {
@@ -161,7 +168,7 @@ fn keeps_ledger(object: &Json<'_>, old: &Json<'_>, container: &str) -> Result<()
     if is_accepted || ledger::has_claim(old, container, named) {
         return Ok(());
     }
-    let [now, before] = [object, old].map(|set| wish::items(&set["spec"]["volumeClaimTemplates"]).count());
+    let [now, before] = [object, old].map(|set| items(&set["spec"]["volumeClaimTemplates"]).count());
     if now > before {
         let message = "its pod has no PVC, and Kubernetes adds no volumeClaimTemplates to a stored StatefulSet: \
                        copy the ledger out of its pod, delete it, and create it again";
@@ -187,7 +194,7 @@ pub(super) fn check(object: &Json<'_>) -> Verdict {
     if let Err(error) = check_pods(object) {
         verdict.error(error);
     }
-    let mut containers = wish::items(&object["spec"]["template"]["spec"]["containers"]);
+    let mut containers = items(&object["spec"]["template"]["spec"]["containers"]);
     if wanted.as_ref().is_some_and(|wanted| wanted.is_ordered)
         && containers.any(|one| one["readinessProbe"].is_object())
     {

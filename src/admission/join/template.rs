@@ -4,7 +4,7 @@
 
 use serde_json::{Value, json};
 
-use crate::admission::mutate::{known_peers, peer_port};
+use crate::admission::additions::{known_peers, peer_port};
 use crate::core_config::pod_paths::{PEERS_DIR, PEERS_FILE};
 use crate::kubernetes::join::Added;
 use crate::labels;

@@ -366,7 +366,7 @@ proptest! {
         let changes = [
             (&*core, json!({ "ports": null })),
             (&core, json!({ "env": [{ "name": "A", "value": "b" }] })),
-            (&core, json!({ "env": [crate::admission::mutate::known_peers("stellar-peers")] })),
+            (&core, json!({ "env": [crate::admission::additions::known_peers("stellar-peers")] })),
             (POD, json!({ "volumes": null })),
             (OF_PODS, json!({ labels::PEER_PORT: "7000" })),
             ("/metadata/labels", json!({ labels::JOIN: "stellar-peers" })),

@@ -7,10 +7,10 @@ use std::collections::BTreeMap;
 use serde_json::Value;
 
 use super::ledger::has_claim;
-use crate::admission::mutate::{known_peers, sets_known_peers};
+use crate::admission::additions::{known_peers, sets_known_peers};
+use crate::admission::annotations::unknown_annotations;
 use crate::admission::rules;
-use crate::admission::stateful_set::{Container, ValidatorSet};
-use crate::admission::validate::unknown_annotations;
+use crate::admission::stateful_set::{Container, ValidatorSet, items, join_label};
 use crate::admission::verdict::Verdict;
 use crate::kubernetes::core_container::{self, CorePort, setting};
 use crate::kubernetes::field_error::FieldError;
@@ -20,24 +20,8 @@ use crate::kubernetes::quantity::Quantity;
 use crate::labels;
 use crate::util::json::Json;
 
-/// Whether the StatefulSet is that of a StellarNode.
-pub(super) fn is_built(object: &Json<'_>) -> bool {
-    let mut owners = object["metadata"]["ownerReferences"].as_array().into_iter().flatten();
-    object["metadata"]["labels"][labels::MANAGED_BY] == labels::OPERATOR
-        || owners.any(|owner| owner["kind"] == labels::KIND)
-}
-
-/// The field and the value of its label; `None` unless it is a guest.
-pub(crate) fn label<'a>(object: &'a Json<'a>) -> Option<(String, &'a str)> {
-    setting(object, "labels", labels::JOIN).filter(|_| !is_built(object))
-}
-
 pub(super) fn annotation<'a>(object: &'a Json<'a>, name: &str) -> Option<(String, &'a str)> {
     setting(object, "annotations", name)
-}
-
-pub(super) fn items<'a>(list: &'a Json<'a>) -> impl Iterator<Item = &'a Json<'a>> + Clone {
-    list.as_array().into_iter().flatten()
 }
 
 pub(super) fn is_true(object: &Json<'_>, name: &str) -> bool {
@@ -56,7 +40,7 @@ pub(super) fn of(set: &Value) -> (Option<Added>, Verdict) {
 }
 
 fn read(object: &Json<'_>, verdict: &mut Verdict) -> Option<Added> {
-    let (set, (field, list)) = (ValidatorSet::new(object)?, label(object)?);
+    let (set, (field, list)) = (ValidatorSet::new(object)?, join_label(object)?);
     if !is_subdomain(list) || !is_label_value(list) {
         let message = format!(
             "{list:?} cannot name a list of peers: write a ConfigMap's name, such as {}",
@@ -140,7 +124,9 @@ fn resources(object: &Json<'_>) -> Result<BTreeMap<String, String>, FieldError> 
 
 /// The label names a list, but people also write it as a switch. A stored StatefulSet keeps such a list, so [`of`] takes it.
 pub(super) fn check_switch(object: &Json<'_>, verdict: &mut Verdict) {
-    let Some((field, list)) = label(object) else { return };
+    let Some((field, list)) = join_label(object) else {
+        return;
+    };
     let names = format!("{list:?} names a list of peers, and is no switch");
     match list {
         "false" | "no" | "n" | "off" | "0" | "none" | "null" | "never" | "disable" | "disabled" => {
