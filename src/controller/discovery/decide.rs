@@ -10,9 +10,10 @@ use std::sync::Arc;
 use ahash::AHashMap;
 use jiff::Timestamp;
 
+use super::voting::{self, QuorumHolds};
 use super::{backup, confine, group_metrics, probing, servers, shared_seeds, starting, troubles};
 use crate::controller::guests::{self, Decided, GuestPlan};
-use crate::controller::model::conditions::{ConditionType, PeersReady, PodBlocked};
+use crate::controller::model::conditions::{PeersReady, PodBlocked};
 use crate::controller::model::ledger_note::LedgerReason;
 use crate::controller::model::options::Options;
 use crate::controller::model::published_settings::PublishedSettings;
@@ -128,7 +129,7 @@ pub fn make_plan(observed: &Observed, options: &Options) -> Plan {
         awaited,
         spacing: _,
     } = observed;
-    let (mut plan, decided) = plan_groups(observed, options);
+    let (mut plan, decided, quorum_holds) = plan_groups(observed, options);
     plan.upgrades = upgrades::plan(snapshot, roster, programs);
     shared_seeds::report(shared_keys, snapshot, &mut plan.reports, &mut plan.group_metrics);
     let starts = starting::find(observed.all_examined(), checkups);
@@ -138,7 +139,7 @@ pub fn make_plan(observed: &Observed, options: &Options) -> Plan {
     }
     servers::report(servers, &mut plan);
     plan.troubles = troubles::find(observed.all_examined(), checkups);
-    troubles::explain(&plan.troubles, &mut plan.reports);
+    voting::explain(&plan.troubles, &plan.recovery.notes, &quorum_holds, &mut plan.reports);
     plan.guests = guests::plan(observed, options, decided, &mut plan.reports);
     plan.wake = plan.wake.into_iter().chain(plan.guests.wake).min();
     confine::leave_out(&mut plan, snapshot, awaited);
@@ -158,7 +159,7 @@ pub(crate) fn claim_namespaces<'a>(observed: &'a Observed, options: &Options) ->
 }
 
 /// Plans the lists, ledgers, quorum sets and restarts of all groups.
-fn plan_groups(observed: &Observed, options: &Options) -> (Plan, Decided) {
+fn plan_groups(observed: &Observed, options: &Options) -> (Plan, Decided, QuorumHolds) {
     let Observed {
         snapshot,
         roster,
@@ -173,8 +174,8 @@ fn plan_groups(observed: &Observed, options: &Options) -> (Plan, Decided) {
     let mut plan = Plan::default();
     let mut needs: BTreeMap<NodeId, Vec<Need>> = BTreeMap::new();
     for group in &groups {
-        needs.extend(needs::of_group(snapshot, options, group));
-        guests::restarts::adjust(snapshot, roster, options, group, &mut needs);
+        needs.extend(needs::of_nodes(snapshot, roster, options, group));
+        guests::restarts::add(snapshot, roster, options, group, &mut needs);
         plan.records.extend(records(snapshot, roster, options, group));
         if let ListAction::Write { data, repair } = &group.action {
             plan.lists.push(ListWrite {
@@ -232,7 +233,8 @@ fn plan_groups(observed: &Observed, options: &Options) -> (Plan, Decided) {
     for network in networks {
         let lease = snapshot.slots.get(network).unwrap_or(&unseen);
         let lease = restarts::without_void_slots(lease, &groups, &recovery);
-        let mut slots = slots::plan(snapshot, options, network, &lease, &groups, &needs, &guard);
+        let (mut slots, held) = slots::plan_with_holds(snapshot, options, network, &lease, &groups, &needs, &guard);
+        plan.organisations.held.extend(held);
         if let Cow::Owned(lease) = lease {
             slots.write.get_or_insert(PlannedSlots {
                 slots: lease.slots,
@@ -242,7 +244,6 @@ fn plan_groups(observed: &Observed, options: &Options) -> (Plan, Decided) {
         }
         plan.slots.insert(network.to_owned(), slots);
     }
-    plan.organisations.held = guard.take_held();
     let held = plan.organisations.held.iter();
     for (node, hold) in held.filter(|(_, hold)| hold.severity == Severity::NeedsPerson) {
         let own = needs.get_mut(node).into_iter().flatten();
@@ -266,15 +267,22 @@ fn plan_groups(observed: &Observed, options: &Options) -> (Plan, Decided) {
     // All at once: they are nearly sorted, and each insert would search the map.
     plan.reports = reports.into_iter().collect();
     let generator = Generator::new(snapshot, volumes, &leavers, &recovery.compared, options);
+    let mut quorum_holds = QuorumHolds::new();
     for group in &groups {
-        report_quorum(group, generator.next(group).as_ref(), &leavers, &mut plan.reports);
+        report_quorum(
+            group,
+            generator.next(group).as_ref(),
+            &leavers,
+            &mut plan.reports,
+            &mut quorum_holds,
+        );
     }
-    report_ledgers(&recovery, observed, &mut plan.reports);
+    report_followers(&recovery, observed, &mut plan.reports);
     plan.recovery = recovery;
     plan.wake = wake(snapshot, options, &groups, &plan);
     let turns = guests::turns::plan(snapshot, options, &guest_pods, &needs, &plan.slots);
     plan.views = groups.into_iter().map(|group| (group.id, group.views)).collect();
-    (plan, Decided { members, turns, drains })
+    (plan, Decided { members, turns, drains }, quorum_holds)
 }
 
 impl Plan {
@@ -355,6 +363,7 @@ fn report_quorum(
     made: Option<&Result<Made, String>>,
     leavers: &Leavers,
     reports: &mut BTreeMap<NodeId, PeersReport>,
+    holds: &mut QuorumHolds,
 ) {
     for validator in group.validators.iter().chain(&group.other_network) {
         let Some(wish) = &validator.made_quorum else { continue };
@@ -374,11 +383,7 @@ fn report_quorum(
                     false => made.held.as_ref().map(|held| held.reason().to_owned()),
                 };
                 if let Some(Hold::ForPerson(why)) = &made.held {
-                    let mut conditions = report.conditions.iter_mut();
-                    let voting = conditions.find(|one| one.condition() == ConditionType::Voting && !one.status);
-                    voting
-                        .into_iter()
-                        .for_each(|voting| voting.message = why.clone().into());
+                    holds.insert(validator.id.clone(), why.clone());
                 }
             }
             Some(Err(why)) => {
@@ -394,24 +399,19 @@ fn report_quorum(
     }
 }
 
-/// Lets the other conditions of a validator agree with its condition `Ledger`.
-fn report_ledgers(recovery: &Recovery, observed: &Observed, reports: &mut BTreeMap<NodeId, PeersReport>) {
+/// Lets the pending restart of a follower say what its condition `Ledger` says.
+fn report_followers(recovery: &Recovery, observed: &Observed, reports: &mut BTreeMap<NodeId, PeersReport>) {
     for (node, note) in &recovery.notes {
+        // A restart may wait for the organisation, and that message names a command.
+        if note.reason != LedgerReason::Following || observed.roster.of(node).organisation.is_some() {
+            continue;
+        }
         let conditions = reports
             .get_mut(node)
             .into_iter()
             .flat_map(|report| &mut report.conditions);
-        for finding in conditions {
-            let is_explained = match note.reason {
-                // Its restart may wait for its organisation, and that message names a command.
-                LedgerReason::Following if observed.roster.of(node).organisation.is_some() => false,
-                LedgerReason::Following => finding.reason == PeersReady::RestartPending.into(),
-                LedgerReason::Halted | LedgerReason::NewSeed => false,
-                _ => finding.condition() == ConditionType::Voting && !finding.status,
-            };
-            if is_explained {
-                finding.message = note.message.clone().into();
-            }
+        for finding in conditions.filter(|one| one.reason == PeersReady::RestartPending.into()) {
+            finding.message = note.message.clone().into();
         }
     }
 }

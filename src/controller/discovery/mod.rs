@@ -26,6 +26,7 @@ mod sidecars;
 mod starting;
 mod troubles;
 mod unwritten;
+mod voting;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::pin::pin;

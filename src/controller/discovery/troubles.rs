@@ -5,9 +5,7 @@
 use std::collections::BTreeMap;
 
 use super::backup;
-use crate::controller::model::conditions::ConditionType;
 use crate::controller::model::troubles::{Checkups, Examined, Trouble, TroubleReason};
-use crate::controller::status::peers::PeersReport;
 use crate::ledger::checkup::{Checkup, Protocols, Room};
 use crate::peers::NodeId;
 
@@ -65,21 +63,6 @@ pub(super) fn find<'a>(
         (!found.is_empty()).then(|| (one.node.clone(), found))
     });
     found.collect()
-}
-
-/// Lets the condition `Voting` say what keeps a validator from voting.
-pub(super) fn explain(troubles: &BTreeMap<NodeId, Vec<Trouble>>, reports: &mut BTreeMap<NodeId, PeersReport>) {
-    for (node, troubles) in troubles {
-        let cause = troubles.iter().find(|one| one.reason.as_cause().is_some());
-        let mut conditions = reports
-            .get_mut(node)
-            .into_iter()
-            .flat_map(|report| &mut report.conditions);
-        let voting = conditions.find(|one| one.condition() == ConditionType::Voting && !one.status);
-        if let Some((voting, cause)) = voting.zip(cause) {
-            voting.message = cause.message.clone().into();
-        }
-    }
 }
 
 fn storage(one: &Examined, checkup: &Checkup) -> Option<Trouble> {

@@ -14,8 +14,8 @@ use crate::labels;
 use crate::ledger::introduction::State;
 use crate::peers::NodeId;
 
-/// Replaces the needs of the guests of a group: the reasons of a StellarNode do not apply to them.
-pub(crate) fn adjust(
+/// Adds the needs of the guests of a group: the reasons of a StellarNode do not apply to them.
+pub(crate) fn add(
     snapshot: &Snapshot,
     roster: &Roster,
     options: &Options,
@@ -24,7 +24,6 @@ pub(crate) fn adjust(
 ) {
     for validator in group.validators.iter().chain(&group.other_network) {
         let Some(guest) = roster.guest(validator) else { continue };
-        needs.remove(&validator.id);
         if guest.is_restarted_alone() {
             continue;
         }

@@ -17,7 +17,7 @@ use crate::controller::model::options::{Options, QuorumGuard};
 use crate::controller::model::snapshot::{Cause, ListId, Slot, Snapshot, Validator};
 use crate::controller::model::times::{is_credible, later};
 use crate::controller::model::volumes::Volumes;
-use crate::controller::organisation::{Hold, OrganisationGuard};
+use crate::controller::organisation::OrganisationGuard;
 use crate::controller::peering::groups::Group;
 use crate::crd::Network;
 use crate::peers::NodeId;
@@ -31,8 +31,6 @@ pub struct Guard<'a> {
     volumes: &'a Volumes,
     organisations: Option<&'a OrganisationGuard<'a>>,
     guests: Option<&'a GuestPods<'a>>,
-    /// What organisations have answered. The released plan of slots has room only for the text.
-    held: RefCell<BTreeMap<NodeId, Hold>>,
     known: RefCell<Known<'a>>,
 }
 
@@ -64,7 +62,6 @@ impl<'a> Guard<'a> {
             volumes: &Volumes::Ignored,
             organisations: None,
             guests: None,
-            held: RefCell::default(),
             known: RefCell::default(),
         }
     }
@@ -96,25 +93,6 @@ impl<'a> Guard<'a> {
 
     pub(super) fn organisations(&self) -> Option<&'a OrganisationGuard<'a>> {
         self.organisations
-    }
-
-    /// Why the organisation of a validator holds back the change with this hash.
-    pub(super) fn organisation_holds(
-        &self,
-        validator: &Validator,
-        cause: Cause,
-        change: &str,
-        others: &[&Slot],
-    ) -> Option<String> {
-        let hold = self.organisations?.holds(validator, cause, change, others)?;
-        let why = hold.why.clone();
-        self.held.borrow_mut().insert(validator.id.clone(), hold);
-        Some(why)
-    }
-
-    /// The restarts that organisations have held back so far.
-    pub(crate) fn take_held(&self) -> BTreeMap<NodeId, Hold> {
-        self.held.take()
     }
 
     /// Whether a voting validator may go down while the holders of the slots in `others` are down.

@@ -13,6 +13,7 @@ use super::wait::{
     by_hand, link_hash, not_convertible, not_serving, pause, pending_hash, quorum_not_made, restartable,
 };
 use crate::controller::model::options::{AddressMode, Options, RestartMode};
+use crate::controller::model::roster::Roster;
 use crate::controller::model::snapshot::{Cause, Pod, Snapshot, Validator, Workload};
 use crate::controller::model::times::{is_credible, is_past, later};
 use crate::controller::peering::groups::{Group, Member};
@@ -32,9 +33,20 @@ const CLOCK_GRAIN: Duration = Duration::from_secs(2);
 
 /// The needs of each validator of a group that has any, those of another network included, the most urgent cause first.
 pub fn of_group(snapshot: &Snapshot, options: &Options, group: &Group<'_>) -> BTreeMap<NodeId, Vec<Need>> {
+    of_nodes(snapshot, &Roster::default(), options, group)
+}
+
+/// The same without the guests, which have other reasons.
+pub(crate) fn of_nodes(
+    snapshot: &Snapshot,
+    roster: &Roster,
+    options: &Options,
+    group: &Group<'_>,
+) -> BTreeMap<NodeId, Vec<Need>> {
     let context = Context::new(snapshot, options, group);
     let all = group.validators.iter().chain(&group.other_network).copied();
-    all.map(|validator| (validator, context.needs_of(validator)))
+    all.filter(|validator| !roster.is_guest(validator))
+        .map(|validator| (validator, context.needs_of(validator)))
         .filter(|(_, needs)| !needs.is_empty())
         .map(|(validator, needs)| (validator.id.clone(), needs))
         .collect()

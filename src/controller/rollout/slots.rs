@@ -23,6 +23,7 @@ use crate::controller::model::guest::Presence;
 use crate::controller::model::options::Options;
 use crate::controller::model::snapshot::{Cause, ListId, Slot, SlotLease, Snapshot, Validator, Workload};
 use crate::controller::model::times::{is_past, later};
+use crate::controller::organisation::Hold;
 use crate::controller::peering::groups::Group;
 use crate::peers::NodeId;
 use crate::util::shared::Shared;
@@ -43,6 +44,19 @@ pub fn plan(
     needs: &BTreeMap<NodeId, Vec<Need>>,
     guard: &Guard<'_>,
 ) -> SlotPlan {
+    plan_with_holds(snapshot, options, network, lease, groups, needs, guard).0
+}
+
+/// The same, and the restarts that organisations hold back. The released plan has room only for their text.
+pub(crate) fn plan_with_holds(
+    snapshot: &Snapshot,
+    options: &Options,
+    network: &str,
+    lease: &SlotLease,
+    groups: &[Group<'_>],
+    needs: &BTreeMap<NodeId, Vec<Need>>,
+    guard: &Guard<'_>,
+) -> (SlotPlan, BTreeMap<NodeId, Hold>) {
     let mut planner = Planner {
         guard,
         snapshot,
@@ -53,9 +67,10 @@ pub fn plan(
         needs,
         served: served_lately(&lease.served, snapshot.now),
         plan: SlotPlan::default(),
+        held: BTreeMap::new(),
     };
     if !lease.readable {
-        return planner.plan;
+        return (planner.plan, planner.held);
     }
     let mut kept: Vec<Slot> = Vec::new();
     for slot in &lease.slots {
@@ -85,7 +100,7 @@ pub fn plan(
             joined,
         });
     }
-    planner.plan
+    (planner.plan, planner.held)
 }
 
 /// The lists of one network that are joined across namespaces.
@@ -108,6 +123,7 @@ struct Planner<'a, 'b> {
     /// When each namespace last got or ended a slot.
     served: BTreeMap<String, Timestamp>,
     plan: SlotPlan,
+    held: BTreeMap<NodeId, Hold>,
 }
 
 impl<'a> Planner<'a, '_> {
@@ -264,7 +280,7 @@ impl<'a> Planner<'a, '_> {
     }
 
     /// The write for an unused slot; `None` if its reason or permission is gone.
-    fn trigger(&self, slot: &Slot, validator: &Validator, all: &[Slot]) -> Option<Step> {
+    fn trigger(&mut self, slot: &Slot, validator: &Validator, all: &[Slot]) -> Option<Step> {
         let need = self
             .needs
             .get(&validator.id)?
@@ -351,15 +367,19 @@ impl<'a> Planner<'a, '_> {
     /// The reason why a validator may not go down while others hold these slots; `None` if it may.
     ///
     /// The organisation comes last: its reason names a command, which works only if nothing else holds the restart back.
-    fn refuses(&self, validator: &Validator, need: &Need, others: &[&Slot]) -> Option<Wait> {
+    fn refuses(&mut self, validator: &Validator, need: &Need, others: &[&Slot]) -> Option<Wait> {
         let wait = |why: String| Wait::For(why.into());
         self.network_refuses(validator, need.cause, others)
             .map(wait)
             .or_else(|| self.guard.guests()?.holds(validator, self.network, others))
             .or_else(|| {
-                self.guard
-                    .organisation_holds(validator, need.cause, &need.hash, others)
-                    .map(wait)
+                let hold = self
+                    .guard
+                    .organisations()?
+                    .holds(validator, need.cause, &need.hash, others)?;
+                let why = hold.why.clone();
+                self.held.insert(validator.id.clone(), hold);
+                Some(wait(why))
             })
     }
 
