@@ -11,7 +11,7 @@ use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::registry::Registry;
 
-use super::nodes::LazyCounts;
+use super::nodes::{LazyClaims, LazyCounts};
 use crate::util::text::plain;
 
 /// One group in numbers.
@@ -102,8 +102,7 @@ struct Decision {
     nodes: Option<LazyCounts>,
     /// The namespaces whose caches have not caught up.
     awaited: Vec<String>,
-    /// Namespace and name of the volume claim of each node.
-    claims: Vec<(String, String)>,
+    claims: Option<LazyClaims>,
 }
 
 impl Groups {
@@ -149,9 +148,9 @@ impl Groups {
         }
     }
 
-    pub(super) fn claims(&self, claims: Vec<(String, String)>) {
+    pub(super) fn claims(&self, claims: LazyClaims) {
         if let Some(last) = &mut *self.last() {
-            last.claims = claims;
+            last.claims = Some(claims);
         }
     }
 
@@ -220,7 +219,7 @@ impl Collector for Groups {
         let series = awaited.iter().map(|name| ([("namespace", plain(name))], 1));
         encode_gauge(&mut encoder, "namespace_awaited", help, series)?;
         let help = "1 for the volume claim of each StellarNode, with the labels of the kubelet's metrics of volumes.";
-        let series = claims.iter().map(|(namespace, name)| {
+        let series = claims.as_deref().into_iter().flatten().map(|(namespace, name)| {
             (
                 [("namespace", plain(namespace)), ("persistentvolumeclaim", plain(name))],
                 1,

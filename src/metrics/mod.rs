@@ -28,7 +28,7 @@ pub use calls::CountCalls;
 pub use exposition::Format;
 pub use groups::GroupMetrics;
 use groups::Groups;
-use nodes::LazyCounts;
+use nodes::{LazyClaims, LazyCounts};
 pub use nodes::{NodeCondition, NodeCounts};
 
 /// How a review ended.
@@ -181,9 +181,9 @@ impl Metrics {
         self.groups.awaits(namespaces.iter().cloned().collect());
     }
 
-    /// Sets namespace and name of each node's volume claim, while this replica leads.
-    pub(crate) fn claims(&self, claims: Vec<(String, String)>) {
-        self.groups.claims(claims);
+    /// Sets namespace and name of each node's volume claim, while this replica leads. The next scrape calls `list`.
+    pub(crate) fn claims(&self, list: impl FnOnce() -> Vec<(String, String)> + Send + 'static) {
+        self.groups.claims(LazyClaims::new(Box::new(list)));
     }
 
     /// Counts a cycle of discovery. `done`: no write failed, and no conflict lasts.
@@ -287,7 +287,7 @@ mod tests {
         };
         metrics.nodes(|| NodeCounts::from([(degraded, 1)]));
         metrics.awaits(&["team-a".to_owned()].into());
-        metrics.claims(vec![("stellar".to_owned(), "data-a-0".to_owned())]);
+        metrics.claims(|| vec![("stellar".to_owned(), "data-a-0".to_owned())]);
         metrics
     }
 

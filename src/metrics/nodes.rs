@@ -20,3 +20,7 @@ pub type NodeCounts = BTreeMap<NodeCondition, usize>;
 
 /// Counts that the first scrape computes. Most decisions are replaced before any scrape.
 pub(super) type LazyCounts = LazyLock<NodeCounts, Box<dyn FnOnce() -> NodeCounts + Send>>;
+
+/// Namespace and name of the volume claim of each node.
+type Claims = Vec<(String, String)>;
+pub(super) type LazyClaims = LazyLock<Claims, Box<dyn FnOnce() -> Claims + Send>>;

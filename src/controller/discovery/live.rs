@@ -2,7 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
+
+use tokio::time::Instant;
 
 use super::pace::Memory;
 use super::sidecars::{self, Question, Sidecar};
@@ -12,9 +14,9 @@ use crate::controller::observe::observed::Observed;
 use crate::labels;
 use crate::ledger::live::{MOST_ASKED, PATH, Report, forks};
 
-/// Time between two rounds.
+/// Time between two questions to a pod.
 const INTERVAL: Duration = Duration::from_secs(10);
-/// The same while a decision waits for an answer.
+/// The same while a decision waits for its answer.
 const SHORT_INTERVAL: Duration = Duration::from_secs(2);
 
 /// The answers of one round, by the uid of the pod.
@@ -101,6 +103,10 @@ pub(super) struct Ledgers {
     memory: Memory,
     /// The number of pods in a fork.
     forked: usize,
+    /// When all pods are asked again.
+    due: Option<Instant>,
+    /// The pods whose last answer stands until then, unless a decision begins to wait for them.
+    resting: BTreeSet<String>,
 }
 
 impl Question for Ledgers {
@@ -119,15 +125,37 @@ impl Question for Ledgers {
         target.awaits_upgrade || target.is_urgent()
     }
 
+    fn next_due(&self) -> Option<Instant> {
+        self.due
+    }
+
     async fn round(&mut self, asked: &[Target], before: &Live) -> (Live, bool) {
-        let answers = round(asked, &before.reports).await;
+        let mut resting = std::mem::take(&mut self.resting);
+        if self.due.take_if(|due| *due <= Instant::now()).is_some() {
+            resting.clear();
+        }
+        let rests = |target: &Target| !Self::is_awaited(target) && resting.contains(&target.pod);
+        let answers = round(asked, &before.reports, rests).await;
+        self.due.get_or_insert(Instant::now() + INTERVAL);
+        // A Horizon or RPC may stop with its validators, and its target does not tell.
+        let validators = asked
+            .iter()
+            .filter(|target| target.server.1 != labels::CONSUMER_HEALTH_PORT);
+        let calm = validators.filter(|target| !Self::is_awaited(target));
+        self.resting = calm.map(|target| target.pod.clone()).collect();
         let count = |group: &Vec<(&str, &Report)>| forks(group.iter().copied()).len();
         let now = by_group(asked, &answers).values().map(count).sum();
         let has_advanced = answers.iter().any(|(pod, new)| {
             let old = before.reports.get(pod);
             new.heard.is_some() || old.is_none_or(|old| (old.protocol, &old.upgrades) != (new.protocol, &new.upgrades))
         });
-        let after = self.memory.note(asked, answers, Instant::now());
+        let mut after = self.memory.note(asked, answers, Instant::now().into_std());
+        // An old answer does not show that a pod stands still.
+        for Target { pod, .. } in asked.iter().filter(|target| rests(target)) {
+            if let Some((pace, known)) = after.paces.get_mut(pod).zip(before.paces.get(pod)) {
+                *pace = *known;
+            }
+        }
         let mut urgent = asked.iter().filter(|target| target.is_urgent());
         let has_risen = urgent.any(|target| before.last.get(&target.node) != after.last.get(&target.node));
         let has_forked = std::mem::replace(&mut self.forked, now) != now;
@@ -149,19 +177,25 @@ fn by_group<'a>(
 }
 
 /// Asks each for its last ledger, and for those at which the slowest of its group stood in the round before.
-async fn round(targets: &[Target], before: &Reports) -> Reports {
+/// A target that `rests` keeps its answer.
+async fn round(targets: &[Target], before: &Reports, rests: impl Fn(&Target) -> bool) -> Reports {
     let slowest = by_group(targets, before).into_iter().map(|(group, reports)| {
         let numbers: BTreeSet<u32> = reports.iter().map(|(_, report)| report.ledger.number).collect();
         let numbers: Vec<String> = numbers.iter().take(MOST_ASKED).map(u32::to_string).collect();
         (group, numbers.join(","))
     });
     let slowest: BTreeMap<_, _> = slowest.collect();
-    let questions = targets.iter().map(|target| {
+    let (resting, due): (Vec<&Target>, Vec<&Target>) = targets.iter().partition(|target| rests(target));
+    let questions = due.into_iter().map(|target| {
         let numbers = slowest.get(&target.group).map_or("", String::as_str);
         ask(target.clone(), format!("{PATH}?at={numbers}"))
     });
-    let answers = sidecars::answers(questions.collect()).await;
-    answers.into_iter().flatten().collect()
+    let questions: Vec<_> = questions.collect();
+    let answers = sidecars::answers(questions).await;
+    let kept = resting
+        .into_iter()
+        .map(|target| Some((target.pod.clone(), before.get(&target.pod)?.clone())));
+    answers.into_iter().chain(kept).flatten().collect()
 }
 
 async fn ask(Target { pod, server, .. }: Target, path: String) -> Option<(String, Report)> {
@@ -211,9 +245,32 @@ mod tests {
             pod("talkative", 38, 3, sidecars::LARGEST).await,
         ];
         let forked = |reports: &Reports| forks(reports.iter()).into_keys().cloned().collect::<Vec<_>>();
-        let first = round(&targets, &Reports::new()).await;
+        let first = round(&targets, &Reports::new(), |_| false).await;
         assert_eq!((first.len(), forked(&first).len()), (2, 0));
-        assert_eq!(forked(&round(&targets, &first).await), ["ahead", "stuck"]);
+        assert_eq!(forked(&round(&targets, &first, |_| false).await), ["ahead", "stuck"]);
+    }
+
+    #[tokio::test]
+    async fn a_stopping_pod_has_no_other_asked_before_its_time() {
+        let (mut ledgers, mut live) = (Ledgers::default(), Live::default());
+        for (ledger, is_due, waiting, heard) in [
+            (1, false, None, 1),
+            (2, false, None, 1),
+            (3, true, None, 3),
+            (4, false, Some("new"), 4),
+            (5, false, None, 5),
+            (6, false, None, 5),
+        ] {
+            let mut targets = [pod("stopping", ledger, 1, 0).await, pod("other", ledger, 1, 0).await];
+            targets[0].is_stopping = true;
+            targets[1].waiting = Arc::new(waiting.map(str::to_owned).into_iter().collect());
+            ledgers.due = Some(Instant::now() + INTERVAL * u32::from(!is_due));
+            live = ledgers.round(&targets, &live).await.0;
+            assert_eq!(
+                ["stopping", "other"].map(|pod| live.reports[pod].ledger.number),
+                [ledger, heard]
+            );
+        }
     }
 
     #[test]

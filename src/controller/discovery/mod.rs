@@ -185,7 +185,8 @@ async fn run_cycle(
     let (metrics, nodes) = (&executor.config.metrics, executor.caches.nodes());
     let slots = observed.snapshot.slots.values().map(|lease| lease.slots.len()).sum();
     metrics.groups(std::mem::take(&mut plan.group_metrics), slots);
-    metrics.claims(node_metrics::claims(&nodes));
+    let owners = nodes.clone();
+    metrics.claims(move || node_metrics::claims(&owners));
     let guests = node_metrics::of_guests(&plan.guests);
     metrics.nodes(move || node_metrics::by_condition(&nodes).into_iter().chain(guests).collect());
     report_guests(&plan.guests, now, logged, &outputs.events);

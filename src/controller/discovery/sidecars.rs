@@ -7,9 +7,11 @@ use futures::{StreamExt as _, stream};
 use serde::de::DeserializeOwned;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
+use tokio::time::Instant;
 
 use crate::ledger::from_text;
 use crate::util::http::client::request;
+use crate::util::shared::Shared;
 
 /// Pods that are asked at once. Many, so that silent ones delay no other.
 const AT_ONCE: usize = 128;
@@ -28,7 +30,7 @@ pub(super) type Sidecar = (String, u16);
 /// Something that the leader asks of pods in rounds. The value is what one round remembers for the next.
 pub(super) trait Question: Default + Send + 'static {
     type Target: Clone + PartialEq + Send + Sync;
-    type Answers: Clone + Default + Send + Sync;
+    type Answers: Default + Send + Sync;
 
     /// The longest time after which a target is asked again.
     fn interval(target: &Self::Target) -> Duration;
@@ -36,6 +38,11 @@ pub(super) trait Question: Default + Send + 'static {
     /// Whether a decision waits for the answer of this target, so that a new one begins a round at once.
     fn is_awaited(_: &Self::Target) -> bool {
         false
+    }
+
+    /// When the targets are due that the last round left out.
+    fn next_due(&self) -> Option<Instant> {
+        None
     }
 
     /// The answers after one more round, and whether they may change a decision.
@@ -49,32 +56,31 @@ pub(super) trait Question: Default + Send + 'static {
 /// Schedules the rounds of a question. Each has its own task, so that a slow round delays no other.
 pub(super) struct Scheduler<Q: Question> {
     targets: watch::Sender<Vec<Q::Target>>,
-    answers: watch::Receiver<Q::Answers>,
+    answers: watch::Receiver<Shared<Q::Answers>>,
 }
 
 impl<Q: Question> Scheduler<Q> {
     /// The task calls `changed` when the answers may change a decision.
     pub(super) fn spawn(tasks: &mut JoinSet<()>, changed: impl Fn() + Send + 'static) -> Self {
         let (targets, mut wanted) = watch::channel(Vec::new());
-        let (heard, answers) = watch::channel(Q::Answers::default());
+        let (heard, answers) = watch::channel(Shared::<Q::Answers>::default());
         tasks.spawn(async move {
             let (mut question, mut asked) = (Q::default(), Vec::new());
             loop {
                 tokio::time::sleep(PAUSE).await;
                 let interval = asked.iter().map(Q::interval).min().unwrap_or(IDLE);
+                let next = Instant::now() + interval.saturating_sub(PAUSE);
+                let next = question.next_due().map_or(next, |due| due.min(next));
                 let is_due =
                     |target: &Q::Target| asked.is_empty() || (Q::is_awaited(target) && !asked.contains(target));
                 let due = wanted.wait_for(|targets| targets.iter().any(is_due));
-                if matches!(
-                    tokio::time::timeout(interval.saturating_sub(PAUSE), due).await,
-                    Ok(Err(_))
-                ) {
+                if matches!(tokio::time::timeout_at(next, due).await, Ok(Err(_))) {
                     return;
                 }
                 asked = wanted.borrow().clone();
                 let before = heard.borrow().clone();
                 let (after, is_news) = question.round(&asked, &before).await;
-                heard.send_replace(after);
+                heard.send_replace(after.into());
                 if is_news {
                     changed();
                 }
@@ -88,7 +94,7 @@ impl<Q: Question> Scheduler<Q> {
         self.targets.send_replace(targets);
     }
 
-    pub(super) fn answers(&self) -> Q::Answers {
+    pub(super) fn answers(&self) -> Shared<Q::Answers> {
         self.answers.borrow().clone()
     }
 }
@@ -115,8 +121,6 @@ pub(super) async fn serving(path: &str, answer: axum::routing::MethodRouter) -> 
 
 #[cfg(test)]
 mod tests {
-    use tokio::time::Instant;
-
     use super::*;
 
     /// A target is its interval in seconds, and each answer is news.

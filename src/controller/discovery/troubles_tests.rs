@@ -176,7 +176,7 @@ fn a_trouble_changes_the_status_and_nothing_else() {
     let mut observed = Observed::from(snapshot(vec![validator]));
     let without = make_plan(&observed, &Options::default());
     observed.examined = vec![examined("a", false)];
-    observed.checkups = Checkups::from([("a".to_owned(), Some(room(900, 0)))]);
+    *observed.checkups = Checkups::from([("a".to_owned(), Some(room(900, 0)))]);
     let mut plan = make_plan(&observed, &Options::default());
     let reports = plan.take_reports(&observed);
     let conditions = reports[&NodeId::new("stellar", "a")].conditions();

@@ -50,7 +50,7 @@ pub struct Observed {
     pub(crate) servers: BTreeMap<NodeId, ServerPods>,
     /// The Horizon and RPC nodes whose volume or release may be in trouble.
     pub(crate) examined: Vec<Examined>,
-    pub(crate) checkups: Checkups,
+    pub(crate) checkups: Shared<Checkups>,
     /// The namespaces whose caches may be old or incomplete.
     pub(crate) awaited: BTreeSet<String>,
     /// The one setting that the released options lack.
@@ -58,7 +58,7 @@ pub struct Observed {
 }
 
 impl Observed {
-    /// These validators, and nothing else. It allocates nothing.
+    /// These validators, and nothing else.
     pub(crate) fn new(snapshot: Snapshot, roster: Roster) -> Self {
         Self {
             snapshot,
@@ -72,7 +72,7 @@ impl Observed {
             shared_keys: BTreeMap::new(),
             servers: BTreeMap::new(),
             examined: Vec::new(),
-            checkups: Checkups::new(),
+            checkups: Shared::default(),
             awaited: BTreeSet::new(),
             spacing: Spacing::default(),
         }

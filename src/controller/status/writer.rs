@@ -6,10 +6,11 @@
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::fmt;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use ahash::AHashMap;
 use futures::{StreamExt as _, stream};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
@@ -21,6 +22,7 @@ use super::peers::PeersReport;
 use super::report::Report;
 use crate::controller::apply::{ApplyError, StatusPatcher};
 use crate::controller::model::ledger_note::LedgerCondition;
+use crate::controller::observe::cached_node::CachedNode;
 use crate::controller::observe::caches::Caches;
 use crate::crd::{AddedStatus, StellarNode};
 use crate::peers::NodeId;
@@ -36,8 +38,10 @@ const PACE: Duration = Duration::from_secs(1);
 /// What became of one report, or the most of several.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Outcome {
-    /// The status says so already, or a newer report replaces this one.
+    /// The status says so already.
     Kept,
+    /// A newer report replaces this one.
+    Overtaken,
     Written,
     /// It is left to the next round.
     Postponed,
@@ -46,6 +50,24 @@ enum Outcome {
 
 pub type Reports = Arc<BTreeMap<NodeId, PeersReport>>;
 pub(crate) type CompleteReports = Arc<BTreeMap<NodeId, Report>>;
+
+/// The reports of a round, and the cached nodes whose status agreed with them. The cache replaces a node that changes, so
+/// its address identifies it, and the weak pointer reserves that address.
+#[derive(Default)]
+struct Settled {
+    reports: CompleteReports,
+    nodes: AHashMap<usize, Weak<CachedNode>>,
+}
+
+impl Settled {
+    fn has(&self, id: &NodeId, node: &Weak<CachedNode>, report: &Report) -> bool {
+        self.nodes.contains_key(&node.as_ptr().addr()) && self.reports.get(id) == Some(report)
+    }
+
+    fn add(&mut self, node: Weak<CachedNode>) {
+        self.nodes.insert(node.as_ptr().addr(), node);
+    }
+}
 
 /// Writes the discovery status of validators.
 pub struct StatusWriter {
@@ -74,12 +96,13 @@ impl StatusWriter {
     /// Writes the `reports` of each new decision until the sender is dropped.
     pub(crate) async fn write_each<T>(self, mut newest: watch::Receiver<T>, reports: fn(&T) -> CompleteReports) {
         let mut failed: u32 = 0;
+        let mut settled = Settled::default();
         let (mut first, mut quota) = (0_usize, Quota::new(Instant::now()));
         loop {
             let reports = reports(&newest.borrow_and_update());
             let begin = Instant::now();
             let counts = quota.next_round(begin, reports.values().map(|report| report.base.peers.known));
-            let outcome = self.write_all(&reports, first, counts, &newest).await;
+            let outcome = self.write_all(&reports, first, counts, &newest, &mut settled).await;
             first = first.wrapping_add(counts);
             failed = if outcome == Outcome::Failed {
                 failed.saturating_add(1)
@@ -91,7 +114,7 @@ impl StatusWriter {
             }
             // What failed or was left out is written even without a new decision.
             let again = match outcome {
-                Outcome::Kept | Outcome::Written => None,
+                Outcome::Kept | Outcome::Overtaken | Outcome::Written => None,
                 Outcome::Postponed => Some(COUNTS_PAUSE),
                 Outcome::Failed => Some(retry_after(failed)),
             };
@@ -113,28 +136,45 @@ impl StatusWriter {
         first: usize,
         counts: usize,
         newest: &watch::Receiver<T>,
+        settled: &mut Settled,
     ) -> Outcome {
         let counts = &AtomicUsize::new(counts);
         let first = first.checked_rem(reports.len()).unwrap_or_default();
-        let in_turn = reports.iter().skip(first).chain(reports.iter().take(first));
-        let writes = in_turn.map(|(id, report)| async move {
-            let overtaken = newest.has_changed().unwrap_or(true);
-            if overtaken {
-                return Outcome::Kept;
+        let before = std::mem::take(settled);
+        settled.reports = Arc::clone(reports);
+        let mut writes = Vec::new();
+        for (id, report) in reports.iter().skip(first).chain(reports.iter().take(first)) {
+            let Some(node) = self.caches.cached_node(id).as_ref().map(Arc::downgrade) else {
+                continue;
+            };
+            if before.has(id, &node, report) {
+                settled.add(node);
+                continue;
             }
-            // A panic in one report must not keep the others from being written. The box keeps this future small: all
-            // of a group exist from the start.
-            survive(Box::pin(self.write(id, report, counts)))
-                .await
-                .unwrap_or_else(|| {
-                    tracing::error!(validator = %id, "writing the status panicked; retrying");
-                    Outcome::Failed
-                })
-        });
-        let outcomes = stream::iter(writes.collect::<Vec<_>>()).buffer_unordered(CONCURRENCY);
-        outcomes
-            .fold(Outcome::Kept, |most, one| async move { most.max(one) })
-            .await
+            writes.push(async move {
+                if newest.has_changed().unwrap_or(true) {
+                    return (node, Outcome::Overtaken);
+                }
+                // A panic in one report must not keep the others from being written. The box keeps this future small: all
+                // of a group exist from the start.
+                let outcome = survive(Box::pin(self.write(id, report, counts)))
+                    .await
+                    .unwrap_or_else(|| {
+                        tracing::error!(validator = %id, "writing the status panicked; retrying");
+                        Outcome::Failed
+                    });
+                (node, outcome)
+            });
+        }
+        drop(before);
+        let (mut outcomes, mut most) = (stream::iter(writes).buffer_unordered(CONCURRENCY), Outcome::Kept);
+        while let Some((node, outcome)) = outcomes.next().await {
+            if outcome == Outcome::Kept {
+                settled.add(node);
+            }
+            most = most.max(outcome);
+        }
+        most
     }
 
     /// Writes one report. `counts` is how many may still be written only for their number of known peers.
@@ -346,6 +386,25 @@ mod tests {
         let calls = calls.all();
         let managers: Vec<&str> = calls.iter().filter_map(|call| call.parameter("fieldManager")).collect();
         assert_eq!(managers, [labels::MANAGER_PEERS_STATUS, labels::MANAGER_LEDGER_STATUS]);
+    }
+
+    #[test]
+    fn a_status_is_compared_again_when_its_node_or_its_report_changes() {
+        let cached = || {
+            Arc::downgrade(&Arc::<CachedNode>::new(
+                serde_json::from_value(node("a", "1", 3)).unwrap(),
+            ))
+        };
+        let (id, old, mut report) = (NodeId::new("n", "a"), cached(), Report::from(report()));
+        let mut settled = Settled {
+            reports: Arc::new([(id.clone(), report.clone())].into()),
+            ..Settled::default()
+        };
+        settled.add(old.clone());
+        assert!(settled.has(&id, &old, &report));
+        assert!(!settled.has(&id, &cached(), &report));
+        report.base.peers.known += 1;
+        assert!(!settled.has(&id, &old, &report));
     }
 
     #[tokio::test(start_paused = true)]
