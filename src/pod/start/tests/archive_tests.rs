@@ -27,7 +27,7 @@ mkdir -p history/.well-known && echo state >history/.well-known/stellar-history.
 /// A `get` that fails for each file that a line of `failing` names; with `once` only once.
 const FETCH: &str = "#!/bin/sh\n\
     if test -e failing && echo \"$1\" | grep -qf failing; then test -e once && rm failing; exit 22; fi\n\
-    cp \"$1\" \"$2\"\n";
+    test -e \"$1\" && cp \"$1\" \"$2\"\n";
 const STORE: &str = "#!/bin/sh\nmkdir -p \"${2%/*}\" && cp \"$1\" \"$2\"\n";
 const PUBLISHED: &str = r#"{"currentLedger": 6399}"#;
 

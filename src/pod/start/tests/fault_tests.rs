@@ -59,15 +59,15 @@ fn ledgers(pod: &Pod) -> BTreeMap<String, usize> {
 }
 
 /// No fault deletes a ledger or makes a start create more. The next start ends as it would have, or names its reason.
-fn check(make: impl Fn() -> Pod) {
-    let undisturbed = make();
+fn check(original: &Pod) {
+    let undisturbed = original.copy();
     let before = ledgers(&undisturbed);
     let starts = undisturbed.starts();
     let creates = !undisturbed.calls("new-").is_empty();
     assert_eq!(ledgers(&undisturbed), before);
     for kind in [Fault::Interrupt, Fault::Refusal, Fault::Blindness] {
         for fault in (0..).map(kind) {
-            let pod = make();
+            let pod = original.copy();
             let Some(first) = run_with(&pod, fault) else { break };
             let next = pod.run(&[("POD_UID", "pod")], |_| true);
             assert_eq!(ledgers(&pod), before, "{fault:?}");
@@ -88,14 +88,19 @@ fn some_of(files: &'static [&'static str]) -> impl Strategy<Value = Vec<&'static
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 16, rng_seed: RngSeed::Fixed(1), failure_persistence: None, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig {
+        cases: 16,
+        rng_seed: RngSeed::Fixed(1),
+        failure_persistence: None,
+        ..ProptestConfig::default()
+    })]
 
     #[test]
     fn no_fault_costs_a_ledger_in_sqlite(
         files in some_of(&["buckets/bucket-1.xdr", "buckets/bucket-2.xdr", "stellar.db", "stellar-misc.db", "core.db-wal"]),
         markers in some_of(&[".database-begun", ".database-created"]),
     ) {
-        check(|| sqlite(&[&files[..], &markers].concat()));
+        check(&sqlite(&[&files[..], &markers].concat()));
     }
 
     #[test]
@@ -103,7 +108,7 @@ proptest! {
         files in some_of(&["buckets/bucket-1.xdr", "buckets/bucket-2.xdr", ".database-begun", ".database-created"]),
         has_ledger: bool,
     ) {
-        check(|| match has_ledger {
+        check(&match has_ledger {
             true => postgres("9", &[&files[..], &["../state"]].concat()),
             false => postgres("0", &files),
         });
@@ -119,25 +124,24 @@ fn no_fault_resets_an_archive() {
             (Some(OURS), false),
             (Some(r#""Other""#), true),
         ] {
-            check(|| {
-                let pod = pod(&config);
-                pod.set_doubted(is_doubted);
-                pod.write(".history-begun", "");
-                if let Some(passphrase) = passphrase {
-                    pod.publish(6399, passphrase);
-                    pod.write(&format!("history/{FIRST_STATE}"), r#"{"currentLedger": 0}"#);
-                }
-                pod
-            });
+            let pod = pod(&config);
+            pod.set_doubted(is_doubted);
+            pod.write(".history-begun", "");
+            if let Some(passphrase) = passphrase {
+                pod.publish(6399, passphrase);
+                pod.write(&format!("history/{FIRST_STATE}"), r#"{"currentLedger": 0}"#);
+            }
+            check(&pod);
         }
     }
 }
 
 #[test]
 fn no_fault_starts_stellar_core_short_of_its_restore() {
+    let original = Pod::about_to_restore();
     for kind in [Fault::Interrupt, Fault::Refusal, Fault::Blindness] {
         for fault in (0..).map(kind) {
-            let pod = Pod::about_to_restore();
+            let pod = original.copy();
             pod.write("buckets/publishqueue/3f.checkpoint", "theirs");
             let before = ledgers(&pod);
             let Some(first) = run_with(&pod, fault) else { break };

@@ -41,6 +41,21 @@ impl Pod {
         pod
     }
 
+    /// Another pod with the same files.
+    pub(super) fn copy(&self) -> Self {
+        let (directory, is_initialised) = (TempDir::new().unwrap(), self.is_initialised);
+        let copied = Command::new("cp")
+            .arg("-R")
+            .arg(self.path("../."))
+            .arg(directory.path())
+            .status();
+        assert!(copied.unwrap().success());
+        Self {
+            directory,
+            is_initialised,
+        }
+    }
+
     /// A child writes the file: that of another test could inherit our descriptor, and keep the program from running.
     pub(super) fn install(&self, name: &str, script: &str) {
         let mut shell = Command::new("sh");
