@@ -80,7 +80,11 @@ async fn round(targets: Vec<Target>, before: &BTreeMap<String, Heard>) -> BTreeM
 async fn ask(server: Sidecar, before: Heard) -> Heard {
     match sidecars::ask(&server, PATH).await {
         None => Heard {
-            checkup: before.checkup.filter(|_| before.missed < KEPT_FOR),
+            // The container that told its step has ended.
+            checkup: before
+                .checkup
+                .filter(|_| before.missed < KEPT_FOR)
+                .map(|last| Checkup { starting: None, ..last }),
             missed: before.missed.saturating_add(1),
         },
         checkup => Heard { checkup, missed: 0 },

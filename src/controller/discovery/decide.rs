@@ -139,7 +139,13 @@ pub fn make_plan(observed: &Observed, options: &Options) -> Plan {
     }
     servers::report(servers, &mut plan);
     plan.troubles = troubles::find(observed.all_examined(), checkups);
-    voting::explain(&plan.troubles, &plan.recovery.notes, &quorum_holds, &mut plan.reports);
+    voting::explain(
+        &plan.troubles,
+        &plan.recovery.notes,
+        &quorum_holds,
+        &starts,
+        &mut plan.reports,
+    );
     plan.guests = guests::plan(observed, options, decided, &mut plan.reports);
     plan.wake = plan.wake.into_iter().chain(plan.guests.wake).min();
     confine::leave_out(&mut plan, snapshot, awaited);

@@ -1,8 +1,9 @@
 //! Decides what the condition `Voting` says of a validator that does not vote. Pure.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use crate::controller::model::conditions::ConditionType;
+use super::starting::Starts;
+use crate::controller::model::conditions::{ConditionType, Voting};
 use crate::controller::model::ledger_note::{LedgerCondition, LedgerReason};
 use crate::controller::model::troubles::Trouble;
 use crate::controller::status::peers::PeersReport;
@@ -12,16 +13,30 @@ use crate::peers::NodeId;
 pub(super) type QuorumHolds = BTreeMap<NodeId, String>;
 
 /// Names the cause that a person must mend first: the volume or the release, then the ledger, then the quorum set.
-/// Without any, the message describes the pod.
+/// Without any, the message describes the pod. The step of a start that still runs stands before all but the first.
 pub(super) fn explain(
     troubles: &BTreeMap<NodeId, Vec<Trouble>>,
     ledgers: &BTreeMap<NodeId, LedgerCondition>,
     quorums: &QuorumHolds,
+    starts: &Starts,
     reports: &mut BTreeMap<NodeId, PeersReport>,
 ) {
     use LedgerReason::{Following, Halted, NewSeed};
 
-    for node in troubles.keys().chain(ledgers.keys()).chain(quorums.keys()) {
+    let nodes: BTreeSet<&NodeId> = troubles
+        .keys()
+        .chain(ledgers.keys())
+        .chain(quorums.keys())
+        .chain(starts.keys())
+        .collect();
+    for node in nodes {
+        let mut conditions = reports
+            .get_mut(node)
+            .into_iter()
+            .flat_map(|report| &mut report.conditions);
+        let Some(voting) = conditions.find(|one| one.condition() == ConditionType::Voting && !one.status) else {
+            continue;
+        };
         let trouble = troubles
             .get(node)
             .into_iter()
@@ -30,17 +45,16 @@ pub(super) fn explain(
         let ledger = ledgers
             .get(node)
             .filter(|note| !matches!(note.reason, Following | Halted | NewSeed));
-        let cause = trouble
-            .map(|one| &one.message)
-            .or(ledger.map(|note| &note.message))
-            .or(quorums.get(node));
-        let mut conditions = reports
-            .get_mut(node)
-            .into_iter()
-            .flat_map(|report| &mut report.conditions);
-        let voting = conditions.find(|one| one.condition() == ConditionType::Voting && !one.status);
-        if let Some((voting, cause)) = voting.zip(cause) {
-            voting.message = cause.clone().into();
-        }
+        let cause = ledger.map(|note| &note.message).or(quorums.get(node));
+        let message = match (trouble, starts.get(node), cause) {
+            (Some(trouble), ..) => trouble.message.clone(),
+            (None, Some(step), Some(cause)) => format!("{step}; {cause}"),
+            (None, Some(step), None) if voting.reason != Voting::PodNotReady.into() => {
+                format!("{step}; {}", voting.message)
+            }
+            (None, Some(only), None) | (None, None, Some(only)) => only.clone(),
+            (None, None, None) => continue,
+        };
+        voting.message = message.into();
     }
 }
