@@ -104,6 +104,8 @@ impl Backup {
     ) -> Result<(), BackupError> {
         let report_bytes = || progress.send_modify(|progress| progress.fetched = Some(self.copy.bytes_read()));
         report_bytes();
+        // The damaged file, and its size on the volume then. Only a sound one arrives there.
+        let mut awaited = None::<(String, Option<u64>)>;
         loop {
             let (before, mut fetching) = (self.copy.bytes_read(), Box::pin(self.fetch(planned, own)));
             let fetched = loop {
@@ -112,10 +114,16 @@ impl Backup {
                 }
                 println!("{:.1} MB fetched", self.copy.bytes_read() as f64 / 1e6);
                 report_bytes();
+                if let Some((path, size)) = &awaited
+                    && self.volume.size(path).await? != *size
+                {
+                    progress.send_modify(|progress| (progress.obstacle, progress.culprit) = (None, None));
+                }
             };
-            let Err(error @ BackupError::Damaged(_)) = fetched else {
+            let Err(error @ BackupError::Damaged(path)) = &fetched else {
                 return fetched;
             };
+            awaited = Some((path.clone(), self.volume.size(path).await?));
             println!("the restore waits for a repair of the backup: {error}");
             progress.send_modify(|progress| error.explain(progress));
             sleep(pause_after(self.copy.bytes_read() - before)).await;

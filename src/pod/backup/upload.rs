@@ -4,9 +4,10 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::sync::watch;
-use tokio::time::{Instant, sleep, sleep_until};
-use tracing::{debug, warn};
+use futures::FutureExt as _;
+use tokio::sync::{Notify, watch};
+use tokio::time::{Instant, sleep, sleep_until, timeout};
+use tracing::{debug, info, warn};
 
 use super::archive::{Checkpoint, headers_path};
 use super::fill::Fill;
@@ -28,49 +29,95 @@ pub(in crate::pod) async fn follow(
     kept_ledgers: Option<u32>,
     progress: watch::Sender<Progress>,
 ) -> Infallible {
-    let report = |error: BackupError| {
-        warn!(url = %shared.url, %error, "the backup is not current");
-        progress.send_modify(|progress| error.explain(progress));
-    };
+    info!(url = %shared.url, "copying the history archive");
     let backup = loop {
         match shared.get().await {
             Ok(backup) => break backup,
-            Err(error) => report(error),
+            Err(error) => report(&error, &progress),
         }
         sleep(pause_after(0)).await;
     };
     let mut uploader = Uploader::new(backup, kept_ledgers, &progress);
     loop {
-        let before = backup.bytes_read();
-        if let Err(error) = Box::pin(uploader.round()).await {
-            report(error);
-            sleep(pause_after(backup.bytes_read() - before)).await;
-        }
+        sleep(attempt(backup, &progress, Box::pin(uploader.round())).await).await;
     }
 }
 
+/// Reports a failure of the work, and returns the pause before the next attempt.
+async fn attempt(
+    backup: &Backup,
+    progress: &watch::Sender<Progress>,
+    work: impl Future<Output = Result<(), BackupError>>,
+) -> Duration {
+    let before = backup.bytes_read();
+    let Err(error) = work.await else { return Duration::ZERO };
+    report(&error, progress);
+    pause_after(backup.bytes_read() - before)
+}
+
+fn report(error: &BackupError, progress: &watch::Sender<Progress>) {
+    warn!(%error, "the backup is not current");
+    progress.send_modify(|progress| error.explain(progress));
+}
+
 pub(super) struct Uploader<'a> {
-    backup: &'a Backup,
-    progress: &'a watch::Sender<Progress>,
-    /// The volume's newest checkpoint, once it is safe.
-    safe: Option<Headers>,
-    read_back: Instant,
+    tip: Tip<'a>,
     fill: Fill<'a>,
 }
 
 impl<'a> Uploader<'a> {
     pub(super) fn new(backup: &'a Backup, kept_ledgers: Option<u32>, progress: &'a watch::Sender<Progress>) -> Self {
         Self {
-            backup,
-            progress,
-            safe: None,
-            read_back: Instant::now(),
+            tip: Tip {
+                backup,
+                progress,
+                safe: None,
+                read_back: Instant::now(),
+            },
             fill: Fill::new(backup, kept_ledgers, progress),
         }
     }
 
     /// Makes the newest checkpoint safe, and spends one period on older ones. At rest it sends no request.
     pub(super) async fn round(&mut self) -> Result<(), BackupError> {
+        self.tip.advance().await?;
+        let end = Instant::now() + PERIOD;
+        if let Some(safe) = self.tip.safe.clone() {
+            // The next upload clears the obstacle.
+            Box::pin(self.fill_until(&safe, end))
+                .await
+                .inspect_err(|_| self.tip.safe = None)?;
+        }
+        sleep_until(end).await;
+        Ok(())
+    }
+
+    /// An old file that is large or hangs can take far beyond `end`, so new checkpoints are uploaded meanwhile. Neither part
+    /// cancels the other, because that would leave an upload open.
+    async fn fill_until(&mut self, safe: &Headers, end: Instant) -> Result<(), BackupError> {
+        let (Self { tip, fill }, ended) = (self, Notify::new());
+        let older = fill.work(safe, end).inspect(|_| ended.notify_one());
+        let newer = async {
+            let mut pause = PERIOD;
+            while timeout(pause, ended.notified()).await.is_err() {
+                pause = attempt(tip.backup, tip.progress, tip.advance()).await.max(PERIOD);
+            }
+        };
+        tokio::join!(older, newer).0
+    }
+}
+
+/// The newest end of the copy.
+struct Tip<'a> {
+    backup: &'a Backup,
+    progress: &'a watch::Sender<Progress>,
+    /// The volume's newest checkpoint, once it is safe.
+    safe: Option<Headers>,
+    read_back: Instant,
+}
+
+impl Tip<'_> {
+    async fn advance(&mut self) -> Result<(), BackupError> {
         if self.read_back.elapsed() >= READ_BACK {
             self.backup.copy.forget_checks().await;
             (self.safe, self.read_back) = (None, Instant::now());
@@ -82,12 +129,6 @@ impl<'a> Uploader<'a> {
             }
             _ => safe,
         };
-        let end = Instant::now() + PERIOD;
-        if let Some(safe) = self.safe.take() {
-            Box::pin(self.fill.work(&safe, end)).await?;
-            self.safe = Some(safe);
-        }
-        sleep_until(end).await;
         Ok(())
     }
 

@@ -101,6 +101,50 @@ async fn the_sidecar_refills_a_restored_volume_around_a_hole() {
     assert_eq!(volume.open().size(fill::REFILL).await.unwrap(), None);
 }
 
+/// Makes a file of this checkpoint so large that it moves only under the lock for large files.
+async fn enlarge(store: &Store, checkpoint: u32) {
+    let path = checkpoint_path("results", checkpoint);
+    store.put(&path, pack(&path, &vec![0; 600_000])).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_restore_stops_naming_a_file_once_it_has_it() {
+    let (copy, path) = (MAIN.archive(7..=127).await, MAIN.bucket(127, 0));
+    copy.cut(&path).await;
+    enlarge(&copy, 127).await;
+    let (backup, progress) = (Store::new().with(&copy), watch::Sender::<Progress>::default());
+    let _slow = backup.volume.large.lock().await;
+    let mut restoring = Box::pin(backup.restore(MAIN.ledger(127), None, &progress));
+    for expected in [Some(Obstacle::Damaged), None] {
+        timeout(Duration::from_secs(60), &mut restoring).await.unwrap_err();
+        assert_eq!(progress.borrow().obstacle, expected);
+        copy.put(&path, MAIN.file(&path)).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_slow_old_file_holds_up_no_new_checkpoint() {
+    for is_refill in [true, false] {
+        let (whole, short) = (MAIN.archive(7..=111).await, MAIN.archive(103..=111).await);
+        enlarge(&whole, 39).await;
+        let (volume, copy) = if is_refill { (short, whole) } else { (whole, short) };
+        volume.put(fill::REFILL, Vec::new()).await;
+        let (backup, progress) = (volume.with(&copy), watch::Sender::default());
+        let slow = (backup.volume.large.lock().await, backup.copy.large.lock().await);
+        let mut uploader = Uploader::new(&backup, None, &progress);
+        let mut round = Box::pin(uploader.round());
+        for newest in [111, 119, 127] {
+            volume.put_all(MAIN.files(newest..=newest)).await;
+            timeout(Duration::from_secs(10), &mut round).await.unwrap_err();
+            assert_eq!(*progress.borrow(), safe(40, newest));
+        }
+        drop(slow);
+        round.await.unwrap();
+        uploader.round().await.unwrap();
+        copy.assert_is(&volume.files().await).await;
+    }
+}
+
 #[tokio::test(start_paused = true)]
 async fn a_refill_ends_at_the_ledgers_that_are_kept() {
     let volume = Store::new();
