@@ -13,6 +13,8 @@ pub(super) const AFTERLIFE: usize = 12;
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Backup {
     pub(super) newest: LedgerId,
+    /// It has no ledger below this number.
+    pub(super) first: u32,
     written: i64,
     /// Ledgers that a lost cluster will still close.
     pub(super) to_come: usize,
@@ -66,6 +68,7 @@ impl World {
         match newest {
             _ if self.faults.is_store_down => Reading::Unreadable,
             GENESIS => Reading::Empty,
+            _ if own != GENESIS && self.oracle.number(own) + 1 < self.backup.first => Reading::OutOfReach,
             _ if !self.oracle.leads_to(own, newest) && !self.oracle.leads_to(newest, own) => Reading::Foreign,
             _ => Reading::Holds {
                 ledger: self.oracle.ledger(newest),

@@ -644,6 +644,21 @@ fn one_confirmation_brings_a_network_back_with_all_that_its_backup_holds() {
 }
 
 #[test]
+fn a_backup_that_does_not_reach_back_to_a_volume_waits_until_that_is_suspended_or_wiped() {
+    let mut world = BackedUp(4, Generated).world().after(&[TakeSnapshots(All)]);
+    world.run(5);
+    let saved = world.backup.newest;
+    world.backup.first = world.oracle.number(saved);
+    let mut world = world.after(&[Restore(All)]).after(&[Wipe(AllButLast)]);
+    assert_eq!(
+        (world.reasons(1), world.cores()),
+        (vec![LedgerReason::ArchiveAhead; 4], 0)
+    );
+    assert!(world.clone().after(&[Suspend(Last)]).shown_plan().from_backup);
+    world.after(&[Wipe(Last)]).needs(&[RECOVER, LOSSY]).keeps(saved);
+}
+
+#[test]
 fn a_backup_that_is_down_holds_no_join_and_no_restart() {
     let world = BackedUp(4, Generated).world().after(&[StopStore]);
     assert!(world.clone().after(&[Wipe(Last)]).all_vote());
