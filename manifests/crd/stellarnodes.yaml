@@ -2280,16 +2280,20 @@ spec:
                 nullable: true
                 type: integer
               restore:
-                description: How far the download from the backup is. Present only while the pod restores.
+                description: How far the restore from the backup is. Present only while the pod restores.
                 properties:
                   fetchedBytes:
-                    description: The bytes that the pod has read so far.
+                    description: The bytes that the pod has read so far. Present during the download.
                     format: int64
                     maximum: 9.223372036854775e+18
                     minimum: -9.223372036854775e+18
                     type: integer
-                required:
-                - fetchedBytes
+                  replayedLedger:
+                    description: The ledger that stellar-core has reached. Present after the download.
+                    format: int64
+                    maximum: 9.223372036854775e+18
+                    minimum: 0.0
+                    type: integer
                 type: object
               selector:
                 description: Selects its pods, for whoever scales it.

@@ -84,7 +84,11 @@ spec:
             severity: warning
           annotations:
             summary: "Validators in {{ $labels.namespace }} whose backup is behind or damaged ({{ $labels.reason }}): {{ $value }}."
-            description: A restore would lose the ledgers after status.backup.ledger. The condition BackupCurrent says why, and names a damaged file.
+            # As a label, a file that changes would start the five minutes again.
+            description: >-
+              A restore would lose the ledgers after status.backup.ledger. The condition BackupCurrent says why.
+              {{- range printf "topk(5, count by (file) (stellar_health_backup_damaged{namespace=%q}))" $labels.namespace | query }}
+              Missing or damaged: {{ .Labels.file }}{{ end }}
             runbook_url: docs/operations.md#stellarbackupstale
         - alert: StellarStorageUnhealthy
           # A kubelet has no metrics of a local path or an emptyDir. The range bridges the restarts of a container that fails.

@@ -703,6 +703,9 @@ tests:
       - { series: 'stellar_operator_nodes{namespace="b", node_type="Validator", condition="StorageHealthy", status="False", reason="DataCorrupt"}', values: "1 1 stale 1 1 stale 1x5" }
       - { series: 'stellar_operator_nodes{namespace="c", node_type="Horizon", condition="ProtocolSupported", status="False", reason="ReleaseTooOld"}', values: "1x10" }
       - { series: 'stellar_operator_nodes{namespace="d", node_type="Validator", condition="BackupCurrent", status="False", reason="BackupStale"}', values: "4x10" }
+      - { series: 'stellar_operator_nodes{namespace="e", node_type="Validator", condition="BackupCurrent", status="False", reason="BackupDamaged"}', values: "2x10" }
+      - { series: 'stellar_health_backup_damaged{namespace="e", pod="a-0", file="bucket/a.gz"}', values: "1x10" }
+      - { series: 'stellar_health_backup_damaged{namespace="e", pod="b-0", file="bucket/a.gz"}', values: "1x10" }
     alert_rule_test:
       - { eval_time: 4m, alertname: StellarBackupStale, exp_alerts: [] }
       - eval_time: 6m
@@ -711,7 +714,12 @@ tests:
           - exp_labels: { severity: warning, namespace: d, reason: BackupStale }
             exp_annotations:
               summary: "Validators in d whose backup is behind or damaged (BackupStale): 4."
-              description: A restore would lose the ledgers after status.backup.ledger. The condition BackupCurrent says why, and names a damaged file.
+              description: A restore would lose the ledgers after status.backup.ledger. The condition BackupCurrent says why.
+              runbook_url: docs/operations.md#stellarbackupstale
+          - exp_labels: { severity: warning, namespace: e, reason: BackupDamaged }
+            exp_annotations:
+              summary: "Validators in e whose backup is behind or damaged (BackupDamaged): 2."
+              description: "A restore would lose the ledgers after status.backup.ledger. The condition BackupCurrent says why. Missing or damaged: bucket/a.gz"
               runbook_url: docs/operations.md#stellarbackupstale
       - { eval_time: 4m, alertname: StellarStorageUnhealthy, exp_alerts: [] }
       - { eval_time: 4m, alertname: StellarReleaseTooOld, exp_alerts: [] }

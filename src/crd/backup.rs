@@ -38,12 +38,17 @@ pub(crate) struct BackupStatus {
     pub(crate) uncopied_checkpoints: Option<u32>,
 }
 
-/// How far a download from the backup is.
+/// How far a restore from the backup is.
 #[derive(Clone, Copy, Debug, Deserialize, Serialize, JsonSchema, PartialEq)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct RestoreStatus {
-    /// The bytes that the pod has read so far.
-    pub(crate) fetched_bytes: i64,
+    /// The bytes that the pod has read so far. Present during the download.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) fetched_bytes: Option<i64>,
+    /// The ledger that stellar-core has reached. Present after the download.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(extend("format" = "int64"))]
+    pub(crate) replayed_ledger: Option<u32>,
 }
 
 /// A place in an object store. Its characters need no quotes in a shell, in YAML, or for a kubelet.

@@ -120,7 +120,7 @@ pub struct AddedStatus {
     /// What history.backup has made safe outside of the cluster. Absent while the pod does not tell.
     #[serde(default, deserialize_with = "readable", skip_serializing_if = "Option::is_none")]
     pub(crate) backup: Option<BackupStatus>,
-    /// How far the download from the backup is. Present only while the pod restores.
+    /// How far the restore from the backup is. Present only while the pod restores.
     #[serde(default, deserialize_with = "readable", skip_serializing_if = "Option::is_none")]
     pub(crate) restore: Option<RestoreStatus>,
 }

@@ -65,12 +65,21 @@ pub(crate) struct Progress {
     /// The bytes that a restore has read. Only `await-ledger` says this, while it answers in place of `health`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) fetched: Option<u64>,
+    /// The ledger of a stellar-core that is still below `ledger`, as after that download. Only `health` says this.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) replayed: Option<u32>,
     pub(crate) obstacle: Option<Obstacle>,
     /// The variable or the file that causes the obstacle.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) culprit: Option<Name>,
     /// Whether the copy is far behind the volume. `health` also sets it if the ledger stands still, as when `history` hangs.
     pub(crate) is_stale: bool,
+}
+
+impl Progress {
+    pub(crate) fn damaged_file(self) -> Option<Name> {
+        self.culprit.filter(|_| self.obstacle == Some(Obstacle::Damaged))
+    }
 }
 
 /// Why the last upload failed.

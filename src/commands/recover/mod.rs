@@ -3,6 +3,7 @@
 //! The operator decides and acts. This command sets two annotations on StellarNodes, and shows their
 //! `status.recovery`. So it can be interrupted and repeated at any time.
 
+mod patience;
 mod progress;
 
 use std::io::{self, Write};
@@ -28,12 +29,11 @@ use crate::run::connection::{Connection, ConnectionError};
 use crate::util::clock;
 use crate::util::durations::duration;
 use crate::util::text::plain;
+use patience::Patience;
 use progress::{Changes, Progress, Row};
 
 /// Interval between two looks at the StellarNodes.
 const PERIOD: Duration = Duration::from_secs(1);
-/// The default of `--timeout`.
-const PATIENCE: Duration = Duration::from_secs(15 * 60);
 /// How long a halt must show after a confirmation. Pods that waited long look halted until they have started and voted.
 const LASTING_HALT: Duration = Duration::from_secs(30);
 
@@ -109,16 +109,12 @@ impl RecoverArgs {
                 namespace,
                 networks: Some(network::of_group(&members, &name)),
                 psql_image: None,
-                timeout: self.patience(),
+                timeout: self.timeout.unwrap_or(patience::DEFAULT),
             };
             // `--yes` confirms a plan, and never a deletion.
             Box::pin(reset.offer(self.yes.then_some(false), out)).await?;
         }
         Ok(code)
-    }
-
-    fn patience(&self) -> Duration {
-        self.timeout.unwrap_or(PATIENCE)
     }
 
     async fn recover(&self, group: &Group<'_>, out: &mut dyn Write) -> Result<ExitCode, RecoverError> {
@@ -170,23 +166,19 @@ impl RecoverArgs {
 
     /// Shows what the operator does, and confirms its plans, until the network votes or a person has to act.
     async fn follow(&self, group: &Group<'_>, out: &mut dyn Write) -> Result<ExitCode, RecoverError> {
-        let (mut end, mut confirmed) = (Instant::now() + self.patience(), None);
+        let (mut patience, mut confirmed) = (Patience::new(self.timeout, Instant::now()), None);
         let (mut changes, mut unhalted) = (Changes::default(), Instant::now());
-        let mut fetched = 0;
-        while Instant::now() < end {
+        while !patience.is_over(Instant::now()) {
             tokio::time::sleep(PERIOD).await;
             let rows = match group.rows().await {
                 // The operator goes on while the API server is slow or away.
-                Err(RecoverError::Api(_)) if Instant::now() + PERIOD < end => continue,
+                Err(RecoverError::Api(_)) if !patience.is_over(Instant::now() + PERIOD) => continue,
                 rows => rows?,
             };
             if rows.iter().all(|row| row.is_untyped() || row.is_suspended) && rows.iter().any(Row::is_untyped) {
                 return Err(RecoverError::OldOperator);
             }
-            let total = rows.iter().filter_map(|row| row.fetched).fold(0, i64::saturating_add);
-            if std::mem::replace(&mut fetched, total) < total && self.timeout.is_none() {
-                end = Instant::now() + PATIENCE;
-            }
+            patience.note(&rows, Instant::now());
             let progress = Progress::of(&rows);
             if progress != Progress::Halted {
                 unhalted = Instant::now();
@@ -216,7 +208,7 @@ impl RecoverArgs {
                         writeln!(out, "Refused. {} Then run this command again.", plain(&lack))?;
                     } else if self.yes || is_confirmed("Go on?", out)? {
                         group.confirm(&rows, &plan.hash).await?;
-                        (end, confirmed) = (Instant::now() + self.patience(), Some(plan.hash.clone()));
+                        (patience, confirmed) = (Patience::new(self.timeout, Instant::now()), Some(plan.hash.clone()));
                         unhalted = Instant::now();
                         continue;
                     } else {

@@ -10,7 +10,7 @@ use crate::controller::model::ledger_note::{LedgerCondition, LedgerReason};
 use crate::controller::model::plan_text;
 use crate::controller::model::starts::Request;
 use crate::controller::model::troubles::{Trouble, TroubleReason};
-use crate::crd::{CompleteNode, RecoveryPhase, RecoveryPlan, RecoveryStatus};
+use crate::crd::{CompleteNode, RecoveryPhase, RecoveryPlan, RecoveryStatus, RestoreStatus};
 use crate::labels;
 use crate::util::text::plain;
 
@@ -28,8 +28,8 @@ pub(super) struct Row {
     status: RecoveryStatus,
     /// The message of its condition `Ledger`. It is only shown.
     message: Option<String>,
-    /// The bytes that its restore has fetched; `None` while that waits for a repair.
-    pub(super) fetched: Option<i64>,
+    /// How far its restore is; `None` while that waits for a repair.
+    pub(super) restored: Option<RestoreStatus>,
     /// What to say of its restore.
     restore: Option<String>,
 }
@@ -38,15 +38,20 @@ impl Row {
     pub(super) fn of(CompleteNode { base, added }: &CompleteNode) -> Self {
         let mut conditions = base.status.iter().flat_map(|status| &status.conditions);
         let note = LedgerCondition::of(base).filter(|note| note.reason != LedgerReason::NewSeed);
-        let fetched = added.status.restore.map(|restore| restore.fetched_bytes);
+        let restore = added.status.restore;
         let damage = Trouble::of(base)
             .into_iter()
             .find(|one| one.reason == TroubleReason::BackupDamaged);
         Self {
-            fetched: fetched.filter(|_| damage.is_none()),
-            restore: fetched.map(|bytes| match damage {
-                Some(damage) => damage.message,
-                None => format!("it has fetched {:.1} MB of the backup", bytes as f64 / 1e6),
+            restored: restore.filter(|restore| damage.is_none() || restore.replayed_ledger.is_some()),
+            restore: restore.and_then(|restore| match (restore.replayed_ledger, damage) {
+                (Some(ledger), _) => Some(format!(
+                    "its stellar-core applies the backup, and is at ledger {ledger}"
+                )),
+                (None, Some(damage)) => Some(damage.message),
+                (None, None) => restore
+                    .fetched_bytes
+                    .map(|bytes| format!("it has fetched {:.1} MB of the backup", bytes as f64 / 1e6)),
             }),
             name: base.name_any(),
             is_suspended: base.spec.suspended,
@@ -330,23 +335,33 @@ mod tests {
     }
 
     #[test]
-    fn a_restore_shows_its_bytes_or_the_file_that_it_waits_for() {
+    fn a_restore_shows_its_progress_or_the_file_that_it_waits_for() {
         let damage = json!({
             "type": "BackupCurrent", "status": "False", "reason": "BackupDamaged", "message": "a file is damaged",
             "lastTransitionTime": "2026-01-01T00:00:00Z",
         });
-        for (conditions, fetched, said) in [
-            (json!([]), Some(2_500_000), "  a: it has fetched 2.5 MB of the backup\n"),
-            (json!([damage]), None, "  a: a file is damaged\n"),
+        let (fetching, replaying) = (json!({ "fetchedBytes": 2_500_000 }), json!({ "replayedLedger": 70 }));
+        for (conditions, restore, counts, said) in [
+            (json!([]), &fetching, true, "  a: it has fetched 2.5 MB of the backup\n"),
+            (json!([damage]), &fetching, false, "  a: a file is damaged\n"),
+            (
+                json!([damage]),
+                &replaying,
+                true,
+                "  a: its stellar-core applies the backup, and is at ledger 70\n",
+            ),
         ] {
             let node = json!({
                 "metadata": { "name": "a" },
                 "spec": { "nodeType": "Validator", "network": "A b", "version": "27" },
-                "status": { "conditions": conditions, "restore": { "fetchedBytes": 2_500_000 } },
+                "status": { "conditions": conditions, "restore": restore },
             });
             let (rows, mut out) = ([Row::of(&serde_json::from_value(node).unwrap())], Vec::new());
             Changes::default().show(&rows, &mut out).unwrap();
-            assert_eq!((rows[0].fetched, &*String::from_utf8(out).unwrap()), (fetched, said));
+            assert_eq!(
+                (rows[0].restored.is_some(), &*String::from_utf8(out).unwrap()),
+                (counts, said)
+            );
         }
     }
 }

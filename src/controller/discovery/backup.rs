@@ -28,8 +28,11 @@ pub(super) fn status(validator: &Validator, observed: &Observed) -> Option<Backu
 
 pub(super) fn restore(validator: &Validator, observed: &Observed) -> Option<RestoreStatus> {
     let answer = observed.checkups.get(&validator.pod.as_ref()?.uid)?.as_ref()?;
-    let fetched_bytes = answer.backup?.fetched?.try_into().ok()?;
-    Some(RestoreStatus { fetched_bytes })
+    let Progress { fetched, replayed, .. } = answer.backup?;
+    (fetched.is_some() || replayed.is_some()).then_some(RestoreStatus {
+        fetched_bytes: fetched.and_then(|bytes| bytes.try_into().ok()),
+        replayed_ledger: replayed,
+    })
 }
 
 pub(super) fn trouble(progress: Progress) -> Option<Trouble> {
@@ -124,5 +127,24 @@ mod tests {
         let found = answer("AWS_REGION").and_then(trouble).unwrap();
         assert!(found.message.starts_with("key AWS_REGION of"), "{found:?}");
         assert_eq!([answer("run this"), answer(&"A".repeat(96))], [None, None]);
+    }
+
+    #[test]
+    fn a_restore_has_a_status_during_its_download_and_its_replay() {
+        let validator = member("a", "10.0.0.1");
+        let mut observed = Observed::new(snapshot(Vec::new()), Roster::default());
+        for (answer, expected) in [
+            (r#"{"backup":{"fetched":5}}"#, r#"{"fetchedBytes":5}"#),
+            (r#"{"backup":{"ledger":127,"replayed":70}}"#, r#"{"replayedLedger":70}"#),
+            (r#"{"backup":{"ledger":127}}"#, "null"),
+        ] {
+            observed
+                .checkups
+                .insert(validator.pod.clone().unwrap().uid, from_text(answer));
+            assert_eq!(
+                serde_json::to_string(&restore(&validator, &observed)).unwrap(),
+                expected
+            );
+        }
     }
 }

@@ -6,10 +6,12 @@ use axum::http::Method;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
+use super::Latest;
+use super::voting::Verdict;
 use crate::labels;
 use crate::ledger::backup::{PATH, Progress, STALE_AFTER};
 use crate::ledger::checkup::Checkup;
-use crate::ledger::from_text;
+use crate::ledger::{Ledger, from_text};
 use crate::util::http::client::request;
 
 const PERIOD: Duration = Duration::from_secs(5);
@@ -23,6 +25,7 @@ pub(super) async fn ask() -> Option<Progress> {
 /// Asks until it is dropped.
 pub(super) async fn follow<F: Future<Output = Option<Progress>>>(
     ask: impl Fn() -> F,
+    core: watch::Receiver<Latest>,
     checkup: &watch::Sender<Checkup>,
 ) {
     let (mut last, mut highest, mut since) = (Progress::default(), 0, Instant::now());
@@ -32,9 +35,23 @@ pub(super) async fn follow<F: Future<Output = Option<Progress>>>(
             (highest, since) = (last.ledger, Instant::now());
         }
         let is_stale = last.is_stale || since.elapsed() >= STALE_AFTER;
-        checkup.send_modify(|checkup| checkup.backup = Some(Progress { is_stale, ..last }));
+        let replayed = replayed(&core.borrow(), last.ledger);
+        checkup.send_modify(|checkup| {
+            checkup.backup = Some(Progress {
+                is_stale,
+                replayed,
+                ..last
+            })
+        });
         tokio::time::sleep(PERIOD).await;
     }
+}
+
+/// Only a restore puts a checkpoint on the volume that stellar-core has not reached. `stellar-core catchup` answers `/info`.
+fn replayed(core: &Latest, safe: u32) -> Option<u32> {
+    let own = Ledger::of_info(core.info.as_deref()?)?.number;
+    // The answer of a voter may be older than its last checkpoint.
+    (own < safe && matches!(core.verdict, Verdict::NotVoting(_))).then_some(own)
 }
 
 #[cfg(test)]
@@ -58,7 +75,11 @@ mod tests {
                     ..Progress::default()
                 }))
             };
-            let _ = tokio::time::timeout(STALE_AFTER * 2, follow(ask, &checkup)).await;
+            let _ = tokio::time::timeout(
+                STALE_AFTER * 2,
+                follow(ask, watch::Sender::default().subscribe(), &checkup),
+            )
+            .await;
             assert_eq!(checkup.borrow().backup.unwrap().is_stale, is_stale);
         }
     }
@@ -67,7 +88,26 @@ mod tests {
     async fn a_backup_that_is_far_behind_its_volume_is_stale_at_once() {
         let checkup = watch::Sender::new(Checkup::default());
         let ask = || std::future::ready(from_text(r#"{"ledger":63,"isStale":true}"#));
-        let _ = tokio::time::timeout(PERIOD, follow(ask, &checkup)).await;
+        let _ = tokio::time::timeout(PERIOD, follow(ask, watch::Sender::default().subscribe(), &checkup)).await;
         assert!(checkup.borrow().backup.unwrap().is_stale);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_stellar_core_below_its_own_archive_replays() {
+        let (silent, voting) = (
+            || Verdict::NotVoting(String::new()),
+            Verdict::Voting {
+                ledger: 126,
+                until: PERIOD,
+            },
+        );
+        for (verdict, own, expected) in [(silent(), 70, Some(70)), (silent(), 127, None), (voting, 126, None)] {
+            let info = serde_json::json!({ "info": { "ledger": { "num": own, "hash": "ab".repeat(32) } } });
+            let (_, core) = watch::channel(Latest::new(verdict, Some(&info.to_string())));
+            let checkup = watch::Sender::new(Checkup::default());
+            let ask = || std::future::ready(from_text(r#"{"ledger":127}"#));
+            let _ = tokio::time::timeout(PERIOD, follow(ask, core, &checkup)).await;
+            assert_eq!(checkup.borrow().backup.unwrap().replayed, expected);
+        }
     }
 }

@@ -12,6 +12,7 @@ use prometheus_client::registry::Registry;
 use serde_json::Value;
 
 use super::connect::Connections;
+use crate::ledger::backup::Name;
 use crate::metrics::Format;
 
 /// Name, meaning, and place in `/info`, to which `history` was added.
@@ -115,7 +116,13 @@ pub(crate) const STATES: [(&str, &str); 6] = [
 type Labels = Vec<(&'static str, String)>;
 
 /// All metrics. `info` is the last answer of stellar-core; without one, only the program's own are known.
-pub(super) fn text(info: Option<&Value>, is_voting: bool, connections: Connections, format: Format) -> String {
+pub(super) fn text(
+    info: Option<&Value>,
+    is_voting: bool,
+    connections: Connections,
+    damaged: Option<Name>,
+    format: Format,
+) -> String {
     let mut registry = Registry::default();
     if let Some(info) = info {
         add_fields(&mut registry, info);
@@ -142,6 +149,12 @@ pub(super) fn text(info: Option<&Value>, is_voting: bool, connections: Connectio
         let gauge: Gauge = Gauge::default();
         gauge.set(value);
         own.register(name, help, gauge);
+    }
+    if let Some(file) = damaged {
+        let family = Family::<Labels, Gauge>::default();
+        family.get_or_create(&vec![("file", file.into())]).set(1);
+        let help = "1 for a missing or damaged file of the backup that the validator cannot replace; the label file has its path";
+        own.register("backup_damaged", help, family);
     }
     let mut text = String::new();
     // Writing into a string does not fail.
@@ -256,6 +269,10 @@ mod tests {
         dialled: 1,
     };
 
+    fn damaged() -> Option<Name> {
+        "bucket/a.gz".to_owned().try_into().ok()
+    }
+
     fn answer() -> Value {
         let mut answer: Value = serde_json::from_str(&info("Synced!", 8, 1, 3)).unwrap();
         answer["info"]["history"] = serde_json::json!({
@@ -269,7 +286,7 @@ mod tests {
     #[test]
     fn an_answer_becomes_the_metrics_of_the_exporter() {
         let answer = answer();
-        let text = text(Some(&answer["info"]), true, CONNECTIONS, Format::Prometheus);
+        let text = text(Some(&answer["info"]), true, CONNECTIONS, damaged(), Format::Prometheus);
         let labels =
             r#"{ver_major="26",ver_minor="1",ver_patch="0",build="v26.1.0-private",network="Private core rig ; 2026"}"#;
         for line in [
@@ -281,6 +298,7 @@ mod tests {
             &format!("stellar_core_synced{labels} 1"),
             &format!("stellar_core_catching_up{labels} 0"),
             "stellar_health_voting 1",
+            r#"stellar_health_backup_damaged{file="bucket/a.gz"} 1"#,
             "stellar_health_group_peers_connected 3",
         ] {
             assert!(text.lines().any(|one| one == line), "{line} is not in\n{text}");
@@ -302,7 +320,7 @@ mod tests {
     #[test]
     fn alerts_and_dashboard_name_only_what_is_exported() {
         let answer = answer();
-        let text = text(Some(&answer["info"]), true, CONNECTIONS, Format::Prometheus);
+        let text = text(Some(&answer["info"]), true, CONNECTIONS, damaged(), Format::Prometheus);
         let samples: BTreeSet<&str> = text.lines().filter_map(|line| line.split(['{', ' ']).next()).collect();
         for content in [
             include_str!("../../../manifests/monitoring/rules.yaml"),
@@ -319,7 +337,7 @@ mod tests {
 
     #[test]
     fn without_an_answer_only_its_own_metrics_are_known() {
-        let text = text(None, false, Connections::default(), Format::OpenMetrics);
+        let text = text(None, false, Connections::default(), None, Format::OpenMetrics);
         assert!(
             text.contains("stellar_health_voting 0\n") && !text.contains("stellar_core_"),
             "{text}"
@@ -327,6 +345,8 @@ mod tests {
         let odd = serde_json::json!({ "build": "stellar-core 11.1 (324c)", "ledger": { "num": "8" } });
         let labels: Vec<String> = labels(&odd).into_iter().map(|(_, value)| value).collect();
         assert_eq!(labels, ["11", "1", "unknown", "stellar-core_11.1_324c", "unknown"]);
-        assert!(!super::text(Some(&odd), false, Connections::default(), Format::OpenMetrics).contains("ledger_num"));
+        assert!(
+            !super::text(Some(&odd), false, Connections::default(), None, Format::OpenMetrics).contains("ledger_num")
+        );
     }
 }

@@ -37,6 +37,7 @@ use tokio::time::{Instant, MissedTickBehavior};
 use super::own_group::OwnGroup;
 use crate::core_config::pod_paths::{DATA_DIR, LISTENING_PATH, VOTING_PATH};
 use crate::crd::default_peer_port;
+use crate::ledger::backup::{Name, Progress};
 use crate::ledger::checkup::{self, Checkup};
 use crate::ledger::{live, maintenance, to_text};
 use crate::metrics::Format;
@@ -142,6 +143,8 @@ impl Health {
         let (examined, checked) = watch::channel(Checkup::default());
         let following_protocols = protocols::follow(&core, latest.clone(), &examined);
         let following_start = starting::follow(latest.clone(), history.clone(), &examined);
+        let following_backup = backup::follow(backup::ask, latest.clone(), &examined);
+        let backed_up = checked.clone();
         let introducer = Arc::new(Introducer {
             core: core.clone(),
             peer_port: Arc::clone(&peer_port),
@@ -217,6 +220,7 @@ impl Health {
                         &scraped.borrow(),
                         &history.borrow(),
                         *connections.borrow(),
+                        backed_up.borrow().backup.and_then(Progress::damaged_file),
                         begin.elapsed(),
                     ))
                 }),
@@ -232,7 +236,7 @@ impl Health {
             () = following_protocols => {}
             () = following_start => {}
             () = volume::follow(self.data_dir, &examined) => {}
-            () = backup::follow(backup::ask, &examined), if self.backup.is_some() => {}
+            () = following_backup, if self.backup.is_some() => {}
             () = follow_history(&core, published) => {}
         }
         Ok(())
@@ -276,7 +280,14 @@ impl Latest {
     }
 
     /// Renders the metrics once, however many ask. The next poll replaces them.
-    fn metrics(&self, format: Format, history: &Value, connections: Connections, now: Duration) -> Bytes {
+    fn metrics(
+        &self,
+        format: Format,
+        history: &Value,
+        connections: Connections,
+        damaged: Option<Name>,
+        now: Duration,
+    ) -> Bytes {
         let rendered = match format {
             Format::OpenMetrics => &self.open_metrics,
             Format::Prometheus => &self.prometheus,
@@ -286,7 +297,14 @@ impl Latest {
             if let Some(Value::Object(info)) = &mut info {
                 info.insert("history".to_owned(), history.clone());
             }
-            metrics::text(info.as_ref(), self.verdict.at(now).is_ok(), connections, format).into()
+            metrics::text(
+                info.as_ref(),
+                self.verdict.at(now).is_ok(),
+                connections,
+                damaged,
+                format,
+            )
+            .into()
         };
         rendered.get_or_init(render).clone()
     }
@@ -311,11 +329,12 @@ fn scrape(
     latest: &Latest,
     history: &Value,
     connections: Connections,
+    damaged: Option<Name>,
     now: Duration,
 ) -> impl IntoResponse + use<> {
     let accept = headers.get(header::ACCEPT).and_then(|value| value.to_str().ok());
     let format = Format::accepted(accept.unwrap_or_default());
-    let text = latest.metrics(format, history, connections, now);
+    let text = latest.metrics(format, history, connections, damaged, now);
     ([(header::CONTENT_TYPE, format.content_type())], text)
 }
 
@@ -413,7 +432,7 @@ mod tests {
     fn all_requests_between_two_polls_share_one_parse_and_one_rendering() {
         let latest = Latest::new(Verdict::NotVoting(String::new()), Some(&info("Synced!", 100, 1, 2)));
         assert!(Arc::ptr_eq(&latest.info().unwrap(), &latest.info().unwrap()));
-        let ask = |format| latest.metrics(format, &Value::Null, Connections::default(), Duration::ZERO);
+        let ask = |format| latest.metrics(format, &Value::Null, Connections::default(), None, Duration::ZERO);
         let formats = [Format::OpenMetrics, Format::Prometheus];
         let (first, second) = (formats.map(ask), formats.map(ask));
         assert_eq!(
