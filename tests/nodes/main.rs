@@ -9,13 +9,16 @@
 
 mod absence;
 mod backup;
+mod client;
 mod external_archives;
 mod import;
 mod local_port;
+mod minio;
 mod network;
 mod own_stateful_sets;
 mod protected;
 mod random_faults;
+mod refill;
 mod store;
 
 use test_kit::{Cluster, SOON, Validators, root, wait_for};
@@ -24,11 +27,15 @@ const NAMESPACE: &str = "stellar";
 
 /// Installs the operator with its defaults, into a namespace that exists, and waits until its webhook answers.
 async fn install() -> Cluster {
+    install_overlay("existing-namespace").await
+}
+
+async fn install_overlay(overlay: &str) -> Cluster {
     let cluster = Cluster::connect();
     cluster
         .kubectl(&["create", "namespace", NAMESPACE], "")
         .ok("the namespace");
-    for part in ["manifests/crd", "manifests/overlays/existing-namespace"] {
+    for part in ["manifests/crd", &format!("manifests/overlays/{overlay}")] {
         let path = root().join(part).display().to_string();
         cluster.kubectl(&["apply", "--server-side", "-k", &path], "").ok(part);
     }

@@ -16,11 +16,12 @@ pub(crate) const LONG: Duration = Duration::from_secs(420);
 
 pub(crate) struct Network {
     cluster: Cluster,
+    namespace: &'static str,
     work: TempDir,
 }
 
 /// The version of an image on the nodes.
-fn version(name: &str) -> Option<String> {
+pub(crate) fn version(name: &str) -> Option<String> {
     let file = Path::new(&std::env::var("NODE_IMAGES").unwrap()).join(format!("{name}.name"));
     Some(fs::read_to_string(file).ok()?.trim().rsplit(':').next()?.to_owned())
 }
@@ -99,8 +100,17 @@ impl Network {
     }
 
     async fn written(flags: &str) -> Self {
-        let (cluster, work) = (install().await, tempfile::tempdir().unwrap());
-        let network = Self { cluster, work };
+        Self::in_namespace(install().await, NAMESPACE, flags)
+    }
+
+    /// Writes the whole directory, for a cluster that has the operator.
+    pub(crate) fn in_namespace(cluster: Cluster, namespace: &'static str, flags: &str) -> Self {
+        let work = tempfile::tempdir().unwrap();
+        let network = Self {
+            cluster,
+            namespace,
+            work,
+        };
         assert!(network.run(&format!("init own {flags}")).0);
         let version = version("core").unwrap();
         let env = "[{name: STAND_IN_CHECKPOINT, value: '8'}, {name: STAND_IN_LEDGER_SECONDS, value: '1'}]";
@@ -115,9 +125,9 @@ impl Network {
     fn program(&self, command: &str) -> Command {
         let mut program = Command::new(operator_binary());
         program.args(command.split(' '));
-        // It contacts no cluster.
-        if !command.starts_with("backup ") {
-            program.args(["--namespace", NAMESPACE]);
+        // These take no namespace.
+        if !command.starts_with("backup ") && !command.ends_with("--add-validator") {
+            program.args(["--namespace", self.namespace]);
         }
         program
             .env("KUBECONFIG", self.cluster.kubeconfig())
@@ -144,6 +154,10 @@ impl Network {
             .await;
     }
 
+    pub(crate) fn write(&self, file: &str, text: &str) {
+        fs::write(self.work.path().join("own").join(file), text).unwrap();
+    }
+
     pub(crate) fn edit(&self, file: &str, old: &str, new: &str) {
         let path = self.work.path().join("own").join(file);
         let text = fs::read_to_string(&path).unwrap();
@@ -165,7 +179,7 @@ impl Network {
     }
 
     pub(crate) fn try_kubectl(&self, command: &str) -> Output {
-        let words: Vec<&str> = ["--namespace", NAMESPACE]
+        let words: Vec<&str> = ["--namespace", self.namespace]
             .into_iter()
             .chain(command.split(' '))
             .collect();

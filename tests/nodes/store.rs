@@ -109,6 +109,6 @@ impl Files {
     }
 }
 
-fn checkpoint_of(path: &Path) -> Option<u32> {
+pub(crate) fn checkpoint_of(path: &Path) -> Option<u32> {
     u32::from_str_radix(path.file_name()?.to_str()?.split(['-', '.']).nth(1)?, 16).ok()
 }
