@@ -1,4 +1,5 @@
-//! What a first backup and a restore cost, by the age of the network. It needs rclone 1.65 or later, and 5 GB of disk.
+//! What a first backup, a restore and an outage cost, by the age of the network. It needs rclone 1.65 or later, and
+//! 5 GB of disk.
 //!
 //! The program runs as in a pod, on synthetic archives. A proxy before `rclone serve s3` counts and delays each request.
 
@@ -29,6 +30,8 @@ use tokio::process::{Child, Command};
 
 const LATENCY: Duration = Duration::from_millis(30);
 const PATIENCE: Duration = Duration::from_secs(900);
+/// The checkpoints of an hour.
+const OUTAGE: u32 = 11;
 const MB: u64 = 1_000_000;
 
 /// Requests, and the bytes of their bodies and answers.
@@ -62,7 +65,7 @@ async fn main() {
                 time,
                 kib,
             },
-        ) in ["safe", "restored"].into_iter().zip(&costs)
+        ) in ["safe", "restored", "safe after an outage"].into_iter().zip(&costs)
         {
             let (seconds, moved, memory) = (time.as_secs_f64(), *bytes as f64 / MB as f64, kib / 1024);
             println!(
@@ -80,11 +83,12 @@ async fn main() {
     }
 }
 
-/// The first backup of an archive, and the restore from a store that has all of it.
-async fn measure(checkpoints: u32, megabytes: u64) -> [Cost; 2] {
+/// The first backup of an archive, the restore from a store that has all of it, and the backup of a further hour.
+async fn measure(checkpoints: u32, megabytes: u64) -> [Cost; 3] {
     let directory = tempfile::tempdir().unwrap();
     let (root, archive) = (directory.path(), directory.path().join("store/bucket/whole"));
-    let (last, hash) = write_archive(&archive, checkpoints, megabytes);
+    let mut source = source(&archive, checkpoints, megabytes);
+    let (last, hash) = publish(&mut source, &archive, checkpoints);
     let (_rclone, store) = serve(&root.join("store")).await;
     let program = |arguments: &str| {
         let mut command = Command::new(env!("CARGO_BIN_EXE_stellar-operator"));
@@ -102,10 +106,12 @@ async fn measure(checkpoints: u32, megabytes: u64) -> [Cost; 2] {
         free_address().await,
         Client::builder(TokioExecutor::new()).build_http::<String>(),
     );
-    let sidecar = program(&format!(
-        "history --dir store/bucket/whole --backup s3://bucket/first --listen {address}"
-    ));
-    let safe = cost(sidecar, async |_| {
+    let sidecar = || {
+        program(&format!(
+            "history --dir store/bucket/whole --backup s3://bucket/first --listen {address}"
+        ))
+    };
+    let is_safe = async |last: u32| {
         let Ok(answer) = client.get(format!("http://{address}/backup").parse().unwrap()).await else {
             return false;
         };
@@ -113,8 +119,8 @@ async fn measure(checkpoints: u32, megabytes: u64) -> [Cost; 2] {
             .await
             .unwrap();
         serde_json::from_slice::<Value>(&body).unwrap()["ledger"] == last
-    })
-    .await;
+    };
+    let safe = cost(sidecar(), async |_| is_safe(last).await).await;
 
     let seed = stellar_strkey::ed25519::PrivateKey([1; 32]).as_unredacted().to_string();
     let config = format!("NETWORK_PASSPHRASE=\"{NETWORK}\"\nNODE_SEED=\"{}\"\n", seed.as_str());
@@ -134,7 +140,9 @@ async fn measure(checkpoints: u32, megabytes: u64) -> [Cost; 2] {
             .is_some()
     })
     .await;
-    [safe, restored]
+
+    let (last, _) = publish(&mut source, &archive, OUTAGE);
+    [safe, restored, cost(sidecar(), async |_| is_safe(last).await).await]
 }
 
 async fn cost(mut process: Child, is_done: impl AsyncFn(&mut Child) -> bool) -> Cost {
@@ -157,8 +165,8 @@ async fn cost(mut process: Child, is_done: impl AsyncFn(&mut Child) -> bool) -> 
     }
 }
 
-/// Returns the number and the short hash of its last ledger.
-fn write_archive(directory: &Path, checkpoints: u32, megabytes: u64) -> (u32, String) {
+/// It writes the large file, which all checkpoints name.
+fn source(directory: &Path, checkpoints: u32, megabytes: u64) -> Synthetic {
     // A bucket list has two buckets for each power of four of its ledgers.
     let last = checkpoints * 64 - 1;
     let mut source = Synthetic::new(64, last.ilog2());
@@ -172,12 +180,18 @@ fn write_archive(directory: &Path, checkpoints: u32, megabytes: u64) -> (u32, St
         (0..megabytes).for_each(|_| file.write_all(&block).unwrap());
         file.finish().unwrap();
     }
+    source
+}
+
+/// Adds checkpoints, and returns the number and the short hash of the last ledger.
+fn publish(source: &mut Synthetic, directory: &Path, checkpoints: u32) -> (u32, String) {
     for (path, content) in (0..checkpoints).flat_map(|_| source.next_checkpoint()) {
         if path == ROOT || !directory.join(&path).exists() {
             write(&directory.join(&path), &pack(&path, &content));
         }
     }
-    (last, hex(&source.hashes[last as usize][..8]))
+    let last = source.hashes.len() - 1;
+    (last as u32, hex(&source.hashes[last][..8]))
 }
 
 fn write(path: &Path, bytes: &[u8]) {
