@@ -266,11 +266,12 @@ soak: ## Five minutes left alone, twenty nodes at rest, power cuts with late kub
 
 # A cluster for each size, so that none inherits what another left.
 SCALE_VALIDATORS ?= 10 100 1000 100x10
-scale: ## Figures with 10, 100 and 1,000 validators and 100 groups of 10, or SCALE_VALIDATORS="10 5000 20x10", and plots
+scale: ## Figures with 10, 100 and 1,000 validators and 100 groups of 10, or SCALE_VALIDATORS="10 5000 20x10", and in a full cluster
 	@cargo build --workspace
 	@cargo build --workspace --release --bins --test scale
-	@cargo test --workspace --release --test scale -- plot:: results::
+	@cargo test --workspace --release --test scale -- results::
 	@CLUSTER_AUDIT=1 tests/cluster/with cargo test --workspace --release --test scale -- --nocapture an_eleventh_joins_ten
+	@CLUSTER_AUDIT=1 tests/cluster/with cargo test --workspace --release --test scale -- --nocapture among_unrelated_objects
 	@for size in $(SCALE_VALIDATORS); do \
 	  CLUSTER_AUDIT=1 SCALE_VALIDATORS=$$size SCALE_RESULTS=$(CURDIR)/benches/results \
 	    tests/cluster/with cargo test --workspace --release --test scale -- --nocapture figures || exit; done

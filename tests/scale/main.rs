@@ -1,6 +1,6 @@
 //! Many validators on one control plane: the latency to the ConfigMap, and the API calls, memory and CPU at rest.
 //!
-//! `make scale` prints the figures and stores them with plots; no time is asserted. The test asserts that every
+//! `make scale` prints the figures and stores them; no time is asserted. The test asserts that every
 //! validator is in a list and that nothing is listed or written at rest. `SCALE_VALIDATORS` (10) and `SCALE_CHANGES`
 //! (100) set the size, `SCALE_RESULTS` the directory for the figures. `SCALE_VALIDATORS=100x10` is 100 groups of 10.
 
@@ -14,9 +14,9 @@
 mod changes;
 mod create;
 mod lists;
-mod plot;
 mod results;
 mod ten;
+mod unrelated;
 mod usage;
 
 use std::time::{Duration, Instant};
@@ -170,7 +170,7 @@ async fn figures() {
         p99: changes.percentile(99),
         idle_calls: rest.total(),
         idle_cpu,
-        at_rest: resting.resident,
+        at_rest: usage.resident,
         most: end.most,
         cpu_of_1000_changes: cpu * 1000.0 / wanted as f64,
         until_listed,

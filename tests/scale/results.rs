@@ -1,4 +1,4 @@
-//! Stores the figures of every measured size in a file, and plots those of one group against the number of validators.
+//! Stores the figures of every measured size in a file.
 //!
 //! A new measurement of a size replaces its line, so that sizes can be measured separately; each line has its date.
 
@@ -6,8 +6,6 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use stellar_k8s::util::clock;
-
-use crate::plot::{Line, Plot};
 
 /// The variable with the directory for the figures; without it they are only printed.
 const DIRECTORY: &str = "SCALE_RESULTS";
@@ -38,7 +36,7 @@ pub(crate) struct Figures {
 }
 
 impl Figures {
-    /// Adds the figures to the file and redraws the plots.
+    /// Adds the figures to the file.
     pub(crate) fn record(&self) {
         let Some(directory) = std::env::var_os(DIRECTORY).map(PathBuf::from) else {
             return;
@@ -46,12 +44,8 @@ impl Figures {
         let text = fs::read_to_string(directory.join(FILE)).unwrap_or_default();
         let today = clock::now().strftime("%F").to_string();
         let lines = with_line(&text, self, &today);
-        let figures: Vec<Self> = lines.iter().map(|line| Self::read(line)).collect();
         write(&directory, FILE, &format!("{HEAD}\n{}\n", lines.join("\n")));
-        for (name, plot) in plots(&figures) {
-            write(&directory, &format!("scale-{name}.svg"), &plot.svg());
-        }
-        println!("written: {FILE} and plots in {}", directory.display());
+        println!("written: {FILE} in {}", directory.display());
     }
 
     /// The size: the groups, and the validators in all of them.
@@ -110,47 +104,6 @@ fn with_line(text: &str, figures: &Figures, date: &str) -> Vec<String> {
     lines
 }
 
-fn plots(figures: &[Figures]) -> [(&'static str, Plot); 4] {
-    let one_group = || figures.iter().filter(|each| each.groups == 1);
-    let line = |name: &'static str, value: fn(&Figures) -> f64| Line {
-        name,
-        points: one_group().map(|each| (each.validators, value(each))).collect(),
-    };
-    [
-        (
-            "latency",
-            Plot {
-                title: "A pod's new address to the ConfigMap, ms (250 ms of it settle time)",
-                lines: vec![line("p50", |each| each.p50), line("p99", |each| each.p99)],
-            },
-        ),
-        (
-            "calls",
-            Plot {
-                title: "API calls in a minute of rest",
-                lines: vec![line("", |each| each.idle_calls as f64)],
-            },
-        ),
-        (
-            "memory",
-            Plot {
-                title: "Resident memory, MiB",
-                lines: vec![
-                    line("at rest", |each| f64::from(each.at_rest)),
-                    line("most", |each| f64::from(each.most)),
-                ],
-            },
-        ),
-        (
-            "cpu",
-            Plot {
-                title: "CPU seconds for 1,000 changes",
-                lines: vec![line("", |each| each.cpu_of_1000_changes)],
-            },
-        ),
-    ]
-}
-
 fn write(directory: &Path, name: &str, text: &str) {
     fs::create_dir_all(directory).expect("the directory of results");
     fs::write(directory.join(name), text).expect("a file of results");
@@ -175,7 +128,4 @@ fn a_size_measured_again_replaces_its_line() {
     let read: Vec<Figures> = lines.iter().map(|line| Figures::read(line)).collect();
     assert_eq!(read, [of(1, 10, 1.0), of(1, 1000, 2.0), of(100, 1000, 4.0)]);
     assert!(lines[0].starts_with("10,1,2026-01-02,") && lines[1].starts_with("1000,1,2026-01-03,"));
-    for (_, plot) in plots(&read) {
-        assert!(plot.lines.iter().all(|line| line.points.len() == 2), "one group each");
-    }
 }
