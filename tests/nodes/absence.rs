@@ -34,9 +34,15 @@ async fn a_validator_returns_from_any_absence() {
     let others = || network.kubectl("get pods validator-1-0 validator-2-0 validator-3-0 -o jsonpath={..metadata.uid}");
     network.until_all_vote().await;
     let before = others();
+    let restarts = || {
+        network.kubectl(
+            "get events --field-selector reason=Restarting --no-headers -o custom-columns=N:.metadata.name,A:.action",
+        )
+    };
     let only: Option<u64> = std::env::var("AWAY").ok().map(|text| text.parse().unwrap());
     for (ledgers, end) in only.map_or(absences.to_vec(), |ledgers| vec![(ledgers, "-KILL")]) {
         let left = reaches(&network, "validator-4", 10).await;
+        let earlier = restarts();
         signal("validator-4", "-STOP");
         let back = reaches(&network, "validator-1", left + ledgers).await;
         signal("validator-4", end);
@@ -47,9 +53,13 @@ async fn a_validator_returns_from_any_absence() {
             "away from ledger {left} to {back}, {end}: it votes after {:.0?}",
             began.elapsed()
         );
-        println!(
-            "{}",
-            network.kubectl("get events --field-selector reason=Restarting --no-headers")
+        let all = restarts();
+        let new: Vec<&str> = all.lines().filter(|event| !earlier.contains(event)).collect();
+        println!("restarts: {new:?}");
+        let is_for_it = |event: &&str| event.starts_with("validator-4") && event.ends_with("RestartForCheckpoint");
+        assert!(
+            new.len() <= 1 && new.iter().all(is_for_it),
+            "one restart at most, for the checkpoint: {new:?}"
         );
     }
     assert_eq!(others(), before);

@@ -32,7 +32,10 @@ fn ledger(guests: &Guests) -> u64 {
 /// Installs or upgrades a release of the chart in the directory `SDF_CHART`, or else a StatefulSet of its shape.
 fn release(guests: &Guests, number: usize, is_validator: bool) {
     let Ok(chart) = std::env::var("SDF_CHART") else {
-        return guests.apply(number, &json!({ "NODE_IS_VALIDATOR": is_validator }));
+        // By default, peers remember the ledgers of one minute only.
+        let config =
+            json!({ "NODE_IS_VALIDATOR": is_validator, "MAX_SLOTS_TO_REMEMBER": 120, "PARALLEL_LEDGER_APPLY": false });
+        return guests.apply(number, &config);
     };
     let set = Guests::stateful_set(number);
     let tag = set["spec"]["template"]["spec"]["containers"][0]["image"]
