@@ -9,7 +9,7 @@ use crate::join::are_connected;
 async fn cluster(validators: &Validators, numbers: &[usize]) -> TestEnv {
     let options = Options::default()
         .with("--restart", "live")
-        .with("--rollout-spacing", "0");
+        .with("--rollout-spacing", "20");
     let env = TestEnv::start("organisation", options).await;
     let entries = [1, 2, 3].map(|number| {
         let key = validators.public_key(number);
@@ -47,6 +47,14 @@ async fn allows_evictions(env: &TestEnv, count: u32) {
     .await;
 }
 
+async fn status_says(env: &TestEnv, words: &str) {
+    wait_for(&format!("the status to say {words:?}"), SOON, async || {
+        let conditions = env.get("stellarnode/validator-1")?["status"]["conditions"].to_string();
+        conditions.contains(words).then_some(())
+    })
+    .await;
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_restart_waits_for_a_colleague_under_another_operator() {
     let validators = Validators::new(3);
@@ -61,15 +69,11 @@ async fn a_restart_waits_for_a_colleague_under_another_operator() {
     change(&there, "validator-3", &json!({ "suspended": true }));
     allows_evictions(&here, 0).await;
     change(&here, "validator-1", &json!({ "version": "27.1.0" }));
-    wait_for("the status to name the missing one", SOON, async || {
-        let conditions = here.get("stellarnode/validator-1")?["status"]["conditions"].to_string();
-        conditions
-            .contains("of its organisation, which takes no part in consensus")
-            .then_some(())
-    })
-    .await;
+    status_says(&here, "of its organisation, which takes no part in consensus").await;
     assert_eq!(pods(), before);
 
     change(&there, "validator-3", &json!({ "suspended": false }));
-    wait_for("its restart", 2 * SOON, async || (pods() > before).then_some(())).await;
+    status_says(&here, "was missing at ledger").await;
+    // Its window comes every 72 ledgers, each of one second.
+    wait_for("its restart", 4 * SOON, async || (pods() > before).then_some(())).await;
 }
