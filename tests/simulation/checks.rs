@@ -4,6 +4,7 @@ use stellar_k8s::controller::discovery::decide::{Plan, make_plan};
 use stellar_k8s::controller::model::options::{Options, RestartMode};
 use stellar_k8s::controller::model::snapshot::{Cause, Slot, Snapshot, Validator};
 use stellar_k8s::controller::model::times;
+use stellar_k8s::controller::observe::observed::Observed;
 use stellar_k8s::controller::peering::groups::{self, Group, Member};
 use stellar_k8s::controller::rollout::needs::loaded_view;
 use stellar_k8s::controller::rollout::plan::{SlotPlan, Step};
@@ -31,7 +32,7 @@ pub(crate) fn check(snapshot: &Snapshot, plan: &Plan, options: &Options) {
 
 /// R1, R6: the same state gives the same plan.
 pub(crate) fn check_determinism(snapshot: &Snapshot, plan: &Plan, options: &Options) {
-    assert_eq!(*plan, make_plan(&snapshot.clone().into(), options));
+    assert_eq!(*plan, make_plan(&Observed::with_sidecars(snapshot.clone()), options));
 }
 
 /// R5: a running pod with an IP keeps its place however long it is not ready, and no list loses its last address.
@@ -182,7 +183,7 @@ pub(crate) fn is_idle(slots: &SlotPlan) -> bool {
 /// is left to do.
 pub(crate) fn assert_converged(world: &World) {
     let snapshot = world.snapshot();
-    let plan = make_plan(&snapshot.clone().into(), &world.options);
+    let plan = make_plan(&Observed::with_sidecars(snapshot.clone()), &world.options);
     assert!(
         plan.lists.is_empty() && plan.records.is_empty() && plan.removals.is_empty(),
         "something is left to write: {plan:?}"

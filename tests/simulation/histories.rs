@@ -5,6 +5,7 @@ use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
 use stellar_k8s::controller::discovery::decide::make_plan;
 use stellar_k8s::controller::model::options::{Options, RestartMode};
+use stellar_k8s::controller::observe::observed::Observed;
 
 use crate::checks::{assert_converged, check, check_determinism};
 use crate::happenings::{Cast, Happening, SecondNetwork, happening};
@@ -175,7 +176,7 @@ fn live(world: &mut World, seen: &mut Seen, moment: &Moment, cast: Cast) {
         let troubled = cycle < TROUBLED;
         let ages = if troubled { moment.ages } else { Ages::default() };
         let snapshot = seen.with(ages, world);
-        let plan = make_plan(&snapshot.clone().into(), &world.options);
+        let plan = make_plan(&Observed::with_sidecars(snapshot.clone()), &world.options);
         check(&snapshot, &plan, &world.options);
         if cycle % TROUBLED == 1 {
             check_determinism(&snapshot, &plan, &world.options);

@@ -8,6 +8,7 @@ use stellar_k8s::controller::discovery::order::Write;
 use stellar_k8s::controller::model::conditions::ConditionType;
 use stellar_k8s::controller::model::snapshot::{LastRestart, ListId, PublishedList, Slot, SlotLease, Snapshot};
 use stellar_k8s::controller::observe::convert::mirrored;
+use stellar_k8s::controller::observe::observed::Observed;
 use stellar_k8s::controller::rollout::plan::{PlannedSlots, Step};
 use stellar_k8s::crd::Network;
 use stellar_k8s::labels;
@@ -50,7 +51,7 @@ impl Writes {
 impl World {
     /// Runs one cycle of an operator that sees `snapshot`.
     pub(crate) fn operate(&mut self, snapshot: &Snapshot, fault: Fault) -> Plan {
-        let plan = make_plan(&snapshot.clone().into(), &self.options);
+        let plan = make_plan(&Observed::with_sidecars(snapshot.clone()), &self.options);
         self.carry_out(snapshot, &plan, fault);
         plan
     }
@@ -211,7 +212,7 @@ impl World {
             let same = present.iter().find(|other| other.uid == validator.uid);
             validator.pod = same.and_then(|other| other.pod.clone());
         }
-        let plan = make_plan(&now.clone().into(), &self.options);
+        let plan = make_plan(&Observed::with_sidecars(now.clone()), &self.options);
         plan.slots.values().any(|slots| slots.steps.contains(step))
     }
 

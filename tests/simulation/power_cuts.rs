@@ -5,6 +5,7 @@ use std::time::Duration;
 use stellar_k8s::controller::discovery::decide::make_plan;
 use stellar_k8s::controller::model::conditions::ConditionType;
 use stellar_k8s::controller::model::options::{Options, RestartMode};
+use stellar_k8s::controller::observe::observed::Observed;
 use stellar_k8s::controller::peering::groups;
 use stellar_k8s::controller::peering::links::Acquaintance;
 
@@ -210,7 +211,7 @@ fn a_member_that_may_not_restart_reports_that_its_group_is_not_connected() {
     let mut world = network_of(6, RestartMode::Changed);
     world.options.restart = RestartMode::Never;
     let reasons = |world: &World| {
-        let reports = make_plan(&world.snapshot().into(), &world.options)
+        let reports = make_plan(&Observed::with_sidecars(world.snapshot()), &world.options)
             .reports
             .into_values();
         let conditions = reports.flat_map(|report| report.conditions);

@@ -10,6 +10,7 @@ use serde_json::json;
 use stellar_k8s::controller::discovery::decide::make_plan;
 use stellar_k8s::controller::model::options::RestartMode;
 use stellar_k8s::controller::model::snapshot::Slot;
+use stellar_k8s::controller::observe::observed::Observed;
 use stellar_k8s::core_config::QuorumSet;
 use stellar_strkey::ed25519::PublicKey;
 
@@ -112,13 +113,13 @@ impl World {
     }
 
     fn waiting(&self) -> Vec<String> {
-        let plan = make_plan(&self.snapshot().into(), &self.options);
+        let plan = make_plan(&Observed::with_sidecars(self.snapshot()), &self.options);
         let all = plan.slots.into_values();
         all.flat_map(|slots| slots.waiting.into_values()).collect()
     }
 
     fn halting(&self) -> Vec<String> {
-        let plan = make_plan(&self.snapshot().into(), &self.options);
+        let plan = make_plan(&Observed::with_sidecars(self.snapshot()), &self.options);
         let all = plan.slots.into_values();
         all.flat_map(|slots| slots.halting.into_values()).collect()
     }
@@ -275,7 +276,7 @@ proptest! {
             world.run(Duration::from_secs(*seconds));
         }
         world.run(minutes(60));
-        let plan = make_plan(&world.snapshot().into(), &world.options);
+        let plan = make_plan(&Observed::with_sidecars(world.snapshot()), &world.options);
         if plan.slots.values().all(|slots| slots.stalled.is_empty()) {
             for index in world.those(|node| node.is_wanted() && node.template != node.spec) {
                 let (harmed, _) = world.harm(index);

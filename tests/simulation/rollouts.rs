@@ -5,6 +5,7 @@ use std::time::Duration;
 use stellar_k8s::controller::discovery::decide::make_plan;
 use stellar_k8s::controller::model::options::{Options, RestartMode};
 use stellar_k8s::controller::model::snapshot::Snapshot;
+use stellar_k8s::controller::observe::observed::Observed;
 use stellar_k8s::crd::Network;
 
 use crate::checks::assert_converged;
@@ -94,7 +95,7 @@ fn a_refused_template_does_not_delay_the_others() {
     assert_eq!((versions, world.voting()), (vec![1, 2, 2, 2], 4));
     assert_eq!(world.nodes[0].config, 1, "its next pod gets the config of its template");
     world.run(minutes(50));
-    let plan = make_plan(&world.snapshot().into(), &world.options);
+    let plan = make_plan(&Observed::with_sidecars(world.snapshot()), &world.options);
     assert!(
         plan.slots.values().all(|slots| slots.stalled.is_empty()),
         "no slot is stalled"
@@ -156,7 +157,7 @@ fn a_member_that_never_votes_delays_the_others_only_for_the_join_wait_and_is_nam
     let versions = |world: &World| -> Vec<u32> { world.nodes[..4].iter().map(|node| node.template.version).collect() };
     world.run(minutes(7));
     assert_eq!(versions(&world), [1; 4]);
-    let plan = make_plan(&world.snapshot().into(), &world.options);
+    let plan = make_plan(&Observed::with_sidecars(world.snapshot()), &world.options);
     let waiting = plan.slots.values().flat_map(|slots| slots.waiting.values());
     let waiting: Vec<&String> = waiting.collect();
     assert_eq!(waiting.len(), 4, "{waiting:?}");
@@ -206,7 +207,7 @@ fn a_validator_left_out_of_a_group_still_gets_its_new_version() {
     world.run(minutes(1));
     world.nodes[3].spec.version = 2;
     let snapshot = world.snapshot();
-    let plan = make_plan(&snapshot.clone().into(), &world.options);
+    let plan = make_plan(&Observed::with_sidecars(snapshot.clone()), &world.options);
     let slots = plan
         .slots
         .get(world.nodes[3].network.short_hash())

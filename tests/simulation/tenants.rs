@@ -8,6 +8,7 @@ use proptest::test_runner::RngSeed;
 use stellar_k8s::controller::discovery::decide::make_plan;
 use stellar_k8s::controller::model::options::RestartMode;
 use stellar_k8s::controller::model::snapshot::{LastRestart, MemberRecord};
+use stellar_k8s::controller::observe::observed::Observed;
 use stellar_k8s::labels;
 use stellar_k8s::peers::{NodeId, PeerRecord, Report, View};
 
@@ -188,7 +189,7 @@ impl World {
             self.now += 500;
             self.settle();
             let snapshot = self.snapshot();
-            let plan = make_plan(&snapshot.clone().into(), &self.options);
+            let plan = make_plan(&Observed::with_sidecars(snapshot.clone()), &self.options);
             check(&snapshot, &plan, &self.options);
             for write in plan.lists.iter().filter(|write| write.id.namespace != TENANT) {
                 assert!(!write.data[labels::PEERS_JSON].contains(TENANT), "{write:?}");

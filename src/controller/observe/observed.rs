@@ -17,12 +17,13 @@ use crate::controller::model::options::Spacing;
 use crate::controller::model::organisation::{Heard, MaintenanceReports};
 use crate::controller::model::roster::{Answers, Details, Roster};
 use crate::controller::model::snapshot::{ListId, Snapshot, Validator};
-use crate::controller::model::starts::Live;
+use crate::controller::model::starts::{Live, Pace, Start};
 use crate::controller::model::troubles::{Checkups, Examined};
 use crate::controller::model::volumes::Volumes;
 use crate::controller::model::votes::Program;
 use crate::crd::RecoveryStatus;
 use crate::ledger::introduction::Introduction;
+use crate::ledger::start::Started;
 use crate::peers::NodeId;
 use crate::util::shared::Shared;
 
@@ -76,6 +77,31 @@ impl Observed {
             awaited: BTreeSet::new(),
             spacing: Spacing::default(),
         }
+    }
+
+    /// For simulations without ledgers. Each pod that has rendered its config has a sidecar, and has started on its own
+    /// volume. Its ledger rises while it votes.
+    #[doc(hidden)]
+    pub fn with_sidecars(snapshot: Snapshot) -> Self {
+        let mut roster = Roster::default();
+        for validator in &snapshot.validators {
+            let Some((pod, rendered)) = validator.pod.as_ref().and_then(|pod| Some((pod, pod.rendered?))) else {
+                continue;
+            };
+            let details = roster.of_mut(&validator.id);
+            details.has_sidecar = true;
+            details.volume.start = Some(Start {
+                started: Some((Started::default(), rendered)),
+                ..Start::default()
+            });
+            let pace = if validator.is_voting() {
+                Pace::Rising
+            } else {
+                Pace::Still
+            };
+            details.answers.pace = pod.ready.then_some(pace);
+        }
+        Self::new(snapshot, roster)
     }
 
     /// What these objects say. `nodes` are their StellarNodes with every field. The caller adds claims and answers.
