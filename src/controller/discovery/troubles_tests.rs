@@ -11,6 +11,7 @@ use crate::controller::samples::{member, pod, snapshot};
 use crate::crd::Network;
 use crate::kubernetes::quantity::Quantity;
 use crate::kubernetes::watched::Pod;
+use crate::ledger::checkup::{Starting, Step};
 use crate::util::recorded::recorded;
 
 fn examined(name: &str, is_ready: bool) -> Examined {
@@ -194,4 +195,31 @@ fn a_trouble_changes_the_status_and_nothing_else() {
     plan.troubles.clear();
     plan.reports.clone_from(&without.reports);
     assert_eq!(plan, without);
+}
+
+#[test]
+fn the_step_of_a_start_is_told_unless_a_trouble_explains_more() {
+    let mut newcomer = member("a", "10.0.0.1");
+    (pod(&mut newcomer).voting_since, pod(&mut newcomer).ready) = (None, false);
+    (newcomer.workload.as_mut().unwrap().member, newcomer.mirror) = (None, None);
+    let mut observed = Observed::from(snapshot(vec![newcomer]));
+    observed.examined = vec![examined("a", false)];
+    for (inodes, expected) in [(900, &["Joined", "Voting"][..]), (0, &["Joined"])] {
+        let starting = Some(Starting::at(Step::Restore));
+        *observed.checkups = Checkups::from([(
+            "a".to_owned(),
+            Some(Checkup {
+                starting,
+                ..room(900, inodes)
+            }),
+        )]);
+        let reports = make_plan(&observed, &Options::default()).take_reports(&observed);
+        let conditions = reports[&NodeId::new("stellar", "a")].conditions();
+        let told = conditions
+            .iter()
+            .filter(|one| one.message.starts_with("its pod is restoring the ledger"));
+        let mut told: Vec<&str> = told.map(|one| one.r#type).collect();
+        told.sort_unstable();
+        assert_eq!(told, expected);
+    }
 }
