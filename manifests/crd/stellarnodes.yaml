@@ -1786,8 +1786,8 @@ spec:
                 type: string
               volumeMounts:
                 description: >-
-                  Where the main container mounts those volumes. A validator's containers new-db
-                  and new-hist mount them too.
+                  Where the main container mounts those volumes. A validator's container new-db
+                  mounts them too.
                 items:
                   description: Where a container mounts a volume.
                   properties:
