@@ -41,7 +41,7 @@ pub(super) async fn follow<F: Future<Output = Option<Progress>>>(
                 is_stale,
                 replayed,
                 ..last
-            })
+            });
         });
         tokio::time::sleep(PERIOD).await;
     }

@@ -59,7 +59,7 @@ impl Pod {
                 target,
                 ledger,
                 is_external: true,
-            })
+            });
         });
         pod.is_initialised = true;
         pod
