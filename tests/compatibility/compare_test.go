@@ -101,6 +101,8 @@ one.route(PATH, get(a)); two.route(
     "/a", get(a));
 // .route("/gone", get(a))
 std::env::var("SEED");
+const ROOTS: &str = "CA";
+map_of(std::env::vars_os()).get(ROOTS);
 #[cfg(test)]
 mod tests { one.route("/test", get(a)) }`
 	if err := os.WriteFile(filepath.Join(dir, "a.rs"), []byte(code), 0o600); err != nil {
@@ -110,7 +112,7 @@ mod tests { one.route("/test", get(a)) }`
 	if err := source(all, dir+"/"); err != nil {
 		t.Fatal(err)
 	}
-	expect(t, all, facts{"route GET /a (on 1 of the servers)": "", "route GET /a (on 2 of the servers)": "", "variable SEED": ""})
+	expect(t, all, facts{"route GET /a (on 1 of the servers)": "", "route GET /a (on 2 of the servers)": "", "variable SEED": "", "variable CA": ""})
 }
 
 func TestSourceTellsConstantsOfOneNameApart(t *testing.T) {

@@ -125,6 +125,8 @@ var (
 	constant = regexp.MustCompile(`const (\w+): &str = "([^"]*)";`)
 	route    = regexp.MustCompile(`\.route\(\s*(?:"([^"]*)"|(?:\w+::)*?((?:\w+::)?\w+)),\s*(\w+)\(`)
 	variable = regexp.MustCompile(`env::var(?:_os)?\((?:"([^"]*)"|(?:\w+::)*?((?:\w+::)?\w+))\)`)
+	// In a file that reads the whole environment into a map.
+	lookup = regexp.MustCompile(`\.get\(([A-Z_]+)\)`)
 )
 
 // source reads the routes, and the variables that belong to no flag. The program has no way to list them.
@@ -141,6 +143,9 @@ func source(all facts, dir string) error {
 		module := strings.TrimSuffix(filepath.Base(path), ".rs")
 		for _, found := range constant.FindAllStringSubmatch(program, -1) {
 			constants[found[1]], constants[module+"::"+found[1]] = found[2], found[2]
+		}
+		if strings.Contains(program, "env::vars_os()") {
+			program = lookup.ReplaceAllString(program, " env::var("+module+"::$1)")
 		}
 		for line := range strings.Lines(program) {
 			if !strings.HasPrefix(strings.TrimSpace(line), "//") {
