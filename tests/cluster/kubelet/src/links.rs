@@ -4,8 +4,8 @@
 //! (`stellar.org/dials-peers`), it also dials every member of its list while it runs. It is connected to each validator
 //! that it dials or that dials it, as long as both pods live. It starts to vote once it reaches, over serving pods,
 //! most pods of its network and list that have rendered their config, itself included, and these contain a quorum of
-//! its generated set. It stops some time after that quorum is gone. A written set is ignored: a test may run fewer
-//! validators than it names.
+//! its set. It stops some time after that quorum is gone. A key that it has never reached, and that no StellarNode of
+//! its namespace has, votes outside of the cluster: a test may create fewer validators than a set names.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::path::{Path, PathBuf};
@@ -18,7 +18,7 @@ use kube::{Api, Client, ResourceExt as _};
 use serde_json::json;
 
 use crate::ledgers::{self, QuorumSet};
-use crate::{keypair, now, status};
+use crate::{keypair, neighbours, now, status};
 
 /// The condition of a pod that the stage `pod-voting` waits for.
 const CONDITION: &str = "test.stellar.org/Connected";
@@ -32,7 +32,7 @@ pub(crate) const AWAITS: &str = "await-ledger";
 const STALE: Duration = Duration::from_secs(15);
 
 /// Quorums and ledgers cost the square of a network's size, so larger networks have none.
-const LARGEST: usize = 32;
+pub(crate) const LARGEST: usize = 32;
 /// The label of validators' pods with the list that they mount.
 const LIST: &str = "stellar.org/peers";
 /// The annotation of pods whose `health` container makes stellar-core dial the members of its list.
@@ -61,6 +61,8 @@ struct Node {
     directory: PathBuf,
     /// Its public key and its `[QUORUM_SET]`, if its pod compares ledgers.
     trust: Option<(String, QuorumSet)>,
+    /// The public keys of the StellarNodes of its namespace, when it started.
+    neighbours: HashSet<String>,
     /// Since when it has been Ready without a quorum.
     alone_since: Option<Instant>,
 }
@@ -79,10 +81,8 @@ struct State {
     /// The last address at which each validator met each other.
     databases: HashMap<Key, HashMap<Key, Arc<str>>>,
     connected: BTreeSet<Arc<str>>,
-    /// The public keys that each validator has ever reached. The others count as running outside of the cluster.
+    /// The public keys that each validator has ever reached, or had as neighbours.
     reached: HashMap<Key, HashSet<String>>,
-    /// The public key of each validator's last pod that waited. A new seed does not make an outsider of one that was met.
-    waited_with: HashMap<Key, String>,
     /// The number of the last part.
     parts: usize,
     /// Whether a pod may have become connected.
@@ -97,13 +97,7 @@ impl Links {
     /// Handles a changed pod; `directory` has its volumes.
     pub(crate) fn see(&self, client: &Client, pod: &Pod, directory: &Path) {
         let awaits = status::of(pod, AWAITS).is_some() && !status::succeeded(pod, AWAITS);
-        if !status::succeeded(pod, RENDERS) {
-            return;
-        }
-        if awaits {
-            if let (Some((key, _)), Ok(mut state)) = (config(directory).as_ref().and_then(trust), self.0.lock()) {
-                state.waited_with.insert(key_of(pod), key);
-            }
+        if awaits || !status::succeeded(pod, RENDERS) {
             return;
         }
         if pod.metadata.deletion_timestamp.is_some() {
@@ -178,9 +172,7 @@ impl State {
                     .flatten()
                     .cloned(),
             );
-            let met = part.iter().filter_map(|(_, node)| self.databases.get(&node.key));
-            let met = met.flat_map(HashMap::keys);
-            known.extend(met.filter_map(|other| self.waited_with.get(other)).cloned());
+            known.extend(part.iter().flat_map(|(_, node)| &node.neighbours).cloned());
             for (_, node) in &part {
                 self.reached.insert(Arc::clone(&node.key), known.clone());
             }
@@ -254,6 +246,7 @@ impl State {
             part: 0,
             directory: directory.to_owned(),
             trust: status::of(pod, AWAITS).and_then(|_| trust(&config)),
+            neighbours: neighbours::read(directory),
             alone_since: None,
             key,
         })
@@ -396,6 +389,7 @@ mod tests {
             part: 0,
             directory: PathBuf::new(),
             trust: None,
+            neighbours: HashSet::new(),
             alone_since: None,
         }
     }
@@ -406,19 +400,20 @@ mod tests {
     }
 
     #[test]
-    fn a_peer_that_waits_with_a_new_seed_is_no_outsider() {
-        for (was_met, connected) in [(true, &[][..]), (false, &["a"])] {
-            let set = QuorumSet::of(&r#"VALIDATORS=["A", "NEW"]"#.parse().unwrap());
-            let (mut state, mut own, peer) = (State::default(), node("a", &[]), node("b", &[]).key);
-            own.trust = Some(("A".to_owned(), set));
-            if was_met {
-                let database = [(Arc::clone(&peer), "b".into())];
-                state.databases.insert(Arc::clone(&own.key), database.into());
-            }
-            state.waited_with.insert(peer, "NEW".to_owned());
-            state.nodes.insert("a".into(), own);
-            state.connect("a");
-            assert_eq!(new(&mut state), connected);
+    fn the_first_pod_waits_for_the_neighbours_that_its_quorum_needs() {
+        for (neighbours, needed) in [("a", 1), ("a b", 1), ("a b c", 2), ("a b c d", 3)] {
+            let mut state = State::default();
+            let ready = ["a", "b", "c"].map(|name| {
+                let set = QuorumSet::of(&r#"VALIDATORS=["a", "b", "c", "d"]"#.parse().unwrap());
+                let mut own = node(name, &["a"]);
+                own.trust = Some((name.to_owned(), set));
+                own.neighbours = neighbours.split(' ').map(str::to_owned).collect();
+                state.nodes.insert(name.into(), own);
+                state.connect(name);
+                new(&mut state).len()
+            });
+            assert!(ready[..needed - 1].iter().all(|count| *count == 0), "{neighbours}");
+            assert_eq!(ready[needed - 1], needed, "{neighbours}");
         }
     }
 

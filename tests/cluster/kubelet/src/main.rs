@@ -13,6 +13,7 @@ mod ledgers;
 mod links;
 mod logs;
 mod message;
+mod neighbours;
 mod paths;
 mod pods;
 mod provisioner;

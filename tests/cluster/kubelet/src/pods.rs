@@ -12,14 +12,14 @@ use kube::{Api, Client, ResourceExt as _};
 use tokio::task::JoinHandle;
 
 use crate::address::Addresses;
-use crate::links::Links;
+use crate::links::{AWAITS, Links};
 use crate::run::{self, Unready};
 use crate::served;
 use crate::sidecars::Sidecars;
 use crate::sources::{History, Sources};
 use crate::status::{self, Ended};
 use crate::terminated::Terminated;
-use crate::{Arguments, ledgers, now, volumes};
+use crate::{Arguments, ledgers, neighbours, now, volumes};
 
 /// A pod's own `--read-late`.
 const READ_LATE: &str = "test.stellar.org/read-late";
@@ -245,6 +245,11 @@ async fn until_success(
             exit_code = ended.exit_code,
             "ended"
         );
+        if name == AWAITS
+            && let Err(error) = neighbours::note(client, &pod.namespace().unwrap_or_default(), directory).await
+        {
+            tracing::warn!(pod = pod.name_any(), %error, "reading the keys of its neighbours");
+        }
         pod = status::publish(api, &pod, name, &ended.state(), restarts).await?;
         if ended.exit_code == 0 {
             return Some(pod);

@@ -1,0 +1,41 @@
+//! Finds the public keys of the StellarNodes beside a pod. Such a key votes only while its own pod serves.
+
+use std::collections::HashSet;
+use std::path::Path;
+
+use k8s_openapi::api::core::v1::Secret;
+use kube::api::{ApiResource, DynamicObject, GroupVersionKind, ListParams};
+use kube::{Api, Client, ResourceExt as _};
+
+use crate::links::LARGEST;
+use crate::{keypair, status};
+
+const FILE: &str = "neighbours";
+
+/// Leaves the keys of this namespace in the directory of a pod.
+pub(crate) async fn note(client: &Client, namespace: &str, pod: &Path) -> anyhow::Result<()> {
+    let kind = ApiResource::from_gvk(&GroupVersionKind::gvk("stellar.org", "v1alpha1", "StellarNode"));
+    let nodes = Api::<DynamicObject>::namespaced_with(client.clone(), namespace, &kind);
+    let nodes = status::in_time(nodes.list(&ListParams::default().limit(u32::try_from(LARGEST)? + 1))).await?;
+    if nodes.items.len() > LARGEST {
+        return Ok(());
+    }
+    let secrets = Api::<Secret>::namespaced(client.clone(), namespace);
+    let secrets = status::in_time(secrets.list(&ListParams::default())).await?;
+    let keys: Vec<String> = nodes.iter().filter_map(|node| key_of(node, &secrets.items)).collect();
+    Ok(std::fs::write(pod.join(FILE), keys.join("\n"))?)
+}
+
+/// The keys that [`note`] left.
+pub(crate) fn read(pod: &Path) -> HashSet<String> {
+    let keys = std::fs::read_to_string(pod.join(FILE)).unwrap_or_default();
+    keys.lines().map(str::to_owned).collect()
+}
+
+fn key_of(node: &DynamicObject, secrets: &[Secret]) -> Option<String> {
+    let config = &node.data["spec"]["validatorConfig"];
+    let secret = secrets.iter().find(|one| config["seedSecretRef"] == one.name_any())?;
+    let entry = config["seedSecretKey"].as_str().unwrap_or("STELLAR_CORE_SEED");
+    let seed = secret.data.as_ref()?.get(entry)?;
+    keypair::public_key(str::from_utf8(&seed.0).ok()?.trim())
+}
