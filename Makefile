@@ -4,19 +4,19 @@
 
 # Build everything before a cluster starts, so that progress is visible.
 BUILD = cargo build --workspace --bins
-TEST = cargo test --workspace --config tests/timed.toml
-# tests/timed sets it, and a test calls make.
+TEST = cargo test --workspace --config tests/harness/timed.toml
+# tests/harness/timed sets it, and a test calls make.
 unexport RUSTC_BOOTSTRAP
 # Runs a command with a control plane of its own, which logs the calls of each operator for `rbac`.
-CLUSTER = CLUSTER_AUDIT=1 tests/cluster/with
-TOOLS = PATH=$$(tests/tools/build):$$PATH
+CLUSTER = CLUSTER_AUDIT=1 tests/harness/cluster/with
+TOOLS = PATH=$$(tests/harness/tools/build):$$PATH
 # How many tests share a control plane at a time. More would overload two processors.
 THREADS ?= 5
-SMOKE = $(shell grep -v '^\#' tests/smoke)
+SMOKE = $(shell grep -v '^\#' tests/control-plane/smoke)
 
 # The tiers. Each runs the steps of those before it, too.
 STEPS_OF_TEST = local smoke
-# Commas make lanes, which run at once (tests/run). `serial` mostly waits, and `parallel` needs both processors. `check`
+# Commas make lanes, which run at once (tests/harness/run). `serial` mostly waits, and `parallel` needs both processors. `check`
 # holds cargo's lock, so it comes last in its lane.
 STEPS_OF_CI = serial, nice:simulation,check parallel rbac
 # Clusters mostly wait: three of them and a compiler fit two processors.
@@ -26,73 +26,73 @@ help: ## Print this list
 	@grep -hE '^[a-z0-9-]+:.*## ' $(MAKEFILE_LIST) | awk -F ':.*## ' '{ printf "  make %-20s %s\n", $$1, $$2 }'
 
 prerequisites:
-	@tests/prerequisites
+	@tests/harness/prerequisites
 demo test ci test-all e2e one up: prerequisites
 # A first run builds no etcd.
 demo programs smoke up: export CLUSTER_OLD_ETCD = 1
 
 install: ## Install the program, and pack it as the image target/image.tar
-	@tests/prerequisites build
+	@tests/harness/prerequisites build
 	@image/install
 
 demo: ## Show the whole product on a control plane of its own
 	@$(BUILD)
-	@tests/cluster/with demo/run
+	@tests/harness/cluster/with demo/run
 
 test: ## cargo test, and the smoke tests on a real control plane
-	@tests/run programs $(STEPS_OF_TEST) -- $(STEPS_OF_CI) $(STEPS_OF_ALL)
+	@tests/harness/run programs $(STEPS_OF_TEST) -- $(STEPS_OF_CI) $(STEPS_OF_ALL)
 
 ci: ## What .ci/run runs: also lints, generated files, random histories, and the other tests on a control plane
-	@tests/run programs-e2e $(STEPS_OF_TEST) $(STEPS_OF_CI) -- $(STEPS_OF_ALL)
+	@tests/harness/run programs-e2e $(STEPS_OF_TEST) $(STEPS_OF_CI) -- $(STEPS_OF_ALL)
 
 test-all: ## Every test: also other versions of Kubernetes, real nodes, budgets, image, release, upgrade, demo
-	@tests/run programs-all $(STEPS_OF_TEST) $(STEPS_OF_CI) $(STEPS_OF_ALL)
+	@tests/harness/run programs-all $(STEPS_OF_TEST) $(STEPS_OF_CI) $(STEPS_OF_ALL)
 
 e2e: ## Only the tests on a control plane that CI runs
-	@tests/run programs-e2e smoke parallel serial rbac
+	@tests/harness/run programs-e2e smoke parallel serial rbac
 
 # What a tier needs is built before its first test, so that no compiler takes the processors from a test that waits.
 programs:
 	cargo build --workspace --bins --tests
 	cargo build --workspace --test e2e --test manifests
-	@tests/cluster/build >/dev/null
+	@tests/harness/cluster/build >/dev/null
 
 programs-e2e: programs
-	cargo build --workspace --test webhook --test serial --test rbac
-	@tests/cluster/build >/dev/null
-	@tests/tools/build >/dev/null
-	@tests/readiness/build >/dev/null
-	@tests/packaging/build helm-docs >/dev/null
+	cargo build --workspace --test webhook_server --test serial --test rbac
+	@tests/harness/cluster/build >/dev/null
+	@tests/harness/tools/build >/dev/null
+	@tests/harness/readiness/build >/dev/null
+	@tests/harness/packaging/build helm-docs >/dev/null
 
 programs-all: programs-e2e
-	cargo build --workspace --test image --test faults --test histories --test soak --test nodes
-	@for version in $(VERSIONS); do tests/cluster/build $$version >/dev/null || exit; done
-	@for release in $$(awk '!/^#/ { print $$1 }' tests/compatibility/releases); do tests/upgrade/build $$release >/dev/null || exit; done
-	@for program in crane krew; do tests/packaging/build $$program >/dev/null || exit; done
+	cargo build --workspace --test image --test outages --test histories --test soak --test scenarios
+	@for version in $(VERSIONS); do tests/harness/cluster/build $$version >/dev/null || exit; done
+	@for release in $$(awk '!/^#/ { print $$1 }' tests/local/compatibility/releases); do tests/control-plane/upgrade/build $$release >/dev/null || exit; done
+	@for program in crane krew; do tests/harness/packaging/build $$program >/dev/null || exit; done
 	@image/sbom target/stellar-operator.cdx.json
-	@if tests/node/check >/dev/null; then tests/node/build >/dev/null; fi
+	@if tests/harness/node/check >/dev/null; then tests/harness/node/build >/dev/null; fi
 
 local:
 	$(TEST) --no-fail-fast
 
-# A name in tests/smoke that no test has would run nothing.
+# A name in tests/control-plane/smoke that no test has would run nothing.
 smoke:
 	@listed=$$($(TEST) --quiet --test e2e -- --list) && for name in $(SMOKE); do \
-	  echo "$$listed" | grep -qxF "$$name: test" || { echo "tests/smoke: there is no test $$name" >&2; exit 1; }; done
+	  echo "$$listed" | grep -qxF "$$name: test" || { echo "tests/control-plane/smoke: there is no test $$name" >&2; exit 1; }; done
 	@$(CLUSTER) sh -c 'code=0; \
 	  $(TEST) --test e2e -- --test-threads $(THREADS) --exact $(SMOKE) || code=1; \
 	  $(TEST) --test manifests -- --exact accepted::the_one_file || code=1; \
-	  tests/rbac/record target/calls/smoke && exit $$code'
+	  tests/control-plane/rbac/record target/calls/smoke && exit $$code'
 
 check: ## Format, lints, licences, documentation, generated files
 	cargo fmt --all --check
 	cargo clippy --workspace --all-targets -- -D warnings
 	cargo clippy --workspace --test '*' -- -D warnings
 	RUSTDOCFLAGS="-D warnings" cargo doc --workspace --no-deps --document-private-items --quiet
-	tests/lint-scripts
-	tests/lint-project
+	tests/harness/lint-scripts
+	tests/harness/lint-project
 	@$(BUILD)
-	@tests/generated
+	@tests/harness/generated
 
 # Also runs each of these benchmarks once: a new rule may refuse its input.
 simulation: ## The search for forks, and long random histories on a simulated cluster; HISTORIES=N sets their number
@@ -102,14 +102,14 @@ simulation: ## The search for forks, and long random histories on a simulated cl
 	cargo test --workspace --bench reviews --bench render_config
 
 search: ## The search for forks with wider bounds
-	tests/cached count count $(TEST) --profile count --lib long_search -- --ignored --nocapture
+	tests/harness/cached count count $(TEST) --profile count --lib long_search -- --ignored --nocapture
 
 # The tests that share a control plane.
 parallel:
 	@$(TOOLS) $(CLUSTER) sh -c 'code=0; \
-	  $(TEST) --test webhook || code=1; \
+	  $(TEST) --test webhook_server || code=1; \
 	  $(TEST) --test e2e -- --test-threads $(THREADS) --skip two_replicas $(SMOKE:%=--skip %) || code=1; \
-	  tests/rbac/record target/calls/parallel && exit $$code'
+	  tests/control-plane/rbac/record target/calls/parallel && exit $$code'
 
 # The tests that need a control plane for themselves. Of the manifests' tests, those that install something wait for
 # each other; the rest run beside them.
@@ -118,7 +118,7 @@ serial:
 	  $(TEST) --test e2e -- --test-threads 1 two_replicas || code=1; \
 	  $(TEST) --test serial -- --test-threads 1 || code=1; \
 	  $(TEST) --test manifests -- --test-threads 4 --skip release:: --skip accepted::the_one_file || code=1; \
-	  tests/rbac/record target/calls/serial && exit $$code'
+	  tests/control-plane/rbac/record target/calls/serial && exit $$code'
 
 # Compares the shipped RBAC with the calls that the three steps above recorded.
 rbac:
@@ -136,81 +136,81 @@ quick: ## While you write: lints, unit tests, and the named situations of the si
 
 one: ## Run just the tests whose name contains T on a control plane of their own: make one T=validator_joins
 	@$(BUILD)
-	@tests/one --list '$(T)' >/dev/null
-	@tests/tools/build >/dev/null
-	@$(TOOLS) $(CLUSTER) tests/one '$(T)'
+	@tests/harness/one --list '$(T)' >/dev/null
+	@tests/harness/tools/build >/dev/null
+	@$(TOOLS) $(CLUSTER) tests/harness/one '$(T)'
 
 compatibility: ## Flags, fields, reasons, metrics and the Rust API, compared with those of each release
 	@$(BUILD)
-	@tests/compatibility/run || [ $$? = 77 ]
+	@tests/local/compatibility/run || [ $$? = 77 ]
 
 minimum-rust: ## Check the program with the oldest Rust that Cargo.toml allows
-	@tests/minimum-rust
+	@tests/harness/minimum-rust
 
 packaging: ## The content of the image, and the files of a release
 	$(TEST) --test image
-	$(TOOLS):$$(tests/cluster/build) $(TEST) --test manifests -- release::
+	$(TOOLS):$$(tests/harness/cluster/build) $(TEST) --test manifests -- release::
 
 installed: ## cargo install from a git URL, and what that program writes, outside the checkout
-	@tests/cluster/with tests/installed
+	@tests/harness/cluster/with tests/control-plane/installed
 
 instructions: ## What reviews and discovery cost in instructions and allocations, held to benches/budget
 	@command -v valgrind >/dev/null || { echo "skipped: the budgets of instructions: valgrind is not installed"; exit; }; \
-	  tests/cached count count cargo bench --workspace --profile count --bench instructions
+	  tests/harness/cached count count cargo bench --workspace --profile count --bench instructions
 
 VERSIONS ?= 1.32 1.36 1.37
 versions: ## The installs, a join and a suspension on the other versions of Kubernetes
 	@$(BUILD)
 	@for version in $(VERSIONS); do \
-	  CLUSTER_KUBERNETES=$$version $(TOOLS) tests/cluster/with sh -c 'kubectl version 2>/dev/null | grep "Server Version: v$$CLUSTER_KUBERNETES" && \
+	  CLUSTER_KUBERNETES=$$version $(TOOLS) tests/harness/cluster/with sh -c 'kubectl version 2>/dev/null | grep "Server Version: v$$CLUSTER_KUBERNETES" && \
 	    $(TEST) --test e2e -- validator_joins validator_suspended ca_bundle_policy ordered_ready && \
 	    $(TEST) --test manifests -- --test-threads 1 accepted lifecycle' || exit; done
 
 # Two clusters at once, because their scenarios mostly wait.
 real-node: ## Three real nodes: containerd, kubelets, containers; STELLAR_CORE_IMAGE=FILE.tar instead of the stand-in
-	@tests/node/check || { [ $$? = 77 ]; exit; }; \
+	@tests/harness/node/check || { [ $$? = 77 ]; exit; }; \
 	  $(MAKE) --no-print-directory node-images && $(MAKE) --no-print-directory -k -j 2 real-node-joins real-node-faults real-node-restores real-node-doubts real-node-halts real-node-growth real-node-starts real-node-organisation
 
 node-images:
 	@$(BUILD)
-	@tests/node/build >/dev/null
-	@tests/tools/build >/dev/null
-	@cd tests/node/standin && ../../go vet ./... && ../../go test -timeout 3m ./...
-	@cd tests/node/ledgers && ../../go test ./...
-	@rm -rf target/node && STELLAR_OPERATOR_BIN=$${STELLAR_OPERATOR_BIN:-target/debug/stellar-operator} tests/node/images target/node
+	@tests/harness/node/build >/dev/null
+	@tests/harness/tools/build >/dev/null
+	@cd tests/harness/node/standin && ../../go vet ./... && ../../go test -timeout 3m ./...
+	@cd tests/harness/node/ledgers && ../../go test ./...
+	@rm -rf target/node && STELLAR_OPERATOR_BIN=$${STELLAR_OPERATOR_BIN:-target/debug/stellar-operator} tests/harness/node/images target/node
 
 real-node-joins real-node-restores real-node-doubts real-node-halts real-node-growth real-node-starts: real-node-%:
-	@NODE_IMAGES=target/node tests/node/with tests/node/run $*
+	@NODE_IMAGES=target/node tests/harness/node/with tests/real-nodes/lanes/run $*
 
 real-node-faults real-node-organisation: real-node-%:
-	@NODE_IMAGES=target/node PATH=$$(tests/tools/build):$$PATH tests/node/with tests/node/run $*
+	@NODE_IMAGES=target/node PATH=$$(tests/harness/tools/build):$$PATH tests/harness/node/with tests/real-nodes/lanes/run $*
 
 # A cluster has no registry, so cargo runs outside it, and `with` is its runner.
-real-scenario: ## The scenarios of tests/nodes, each on real nodes of its own; T=NAME chooses some
-	@tests/node/check || { [ $$? = 77 ]; exit; }; \
+real-scenario: ## The scenarios of tests/real-nodes/scenarios, each on real nodes of its own; T=NAME chooses some
+	@tests/harness/node/check || { [ $$? = 77 ]; exit; }; \
 	  $(MAKE) --no-print-directory node-images || exit; \
-	  names=$$(cargo test --workspace --quiet --test nodes -- --list '$(T)' | sed -n 's/: test$$//p'); \
-	  test -n "$$names" || { echo "tests/nodes has no scenario $(T)" >&2; exit 2; }; \
-	  for name in $$names; do NODE_IMAGES=target/node $(TOOLS) cargo test --workspace --test nodes \
-	    --config 'target."cfg(unix)".runner="tests/node/with"' -- --nocapture --exact $$name || exit; done
+	  names=$$(cargo test --workspace --quiet --test scenarios -- --list '$(T)' | sed -n 's/: test$$//p'); \
+	  test -n "$$names" || { echo "tests/real-nodes/scenarios has no scenario $(T)" >&2; exit 2; }; \
+	  for name in $$names; do NODE_IMAGES=target/node $(TOOLS) cargo test --workspace --test scenarios \
+	    --config 'target."cfg(unix)".runner="tests/harness/node/with"' -- --nocapture --exact $$name || exit; done
 
 real-bucket: ## An organisation publishes to S3, with rclone and the real stellar-core, and a new validator catches up
 real-branches: ## The manual's branches for written quorum sets and joined namespaces, with the real stellar-core
 real-bucket real-branches:
-	@test -n "$$STELLAR_CORE_IMAGE" || { echo "give the image of stellar-core: tests/node/README.md" >&2; exit 2; }
-	@tests/node/check
+	@test -n "$$STELLAR_CORE_IMAGE" || { echo "give the image of stellar-core: tests/real-nodes/README.md" >&2; exit 2; }
+	@tests/harness/node/check
 	@$(MAKE) --no-print-directory node-images
-	@NODE_IMAGES=target/node $(TOOLS) tests/node/with tests/node/run $(@:real-%=%)
+	@NODE_IMAGES=target/node $(TOOLS) tests/harness/node/with tests/real-nodes/lanes/run $(@:real-%=%)
 
-# One cluster at a time: the real programs are busy. tests/node/README.md names the variables with their images.
+# One cluster at a time: the real programs are busy. tests/real-nodes/README.md names the variables with their images.
 LANES ?= throwaway lasting quickstart
 real-payments: ## From `init` to payments and contracts, with the real stellar-core, RPC, Horizon, friendbot and PostgreSQL
-	@test -n "$$STELLAR_RPC_IMAGE" || { echo "give the images of the real programs: tests/node/README.md" >&2; exit 2; }
-	@tests/node/check
+	@test -n "$$STELLAR_RPC_IMAGE" || { echo "give the images of the real programs: tests/real-nodes/README.md" >&2; exit 2; }
+	@tests/harness/node/check
 	@$(MAKE) --no-print-directory node-images
-	@python3 -m venv target/sdk && target/sdk/bin/pip install --quiet -r tests/node/requirements.txt
+	@python3 -m venv target/sdk && target/sdk/bin/pip install --quiet -r tests/real-nodes/lanes/requirements.txt
 	@for lane in $(LANES); do \
-	  PYTHON=target/sdk/bin/python NODE_IMAGES=target/node tests/node/with tests/node/run $$lane || exit; done
+	  PYTHON=target/sdk/bin/python NODE_IMAGES=target/node tests/harness/node/with tests/real-nodes/lanes/run $$lane || exit; done
 	@$(if $(filter file,$(origin LANES)),PYTHON=$(CURDIR)/target/sdk/bin/python $(MAKE) --no-print-directory real-scenario T=random_faults)
 
 image: ## The image, with docker, podman or buildah; with buildah and debootstrap also without a registry
@@ -241,28 +241,28 @@ bench-backup: ## Requests, time and memory of a first backup and of a restore, b
 fuzz: ## A million invalid inputs for the webhook
 	STELLAR_FUZZ_INPUTS=$${STELLAR_FUZZ_INPUTS:-1000000} cargo test --workspace --release --test fuzz -- --nocapture
 
-faults: ## Each fault of tests/faults/README.md, and what was seen
+faults: ## Each fault of tests/faults.md, and what was seen
 	@$(BUILD)
-	@tests/tools/build >/dev/null
-	@CLUSTER_AUDIT=1 PATH=$$(tests/tools/build):$$PATH tests/cluster/with tests/faults/run
+	@tests/harness/tools/build >/dev/null
+	@CLUSTER_AUDIT=1 PATH=$$(tests/harness/tools/build):$$PATH tests/harness/cluster/with tests/harness/fault-report
 
 # The faults that stop or restore the control plane.
 control-plane-faults:
 	@$(BUILD)
-	@$(TOOLS) $(CLUSTER) $(TEST) --test faults -- --test-threads 1
+	@$(TOOLS) $(CLUSTER) $(TEST) --test outages -- --test-threads 1
 
 histories: ## Histories on a control plane, about 90 s each: one with a damaged list, and HISTORIES random ones (3) from SEED
 	@$(BUILD)
-	@tests/cluster/with $(TEST) --test histories -- --nocapture
+	@tests/harness/cluster/with $(TEST) --test histories -- --nocapture
 
 leaders-killed: ## The end-to-end tests with two replicas each, of which the leader is killed at random all the time
 	@$(BUILD)
-	@tests/tools/build >/dev/null
-	@PATH=$$(tests/tools/build):$$PATH tests/cluster/with tests/leaders-killed
+	@tests/harness/tools/build >/dev/null
+	@PATH=$$(tests/harness/tools/build):$$PATH tests/harness/cluster/with tests/control-plane/leaders-killed
 
 soak: ## Five minutes left alone, twenty nodes at rest, power cuts with late kubelets, with the waits that are shipped
 	@$(BUILD)
-	@CLUSTER_AUDIT=1 tests/cluster/with $(TEST) --test soak -- --test-threads 4 --nocapture
+	@CLUSTER_AUDIT=1 tests/harness/cluster/with $(TEST) --test soak -- --test-threads 4 --nocapture
 
 # A cluster for each size, so that none inherits what another left.
 SCALE_VALIDATORS ?= 10 100 1000 100x10
@@ -270,19 +270,19 @@ scale: ## Figures with 10, 100 and 1,000 validators and 100 groups of 10, or SCA
 	@cargo build --workspace
 	@cargo build --workspace --release --bins --test scale
 	@cargo test --workspace --release --test scale -- results::
-	@CLUSTER_AUDIT=1 tests/cluster/with cargo test --workspace --release --test scale -- --nocapture an_eleventh_joins_ten
-	@CLUSTER_AUDIT=1 tests/cluster/with cargo test --workspace --release --test scale -- --nocapture among_unrelated_objects
+	@CLUSTER_AUDIT=1 tests/harness/cluster/with cargo test --workspace --release --test scale -- --nocapture an_eleventh_joins_ten
+	@CLUSTER_AUDIT=1 tests/harness/cluster/with cargo test --workspace --release --test scale -- --nocapture among_unrelated_objects
 	@for size in $(SCALE_VALIDATORS); do \
 	  CLUSTER_AUDIT=1 SCALE_VALIDATORS=$$size SCALE_RESULTS=$(CURDIR)/benches/results \
-	    tests/cluster/with cargo test --workspace --release --test scale -- --nocapture figures || exit; done
+	    tests/harness/cluster/with cargo test --workspace --release --test scale -- --nocapture figures || exit; done
 
 upgrade: ## An upgrade from each release, or from revision FROM, and back, on which no validator may restart
 	@$(BUILD)
-	@tests/upgrade/all
+	@tests/control-plane/upgrade/all
 
 generate: ## Write the generated files
 	@$(BUILD)
-	@tests/generated write
+	@tests/harness/generated write
 
 PLAY ?= .play
 up: ## Start a control plane, the operator and a private network to play with, in .play
@@ -290,4 +290,4 @@ up: ## Start a control plane, the operator and a private network to play with, i
 	@demo/up $(PLAY)
 
 down: ## Remove everything that make up started
-	@tests/cluster/down $(PLAY)
+	@tests/harness/cluster/down $(PLAY)

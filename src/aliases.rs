@@ -1,7 +1,7 @@
 //! The paths of revision 7f32745 for items that have moved or were renamed since. New code does not use them.
 //!
 //! Each module here has the old names of one module of the crate, which re-exports them with `#[doc(hidden)]`.
-//! `tests/compatibility` checks them, and docs/library.md names what no alias can restore.
+//! `tests/local/compatibility` checks them, and docs/library.md names what no alias can restore.
 
 use kube::runtime::events::EventType;
 

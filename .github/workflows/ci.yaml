@@ -24,7 +24,7 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-go@v5
         with:
-          go-version-file: tests/cluster/go.mod
+          go-version-file: tests/harness/cluster/go.mod
           cache-dependency-path: tests/**/go.sum
       - uses: mamba-org/setup-micromamba@v2
       # The version of the Dockerfile. A newer clippy has new lints.
@@ -35,11 +35,11 @@ jobs:
             ~/.cache/stellar-operator
             ~/.cargo/registry/cache
             ~/.cargo/registry/index
-          key: ci-${{ hashFiles('Cargo.*', '.cargo/*', '.ci/run', '.github/workflows/ci.yaml', 'tests/**/go.sum', 'tests/*/build', 'tests/readiness/*.go') }}
+          key: ci-${{ hashFiles('Cargo.*', '.cargo/*', '.ci/run', '.github/workflows/ci.yaml', 'tests/**/go.sum', 'tests/**/build', 'tests/harness/readiness/*.go') }}
       - run: .ci/run
       - run: target/linters/bin/cargo-deny --locked check advisories
       - name: Keep only the libraries for the next run
-        run: tests/cached ci dev cargo clean --workspace
+        run: tests/harness/cached ci dev cargo clean --workspace
 
   image:
     runs-on: ubuntu-24.04

@@ -31,7 +31,7 @@ jobs:
           test -n "$RELEASE_IMAGE" || { echo "set the repository variable RELEASE_IMAGE" >&2; exit 1; }
       - uses: actions/setup-go@v5
         with:
-          go-version-file: tests/cluster/go.mod
+          go-version-file: tests/harness/cluster/go.mod
           cache: false
       - uses: mamba-org/setup-micromamba@v2
       - run: rustup toolchain install 1.95 --profile minimal && rustup default 1.95

@@ -1,4 +1,4 @@
-//! The measured reviews: captured ones (`tests/reviews`), and two enlarged ones.
+//! The measured reviews: captured ones (`tests/data/reviews`), and two enlarged ones.
 //!
 //! The additions are text in the places where an API server writes it: the object, its `managedFields`, and for an
 //! update the stored object and kubectl's `last-applied-configuration`. So the order and share of each part stay as
@@ -14,7 +14,7 @@ use std::path::Path;
 
 /// The captured review with this name.
 pub(crate) fn captured(name: &str) -> Vec<u8> {
-    let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/reviews");
+    let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/data/reviews");
     fs::read(directory.join(name).with_extension("json")).unwrap()
 }
 

@@ -16,7 +16,7 @@
 #[path = "../bodies/mod.rs"]
 #[allow(dead_code, reason = "one of them is sent")]
 mod bodies;
-#[path = "../../tests/https/client.rs"]
+#[path = "../../tests/local/https/client.rs"]
 #[allow(dead_code, reason = "it serves the tests")]
 mod client;
 #[path = "../goals/mod.rs"]

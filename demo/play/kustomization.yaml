@@ -1,4 +1,4 @@
-# The operator of `make up`: the install for the whole cluster. Its pods run as processes (tests/cluster/README.md).
+# The operator of `make up`: the install for the whole cluster. Its pods run as processes (tests/harness/cluster/README.md).
 # They wait less than by default, because simulated validators vote at once.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization

@@ -1,6 +1,6 @@
 # Alert rules for Prometheus. docs/operations.md says what to do about each, under its name.
 #
-# `make generate` makes prometheus-rule.yaml and the chart's rules from this file; `tests/tools` checks it with
+# `make generate` makes prometheus-rule.yaml and the chart's rules from this file; a test checks it with
 # promtool.
 groups:
   - name: stellar-operator

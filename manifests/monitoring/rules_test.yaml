@@ -1,4 +1,4 @@
-# Each alert is tested once firing and once silent. tests/manifests runs this file with promtool.
+# Each alert is tested once firing and once silent. tests/control-plane/manifests runs this file with promtool.
 rule_files: [rules.yaml]
 evaluation_interval: 30s
 tests:

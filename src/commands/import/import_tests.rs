@@ -1,4 +1,4 @@
-//! Tests of `stellar-operator import`. Those that need kustomize or a cluster are in `tests/manifests`.
+//! Tests of `stellar-operator import`. Those that need kustomize or a cluster are in `tests/control-plane/manifests`.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;

@@ -1,4 +1,4 @@
-//! Tests of `stellar-operator init`. Those that need kustomize or a cluster are in `tests/e2e`.
+//! Tests of `stellar-operator init`. Those that need kustomize or a cluster are in `tests/control-plane/e2e`.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;

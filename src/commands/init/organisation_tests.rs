@@ -1,4 +1,4 @@
-//! Tests of `init --network`, and of `check` on its overlays. A test in `tests/e2e` renders them with kustomize.
+//! Tests of `init --network`, and of `check` on its overlays. A test on a control plane renders them with kustomize.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;

@@ -1,0 +1,70 @@
+//! Each command that people type works on each shipped sample.
+
+use std::process::Command;
+
+use serde_json::json;
+use test_kit::{FOUR, Options, SOON, TestEnv, Validators, root, wait_for};
+
+/// Runs a command in the namespace of a test, and returns what it printed.
+fn run(env: &TestEnv, command: &[&str]) -> String {
+    let mut program = Command::new(test_kit::operator_binary());
+    program.args(command).env("KUBECONFIG", env.cluster().kubeconfig());
+    if command[0] != "check" {
+        program.args(["--namespace", env.namespace()]);
+    }
+    let output = program.output().expect("it runs");
+    let said = String::from_utf8([output.stdout, output.stderr].concat()).expect("UTF-8");
+    assert!(output.status.success(), "{command:?}: {said}");
+    said
+}
+
+fn every_command(env: &TestEnv, validator: &str) {
+    assert!(run(env, &["peers"]).contains(validator));
+    assert!(run(env, &["peers", "-o", "json"]).contains(validator));
+    assert!(!run(env, &["peers", "quorum"]).contains("set of 0"));
+    let config: toml::Table = run(env, &["config", validator]).parse().expect("TOML");
+    assert!(config.contains_key("QUORUM_SET") || config.contains_key("VALIDATORS"));
+    assert!(run(env, &["restart", validator]).contains("restarts once"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn on_the_private_network() {
+    let env = TestEnv::start("samples-private", Options::default()).await;
+    let directory = root().join("manifests/samples/private-network");
+    let sample = env
+        .cluster()
+        .kubectl(&["kustomize", directory.to_str().expect("UTF-8")], "")
+        .ok("the sample");
+    let sample = sample.replace("namespace: stellar", &format!("namespace: {}", env.namespace()));
+    let file = tempfile::NamedTempFile::new().expect("a file");
+    std::fs::write(file.path(), &sample).expect("it is written");
+    run(&env, &["check", "--strict", file.path().to_str().expect("UTF-8")]);
+    env.apply(&sample);
+    env.apply(include_str!("../../../../manifests/samples/private-rpc.yaml"));
+    env.settled(&FOUR).await;
+    wait_for("RPC to serve", SOON, async || {
+        (env.reason("private-rpc", "Ready")? == "PodsReady").then_some(())
+    })
+    .await;
+    let votes = |name: &&str| env.reason(name, "Voting").as_deref() == Some("PodReady");
+    wait_for("their statuses", SOON, async || FOUR.iter().all(votes).then_some(())).await;
+    assert!(run(&env, &["recover"]).contains("nothing was changed"));
+    every_command(&env, "validator-1");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn on_the_public_networks() {
+    for (sample, name) in [("validator", "validator-1"), ("mainnet-validator", "mainnet-1")] {
+        let env = TestEnv::start("samples-public", Options::default()).await;
+        let mut secret = Validators::new(1).secret(1);
+        secret["metadata"]["name"] = json!(format!("{name}-seed"));
+        env.apply(&secret.to_string());
+        for sample in [sample, "horizon", "soroban-rpc"] {
+            let file = format!("{}/manifests/samples/{sample}.yaml", root().display());
+            assert!(!run(&env, &["check", &file]).contains("too old"));
+            env.kubectl(&["apply", "-f", &file]).ok(sample);
+        }
+        env.settled(&[name]).await;
+        every_command(&env, name);
+    }
+}

@@ -1,0 +1,70 @@
+//! `kubectl scale` and a HorizontalPodAutoscaler scale a Horizon. A validator keeps its one pod.
+
+use serde_json::{Value, json};
+use test_kit::{Options, SOON, TestEnv, Validators, wait_for};
+
+const HORIZON: &str = include_str!("../../../../manifests/samples/horizon.yaml");
+
+fn autoscaler() -> Value {
+    json!({
+        "apiVersion": "autoscaling/v2", "kind": "HorizontalPodAutoscaler", "metadata": { "name": "horizon" },
+        "spec": {
+            "scaleTargetRef": { "apiVersion": "stellar.org/v1alpha1", "kind": "StellarNode", "name": "horizon" },
+            "minReplicas": 4, "maxReplicas": 6,
+            "metrics": [{ "type": "Resource", "resource": {
+                "name": "cpu", "target": { "type": "Utilization", "averageUtilization": 80 },
+            } }],
+        },
+    })
+}
+
+/// Waits until the Deployment is to have, and the status says, this number of pods.
+async fn has_pods(env: &TestEnv, count: i32) {
+    wait_for(&format!("{count} pods"), SOON, async || {
+        let deployment = env.get("deployment/horizon")?;
+        let node = env.get("stellarnode/horizon")?;
+        (deployment["spec"]["replicas"] == count && node["status"]["replicas"] == count).then_some(())
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn horizon_is_scaled_by_editors_and_by_an_autoscaler() {
+    let env = TestEnv::start("scale", Options::default()).await;
+    env.apply(HORIZON);
+    has_pods(&env, 2).await;
+
+    let editor = env.account("editor").display().to_string();
+    let account = format!("--serviceaccount={}:editor", env.namespace());
+    env.kubectl(&["create", "rolebinding", "editor", "--clusterrole=edit", &account])
+        .ok("the binding");
+    // Kubernetes adds the shipped role to `edit` shortly after it was applied.
+    wait_for("the editor to scale it", SOON, async || {
+        let scaled = env.kubectl(&["scale", "sn/horizon", "--replicas=3", "--kubeconfig", &editor]);
+        scaled.success.then_some(())
+    })
+    .await;
+    has_pods(&env, 3).await;
+
+    // It finds the pods by the selector in the status, and raises their number to its minimum.
+    env.apply(&autoscaler().to_string());
+    has_pods(&env, 4).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_validator_is_not_scaled() {
+    let env = TestEnv::start("scale-validator", Options::default()).await;
+    env.apply(&Validators::new(1).manifests([1]));
+    for (count, sentence) in [
+        ("2", "two nodes with one seed harm consensus"),
+        ("0", "to stop it, write suspended: true"),
+    ] {
+        let scaled = env.kubectl(&["scale", "sn/validator-1", &format!("--replicas={count}")]);
+        assert!(
+            !scaled.success && scaled.stderr.contains(sentence),
+            "{count}: {scaled:?}"
+        );
+    }
+    let node = env.get("stellarnode/validator-1").expect("it is there");
+    assert_eq!(node["spec"]["replicas"], 1);
+}

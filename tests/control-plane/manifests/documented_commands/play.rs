@@ -1,0 +1,89 @@
+//! `make up` leads to a private network that votes, each command that it prints works, and `make down` removes
+//! everything.
+
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use test_kit::{SOON, wait_for};
+
+use crate::rendering::ROOT;
+
+/// The directory of `make up`; dropping the value runs `make down`.
+struct Play(PathBuf);
+
+impl Play {
+    /// Runs a command line in a shell, and returns what it printed.
+    fn types(&self, line: &str) -> String {
+        let mut shell = Command::new("bash");
+        // The surrounding test's cluster is another one.
+        for name in ["KUBECONFIG", "KUBECACHEDIR", "CLUSTER_AUDIT", "MAKEFLAGS", "MAKELEVEL"] {
+            shell.env_remove(name);
+        }
+        // Cargo gives tests what build.rs set. With it, build.rs would run again and the crate would be compiled twice.
+        shell.env_remove("STELLAR_OPERATOR_REVISION");
+        // The build script of ring reads these: with them cargo would build it, and everything on top of it, again.
+        let of_cargo =
+            |name: &String| name == "OUT_DIR" || name.starts_with("CARGO_PKG_") || name.starts_with("CARGO_MANIFEST_");
+        for name in std::env::vars().map(|(name, _)| name).filter(of_cargo) {
+            shell.env_remove(name);
+        }
+        let output = shell
+            .args(["-ec", line])
+            .current_dir(ROOT)
+            .env("PLAY", &self.0)
+            .output();
+        let output = output.expect("bash runs");
+        let printed = String::from_utf8_lossy(&output.stdout).into_owned();
+        let errors = String::from_utf8_lossy(&output.stderr);
+        assert!(output.status.success(), "{line}: {printed}{errors}");
+        printed
+    }
+
+    /// Processes that belong to its cluster.
+    fn processes(&self) -> usize {
+        let mark = format!("STELLAR_CLUSTER_PROCESS_OF={}", self.0.display());
+        let all = std::fs::read_dir("/proc").expect("Linux").flatten();
+        let environments = all.filter_map(|process| std::fs::read(process.path().join("environ")).ok());
+        environments
+            .filter(|text| {
+                text.split(|byte| *byte == 0)
+                    .any(|variable| variable == mark.as_bytes())
+            })
+            .count()
+    }
+}
+
+impl Drop for Play {
+    fn drop(&mut self) {
+        if self.0.exists() {
+            let down = Path::new(ROOT).join("tests/harness/cluster/down");
+            let _ = Command::new(down).arg(&self.0).status();
+        }
+    }
+}
+
+#[tokio::test]
+async fn make_up_leads_to_a_network_that_votes() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let play = Play(directory.path().join("play"));
+    let printed = play.types("make up");
+    let (_, next) = printed.split_once("All four vote.").expect("they vote");
+    let commands: Vec<&str> = next.lines().filter_map(|line| line.strip_prefix("  ")).collect();
+    let [environment, commands @ ..] = commands.as_slice() else {
+        panic!("{next}");
+    };
+    assert!((3..=5).contains(&commands.len()), "{next}");
+    for command in commands {
+        play.types(&format!("{environment}\n{command}"));
+    }
+    // The last command suspends a validator, so the operator takes it from the list.
+    wait_for("the list to have three members", SOON, async || {
+        let list = format!("{environment}\nkubectl get configmap stellar-peers -o jsonpath='{{.data.KNOWN_PEERS}}'");
+        (play.types(&list).lines().count() == 3).then_some(())
+    })
+    .await;
+    assert!(play.processes() > 5);
+    play.types("make down");
+    assert!(!play.0.exists());
+    assert_eq!(play.processes(), 0);
+}

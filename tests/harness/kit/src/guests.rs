@@ -1,0 +1,171 @@
+//! Users' own StatefulSets, seen as their user sees them.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ffi::OsStr;
+use std::process::Command;
+
+use serde_json::{Value, json};
+
+use crate::{Cluster, Output, SOON, Validators, operator_binary, wait_for};
+
+const OF_THE_CHARTS_SHAPE: &str = include_str!("../../../data/own-statefulset.yaml");
+
+/// The StatefulSets `core-1`, `core-2`, … of one namespace.
+#[derive(Debug)]
+pub struct Guests {
+    cluster: Cluster,
+    pub(crate) namespace: String,
+    /// Their network and seeds. The first four are the quorum set.
+    pub keys: Validators,
+}
+
+impl Guests {
+    /// Lets the namespace take pods like those of SDF's chart, which run as root.
+    pub fn new(cluster: &Cluster, namespace: &str, count: usize) -> Self {
+        let unlabel = ["label", "namespace", namespace, "pod-security.kubernetes.io/enforce-"];
+        cluster.kubectl(&unlabel, "").ok("the namespace");
+        Self {
+            cluster: cluster.clone(),
+            namespace: namespace.to_owned(),
+            keys: Validators::new(count),
+        }
+    }
+
+    /// Runs kubectl in their namespace. `command` has no blank within a word.
+    pub fn kubectl(&self, command: &str, stdin: &str) -> Output {
+        let words: Vec<&str> = ["--namespace", &self.namespace]
+            .into_iter()
+            .chain(command.split(' '))
+            .collect();
+        self.cluster.kubectl(&words, stdin)
+    }
+
+    /// What a command of the program prints.
+    pub fn run(&self, command: &str) -> String {
+        self.call(operator_binary(), command).ok(command)
+    }
+
+    /// Runs a program in their namespace.
+    pub fn call(&self, program: impl AsRef<OsStr>, command: &str) -> Output {
+        let mut program = Command::new(program);
+        program
+            .args(command.split(' '))
+            .args(["--namespace", &self.namespace])
+            .env("KUBECONFIG", self.cluster.kubeconfig());
+        let output = program.output().expect("it runs");
+        let [stdout, stderr] = [output.stdout, output.stderr].map(|bytes| String::from_utf8(bytes).expect("UTF-8"));
+        Output {
+            success: output.status.success(),
+            stdout,
+            stderr,
+        }
+    }
+
+    /// A StatefulSet of the shape of SDF's chart.
+    pub fn stateful_set(number: usize) -> Value {
+        serde_saphyr::from_str(&OF_THE_CHARTS_SHAPE.replace("NAME", &format!("core-{number}"))).expect("YAML")
+    }
+
+    /// The config of one of them, with these keys in place of those of a validator's.
+    pub(crate) fn config(&self, number: usize, changes: &Value) -> String {
+        let trusted: Vec<&str> = (1..=4).map(|one| self.keys.public_key(one)).collect();
+        let mut config = json!({
+            "NETWORK_PASSPHRASE": self.keys.passphrase(), "NODE_SEED": self.keys.seed(number), "NODE_IS_VALIDATOR": true,
+            "DATABASE": "sqlite3:///var/lib/stellar/stellar.db", "BUCKET_DIR_PATH": "/var/lib/stellar/buckets",
+            "QUORUM_SET": { "THRESHOLD_PERCENT": 67, "VALIDATORS": trusted },
+            "HISTORY": { "none": { "get": "cp /no-archive/{0} {1}" } },
+        });
+        for (key, value) in changes.as_object().expect("keys") {
+            config[key] = value.clone();
+        }
+        toml::to_string(&config).expect("TOML")
+    }
+
+    /// Applies one of them, with these changes of its config.
+    pub fn apply(&self, number: usize, changes: &Value) {
+        let config = json!({
+            "apiVersion": "v1", "kind": "ConfigMap", "metadata": { "name": format!("core-{number}") },
+            "data": { "stellar-core.cfg": self.config(number, changes) },
+        });
+        self.kubectl("apply -f -", &format!("{config}\n{}", Self::stateful_set(number)))
+            .ok("a StatefulSet");
+    }
+
+    /// The rows of `peers`, by name.
+    pub fn rows(&self) -> BTreeMap<String, Value> {
+        let rows: Vec<Value> = serde_json::from_str(&self.run("peers -o json")).expect("a list");
+        rows.into_iter()
+            .map(|row| (row["name"].as_str().expect("a name").to_owned(), row))
+            .collect()
+    }
+
+    /// Waits until `peers` shows this status for each of these, and no longer expects it to pass.
+    pub async fn wait_until(&self, status: &str, numbers: &[usize]) {
+        let mut shown = BTreeMap::new();
+        wait_for(&format!("{numbers:?} to be {status}"), SOON, async || {
+            let rows = self.rows();
+            for (name, row) in rows.iter().filter(|(name, row)| shown.get(*name) != Some(*row)) {
+                println!("{name}: {} {}", row["status"], row["why"]);
+            }
+            shown = rows;
+            let has_it = |row: &Value| row["status"] == status && row["health"] != "waits";
+            let all = numbers
+                .iter()
+                .all(|number| shown.get(&format!("core-{number}")).is_some_and(has_it));
+            if !all {
+                // Each look starts a process that lists ten kinds.
+                tokio::time::sleep(std::time::Duration::from_millis(500)).await;
+            }
+            all.then_some(())
+        })
+        .await;
+    }
+
+    /// One field of each of these pods; empty for a pod that is missing.
+    pub fn of_pods(&self, field: &str, numbers: &[usize]) -> Vec<String> {
+        let get = |number| format!("get pod core-{number}-0 --ignore-not-found -o jsonpath={{{field}}}");
+        numbers
+            .iter()
+            .map(|number| self.kubectl(&get(number), "").ok("a pod"))
+            .collect()
+    }
+
+    /// Waits until the list has the present addresses of exactly these.
+    pub async fn wait_for_list(&self, numbers: &[usize]) {
+        wait_for(&format!("the list to have {numbers:?}"), SOON, async || {
+            let list = self
+                .kubectl(
+                    "get configmap stellar-peers --ignore-not-found -o jsonpath={.data.KNOWN_PEERS}",
+                    "",
+                )
+                .ok("the list");
+            let wanted: BTreeSet<String> = self
+                .of_pods(".status.podIP", numbers)
+                .iter()
+                .map(|ip| format!("{ip}:11625"))
+                .collect();
+            (wanted == list.lines().map(str::to_owned).collect()).then_some(())
+        })
+        .await;
+    }
+
+    /// Asks for a restart of all, and waits until each of these votes in a new pod. Fails if two were down at once.
+    pub async fn restart_all(&self, numbers: &[usize]) {
+        let before = self.of_pods(".metadata.uid", numbers);
+        self.run("restart --all");
+        wait_for("each to vote in a new pod", SOON * 2, async || {
+            let is_done = self
+                .of_pods(".metadata.uid", numbers)
+                .iter()
+                .all(|uid| !before.contains(uid));
+            let rows = self.rows();
+            let down = numbers
+                .iter()
+                .filter(|number| rows[&format!("core-{number}")]["ready"] != true)
+                .count();
+            assert!(down <= 1, "{rows:#?}");
+            (is_done && down == 0).then_some(())
+        })
+        .await;
+    }
+}

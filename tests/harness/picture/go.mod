@@ -1,0 +1,5 @@
+module stellar-operator/tests/harness/picture
+
+go 1.26.0
+
+require github.com/bep/goat v0.5.0
