@@ -9,6 +9,8 @@ pub const SOON: Duration = Duration::from_secs(90);
 pub const PATIENCE: u32 = 3;
 /// How often a condition is checked.
 const POLL: Duration = Duration::from_millis(200);
+/// The same on real nodes, where most checks start kubectl and the pods need the processors.
+const POLL_ON_NODES: Duration = Duration::from_secs(1);
 /// How often a long wait says what it waits for. `tests/harness/run` ends a step that is silent for 600 s, and the test could
 /// then print neither its reason nor the operator's log.
 const REMINDER: Duration = Duration::from_secs(240);
@@ -17,6 +19,7 @@ const REMINDER: Duration = Duration::from_secs(240);
 pub async fn wait_for<T>(what: &str, timeout: Duration, mut probe: impl AsyncFnMut() -> Option<T>) -> T {
     let (start, timeout) = (Instant::now(), timeout * PATIENCE);
     let mut next_reminder = REMINDER;
+    let pause = std::env::var_os("STELLAR_NODE_DIR").map_or(POLL, |_| POLL_ON_NODES);
     loop {
         // A request without an answer must not hang the test.
         let left = timeout.saturating_sub(start.elapsed()).max(POLL);
@@ -29,7 +32,7 @@ pub async fn wait_for<T>(what: &str, timeout: Duration, mut probe: impl AsyncFnM
             let _ = writeln!(std::io::stderr(), "still waiting for {what}, after {next_reminder:?}");
             next_reminder += REMINDER;
         }
-        tokio::time::sleep(POLL).await;
+        tokio::time::sleep(pause).await;
     }
 }
 
