@@ -59,8 +59,9 @@ struct Node {
     /// Pods with the same number reach each other.
     part: usize,
     directory: PathBuf,
-    /// Its public key and its `[QUORUM_SET]`, if its pod compares ledgers.
-    trust: Option<(String, QuorumSet)>,
+    public_key: Option<String>,
+    /// Its `[QUORUM_SET]`, if its pod compares ledgers.
+    trust: Option<QuorumSet>,
     /// The public keys of the StellarNodes of its namespace, when it started.
     neighbours: HashSet<String>,
     /// Since when it has been Ready without a quorum.
@@ -162,8 +163,7 @@ impl State {
                 continue;
             }
             let keys = |part: &[(&Arc<str>, &Node)]| -> HashSet<String> {
-                let trusting = part.iter().filter_map(|(_, node)| node.trust.as_ref());
-                trusting.map(|(key, _)| key.clone()).collect()
+                part.iter().filter_map(|(_, node)| node.public_key.clone()).collect()
             };
             let mut known = keys(&part);
             known.extend(
@@ -179,7 +179,7 @@ impl State {
             loop {
                 let present = keys(&part);
                 let absent: HashSet<&str> = known.difference(&present).map(String::as_str).collect();
-                let lacks = |node: &Node| node.trust.as_ref().is_some_and(|(_, set)| !set.is_met_without(&absent));
+                let lacks = |node: &Node| node.trust.as_ref().is_some_and(|set| !set.is_met_without(&absent));
                 let Some(place) = part.iter().position(|(_, node)| lacks(node)) else {
                     break;
                 };
@@ -245,6 +245,9 @@ impl State {
             met: Vec::new(),
             part: 0,
             directory: directory.to_owned(),
+            public_key: config
+                .get("NODE_SEED")
+                .and_then(|seed| keypair::public_key(seed.as_str()?)),
             trust: status::of(pod, AWAITS).and_then(|_| trust(&config)),
             neighbours: neighbours::read(directory),
             alone_since: None,
@@ -345,9 +348,8 @@ fn config(directory: &Path) -> Option<toml::Table> {
     config.unwrap_or_default().parse().ok()
 }
 
-fn trust(config: &toml::Table) -> Option<(String, QuorumSet)> {
-    let set = QuorumSet::of(config.get("QUORUM_SET")?.as_table()?);
-    Some((keypair::public_key(config.get("NODE_SEED")?.as_str()?)?, set))
+fn trust(config: &toml::Table) -> Option<QuorumSet> {
+    Some(QuorumSet::of(config.get("QUORUM_SET")?.as_table()?))
 }
 
 /// Writes the condition, and takes Ready back with it; retries until that works or the pod is replaced or deleted.
@@ -388,6 +390,7 @@ mod tests {
             met: Vec::new(),
             part: 0,
             directory: PathBuf::new(),
+            public_key: Some(name.to_owned()),
             trust: None,
             neighbours: HashSet::new(),
             alone_since: None,
@@ -406,7 +409,8 @@ mod tests {
             let ready = ["a", "b", "c"].map(|name| {
                 let set = QuorumSet::of(&r#"VALIDATORS=["a", "b", "c", "d"]"#.parse().unwrap());
                 let mut own = node(name, &["a"]);
-                own.trust = Some((name.to_owned(), set));
+                // The pod of an early release compares no ledgers, and its vote counts too.
+                own.trust = (name != "b" || needed == 3).then_some(set);
                 own.neighbours = neighbours.split(' ').map(str::to_owned).collect();
                 state.nodes.insert(name.into(), own);
                 state.connect(name);
