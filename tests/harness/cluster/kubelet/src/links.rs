@@ -23,7 +23,7 @@ use crate::{keypair, neighbours, now, status};
 /// The condition of a pod that the stage `pod-voting` waits for.
 const CONDITION: &str = "test.stellar.org/Connected";
 /// The init container that renders a validator's config.
-const RENDERS: &str = "render-config";
+pub(crate) const RENDERS: &str = "render-config";
 
 /// The init container that may change that config.
 pub(crate) const AWAITS: &str = "await-ledger";

@@ -3,17 +3,19 @@
 use std::collections::HashSet;
 use std::path::Path;
 
-use k8s_openapi::api::core::v1::Secret;
+use k8s_openapi::api::apps::v1::StatefulSet;
+use k8s_openapi::api::core::v1::{Pod, Secret};
 use kube::api::{ApiResource, DynamicObject, GroupVersionKind, ListParams};
 use kube::{Api, Client, ResourceExt as _};
 
-use crate::links::LARGEST;
+use crate::links::{LARGEST, RENDERS};
 use crate::{keypair, status};
 
 const FILE: &str = "neighbours";
 
-/// Leaves the keys of this namespace in the directory of a pod.
-pub(crate) async fn note(client: &Client, namespace: &str, pod: &Path) -> anyhow::Result<()> {
+/// Leaves the keys of a pod's namespace and network in its directory.
+pub(crate) async fn note(client: &Client, pod: &Pod, directory: &Path) -> anyhow::Result<()> {
+    let namespace = &pod.namespace().unwrap_or_default();
     let kind = ApiResource::from_gvk(&GroupVersionKind::gvk("stellar.org", "v1alpha1", "StellarNode"));
     let nodes = Api::<DynamicObject>::namespaced_with(client.clone(), namespace, &kind);
     let nodes = status::in_time(nodes.list(&ListParams::default().limit(u32::try_from(LARGEST)? + 1))).await?;
@@ -22,8 +24,27 @@ pub(crate) async fn note(client: &Client, namespace: &str, pod: &Path) -> anyhow
     }
     let secrets = Api::<Secret>::namespaced(client.clone(), namespace);
     let secrets = status::in_time(secrets.list(&ListParams::default())).await?;
-    let keys: Vec<String> = nodes.iter().filter_map(|node| key_of(node, &secrets.items)).collect();
-    Ok(std::fs::write(pod.join(FILE), keys.join("\n"))?)
+    let sets = Api::<StatefulSet>::namespaced(client.clone(), namespace);
+    let sets = status::in_time(sets.list(&ListParams::default())).await?;
+    let own = nodes.iter().find(|node| node.name_any() + "-0" == pod.name_any());
+    let keys: Vec<String> = nodes
+        .iter()
+        .filter(|node| own.is_some_and(|own| own.data["spec"]["network"] == node.data["spec"]["network"]))
+        .filter(|node| {
+            sets.iter()
+                .find(|set| set.name_any() == node.name_any())
+                .is_none_or(is_simulated)
+        })
+        .filter_map(|node| key_of(node, &secrets.items))
+        .collect();
+    Ok(std::fs::write(directory.join(FILE), keys.join("\n"))?)
+}
+
+/// The pod of a user's StatefulSet renders no config, so it has no simulated connections.
+fn is_simulated(set: &StatefulSet) -> bool {
+    let pod = set.spec.as_ref().and_then(|spec| spec.template.spec.as_ref());
+    let containers = pod.and_then(|pod| pod.init_containers.as_ref());
+    containers.is_some_and(|all| all.iter().any(|one| one.name == RENDERS))
 }
 
 /// The keys that [`note`] left.

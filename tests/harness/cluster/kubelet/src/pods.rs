@@ -246,7 +246,7 @@ async fn until_success(
             "ended"
         );
         if name == AWAITS
-            && let Err(error) = neighbours::note(client, &pod.namespace().unwrap_or_default(), directory).await
+            && let Err(error) = neighbours::note(client, &pod, directory).await
         {
             tracing::warn!(pod = pod.name_any(), %error, "reading the keys of its neighbours");
         }
