@@ -226,7 +226,8 @@ async fn one_seed_in_two_secrets_is_reported_on_both_validators_until_one_stops(
 #[tokio::test(flavor = "multi_thread")]
 async fn two_validators_never_share_or_wipe_a_database() {
     let env = TestEnv::start("one-database", Options::default()).await;
-    let validators = Validators::new(4);
+    // A set of seven has a quorum without the two that are held back.
+    let validators = Validators::new(7);
     let postgres = json!({
         "apiVersion": "v1", "kind": "Secret", "metadata": { "name": "postgres" },
         "stringData": { "core": "postgresql://dbname=core host=db.example.org user=core" },

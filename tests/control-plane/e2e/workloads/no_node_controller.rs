@@ -12,7 +12,8 @@ const CALM: Duration = Duration::from_secs(6);
 #[tokio::test(flavor = "multi_thread")]
 async fn discovery_works_and_nothing_is_built() {
     let mut env = TestEnv::start("no-controller", Options::default()).await;
-    let validators = Validators::new(5);
+    // A set of seven has a quorum without the fourth and the fifth.
+    let validators = Validators::new(7);
     env.create_at_rest(&validators, 4).await;
     env.kill_operator();
     // Short waits, because validator-5 never becomes ready and some validators may have been restarted recently.

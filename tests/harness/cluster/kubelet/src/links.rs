@@ -5,7 +5,7 @@
 //! that it dials or that dials it, as long as both pods live. It starts to vote once it reaches, over serving pods,
 //! most pods of its network and list that have rendered their config, itself included, and these contain a quorum of
 //! its set. It stops some time after that quorum is gone. A key that it has never reached, and that no StellarNode of
-//! its namespace has, votes outside of the cluster: a test may create fewer validators than a set names.
+//! its group has, votes outside of the cluster: a test may create fewer validators than a set names.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::path::{Path, PathBuf};
@@ -62,7 +62,7 @@ struct Node {
     public_key: Option<String>,
     /// Its `[QUORUM_SET]`, if its pod compares ledgers.
     trust: Option<QuorumSet>,
-    /// The public keys of the StellarNodes of its namespace, when it started.
+    /// The public keys of the StellarNodes of its group, when it started.
     neighbours: HashSet<String>,
     /// Since when it has been Ready without a quorum.
     alone_since: Option<Instant>,

@@ -13,7 +13,7 @@ use crate::{keypair, status};
 
 const FILE: &str = "neighbours";
 
-/// Leaves the keys of a pod's namespace and network in its directory.
+/// Leaves the keys of a pod's group in its directory.
 pub(crate) async fn note(client: &Client, pod: &Pod, directory: &Path) -> anyhow::Result<()> {
     let namespace = &pod.namespace().unwrap_or_default();
     let kind = ApiResource::from_gvk(&GroupVersionKind::gvk("stellar.org", "v1alpha1", "StellarNode"));
@@ -29,7 +29,7 @@ pub(crate) async fn note(client: &Client, pod: &Pod, directory: &Path) -> anyhow
     let own = nodes.iter().find(|node| node.name_any() + "-0" == pod.name_any());
     let keys: Vec<String> = nodes
         .iter()
-        .filter(|node| own.is_some_and(|own| own.data["spec"]["network"] == node.data["spec"]["network"]))
+        .filter(|node| own.is_some_and(|own| group(own) == group(node)))
         .filter(|node| {
             sets.iter()
                 .find(|set| set.name_any() == node.name_any())
@@ -38,6 +38,12 @@ pub(crate) async fn note(client: &Client, pod: &Pod, directory: &Path) -> anyhow
         .filter_map(|node| key_of(node, &secrets.items))
         .collect();
     Ok(std::fs::write(directory.join(FILE), keys.join("\n"))?)
+}
+
+/// The network and the list of a StellarNode.
+fn group(node: &DynamicObject) -> [&serde_json::Value; 2] {
+    let spec = &node.data["spec"];
+    [&spec["network"], &spec["validatorConfig"]["knownPeersRef"]["name"]]
 }
 
 /// The pod of a user's StatefulSet renders no config, so it has no simulated connections.
