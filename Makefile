@@ -7,6 +7,9 @@ BUILD = cargo build --workspace --bins
 TEST = cargo test --workspace --config tests/harness/timed.toml
 # tests/harness/timed sets it, and a test calls make.
 unexport RUSTC_BOOTSTRAP
+# Random tests draw the same inputs in each run, so that a failure comes from a change. SEED=N draws others.
+export PROPTEST_RNG_SEED ?= $(or $(SEED),2026)
+local: export STELLAR_FUZZ_SEED ?= $(PROPTEST_RNG_SEED)
 # Runs a command with a control plane of its own, which logs the calls of each operator for `rbac`.
 CLUSTER = CLUSTER_AUDIT=1 tests/harness/cluster/with
 TOOLS = PATH=$$(tests/harness/tools/build):$$PATH
