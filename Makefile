@@ -1,6 +1,6 @@
 # All targets. `make` alone prints them.
 .DEFAULT_GOAL := help
-.PHONY: help prerequisites install demo test ci test-all programs programs-e2e programs-all local smoke check simulation search e2e parallel serial rbac mission promises one-by-one rights quick one versions real-node real-scenario real-bucket real-branches real-payments node-images real-node-joins real-node-faults real-node-restores real-node-doubts real-node-halts real-node-growth real-node-starts real-node-organisation instructions image image-or-skip packaging installed compatibility minimum-rust upgrade control-plane-faults histories soak sbom release publish hostile bench bench-backup fuzz faults leaders-killed scale generate up down
+.PHONY: help prerequisites install demo test ci test-all programs programs-e2e programs-all local smoke check simulation long-histories forks search e2e replicas parallel variants serial rbac mission promises one-by-one rights quick one versions real-node real-scenario real-bucket real-branches real-payments node-images real-node-joins real-node-faults real-node-restores real-node-doubts real-node-halts real-node-growth real-node-starts real-node-organisation instructions image image-or-skip packaging installed compatibility minimum-rust upgrade control-plane-faults histories soak sbom release publish hostile bench bench-backup fuzz faults leaders-killed scale generate up down
 
 # Build everything before a cluster starts, so that progress is visible.
 BUILD = cargo build --workspace --bins
@@ -15,15 +15,16 @@ CLUSTER = CLUSTER_AUDIT=1 tests/harness/cluster/with
 TOOLS = PATH=$$(tests/harness/tools/build):$$PATH
 # How many tests share a control plane at a time. More would overload two processors.
 THREADS ?= 5
-SMOKE = $(shell grep -v '^\#' tests/control-plane/smoke)
+# Runs the tests of tests/control-plane/e2e that belong to this step.
+E2E = names=$$($(TEST) --quiet --test e2e -- --list | tests/control-plane/select $@) && $(TEST) --test e2e -- --exact $$names
 
 # The tiers. Each runs the steps of those before it, too.
 STEPS_OF_TEST = local smoke
-# Commas make lanes, which run at once (tests/harness/run). `serial` mostly waits, and `parallel` needs both processors. `check`
-# holds cargo's lock, so it comes last in its lane.
-STEPS_OF_CI = serial, nice:simulation,check parallel rbac
+# Commas make lanes, which run at once (tests/harness/run). `serial` mostly waits, so it runs beside the rest. Two steps run
+# alone: `check` holds cargo's lock, and `replicas` has deadlines of seconds.
+STEPS_OF_CI = check replicas serial, local,long-histories,smoke,parallel rbac
 # Clusters mostly wait: three of them and a compiler fit two processors.
-STEPS_OF_ALL = real-node,real-scenario,versions control-plane-faults,soak,histories,upgrade,demo nice:search,compatibility,minimum-rust,instructions,image-or-skip packaging installed
+STEPS_OF_ALL = real-node,real-scenario,versions control-plane-faults,soak,histories,upgrade,demo nice:search,compatibility,minimum-rust,instructions,image-or-skip forks variants packaging installed
 
 help: ## Print this list
 	@grep -hE '^[a-z0-9-]+:.*## ' $(MAKEFILE_LIST) | awk -F ':.*## ' '{ printf "  make %-20s %s\n", $$1, $$2 }'
@@ -46,19 +47,19 @@ test: ## cargo test, and the smoke tests on a real control plane
 	@tests/harness/run programs $(STEPS_OF_TEST) -- $(STEPS_OF_CI) $(STEPS_OF_ALL)
 
 ci: ## What .ci/run runs: also lints, generated files, random histories, and the other tests on a control plane
-	@tests/harness/run programs-e2e $(STEPS_OF_TEST) $(STEPS_OF_CI) -- $(STEPS_OF_ALL)
+	@tests/harness/run programs-e2e $(STEPS_OF_CI) -- $(STEPS_OF_ALL)
 
 test-all: ## Every test: also other versions of Kubernetes, real nodes, budgets, image, release, upgrade, demo
-	@tests/harness/run programs-all $(STEPS_OF_TEST) $(STEPS_OF_CI) $(STEPS_OF_ALL)
+	@tests/harness/run programs-all $(STEPS_OF_CI) $(STEPS_OF_ALL)
 
 e2e: ## Only the tests on a control plane that CI runs
-	@tests/harness/run programs-e2e smoke parallel serial rbac
+	@tests/harness/run programs-e2e replicas serial, smoke,parallel rbac
 
 # What a tier needs is built before its first test, so that no compiler takes the processors from a test that waits.
+# Go gets the processor that rustc leaves idle.
 programs:
-	cargo build --workspace --bins --tests
-	cargo build --workspace --test e2e --test manifests
-	@tests/harness/cluster/build >/dev/null
+	@nice -n 19 tests/harness/cluster/build >/dev/null & \
+	  cargo build --workspace --bins --tests && cargo build --workspace --test e2e --test manifests && wait $$!
 
 programs-e2e: programs
 	cargo build --workspace --test webhook_server --test serial --test rbac
@@ -78,12 +79,9 @@ programs-all: programs-e2e
 local:
 	$(TEST) --no-fail-fast
 
-# A name in tests/control-plane/smoke that no test has would run nothing.
 smoke:
-	@listed=$$($(TEST) --quiet --test e2e -- --list) && for name in $(SMOKE); do \
-	  echo "$$listed" | grep -qxF "$$name: test" || { echo "tests/control-plane/smoke: there is no test $$name" >&2; exit 1; }; done
 	@$(CLUSTER) sh -c 'code=0; \
-	  $(TEST) --test e2e -- --test-threads $(THREADS) --exact $(SMOKE) || code=1; \
+	  $(E2E) --test-threads $(THREADS) || code=1; \
 	  $(TEST) --test manifests -- --exact accepted::the_one_file || code=1; \
 	  tests/control-plane/rbac/record target/calls/smoke && exit $$code'
 
@@ -97,33 +95,45 @@ check: ## Format, lints, licences, documentation, generated files
 	@$(BUILD)
 	@tests/harness/generated
 
+simulation: long-histories forks ## The search for forks, and long random histories on a simulated cluster; HISTORIES=N sets their number
+
 # Also runs each of these benchmarks once: a new rule may refuse its input.
-simulation: ## The search for forks, and long random histories on a simulated cluster; HISTORIES=N sets their number
+long-histories:
 	$(TEST) --test simulation -- --ignored
-	$(TEST) --lib medium_search -- --ignored --nocapture
 	HISTORIES=$(or $(HISTORIES),200) $(TEST) --lib simulator::history_tests
 	cargo test --workspace --bench reviews --bench render_config
+
+forks:
+	$(TEST) --lib medium_search -- --ignored --nocapture
 
 search: ## The search for forks with wider bounds
 	tests/harness/cached count count $(TEST) --profile count --lib long_search -- --ignored --nocapture
 
+# Replicas that share a certificate and a Lease.
+replicas:
+	@$(TOOLS) $(CLUSTER) sh -c 'code=0; \
+	  $(TEST) --test webhook_server || code=1; \
+	  $(E2E) --test-threads 1 || code=1; \
+	  tests/control-plane/rbac/record target/calls/replicas && exit $$code'
+
 # The tests that share a control plane.
 parallel:
 	@$(TOOLS) $(CLUSTER) sh -c 'code=0; \
-	  $(TEST) --test webhook_server || code=1; \
-	  $(TEST) --test e2e -- --test-threads $(THREADS) --skip two_replicas $(SMOKE:%=--skip %) || code=1; \
+	  $(E2E) --test-threads $(THREADS) || code=1; \
 	  tests/control-plane/rbac/record target/calls/parallel && exit $$code'
+
+variants:
+	@$(TOOLS) $(CLUSTER) sh -c '$(E2E) --test-threads $(THREADS)'
 
 # The tests that need a control plane for themselves. Of the manifests' tests, those that install something wait for
 # each other; the rest run beside them.
 serial:
 	@$(TOOLS) $(CLUSTER) sh -c 'code=0; \
-	  $(TEST) --test e2e -- --test-threads 1 two_replicas || code=1; \
 	  $(TEST) --test serial -- --test-threads 1 || code=1; \
 	  $(TEST) --test manifests -- --test-threads 4 --skip release:: --skip accepted::the_one_file || code=1; \
 	  tests/control-plane/rbac/record target/calls/serial && exit $$code'
 
-# Compares the shipped RBAC with the calls that the three steps above recorded.
+# Compares the shipped RBAC with the calls that the steps above recorded.
 rbac:
 	STELLAR_TEST_CALLS=target/calls $(TEST) --test rbac
 
