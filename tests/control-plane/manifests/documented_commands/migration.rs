@@ -1,4 +1,4 @@
-//! Types the commands of docs/migration.md, for hand-made StatefulSets and for the StellarNodes of another operator.
+//! Types the commands of docs/adoption.md for hand-made StatefulSets, and of docs/migration.md for another operator.
 
 use serde_json::{Value, json};
 use stellar_k8s::labels;
@@ -24,7 +24,7 @@ fn create(items: &[Value]) {
 
 /// The labels that the page wants on this object, which is "StatefulSet" or "pods".
 fn documented_labels(object: &str, name: &str) -> Value {
-    let section = section("## Keep your own pods");
+    let section = Section::of("docs/adoption.md", "## Keep your own pods");
     let label = |row: &str| {
         let (label, rest) = row.strip_prefix("| `")?.split_once("` | ")?;
         let (key, value) = label.split_once('=')?;
@@ -93,7 +93,7 @@ async fn own_stateful_sets_are_adopted_in_place() {
         refused.stderr
     );
 
-    let adoption = section("## Adopt a StatefulSet in place");
+    let adoption = Section::of("docs/adoption.md", "## Adopt a StatefulSet in place");
     shell.types(&adoption.block("namespace stellar stellar.org/pause-restarts=true"));
     tries("kubectl apply --namespace stellar -f -", &validators.manifests(1..=2)).ok("apply");
     shell.types(&adoption.block("kubectl label"));
