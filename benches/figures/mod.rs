@@ -51,7 +51,7 @@ fn figures(result: &str) -> Vec<(String, &str)> {
     let figures = result.lines().filter_map(|line| {
         heading = line.strip_prefix("## ").unwrap_or(heading);
         match heading {
-            "Goals" => goal(line),
+            "Ratios" => goal(line),
             "The webhook under load" => load(line),
             "Pure paths" => time(line, &mut tree),
             _ => count(line),
@@ -102,8 +102,8 @@ fn time<'a>(line: &'a str, tree: &mut Vec<&'a str>) -> Option<(String, &'a str)>
 fn each_figure_has_its_ratio_to_the_recorded_one() {
     let result = |ratio: &str, latency: &str, count: &str, median: &str| {
         format!(
-            "## Goals\n\n| | measured | compared with | ratio | goal | |\n|---|---|---|---|---|---|\n\
-             | reviews | 35,323 | Go: 2,842 | {ratio} | ≥ 10 | met |\n\n\
+            "## Ratios\n\n| | measured | compared with | ratio |\n|---|---|---|---|\n\
+             | reviews | 35,323 | Go: 2,842 | {ratio} |\n\n\
              ## The webhook under load\n\n| | stellar-operator | Go |\n|---|---|---|\n\
              | p50 / p99, ms | {latency} | 2.43 / 7.16 |\n\n\
              ## Counts\n\n```\ncount now budget change\nmutate allocations {count} 88 +0.0%\n```\n\n\
