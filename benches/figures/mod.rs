@@ -133,8 +133,8 @@ fn each_figure_has_its_ratio_to_the_recorded_one() {
 
 #[test]
 fn the_recorded_result_has_figures_of_each_part() {
-    let result = include_str!("../results/bench.md");
-    let names: Vec<String> = figures(result).into_iter().map(|(name, _)| name).collect();
+    let result = std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/benches/results/bench.md")).unwrap();
+    let names: Vec<String> = figures(&result).into_iter().map(|(name, _)| name).collect();
     for part in [
         "new TLS connections",
         "resident memory",
