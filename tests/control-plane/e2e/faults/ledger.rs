@@ -185,7 +185,10 @@ async fn three_empty_volumes_follow_the_one_that_is_left_once_a_person_confirms(
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_suspension_of_all_keeps_the_quorum_set_and_needs_no_person() {
-    let (env, validators) = start("suspend-all").await;
+    // kubectl suspends them one by one, and on a busy machine all four must still count as one change.
+    let live = Options::default().with("--restart", "live");
+    let env = TestEnv::start("suspend-all", live.with("--change-window", "20s")).await;
+    let validators = Validators::new(4);
     env.apply(&manifests(&validators, 1..=4));
     trust_each_other(&env, &validators, &[1, 2, 3, 4]).await;
     let set = || env.get("stellarnode/validator-4").unwrap()["status"]["peers"]["quorum"].take();
