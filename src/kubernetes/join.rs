@@ -30,7 +30,7 @@ pub(crate) struct Added {
     pub(crate) container: String,
     pub(crate) peer_port: u16,
     pub(crate) command_port: u16,
-    /// Whether that container keeps its ledger on a volume claim.
+    /// Whether that container keeps its ledger on a volume claim. Discovery reads the volumes instead; earlier releases read this.
     pub(crate) has_claim: bool,
     /// Whether its variable `KNOWN_PEERS` is from admission.
     pub(crate) added_variable: bool,
@@ -63,12 +63,20 @@ pub(crate) struct Held {
     pub(crate) strategy: Value,
     /// Describes the pods while the template no longer does.
     pub(crate) pods: Added,
+    /// The annotation [`LEDGER_VOLUME`](labels::LEDGER_VOLUME), if it was removed together with the label.
+    #[serde(default, rename = "ledgerVolume", skip_serializing_if = "Option::is_none")]
+    pub(crate) ledger_volume: Option<String>,
 }
 
 impl Held {
     pub(crate) fn parse(text: &str) -> Option<Self> {
         serde_json::from_str(text).ok()
     }
+}
+
+/// The number of pods, from pod 0 on, that this `updateStrategy` keeps at their version.
+pub(crate) fn partition(strategy: &Value) -> u64 {
+    strategy["rollingUpdate"]["partition"].as_u64().unwrap_or_default()
 }
 
 /// The name of a record of this pod. That of pod 0 has no number, so it stays when its StatefulSet gets more pods.

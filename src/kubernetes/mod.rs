@@ -8,6 +8,7 @@ pub mod changes;
 pub mod core_container;
 pub mod field_error;
 pub(crate) mod join;
+pub(crate) mod ledger_volume;
 pub mod list;
 pub mod names;
 #[cfg(test)]

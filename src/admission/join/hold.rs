@@ -2,6 +2,7 @@
 //!
 //! The hold outlasts the annotation [`PROTECT`](labels::PROTECT) and the label: removing them can change the pod template.
 
+use serde::Deserialize as _;
 use serde_json::{Value, json};
 
 use super::template::put;
@@ -9,12 +10,14 @@ use super::wish;
 use crate::admission::stateful_set::{is_built, join_label};
 use crate::admission::verdict::Verdict;
 use crate::kubernetes::field_error::FieldError;
-use crate::kubernetes::join::{Added, Held, RELEASED};
+use crate::kubernetes::join::{Added, Held, RELEASED, partition};
+use crate::kubernetes::names::is_dns_label;
 use crate::labels;
 use crate::ledger::to_text;
 use crate::util::json::Json;
 
 const ON_DELETE: &str = "OnDelete";
+const ROLLING_UPDATE: &str = "RollingUpdate";
 /// Most bytes of a strategy as JSON. The API server never validates one that admission replaces.
 const LONGEST_STRATEGY: usize = 200;
 
@@ -45,14 +48,7 @@ pub(super) fn update(
     }
     // A second call for one request brings the hold of the first.
     let before = sent.or(stored);
-    let strategy = match (&set["spec"]["updateStrategy"], &before) {
-        (sent, Some(before)) if sent["type"] == ON_DELETE => &before.strategy,
-        (sent, _) => sent,
-    };
-    let strategy = match strategy.is_object() && strategy.to_string().len() <= LONGEST_STRATEGY {
-        true => strategy.clone(),
-        false => json!({ "type": "RollingUpdate" }),
-    };
+    let strategy = own_strategy(&set["spec"]["updateStrategy"], before.as_ref());
     let pods = wanted.or(before.as_ref().map(|before| &before.pods));
     let Some(pods) = pods.filter(|_| lasts || is_asked(object)) else {
         if before.is_some() {
@@ -65,11 +61,45 @@ pub(super) fn update(
         pull_secret: None,
         ..pods.clone()
     };
-    let held = Held { strategy, pods };
+    let ledger_volume = match (wanted, old) {
+        (None, Some(old)) => last_ledger_volume(old),
+        _ => None,
+    };
+    let held = Held {
+        strategy,
+        pods,
+        ledger_volume,
+    };
     // All of it: Kubernetes refuses `OnDelete` beside the defaulted `rollingUpdate`.
     set["spec"]["updateStrategy"] = json!({ "type": ON_DELETE });
     put(set, "annotations", labels::HELD, Some(&to_text(&held)));
     Ok(Some(held))
+}
+
+/// The update strategy that the user wants, given the one in a request.
+fn own_strategy(sent: &Value, before: Option<&Held>) -> Value {
+    let strategy = match before {
+        Some(before) if sent["type"] == ON_DELETE => {
+            // A patch of the partition alone arrives with the operator's `OnDelete`.
+            let rolling = &sent["rollingUpdate"];
+            if rolling["partition"].is_number() && partition(sent) != partition(&before.strategy) {
+                json!({ "type": ROLLING_UPDATE, "rollingUpdate": rolling })
+            } else {
+                before.strategy.clone()
+            }
+        }
+        _ => sent.clone(),
+    };
+    if strategy.is_object() && strategy.to_string().len() <= LONGEST_STRATEGY {
+        strategy
+    } else {
+        json!({ "type": ROLLING_UPDATE })
+    }
+}
+
+fn last_ledger_volume(old: &Json<'_>) -> Option<String> {
+    let named = wish::ledger_volume(old).filter(|name| is_dns_label(name));
+    named.map(str::to_owned).or_else(|| of(old)?.ledger_volume)
 }
 
 /// Whether each pod already has the template of this request. The admission policy asks the same.
@@ -78,6 +108,26 @@ fn replaces_nothing(object: &Json<'_>, old: &Json<'_>) -> bool {
     object["spec"]["template"] == old["spec"]["template"]
         && old["metadata"]["generation"].as_i64() == Some(count("observedGeneration"))
         && count("updatedReplicas") == count("replicas")
+}
+
+/// With `OnDelete`, a pod below the partition gets the newest template whenever it is deleted. The message has no number, so
+/// a stored partition can change.
+pub(super) fn check_partition(object: &Json<'_>, verdict: &mut Verdict) {
+    if !is_asked(object) {
+        return;
+    }
+    let sent = Value::deserialize(&object["spec"]["updateStrategy"]).unwrap_or_default();
+    if partition(&own_strategy(&sent, of(object).as_ref())) > 0 {
+        let message = format!(
+            "with {}, an evicted pod below the partition gets the new template: write 0, which updates all pods one at a time, or \
+             remove that annotation",
+            labels::PROTECT
+        );
+        verdict.error(FieldError::forbidden(
+            "spec.updateStrategy.rollingUpdate.partition",
+            message,
+        ));
+    }
 }
 
 /// Only `check` sees a strategy that admission has not replaced.

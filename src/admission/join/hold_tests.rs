@@ -2,6 +2,8 @@
 
 use super::tests::{OF_PODS, OWN, admit, chart, created, unlabelled, updated, with};
 use super::*;
+use crate::admission::context::NoContext;
+use crate::admission::validate::validate;
 use crate::kubernetes::join::RELEASED;
 
 fn rolling() -> Value {
@@ -119,5 +121,42 @@ fn check_names_what_works_against_the_annotations() {
     ] {
         let verdict = check(&(&with(protected(OWN), path, &value)).into());
         assert!(format!("{verdict:?}").contains(words), "{words}: {verdict:?}");
+    }
+}
+
+#[test]
+fn only_a_stored_partition_passes_with_protection() {
+    let pinned = |set, partition: u8| with(set, "/spec/updateStrategy/rollingUpdate/partition", &json!(partition));
+    let (held, stored) = (created(&protected(OWN)), created(&pinned(protected(OWN), 3)));
+    for (name, sent, old, expected) in [
+        ("a creation", pinned(protected(OF_PODS), 1), None, None),
+        (
+            "new protection",
+            pinned(protected(OWN), 3),
+            Some(&pinned(plain(), 3)),
+            None,
+        ),
+        ("a new partition", pinned(protected(OWN), 3), Some(&held), None),
+        (
+            "a patch of the partition alone",
+            pinned(held.clone(), 3),
+            Some(&held),
+            None,
+        ),
+        ("an unchanged apply", pinned(protected(OWN), 3), Some(&stored), Some(3)),
+        (
+            "an edit",
+            with(stored.clone(), OF_PODS, &json!({ "a": "b" })),
+            Some(&stored),
+            Some(3),
+        ),
+        ("a lower partition", pinned(stored.clone(), 2), Some(&stored), Some(2)),
+        ("its removal", pinned(stored.clone(), 0), Some(&stored), Some(0)),
+        ("leaving", pinned(plain(), 3), Some(&held), Some(3)),
+    ] {
+        let new = admit(&sent, old, "").unwrap();
+        let verdict = validate(&(&new).into(), old.map(Json::from).as_ref(), &NoContext);
+        let kept = crate::kubernetes::join::partition(&hold::of(&(&new).into()).unwrap().strategy);
+        assert_eq!(verdict.passes().then_some(kept), expected, "{name}: {verdict:?}");
     }
 }

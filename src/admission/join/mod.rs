@@ -4,13 +4,12 @@
 //! annotations ask for, the stored template stays, and so does the pod. Otherwise admission takes out what it added
 //! before, and adds what is asked for now.
 //!
-//! `wish` reads and judges what is asked for, `template` adds and removes, and `ledger` tells whether a new pod keeps the
-//! ledger. `hold` leaves the replacement of pods to the operator.
+//! `wish` reads and judges what is asked for, `template` adds and removes, and `hold` leaves the replacement of pods to
+//! the operator.
 
 mod hold;
 #[cfg(test)]
 mod hold_tests;
-mod ledger;
 mod template;
 #[cfg(test)]
 pub(crate) mod tests;
@@ -25,6 +24,7 @@ use super::stateful_set::{is_built, items};
 use super::verdict::Verdict;
 use crate::kubernetes::field_error::FieldError;
 use crate::kubernetes::join::{Added, MOST_PODS, ordinal_of_record, restart_digest};
+use crate::kubernetes::ledger_volume::MountedClaims;
 use crate::labels;
 use crate::util::json::Json;
 pub(crate) use template::Sidecar;
@@ -75,7 +75,7 @@ pub(super) fn mutate(object: &Json<'_>, old: Option<&Json<'_>>, sidecar: &Sideca
     // A StellarNode that takes it over replaces the pod in a slot.
     let is_asked = before
         .as_ref()
-        .is_none_or(|before| corrects_port || wish::of(before).0 != wanted)
+        .is_none_or(|before| corrects_port || wish_changed(before, wanted.as_ref(), is_edited))
         && !is_built(object);
     let given =
         template::sidecar_of(&sent).filter(|given| Some(*given) != stored.as_ref().and_then(template::sidecar_of));
@@ -117,6 +117,17 @@ pub(super) fn mutate(object: &Json<'_>, old: Option<&Json<'_>>, sidecar: &Sideca
     put(&mut set, "labels", labels::JOINED, list);
     let patch = json_patch::diff(&sent, &set);
     Ok(Mutation { patch, warnings })
+}
+
+/// Whether the labels and annotations ask for another template than before. Naming the ledger's volume needs no new pod.
+fn wish_changed(before: &Value, wanted: Option<&Added>, is_edited: bool) -> bool {
+    let mut asked = wish::of(before).0;
+    if let (Some(asked), Some(wanted)) = (&mut asked, wanted)
+        && !is_edited
+    {
+        asked.has_claim = wanted.has_claim;
+    }
+    asked.as_ref() != wanted
 }
 
 /// Records that the new pod is the restart that the user asked for.
@@ -165,7 +176,7 @@ fn keeps_ledger(object: &Json<'_>, old: &Json<'_>, container: &str) -> Result<()
         wish::annotation(object, labels::ACCEPT_DATA_LOSS).or_else(|| wish::annotation(old, labels::ACCEPT_DATA_LOSS));
     let is_accepted = accepted.is_some_and(|(_, value)| value == "true");
     let named = wish::ledger_volume(object).or_else(|| wish::ledger_volume(old));
-    if is_accepted || ledger::has_claim(old, container, named) {
+    if is_accepted || MountedClaims::from_stateful_set(old, container).hold_ledger(named) {
         return Ok(());
     }
     let [now, before] = [object, old].map(|set| items(&set["spec"]["volumeClaimTemplates"]).count());
@@ -190,6 +201,7 @@ pub(super) fn check(object: &Json<'_>) -> Verdict {
         Err(error) => (None, Verdict::refusing(error)),
     };
     wish::check_switch(object, &mut verdict);
+    hold::check_partition(object, &mut verdict);
     hold::check(object, &mut verdict);
     if let Err(error) = check_pods(object) {
         verdict.error(error);

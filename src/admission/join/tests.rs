@@ -30,6 +30,15 @@ pub(crate) fn with(mut set: Value, path: &str, value: &Value) -> Value {
     set
 }
 
+/// Moves the only PVC of the chart.
+pub(crate) fn mounted_at(set: Value, path: &str) -> Value {
+    with(
+        set,
+        &format!("{POD}/containers/0/volumeMounts/1/mountPath"),
+        &json!(path),
+    )
+}
+
 pub(crate) fn admit(set: &Value, old: Option<&Value>, image: &str) -> Result<Value, FieldError> {
     let sidecar = Sidecar {
         image: image.to_owned(),
@@ -216,7 +225,15 @@ fn a_request_can_withdraw_the_acceptance_of_a_loss() {
 fn only_the_volume_of_the_ledger_counts_as_its_claim() {
     for (claimed, fleeting, named, expected) in [
         ("/var/lib/stellar", "/rendered", None, true),
-        ("/mnt/one", "/tmp", None, true),
+        ("/mnt/disk1/stellar-core/", "/tmp", None, true),
+        ("/mnt/one", "/tmp", None, false),
+        ("/keys", "/tmp", None, false),
+        ("/var/cache", "/tmp", None, false),
+        ("/var/cache/stellar", "/tmp", None, false),
+        ("/var/lib/stellar/keys", "/tmp", None, false),
+        ("/prometheus-data", "/tmp", None, false),
+        ("/data", "/scratch/db", None, false),
+        ("/data", "/tmp", Some("absent"), false),
         ("/var/lib/stellar", "/var/lib/stellar/logs", None, true),
         ("/var/log/stellar", "/tmp", None, false),
         ("/data/history", "/tmp", None, false),
@@ -235,6 +252,31 @@ fn only_the_volume_of_the_ledger_counts_as_its_claim() {
             expected,
             "{claimed} {fleeting}"
         );
+    }
+}
+
+#[test]
+fn a_new_verdict_on_the_ledgers_volume_replaces_no_pod() {
+    let named = json!({ labels::LEDGER_VOLUME: "ledger" });
+    for protect in ["true", "false"] {
+        let written = with(
+            mounted_at(chart("a"), "/mnt/one"),
+            OWN,
+            &json!({ labels::PROTECT: protect }),
+        );
+        // An earlier release took any only PVC for that of the ledger.
+        let trusted = with(
+            created(&with(written.clone(), OWN, &named)),
+            OWN,
+            &json!({ labels::LEDGER_VOLUME: null }),
+        );
+        for stored in [trusted, created(&written)] {
+            for sent in [written.clone(), stored.clone(), with(stored.clone(), OWN, &named)] {
+                let new = updated(&sent, &stored);
+                assert_eq!(new["spec"], stored["spec"]);
+                assert!(check(&(&new).into()).passes());
+            }
+        }
     }
 }
 

@@ -6,7 +6,6 @@ use std::collections::BTreeMap;
 
 use serde_json::Value;
 
-use super::ledger::has_claim;
 use crate::admission::additions::{known_peers, sets_known_peers};
 use crate::admission::annotations::unknown_annotations;
 use crate::admission::rules;
@@ -15,6 +14,7 @@ use crate::admission::verdict::Verdict;
 use crate::kubernetes::core_container::{self, CorePort, setting};
 use crate::kubernetes::field_error::FieldError;
 use crate::kubernetes::join::Added;
+use crate::kubernetes::ledger_volume::MountedClaims;
 use crate::kubernetes::names::{is_label_value, is_subdomain, not_a_name};
 use crate::kubernetes::quantity::Quantity;
 use crate::labels;
@@ -77,7 +77,7 @@ fn read(object: &Json<'_>, verdict: &mut Verdict) -> Option<Added> {
         container: core.name().to_owned(),
         peer_port: peer.number,
         command_port: command.number,
-        has_claim: has_claim(object, core.name(), ledger_volume(object)),
+        has_claim: MountedClaims::from_stateful_set(object, core.name()).hold_ledger(ledger_volume(object)),
         added_variable: variable.is_none(),
         added_port: !core
             .ports()

@@ -8,6 +8,8 @@ pub(crate) mod drains;
 mod records;
 pub(crate) mod restarts;
 #[cfg(test)]
+mod restarts_tests;
+#[cfg(test)]
 mod simulator;
 #[cfg(test)]
 mod tests;

@@ -6,7 +6,7 @@ use crate::controller::model::guest::{Guest, Presence};
 use crate::controller::model::options::{Options, RestartMode};
 use crate::controller::model::roster::Roster;
 use crate::controller::model::snapshot::{Cause, Snapshot, Validator};
-use crate::controller::model::times::{is_past, later};
+use crate::controller::model::times::{is_credible, is_past, later};
 use crate::controller::peering::groups::Group;
 use crate::controller::rollout::guest_pods::{GuestList, GuestPod, GuestPods};
 use crate::controller::rollout::wait::{Need, Wait, by_hand, link_hash, pause, pending_hash, restartable};
@@ -95,15 +95,64 @@ fn new_pod(snapshot: &Snapshot, options: &Options, list: &GuestList<'_>, own: &G
         cause: Cause::SpecChanged,
         wait: held_back(snapshot, options, validator, guest, &hash)
             .or_else(|| loses_ledger(validator, guest))
+            .or_else(|| below_partition(validator, guest, &hash))
             .or_else(unknown)
-            .or_else(lower),
+            .or_else(lower)
+            .or_else(|| min_ready_seconds(snapshot, list, own)),
         hash,
     })
 }
 
 fn loses_ledger(validator: &Validator, guest: &Guest) -> Option<Wait> {
-    let why = "it has no PVC for its ledger, so a restart loses that. To accept the loss";
-    (!guest.has_claim && !guest.accepts_data_loss).then(|| annotation(why, validator, labels::ACCEPT_DATA_LOSS, "true"))
+    if guest.has_claim || guest.accepts_data_loss {
+        return None;
+    }
+    let why = format!(
+        "it has no PVC for its ledger, so a restart loses that. If its pod does mount one, name that volume in the annotation \
+         {}. To accept the loss",
+        labels::LEDGER_VOLUME
+    );
+    Some(annotation(&why, validator, labels::ACCEPT_DATA_LOSS, "true"))
+}
+
+/// Admission refuses a new partition, but a stored one still pins its pods.
+fn below_partition(validator: &Validator, guest: &Guest, hash: &str) -> Option<Wait> {
+    let is_pinned = u64::from(guest.ordinal) < guest.set.partition && validator.is_outdated();
+    if !is_pinned || validator.approved.as_deref() == Some(hash) {
+        return None;
+    }
+    let why = format!(
+        "partition {} of its updateStrategy keeps it at its version. Lower the partition, or approve this pod",
+        guest.set.partition
+    );
+    Some(annotation(&why, validator, labels::APPROVE_RESTART, hash))
+}
+
+/// Kubernetes ignores `minReadySeconds` with `OnDelete`. This wait holds no slot, so a long one delays no other list.
+fn min_ready_seconds(snapshot: &Snapshot, list: &GuestList<'_>, own: &GuestPod<'_>) -> Option<Wait> {
+    if own.presence == Presence::Down || own.needs_repair() {
+        return None;
+    }
+    let others = list.pods.iter().filter(|other| {
+        let is_alike = other.guest.set.uid == own.guest.set.uid || other.guest.owes_vote() == own.guest.owes_vote();
+        is_alike && other.validator.uid != own.validator.uid && !other.guest.set.min_ready.is_zero()
+    });
+    let ends = others.filter_map(|other| {
+        let since = other
+            .presence
+            .since()
+            .filter(|since| is_credible(*since, snapshot.now))?;
+        Some((later(since, other.guest.set.min_ready), other))
+    });
+    let (end, last) = ends
+        .filter(|(end, _)| *end > snapshot.now)
+        .max_by_key(|(end, _)| *end)?;
+    let why = format!(
+        "it waits until {end:.0}, when {} has been up for its minReadySeconds of {}",
+        last.validator.id,
+        last.guest.set.min_ready.as_secs()
+    );
+    Some(Wait::Until(end, why.into()))
 }
 
 /// A new pod mounts the list anew, and gets it in `KNOWN_PEERS`. That is tried once for the same members (rule R2).

@@ -41,6 +41,17 @@ pub(super) fn cached<K: Cached + serde::de::DeserializeOwned>(object: Value) -> 
     Arc::new(object)
 }
 
+/// The spec of a pod of this StatefulSet, with a volume for each claim template.
+pub(crate) fn pod_spec(set: &Value) -> Value {
+    let mut spec = set["spec"]["template"]["spec"].clone();
+    for claim in set["spec"]["volumeClaimTemplates"].as_array().into_iter().flatten() {
+        let name = &claim["metadata"]["name"];
+        let volume = json!({ "name": name, "persistentVolumeClaim": { "claimName": name } });
+        spec["volumes"].as_array_mut().unwrap().push(volume);
+    }
+    spec
+}
+
 /// The guests `g0` to `g2`. They have voted since second 0, and it is second 1000.
 struct World {
     sets: [Value; 3],
@@ -106,6 +117,7 @@ impl World {
                 .map(|name| json!({ "name": name, "ready": true, "state": { "running": { "startedAt": at(0) } } }));
             let pod = json!({
                 "metadata": { "name": format!("{name}-0"), "namespace": "stellar", "uid": format!("pod-{index}"), "ownerReferences": [owner] },
+                "spec": pod_spec(&set),
                 "status": { "phase": "Running", "podIP": ip, "containerStatuses": statuses, "conditions": [{ "type": "Ready", "status": "True" }] },
             });
             objects.pods.extend(

@@ -2,6 +2,7 @@
 //! no spec that the operator can read, so its sidecar tells what a StellarNode would.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
@@ -27,6 +28,10 @@ pub(crate) struct GuestSet {
     /// The StellarNode that has its name, or that its labels name. That one stands for it.
     pub(crate) claimed_by: Option<String>,
     pub(crate) protection: Option<Protection>,
+    /// The `partition` of the update strategy that the protection replaced.
+    pub(crate) partition: u64,
+    /// Its `minReadySeconds`.
+    pub(crate) min_ready: Duration,
     /// The digest of a request for a restart that the operator has not acted on.
     pub(crate) requested_restart: Option<String>,
     /// Whether Kubernetes counts pods of it that no watch has.
@@ -60,7 +65,7 @@ pub(crate) struct Guest {
     pub(crate) is_bare: bool,
     /// Since when its pod is Ready by its user's probes.
     pub(crate) ready_since: Option<Timestamp>,
-    /// Whether a new pod finds its ledger.
+    /// Whether both its pod and its template keep the ledger on a PVC.
     pub(crate) has_claim: bool,
     pub(crate) accepts_data_loss: bool,
     /// The annotation [`LIST_VERSION`](crate::labels::LIST_VERSION) of its pod.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
-use kube::ResourceExt as _;
+use kube::{Resource, ResourceExt as _};
 
 use super::assemble::{Objects, best_pod, explain};
 use super::blocked::LastEvents;
@@ -21,9 +21,12 @@ use crate::controller::model::verdict::Verdict;
 use crate::controller::model::votes::Program;
 use crate::controller::resources::budget_with_guests;
 use crate::crd::{Network, default_peer_port};
-use crate::kubernetes::join::{Added, MOST_PODS, ordinal_of_record, record_name, restart_digest, split_pod_name};
+use crate::kubernetes::core_container;
+use crate::kubernetes::join::{
+    Added, MOST_PODS, ordinal_of_record, partition, record_name, restart_digest, split_pod_name,
+};
 use crate::kubernetes::names::is_subdomain;
-use crate::kubernetes::watched::{Pod, StatefulSet};
+use crate::kubernetes::watched::{Pod, PodSpec, StatefulSet, notes};
 use crate::labels;
 use crate::ledger::introduction::Identity;
 use crate::peers::NodeId;
@@ -158,6 +161,8 @@ fn guest_set(set: &StatefulSet, list: &str, places: &Places, claimed_by: Option<
             && has_label == set.of_template(labels::ADDED).is_some()
             && (held.is_some() || !is_asked),
         claimed_by,
+        partition: held.as_ref().map_or(0, |held| partition(&held.strategy)),
+        min_ready: notes::min_ready(set),
         protection: held.map(|held| {
             if is_asked {
                 Protection::Lasts
@@ -186,7 +191,6 @@ fn guest(set: &StatefulSet, shared: Arc<GuestSet>, ordinal: u32, pod: Option<&Po
     let of_pod = |name| pod?.annotations().get(name);
     let running = of_pod(labels::ADDED).and_then(|text| Added::parse(text));
     let is_bare = pod.is_some() && running.is_none();
-    let had_claim = running.is_none_or(|running| running.has_claim);
     // A rollback also takes back the acceptance that came with the withdrawn template.
     let accepted = setting(set, labels::ACCEPT_DATA_LOSS).or_else(|| of_pod(labels::ACCEPT_DATA_LOSS));
     Guest {
@@ -198,13 +202,38 @@ fn guest(set: &StatefulSet, shared: Arc<GuestSet>, ordinal: u32, pod: Option<&Po
         has_sidecar: !is_bare && pod.is_some_and(|pod| started(pod, labels::HEALTH_CONTAINER).is_some()),
         is_bare: is_bare && shared.protection.is_some(),
         ready_since: pod.and_then(|pod| convert_pod(pod, default_peer_port()).voting_since),
-        has_claim: had_claim && shared.added.as_ref().is_some_and(|added| added.has_claim),
+        has_claim: shared
+            .added
+            .as_ref()
+            .is_some_and(|added| has_claim(set, added, pod, running.as_ref())),
         accepts_data_loss: is_true(accepted),
         reminder: of_pod(labels::LIST_VERSION).cloned(),
         budget: pod.and_then(|pod| pod.labels().get(labels::PEERS).cloned()),
         labelled: pod.map(labelled).unwrap_or_default(),
         set: shared,
     }
+}
+
+/// A pod is judged by its own volumes: it can be older than its template, and even than its StatefulSet. `running` is what
+/// admission added to that pod.
+fn has_claim(set: &StatefulSet, added: &Added, pod: Option<&Pod>, running: Option<&Added>) -> bool {
+    // A rollback, or the removal of the label, can take the annotation along.
+    let named = setting(set, labels::LEDGER_VOLUME)
+        .or_else(|| pod?.annotations().get(labels::LEDGER_VOLUME))
+        .cloned()
+        .or_else(|| set.held()?.ledger_volume);
+    let template = set.spec.as_ref().and_then(|spec| spec.template.spec.as_ref());
+    mounts_ledger(set, template, added, named.as_deref())
+        && pod.is_none_or(|pod| mounts_ledger(pod, pod.spec.as_ref(), running.unwrap_or(added), named.as_deref()))
+}
+
+fn mounts_ledger(object: &impl Resource, spec: Option<&PodSpec>, added: &Added, named: Option<&str>) -> bool {
+    let containers = spec.map(|spec| spec.containers.iter()).unwrap_or_default();
+    // The upgrade that adds or removes the label may also rename the container.
+    let core = containers.clone().find(|one| one.name == added.container);
+    let core = core.or_else(|| core_container::find(&containers, || added.peer_port));
+    let claims = core.and_then(|core| notes::mounted_claims(object, &core.name));
+    claims.is_some_and(|claims| claims.hold_ledger(named))
 }
 
 fn labelled(pod: &Pod) -> Vec<&'static str> {

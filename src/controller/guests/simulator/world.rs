@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 
 use super::operator::Operator;
 use crate::admission::join::tests::{admit, chart, with};
-use crate::controller::guests::tests::key;
+use crate::controller::guests::tests::{key, pod_spec};
 use crate::controller::model::organisation::Affiliation;
 use crate::controller::model::snapshot::Validator;
 use crate::controller::samples::{self, at};
@@ -231,7 +231,7 @@ impl World {
                     "labels": { labels::REVISION: set.revision() },
                 });
                 Pod {
-                    object: json!({ "metadata": with(set.object["spec"]["template"]["metadata"].clone(), "", &metadata) }),
+                    object: json!({ "spec": pod_spec(&set.object), "metadata": with(set.object["spec"]["template"]["metadata"].clone(), "", &metadata) }),
                     version: set.values.version,
                     place: (index, ordinal),
                     born: self.now,

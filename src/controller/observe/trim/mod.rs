@@ -4,7 +4,7 @@
 //! whole cluster, and the metadata of every ConfigMap. A user with rights in one namespace can also create any number
 //! of large objects with our labels. So the caches drop every field that no code reads, and limit the others to the
 //! size that we would write. The operator never writes a cached object back. Code that reads a new field must keep it
-//! here, and of a pod or StatefulSet also in `kubernetes/watched.rs`. The tests compare the decisions on whole and on
+//! here, and of a pod or StatefulSet also in `kubernetes/watched/`. The tests compare the decisions on whole and on
 //! trimmed objects.
 
 pub(crate) mod template;
@@ -34,7 +34,7 @@ use crate::controller::model::{ledger_note, votes};
 use crate::crd::GuardedNode;
 use crate::kubernetes::join::ordinal_of_record;
 use crate::kubernetes::stored::is_ours;
-use crate::kubernetes::watched::{ClaimTemplate, Pod, PodSpec, PodStatus, StatefulSet, StatefulSetSpec};
+use crate::kubernetes::watched::{ClaimTemplate, Pod, PodSpec, PodStatus, StatefulSet, StatefulSetSpec, notes};
 use crate::labels;
 use crate::util::text::plain;
 use template::{
@@ -110,7 +110,7 @@ fn trim_annotations(metadata: &mut ObjectMeta) {
     metadata.managed_fields = None;
     metadata.finalizers = None;
     if let Some(all) = &mut metadata.annotations {
-        all.retain(|name, _| labels::is_annotation(name));
+        all.retain(|name, _| labels::is_annotation(name) || notes::is_note(name));
     }
 }
 

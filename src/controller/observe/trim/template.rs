@@ -33,6 +33,7 @@ pub(crate) fn trimmed_template(template: PodTemplateSpec) -> PodTemplateSpec {
                     labels::ARMS_UPGRADES,
                     labels::ADDED,
                     labels::ACCEPT_DATA_LOSS,
+                    labels::LEDGER_VOLUME,
                     labels::PAUSE_RESTARTS,
                     labels::PROTECT,
                 ],

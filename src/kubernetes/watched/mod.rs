@@ -4,6 +4,8 @@
 //! label by which the operator watches, so it reads the pods of the whole cluster. A reconcile reads its StatefulSets
 //! whole.
 
+pub(crate) mod notes;
+
 use std::collections::BTreeMap;
 
 use k8s_openapi::api::apps::v1::StatefulSetUpdateStrategy;
@@ -15,10 +17,9 @@ use serde::{Deserialize, Deserializer, Serialize};
 /// A pod.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, Resource)]
 #[resource(inherit = "k8s_openapi::api::core::v1::Pod")]
-#[serde(default, rename_all = "camelCase")]
+#[serde(from = "notes::WidePod")]
 pub struct Pod {
     /// Without `managedFields`, which are most of it, and some others.
-    #[serde(deserialize_with = "metadata")]
     pub metadata: ObjectMeta,
     pub spec: Option<PodSpec>,
     pub status: Option<PodStatus>,
@@ -93,10 +94,9 @@ pub struct ContainerStatus {
 /// A StatefulSet.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, Resource)]
 #[resource(inherit = "k8s_openapi::api::apps::v1::StatefulSet")]
-#[serde(default, rename_all = "camelCase")]
+#[serde(from = "notes::WideSet")]
 pub struct StatefulSet {
     /// Without `managedFields`, which are most of it, and some others.
-    #[serde(deserialize_with = "metadata")]
     pub metadata: ObjectMeta,
     pub spec: Option<StatefulSetSpec>,
     pub status: Option<StatefulSetStatus>,
