@@ -22,9 +22,19 @@ struct Core {
     step: u64,
     age: u64,
     peers: u64,
+    /// The ledgers by which its network is ahead.
+    behind: u64,
 }
 
 impl Core {
+    /// On a public network, the answer is larger than that of any other command.
+    fn scp(&self) -> String {
+        let slot = self.ledger + self.behind;
+        let pending = ["a", "b"].map(|node| format!("{{ENV@{node} |  i: {slot} | EXTERNALIZE | h.n: 1 }}"));
+        let queue = serde_json::json!({ slot.to_string(): { "pending": pending } });
+        serde_json::json!({ "queue": queue, "scp": "x".repeat(500_000) }).to_string()
+    }
+
     fn info(&mut self) -> String {
         self.ledger += self.step;
         let Self {
@@ -49,7 +59,11 @@ fn stand_in(core: Arc<Mutex<Core>>) -> u16 {
             let mut stream = stream.unwrap();
             let mut request = [0; 4096];
             let _ = stream.read(&mut request);
-            let body = core.lock().unwrap().info();
+            let body = if request.starts_with(b"GET /scp") {
+                core.lock().unwrap().scp()
+            } else {
+                core.lock().unwrap().info()
+            };
             let head = format!(
                 "HTTP/1.1 200 OK\r\nContent-Length: {}\r\nConnection: close\r\n\r\n",
                 body.len()
@@ -122,6 +136,7 @@ fn health_reports_catching_up_false_synced_voting_and_cut_off() {
         step: 1,
         age: 3,
         peers: 3,
+        behind: 0,
     }));
     let program = Program::start(stand_in(Arc::clone(&core)));
     let change = |change: fn(&mut Core)| change(&mut core.lock().unwrap());
@@ -134,6 +149,10 @@ fn health_reports_catching_up_false_synced_voting_and_cut_off() {
     program.says(503, "no ledger has closed yet");
     // The node's clock is ahead.
     change(|core| (core.ledger, core.step, core.age) = (200, 1, 40));
+    program.says(200, "");
+    change(|core| core.behind = 13);
+    program.says(503, "its network is at");
+    change(|core| core.behind = 0);
     program.says(200, "");
     change(|core| core.peers = 0);
     program.says(503, "no peer is connected");
@@ -159,6 +178,7 @@ fn a_large_header_is_refused_and_unfinished_ones_delay_no_probe() {
         step: 1,
         age: 1,
         peers: 3,
+        behind: 0,
     }))));
     program.says(200, "");
     let mut answer = String::new();

@@ -13,6 +13,7 @@ mod ledgers;
 pub(crate) mod metrics;
 mod organisation;
 mod protocols;
+mod scp_queue;
 mod starting;
 mod stellar_core;
 mod upgrades;
@@ -399,7 +400,14 @@ async fn poll(core: &StellarCore, mut judge: VotingJudge, begin: Instant, latest
     loop {
         ticks.tick().await;
         let heard = match core.info().await {
-            Ok(answer) => Latest::new(judge.answer(begin.elapsed(), &answer), Some(&answer)),
+            Ok(answer) => {
+                let now = begin.elapsed();
+                let mut verdict = judge.answer(now, &answer);
+                if judge.needs_queue() {
+                    verdict = judge.answer_with_queue(now, &answer, core.scp_queue().await);
+                }
+                Latest::new(verdict, Some(&answer))
+            }
             Err(silence) => Latest {
                 is_gone: matches!(silence, Silence::Gone(_)),
                 ..Latest::new(judge.silence(begin.elapsed(), silence), None)

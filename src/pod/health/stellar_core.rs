@@ -2,6 +2,7 @@
 
 use axum::http::{Method, Uri};
 
+use super::scp_queue::{self, ScpQueue};
 use super::voting::Silence;
 use crate::util::error_chain::on_one_line;
 use crate::util::http::client::{RequestError, request};
@@ -37,9 +38,18 @@ impl StellarCore {
 
     /// The answer of a command, such as `/peers`. It is one GET.
     pub(super) async fn command(&self, path: &str) -> Result<String, CommandError> {
+        self.get(path, LARGEST).await
+    }
+
+    /// `None` without a usable answer; with `RUN_STANDALONE`, stellar-core lacks the command.
+    pub(super) async fn scp_queue(&self) -> Option<ScpQueue> {
+        ScpQueue::parse(&self.get(scp_queue::COMMAND, scp_queue::LARGEST).await.ok()?)
+    }
+
+    async fn get(&self, path: &str, largest: usize) -> Result<String, CommandError> {
         let host = self.info_url.host().ok_or(CommandError::NoHost)?;
         let port = self.info_url.port_u16().unwrap_or(80);
-        Ok(request(Method::GET, (host, port), path, LARGEST).await?)
+        Ok(request(Method::GET, (host, port), path, largest).await?)
     }
 }
 

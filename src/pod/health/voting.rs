@@ -5,7 +5,7 @@
 //! send. Nor does a high `ledger.age` disprove it: that is the node's wall clock minus the start of the nomination.
 //!
 //! So a validator starts to vote when it is connected and has closed two ledgers in sync, the second in real time. It
-//! stops when it loses sync or its peers, or has closed no ledger for [`STILL_AFTER`].
+//! stops when it loses sync or its peers, falls behind its network, or has closed no ledger for [`STILL_AFTER`].
 //!
 //! A main thread that resolves names answers no request for seconds. So a missing answer alone changes nothing; the
 //! last ledger just gets older.
@@ -16,6 +16,7 @@ use std::time::Duration;
 
 use serde_json::Value;
 
+use super::scp_queue::ScpQueue;
 use crate::ledger::live::STILL_AFTER;
 
 /// By how much close times may outrun our clock in real time: they are whole seconds, and a poll takes another.
@@ -24,6 +25,11 @@ const ROUNDING: Duration = Duration::from_secs(2);
 const JUST_CLOSED: Duration = Duration::from_secs(5);
 /// Most decided ledgers that a voter has yet to apply. With parallel apply, stellar-core says `Synced!` further behind.
 const MOST_UNAPPLIED: u64 = 4;
+/// Interval between requests for `/scp`, whose answer is large. A young ledger does not end them: the clock may be behind.
+const QUEUE_PERIOD: Duration = Duration::from_secs(15);
+/// The same while the last ledger is older than [`LATE`].
+const QUEUE_PERIOD_IF_LATE: Duration = Duration::from_secs(3);
+const LATE: Duration = Duration::from_secs(10);
 /// Longest quoted part of a text from stellar-core.
 const LONGEST_TEXT: usize = 160;
 
@@ -85,6 +91,10 @@ struct Process {
     started_on: Option<String>,
     voting: bool,
     last: Ledger,
+    /// The last usable answer of `/scp`.
+    queue: ScpQueue,
+    queue_asked: Duration,
+    needs_queue: bool,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -189,11 +199,15 @@ impl Process {
             started_on: info.started_on.map(str::to_owned),
             voting: false,
             last: Ledger::new(now, info, info.age <= JUST_CLOSED),
+            queue: ScpQueue::default(),
+            queue_asked: now,
+            needs_queue: false,
         }
     }
 
     fn note(&mut self, now: Duration, info: &Info<'_>) {
         self.lapse(now);
+        self.needs_queue = self.is_queue_due(now, info);
         let before = self.last;
         if info.ledger != before.number {
             self.last = Ledger::new(now, info, info.ledger > before.number);
@@ -201,6 +215,16 @@ impl Process {
         }
         self.last.in_sync &= info.unsynced().is_none();
         self.voting &= self.last.in_sync;
+    }
+
+    fn is_queue_due(&self, now: Duration, info: &Info<'_>) -> bool {
+        let may_start_voting = !self.voting && info.ledger != self.last.number;
+        let period = if info.age > LATE {
+            QUEUE_PERIOD_IF_LATE
+        } else {
+            QUEUE_PERIOD
+        };
+        info.state == "Synced!" && (may_start_voting || now >= self.queue_asked + period)
     }
 
     /// The reason why it does not vote at this time, after this answer.
@@ -258,18 +282,33 @@ impl VotingJudge {
         let Ok(answer) = serde_json::from_str::<Value>(json) else {
             return self.not_an_answer("stellar-core's /info is not JSON");
         };
-        let info = match Info::read(&answer) {
+        let mut info = match Info::read(&answer) {
             Ok(info) => info,
             Err(reason) => return self.not_an_answer(reason),
         };
         let known = self.process.take();
         let same = known.filter(|known| known.started_on.as_deref() == info.started_on);
         let mut process = same.unwrap_or_else(|| Process::new(now, &info));
+        info.decided = info.decided.max(process.queue.network_ledger(info.age));
         process.note(now, &info);
         let obstacle = process.obstacle(now, &info, self.alone);
         let verdict = process.settle(obstacle);
         self.process = Some(process);
         verdict
+    }
+
+    /// Whether the verdict on the last answer must be confirmed by [`Self::answer_with_queue`].
+    pub(super) fn needs_queue(&self) -> bool {
+        self.process.as_ref().is_some_and(|process| process.needs_queue)
+    }
+
+    /// Judges the same answer again, with that of `/scp`. Without one, the network is at least where it last was.
+    pub(super) fn answer_with_queue(&mut self, now: Duration, json: &str, queue: Option<ScpQueue>) -> Verdict {
+        if let Some(process) = &mut self.process {
+            process.queue = queue.unwrap_or(process.queue);
+            process.queue_asked = now;
+        }
+        self.answer(now, json)
     }
 
     pub fn silence(&mut self, now: Duration, silence: Silence) -> Verdict {

@@ -44,12 +44,14 @@ enum Heard {
     Dated(u64, u64, u64),
     /// `Synced!`, with the last closed ledger, and the last that consensus has decided.
     Applying(u64, u64),
+    /// `Synced!`, with a ledger, its age, and the answer of `/scp`.
+    Queued(u64, u64, String),
     Text(&'static str),
     Blocked,
     Gone,
 }
 
-use Heard::{Applying, Blocked, Dated, Gone, Info as Says, Restarted, Text};
+use Heard::{Applying, Blocked, Dated, Gone, Info as Says, Queued, Restarted, Text};
 
 fn hear(judge: &mut VotingJudge, now: Duration, heard: &Heard) -> Result<u64, String> {
     let verdict = match heard {
@@ -65,6 +67,14 @@ fn hear(judge: &mut VotingJudge, now: Duration, heard: &Heard) -> Result<u64, St
         Applying(num, decided) => {
             let quorum = json!({ "quorum": { "qset": { "ledger": decided - 1 } } });
             judge.answer(now, &patched(&info("Synced!", *num, 0, 3), &quorum))
+        }
+        Queued(num, age, scp) => {
+            let answer = info("Synced!", *num, *age, 3);
+            let verdict = judge.answer(now, &answer);
+            if !judge.needs_queue() {
+                return verdict.at(now);
+            }
+            judge.answer_with_queue(now, &answer, ScpQueue::parse(scp))
         }
         Text(text) => judge.answer(now, text),
         Blocked => judge.silence(now, Silence::Unanswered("did not answer".to_owned())),
@@ -297,6 +307,80 @@ fn it_stops_and_comes_back_with_new_ledgers() {
         let all: Vec<Row> = voting.iter().cloned().chain(rows).collect();
         follow(name, &all);
     }
+}
+
+/// An answer of `/scp` with one queued message for each letter of `senders`.
+fn scp(slot: u64, phase: &str, senders: &str) -> String {
+    let envelope = |sender| format!("{{ENV@{sender} |  i: {slot} | {phase} | D: 1a2b3c }}");
+    let pending: Vec<String> = senders.chars().map(envelope).collect();
+    json!({ "queue": { slot.to_string(): { "pending": pending } } }).to_string()
+}
+
+#[test]
+fn it_does_not_vote_more_than_four_ledgers_behind_its_network() {
+    let (empty, decided) = (
+        || r#"{"queue":null}"#.to_owned(),
+        |slot| scp(slot, "EXTERNALIZE", "abc"),
+    );
+    for (name, age, queue, expected) in [
+        ("four behind", 25, decided(106), Ok(102)),
+        ("the fifth is not decided", 25, scp(107, "NOMINATE", "abc"), Ok(102)),
+        ("five behind", 25, decided(107), Err("its network is at 107")),
+        (
+            "with a clock that is behind",
+            0,
+            decided(107),
+            Err("its network is at 107"),
+        ),
+        (
+            "it lacks the transactions",
+            25,
+            decided(107).replace("pending", "fetching"),
+            Err("at 107"),
+        ),
+        ("a slow network, or a clock that is ahead", 90, empty(), Ok(102)),
+        ("one faulty validator", 5, scp(190, "EXTERNALIZE", "aa"), Ok(102)),
+        (
+            "it follows one validator",
+            25,
+            scp(107, "EXTERNALIZE", "a"),
+            Err("at 107"),
+        ),
+        ("no such command", 90, "<b>Welcome".to_owned(), Ok(102)),
+    ] {
+        follow(
+            name,
+            &[
+                (0, Queued(100, 2, empty()), Err("no ledger")),
+                (4, Queued(101, 1, empty()), Ok(101)),
+                (19, Queued(102, age, queue), expected),
+            ],
+        );
+    }
+    follow(
+        "it replays almost as slowly as its network closes",
+        &[
+            (0, Queued(90, 0, decided(100)), Err("no ledger")),
+            (4, Queued(91, 0, decided(101)), Err("at 101")),
+            (8, Queued(92, 0, r#"{"exception":"busy"}"#.to_owned()), Err("at 101")),
+            (30, Queued(102, 0, decided(106)), Err("no ledger")),
+            (34, Queued(103, 0, decided(107)), Ok(103)),
+        ],
+    );
+}
+
+#[test]
+fn a_healthy_validator_is_seldom_asked_for_its_queue() {
+    let (mut judge, mut asked) = (VotingJudge::new(false), Vec::new());
+    for second in 0..60 {
+        let answer = info("Synced!", 100 + second / 5, second % 5, 3);
+        judge.answer(seconds(second), &answer);
+        if judge.needs_queue() {
+            judge.answer_with_queue(seconds(second), &answer, None);
+            asked.push(second);
+        }
+    }
+    assert_eq!(asked, [5, 20, 35, 50]);
 }
 
 #[test]
