@@ -73,7 +73,7 @@ impl WaitArgs {
         let began = Instant::now();
         let (client, namespace) = self.connection.open().await?;
         let mut seen = read(&client, &namespace).await?;
-        let (members, mut lists) = (seen.members(), joined_lists(&client, &namespace).await?);
+        let (members, mut lists) = (seen.members(), joined_lists(&client, &namespace, out).await?);
         lists.retain(|list| self.network.includes(list, &members));
         let network = self.network.among(&members, &namespace, "StellarNode");
         if !lists.is_empty() {
@@ -112,11 +112,19 @@ impl WaitArgs {
 }
 
 /// The lists that guests join. An account that waits for StellarNodes needs no permission for StatefulSets.
-async fn joined_lists(client: &Client, namespace: &str) -> Result<BTreeSet<String>, WaitError> {
+async fn joined_lists(client: &Client, namespace: &str, out: &mut dyn Write) -> Result<BTreeSet<String>, WaitError> {
     let sets: Api<StatefulSet> = Api::namespaced(client.clone(), namespace);
     match deadline(sets.list(&ListParams::default())).await {
         Ok(sets) => Ok(sets.iter().filter_map(StatefulSet::joins).cloned().collect()),
-        Err(error) if error.code() == Some(403) => Ok(BTreeSet::new()),
+        Err(error) if error.code() == Some(403) => {
+            writeln!(
+                out,
+                "warning: your account may not list statefulsets in namespace {namespace}, so this does not wait for those with \
+                 the label {}: use an account with the role view",
+                labels::JOIN
+            )?;
+            Ok(BTreeSet::new())
+        }
         Err(error) => Err(WaitError::Api(error)),
     }
 }
@@ -140,4 +148,26 @@ async fn read(client: &Client, name: &str) -> Result<Namespace, WaitError> {
         deployments: deployments.items,
         pods: pods.items,
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::kubernetes::played::refusing;
+
+    #[tokio::test]
+    async fn it_says_when_it_may_not_list_stateful_sets() {
+        let mut out = Vec::new();
+        assert!(
+            joined_lists(&refusing(403), "stellar", &mut out)
+                .await
+                .unwrap()
+                .is_empty()
+        );
+        assert!(
+            String::from_utf8(out)
+                .unwrap()
+                .contains("may not list statefulsets in namespace stellar")
+        );
+    }
 }
