@@ -147,7 +147,8 @@ webhooks:
           ['stellar.org/join', 'stellar.org/joined'].exists(key,
           object.metadata.?labels[?key] != oldObject.metadata.?labels[?key]) ||
           ('stellar.org/joined' in object.metadata.?labels.orValue({}) &&
-          object.metadata.?annotations != oldObject.metadata.?annotations) ||
+          (object.metadata.?annotations != oldObject.metadata.?annotations ||
+          object.metadata.?labels != oldObject.metadata.?labels)) ||
           (object.spec.?replicas.orValue(1) > 1 && object.spec.?replicas.orValue(1) > oldObject.spec.?replicas.orValue(1)) ||
           object.metadata.?annotations[?'stellar.org/peer-port'].orValue('') !=
           oldObject.metadata.?annotations[?'stellar.org/peer-port'].orValue('')))

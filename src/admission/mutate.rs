@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 
 pub use super::additions::Mutation;
 use super::additions::{known_peers, peer_port, replaces_pods, sets_known_peers};
-use super::annotations::unknown_annotations;
+use super::annotations::ignored_settings;
 use super::context::Context;
 use super::join::{self, Sidecar};
 use super::stateful_set::{Container, ValidatorSet, parse_port};
@@ -47,7 +47,7 @@ pub fn apply(object: &mut Value, context: &dyn Context) -> Result<Vec<String>, j
 /// Warns of new annotations that mean nothing. The rules are asked only where the spec changed.
 fn annotated(node: &Json<'_>, old: &Json<'_>) -> Mutation {
     Mutation {
-        warnings: unknown_annotations(node, Some(old)).collect(),
+        warnings: ignored_settings(node, Some(old)).collect(),
         ..Mutation::default()
     }
 }

@@ -25,7 +25,7 @@ pub(super) fn of(object: &Json<'_>) -> Option<Held> {
     Held::parse(object["metadata"]["annotations"][labels::HELD].as_str()?)
 }
 
-fn is_asked(object: &Json<'_>) -> bool {
+pub(crate) fn is_asked(object: &Json<'_>) -> bool {
     join_label(object).is_some() && wish::is_true(object, labels::PROTECT)
 }
 
@@ -126,18 +126,6 @@ pub(super) fn check_partition(object: &Json<'_>, verdict: &mut Verdict) {
         verdict.error(FieldError::forbidden(
             "spec.updateStrategy.rollingUpdate.partition",
             message,
-        ));
-    }
-}
-
-/// Only `check` sees a strategy that admission has not replaced.
-pub(super) fn check(object: &Json<'_>, verdict: &mut Verdict) {
-    let strategy = &object["spec"]["updateStrategy"];
-    if is_asked(object) && strategy.is_object() && strategy["type"] != ON_DELETE {
-        verdict.warn(format!(
-            "spec.updateStrategy: {} replaces it with {ON_DELETE}, and this manifest is refused while the webhook is down: remove \
-             the field",
-            labels::PROTECT
         ));
     }
 }

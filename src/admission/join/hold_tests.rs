@@ -115,7 +115,6 @@ fn what_would_lose_a_pod_or_its_ledger_is_refused() {
 #[test]
 fn check_names_what_works_against_the_annotations() {
     for (path, value, words) in [
-        ("/spec", json!({}), "spec.updateStrategy"),
         ("/spec/podManagementPolicy", json!("OrderedReady"), "with Parallel"),
         (OWN, json!({ labels::PROTECT: "yes" }), "unsupported value"),
     ] {

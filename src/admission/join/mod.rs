@@ -27,6 +27,7 @@ use crate::kubernetes::join::{Added, MOST_PODS, ordinal_of_record, restart_diges
 use crate::kubernetes::ledger_volume::MountedClaims;
 use crate::labels;
 use crate::util::json::Json;
+pub(crate) use hold::is_asked as asks_for_protection;
 pub(crate) use template::Sidecar;
 use template::put;
 
@@ -202,7 +203,6 @@ pub(super) fn check(object: &Json<'_>) -> Verdict {
     };
     wish::check_switch(object, &mut verdict);
     hold::check_partition(object, &mut verdict);
-    hold::check(object, &mut verdict);
     if let Err(error) = check_pods(object) {
         verdict.error(error);
     }

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use serde_json::Value;
 
 use crate::admission::additions::{known_peers, sets_known_peers};
-use crate::admission::annotations::unknown_annotations;
+use crate::admission::annotations::ignored_settings;
 use crate::admission::rules;
 use crate::admission::stateful_set::{Container, ValidatorSet, items, join_label};
 use crate::admission::verdict::Verdict;
@@ -171,17 +171,15 @@ fn check_places(object: &Json<'_>, verdict: &mut Verdict) {
             ));
         }
     }
-    if template["metadata"]["annotations"]
-        .get(labels::PAUSE_RESTARTS)
-        .is_some()
-    {
-        verdict.warn(format!(
-            "spec.template.metadata.annotations[{}]: each change of it replaces the pod: write it on the StatefulSet itself",
-            labels::PAUSE_RESTARTS
-        ));
+    for name in [labels::PAUSE_RESTARTS, labels::APPROVE_RESTART, labels::RESTART_ANYWAY] {
+        if template["metadata"]["annotations"].get(name).is_some() {
+            verdict.warn(format!(
+                "spec.template.metadata.annotations[{name}]: each change of it replaces the pod: write it on the StatefulSet itself"
+            ));
+        }
     }
-    unknown_annotations(object, None).for_each(|warning| verdict.warn(warning));
-    unknown_annotations(template, None).for_each(|warning| verdict.warn(format!("spec.template.{warning}")));
+    ignored_settings(object, None).for_each(|warning| verdict.warn(warning));
+    ignored_settings(template, None).for_each(|warning| verdict.warn(format!("spec.template.{warning}")));
 }
 
 fn check_names(pod: &Json<'_>, verdict: &mut Verdict) {

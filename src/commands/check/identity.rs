@@ -1,4 +1,5 @@
-//! What kubectl and the API server refuse before a webhook sees an object: its kind and its metadata.
+//! What kubectl and the API server refuse before a webhook sees an object: its kind, its metadata, and the
+//! values that YAML easily gives another type.
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use serde::Deserialize as _;
@@ -43,6 +44,65 @@ pub(super) fn of_metadata(metadata: &Value) -> Vec<FieldError> {
             "absent: write the name of the object",
         ));
     }
+    errors.extend(of_fields(metadata, "metadata"));
+    errors
+}
+
+pub(super) fn of_stateful_set(spec: &Value) -> Vec<FieldError> {
+    let pod = &spec["template"]["spec"];
+    let mut errors = of_fields(&spec["template"]["metadata"], "spec.template.metadata");
+    for (index, claim) in numbered(&spec["volumeClaimTemplates"]) {
+        errors.extend(of_fields(
+            &claim["metadata"],
+            &format!("spec.volumeClaimTemplates[{index}].metadata"),
+        ));
+    }
+    for (field, map) in [
+        ("spec.selector.matchLabels", &spec["selector"]["matchLabels"]),
+        ("spec.template.spec.nodeSelector", &pod["nodeSelector"]),
+    ] {
+        let entries = map.as_object().into_iter().flatten();
+        errors.extend(entries.filter_map(|(name, value)| unquoted(&format!("{field}[{name}]"), value)));
+    }
+    for list in ["initContainers", "containers"] {
+        for (index, container) in numbered(&pod[list]) {
+            for (number, variable) in numbered(&container["env"]) {
+                let field = format!("spec.template.spec.{list}[{index}].env[{number}].value");
+                errors.extend(unquoted(&field, &variable["value"]));
+            }
+        }
+    }
+    for path in [
+        "/replicas",
+        "/minReadySeconds",
+        "/ordinals/start",
+        "/updateStrategy/rollingUpdate/partition",
+    ] {
+        if spec
+            .pointer(path)
+            .is_some_and(|value| !value.is_number() && !value.is_null())
+        {
+            let field = format!("spec{}", path.replace('/', "."));
+            errors.push(FieldError::invalid(
+                field,
+                "it is not a number: write one, without quotes",
+            ));
+        }
+    }
+    errors
+}
+
+fn numbered(list: &Value) -> impl Iterator<Item = (usize, &Value)> {
+    list.as_array().into_iter().flatten().enumerate()
+}
+
+fn unquoted(field: &str, value: &Value) -> Option<FieldError> {
+    (!value.is_string() && !value.is_null()).then(|| FieldError::invalid(field, "it is not a text: put it in quotes"))
+}
+
+/// The errors in the metadata at this path.
+fn of_fields(metadata: &Value, path: &str) -> Vec<FieldError> {
+    let mut errors = Vec::new();
     for (name, value) in metadata.as_object().into_iter().flatten() {
         let problem = match (name.as_str(), value) {
             ("labels" | "annotations", Value::Object(_)) => None,
@@ -51,19 +111,23 @@ pub(super) fn of_metadata(metadata: &Value) -> Vec<FieldError> {
             )),
             _ => of_field(name, value),
         };
-        errors.extend(problem.map(|problem| FieldError::invalid(format!("metadata.{name}"), problem)));
+        errors.extend(problem.map(|problem| FieldError::invalid(format!("{path}.{name}"), problem)));
     }
     let mut verdict = Verdict::default();
-    check_labels(&Json::from(&metadata["labels"]), "metadata.labels", &mut verdict);
+    check_labels(
+        &Json::from(&metadata["labels"]),
+        &format!("{path}.labels"),
+        &mut verdict,
+    );
     errors.extend(verdict.errors);
     for map in ["labels", "annotations"] {
         for (name, value) in metadata[map].as_object().into_iter().flatten() {
-            let mut refuse = |problem| errors.push(FieldError::invalid(format!("metadata.{map}[{name}]"), problem));
-            if !value.is_string() && !value.is_null() {
-                refuse("it is not a text: put it in quotes".to_owned());
+            let field = format!("{path}.{map}[{name}]");
+            if let Some(error) = unquoted(&field, value) {
+                errors.push(error);
             // The API server ignores the case of an annotation's domain.
             } else if map == "annotations" && !is_qualified(&name.to_lowercase()) {
-                refuse(not_qualified(name, "an annotation"));
+                errors.push(FieldError::invalid(field, not_qualified(name, "an annotation")));
             }
         }
     }
@@ -71,7 +135,7 @@ pub(super) fn of_metadata(metadata: &Value) -> Vec<FieldError> {
     let sizes = annotations.map(|(name, value)| name.len() + value.as_str().map_or(0, str::len));
     if sizes.sum::<usize>() > ANNOTATIONS_LIMIT {
         let message = format!("they are too long: write at most {ANNOTATIONS_LIMIT} bytes");
-        errors.push(FieldError::invalid("metadata.annotations", message));
+        errors.push(FieldError::invalid(format!("{path}.annotations"), message));
     }
     errors
 }

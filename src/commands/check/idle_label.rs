@@ -1,4 +1,5 @@
-//! Finds the label [`JOIN`](labels::JOIN) where it has no effect. The webhook never sees most such objects.
+//! Finds the label [`JOIN`](labels::JOIN) and its annotations where they have no effect.
+//! The webhook never sees most such objects.
 
 use serde_json::Value;
 
@@ -31,6 +32,28 @@ pub(super) fn warning(object: &Value, has_guests: bool) -> Option<String> {
     if is_guest(object) || (has_guests && !runs_pods) {
         return None;
     }
+    idle_join(object).or_else(|| idle_annotation(object))
+}
+
+fn idle_annotation(object: &Value) -> Option<String> {
+    // Such a pod has the annotations of its StatefulSet's template.
+    if object["metadata"]["labels"][labels::JOINED].is_string() {
+        return None;
+    }
+    PLACES.iter().find_map(|place| {
+        let written = object.pointer(place)?.as_object()?;
+        let name = [labels::PROTECT, labels::DISTINCT_SEEDS]
+            .into_iter()
+            .find(|name| written.get(*name).is_some_and(|value| value != "false"))?;
+        Some(format!(
+            "{}[{name}]: it has an effect only on a StatefulSet with the label {}: add that label, or remove this",
+            place[1..].replace('/', "."),
+            labels::JOIN
+        ))
+    })
+}
+
+fn idle_join(object: &Value) -> Option<String> {
     let is_meant = |name: &&String| *name != labels::JOINED && distance(name, labels::JOIN, 2).is_some();
     PLACES.iter().find_map(|place| {
         let name = object.pointer(place)?.as_object()?.keys().find(is_meant)?;

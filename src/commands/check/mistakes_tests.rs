@@ -22,7 +22,7 @@ fn validator(config: &Value) -> Value {
 }
 
 /// The errors and the warnings.
-fn said(objects: &[Value]) -> (String, String) {
+pub(super) fn said(objects: &[Value]) -> (String, String) {
     let (reports, _) = check(&[("file".to_owned(), objects.iter().map(Value::to_string).collect())]);
     assert_eq!(reports.len(), objects.len());
     let errors = reports
@@ -36,7 +36,7 @@ fn said(objects: &[Value]) -> (String, String) {
 }
 
 #[track_caller]
-fn assert_warns(objects: &[Value], words: &str, is_expected: bool) {
+pub(super) fn assert_warns(objects: &[Value], words: &str, is_expected: bool) {
     let (errors, warnings) = said(objects);
     assert_eq!(
         (&*errors, warnings.contains(words)),

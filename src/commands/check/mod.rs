@@ -4,8 +4,8 @@
 //! other objects of the same call serve as context, so a duplicate seed is found here as well. Objects of kinds without
 //! rules pass unchecked.
 //!
-//! Three things go beyond the webhook: `placeholders` finds what is left to fill in, `seeds` reads the Secrets, and
-//! `organisation` compares the validators of several clusters.
+//! Four things go beyond the webhook: `placeholders` finds what is left to fill in, `seeds` reads the Secrets,
+//! `protection` the budgets and update strategies, and `organisation` compares the validators of several clusters.
 
 #[cfg(test)]
 mod check_tests;
@@ -17,10 +17,13 @@ pub(crate) mod manifests;
 mod mistakes_tests;
 mod organisation;
 pub(crate) mod placeholders;
+mod protection;
 mod report;
 pub(crate) mod schema;
 mod secrets;
 mod seeds;
+#[cfg(test)]
+mod stateful_set_tests;
 
 use std::collections::HashSet;
 use std::io::Write;
@@ -193,10 +196,14 @@ pub fn check(files: &[(String, String)]) -> (Vec<Report>, Vec<CheckError>) {
     let schema = crd::schema();
     let mut comparisons = organisation::verdicts(&found);
     let has_guests = found.iter().any(|source| idle_label::is_guest(&source.object));
+    let budgets: Vec<_> = found.iter().filter_map(protection::Budget::from_source).collect();
     for (source, comparison) in found.iter().zip(&mut comparisons) {
         comparison
             .warnings
             .extend(idle_label::warning(&source.object, has_guests));
+        comparison
+            .warnings
+            .extend(protection::warnings(&source.object, &budgets));
         comparison.errors.extend(seeds::error(source, &found));
         comparison.errors.extend(secrets::backup_error(source, &found));
     }
@@ -228,10 +235,19 @@ impl RuleSet {
         let group = version.split_once('/').map_or("", |(group, _)| group);
         match (group, object["kind"].as_str()) {
             (labels::GROUP, Some(labels::KIND)) => Self::StellarNode,
-            ("apps", Some("StatefulSet")) if ValidatorSet::new(&object.into()).is_some() => Self::StatefulSet,
+            ("apps", Some("StatefulSet")) if ValidatorSet::new(&object.into()).is_some() || has_join_key(object) => {
+                Self::StatefulSet
+            }
             _ => Self::None,
         }
     }
+}
+
+/// Also true where the label's value is no text, and so names no list.
+fn has_join_key(set: &Value) -> bool {
+    [set, &set["spec"]["template"]]
+        .iter()
+        .any(|place| !place["metadata"]["labels"][labels::JOIN].is_null())
 }
 
 impl SourceObject<'_> {
@@ -290,6 +306,9 @@ impl SourceObject<'_> {
             merge(&mut report.errors, schema::check(schema, &object));
         }
         merge(&mut report.errors, identity::of_metadata(&object["metadata"]));
+        if rules == RuleSet::StatefulSet {
+            merge(&mut report.errors, identity::of_stateful_set(&object["spec"]));
+        }
         report
     }
 }
