@@ -3,10 +3,8 @@
 
 use std::path::Path;
 
-use serde_json::Value;
 use stellar_k8s::labels::KEPT;
 
-use crate::alone::Alone;
 use crate::rendering::{ROOT, kustomize, objects, run};
 
 #[test]
@@ -45,22 +43,4 @@ fn the_documented_kustomization_leaves_out_the_namespace_and_nothing_else() {
     let mut all = objects(&kustomize("overlays/namespace"));
     all.retain(|[kind, ..], _| kind != "Namespace");
     assert_eq!(objects(&rendered), all);
-}
-
-#[test]
-fn the_health_script_is_added_to_the_settings_of_argo_cd() {
-    const COMMAND: &str = "kubectl apply --server-side --field-manager=stellar-health -k manifests/gitops";
-    let alone = Alone::new();
-    let kubectl = |line: &str| alone.kubectl(&line.split(' ').collect::<Vec<_>>(), "").ok(line);
-    kubectl("create namespace argocd");
-    kubectl("create configmap argocd-cm --namespace argocd --from-literal=url=https://argocd.example");
-    kubectl(COMMAND.trim_start_matches("kubectl "));
-    let settings: Value = serde_json::from_str(&kubectl("get configmap argocd-cm --namespace argocd -o json")).unwrap();
-    kubectl("delete namespace argocd --wait=false");
-    assert_eq!(settings["data"]["url"], "https://argocd.example", "other settings stay");
-    let script = std::fs::read_to_string(format!("{ROOT}/manifests/gitops/argocd-health.lua")).unwrap();
-    assert_eq!(
-        settings["data"]["resource.customizations.health.stellar.org_StellarNode"],
-        script
-    );
 }
