@@ -1,9 +1,9 @@
-# Two Horizon servers with one database: a Deployment and the Service `horizon`, at http://horizon.NAMESPACE.svc:8000.
-# Needs a Secret `horizon-database` whose key DATABASE_URL holds the URL of a PostgreSQL database.
+# Two Horizon servers with one database: a Deployment and a Service, at http://sample-horizon.NAMESPACE.svc:8000.
+# Needs a Secret `sample-horizon-database` whose key DATABASE_URL holds the URL of a PostgreSQL database.
 apiVersion: stellar.org/v1alpha1
 kind: StellarNode
 metadata:
-  name: horizon
+  name: sample-horizon
 spec:
   nodeType: Horizon
   network: testnet
@@ -14,6 +14,6 @@ spec:
   # On mainnet, SDF names these sizes for each pod. Without storage, the ledger is on the disk of the node.
   # resources: { requests: { cpu: "4", memory: 16G } }
   # storage: { size: 100Gi }
-  horizonConfig: { databaseSecretRef: horizon-database }
+  horizonConfig: { databaseSecretRef: sample-horizon-database }
   # Horizon deletes older ledgers from its database: these are 30 days. Without it the database grows without end.
   env: [{ name: HISTORY_RETENTION_COUNT, value: "518400" }]

@@ -1,10 +1,10 @@
 # A validator of mainnet. Replace the home domain, and choose the organisations that you trust.
 # For three validators with archives, see docs/organisation.md.
-# Needs a Secret `mainnet-1-seed` whose key STELLAR_CORE_SEED holds the validator's secret seed (S…).
+# Needs a Secret `sample-mainnet-1-seed` whose key STELLAR_CORE_SEED holds the validator's secret seed (S…).
 apiVersion: stellar.org/v1alpha1
 kind: StellarNode
 metadata:
-  name: mainnet-1
+  name: sample-mainnet-1
 spec:
   nodeType: Validator
   network: mainnet
@@ -16,7 +16,7 @@ spec:
     requests: { cpu: "6", memory: 12Gi }
     limits: { memory: 16Gi }
   validatorConfig:
-    seedSecretRef: mainnet-1-seed
+    seedSecretRef: sample-mainnet-1-seed
     homeDomain: stellar.example.org
     # With SDF alone your validator follows SDF, and halts if two of its three validators are down. Before others depend
     # on yours, add at least two more organisations with three validators each, and remove UNSAFE_QUORUM. SDF's example

@@ -2,7 +2,7 @@
 apiVersion: v1
 kind: Service
 metadata:
-  name: validator-1-outside
+  name: sample-validator-1-outside
   annotations:
     # Without it, the AWS Load Balancer Controller gives an address inside the VPC. Other clouds ignore it.
     service.beta.kubernetes.io/aws-load-balancer-scheme: internet-facing

@@ -1,9 +1,9 @@
-# Stellar RPC for the network in private-network, at http://private-rpc.stellar.svc:8000. It gets its peers, quorum set and
-# archives from the validators of its namespace.
+# Stellar RPC for the network in private-network, at http://sample-private-rpc.stellar.svc:8000. It gets its peers,
+# quorum set and archives from the validators of its namespace.
 apiVersion: stellar.org/v1alpha1
 kind: StellarNode
 metadata:
-  name: private-rpc
+  name: sample-private-rpc
 spec:
   nodeType: SorobanRpc
   network: Sample Network ; 2026

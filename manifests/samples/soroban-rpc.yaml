@@ -1,9 +1,9 @@
-# A Stellar RPC server: a Deployment and the Service `rpc`, at http://rpc.NAMESPACE.svc:8000. Its volume claim is
-# `rpc-data`.
+# A Stellar RPC server: a Deployment and a Service, at http://sample-rpc.NAMESPACE.svc:8000. Its volume claim is
+# `sample-rpc-data`.
 apiVersion: stellar.org/v1alpha1
 kind: StellarNode
 metadata:
-  name: rpc
+  name: sample-rpc
 spec:
   nodeType: SorobanRpc
   network: testnet

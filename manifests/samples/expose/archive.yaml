@@ -2,7 +2,7 @@
 apiVersion: v1
 kind: Service
 metadata:
-  name: validator-1-archive
+  name: sample-validator-1-archive
 spec:
   # An archive is still valid while its validator does not vote.
   publishNotReadyAddresses: true

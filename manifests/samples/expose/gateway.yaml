@@ -2,7 +2,7 @@
 apiVersion: gateway.networking.k8s.io/v1
 kind: Gateway
 metadata:
-  name: stellar
+  name: sample-stellar
 spec:
   gatewayClassName: public
   listeners:
@@ -11,9 +11,9 @@ spec:
 apiVersion: gateway.networking.k8s.io/v1
 kind: HTTPRoute
 metadata:
-  name: horizon
+  name: sample-horizon
 spec:
-  parentRefs: [{ name: stellar }]
+  parentRefs: [{ name: sample-stellar }]
   hostnames: [horizon.example.org]
   rules:
     - backendRefs: [{ name: horizon, port: 8000 }]
@@ -21,9 +21,9 @@ spec:
 apiVersion: gateway.networking.k8s.io/v1
 kind: HTTPRoute
 metadata:
-  name: rpc
+  name: sample-rpc
 spec:
-  parentRefs: [{ name: stellar }]
+  parentRefs: [{ name: sample-stellar }]
   hostnames: [rpc.example.org]
   rules:
     - backendRefs: [{ name: rpc, port: 8000 }]
@@ -31,9 +31,9 @@ spec:
 apiVersion: gateway.networking.k8s.io/v1
 kind: HTTPRoute
 metadata:
-  name: history
+  name: sample-history
 spec:
-  parentRefs: [{ name: stellar }]
+  parentRefs: [{ name: sample-stellar }]
   hostnames: [history.example.org]
   rules:
-    - backendRefs: [{ name: validator-1-archive, port: 11629 }]
+    - backendRefs: [{ name: sample-validator-1-archive, port: 11629 }]

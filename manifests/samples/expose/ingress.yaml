@@ -2,7 +2,7 @@
 apiVersion: networking.k8s.io/v1
 kind: Ingress
 metadata:
-  name: stellar
+  name: sample-stellar
 spec:
   ingressClassName: public
   tls:
@@ -19,4 +19,4 @@ spec:
     - host: history.example.org
       http:
         paths:
-          - { path: /, pathType: Prefix, backend: { service: { name: validator-1-archive, port: { number: 11629 } } } }
+          - { path: /, pathType: Prefix, backend: { service: { name: sample-validator-1-archive, port: { number: 11629 } } } }

@@ -4,7 +4,7 @@ kind: StatefulSet
 metadata:
   name: every-validator
 spec:
-  serviceName: core
+  serviceName: sample-core
   podManagementPolicy: Parallel
   template:
     spec:
@@ -36,7 +36,7 @@ spec:
             - { name: seed, mountPath: /seed }
             - { name: tmp, mountPath: /tmp }
       volumes:
-        - { name: config, configMap: { name: core-config } }
+        - { name: config, configMap: { name: sample-core-config } }
         - { name: tmp, emptyDir: { medium: Memory } }
   volumeClaimTemplates:
     - metadata: { name: ledger }

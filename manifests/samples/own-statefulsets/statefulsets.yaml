@@ -1,59 +1,59 @@
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
-  name: core-1
-  labels: { stellar.org/join: stellar-peers }
+  name: sample-core-1
+  labels: { stellar.org/join: sample-core-peers }
 spec:
   selector:
-    matchLabels: { app: core-1 }
+    matchLabels: { app: sample-core-1 }
   template:
     metadata:
-      labels: { app: core-1 }
+      labels: { app: sample-core-1 }
     spec:
       volumes:
-        - { name: seed, secret: { secretName: core-1-seed } }
+        - { name: seed, secret: { secretName: sample-core-1-seed } }
 ---
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
-  name: core-2
-  labels: { stellar.org/join: stellar-peers }
+  name: sample-core-2
+  labels: { stellar.org/join: sample-core-peers }
 spec:
   selector:
-    matchLabels: { app: core-2 }
+    matchLabels: { app: sample-core-2 }
   template:
     metadata:
-      labels: { app: core-2 }
+      labels: { app: sample-core-2 }
     spec:
       volumes:
-        - { name: seed, secret: { secretName: core-2-seed } }
+        - { name: seed, secret: { secretName: sample-core-2-seed } }
 ---
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
-  name: core-3
-  labels: { stellar.org/join: stellar-peers }
+  name: sample-core-3
+  labels: { stellar.org/join: sample-core-peers }
 spec:
   selector:
-    matchLabels: { app: core-3 }
+    matchLabels: { app: sample-core-3 }
   template:
     metadata:
-      labels: { app: core-3 }
+      labels: { app: sample-core-3 }
     spec:
       volumes:
-        - { name: seed, secret: { secretName: core-3-seed } }
+        - { name: seed, secret: { secretName: sample-core-3-seed } }
 ---
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
-  name: core-4
-  labels: { stellar.org/join: stellar-peers }
+  name: sample-core-4
+  labels: { stellar.org/join: sample-core-peers }
 spec:
   selector:
-    matchLabels: { app: core-4 }
+    matchLabels: { app: sample-core-4 }
   template:
     metadata:
-      labels: { app: core-4 }
+      labels: { app: sample-core-4 }
     spec:
       volumes:
-        - { name: seed, secret: { secretName: core-4-seed } }
+        - { name: seed, secret: { secretName: sample-core-4-seed } }

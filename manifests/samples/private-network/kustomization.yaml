@@ -10,11 +10,11 @@ patches:
     target: { kind: StellarNode }
 generatorOptions: { disableNameSuffixHash: true }
 secretGenerator:
-  - name: validator-1-seed
+  - name: sample-validator-1-seed
     envs: [seeds/validator-1.env]
-  - name: validator-2-seed
+  - name: sample-validator-2-seed
     envs: [seeds/validator-2.env]
-  - name: validator-3-seed
+  - name: sample-validator-3-seed
     envs: [seeds/validator-3.env]
-  - name: validator-4-seed
+  - name: sample-validator-4-seed
     envs: [seeds/validator-4.env]

@@ -2,39 +2,39 @@
 apiVersion: stellar.org/v1alpha1
 kind: StellarNode
 metadata:
-  name: validator-1
+  name: sample-validator-1
 spec:
   nodeType: Validator
   network: Sample Network ; 2026
   version: 27.1.0
-  validatorConfig: { seedSecretRef: validator-1-seed }
+  validatorConfig: { seedSecretRef: sample-validator-1-seed }
 ---
 apiVersion: stellar.org/v1alpha1
 kind: StellarNode
 metadata:
-  name: validator-2
+  name: sample-validator-2
 spec:
   nodeType: Validator
   network: Sample Network ; 2026
   version: 27.1.0
-  validatorConfig: { seedSecretRef: validator-2-seed }
+  validatorConfig: { seedSecretRef: sample-validator-2-seed }
 ---
 apiVersion: stellar.org/v1alpha1
 kind: StellarNode
 metadata:
-  name: validator-3
+  name: sample-validator-3
 spec:
   nodeType: Validator
   network: Sample Network ; 2026
   version: 27.1.0
-  validatorConfig: { seedSecretRef: validator-3-seed }
+  validatorConfig: { seedSecretRef: sample-validator-3-seed }
 ---
 apiVersion: stellar.org/v1alpha1
 kind: StellarNode
 metadata:
-  name: validator-4
+  name: sample-validator-4
 spec:
   nodeType: Validator
   network: Sample Network ; 2026
   version: 27.1.0
-  validatorConfig: { seedSecretRef: validator-4-seed }
+  validatorConfig: { seedSecretRef: sample-validator-4-seed }

@@ -667,7 +667,7 @@ fn an_own_stateful_set_may_use_the_operators_names_and_paths() {
     let data =
         json!({ "stellar-core.cfg": include_str!("../../../manifests/samples/own-statefulsets/stellar-core.cfg") });
     let config =
-        json!({ "apiVersion": "v1", "kind": "ConfigMap", "metadata": { "name": "core-config" }, "data": data });
+        json!({ "apiVersion": "v1", "kind": "ConfigMap", "metadata": { "name": "sample-core-config" }, "data": data });
     let written = import(&json!({ "apiVersion": "v1", "kind": "List", "items": [set, config] }).to_string());
     assert_eq!(
         written.spec()["volumeMounts"],

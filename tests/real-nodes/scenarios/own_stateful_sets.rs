@@ -3,7 +3,7 @@
 use std::time::Instant;
 
 use serde_json::{Value, json};
-use test_kit::{Guests, SOON, root, wait_for};
+use test_kit::{Guests, SOON, plain_sample, wait_for};
 
 use crate::{NAMESPACE, install};
 
@@ -130,9 +130,8 @@ async fn of_the_sample() {
             "",
         )
         .ok("the namespace");
-    let sample = root().join("manifests/samples/own-statefulsets").display().to_string();
-    test_kit::Cluster::connect()
-        .kubectl(&["apply", "-k", &sample], "")
+    guests
+        .kubectl("apply -f -", &plain_sample("own-statefulsets"))
         .ok("the sample");
     close_ledgers(&guests, &FOUR).await;
     guests.wait_for_list(&FOUR).await;

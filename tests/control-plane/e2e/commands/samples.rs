@@ -41,20 +41,25 @@ async fn on_the_private_network() {
     run(&env, &["check", "--strict", file.path().to_str().expect("UTF-8")]);
     env.apply(&sample);
     env.apply(include_str!("../../../../manifests/samples/private-rpc.yaml"));
-    env.settled(&FOUR).await;
+    let names = FOUR.map(|name| format!("sample-{name}"));
+    let names = names.each_ref().map(String::as_str);
+    run(&env, &["wait", "--timeout=5m"]);
     wait_for("RPC to serve", SOON, async || {
-        (env.reason("private-rpc", "Ready")? == "PodsReady").then_some(())
+        (env.reason("sample-private-rpc", "Ready")? == "PodsReady").then_some(())
     })
     .await;
     let votes = |name: &&str| env.reason(name, "Voting").as_deref() == Some("PodReady");
-    wait_for("their statuses", SOON, async || FOUR.iter().all(votes).then_some(())).await;
-    assert!(run(&env, &["recover"]).contains("nothing was changed"));
-    every_command(&env, "validator-1");
+    wait_for("their statuses", SOON, async || names.iter().all(votes).then_some(())).await;
+    assert!(run(&env, &["recover", "--name=sample"]).contains("nothing was changed"));
+    every_command(&env, names[0]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn on_the_public_networks() {
-    for (sample, name) in [("validator", "validator-1"), ("mainnet-validator", "mainnet-1")] {
+    for (sample, name) in [
+        ("validator", "sample-testnet"),
+        ("mainnet-validator", "sample-mainnet-1"),
+    ] {
         let env = TestEnv::start("samples-public", Options::default()).await;
         let mut secret = Validators::new(1).secret(1);
         secret["metadata"]["name"] = json!(format!("{name}-seed"));
@@ -67,4 +72,28 @@ async fn on_the_public_networks() {
         env.settled(&[name]).await;
         every_command(&env, name);
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_sample_that_runs_under_its_earlier_names_keeps_its_ledger() {
+    let env = TestEnv::start("samples-earlier", Options::default()).await;
+    let here = |text: &str| text.replace("namespace: stellar", &format!("namespace: {}", env.namespace()));
+    env.apply(&here(include_str!("../../../data/private-network-32efd4c.yaml")));
+    env.settled(&FOUR).await;
+    let stored = || {
+        let fields = "-o=jsonpath={.items[*].metadata.uid} {.items[*].metadata.generation}";
+        env.kubectl(&["get", "stellarnodes,secrets,pvc", fields])
+            .ok("its objects")
+    };
+    let before = stored();
+
+    let mut blocks = include_str!("../../../../docs/upgrade.md").split("```");
+    let (render, _) = blocks
+        .find_map(|block| block.split_once(">my-sample.yaml"))
+        .expect("the step");
+    let output = Command::new("sh").args(["-c", render]).current_dir(root()).output();
+    let sample = here(&String::from_utf8(output.expect("it runs").stdout).expect("UTF-8"));
+    assert_eq!(env.cluster().kubectl(&["diff", "-f", "-"], &sample).ok("the diff"), "");
+    env.apply(&sample);
+    assert_eq!(stored(), before);
 }

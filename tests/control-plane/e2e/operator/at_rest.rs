@@ -6,12 +6,10 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use serde_json::json;
-use test_kit::{Fate, Options, Proxy, SOON, TestEnv, Validators, wait_for};
+use test_kit::{Fate, Options, Proxy, SOON, TestEnv, Validators, plain_sample, wait_for};
 
 /// Nothing may happen in this time, so there is no condition to wait for.
 const CALM: Duration = Duration::from_secs(5);
-const HORIZON: &str = include_str!("../../../../manifests/samples/horizon.yaml");
-const RPC: &str = include_str!("../../../../manifests/samples/soroban-rpc.yaml");
 /// The most API calls of two replicas in a minute at rest.
 const MOST_CALLS: usize = 25;
 /// The renewals of the leader's Lease in a minute.
@@ -56,7 +54,7 @@ async fn idle_operator_makes_no_calls_and_ignores_its_own_status_writes() {
     });
     let take = || std::mem::take(&mut *calls.lock().unwrap());
     let _operator = env.ready_replica_behind(&Options::default(), &proxy).await;
-    env.apply(&format!("{HORIZON}---\n{RPC}"));
+    env.apply(&["horizon.yaml", "soroban-rpc.yaml"].map(plain_sample).join("---\n"));
     env.create_at_rest(&Validators::new(4), 4).await;
     for node in ["horizon", "rpc"] {
         wait_for("the others to serve", SOON, async || {

@@ -8,7 +8,7 @@ use std::path::Path;
 use stellar_k8s::core_config::{Database, Keys, Seed, Sources, render};
 use stellar_k8s::crd::PeersAs;
 use stellar_k8s::peers::NodeId;
-use test_kit::{FOUR, Options, TestEnv, Validators};
+use test_kit::{FOUR, Options, TestEnv, Validators, plain_sample};
 
 /// The keys that stellar-core reads in each table (`Config.cpp`: `loadQset`, `parseHomeDomains`, `parseValidators`,
 /// `processConfig`).
@@ -125,9 +125,8 @@ async fn each_config_lists_the_other_validators_and_not_its_own() {
 async fn sample_validator_becomes_ready_with_the_config_of_its_network() {
     let env = TestEnv::start("sample", Options::default()).await;
     let validators = Validators::new(1);
-    let sample = concat!(env!("CARGO_MANIFEST_DIR"), "/manifests/samples/validator.yaml");
     env.apply(&validators.secret(1).to_string());
-    env.kubectl(&["apply", "-f", sample]).ok("the sample");
+    env.apply(&plain_sample("validator.yaml"));
     env.kubectl(&[
         "wait",
         "stellarnode/validator-1",

@@ -3,7 +3,7 @@
 use std::process::Command;
 
 use serde_json::{Value, json};
-use test_kit::{FOUR, Options, SOON, TestEnv, wait_for};
+use test_kit::{FOUR, Options, SOON, TestEnv, plain_sample, wait_for};
 
 use super::try_patch;
 
@@ -101,10 +101,7 @@ async fn the_network_of_init_starts_and_its_servers_follow_the_validators() {
 async fn one_pod_of_a_new_horizon_migrates_its_database_alone() {
     let env = TestEnv::start("first-migration", Options::default()).await;
     let never_ready = "  podAnnotations: { test.stellar.org/core-ready-after: never }\n";
-    env.apply(&format!(
-        "{}{never_ready}",
-        include_str!("../../../../manifests/samples/horizon.yaml")
-    ));
+    env.apply(&format!("{}{never_ready}", plain_sample("horizon.yaml")));
     wait_for("its status", SOON, async || {
         (env.get("stellarnode/horizon")?["status"]["replicas"] == 1).then_some(())
     })

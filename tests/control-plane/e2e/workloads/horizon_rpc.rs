@@ -2,10 +2,7 @@
 //! others.
 
 use serde_json::{Value, json};
-use test_kit::{Options, SOON, TestEnv, reason_of, wait_for};
-
-const HORIZON: &str = include_str!("../../../../manifests/samples/horizon.yaml");
-const RPC: &str = include_str!("../../../../manifests/samples/soroban-rpc.yaml");
+use test_kit::{Options, SOON, TestEnv, plain_sample, reason_of, wait_for};
 
 /// The reasons of Ready, Progressing and Degraded, in this order, if they belong to the current spec. Reads the object
 /// once, because a second read could return another spec or status.
@@ -54,7 +51,7 @@ fn addresses(env: &TestEnv, service: &str) -> usize {
 #[tokio::test(flavor = "multi_thread")]
 async fn samples_serve_and_can_be_suspended_resumed_and_deleted() {
     let mut env = TestEnv::start("api-servers", Options::default()).await;
-    env.apply(&format!("{HORIZON}---\n{RPC}"));
+    env.apply(&["horizon.yaml", "soroban-rpc.yaml"].map(plain_sample).join("---\n"));
     for (node, replicas) in [("horizon", 2), ("rpc", 1)] {
         serves(&env, node).await;
         let status = env.get(&format!("stellarnode/{node}")).expect("it is there")["status"].clone();
@@ -86,7 +83,9 @@ async fn samples_serve_and_can_be_suspended_resumed_and_deleted() {
     serves(&env, "rpc").await;
 
     // Deleting the node deletes the volume that it owns and keeps the retained one, even while no operator runs.
-    let second = RPC.replace("name: rpc", "name: rpc-2").replace("Retain", "Delete");
+    let second = plain_sample("soroban-rpc.yaml")
+        .replace("name: rpc", "name: rpc-2")
+        .replace("Retain", "Delete");
     env.apply(&second);
     serves(&env, "rpc-2").await;
     env.kill_operator();
@@ -105,7 +104,7 @@ async fn samples_serve_and_can_be_suspended_resumed_and_deleted() {
 #[tokio::test(flavor = "multi_thread")]
 async fn deleted_or_changed_objects_are_restored() {
     let env = TestEnv::start("api-repaired", Options::default()).await;
-    env.apply(&format!("{HORIZON}---\n{RPC}"));
+    env.apply(&["horizon.yaml", "soroban-rpc.yaml"].map(plain_sample).join("---\n"));
     serves(&env, "horizon").await;
     serves(&env, "rpc").await;
 
@@ -151,7 +150,7 @@ async fn deleted_or_changed_objects_are_restored() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_changed_spec_updates_its_objects_and_deletes_obsolete_ones() {
     let env = TestEnv::start("api-changed", Options::default()).await;
-    env.apply(&format!("{HORIZON}---\n{RPC}"));
+    env.apply(&["horizon.yaml", "soroban-rpc.yaml"].map(plain_sample).join("---\n"));
     serves(&env, "horizon").await;
     serves(&env, "rpc").await;
     let template = |node: &str| env.get(&format!("deployment/{node}")).expect(node)["spec"]["template"].clone();
@@ -258,7 +257,7 @@ async fn status_reports_what_cannot_be_built_and_objects_of_others_are_left_alon
     });
     env.apply(&theirs.to_string());
     let before = env.get("deployment/horizon").expect("it is there")["metadata"]["generation"].clone();
-    env.apply(HORIZON);
+    env.apply(&plain_sample("horizon.yaml"));
     has_reasons(&env, "horizon", ["Degraded", "Stopped", "NotOurs"]).await;
     let after = env.get("deployment/horizon").expect("it stays");
     assert_eq!(after["metadata"]["generation"], before);
@@ -266,7 +265,7 @@ async fn status_reports_what_cannot_be_built_and_objects_of_others_are_left_alon
     env.kubectl(&["delete", "deployment/horizon"]).ok("delete");
     serves(&env, "horizon").await;
 
-    env.apply(&RPC.replace("testnet", "A network of its own"));
+    env.apply(&plain_sample("soroban-rpc.yaml").replace("testnet", "A network of its own"));
     wait_for("the rpc to report the missing config", SOON, async || {
         (env.reason("rpc", "ConfigInvalid")? == "Refused").then_some(())
     })
@@ -302,6 +301,6 @@ async fn status_reports_what_cannot_be_built_and_objects_of_others_are_left_alon
             .filter(|quota| quota["status"]["used"].is_object())
     })
     .await;
-    env.apply(&RPC.replace("name: rpc", "name: rpc-2"));
+    env.apply(&plain_sample("soroban-rpc.yaml").replace("name: rpc", "name: rpc-2"));
     has_reasons(&env, "rpc-2", ["Degraded", "Stopped", "Refused"]).await;
 }

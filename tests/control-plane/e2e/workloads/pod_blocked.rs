@@ -5,12 +5,11 @@ use std::process::Command;
 
 use serde_json::{Value, json};
 use stellar_k8s::labels;
-use test_kit::{Options, SOON, TestEnv, Validators, wait_for};
+use test_kit::{Options, SOON, TestEnv, Validators, plain_sample, wait_for};
 
 use super::allow;
 
 const NODE: &str = "validator-1";
-const HORIZON: &str = include_str!("../../../../manifests/samples/horizon.yaml");
 
 /// Waits for a reason of PodBlocked of the validator, and gives its message.
 async fn blocked(env: &TestEnv, reason: &str) -> String {
@@ -120,7 +119,7 @@ async fn a_pod_that_no_node_takes_says_so() {
 #[tokio::test(flavor = "multi_thread")]
 async fn pods_of_horizon_that_no_node_takes_say_so_until_one_does() {
     let env = TestEnv::start("pod-horizon", Options::default()).await;
-    env.apply(HORIZON);
+    env.apply(&plain_sample("horizon.yaml"));
     let select = |selector: Value| {
         let patch = json!({ "spec": { "nodeSelector": selector } }).to_string();
         env.kubectl(&["patch", "stellarnode/horizon", "--type=merge", "-p", &patch])

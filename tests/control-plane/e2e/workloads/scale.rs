@@ -1,9 +1,7 @@
 //! `kubectl scale` and a HorizontalPodAutoscaler scale a Horizon. A validator keeps its one pod.
 
 use serde_json::{Value, json};
-use test_kit::{Options, SOON, TestEnv, Validators, wait_for};
-
-const HORIZON: &str = include_str!("../../../../manifests/samples/horizon.yaml");
+use test_kit::{Options, SOON, TestEnv, Validators, plain_sample, wait_for};
 
 fn autoscaler() -> Value {
     json!({
@@ -31,7 +29,7 @@ async fn has_pods(env: &TestEnv, count: i32) {
 #[tokio::test(flavor = "multi_thread")]
 async fn horizon_is_scaled_by_editors_and_by_an_autoscaler() {
     let env = TestEnv::start("scale", Options::default()).await;
-    env.apply(HORIZON);
+    env.apply(&plain_sample("horizon.yaml"));
     has_pods(&env, 2).await;
 
     let editor = env.account("editor").display().to_string();

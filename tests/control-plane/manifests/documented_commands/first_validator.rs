@@ -10,8 +10,7 @@ use crate::rendering::NAMESPACE;
 async fn first_validator_to_complete_removal() {
     let deployed = Deployed::of(overlay());
     let seed = Validators::new(4).seed(1).to_owned();
-    let secret =
-        "kubectl create secret generic validator-1-seed --namespace stellar --from-file=STELLAR_CORE_SEED=/dev/stdin";
+    let secret = "kubectl create secret generic sample-testnet-seed --namespace stellar --from-file=STELLAR_CORE_SEED=/dev/stdin";
     tries(secret, &seed).ok(secret);
     types("kubectl apply --namespace stellar -f manifests/samples/validator.yaml");
     wait_for("the validator to vote", SOON, async || {
@@ -32,7 +31,7 @@ async fn first_validator_to_complete_removal() {
     // It is not paused, so its cell is empty.
     assert_eq!(
         row[..6],
-        ["validator-1", "Validator", "testnet", "True", "PodReady", "0"]
+        ["sample-testnet", "Validator", "testnet", "True", "PodReady", "0"]
     );
     types("kubectl get stellarnodes --all-namespaces -o yaml");
 
@@ -42,15 +41,15 @@ async fn first_validator_to_complete_removal() {
             "nothing to write",
         ),
         (
-            "kubectl describe stellarnode validator-1 --namespace stellar",
+            "kubectl describe stellarnode sample-testnet --namespace stellar",
             "PeersReady",
         ),
         (
-            "kubectl get stellarnode validator-1 --namespace stellar -o yaml",
+            "kubectl get stellarnode sample-testnet --namespace stellar -o yaml",
             "reason: PodReady",
         ),
         (
-            "kubectl describe pod validator-1-0 --namespace stellar",
+            "kubectl describe pod sample-testnet-0 --namespace stellar",
             "render-config",
         ),
         (
@@ -69,7 +68,7 @@ async fn first_validator_to_complete_removal() {
     let version = r#"{"spec":{"version":"27.0.0"}}"#;
     let patch = [
         "patch",
-        "stellarnode/validator-1",
+        "stellarnode/sample-testnet",
         "--namespace",
         NAMESPACE,
         "--type=merge",
@@ -79,16 +78,19 @@ async fn first_validator_to_complete_removal() {
     types("kubectl annotate namespace stellar stellar.org/pause-restarts=true");
     deployed.alone().kubectl(&patch, "").ok("patch");
     wait_for("the change to be pending", SOON, async || {
-        let hash =
-            types("kubectl get stellarnode validator-1 --namespace stellar -o jsonpath='{.status.peers.pendingHash}'");
+        let hash = types(
+            "kubectl get stellarnode sample-testnet --namespace stellar -o jsonpath='{.status.peers.pendingHash}'",
+        );
         (!hash.is_empty()).then_some(())
     })
     .await;
-    types("kubectl annotate stellarnode validator-1 --namespace stellar --overwrite stellar.org/approve-restart=HASH");
-    types("kubectl annotate stellarnode validator-1 --namespace stellar --overwrite stellar.org/restart=2026-03-01");
+    types(
+        "kubectl annotate stellarnode sample-testnet --namespace stellar --overwrite stellar.org/approve-restart=HASH",
+    );
+    types("kubectl annotate stellarnode sample-testnet --namespace stellar --overwrite stellar.org/restart=2026-03-01");
     types("kubectl annotate namespace stellar stellar.org/pause-restarts-");
     wait_for("its Event", SOON, async || {
-        let events = types("kubectl events --for stellarnode/validator-1 --namespace stellar");
+        let events = types("kubectl events --for stellarnode/sample-testnet --namespace stellar");
         events.contains("Restarting").then_some(())
     })
     .await;

@@ -2,7 +2,7 @@
 //! outside, and restore StellarNodes and seeds from a backup.
 
 use serde_json::json;
-use test_kit::{Cluster, SOON, Validators, wait_for};
+use test_kit::{Cluster, SOON, Validators, plain_sample, wait_for};
 
 use super::page::{Section, Shell};
 use super::{overlay, tries, types};
@@ -132,7 +132,11 @@ async fn an_existing_volume_is_handed_over_by_hand() {
     let secret =
         "kubectl create secret generic validator-1-seed --namespace stellar --from-file=STELLAR_CORE_SEED=/dev/stdin";
     tries(secret, &seed).ok(secret);
-    types("kubectl apply --namespace stellar -f manifests/samples/validator.yaml");
+    tries(
+        "kubectl apply --namespace stellar -f -",
+        &plain_sample("validator.yaml"),
+    )
+    .ok("the validator");
     wait_for("the new validator to vote", SOON, async || {
         types("stellar-operator peers --namespace stellar")
             .contains("yes")
@@ -142,10 +146,10 @@ async fn an_existing_volume_is_handed_over_by_hand() {
     assert_eq!(volume_of("data-validator-1-0"), volume);
 
     types("kubectl apply --namespace stellar -f manifests/samples/outside.yaml");
-    let service = types("kubectl get service validator-1-outside --namespace stellar");
+    let service = types("kubectl get service sample-validator-1-outside --namespace stellar");
     assert!(service.contains("11625"), "{service}");
     wait_for("the Service to lead to the validator", SOON, async || {
-        (Cluster::connect().endpoints(NAMESPACE, "validator-1-outside") == ["validator-1-0:11625"]).then_some(())
+        (Cluster::connect().endpoints(NAMESPACE, "sample-validator-1-outside") == ["validator-1-0:11625"]).then_some(())
     })
     .await;
     types("kubectl delete stellarnodes --all --namespace stellar");

@@ -18,6 +18,7 @@ mod operator;
 mod paths;
 pub mod random;
 mod releases;
+mod samples;
 mod validators;
 mod wait;
 
@@ -29,5 +30,6 @@ pub use loss::Loss;
 pub use operator::{Balancer, Call, Fate, Operator, Pair, Proxy, free_port};
 pub use paths::{operator_binary, root};
 pub use releases::Release;
+pub use samples::plain_sample;
 pub use validators::{EIGHT, FIVE, FOUR, SIX, THREE, TWO, Validators};
 pub use wait::{PATIENCE, SOON, wait_for};
