@@ -187,9 +187,9 @@ fn a_backup_reaches_each_validator_and_its_credentials_stay_among_the_secrets() 
         let read = |path| fs::read_to_string(scratch.path().join(path)).unwrap();
         let shared: serde_json::Value = serde_saphyr::from_str(&read("every-validator.yaml")).unwrap();
         let history = &shared["spec"]["validatorConfig"]["history"];
-        let backup = serde_json::json!({ "url": "s3://a/b", "credentialsSecretRef": "n-backup" });
+        let backup = serde_json::json!({ "url": "s3://a/b", "credentialsSecretRef": "n-stellar-ledger-backup" });
         assert_eq!((&history["backup"], history["keepLedgers"].as_u64()), (&backup, kept));
-        assert!(read("kustomization.yaml").contains("name: n-backup,"));
+        assert!(read("kustomization.yaml").contains("name: n-stellar-ledger-backup,"));
         assert!(read("secrets/backup.env").contains("AWS_SECRET_ACCESS_KEY=FILL_IN"));
     }
 }

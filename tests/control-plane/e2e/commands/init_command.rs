@@ -119,7 +119,7 @@ async fn an_overlay_renames_each_reference_and_image_of_init() {
         "image: example.org/core",
         "value: dev-rpc",
         "value: dev-horizon",
-        "value: dev-postgres",
+        "value: dev-horizon-pgsql",
     ] {
         assert!(rendered.lines().any(|found| found.trim() == line), "{line}: {rendered}");
     }

@@ -20,7 +20,7 @@ spec:
       publish: Volume #if history
       # The archive keeps one day. #if throwaway
       keepLedgers: 86400 #if throwaway
-      backup: { url: "{backup}", credentialsSecretRef: {prefix}backup } #if backup
+      backup: { url: "{backup}", credentialsSecretRef: {prefix}stellar-ledger-backup } #if backup
     # A new network has protocol 0. The reserve is that of mainnet, 0.5 XLM.
     upgrades: { protocolVersion: {protocol}, baseReserve: 5000000 }
     # A ledger each second, and high Soroban limits. Neither can be changed later. #if throwaway

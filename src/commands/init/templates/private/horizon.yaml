@@ -12,7 +12,7 @@ spec:
   horizonConfig: { databaseSecretRef: {prefix}horizon-database }
   env:
     # The URL in the Secret has no host, because kustomize cannot rename one there.
-    - { name: PGHOST, value: {prefix}postgres }
+    - { name: PGHOST, value: {prefix}horizon-pgsql }
     # Clients are sent to this URL. `stellar-operator forward` names its own port instead.
     - { name: FRIENDBOT_URL, value: "http://localhost:8000/friendbot" }
     # The database keeps this many ledgers: 30 days at one in five seconds.

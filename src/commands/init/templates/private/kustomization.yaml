@@ -41,4 +41,4 @@ secretGenerator:
   - { name: {validator}-seed, type: stellar.org/network-{id}, envs: [secrets/{validator}.env] }
   - { name: {prefix}friendbot, type: stellar.org/network-{id}, files: [secrets/friendbot.cfg] }
   - { name: {prefix}horizon-database, type: stellar.org/network-{id}, envs: [secrets/horizon-database.env] } #if horizon
-  - { name: {prefix}backup, type: stellar.org/network-{id}, envs: [secrets/backup.env] } #if backup
+  - { name: {prefix}stellar-ledger-backup, type: stellar.org/network-{id}, envs: [secrets/backup.env] } #if backup

@@ -1,16 +1,16 @@
-# Horizon's database.
+# Horizon's database. Its name and label are rare, because many namespaces already have a `postgres`.
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
-  name: {prefix}postgres
+  name: {prefix}horizon-pgsql
 spec:
-  serviceName: {prefix}postgres
+  serviceName: {prefix}horizon-pgsql
   persistentVolumeClaimRetentionPolicy: { whenDeleted: {retention} }
   selector:
-    matchLabels: { app.kubernetes.io/name: {prefix}postgres, stellar.org/network-id: "{id}" }
+    matchLabels: { app.kubernetes.io/name: {prefix}horizon-pgsql, stellar.org/network-id: "{id}" }
   template:
     metadata:
-      labels: { app.kubernetes.io/name: {prefix}postgres, stellar.org/network-id: "{id}" }
+      labels: { app.kubernetes.io/name: {prefix}horizon-pgsql, stellar.org/network-id: "{id}" }
     spec:
       automountServiceAccountToken: false
       # 70 is the user postgres of the Alpine images.
@@ -50,7 +50,7 @@ spec:
 apiVersion: v1
 kind: Service
 metadata:
-  name: {prefix}postgres
+  name: {prefix}horizon-pgsql
 spec:
-  selector: { app.kubernetes.io/name: {prefix}postgres }
+  selector: { app.kubernetes.io/name: {prefix}horizon-pgsql }
   ports: [{ name: postgres, port: 5432 }]
