@@ -1,5 +1,5 @@
 # Generated from manifests/crd and manifests/overlays/cluster: one operator for the whole cluster.
-#   kubectl apply --server-side -f manifests/install.yaml
+#   kubectl create namespace stellar && kubectl apply --server-side -f manifests/install.yaml
 apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:

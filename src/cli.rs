@@ -54,7 +54,10 @@ enum Command {
     Run(Box<OperatorArgs>),
     /// Print the manifests that install the operator for the whole cluster
     ///
-    /// stellar-operator manifests --image IMAGE | kubectl apply --server-side -f -
+    /// kubectl create namespace stellar && stellar-operator manifests --image IMAGE | kubectl apply --server-side -f -
+    ///
+    /// To keep the labels of a namespace that exists, apply with --selector '!pod-security.kubernetes.io/enforce'.
+    /// Install it once in a cluster: a second install takes the rights of the first.
     Manifests(ManifestsArgs),
     /// Write the kustomizations of a private network, or of an organisation on mainnet or testnet
     ///

@@ -2,6 +2,7 @@
 
 use test_kit::{SOON, wait_for};
 
+use super::page::{Section, Shell};
 use super::{UNINSTALL, left, put_definition_back, types, uninstalls};
 use crate::accepted::{with_cert_manager, with_kinds};
 use crate::alone::Alone;
@@ -15,10 +16,10 @@ const KINDS_OF_PROMETHEUS: [(&str, &str); 3] = [
 ];
 
 /// A cluster without the CRD. Dropping the value restores the CRD for the other tests.
-struct Fresh(Alone);
+pub(super) struct Fresh(Alone);
 
 impl Fresh {
-    fn new() -> Self {
+    pub(super) fn new() -> Self {
         let alone = Alone::new();
         alone
             .kubectl(&["delete", "crd", "stellarnodes.stellar.org", "--ignore-not-found"], "")
@@ -36,11 +37,17 @@ impl Drop for Fresh {
 #[test]
 fn with_the_one_file() {
     let fresh = Fresh::new();
-    // The second run is the upgrade.
-    for _ in 0..2 {
-        types("kubectl apply --server-side -f manifests/install.yaml");
-        types("kubectl rollout status deployment/stellar-operator --namespace stellar");
-    }
+    Shell::new().types(&Section::of("docs/install.md", "# Install").block("install.yaml"));
+    let upgrade = Section::of("docs/install.md", "## A namespace that already runs pods").block("install.yaml");
+    let applied = types(upgrade.trim());
+    let all = objects(include_str!("../../../../manifests/install.yaml"));
+    assert_eq!(
+        applied.lines().count(),
+        all.len() - 1,
+        "all but the namespace: {applied}"
+    );
+    let labels = &fresh.0.get("namespace/stellar")["metadata"]["labels"];
+    assert_eq!(labels["pod-security.kubernetes.io/enforce"], "restricted");
     // Listing works before there are any StellarNodes.
     types("kubectl get stellarnodes --all-namespaces");
     uninstalls();
@@ -76,6 +83,7 @@ fn the_overlay_for_an_existing_namespace_lacks_only_the_namespace() {
 #[test]
 fn switching_to_one_namespace_removes_the_rights_in_the_others() {
     let fresh = Fresh::new();
+    // The file needs nothing else in an empty cluster.
     types("kubectl apply --server-side -f manifests/install.yaml");
     types("kubectl apply --server-side -k manifests/overlays/namespace");
     for line in [

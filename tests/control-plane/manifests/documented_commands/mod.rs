@@ -6,6 +6,7 @@
 
 mod first_validator;
 mod installs;
+mod lived_in;
 mod migration;
 mod page;
 mod play;

@@ -24,7 +24,7 @@ impl Section {
         Self { text }
     }
 
-    fn blocks(&self) -> impl Iterator<Item = &str> {
+    pub(super) fn blocks(&self) -> impl Iterator<Item = &str> {
         let fenced = self.text.split("```").skip(1).step_by(2);
         fenced.map(|block| block.split_once('\n').expect("a code block").1)
     }
