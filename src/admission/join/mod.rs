@@ -52,6 +52,15 @@ fn added(object: &Json<'_>) -> Option<Added> {
     Added::parse(object["spec"]["template"]["metadata"]["annotations"][labels::ADDED].as_str()?)
 }
 
+/// A stored object without what admission added to its pod template.
+pub(crate) fn without_additions(object: Value) -> Value {
+    let added = added(&Json::from(&object));
+    match added {
+        Some(added) => bare(&object, Some(&added)),
+        None => object,
+    }
+}
+
 /// The changes to such a StatefulSet. Fails where they would cost its ledger: only here is it known who replaces the pod.
 pub(super) fn mutate(object: &Json<'_>, old: Option<&Json<'_>>, sidecar: &Sidecar) -> Result<Mutation, FieldError> {
     let (sent, had) = (copy(object)?, old.and_then(added));

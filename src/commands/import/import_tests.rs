@@ -677,3 +677,19 @@ fn an_own_stateful_set_may_use_the_operators_names_and_paths() {
     written.says("the mount at \"/tmp\"");
     assert_eq!(written.said.matches("securityContext").count(), 1);
 }
+
+#[test]
+fn what_the_webhook_added_to_a_joined_set_is_left_out() {
+    let written = import(include_str!("../../../tests/data/import/joined.yaml"));
+    let spec = written.spec().to_string();
+    for added in [
+        "KNOWN_PEERS",
+        "stellar-operator-peers",
+        "stellar.org/added",
+        "sidecars",
+        "11628",
+    ] {
+        assert!(!spec.contains(added), "{added}: {spec}");
+        written.omits(added);
+    }
+}

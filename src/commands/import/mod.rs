@@ -51,6 +51,7 @@ use super::check::placeholders::{self, FILL_IN};
 use super::check::{CheckError, check};
 use super::init::{InitError, write};
 use super::manifests::NAMESPACE;
+use crate::admission::join::without_additions;
 use crate::core_config::Keys;
 use crate::kubernetes::names::{is_image, namespace};
 use crate::labels;
@@ -171,7 +172,7 @@ impl ImportArgs {
     /// The nodes of a file. If it has only a workload without a config, that takes the only one of `configs`.
     fn of_manifests(&self, input: &Input, configs: &mut Vec<&ConfigFile>) -> Result<Vec<Imported>, ImportError> {
         let documents = documents(&input.name, &input.text).map_err(ImportError::Read)?;
-        let objects: Vec<Value> = documents.into_iter().flat_map(items).collect();
+        let objects: Vec<Value> = documents.into_iter().flat_map(items).map(without_additions).collect();
         let (mut nodes, mut others) = (Vec::new(), Vec::new());
         for object in objects.iter().filter(|object| object["kind"] == labels::KIND) {
             let namespace = object["metadata"]["namespace"].as_str().unwrap_or(&self.namespace);
