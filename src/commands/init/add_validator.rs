@@ -1,11 +1,11 @@
 //! `init --add-validator`: one more validator in the directory of a private network.
 //!
 //! The validator and its seed go into new files. Then one rename replaces the kustomization by one that lists them, so an
-//! interruption leaves the network as it was.
+//! interruption leaves the network as it was. With `--gitops`, the kustomization of the Secrets is replaced before that.
 
 use std::fs::{self, File};
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use serde_json::{Map, Value, json};
 
@@ -35,7 +35,10 @@ pub(crate) enum AddError {
     NoValidator,
     #[error("it has {MOST_VALIDATORS} validators, the most for a generated quorum set")]
     Full,
-    #[error("secretGenerator does not make the seed of {0}: make the new seed in the way that you made that one")]
+    #[error(
+        "secretGenerator does not make the seed of {0}: copy the directory secrets here if this is a clone, or make the \
+         new seed in the way that you made that one"
+    )]
     NoGenerator(String),
     #[error(
         "{0} of its kustomization is not a plain list: write `{0}:` on a line of its own, and a dash before each item"
@@ -50,6 +53,8 @@ struct Addition {
     name: String,
     manifest: String,
     kustomization: String,
+    /// Path and new text of the kustomization of the Secrets, if they have their own.
+    secrets: Option<(PathBuf, String)>,
 }
 
 /// Adds a validator, and returns what to do next.
@@ -65,14 +70,23 @@ pub(super) fn add(directory: &Path, shown: &str) -> Result<String, InitError> {
     write::ignore_here(&directory.join(SECRETS))?;
     write::new_file(directory, &seed_file, &write::seed_file(&seed))?;
     write::new_file(directory, &manifest_file, &addition.manifest)?;
+    let start = match addition.secrets {
+        Some((path, text)) => {
+            write::replace(&path, &text).map_err(|error| InitError::Write(path, error))?;
+            format!(
+                "{}/{SECRETS}\nThen commit {manifest_file} and the kustomization.",
+                for_shell(shown)
+            )
+        }
+        None => for_shell(shown),
+    };
     write::replace(&path, &addition.kustomization).map_err(|error| InitError::Write(path, error))?;
     Ok(format!(
         "Added {name}, with the public key {}.\n\
          Its seed is only in {seed_file}, and git ignores it: keep a copy.\n\n\
          Start it. A generated quorum set takes it in once it votes; add its key to a set that you wrote:\n  \
-         kubectl apply -k {}\n",
-        seed.public_key(),
-        for_shell(shown)
+         kubectl apply -k {start}\n",
+        seed.public_key()
     ))
 }
 
@@ -96,25 +110,60 @@ impl Addition {
             .iter()
             .filter_map(|node| Some((number_and_stem(node)?, node)));
         let ((number, stem), last) = numbered.max_by_key(|(place, _)| *place).ok_or(AddError::NoValidator)?;
+        let secret = &last["spec"]["validatorConfig"]["seedSecretRef"];
+        let generator = Generator::find(directory, path, secret)?;
+        let generator = generator.ok_or_else(|| AddError::NoGenerator(format!("{stem}-{number}")))?;
+        let generators = fs::read_to_string(&generator.path)?;
         // A file of that name may hold the seed of a removed validator, whose volume may still exist.
         let is_free = |name: &String| {
             let is_absent = |file: &String| directory.join(file).symlink_metadata().is_err();
-            files_of(name).iter().all(is_absent) && !text.contains(&format!("{name}-seed"))
+            files_of(name).iter().all(is_absent) && !generators.contains(&format!("{name}-seed"))
         };
         let mut names = (u32::from(number) + 1..).map(|number| format!("{stem}-{number}"));
         let name = names.find(is_free).ok_or(AddError::Full)?;
 
-        let secret = &last["spec"]["validatorConfig"]["seedSecretRef"];
-        let generator = list(&kustomization["secretGenerator"]).find(|generator| generator["name"] == *secret);
-        let generator = generator.ok_or_else(|| AddError::NoGenerator(format!("{stem}-{number}")))?;
         let [manifest_file, _] = files_of(&name);
         let edit = |text: &str, key, item: &str| list_edit::with_item(text, key, item).ok_or(AddError::Layout(key));
         let text = edit(&text, "resources", &manifest_file)?;
+        let is_gitops = generator.path != path;
+        let entry = generator_like(&generator.entry, &name, is_gitops);
+        let (kustomization, secrets) = if is_gitops {
+            (
+                text,
+                Some((generator.path, edit(&generators, "secretGenerator", &entry)?)),
+            )
+        } else {
+            (edit(&text, "secretGenerator", &entry)?, None)
+        };
         Ok(Self {
-            kustomization: edit(&text, "secretGenerator", &generator_like(generator, &name))?,
+            kustomization,
+            secrets,
             manifest: manifest(&validators, &name, key)?,
             name,
         })
+    }
+}
+
+/// An entry of `secretGenerator`, and the kustomization that has it.
+struct Generator {
+    path: PathBuf,
+    entry: Value,
+}
+
+impl Generator {
+    /// Looks in the directory's own kustomization, and then in that of its secrets.
+    fn find(directory: &Path, own: &Path, secret: &Value) -> Result<Option<Self>, AddError> {
+        for path in [own.to_owned()]
+            .into_iter()
+            .chain(kustomization_of(&directory.join(SECRETS)))
+        {
+            let kustomization = objects(&path)?.into_iter().next().unwrap_or_default();
+            let found = list(&kustomization["secretGenerator"]).find(|entry| entry["name"] == *secret);
+            if let Some(entry) = found.cloned() {
+                return Ok(Some(Self { path, entry }));
+            }
+        }
+        Ok(None)
     }
 }
 
@@ -143,8 +192,8 @@ fn number_and_stem(node: &Value) -> Option<(u16, &str)> {
 }
 
 /// The entry of `secretGenerator` for a new seed. It keeps the other's `type`, which holds the ID of the network.
-fn generator_like(other: &Value, name: &str) -> String {
-    let [_, seed_file] = files_of(name);
+fn generator_like(other: &Value, name: &str, is_gitops: bool) -> String {
+    let seed_file = format!("{}{name}.env", write::secrets_prefix(is_gitops));
     let kept = ["namespace", "type", "options"].into_iter().filter_map(|key| {
         let value = other.get(key)?;
         Some(format!(

@@ -87,6 +87,9 @@ pub(crate) struct InitArgs {
     /// The protocol that the validators vote for, in place of the newest that the images support
     #[arg(long, value_name = "NUMBER", value_parser = clap::value_parser!(u16).range(1..))]
     protocol_version: Option<u16>,
+    /// For Argo CD or Flux: the directory builds without its secrets, which are a kustomization that you apply by hand
+    #[arg(long, conflicts_with = "add_validator")]
+    gitops: bool,
     /// Add one validator to the private network that init wrote to the directory
     #[arg(long, conflicts_with_all = PRIVATE, conflicts_with_all = ["namespace", "network", "home_domain", "trust"])]
     add_validator: bool,
@@ -150,6 +153,7 @@ impl InitArgs {
             home_domain: home_domain.to_owned(),
             seeds: [Seed::random()?, Seed::random()?, Seed::random()?],
             trust: None,
+            is_gitops: self.gitops,
             images: Images::read()?,
         };
         let mut files = Vec::new();
@@ -193,6 +197,7 @@ impl InitArgs {
             password: self.horizon.then(|| random_hex(32)).transpose()?,
             backup: self.backup.clone(),
             is_throwaway: self.throwaway,
+            is_gitops: self.gitops,
             images: Images::read()?,
         })
     }

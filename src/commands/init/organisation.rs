@@ -5,7 +5,7 @@ use serde_json::json;
 use super::images::Images;
 use super::template::{Values, for_shell};
 use super::trust::{Trust, TrustError};
-use super::write::{SECRETS, seed_file};
+use super::write::{SECRETS, kustomizations, secrets_prefix, seed_file};
 use crate::commands::check::placeholders::FILL_IN;
 use crate::commands::manifests::NAMESPACE;
 use crate::core_config::{self, ConfigError, QuorumSet, Seed};
@@ -26,6 +26,8 @@ pub(super) struct NewOrganisation {
     pub(super) seeds: [Seed; 3],
     /// `None` if that is left to fill in.
     pub(super) trust: Option<Trust>,
+    /// Whether its Secrets are a kustomization of their own.
+    pub(super) is_gitops: bool,
     pub(super) images: Images,
 }
 
@@ -100,10 +102,6 @@ impl NewOrganisation {
             let fill = |template| self.fill(template, &[("{number}", &number)]);
             let own = [
                 (
-                    "kustomization.yaml".to_owned(),
-                    fill(include_str!("templates/organisation/overlay.yaml")),
-                ),
-                (
                     "validator.yaml".to_owned(),
                     fill(include_str!("templates/organisation/own.yaml")),
                 ),
@@ -113,6 +111,12 @@ impl NewOrganisation {
                 ),
                 (format!("{SECRETS}/seed.env"), seed_file(seed)),
             ];
+            let overlay = kustomizations(
+                fill(include_str!("templates/organisation/overlay.yaml")),
+                fill(include_str!("templates/organisation/secrets.yaml")),
+                self.is_gitops,
+            );
+            let own = overlay.into_iter().chain(own);
             files.extend(own.map(|(path, text)| (format!("cluster-{number}/{path}"), text)));
         }
         if let Some(set) = self.first_set() {
@@ -181,6 +185,7 @@ impl NewOrganisation {
             ("{hosts}", &format!("{subdomain}{}", self.home_domain)),
             ("{archives}", archives),
             ("{id}", &self.id),
+            ("{secrets}", &secrets_prefix(self.is_gitops)),
             ("{namespace}", &self.namespace),
             ("{network}", &self.network),
             ("{domain}", &self.home_domain),
@@ -191,6 +196,8 @@ impl NewOrganisation {
         let is_rated = self.trust.as_ref().is_some_and(|trust| trust.rates(&self.home_domain));
         let always = [
             ("namespace", self.namespace != NAMESPACE),
+            ("gitops", self.is_gitops),
+            ("no gitops", !self.is_gitops),
             ("trust", self.trust.is_some()),
             ("no trust", self.trust.is_none()),
             ("mainnet", !is_testnet),

@@ -2,7 +2,7 @@
 
 use super::images::Images;
 use super::template::{Values, for_shell, for_yaml, quoted};
-use super::write::{SECRETS, seed_file};
+use super::write::{SECRETS, kustomizations, secrets_prefix, seed_file};
 use crate::commands::manifests::NAMESPACE;
 use crate::core_config::Seed;
 use crate::crd::BackupUrl;
@@ -25,6 +25,8 @@ pub(super) struct NewNetwork {
     pub(super) password: Option<String>,
     pub(super) backup: Option<BackupUrl>,
     pub(super) is_throwaway: bool,
+    /// Whether its Secrets are a kustomization of their own.
+    pub(super) is_gitops: bool,
     pub(super) images: Images,
 }
 
@@ -39,10 +41,6 @@ impl NewNetwork {
         });
         let validators = validators.collect::<Vec<_>>().join("---\n");
         let mut templates = vec![
-            (
-                "kustomization.yaml",
-                include_str!("templates/private/kustomization.yaml"),
-            ),
             ("references.yaml", include_str!("templates/private/references.yaml")),
             ("validators.yaml", &validators),
             (
@@ -56,7 +54,11 @@ impl NewNetwork {
         if self.backup.is_some() {
             templates.push(("secrets/backup.env", include_str!("templates/private/backup.txt")));
         }
-        let mut files = Vec::new();
+        let mut files = kustomizations(
+            self.fill(include_str!("templates/private/kustomization.yaml"), &[]),
+            self.fill(include_str!("templates/private/secrets.yaml"), &[]),
+            self.is_gitops,
+        );
         if let Some(password) = &self.password {
             templates.push(("horizon.yaml", include_str!("templates/private/horizon.yaml")));
             templates.push(("postgres.yaml", include_str!("templates/private/postgres.yaml")));
@@ -90,6 +92,7 @@ impl NewNetwork {
         let protocol = self.protocol.map_or("Newest".to_owned(), |number| number.to_string());
         let texts: [(&str, &str); _] = [
             ("{id}", &self.id),
+            ("{secrets}", &secrets_prefix(self.is_gitops)),
             ("{prefix}", &self.prefix),
             ("{name}", self.prefix.trim_end_matches('-')),
             (
@@ -116,7 +119,10 @@ impl NewNetwork {
                 ("backup", self.backup.is_some()),
                 ("history", self.backup.is_some() || self.is_throwaway),
                 ("lasting", !self.is_throwaway),
+                ("kept", self.is_gitops && !self.is_throwaway),
                 ("namespace", self.namespace != NAMESPACE),
+                ("gitops", self.is_gitops),
+                ("no gitops", !self.is_gitops),
                 ("name", !self.prefix.is_empty()),
                 ("no name", self.prefix.is_empty()),
             ],

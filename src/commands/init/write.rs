@@ -19,6 +19,25 @@ pub(super) fn seed_file(seed: &Seed) -> String {
     format!("{}={}\n", labels::SEED_KEY, seed.expose())
 }
 
+/// Path and content of a kustomization with the generators of its Secrets. For GitOps those are a second one, in `secrets`.
+pub(super) fn kustomizations(objects: String, generators: String, is_gitops: bool) -> Vec<(String, String)> {
+    let [name, ..] = KUSTOMIZATIONS;
+    if is_gitops {
+        vec![(name.to_owned(), objects), (format!("{SECRETS}/{name}"), generators)]
+    } else {
+        vec![(name.to_owned(), objects + &generators)]
+    }
+}
+
+/// The start of a secret file's path in those generators.
+pub(super) fn secrets_prefix(is_gitops: bool) -> String {
+    if is_gitops {
+        String::new()
+    } else {
+        format!("{SECRETS}/")
+    }
+}
+
 /// Writes files, given by path and content. Writes none if one exists, or would land in a kustomization.
 pub(crate) fn new_directory(root: &Path, files: &[(String, String)]) -> Result<(), InitError> {
     let paths = || files.iter().map(|(name, _)| Path::new(name));

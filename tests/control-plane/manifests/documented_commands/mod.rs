@@ -5,6 +5,7 @@
 //! behind their Service. Tests with validators run the operator on loopback (`deployed.rs`).
 
 mod first_validator;
+mod gitops;
 mod installs;
 mod lived_in;
 mod migration;

@@ -78,6 +78,10 @@ impl Shell {
             .env("PROGRAM", test_kit::operator_binary())
             .env("KUBECONFIG", Cluster::connect().kubeconfig())
             .env("HOME", self.0.path())
+            // A hook of git sets these, which would name the project's own repository.
+            .env_remove("GIT_DIR")
+            .env_remove("GIT_INDEX_FILE")
+            .env_remove("GIT_WORK_TREE")
             .output()
             .expect("bash runs");
         Output {

@@ -5,3 +5,8 @@ resources:
   - validator.yaml
   - peers.yaml
 configurations: [references.yaml]
+ #if gitops
+# Argo CD and Flux keep these objects when they leave git, or when their application is deleted. #if gitops
+commonAnnotations: #if gitops
+  argocd.argoproj.io/sync-options: Prune=false,Delete=false #if gitops
+  kustomize.toolkit.fluxcd.io/prune: disabled #if gitops

@@ -1,4 +1,6 @@
-# validator-{number} of {domain}, at core-{number}.{hosts}. Apply it to one cluster only: kubectl apply -k .
+# validator-{number} of {domain}, at core-{number}.{hosts}. Apply it to one cluster only: kubectl apply -k . #if no gitops
+# validator-{number} of {domain}, at core-{number}.{hosts}. Apply it to one cluster only. #if gitops
+# Its Secrets are not in git: kubectl apply -k secrets #if gitops
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 namespace: "{namespace}"
@@ -7,11 +9,3 @@ resources:
   - ../base
 patches:
   - path: validator.yaml
-
-# git ignores the directory secrets: keep a copy of it.
-#
-# The type of a Secret cannot change, so the cluster refuses the seed of another directory with the same names.
-generatorOptions: { disableNameSuffixHash: true }
-secretGenerator:
-  - { name: validator-seed, type: stellar.org/network-{id}, envs: [secrets/seed.env] }
-  - { name: validator-archive, type: stellar.org/network-{id}, envs: [secrets/archive.env] }

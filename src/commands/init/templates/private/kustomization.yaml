@@ -1,4 +1,6 @@
-# A private Stellar network: kubectl apply -k .
+# A private Stellar network: kubectl apply -k . #if no gitops
+# A private Stellar network. #if gitops
+# Its Secrets are not in git: kubectl apply -k secrets #if gitops
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 namespace: "{namespace}"
@@ -9,6 +11,11 @@ resources:
   - horizon.yaml #if horizon
   - postgres.yaml #if horizon
 configurations: [references.yaml]
+ #if kept
+# Argo CD and Flux keep these objects when they leave git, or when their application is deleted. #if kept
+commonAnnotations: #if kept
+  argocd.argoproj.io/sync-options: Prune=false,Delete=false #if kept
+  kustomize.toolkit.fluxcd.io/prune: disabled #if kept
 
 # All images are named here.
 images:
@@ -31,14 +38,3 @@ patches:
   # What all validators share.
   - target: { kind: StellarNode, name: {prefix}validator-.* }
     path: every-validator.yaml
-
-# git ignores the directory secrets: keep a copy of it.
-#
-# {id} is the ID of this network. It is in fields that cannot change, such as the type of a Secret, so the
-# cluster refuses another network's directory with the same names.
-generatorOptions: { disableNameSuffixHash: true }
-secretGenerator:
-  - { name: {validator}-seed, type: stellar.org/network-{id}, envs: [secrets/{validator}.env] }
-  - { name: {prefix}friendbot, type: stellar.org/network-{id}, files: [secrets/friendbot.cfg] }
-  - { name: {prefix}horizon-database, type: stellar.org/network-{id}, envs: [secrets/horizon-database.env] } #if horizon
-  - { name: {prefix}stellar-ledger-backup, type: stellar.org/network-{id}, envs: [secrets/backup.env] } #if backup
