@@ -43,7 +43,11 @@ async fn on_the_private_network() {
     env.apply(include_str!("../../../../manifests/samples/private-rpc.yaml"));
     let names = FOUR.map(|name| format!("sample-{name}"));
     let names = names.each_ref().map(String::as_str);
-    run(&env, &["wait", "--timeout=5m"]);
+    let has_peers = |name: &&str| env.reason(name, "PeersReady").as_deref() == Some("Loaded");
+    wait_for("their peers", SOON * 2, async || {
+        names.iter().all(has_peers).then_some(())
+    })
+    .await;
     wait_for("RPC to serve", SOON, async || {
         (env.reason("sample-private-rpc", "Ready")? == "PodsReady").then_some(())
     })
