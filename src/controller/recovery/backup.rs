@@ -124,7 +124,9 @@ fn why_unread(member: &Participant<'_>) -> Option<String> {
     match (member.backup()?, &member.report()?.culprit) {
         (Reading::Empty | Reading::Holds { .. } | Reading::Foreign | Reading::OutOfReach, _) => None,
         (Reading::Misconfigured, Some(key)) => Some(format!(": key {key} of its Secret is invalid")),
-        (Reading::Unreadable, Some(file)) => Some(format!(": {file} is missing or damaged")),
+        (Reading::Unreadable, Some(file)) => Some(format!(
+            ": {file} is missing or damaged, and `stellar-operator backup verify` names a way on"
+        )),
         (_, None) => Some(String::new()),
     }
 }

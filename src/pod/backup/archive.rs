@@ -8,7 +8,6 @@ use std::time::SystemTime;
 use axum::body::Bytes;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use object_store::local::LocalFileSystem;
-use object_store::path::Path;
 use object_store::prefix::PrefixStore;
 use object_store::{Error, GetResult, ObjectMeta, ObjectStore, ObjectStoreExt as _};
 use tokio::sync::Mutex;
@@ -20,9 +19,11 @@ use super::{BackupError, unless_damaged};
 use crate::crd::BackupUrl;
 use crate::ledger::Ledger;
 use crate::pod::history::layout::{
-    Hash, LARGEST_STATE, State, bucket_path, checkpoint_of, checkpoint_path, hash_of_bucket, state_path,
+    Hash, LARGEST_STATE, STATE, State, bucket_path, checkpoint_path, hash_of_bucket, state_path,
 };
 
+/// The root state: a copy of the newest state, at which readers begin.
+pub(super) const ROOT: &str = STATE.split_at(1).1;
 /// Requests that run side by side.
 pub(super) const AT_ONCE: usize = 8;
 /// Checked bucket files that an archive remembers. A checkpoint names up to 66, and shares most with its neighbours.
@@ -68,6 +69,8 @@ impl<T> Parsed<T> {
 pub(super) struct Checkpoint {
     pub(super) state: Parsed<State>,
     pub(super) headers: Parsed<Headers>,
+    /// Whether the root state stands in for its own, which is missing or damaged.
+    pub(super) is_from_root: bool,
 }
 
 impl Checkpoint {
@@ -151,59 +154,32 @@ impl Archive {
         self.bytes_read.fetch_add(read.len() as u64, Ordering::Relaxed);
     }
 
-    /// The last checkpoint with a state. It does not trust the root state, which a slow writer can set back.
-    pub(super) async fn newest(&self) -> Result<Option<u32>, BackupError> {
-        self.newest_up_to(u32::MAX).await
-    }
-
-    pub(super) async fn newest_up_to(&self, ledger: u32) -> Result<Option<u32>, BackupError> {
-        self.search(ledger, false).await
-    }
-
-    pub(super) async fn oldest(&self) -> Result<Option<u32>, BackupError> {
-        self.search(u32::MAX, true).await
-    }
-
-    async fn search(&self, limit: u32, wants_oldest: bool) -> Result<Option<u32>, BackupError> {
-        let (mut directories, last_path) = (vec![Path::from("history")], state_path(limit));
-        while let Some(directory) = directories.pop() {
-            let listed = self.store.list_with_delimiter(Some(&directory)).await?;
-            let numbers = listed
-                .objects
-                .iter()
-                .filter_map(number_of)
-                .filter(|number| *number <= limit);
-            if let found @ Some(_) = if wants_oldest { numbers.min() } else { numbers.max() } {
-                return Ok(found);
-            }
-            let mut inner = listed.common_prefixes;
-            inner.retain(|directory| directory.as_ref() < last_path.as_str());
-            inner.sort();
-            if wants_oldest {
-                inner.reverse();
-            }
-            directories.extend(inner);
-        }
-        Ok(None)
-    }
-
-    /// The checkpoints with a state whose numbers have these upper 16 bits. A request lists a thousand.
-    pub(super) async fn checkpoints_of_block(&self, block: u32) -> Result<BTreeSet<u32>, BackupError> {
-        let directory = Path::from(format!("history/{:02x}/{:02x}", block >> 8, block & 0xff));
-        let (mut files, mut numbers) = (self.store.list(Some(&directory)), BTreeSet::new());
-        while let Some(file) = files.try_next().await? {
-            numbers.extend(number_of(&file));
-        }
-        Ok(numbers)
-    }
-
     pub(super) async fn checkpoint(&self, number: u32) -> Result<Box<Checkpoint>, BackupError> {
-        let state = self.state(number).await?.required(state_path(number))?;
         let headers = self.headers(number).await?.required(headers_path(number))?;
-        match headers.content.vouch_for(&state.content) {
-            true => Ok(Box::new(Checkpoint { state, headers })),
-            false => Err(BackupError::Damaged(state_path(number))),
-        }
+        let own = self.state(number).await?.sound();
+        let (state, is_from_root) = match own.filter(|own| headers.content.allow(&own.content)) {
+            Some(own) => (own, false),
+            None => match self.root_at(number).await? {
+                Some(root) if headers.content.prove(&root.content) => (root, true),
+                _ => return Err(BackupError::Damaged(state_path(number))),
+            },
+        };
+        Ok(Box::new(Checkpoint {
+            state,
+            headers,
+            is_from_root,
+        }))
+    }
+
+    pub(super) async fn root(&self) -> Result<Found<Parsed<State>>, BackupError> {
+        let ends_checkpoint = |ledger: u32| ledger == 0 || LENGTHS.iter().any(|length| ledger % length == length - 1);
+        let parse = |text: &[u8]| State::parse(text).filter(|state| ends_checkpoint(state.ledger));
+        self.read(ROOT, LARGEST_STATE, parse).await
+    }
+
+    /// The root state, if it is that of this checkpoint.
+    pub(super) async fn root_at(&self, number: u32) -> Result<Option<Parsed<State>>, BackupError> {
+        Ok(self.root().await?.sound().filter(|root| root.content.ledger == number))
     }
 
     pub(super) async fn state(&self, number: u32) -> Result<Found<Parsed<State>>, BackupError> {
@@ -211,8 +187,9 @@ impl Archive {
         self.read(&state_path(number), LARGEST_STATE, parse).await
     }
 
+    /// The root state counts too.
     pub(super) async fn has_state(&self, number: u32) -> Result<bool, BackupError> {
-        Ok(self.size(&state_path(number)).await?.is_some())
+        Ok(self.size(&state_path(number)).await?.is_some() || self.root_at(number).await?.is_some())
     }
 
     pub(super) async fn headers(&self, number: u32) -> Result<Found<Parsed<Headers>>, BackupError> {
@@ -331,11 +308,6 @@ impl Archive {
         self.count(&bytes);
         Ok(parse(&bytes).map_or(Found::Damaged, |content| Found::Sound(Parsed { content, bytes, meta })))
     }
-}
-
-/// The state of ledger 0 only marks an initialised archive.
-fn number_of(file: &ObjectMeta) -> Option<u32> {
-    checkpoint_of(std::path::Path::new(file.location.as_ref())).filter(|number| *number > 0)
 }
 
 /// An error cancels none of the others, because that would leave an upload open.

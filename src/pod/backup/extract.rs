@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use object_store::PutMode;
 
-use super::archive::{Archive, Checkpoint, Found, votes_path};
+use super::archive::{Archive, Checkpoint, Found, headers_path, votes_path};
 use super::{BackupError, unless_damaged};
 use crate::ledger::Ledger;
 use crate::pod::history::layout::state_path;
@@ -30,7 +30,7 @@ impl Archive {
             // The source may have grown since the interruption.
             (Some(begun), None) if matches!(self.headers(begun).await?, Found::Missing) => begun,
             (_, None) => from.newest().await?.ok_or(BackupError::Empty)?,
-            (_, Some(limit)) => from.newest_up_to(limit).await?.ok_or(BackupError::BeginsAfter(limit))?,
+            (_, Some(limit)) => from.newest_up_to(limit).await?,
         };
         if begun.is_some_and(|begun| begun != number) {
             return Err(BackupError::Occupied);
@@ -54,6 +54,22 @@ impl Archive {
             passphrase: checkpoint.state.content.passphrase,
             left_out,
         })
+    }
+
+    /// The last checkpoint that ends at or before this ledger, even if its state is lost.
+    async fn newest_up_to(&self, limit: u32) -> Result<u32, BackupError> {
+        let end = self.newest().await?.ok_or(BackupError::Empty)?;
+        if end <= limit {
+            return Ok(end);
+        }
+        let listed = self.newest_state(limit).await?.ok_or(BackupError::BeginsAfter(limit))?;
+        let length = self
+            .headers(listed)
+            .await?
+            .required(headers_path(listed))?
+            .content
+            .length;
+        Ok(limit - (limit - listed) % length)
     }
 
     /// Writes the state and the origin. It fails if the prefix holds anything other than an attempt at this checkpoint.

@@ -11,6 +11,7 @@ use tokio::time::Instant;
 use tracing::{info, warn};
 
 use super::archive::{Archive, headers_path};
+use super::extent::STATES;
 use super::headers::Headers;
 use super::{Backup, BackupError};
 use crate::ledger::Ledger;
@@ -146,8 +147,8 @@ impl Walk {
         let (Backup { volume, copy }, number) = (backup, self.next);
         let block = number >> 16;
         if self.block != Some(block) {
-            self.copied = copy.checkpoints_of_block(block).await?;
-            self.own = volume.checkpoints_of_block(block).await?;
+            self.copied = copy.checkpoints_of_block(STATES, block).await?;
+            self.own = volume.checkpoints_of_block(STATES, block).await?;
             self.block = Some(block);
         }
         let (is_own, mut link) = (self.own.contains(&number), None);

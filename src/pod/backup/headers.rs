@@ -87,10 +87,15 @@ impl Headers {
     }
 
     /// False if the state names other buckets than the last ledger has.
-    pub(super) fn vouch_for(&self, state: &State) -> bool {
+    pub(super) fn allow(&self, state: &State) -> bool {
         self.bucket_list
             .zip(state.bucket_list)
             .is_none_or(|(own, named)| own == named)
+    }
+
+    /// The same, and false if either has an unknown layout.
+    pub(super) fn prove(&self, state: &State) -> bool {
+        self.bucket_list.is_some() && self.bucket_list == state.bucket_list
     }
 
     /// The oldest checkpoint that an empty validator needs to go on from this one.

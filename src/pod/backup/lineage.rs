@@ -147,6 +147,14 @@ impl Backup {
     async fn lost_headers(&self, newest: u32) -> Result<Option<Headers>, BackupError> {
         let mut own = self.volume.checkpoint(newest).await?;
         let headers = own.headers.content.clone();
+        let last_state = match self.copy.state(newest).await?.sound() {
+            None => self.copy.root_at(newest).await?,
+            state => state,
+        };
+        let fits_the_end = last_state.map(|state| state.content.buckets == own.state.content.buckets);
+        if fits_the_end == Some(false) {
+            return Ok(None);
+        }
         loop {
             let state = self.copy.state(own.number()).await?.sound();
             if state.is_some_and(|state| state.content.buckets != own.state.content.buckets) {
@@ -160,7 +168,8 @@ impl Backup {
                 return Ok(is_linked.then_some(headers));
             }
             own = self.volume.checkpoint(before.number).await?;
-            if own.last() != before || !self.copy.has_state(before.number).await? {
+            let may_go_on = fits_the_end == Some(true) || self.copy.has_state(before.number).await?;
+            if own.last() != before || !may_go_on {
                 return Ok(None);
             }
         }

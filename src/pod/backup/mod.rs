@@ -14,16 +14,19 @@
 //! | `lineage` | | which history may write to the copy |
 //! | `transfer` | | writes to an archive, on the volume or in the store |
 //! | `archive` | | reads one |
+//! | `extent` | | where it begins and ends |
 //! | `content`, `headers` | | the checks of a file |
-//! | `settings` | | the variables of the Secret |
+//! | `settings`, `listing` | | the variables of the Secret, and the client of the store |
 
 mod archive;
 mod content;
+mod extent;
 pub(super) mod external;
 pub(crate) mod extract;
 mod fill;
 mod headers;
 mod lineage;
+mod listing;
 pub(super) mod restore;
 pub(crate) mod settings;
 #[cfg(test)]

@@ -9,6 +9,7 @@ use axum::http::Uri;
 use object_store::aws::{AmazonS3, AmazonS3Builder, AmazonS3ConfigKey as Key};
 use object_store::{Certificate, ClientOptions, RetryConfig};
 
+use super::listing::CheckingConnector;
 use crate::ledger::backup::REGION_ENV;
 
 /// The variable with further certificate authorities, in PEM.
@@ -86,6 +87,7 @@ impl Settings {
         let bad_certificates = || invalid(CERTIFICATES, "give whole certificates in PEM");
         let base = AmazonS3Builder::new()
             .with_bucket_name(bucket)
+            .with_http_connector(CheckingConnector)
             .with_client_options(self.options().ok_or_else(bad_certificates)?)
             .with_retry(RetryConfig {
                 max_retries: 3,

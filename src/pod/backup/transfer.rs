@@ -9,11 +9,11 @@ use futures::TryStreamExt as _;
 use object_store::{Error, MultipartUpload, ObjectStoreExt as _, PutMode};
 use tracing::warn;
 
-use super::archive::{Archive, Checkpoint, Found, Parsed, headers_path, side_by_side, transactions, votes_path};
+use super::archive::{Archive, Checkpoint, Found, Parsed, ROOT, headers_path, side_by_side, transactions, votes_path};
 use super::content::Check;
 use super::headers::Headers;
 use super::{BackupError, unless_damaged};
-use crate::pod::history::layout::{LARGEST_STATE, STATE, State, state_path};
+use crate::pod::history::layout::state_path;
 
 /// The smallest part of an upload that S3 accepts. A larger file moves in parts, so that it fits the container's 64Mi.
 pub(super) const PART: usize = 5 * 1024 * 1024;
@@ -64,7 +64,7 @@ impl Archive {
         let number = checkpoint.number();
         unless_damaged(self.take(from, &votes_path(number)).await)?;
         let mode = match self.state(number).await? {
-            Found::Sound(state) if checkpoint.headers.content.vouch_for(&state.content) => {
+            Found::Sound(state) if checkpoint.headers.content.allow(&state.content) => {
                 return self.take_all(from, transactions(number)).await;
             }
             other => mode_for(&other),
@@ -86,13 +86,14 @@ impl Archive {
 
     /// Makes this checkpoint the one at which stellar-core and other readers begin, unless a later one is.
     pub(super) async fn publish(&self, checkpoint: &Checkpoint) -> Result<(), BackupError> {
-        match self.read(STATE, LARGEST_STATE, State::parse).await? {
-            Found::Sound(root) if root.content.ledger >= checkpoint.number() => Ok(()),
-            _ => {
-                self.write(STATE, checkpoint.state.bytes.clone(), PutMode::Overwrite)
-                    .await
+        if let Found::Sound(Parsed { content: root, .. }) = self.root().await? {
+            let is_current = root.ledger == checkpoint.number() && checkpoint.headers.content.allow(&root);
+            if is_current || root.ledger > checkpoint.number() {
+                return Ok(());
             }
         }
+        self.write(ROOT, checkpoint.state.bytes.clone(), PutMode::Overwrite)
+            .await
     }
 
     pub(super) async fn take_all(

@@ -123,7 +123,7 @@ impl Tip<'_> {
             (self.safe, self.read_back) = (None, Instant::now());
         }
         let safe = self.safe.take();
-        self.safe = match self.backup.volume.newest().await? {
+        self.safe = match self.backup.volume.newest_state(u32::MAX).await? {
             Some(newest) if safe.as_ref().is_none_or(|safe| safe.last.number != newest) => {
                 Box::pin(self.upload(newest)).await?
             }

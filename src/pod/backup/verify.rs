@@ -4,9 +4,10 @@ use std::collections::BTreeSet;
 use std::time::SystemTime;
 
 use super::BackupError;
-use super::archive::{Archive, Found, headers_path, side_by_side, votes_path};
+use super::archive::{Archive, Found, ROOT, headers_path, side_by_side, votes_path};
 use super::headers::Headers;
 use crate::ledger::Ledger;
+use crate::pod::history::layout::state_path;
 
 /// A checkpoint from which a network can go on.
 #[derive(Debug)]
@@ -18,7 +19,7 @@ pub(crate) struct Restorable {
 #[derive(Debug, Default)]
 pub(crate) struct Verdict {
     pub(crate) passphrase: Option<String>,
-    /// The last checkpoint with a state, which `recover` would restore.
+    /// The last checkpoint that was whole, which `recover` would restore.
     pub(crate) end: u32,
     /// The oldest checkpoint that was checked.
     pub(crate) oldest: u32,
@@ -36,6 +37,9 @@ impl Archive {
             end,
             ..Verdict::default()
         };
+        if Box::pin(self.has_damaged_root(oldest < end)).await? {
+            verdict.faults.insert(ROOT.to_owned());
+        }
         let (mut number, mut link, mut length) = (end, None, None);
         // A sound checkpoint that needs those below it.
         let mut candidate: Option<Headers> = None;
@@ -56,10 +60,22 @@ impl Archive {
             }
             number = match length {
                 Some(length) => number.saturating_sub(length),
-                None => self.newest_up_to(number - 1).await?.unwrap_or(0),
+                None => self.newest_state(number - 1).await?.unwrap_or(0),
             };
         }
         Ok(verdict)
+    }
+
+    /// The root state follows the first checkpoint, so it is due once there are two.
+    async fn has_damaged_root(&self, is_due: bool) -> Result<bool, BackupError> {
+        Ok(match self.root().await? {
+            Found::Missing => is_due,
+            Found::Damaged => true,
+            Found::Sound(root) => {
+                let headers = self.headers(root.content.ledger).await?.sound();
+                headers.is_some_and(|headers| !headers.content.allow(&root.content))
+            }
+        })
     }
 
     /// Returns the headers of a checkpoint, and whether it is sound. `link` is its end, as the next checkpoint names it.
@@ -78,6 +94,9 @@ impl Archive {
         let Ok(checkpoint) = checkpoint.map_err(|path| verdict.faults.insert(path)) else {
             return Ok((None, false));
         };
+        if checkpoint.is_from_root {
+            verdict.faults.insert(state_path(number));
+        }
         let (known, others): (Vec<_>, Vec<_>) = checkpoint
             .files()
             .into_iter()

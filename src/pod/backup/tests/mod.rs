@@ -2,6 +2,7 @@
 
 mod commands;
 mod files;
+mod losses;
 mod properties;
 mod restores;
 mod synthetic;

@@ -74,6 +74,7 @@ async fn a_restore_names_a_damaged_file_and_goes_on_after_its_repair() {
     for path in needed(127) {
         let (volume, copy) = (Store::new(), MAIN.archive(7..=127).await);
         copy.flip(&path).await;
+        copy.flip(ROOT).await;
         // An earlier release has fetched it unchecked.
         volume.put(&path, copy.get(&path).await).await;
         let (backup, progress) = (volume.with(&copy), watch::Sender::<Progress>::default());
@@ -93,7 +94,7 @@ async fn the_sidecar_refills_a_restored_volume_around_a_hole() {
     copy.cut(&lost).await;
     volume.with(&copy).fetch(MAIN.ledger(127), None).await.unwrap();
     assert_eq!(volume.upload(&copy).await, safe(40, 127));
-    let states = volume.open().checkpoints_of_block(0).await.unwrap();
+    let states = volume.open().checkpoints_of_block(extent::STATES, 0).await.unwrap();
     assert_eq!((states.len(), states.contains(&39)), (15, false));
     copy.put(&lost, MAIN.file(&lost)).await;
     assert_eq!(volume.upload(&copy).await, safe(1, 127));

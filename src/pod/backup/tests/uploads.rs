@@ -75,7 +75,7 @@ async fn the_copy_of_an_earlier_release_is_continued_without_a_jump() {
     let volume = MAIN.archive(31..=127).await;
     for _ in 0..20 {
         let _ = timeout(time_of(7), volume.upload(&copy.slow())).await;
-        let states = copy.open().checkpoints_of_block(0).await.unwrap();
+        let states = copy.open().checkpoints_of_block(extent::STATES, 0).await.unwrap();
         assert_eq!(states.last(), Some(&(states.len() as u32 * 8 - 1)));
     }
     copy.assert_is(&MAIN.files(7..=127)).await;
@@ -87,6 +87,8 @@ async fn a_damaged_file_is_named_until_a_validator_with_a_sound_one_replaces_it(
         let (copy, unsound) = (MAIN.archive(7..=127).await, MAIN.archive(7..=127).await);
         copy.cut(&path).await;
         unsound.flip(&path).await;
+        copy.cut(ROOT).await;
+        unsound.cut(ROOT).await;
         let Progress {
             ledger,
             obstacle,

@@ -1,0 +1,122 @@
+//! What is absent never passes for something that never was.
+
+use axum::http::StatusCode;
+use axum::routing::get;
+
+use super::*;
+
+/// The main history up to 95, where the fork has its first checkpoint, without the files whose paths have one of these parts.
+async fn without(parts: &[&str]) -> Store {
+    let (copy, mut files) = (Store::new(), MAIN.files(7..=95));
+    files.retain(|path, _| !parts.iter().any(|part| path.contains(part)));
+    copy.put_all(files).await;
+    copy
+}
+
+#[tokio::test]
+async fn the_root_state_stands_in_for_the_newest_one() {
+    let copy = without(&[&state_path(95)]).await;
+    let verdict = copy.open().verify(true, drop).await.unwrap();
+    assert_eq!(Vec::from_iter(verdict.faults), [state_path(95)]);
+    assert_eq!(verdict.restorable.unwrap().ledger, MAIN.ledger(95));
+    for own in [1, 80, 90].map(|number| MAIN.ledger(number)) {
+        let volume = Store::new();
+        assert_eq!(volume.read(&copy, own).await.unwrap().ledger(), Some(MAIN.ledger(95)));
+        volume.with(&copy).expect(MAIN.ledger(95)).await.unwrap();
+        volume.with(&copy).fetch(MAIN.ledger(95), Some(own)).await.unwrap();
+        volume.assert_is(&MAIN.files(87..=95)).await;
+    }
+    let to = Store::new();
+    to.open().extract(&copy.open(), Some(100)).await.unwrap();
+    to.assert_is(&MAIN.files(87..=95)).await;
+
+    copy.flip(ROOT).await;
+    let error = Store::new().read(&copy, MAIN.ledger(1)).await.unwrap_err();
+    assert_eq!(error.culprit().map(String::from), Some(state_path(95)));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_lost_end_is_named_and_only_its_own_history_repairs_it() {
+    for (lost, restorable) in [
+        (&["history-0000005f"][..], Some(95)),
+        (&["history/"], Some(95)),
+        (&["history-0000005f", ROOT], Some(87)),
+        (&["0000005f"], Some(87)),
+        (&["0000005f", "00000057"], Some(79)),
+        (&[".json"], None),
+    ] {
+        let copy = without(lost).await;
+        let verdict = copy.open().verify(false, drop).await.unwrap();
+        assert!(verdict.end == 95 && !verdict.faults.is_empty(), "{lost:?}");
+        assert_eq!(
+            verdict.restorable.map(|found| found.ledger.number),
+            restorable,
+            "{lost:?}"
+        );
+        let reading = Store::new().read(&copy, MAIN.ledger(1)).await;
+        assert_eq!(reading.is_ok(), restorable == Some(95), "{lost:?}");
+
+        let before = copy.files().await;
+        assert_eq!(FORK.archive(7..=103).await.upload(&copy).await.ledger, 0, "{lost:?}");
+        copy.assert_is(&before).await;
+        assert_eq!(
+            MAIN.archive(7..=103).await.upload(&copy).await,
+            safe(1, 103),
+            "{lost:?}"
+        );
+        copy.assert_is(&MAIN.files(7..=103)).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_interrupted_upload_is_no_damage() {
+    for writes in 0..8 {
+        let copy = MAIN.archive(63..=71).await;
+        let _ = timeout(time_of(writes), MAIN.archive(63..=79).await.upload(&copy.slow())).await;
+        let verdict = copy.open().verify(true, drop).await.unwrap();
+        assert_eq!(verdict.faults.first(), None, "{writes}");
+    }
+}
+
+#[tokio::test]
+async fn a_copy_takes_no_earlier_checkpoint_in_place_of_a_lost_one() {
+    let from = without(&[&state_path(79)]).await.open();
+    let error = Store::new().open().extract(&from, Some(85)).await.unwrap_err();
+    assert_eq!(error.culprit().map(String::from), Some(state_path(79)));
+}
+
+/// The archive in the bucket `vault` at this endpoint.
+fn at(endpoint: &str) -> Archive {
+    let settings = Settings::new([
+        ("AWS_ACCESS_KEY_ID", "id"),
+        ("AWS_SECRET_ACCESS_KEY", "secret"),
+        ("AWS_ENDPOINT_URL", endpoint),
+    ]);
+    Archive::in_store(&"s3://vault/chain".parse().unwrap(), &settings).unwrap()
+}
+
+#[tokio::test]
+async fn only_a_listing_shows_a_backup_to_be_empty() {
+    for (answer, is_empty) in [
+        (
+            "<?xml version=\"1.0\"?><ListBucketResult xmlns=\"a\"><Name>vault</Name></ListBucketResult>",
+            true,
+        ),
+        ("<!DOCTYPE html><html><body><p>Please sign in.</p></body></html>", false),
+        ("<ListAllMyBucketsResult><Buckets/></ListAllMyBucketsResult>", false),
+        ("<Error><Code>AccessDenied</Code></Error>", false),
+        ("{}", false),
+        ("", false),
+    ] {
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let archive = at(&format!("http://{}", listener.local_addr().unwrap()));
+        let routes = axum::Router::new()
+            .route("/vault", get(answer))
+            .fallback(StatusCode::NOT_FOUND);
+        tokio::spawn(async move { axum::serve(listener, routes).await });
+        match archive.newest().await {
+            Ok(newest) => assert!(is_empty && newest.is_none(), "{answer}"),
+            Err(error) => assert!(!is_empty && error.to_string().contains("AWS_ENDPOINT_URL"), "{error}"),
+        }
+    }
+}
