@@ -20,6 +20,8 @@ use crate::util::text::plain;
 const ENV_FILE: &str = "secrets/backup.env";
 /// Most bytes of that file, as of a Secret.
 const LARGEST_ENV_FILE: usize = 1024 * 1024;
+/// Maximum number of unchecked files that are named. After a change of format, each checkpoint has some.
+const NAMED: usize = 8;
 /// Time between two lines of progress.
 const PERIOD: Duration = Duration::from_secs(5);
 
@@ -164,9 +166,20 @@ fn show_verdict(verdict: &Verdict, url: &BackupUrl, now: SystemTime, out: &mut d
         oldest,
         restorable,
         faults,
+        unproved,
     } = verdict;
     writeln!(out, "Network: {}", plain(passphrase.as_deref().unwrap_or("unknown")))?;
     writeln!(out, "Checked: the checkpoints from {oldest} to {end}")?;
+    for path in unproved.iter().take(NAMED) {
+        writeln!(out, "Not compared with its hash: {path}")?;
+    }
+    if !unproved.is_empty() {
+        writeln!(
+            out,
+            "Files of a format that this release cannot check fully: {}. Use a newer stellar-operator.",
+            unproved.len()
+        )?;
+    }
     for path in faults {
         writeln!(out, "Missing or damaged: {path}")?;
     }
@@ -244,6 +257,12 @@ mod tests {
         for (number, fault, code, said) in [
             (Some(127), None, ExitCode::SUCCESS, "closed 1m 30s ago\n"),
             (Some(127), Some("file"), ExitCode::FAILURE, "Missing or damaged: file\n"),
+            (
+                Some(127),
+                None,
+                ExitCode::SUCCESS,
+                "Not compared with its hash: newer\n",
+            ),
             (Some(63), Some("file"), ExitCode::FAILURE, "--to-ledger 63\n"),
             (None, Some("file"), ExitCode::FAILURE, "No ledger can be restored"),
         ] {
@@ -257,6 +276,7 @@ mod tests {
                     closed,
                 }),
                 faults: fault.into_iter().map(str::to_owned).collect(),
+                unproved: ["newer".to_owned()].into(),
             };
             let (now, mut out) = (SystemTime::UNIX_EPOCH + Duration::from_secs(90), Vec::new());
             assert_eq!(

@@ -12,7 +12,7 @@ use object_store::prefix::PrefixStore;
 use object_store::{Error, GetResult, ObjectMeta, ObjectStore, ObjectStoreExt as _};
 use tokio::sync::Mutex;
 
-use super::content::Check;
+use super::content::{Check, Content, Packed};
 use super::headers::{self, Headers, LENGTHS};
 use super::settings::Settings;
 use super::{BackupError, unless_damaged};
@@ -82,30 +82,29 @@ impl Checkpoint {
         self.last().number
     }
 
-    /// The paths of its bucket files. The empty bucket has none.
-    pub(super) fn buckets(&self) -> BTreeSet<String> {
-        let hashes = self.state.content.buckets.iter();
+    /// Its bucket files. The empty bucket has none.
+    pub(super) fn buckets(&self) -> Vec<Packed> {
+        let hashes = BTreeSet::from_iter(&self.state.content.buckets).into_iter();
         let filled = hashes.filter(|hash| hash.contains(|digit| digit != '0'));
-        filled.map(|hash| bucket_path(hash)).collect()
+        filled.map(|hash| Packed::new(bucket_path(hash))).collect()
     }
 
-    /// The paths of all files that it needs, other than the state and the headers.
-    pub(super) fn files(&self) -> Vec<String> {
-        self.buckets().into_iter().chain(transactions(self.number())).collect()
+    /// All files that it needs, other than the state and the headers.
+    pub(super) fn files(&self) -> Vec<Packed> {
+        self.buckets()
+            .into_iter()
+            .chain(self.headers.content.set_files())
+            .collect()
     }
-}
-
-pub(super) fn transactions(checkpoint: u32) -> [String; 2] {
-    ["transactions", "results"].map(|category| checkpoint_path(category, checkpoint))
 }
 
 pub(super) fn headers_path(checkpoint: u32) -> String {
     checkpoint_path("ledger", checkpoint)
 }
 
-/// This file is optional: a validator that replayed the checkpoint has no votes of it.
-pub(super) fn votes_path(checkpoint: u32) -> String {
-    checkpoint_path("scp", checkpoint)
+/// This file differs between validators. It is optional: one that replayed the checkpoint has no votes of it.
+pub(super) fn votes(checkpoint: u32) -> Packed {
+    Packed::new(checkpoint_path("scp", checkpoint))
 }
 
 #[derive(Debug)]
@@ -156,6 +155,11 @@ impl Archive {
 
     pub(super) async fn checkpoint(&self, number: u32) -> Result<Box<Checkpoint>, BackupError> {
         let headers = self.headers(number).await?.required(headers_path(number))?;
+        Box::pin(self.with_state(headers)).await
+    }
+
+    pub(super) async fn with_state(&self, headers: Parsed<Headers>) -> Result<Box<Checkpoint>, BackupError> {
+        let number = headers.content.last.number;
         let own = self.state(number).await?.sound();
         let (state, is_from_root) = match own.filter(|own| headers.content.allow(&own.content)) {
             Some(own) => (own, false),
@@ -217,7 +221,7 @@ impl Archive {
 
     /// Fails if a file of the checkpoint is missing or empty. It reads none, and forgets the check of one whose size changed.
     pub(super) async fn look_over(&self, checkpoint: &Checkpoint) -> Result<(), BackupError> {
-        let look = |path: String| async move {
+        let look = |Packed { path, .. }| async move {
             let (size, hash) = (self.size(&path).await?.unwrap_or(0), hash_of_bucket(&path));
             self.checked
                 .lock()
@@ -230,28 +234,38 @@ impl Archive {
             .map(drop)
     }
 
-    /// Reads a packed file through, unless it is a bucket that has passed before. Gives the hash of its content.
-    pub(super) async fn inspect(&self, path: &str) -> Result<Found<Hash>, BackupError> {
+    /// Reads a packed file through, unless it is a bucket that has passed before.
+    pub(super) async fn inspect(&self, packed: &Packed) -> Result<Found<Content>, BackupError> {
+        let path = &packed.path;
         if let Some(hash) = self.recall(path).await {
-            return Ok(Found::Sound(hash));
+            return Ok(Found::Sound(Content { hash, is_proved: true }));
         }
         let file = match unless_damaged(self.open(path).await)? {
             Some(Some(file)) => file,
             Some(None) => return Ok(Found::Missing),
             None => return Ok(Found::Damaged),
         };
-        let (size, mut chunks, mut check) = (file.meta.size, file.into_stream(), Check::of(path));
+        let (size, mut chunks, mut check) = (file.meta.size, file.into_stream(), Check::new(packed));
         while let Some(chunk) = chunks.try_next().await? {
             self.count(&chunk);
             if !check.update(&chunk) {
                 break;
             }
         }
-        let Some(hash) = check.finish() else {
+        let Some(content) = check.finish() else {
             return Ok(Found::Damaged);
         };
         self.remember(path, size).await;
-        Ok(Found::Sound(hash))
+        Ok(Found::Sound(content))
+    }
+
+    /// What each of these files holds, by its path.
+    pub(super) async fn inspect_all(&self, files: Vec<Packed>) -> Result<Vec<(String, Found<Content>)>, BackupError> {
+        let inspect = |file: Packed| async move {
+            let found = self.inspect(&file).await?;
+            Ok((file.path, found))
+        };
+        side_by_side(files.into_iter().map(inspect).collect()).await
     }
 
     async fn recall(&self, path: &str) -> Option<Hash> {

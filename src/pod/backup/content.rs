@@ -5,7 +5,31 @@ use std::io::{self, Write};
 use flate2::write::MultiGzDecoder;
 use ring::digest::{Context, SHA256};
 
+use super::sets::SetCheck;
 use crate::pod::history::layout::{Hash, hash_of_bucket};
+
+/// A packed file of an archive, and what it must hold.
+#[derive(Clone)]
+pub(super) struct Packed {
+    pub(super) path: String,
+    /// For transactions and results.
+    pub(super) sets: Option<SetCheck>,
+}
+
+impl Packed {
+    /// A file that is checked without headers.
+    pub(super) fn new(path: String) -> Self {
+        Self { path, sets: None }
+    }
+}
+
+/// The content of a file that has passed its check.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Content {
+    pub(super) hash: Hash,
+    /// Whether its name or the headers confirm it. Otherwise it is only not known to be wrong.
+    pub(super) is_proved: bool,
+}
 
 /// gzip's length and checksum cover any file. The name of a bucket file is also the SHA-256 of its content.
 pub(super) struct Check {
@@ -15,10 +39,14 @@ pub(super) struct Check {
 }
 
 impl Check {
-    pub(super) fn of(path: &str) -> Self {
+    pub(super) fn new(file: &Packed) -> Self {
+        let hasher = Hasher {
+            whole: Context::new(&SHA256),
+            sets: file.sets.clone(),
+        };
         Self {
-            unpacker: Some(Box::new(MultiGzDecoder::new(Hasher(Context::new(&SHA256))))),
-            expected: hash_of_bucket(path),
+            unpacker: Some(Box::new(MultiGzDecoder::new(hasher))),
+            expected: hash_of_bucket(&file.path),
         }
     }
 
@@ -28,18 +56,30 @@ impl Check {
         self.unpacker.is_some()
     }
 
-    /// The hash of the content; `None` for a damaged file.
-    pub(super) fn finish(self) -> Option<Hash> {
-        let hash = self.unpacker?.finish().ok()?.0.finish().as_ref().try_into().ok()?;
-        self.expected.is_none_or(|expected| expected == hash).then_some(hash)
+    /// `None` for a damaged file.
+    pub(super) fn finish(self) -> Option<Content> {
+        let Hasher { whole, sets } = self.unpacker?.finish().ok()?;
+        let hash: Hash = whole.finish().as_ref().try_into().ok()?;
+        let is_proved = match (self.expected, sets) {
+            (Some(expected), _) if expected != hash => return None,
+            (_, Some(sets)) => sets.finish()?,
+            (expected, None) => expected.is_some(),
+        };
+        Some(Content { hash, is_proved })
     }
 }
 
-struct Hasher(Context);
+struct Hasher {
+    whole: Context,
+    sets: Option<SetCheck>,
+}
 
 impl Write for Hasher {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        self.0.update(bytes);
+        self.whole.update(bytes);
+        if let Some(sets) = &mut self.sets {
+            sets.update(bytes).ok_or(io::ErrorKind::InvalidData)?;
+        }
         Ok(bytes.len())
     }
 

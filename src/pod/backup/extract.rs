@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use object_store::PutMode;
 
-use super::archive::{Archive, Checkpoint, Found, headers_path, votes_path};
+use super::archive::{Archive, Checkpoint, Found, headers_path, votes};
 use super::{BackupError, unless_damaged};
 use crate::ledger::Ledger;
 use crate::pod::history::layout::state_path;
@@ -39,7 +39,7 @@ impl Archive {
         from.look_over(&checkpoint).await?;
         self.reserve(&checkpoint, begun.is_some()).await?;
         self.take_all(from, checkpoint.files()).await?;
-        unless_damaged(self.take(from, &votes_path(number)).await)?;
+        unless_damaged(self.take(from, &votes(number)).await)?;
         let headers = &checkpoint.headers.content;
         Box::pin(self.add_replayed(from, headers, None)).await?;
         let left_out = match Box::pin(self.add_previous(from, headers)).await {

@@ -9,9 +9,11 @@ use std::time::{Duration, SystemTime};
 
 use flate2::read::GzDecoder;
 
+use super::content::Packed;
+use super::sets::{Expected, Kind, SetCheck};
 use crate::ledger::Ledger;
 use crate::ledger::backup::{LONGEST_SILENCE, STALE_AFTER};
-use crate::pod::history::layout::{Hash, State};
+use crate::pod::history::layout::{Hash, State, checkpoint_path};
 use crate::util::digest::sha256;
 
 /// The ledgers of a checkpoint with accelerated time, and of any other.
@@ -30,8 +32,17 @@ pub(super) struct Headers {
     earlier: Vec<u64>,
     /// One of [`LENGTHS`].
     pub(super) length: u32,
-    /// The `bucketListHash` of the last ledger.
-    bucket_list: Option<Hash>,
+    /// One for each ledger; `None` for an unknown layout.
+    decoded: Vec<Option<Header>>,
+}
+
+/// The fields of a `LedgerHeader` that prove other files.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct Header {
+    number: u32,
+    transactions: Hash,
+    results: Hash,
+    bucket_list: Hash,
 }
 
 impl Headers {
@@ -41,19 +52,20 @@ impl Headers {
         let mut unpacked = GzDecoder::new(packed).take(LARGEST as u64);
         unpacked.read_to_end(&mut bytes).ok()?;
         let (mut rest, mut earlier, mut last, mut closed) = (&bytes[..], Vec::new(), None, None);
-        let mut known = None;
+        let mut decoded = Vec::new();
         while !rest.is_empty() {
             let (mark, after) = rest.split_first_chunk()?;
             let (record, after) = after.split_at_checked((u32::from_be_bytes(*mark) & 0x7fff_ffff) as usize)?;
             let word = |at: usize| Some(u64::from_be_bytes(*record.get(at..)?.first_chunk()?));
             earlier.push(word(36).filter(|before| last.is_none_or(|last| last == *before))?);
-            known = bucket_list_and_number(record);
-            if known.is_some() && !has_its_hash(record) {
+            let header = decode(record);
+            if header.is_some() && !has_its_hash(record) {
                 return None;
             }
+            decoded.push(header);
             (rest, last, closed) = (after, word(0), word(100));
         }
-        if known.is_some_and(|(_, number)| number != checkpoint) {
+        if decoded.last()?.is_some_and(|header| header.number != checkpoint) {
             return None;
         }
         // The first checkpoint is one short: there is no ledger 0.
@@ -66,7 +78,7 @@ impl Headers {
                 hash: last?,
             },
             earlier,
-            bucket_list: known.map(|(hash, _)| hash),
+            decoded,
             closed: closed.and_then(|seconds| SystemTime::UNIX_EPOCH.checked_add(Duration::from_secs(seconds))),
         })
     }
@@ -86,16 +98,48 @@ impl Headers {
         }
     }
 
+    /// False if a header has an unknown layout, of which only the chain is checked.
+    pub(super) fn are_decoded(&self) -> bool {
+        self.decoded.iter().all(Option::is_some)
+    }
+
+    /// The files with the transactions and the results of these ledgers.
+    pub(super) fn set_files(&self) -> [Packed; 2] {
+        [Kind::Transactions, Kind::Results].map(|kind| self.set_file(kind))
+    }
+
+    pub(super) fn set_file(&self, kind: Kind) -> Packed {
+        // Those of genesis, and of an empty list.
+        let idle_results = [Hash::default(), sha256(&[0; 4])];
+        let expected = |header: Header| Expected {
+            hash: match kind {
+                Kind::Transactions => header.transactions,
+                Kind::Results => header.results,
+            },
+            is_due: !idle_results.contains(&header.results),
+        };
+        let ledgers = self.before().number + 1..=self.last.number;
+        let sets = ledgers.zip(self.decoded.iter().map(|header| header.map(expected)));
+        Packed {
+            path: checkpoint_path(kind.category(), self.last.number),
+            sets: Some(SetCheck::new(kind, sets.collect())),
+        }
+    }
+
+    fn bucket_list(&self) -> Option<Hash> {
+        self.decoded.last()?.map(|header| header.bucket_list)
+    }
+
     /// False if the state names other buckets than the last ledger has.
     pub(super) fn allow(&self, state: &State) -> bool {
-        self.bucket_list
+        self.bucket_list()
             .zip(state.bucket_list)
             .is_none_or(|(own, named)| own == named)
     }
 
     /// The same, and false if either has an unknown layout.
     pub(super) fn prove(&self, state: &State) -> bool {
-        self.bucket_list.is_some() && self.bucket_list == state.bucket_list
+        state.bucket_list.is_some() && self.bucket_list() == state.bucket_list
     }
 
     /// The oldest checkpoint that an empty validator needs to go on from this one.
@@ -118,8 +162,8 @@ impl Headers {
     }
 }
 
-/// The fields `bucketListHash` and `ledgerSeq`; `None` if the `StellarValue` before them has an unknown layout.
-fn bucket_list_and_number(record: &[u8]) -> Option<(Hash, u32)> {
+/// `None` for an unknown layout.
+fn decode(record: &[u8]) -> Option<Header> {
     fn number(bytes: &[u8]) -> Option<(u32, &[u8])> {
         bytes
             .split_first_chunk()
@@ -129,22 +173,32 @@ fn bucket_list_and_number(record: &[u8]) -> Option<(Hash, u32)> {
         let (length, rest) = number(bytes)?;
         rest.get(length.checked_next_multiple_of(4)? as usize..)
     }
+    /// An Ed25519 key behind its type, and the signature.
+    fn skip_signature(bytes: &[u8]) -> Option<&[u8]> {
+        skip_opaque(bytes.strip_prefix(&[0; 4])?.get(32..)?)
+    }
     let (upgrades, rest) = number(record.get(108..)?)?;
     let rest = match number((0..upgrades).try_fold(rest, |rest, _| skip_opaque(rest))?)? {
         (0, rest) => rest,
-        // A signed value: an Ed25519 key behind its type, and the signature.
-        (1, rest) => skip_opaque(rest.strip_prefix(&[0; 4])?.get(32..)?)?,
+        (1, rest) => skip_signature(rest)?,
+        // `STELLAR_VALUE_EMPTY_TX_SET` first names the proposal that it replaces, by two hashes and a protocol version.
+        (2, rest) => skip_signature(rest.get(68..)?)?,
         _ => return None,
     };
-    // The hash of the results comes first.
-    let (hash, rest) = rest.get(32..)?.split_first_chunk()?;
+    let (results, rest) = rest.split_first_chunk()?;
+    let (bucket_list, rest) = rest.split_first_chunk()?;
     let (ledger, rest) = number(rest)?;
     // The fixed fields take 168 bytes. Then the header may have flags, and the entry has no extension.
     let is_known = matches!(
         rest.get(168..)?,
         [0, 0, 0, 0, 0, 0, 0, 0] | [0, 0, 0, 1, _, _, _, _, 0, 0, 0, 0, 0, 0, 0, 0]
     );
-    (is_known && ledger > 0).then_some((*hash, ledger))
+    (is_known && ledger > 0).then_some(Header {
+        number: ledger,
+        transactions: *record.get(68..)?.first_chunk()?,
+        results: *results,
+        bucket_list: *bucket_list,
+    })
 }
 
 /// The header lies between its hash and the entry's empty extension.

@@ -25,7 +25,7 @@ const PERIOD: Duration = Duration::from_secs(2);
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct Origin {
     /// The end of the checkpoint that was written first.
-    ledger: Ledger,
+    pub(super) ledger: Ledger,
 }
 
 impl Archive {

@@ -15,7 +15,7 @@
 //! | `transfer` | | writes to an archive, on the volume or in the store |
 //! | `archive` | | reads one |
 //! | `extent` | | where it begins and ends |
-//! | `content`, `headers` | | the checks of a file |
+//! | `content`, `headers`, `sets` | | the checks of a file |
 //! | `settings`, `listing` | | the variables of the Secret, and the client of the store |
 
 mod archive;
@@ -28,6 +28,7 @@ mod headers;
 mod lineage;
 mod listing;
 pub(super) mod restore;
+mod sets;
 pub(crate) mod settings;
 #[cfg(test)]
 pub(super) mod tests;

@@ -12,11 +12,11 @@ use tokio::time::{sleep, timeout};
 use super::archive::{AT_ONCE, Archive, headers_path};
 use super::fill::REFILL;
 use super::headers::Headers;
+use super::sets::Kind;
 use super::{Backup, BackupError, pause_after};
 use crate::crd::BackupUrl;
 use crate::ledger::Ledger;
 use crate::ledger::backup::{Name, Progress, Reading};
-use crate::pod::history::layout::checkpoint_path;
 use crate::util::clock;
 
 /// Time for the store's first answers. A validator that joins a running network waits that long for one that hangs.
@@ -166,7 +166,7 @@ impl Archive {
             let headers = from.headers(number).await?.required(headers_path(number))?;
             if own.is_some() {
                 self.add_headers(from, &headers).await?;
-                self.take(from, &checkpoint_path("transactions", number)).await?;
+                self.take(from, &headers.content.set_file(Kind::Transactions)).await?;
             } else {
                 self.add(from, &*from.checkpoint(number).await?).await?;
             }

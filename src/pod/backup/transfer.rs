@@ -9,8 +9,8 @@ use futures::TryStreamExt as _;
 use object_store::{Error, MultipartUpload, ObjectStoreExt as _, PutMode};
 use tracing::warn;
 
-use super::archive::{Archive, Checkpoint, Found, Parsed, ROOT, headers_path, side_by_side, transactions, votes_path};
-use super::content::Check;
+use super::archive::{Archive, Checkpoint, Found, Parsed, ROOT, headers_path, side_by_side, votes};
+use super::content::{Check, Packed};
 use super::headers::Headers;
 use super::{BackupError, unless_damaged};
 use crate::pod::history::layout::state_path;
@@ -38,8 +38,8 @@ impl Archive {
             return Err(BackupError::Foreign);
         }
         // Headers vouch for the transactions beside them, so they come last.
-        for path in transactions(number).into_iter().chain([votes_path(number)]) {
-            unless_damaged(self.transfer(from, &path, PutMode::Overwrite).await)?;
+        for file in headers.content.set_files().into_iter().chain([votes(number)]) {
+            unless_damaged(self.transfer(from, &file, PutMode::Overwrite).await)?;
         }
         self.write(&headers_path(number), headers.bytes.clone(), PutMode::Overwrite)
             .await
@@ -61,19 +61,25 @@ impl Archive {
 
     /// Adds the rest of a checkpoint whose buckets and headers are here. The state comes last, and makes it whole.
     pub(super) async fn complete(&self, from: &Self, checkpoint: &Checkpoint) -> Result<(), BackupError> {
-        let number = checkpoint.number();
-        unless_damaged(self.take(from, &votes_path(number)).await)?;
+        let (number, sets) = (checkpoint.number(), checkpoint.headers.content.set_files());
+        unless_damaged(self.take(from, &votes(number)).await)?;
         let mode = match self.state(number).await? {
             Found::Sound(state) if checkpoint.headers.content.allow(&state.content) => {
-                return self.take_all(from, transactions(number)).await;
+                return self.take_all(from, sets).await;
             }
             other => mode_for(&other),
         };
-        for path in transactions(number) {
-            // Without a state, a sound file may be left over from another history.
-            match self.inspect(&path).await? {
-                Found::Sound(here) if from.inspect(&path).await?.sound() == Some(here) => {}
-                other => self.transfer(from, &path, mode_for(&other)).await?,
+        for file in &sets {
+            // Without a state, a file that the headers do not prove may be left over from another history.
+            match self.inspect(file).await? {
+                Found::Sound(here) if here.is_proved => {}
+                Found::Sound(here)
+                    if from
+                        .inspect(file)
+                        .await?
+                        .sound()
+                        .is_some_and(|own| own.hash == here.hash) => {}
+                other => self.transfer(from, file, mode_for(&other)).await?,
             }
         }
         // Another history may have taken this upload for an abandoned one.
@@ -99,27 +105,28 @@ impl Archive {
     pub(super) async fn take_all(
         &self,
         from: &Self,
-        paths: impl IntoIterator<Item = String>,
+        files: impl IntoIterator<Item = Packed>,
     ) -> Result<(), BackupError> {
-        let take = |path: String| async move { self.take(from, &path).await };
-        let requests = paths.into_iter().map(take).collect();
+        let take = |file: Packed| async move { self.take(from, &file).await };
+        let requests = files.into_iter().map(take).collect();
         side_by_side(requests).await.map(drop)
     }
 
     /// Takes a packed file unless a sound one is here.
-    pub(super) async fn take(&self, from: &Self, path: &str) -> Result<(), BackupError> {
-        match self.inspect(path).await? {
+    pub(super) async fn take(&self, from: &Self, file: &Packed) -> Result<(), BackupError> {
+        match self.inspect(file).await? {
             Found::Sound(_) => {}
-            Found::Missing => self.transfer(from, path, PutMode::Create).await?,
+            Found::Missing => self.transfer(from, file, PutMode::Create).await?,
             Found::Damaged => {
-                self.transfer(from, path, PutMode::Overwrite).await?;
-                warn!(path, "a damaged file was replaced");
+                self.transfer(from, file, PutMode::Overwrite).await?;
+                warn!(path = file.path, "a damaged file was replaced");
             }
         }
         Ok(())
     }
 
-    async fn transfer(&self, from: &Self, path: &str, mode: PutMode) -> Result<(), BackupError> {
+    async fn transfer(&self, from: &Self, file: &Packed, mode: PutMode) -> Result<(), BackupError> {
+        let path = file.path.as_str();
         let size = from
             .size(path)
             .await?
@@ -130,7 +137,7 @@ impl Archive {
             None
         };
         let mut upload = None;
-        let streamed = Box::pin(self.stream(from, path, mode, &mut upload)).await;
+        let streamed = Box::pin(self.stream(from, file, mode, &mut upload)).await;
         match (&streamed, upload) {
             (Ok(()), _) => self.remember(path, size).await,
             // A store charges for the parts of an open upload.
@@ -143,14 +150,15 @@ impl Archive {
     async fn stream(
         &self,
         from: &Self,
-        path: &str,
+        packed: &Packed,
         mode: PutMode,
         upload: &mut Option<Box<dyn MultipartUpload>>,
     ) -> Result<(), BackupError> {
+        let path = packed.path.as_str();
         let damaged = || BackupError::Damaged(path.to_owned());
         let file = from.open(path).await?.ok_or_else(damaged)?;
         let mut part = Vec::with_capacity(file.meta.size.min(PART as u64) as usize);
-        let (mut chunks, mut check) = (file.into_stream(), Check::of(path));
+        let (mut chunks, mut check) = (file.into_stream(), Check::new(packed));
         while let Some(mut chunk) = chunks.try_next().await? {
             from.count(&chunk);
             if !check.update(&chunk) {

@@ -10,6 +10,7 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tracing::{debug, info, warn};
 
 use super::archive::{Checkpoint, headers_path};
+use super::content::Packed;
 use super::fill::Fill;
 use super::headers::Headers;
 use super::{Backup, BackupError, LazyBackup, pause_after, unless_damaged};
@@ -176,7 +177,10 @@ impl Tip<'_> {
             last = headers.last;
             let append = async {
                 let checkpoint = volume.checkpoint(number).await?;
-                match damaged.as_ref().filter(|path| checkpoint.buckets().contains(*path)) {
+                match damaged
+                    .as_ref()
+                    .filter(|path| checkpoint.buckets().iter().any(|file| file.path == **path))
+                {
                     Some(path) => Err(BackupError::Damaged(path.clone())),
                     None => self.backup.append(&checkpoint, &holes).await,
                 }
@@ -299,21 +303,53 @@ impl Backup {
     /// Whether the copy has this checkpoint of the volume. It reads the files back, and repairs them while it still can.
     pub(crate) async fn holds(&self, number: u32) -> Result<bool, BackupError> {
         let compared = async {
-            let checkpoint = match self.volume.headers(number).await?.sound() {
-                Some(own) if self.copy.has(own.content.last).await? != Some(true) => return Ok(false),
-                Some(own) => self.checkpoint_at(own.content.last).await?,
-                // An interrupted pruning leaves a state without headers. Nothing links its files, so they repair nothing.
-                None => {
-                    let (own, copied) = (
-                        self.volume.state(number).await?.sound(),
-                        self.copy.checkpoint(number).await?,
-                    );
-                    let is_same = own.is_some_and(|own| own.content.buckets == copied.state.content.buckets);
-                    return Ok(is_same && self.copy.faults_among(copied.files()).await?.is_empty());
-                }
+            let Some(own) = self.volume.headers(number).await?.sound() else {
+                return self.holds_remains(number).await;
             };
-            self.repair(&checkpoint).await.map(|_| true)
+            if self.copy.has(own.content.last).await? != Some(true) {
+                return Ok(false);
+            }
+            self.repair(&*self.checkpoint_at(own.content.last).await?).await?;
+            self.holds_files(&own.content.set_files()).await
         };
         Ok(self.copy.has_state(number).await? && unless_damaged(Box::pin(compared).await)? == Some(true))
+    }
+
+    /// An interrupted pruning leaves a state without headers. Nothing links its files to the copy, so they repair nothing,
+    /// and the copy's headers do not speak for them.
+    async fn holds_remains(&self, number: u32) -> Result<bool, BackupError> {
+        let copied = self.copy.checkpoint(number).await?;
+        let own = self.volume.state(number).await?.sound();
+        let unlinked = copied.headers.content.set_files().map(|file| Packed::new(file.path));
+        Ok(
+            own.is_some_and(|own| own.content.buckets == copied.state.content.buckets)
+                && !copied.is_from_root
+                && self.holds_files(&copied.files()).await?
+                && self.holds_files(&unlinked).await?,
+        )
+    }
+
+    /// Whether the copy has each file with proved content, or else with that of the volume.
+    async fn holds_files(&self, files: &[Packed]) -> Result<bool, BackupError> {
+        for file in files {
+            let Some(copied) = self.copy.inspect(file).await?.sound() else {
+                return Ok(false);
+            };
+            if !copied.is_proved
+                && self
+                    .volume
+                    .inspect(file)
+                    .await?
+                    .sound()
+                    .is_some_and(|own| own.hash != copied.hash)
+            {
+                warn!(
+                    path = file.path,
+                    "the backup has other content, so this checkpoint is not pruned"
+                );
+                return Ok(false);
+            }
+        }
+        Ok(true)
     }
 }

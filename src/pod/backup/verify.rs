@@ -3,9 +3,10 @@
 use std::collections::BTreeSet;
 use std::time::SystemTime;
 
-use super::BackupError;
-use super::archive::{Archive, Found, ROOT, headers_path, side_by_side, votes_path};
+use super::archive::{Archive, Found, ROOT, headers_path, votes};
+use super::content::Packed;
 use super::headers::Headers;
+use super::{BackupError, unless_damaged};
 use crate::ledger::Ledger;
 use crate::pod::history::layout::state_path;
 
@@ -26,13 +27,18 @@ pub(crate) struct Verdict {
     pub(crate) restorable: Option<Restorable>,
     /// The paths of missing and damaged files.
     pub(crate) faults: BTreeSet<String>,
+    /// The paths of files with an unknown layout, or with such headers. Their hashes were not compared.
+    pub(crate) unproved: BTreeSet<String>,
 }
 
 impl Archive {
     /// Goes back to the newest checkpoint that can be restored, and to the one before it; with `all`, to the oldest.
     pub(crate) async fn verify(&self, all: bool, visit: impl Fn(u32)) -> Result<Verdict, BackupError> {
         let end = self.newest().await?.ok_or(BackupError::Empty)?;
-        let oldest = self.oldest().await?.unwrap_or(end);
+        let mut oldest = self.oldest().await?.unwrap_or(end);
+        if all {
+            oldest = Box::pin(self.oldest_due(oldest)).await?;
+        }
         let mut verdict = Verdict {
             end,
             ..Verdict::default()
@@ -66,6 +72,23 @@ impl Archive {
         Ok(verdict)
     }
 
+    /// The oldest checkpoint that should have a state. The copy grows backwards from its origin, one checkpoint at a time, so
+    /// only the oldest headers can be an interrupted upload.
+    async fn oldest_due(&self, listed: u32) -> Result<u32, BackupError> {
+        let origin = self.origin().await?.sound();
+        let mut oldest = origin.map_or(listed, |origin| listed.min(origin.content.ledger.number));
+        while let Some(before) = self
+            .headers(oldest)
+            .await?
+            .sound()
+            .map(|file| file.content.before().number)
+            && self.continues_headers(before).await?
+        {
+            oldest = before;
+        }
+        Ok(oldest)
+    }
+
     /// The root state follows the first checkpoint, so it is due once there are two.
     async fn has_damaged_root(&self, is_due: bool) -> Result<bool, BackupError> {
         Ok(match self.root().await? {
@@ -86,39 +109,55 @@ impl Archive {
         all: bool,
         verdict: &mut Verdict,
     ) -> Result<(Option<Headers>, bool), BackupError> {
-        let checkpoint = match self.checkpoint(number).await {
-            Ok(found) if link.is_some_and(|link| link != found.last()) => Err(headers_path(number)),
-            Err(BackupError::Damaged(path)) => Err(path),
-            found => Ok(found?),
+        let headers = self.headers(number).await?.sound();
+        let Some(headers) = headers.filter(|file| link.is_none_or(|link| link == file.content.last)) else {
+            verdict.faults.insert(headers_path(number));
+            return Ok((None, false));
         };
-        let Ok(checkpoint) = checkpoint.map_err(|path| verdict.faults.insert(path)) else {
+        let sets = headers.content.set_files();
+        let Some(checkpoint) = unless_damaged(self.with_state(headers).await)? else {
+            verdict.faults.insert(state_path(number));
+            // A used volume replays them without the state.
+            self.examine_files(sets.into(), verdict).await?;
             return Ok((None, false));
         };
         if checkpoint.is_from_root {
             verdict.faults.insert(state_path(number));
         }
-        let (known, others): (Vec<_>, Vec<_>) = checkpoint
-            .files()
-            .into_iter()
-            .partition(|path| verdict.faults.contains(path));
+        let files = checkpoint.files().into_iter();
+        let (known, others): (Vec<_>, Vec<_>) = files.partition(|file| verdict.faults.contains(&file.path));
         let mut is_sound = known.is_empty();
         // Months of checkpoints can share a damaged bucket file.
         if is_sound || all {
-            let faults = self.faults_among(others).await?;
-            is_sound &= faults.is_empty();
-            verdict.faults.extend(faults);
+            is_sound &= self.examine_files(others, verdict).await?;
         }
-        if all && matches!(self.inspect(&votes_path(number)).await?, Found::Damaged) {
-            verdict.faults.insert(votes_path(number));
+        if all && matches!(self.inspect(&votes(number)).await?, Found::Damaged) {
+            verdict.faults.insert(votes(number).path);
         }
-        verdict.passphrase = verdict.passphrase.take().or(checkpoint.state.content.passphrase);
-        Ok((Some(checkpoint.headers.content), is_sound))
+        let (headers, state) = (checkpoint.headers.content, checkpoint.state.content);
+        if !headers.are_decoded() {
+            verdict.unproved.insert(headers_path(number));
+        }
+        if !headers.prove(&state) {
+            verdict.unproved.insert(state_path(number));
+        }
+        verdict.passphrase = verdict.passphrase.take().or(state.passphrase);
+        Ok((Some(headers), is_sound))
     }
 
-    /// Those of these packed files that are missing or damaged.
-    pub(super) async fn faults_among(&self, paths: Vec<String>) -> Result<Vec<String>, BackupError> {
-        let inspect = |path: String| async move { Ok(self.inspect(&path).await?.sound().is_none().then_some(path)) };
-        let faults = side_by_side(paths.into_iter().map(inspect).collect()).await?;
-        Ok(faults.into_iter().flatten().collect())
+    /// Returns whether all are sound.
+    async fn examine_files(&self, files: Vec<Packed>, verdict: &mut Verdict) -> Result<bool, BackupError> {
+        let mut are_sound = true;
+        for (path, found) in self.inspect_all(files).await? {
+            match found {
+                Found::Sound(content) if content.is_proved => {}
+                Found::Sound(_) => _ = verdict.unproved.insert(path),
+                Found::Missing | Found::Damaged => {
+                    are_sound = false;
+                    verdict.faults.insert(path);
+                }
+            }
+        }
+        Ok(are_sound)
     }
 }

@@ -1,13 +1,13 @@
 //! The checks of single files.
 
-use super::super::content::Check;
+use super::super::content::{Check, Packed};
 use super::super::headers::Headers;
 use super::*;
 
 #[test]
 fn a_packed_file_passes_only_whole_and_a_bucket_only_under_its_name() {
     let passes = |path: &str, file: &[u8]| {
-        let mut check = Check::of(path);
+        let mut check = Check::new(&Packed::new(path.to_owned()));
         file.chunks(7).all(|chunk| check.update(chunk)) && check.finish().is_some()
     };
     for path in [MAIN.bucket(7, 0), checkpoint_path("results", 7)] {
@@ -54,6 +54,43 @@ fn only_the_whole_chain_of_a_checkpoint_is_read() {
     let found = [86, 87, 90, 91, 96].map(|number| headers.has(FORK.ledger(number)));
     assert_eq!(found, [None, Some(true), Some(true), Some(false), None]);
     assert_eq!([995, 996].map(|ledger| headers.is_far_behind(ledger)), [false, true]);
+}
+
+#[test]
+fn transactions_and_results_pass_only_with_each_set_that_the_headers_name() {
+    let mut source = Synthetic::new(8, 0);
+    let [first, second] = [(); 2].map(|()| Files::from_iter(source.next_checkpoint()));
+    let headers = Headers::parse(7, &pack(".gz", &first[&headers_path(7)])).unwrap();
+    for (file, next) in headers.set_files().into_iter().zip(set_paths(15)) {
+        let check = |content: &[u8], step: usize| {
+            let mut check = file.sets.clone().unwrap();
+            content.chunks(step).try_for_each(|chunk| check.update(chunk))?;
+            check.finish()
+        };
+        let sound = &first[&file.path];
+        for length in 0..sound.len() {
+            assert_eq!(check(sound, length + 1), Some(true), "in steps of {length}");
+            assert_eq!(check(&sound[..length], 7), None, "cut at {length}");
+        }
+        let (one, others) = sound.split_at(4 + usize::from(sound[3]));
+        for wrong in [
+            others.to_vec(),
+            [others, one].concat(),
+            [&sound[..], &second[&next]].concat(),
+            [&sound[..], &[0; 4]].concat(),
+        ] {
+            assert_eq!(check(&wrong, 7), None, "{}", file.path);
+        }
+        for from_end in 1..=12 {
+            let mut changed = sound.clone();
+            changed[sound.len() - from_end] ^= 1;
+            assert_eq!(check(&changed, 7), None, "{from_end}");
+        }
+        if file.path.starts_with("transactions") {
+            let of_later_protocol = synthetic::record(&[&[0, 0, 0, 2], &[0; 36], &[0, 0, 0, 2]]);
+            assert_eq!(check(&[&of_later_protocol[..], others].concat(), 7), Some(false));
+        }
+    }
 }
 
 #[tokio::test]

@@ -85,6 +85,60 @@ async fn a_copy_takes_no_earlier_checkpoint_in_place_of_a_lost_one() {
     assert_eq!(error.culprit().map(String::from), Some(state_path(79)));
 }
 
+#[tokio::test]
+async fn lost_states_do_not_hide_the_oldest_checkpoints() {
+    let copy = without(&[&state_path(7), &state_path(15), &state_path(23)]).await;
+    let verdict = copy.open().verify(true, drop).await.unwrap();
+    assert_eq!(Vec::from_iter(verdict.faults), [15, 23].map(state_path));
+
+    let copy = Store::new();
+    copy.open()
+        .extract(&MAIN.archive(7..=7).await.open(), None)
+        .await
+        .unwrap();
+    copy.put_all(MAIN.files(15..=95)).await;
+    copy.delete(&state_path(7)).await;
+    let verdict = copy.open().verify(true, drop).await.unwrap();
+    assert_eq!(Vec::from_iter(verdict.faults), [state_path(7)], "the origin names it");
+}
+
+#[tokio::test]
+async fn wrong_transactions_are_named_and_replaced_before_pruning() {
+    for (path, neighbour) in set_paths(95).into_iter().zip(set_paths(87)) {
+        for wrong in [pack(&path, &[]), MAIN.file(&neighbour), FORK.file(&path)] {
+            let (copy, volume) = (MAIN.archive(79..=127).await, MAIN.archive(79..=127).await);
+            copy.put(&path, wrong).await;
+            let verdict = copy.open().verify(true, drop).await.unwrap();
+            assert_eq!(verdict.faults, [path.clone()].into());
+            assert!(volume.with(&copy).holds(95).await.unwrap());
+            copy.assert_is(&MAIN.files(79..=127)).await;
+        }
+    }
+}
+
+#[tokio::test]
+async fn what_headers_cannot_prove_is_named_and_pruned_only_if_it_is_equal() {
+    for (value_type, is_known) in [(0, true), (1, true), (2, true), (9, false)] {
+        let history = History::of(Synthetic {
+            value_type,
+            ..Synthetic::new(8, 3)
+        });
+        let (copy, volume) = (history.archive(7..=7).await, history.archive(7..=7).await);
+        let verdict = copy.open().verify(true, drop).await.unwrap();
+        assert_eq!(
+            (verdict.faults.len(), verdict.unproved.len()),
+            (0, if is_known { 0 } else { 4 })
+        );
+
+        copy.empty(&checkpoint_path("scp", 7)).await;
+        assert!(volume.with(&copy).holds(7).await.unwrap(), "votes need not match");
+        copy.empty(&checkpoint_path("transactions", 7)).await;
+        assert_eq!(volume.with(&copy).holds(7).await.unwrap(), is_known);
+        copy.delete(&state_path(7)).await;
+        assert_eq!(Store::new().read(&copy, history.ledger(1)).await.is_ok(), is_known);
+    }
+}
+
 /// The archive in the bucket `vault` at this endpoint.
 fn at(endpoint: &str) -> Archive {
     let settings = Settings::new([

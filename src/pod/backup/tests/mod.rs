@@ -128,6 +128,11 @@ impl Store {
         self.put(path, bytes[..bytes.len() / 2].to_vec()).await;
     }
 
+    /// A packed file stays valid gzip.
+    async fn empty(&self, path: &str) {
+        self.put(path, pack(path, &[])).await;
+    }
+
     /// Changes one bit; in a state, one of a hash.
     async fn flip(&self, path: &str) {
         let mut bytes = self.get(path).await;
@@ -197,9 +202,13 @@ fn time_of(writes: u64) -> Duration {
     Duration::from_millis(writes * 1000 + 500)
 }
 
+fn set_paths(checkpoint: u32) -> [String; 2] {
+    ["transactions", "results"].map(|category| checkpoint_path(category, checkpoint))
+}
+
 /// One file of each kind that the restore of a checkpoint needs.
 fn needed(checkpoint: u32) -> [String; 6] {
-    let [transactions, results] = archive::transactions(checkpoint);
+    let [transactions, results] = set_paths(checkpoint);
     let [own, shared] = [0, 2].map(|level| MAIN.bucket(checkpoint, level));
     [
         own,

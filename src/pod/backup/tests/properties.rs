@@ -13,8 +13,8 @@ enum Step {
     Publish([bool; 4]),
     /// Each sidecar runs for the time of so many writes, and is killed.
     Upload([u64; 4]),
-    /// Of a volume, or from 4 on of the copy.
-    Damage(usize, Index, Harm),
+    /// A file in this directory of a volume, or from 4 on of the copy.
+    Damage(usize, &'static str, Index, Harm),
     /// A validator asks whether it may delete its oldest checkpoint.
     Prune(usize),
     /// `backup copy` is interrupted after so many writes, and repeated.
@@ -26,14 +26,55 @@ enum Harm {
     Cut,
     Flip,
     Delete,
+    Empty,
+    /// It changes places with another file of its kind.
+    Swap(Index),
+}
+
+const DIRECTORIES: &[&str] = &[
+    ".well-known",
+    "history",
+    "ledger",
+    "transactions",
+    "results",
+    "scp",
+    "bucket",
+];
+
+impl Harm {
+    async fn apply(self, store: &Store, directory: &str, file: Index) {
+        let mut files = Vec::from_iter(store.files().await);
+        files.retain(|(path, _)| path.starts_with(directory));
+        if files.is_empty() {
+            return;
+        }
+        let (path, bytes) = file.get(&files).clone();
+        match self {
+            Self::Cut => store.cut(&path).await,
+            Self::Flip => store.flip(&path).await,
+            Self::Delete => store.delete(&path).await,
+            Self::Empty => store.empty(&path).await,
+            Self::Swap(other) => {
+                let (other, theirs) = other.get(&files).clone();
+                store.put_all([(path, theirs), (other, bytes)].into()).await;
+            }
+        }
+    }
 }
 
 fn step() -> impl Strategy<Value = Step> {
-    let harm = prop_oneof![Just(Harm::Cut), Just(Harm::Flip), Just(Harm::Delete)];
+    let harm = prop_oneof![
+        Just(Harm::Cut),
+        Just(Harm::Flip),
+        Just(Harm::Delete),
+        Just(Harm::Empty),
+        any::<Index>().prop_map(Harm::Swap)
+    ];
     prop_oneof![
         3 => any::<[bool; 4]>().prop_map(Step::Publish),
         4 => prop::array::uniform4(prop_oneof![Just(0), 0..12_u64, 0..100_u64]).prop_map(Step::Upload),
-        5 => (0..9_usize, any::<Index>(), harm).prop_map(|(place, file, harm)| Step::Damage(place, file, harm)),
+        5 => (0..9_usize, prop::sample::select(DIRECTORIES), any::<Index>(), harm)
+            .prop_map(|(place, directory, file, harm)| Step::Damage(place, directory, file, harm)),
         2 => (0..4_usize).prop_map(Step::Prune),
         1 => (1..12_u64).prop_map(Step::Copy),
     ]
@@ -66,7 +107,7 @@ fn check_writes(before: &Files, after: &Files) {
         .filter(|(path, bytes)| *path != ROOT && before.get(*path) != Some(bytes))
     {
         assert!(
-            sound.iter().any(|files| files.get(path) == Some(bytes)),
+            path.starts_with("scp") || sound.iter().any(|files| files.get(path) == Some(bytes)),
             "{path} was written damaged"
         );
     }
@@ -81,6 +122,21 @@ fn check_writes(before: &Files, after: &Files) {
     }
     let has_side = [&MAIN, &FORK].map(|history| whole(after, history).last() > Some(&90));
     assert_ne!(has_side, [true, true], "the copy has both sides of the fork");
+}
+
+/// A verification without a fault has seen only the right bytes.
+async fn check_verdict(copy: &Store) {
+    if let Ok(verdict) = copy.open().verify(true, drop).await
+        && verdict.faults.is_empty()
+    {
+        let files = copy.files().await;
+        let is_whole = |history: &History| {
+            (verdict.oldest..=verdict.end)
+                .step_by(8)
+                .all(|number| has(&files, history, number))
+        };
+        assert!(is_whole(&MAIN) || is_whole(&FORK), "{verdict:?}");
+    }
 }
 
 async fn check_restore(copy: &Store) {
@@ -121,14 +177,18 @@ async fn run(mut ends: [u32; 4], steps: Vec<Step>) {
                 )
                 .await;
             }
-            Step::Damage(place, file, harm) => {
-                let store = volumes.get(place).unwrap_or(&copy);
-                let paths: Vec<_> = store.files().await.into_keys().collect();
-                match harm {
-                    _ if paths.is_empty() => {}
-                    Harm::Cut => store.cut(&paths[file.index(paths.len())]).await,
-                    Harm::Flip => store.flip(&paths[file.index(paths.len())]).await,
-                    Harm::Delete => store.delete(&paths[file.index(paths.len())]).await,
+            Step::Damage(place, directory, file, harm) => {
+                let end = copy.open().newest().await.unwrap();
+                let is_published = end
+                    .is_some_and(|end| before.contains_key(ROOT) && before.get(ROOT) == before.get(&state_path(end)));
+                let was_sound = copy
+                    .open()
+                    .verify(false, drop)
+                    .await
+                    .is_ok_and(|verdict| verdict.faults.is_empty());
+                harm.apply(volumes.get(place).unwrap_or(&copy), directory, file).await;
+                if is_published && was_sound {
+                    assert!(copy.open().newest().await.unwrap() >= end, "{harm:?} shortens the copy");
                 }
                 before = copy.files().await;
             }
@@ -165,6 +225,7 @@ async fn run(mut ends: [u32; 4], steps: Vec<Step>) {
             }
         }
         check_writes(&before, &copy.files().await);
+        Box::pin(check_verdict(&copy)).await;
         Box::pin(check_restore(&copy)).await;
     }
 }

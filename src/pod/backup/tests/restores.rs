@@ -104,7 +104,7 @@ async fn the_sidecar_refills_a_restored_volume_around_a_hole() {
 
 /// Makes a file of this checkpoint so large that it moves only under the lock for large files.
 async fn enlarge(store: &Store, checkpoint: u32) {
-    let path = checkpoint_path("results", checkpoint);
+    let path = checkpoint_path("scp", checkpoint);
     store.put(&path, pack(&path, &vec![0; 600_000])).await;
 }
 

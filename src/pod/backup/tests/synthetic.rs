@@ -9,8 +9,9 @@ use serde_json::json;
 
 pub(crate) const NETWORK: &str = "A ; 2026";
 pub(crate) const ROOT: &str = ".well-known/stellar-history.json";
+const ONE: [u8; 4] = 1_u32.to_be_bytes();
 
-/// Gives one checkpoint after the other. Ledger N closes at second N.
+/// Gives one checkpoint after the other. Ledger N closes at second N, and is idle unless N is even.
 pub(crate) struct Synthetic {
     /// The ledgers of a checkpoint.
     pub(crate) length: u32,
@@ -20,6 +21,8 @@ pub(crate) struct Synthetic {
     pub(crate) fork: u32,
     /// The hash of a further bucket that each checkpoint names.
     pub(crate) shared: Vec<u8>,
+    /// The `StellarValueType` of the headers.
+    pub(crate) value_type: u32,
     /// The hash of each ledger so far, by its number.
     pub(crate) hashes: Vec<Vec<u8>>,
 }
@@ -31,6 +34,7 @@ impl Synthetic {
             levels,
             fork: u32::MAX,
             shared: vec![0; 32],
+            value_type: 1,
             hashes: vec![vec![0; 32]],
         }
     }
@@ -49,37 +53,70 @@ impl Synthetic {
             list.extend(sha256(&[&hash[..], &self.shared].concat()));
             files.push((path("bucket", &hex(&hash)), content));
         }
-        let mut records = Vec::new();
+        let (mut headers, mut transactions, mut results) = (Vec::new(), Vec::new(), Vec::new());
         for number in first..=last {
+            let (ledger, previous) = (number.to_be_bytes(), &self.hashes[number as usize - 1]);
+            let payment = [ledger, side(number).to_be_bytes()].concat();
+            let (set, mut outcome) = ([&previous[..], &payment].concat(), vec![0; 4]);
+            if number % 2 == 0 {
+                outcome = [&ONE[..], &payment].concat();
+                results.extend(record(&[&ledger, &outcome, &[0; 4]]));
+                // Each checkpoint has both forms of a set.
+                transactions.extend(match number % 4 {
+                    0 => record(&[&ledger, previous, &ONE, &payment, &[0; 4]]),
+                    _ => record(&[&ledger, &[0; 36], &ONE, &set]),
+                });
+            }
             let header = [
                 &27_u32.to_be_bytes()[..],
-                &self.hashes[number as usize - 1],
-                &side(number).to_be_bytes().repeat(8),
+                previous,
+                &sha256(&set),
                 &u64::from(number).to_be_bytes(),
-                // No upgrades, no signature, and the hash of the results.
-                &[0; 40],
+                // No upgrades.
+                &[0; 4],
+                &extension(self.value_type),
+                &sha256(&outcome),
                 &sha256(if number == last { &list } else { &[] }),
                 &number.to_be_bytes(),
                 &[0; 172],
             ]
             .concat();
-            let (hash, mark) = (sha256(&header), 0x8000_0000 + 36 + header.len() as u32);
-            records.extend([&mark.to_be_bytes()[..], &hash, &header, &[0; 4]].concat());
+            let hash = sha256(&header);
+            headers.extend(record(&[&hash, &header, &[0; 4]]));
             self.hashes.push(hash);
         }
         let name = format!("{last:08x}");
-        files.push((path("ledger", &name), records));
-        for category in ["transactions", "results", "scp"] {
-            files.push((
-                path(category, &name),
-                format!("{category} at {last} of side {}", side(last)).into(),
-            ));
+        let votes = format!("votes at {last} of side {}", side(last)).into();
+        for (category, content) in [
+            ("ledger", headers),
+            ("transactions", transactions),
+            ("results", results),
+            ("scp", votes),
+        ] {
+            files.push((path(category, &name), content));
         }
         let state =
             json!({ "version": 1, "currentLedger": last, "networkPassphrase": NETWORK, "currentBuckets": levels });
         files.extend([path("history", &name), ROOT.to_owned()].map(|path| (path, state.to_string().into())));
         files
     }
+}
+
+/// The extension of a `StellarValue`.
+fn extension(value_type: u32) -> Vec<u8> {
+    let signature = [&[0; 4][..], &[7; 32], &64_u32.to_be_bytes(), &[7; 64]].concat();
+    let fields = match value_type {
+        0 => Vec::new(),
+        2 => [vec![7; 68], signature].concat(),
+        _ => signature,
+    };
+    [&value_type.to_be_bytes()[..], &fields].concat()
+}
+
+/// These fields behind their length.
+pub(crate) fn record(fields: &[&[u8]]) -> Vec<u8> {
+    let body = fields.concat();
+    [&(0x8000_0000 + body.len() as u32).to_be_bytes()[..], &body].concat()
 }
 
 /// The content as a file with this path holds it.
