@@ -83,21 +83,25 @@ pub(super) fn against_plan(
         );
         return Some((LedgerReason::ForeignArchive, why));
     }
-    let waiting = || group.wanted().filter(|member| member.waiting().is_some());
-    if let Some(member) = waiting().find(|member| member.backup() == Some(Reading::OutOfReach)) {
-        let why = format!(
-            "the backup has later ledgers than the volume of {}, and does not reach back to it, so the two cannot be \
-             compared. Suspend that validator, or give it a newer volume. To go on from the backup alone, keep a snapshot \
-             of its volume and give it an empty one",
-            member.validator.id
-        );
-        return Some((LedgerReason::ArchiveAhead, why));
-    }
     for (member, (report, since)) in group.wanted().filter_map(|member| Some((member, member.waiting()?))) {
-        let misses_file = report.backup == Some(Reading::Unreadable) && report.culprit.is_some();
+        let misses_file =
+            matches!(report.backup, Some(Reading::Unreadable | Reading::OutOfReach)) && report.culprit.is_some();
         if misses_file && group.is_over(*since, AWAIT_REPAIR, recovery) {
             group.ask_again(member, recovery);
         }
+    }
+    let waiting = || group.wanted().filter(|member| member.waiting().is_some());
+    if let Some(member) = waiting().find(|member| member.backup() == Some(Reading::OutOfReach)) {
+        let gap = match member.report().and_then(|report| report.culprit.as_ref()) {
+            Some(file) => format!("{file} between them is missing or damaged. Repair that file, suspend"),
+            None => "does not reach back to it, so the two cannot be compared. Suspend".to_owned(),
+        };
+        let why = format!(
+            "the backup has later ledgers than the volume of {}, and {gap} that validator, or give it a newer volume. To go on \
+             from the backup alone, keep a snapshot of its volume and give it an empty one",
+            member.validator.id
+        );
+        return Some((LedgerReason::ArchiveAhead, why));
     }
     let unread = waiting().find_map(|member| Some((member, why_unread(member)?)));
     if let Some((member, cause)) = unread.filter(|_| Clause::BackupIsRead.applies()) {

@@ -186,7 +186,11 @@ impl Walk {
         }
         *link = Some(headers.content.before());
         if !is_there {
-            copy.add(volume, &*volume.checkpoint(number).await?).await?;
+            let added = async { copy.add(volume, &*volume.checkpoint(number).await?).await }.await;
+            if matches!(added, Err(BackupError::Damaged(_))) {
+                copy.add_sets(volume, &headers.content).await?;
+            }
+            added?;
         }
         Ok(true)
     }

@@ -57,6 +57,8 @@ pub(crate) enum BackupError {
     Late,
     #[error("{0} is missing or damaged")]
     Damaged(String),
+    #[error("{0} is missing or damaged, and this volume must replay it")]
+    Unreplayable(String),
     #[error("it holds another history")]
     Foreign,
     #[error("this volume has no checkpoint that continues it")]
@@ -108,7 +110,9 @@ impl BackupError {
     /// The variable or the file that is at fault.
     fn culprit(&self) -> Option<Name> {
         match self {
-            Self::Setting(SettingError { key: name, .. }) | Self::Damaged(name) => name.clone().try_into().ok(),
+            Self::Setting(SettingError { key: name, .. }) | Self::Damaged(name) | Self::Unreplayable(name) => {
+                name.clone().try_into().ok()
+            }
             _ => None,
         }
     }

@@ -1,15 +1,19 @@
 //! Reads the copy for a comparison, and fetches what the start of a plan needs. Neither writes to the store.
 
+use std::collections::BTreeSet;
+use std::iter::StepBy;
+use std::ops::Range;
 use std::path::Path;
 use std::time::{Duration, SystemTime};
 
 use axum::body::Bytes;
-use futures::{StreamExt as _, TryStreamExt as _, stream};
+use futures::{Stream, StreamExt as _, TryStreamExt as _, stream};
 use object_store::PutMode;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
-use super::archive::{AT_ONCE, Archive, headers_path};
+use super::archive::{AT_ONCE, Archive, Checkpoint, headers_path};
+use super::extent::HEADERS;
 use super::fill::REFILL;
 use super::headers::Headers;
 use super::sets::Kind;
@@ -17,12 +21,15 @@ use super::{Backup, BackupError, pause_after};
 use crate::crd::BackupUrl;
 use crate::ledger::Ledger;
 use crate::ledger::backup::{Name, Progress, Reading};
+use crate::pod::history::layout::checkpoint_path;
 use crate::util::clock;
 
 /// Time for the store's first answers. A validator that joins a running network waits that long for one that hangs.
 const TO_ANSWER: Duration = Duration::from_secs(5);
-/// Time for the rest of a reading.
+/// Time for the reading of the newest checkpoint.
 const TO_READ: Duration = Duration::from_secs(20);
+/// Time for a look at what a volume would replay, which can be years of history. The restore checks the rest.
+const TO_PREVIEW: Duration = Duration::from_secs(10);
 /// Time between two reports of a download.
 const PERIOD: Duration = Duration::from_secs(5);
 
@@ -44,6 +51,7 @@ pub(crate) async fn read(
     println!("the backup {url} cannot be read: {error}");
     let reading = match error {
         BackupError::Setting(_) => Reading::Misconfigured,
+        BackupError::Unreplayable(_) => Reading::OutOfReach,
         _ => Reading::Unreadable,
     };
     (reading, error.culprit())
@@ -69,24 +77,53 @@ impl Backup {
         let Some(newest) = newest.map_err(|_| BackupError::Late)?? else {
             return Ok(Reading::Empty);
         };
-        let reading = async {
-            let newest = self.copy.checkpoint(newest).await?;
-            let ledger = newest.last();
-            let is_one_history = match own.filter(|own| !own.is_genesis()) {
-                _ if newest.state.content.is_of_another_network(passphrase) => Some(false),
-                None => Some(true),
-                // stellar-core replays each ledger after its own.
-                Some(own) if own.number <= ledger.number => self.copy.has(own).await?,
-                Some(_) => self.volume.has(ledger).await?.or(Some(true)),
-            };
-            match is_one_history {
-                Some(true) => self.copy.look_over(&newest).await?,
-                Some(false) => return Ok(Reading::Foreign),
-                None => return Ok(Reading::OutOfReach),
-            }
-            Ok(holding(&newest.headers.content, newest.state.written(), now))
+        let own = own.filter(|own| !own.is_genesis());
+        let comparing = timeout(TO_READ, Box::pin(self.compare(newest, passphrase, own)));
+        let (newest, is_one_history) = comparing.await.map_err(|_| BackupError::Late)??;
+        match is_one_history {
+            Some(true) => {}
+            Some(false) => return Ok(Reading::Foreign),
+            None => return Ok(Reading::OutOfReach),
+        }
+        let end = &newest.headers.content;
+        if own.is_none_or(|own| own.number < end.last.number) {
+            timeout(TO_PREVIEW, Box::pin(self.preview(end, own)))
+                .await
+                .unwrap_or(Ok(()))?;
+        }
+        Ok(holding(end, newest.state.written(), now))
+    }
+
+    /// Fails if a restore would wait for headers or transactions, so that no plan offers it.
+    async fn preview(&self, end: &Headers, own: Option<Ledger>) -> Result<(), BackupError> {
+        for (path, found) in self.copy.inspect_all(end.set_files().into()).await? {
+            found.required(path)?;
+        }
+        match self.copy.preview_replay(end, own).await {
+            Err(BackupError::Damaged(path)) if own.is_some() => Err(BackupError::Unreplayable(path)),
+            other => other,
+        }
+    }
+
+    /// The newest checkpoint of the copy, and whether it is of the volume's history; `None` if no headers tell.
+    async fn compare(
+        &self,
+        newest: u32,
+        passphrase: Option<&str>,
+        own: Option<Ledger>,
+    ) -> Result<(Box<Checkpoint>, Option<bool>), BackupError> {
+        let newest = self.copy.checkpoint(newest).await?;
+        let is_one_history = match own {
+            _ if newest.state.content.is_of_another_network(passphrase) => Some(false),
+            None => Some(true),
+            // stellar-core replays each ledger after its own.
+            Some(own) if own.number <= newest.number() => self.copy.has(own).await?,
+            Some(_) => self.volume.has(newest.last()).await?.or(Some(true)),
         };
-        timeout(TO_READ, reading).await.map_err(|_| BackupError::Late)?
+        if is_one_history == Some(true) {
+            self.copy.look_over(&newest).await?;
+        }
+        Ok((newest, is_one_history))
     }
 
     /// Fails unless the copy still ends at this ledger. Damaged headers are left to [`Self::restore`].
@@ -151,17 +188,63 @@ impl Backup {
     }
 }
 
+/// The checkpoints that stellar-core replays before `end`, from the ledger of a used volume or on an empty one.
+fn replayed(end: &Headers, own: Option<Ledger>) -> StepBy<Range<u32>> {
+    let first = own.map_or(end.first_needed(), |own| {
+        own.number.saturating_add(1) | (end.length - 1)
+    });
+    (first..end.last.number).step_by(end.length as usize)
+}
+
+/// Fails unless these headers lead from the volume's ledger to `end`.
+async fn follow_chain(
+    own: Option<Ledger>,
+    between: impl Stream<Item = Result<Headers, BackupError>> + Unpin,
+    end: &Headers,
+) -> Result<(), BackupError> {
+    let (mut chain, mut last) = (between.chain(stream::iter([Ok(end.clone())])), own);
+    while let Some(headers) = chain.try_next().await? {
+        if last.is_some_and(|last| headers.has(last) == Some(false)) {
+            return Err(BackupError::Damaged(headers_path(headers.last.number)));
+        }
+        last = Some(headers.last);
+    }
+    Ok(())
+}
+
 impl Archive {
-    /// Adds what stellar-core replays before the checkpoint `end`, from the ledger of a used volume or on an empty one.
+    /// Fails where [`Self::add_replayed`] would, but reads no bucket file. Listings come first: they find a lost file fastest.
+    async fn preview_replay(&self, end: &Headers, own: Option<Ledger>) -> Result<(), BackupError> {
+        for category in [Kind::Transactions.category(), HEADERS] {
+            let mut listed = BTreeSet::new();
+            for number in replayed(end, own) {
+                if !listed.contains(&number) {
+                    listed = self.checkpoints_of_block(category, number >> 16).await?;
+                }
+                if !listed.contains(&number) {
+                    return Err(BackupError::Damaged(checkpoint_path(category, number)));
+                }
+            }
+        }
+        let check = |number: u32| async move {
+            let headers = self.headers(number).await?.required(headers_path(number))?.content;
+            let file = headers.set_file(Kind::Transactions);
+            self.inspect(&file).await?.required(file.path)?;
+            if own.is_none() {
+                self.look_over(&*self.checkpoint(number).await?).await?;
+            }
+            Ok(headers)
+        };
+        follow_chain(own, stream::iter(replayed(end, own)).map(check).buffered(AT_ONCE), end).await
+    }
+
+    /// Adds what stellar-core replays before the checkpoint `end`.
     pub(super) async fn add_replayed(
         &self,
         from: &Self,
         end: &Headers,
         own: Option<Ledger>,
     ) -> Result<(), BackupError> {
-        let first = own.map_or(end.first_needed(), |own| {
-            own.number.saturating_add(1) | (end.length - 1)
-        });
         let add = |number: u32| async move {
             let headers = from.headers(number).await?.required(headers_path(number))?;
             if own.is_some() {
@@ -172,17 +255,10 @@ impl Archive {
             }
             Ok::<_, BackupError>(headers.content)
         };
-        let numbers = stream::iter((first..end.last.number).step_by(end.length as usize));
+        let numbers = stream::iter(replayed(end, own));
         // Whole checkpoints share their bucket files.
         let added = numbers.map(add).buffered(if own.is_some() { AT_ONCE } else { 1 });
-        let (mut chain, mut last) = (added.chain(stream::iter([Ok(end.clone())])), own);
-        while let Some(headers) = chain.try_next().await? {
-            if last.is_some_and(|last| headers.has(last) == Some(false)) {
-                return Err(BackupError::Damaged(headers_path(headers.last.number)));
-            }
-            last = Some(headers.last);
-        }
-        Ok(())
+        follow_chain(own, added, end).await
     }
 
     /// Adds the checkpoint before `end`. The captive core of Stellar RPC starts two ledgers before the newest one.

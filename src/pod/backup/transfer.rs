@@ -59,6 +59,14 @@ impl Archive {
         Ok((present.content != headers.content).then(|| present.written()))
     }
 
+    /// Adds the sound transactions and results of a checkpoint that stays a hole. A used volume can then replay across it.
+    pub(super) async fn add_sets(&self, from: &Self, headers: &Headers) -> Result<(), BackupError> {
+        for file in &headers.set_files() {
+            unless_damaged(self.take(from, file).await)?;
+        }
+        Ok(())
+    }
+
     /// Adds the rest of a checkpoint whose buckets and headers are here. The state comes last, and makes it whole.
     pub(super) async fn complete(&self, from: &Self, checkpoint: &Checkpoint) -> Result<(), BackupError> {
         let (number, sets) = (checkpoint.number(), checkpoint.headers.content.set_files());

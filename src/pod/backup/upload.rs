@@ -267,13 +267,16 @@ impl Backup {
         Ok(has_won.then_some(number))
     }
 
-    /// Adds a checkpoint, and the headers of the holes that link it to the copy. Returns false if another history came first.
+    /// Adds a checkpoint, and the holes that link it to the copy. Returns false if another history came first.
     async fn append(&self, checkpoint: &Checkpoint, holes: &[u32]) -> Result<bool, BackupError> {
         self.copy.take_all(&self.volume, checkpoint.buckets()).await?;
         for number in [holes, &[checkpoint.number()]].concat() {
             let headers = self.volume.headers(number).await?.sound().ok_or(BackupError::Gap)?;
             if !self.copy.win_headers(&self.volume, &headers).await? {
                 return Ok(false);
+            }
+            if holes.contains(&number) {
+                self.copy.add_sets(&self.volume, &headers.content).await?;
             }
         }
         self.copy.complete(&self.volume, checkpoint).await?;

@@ -139,6 +139,48 @@ async fn what_headers_cannot_prove_is_named_and_pruned_only_if_it_is_equal() {
     }
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_used_volume_replays_across_a_hole() {
+    // The first copy grows forwards, and the second backwards.
+    for copy in [MAIN.archive(7..=71).await, Store::new()] {
+        let (only, own) = (MAIN.archive(7..=127).await, MAIN.ledger(60));
+        only.cut(&MAIN.bucket(79, 0)).await;
+        assert_eq!(only.upload(&copy).await.uncopied, 1);
+        let offered = Store::new().read(&copy, own).await.unwrap().ledger().unwrap();
+        Store::new().with(&copy).fetch(offered, Some(own)).await.unwrap();
+    }
+}
+
+#[tokio::test]
+async fn no_restore_is_offered_whose_replay_cannot_end() {
+    let transactions = |checkpoint| checkpoint_path("transactions", checkpoint);
+    for (end, own, path, needs_other_volume) in [
+        (127, 60, transactions(79), true),
+        (127, 60, headers_path(79), true),
+        (127, 60, transactions(127), false),
+        (63, 1, transactions(23), false),
+        (63, 1, state_path(23), false),
+    ] {
+        let copy = MAIN.archive(7..=end).await;
+        copy.empty(&path).await;
+        for _ in ["empty", "missing"] {
+            let error = Store::new().read(&copy, MAIN.ledger(own)).await.unwrap_err();
+            assert_eq!(error.culprit().map(String::from).as_ref(), Some(&path));
+            assert_eq!(
+                matches!(error, BackupError::Unreplayable(_)),
+                needs_other_volume,
+                "{path}"
+            );
+            assert_eq!(
+                Store::new().read(&copy, MAIN.ledger(1)).await.is_ok(),
+                needs_other_volume,
+                "{path}"
+            );
+            copy.delete(&path).await;
+        }
+    }
+}
+
 /// The archive in the bucket `vault` at this endpoint.
 fn at(endpoint: &str) -> Archive {
     let settings = Settings::new([
