@@ -22,6 +22,9 @@ pub(crate) struct Marker {
     /// The newest ledger of its network, while the volume has none after it.
     #[serde(skip_serializing_if = "Option::is_none")]
     after: Option<u32>,
+    /// Whether the tasks of its order are open. A reboot loses their configs, so the next start needs the order again.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) unfinished: bool,
     /// The public keys that ran with this volume, the latest first.
     keys: Vec<String>,
 }
@@ -39,6 +42,7 @@ impl Marker {
                 Role::Restore(ledger) => Some(ledger.number),
                 Role::Start | Role::Resume => None,
             },
+            unfinished: false,
             keys: before.map(|before| before.keys).unwrap_or_default(),
         }
     }
@@ -47,7 +51,7 @@ impl Marker {
     /// that was read.
     pub(crate) fn admitting(&self, volume: &str, ledger: Option<Ledger>) -> Option<Self> {
         let is_named = self.volume == volume || self.claim.as_deref() == Some(volume);
-        (is_named && self.has_caught_up(ledger)).then(|| Self {
+        (is_named && !self.unfinished && self.has_caught_up(ledger)).then(|| Self {
             after: None,
             ..self.clone()
         })

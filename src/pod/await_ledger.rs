@@ -35,8 +35,8 @@ const PERIOD: Duration = Duration::from_millis(100);
 
 /// File beside the config that tells the next run without `--step` that the report is made.
 const HAS_REPORTED: &str = "ledger-reported";
-/// File beside the config with the ledger at which the backup ended when the order came.
-const RESTORE_BEGUN: &str = "restore-begun";
+/// File beside the marker, where a reboot leaves it. It names the pod, and the end of the backup when its order came.
+const RESTORE_BEGUN: &str = ".restore-begun";
 
 /// Hold a validator until the ledger on its volume was compared with those of its network.
 #[derive(Debug, clap::Args)]
@@ -143,7 +143,7 @@ impl AwaitLedger {
         result
     }
 
-    async fn pass(&self) -> Result<ExitCode, AwaitError> {
+    pub(super) async fn pass(&self) -> Result<ExitCode, AwaitError> {
         let has_reported = remove(&self.beside(HAS_REPORTED))?;
         let mut handover = self.read_handover()?;
         let config = Rendered::parse(&fs::read_to_string(&self.config).map_err(failed(&self.config))?)?;
@@ -186,12 +186,14 @@ impl AwaitLedger {
             (_, Some(marker)) => (marker, Started::default()),
             (_, None) => {
                 let order = self.order(ledger).await;
-                let marker = Marker::ordered(before.clone(), &self.volume, &order);
+                let mut marker = Marker::ordered(before.clone(), &self.volume, &order);
                 let mut tasks = VecDeque::new();
                 if let Role::Restore(checkpoint) = order.role {
                     tasks.push_back(Box::pin(self.restore(checkpoint, &handover, &config)).await?);
                 }
                 let started = self.obey(&order, config.clone(), &key, &mut tasks)?;
+                // The script of a stored template would never clear it.
+                marker.unfinished = !tasks.is_empty() && self.offline_info.is_none();
                 handover.tasks = tasks;
                 self.write_handover(&handover)?;
                 (marker, started)
@@ -261,12 +263,8 @@ impl AwaitLedger {
     }
 
     async fn fetch(&self, url: &BackupUrl, checkpoint: Ledger, own: Option<Ledger>) -> Result<(), AwaitError> {
-        let (backup, begun) = (Backup::open(url, &self.archive())?, self.beside(RESTORE_BEGUN));
-        // Only once: before a second attempt, the others may have added to it.
-        if read(&begun)? != Some(checkpoint.into()) {
-            backup.expect(checkpoint).await?;
-            write(&begun, &String::from(checkpoint))?;
-        }
+        let backup = Backup::open(url, &self.archive())?;
+        self.expect_once(&backup, checkpoint).await?;
         println!("{}: fetches {checkpoint} from {url}", self.node);
         let progress = watch::Sender::default();
         if let Some(address) = self.listen {
@@ -277,6 +275,17 @@ impl AwaitLedger {
             }));
         }
         Ok(backup.restore(checkpoint, own, &progress).await?)
+    }
+
+    /// Before a second attempt of this pod, the restored validators may have added to the backup.
+    async fn expect_once(&self, backup: &Backup, checkpoint: Ledger) -> Result<(), AwaitError> {
+        let begun = self.marker.with_file_name(RESTORE_BEGUN);
+        let attempt = format!("{} {}", self.pod_uid, String::from(checkpoint));
+        if read(&begun)?.as_ref() != Some(&attempt) {
+            backup.expect(checkpoint).await?;
+            write(&begun, &attempt)?;
+        }
+        Ok(())
     }
 
     fn archive(&self) -> PathBuf {

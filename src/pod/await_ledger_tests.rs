@@ -7,6 +7,7 @@ use tempfile::TempDir;
 
 use super::*;
 use crate::ledger::start::{Source, VolumeReport};
+use crate::pod::backup::tests::main_backup;
 
 struct Pod {
     dir: TempDir,
@@ -251,4 +252,15 @@ async fn a_restore_reaches_the_core_container_of_a_new_template_and_of_a_stored_
         ];
         assert_eq!(pod.command.read_handover().unwrap().tasks, tasks);
     }
+}
+
+#[tokio::test]
+async fn a_restore_goes_on_after_a_reboot_although_the_backup_has_grown() {
+    let (mut pod, memory) = (Pod::new(), TempDir::new().unwrap());
+    let ((backup, planned), (grown, _)) = (main_backup(119).await, main_backup(127).await);
+    pod.command.expect_once(&backup, planned).await.unwrap();
+    pod.command.config = memory.path().join("stellar-core.cfg");
+    pod.command.expect_once(&grown, planned).await.unwrap();
+    pod.command.pod_uid = "another".to_owned();
+    pod.command.expect_once(&grown, planned).await.unwrap_err();
 }

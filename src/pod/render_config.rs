@@ -373,6 +373,9 @@ pub(super) fn write_whole(path: &Path, text: &str, mode: u32) -> io::Result<()> 
     if written.is_err() {
         // A partial file may hold the seed, so it must go. The first error is the one to report.
         let _ = fs::remove_file(&new);
+    } else if let Some(directory) = path.parent() {
+        // A power cut could undo the rename. Not every file system can sync a directory.
+        let _ = fs::File::open(directory).and_then(|directory| directory.sync_all());
     }
     written
 }

@@ -64,12 +64,8 @@ impl Handover {
         })
     }
 
-    pub(super) fn load(host: &Host) -> Result<Self, Hold> {
-        host.text(HANDOVER)
-            .known()?
-            .as_deref()
-            .and_then(from_text)
-            .ok_or(Hold::Missing(HANDOVER))
+    pub(super) fn load(host: &Host) -> Result<Option<Self>, Hold> {
+        Ok(host.text(HANDOVER).known()?.as_deref().and_then(from_text))
     }
 
     pub(super) fn store(&self, host: &Host) -> Result<(), Hold> {

@@ -16,11 +16,11 @@ use super::hold::Hold;
 use super::host::Host;
 use super::process::Until;
 use super::seen::Seen;
-use super::{leave_message, stellar_core};
-use crate::core_config::pod_paths::{BUCKET_DIR, CATCHUP_CONFIG, CONFIG_DIR, FORGET_CONFIG};
+use super::{leave_message, marker, stellar_core};
+use crate::core_config::pod_paths::{BUCKET_DIR, CATCHUP_CONFIG, CONFIG_DIR, FORGET_CONFIG, HANDOVER, LEDGER_MARKER};
 use crate::core_config::recovery::Rendered;
-use crate::ledger::Ledger;
 use crate::ledger::checkup::Step;
+use crate::ledger::{Ledger, to_text};
 use crate::util::http::client::request;
 
 /// Time after which the run that replaces the saved vote is given up. It takes two or three seconds.
@@ -31,7 +31,7 @@ const VOTES: &str = "scp.envelope.emit";
 const LARGEST: usize = 1 << 20;
 
 pub(super) fn run(host: &Host, config: &Rendered, http_port: u16) -> Result<(), Hold> {
-    let mut handover = Handover::load(host)?;
+    let mut handover = Handover::load(host)?.ok_or(Hold::Missing(HANDOVER))?;
     if handover.has_run {
         // In a pod with so many containers, the kubelet cuts the last lines off the log that it takes for a termination
         // message. So after a crash, this leaves there what is wrong with the volume.
@@ -67,6 +67,11 @@ pub(super) fn run(host: &Host, config: &Rendered, http_port: u16) -> Result<(), 
         handover.tasks.pop_front();
     }
     host.enter(Step::Exec);
+    // Before stellar-core votes: a later start must not drop that vote.
+    if let Some(mut marker) = marker(host)?.filter(|marker| marker.unfinished) {
+        marker.unfinished = false;
+        host.write(LEDGER_MARKER, &to_text(&marker))?;
+    }
     (handover.step, handover.has_run) = (None, true);
     handover.store(host)
 }

@@ -166,6 +166,15 @@ impl Prepare {
             ..Handover::default()
         };
 
+        // After a reboot the pod still has its order, which rests on the archives as they were read then.
+        if let Some(earlier) = Handover::load(host)?
+            && is_doubted
+            && !earlier.tasks.is_empty()
+            && earlier.ledger == handover.ledger
+        {
+            return Ok(());
+        }
+
         host.enter(Step::CheckArchives);
         if config.publishes_to_volume() {
             volume_archive::prepare(host, &network)?;
@@ -177,14 +186,13 @@ impl Prepare {
     }
 }
 
+fn marker(host: &Host) -> Result<Option<Marker>, Hold> {
+    Ok(host.text(LEDGER_MARKER).known()?.as_deref().and_then(from_text))
+}
+
 fn is_admitted(host: &Host) -> Result<bool, Hold> {
-    let marker = host
-        .text(LEDGER_MARKER)
-        .known()?
-        .as_deref()
-        .and_then(from_text::<Marker>);
     let volume = host.field(VOLUME_FILE).known()?.unwrap_or_default();
-    Ok(marker.is_some_and(|marker| marker.admitting(&volume, None).is_some()))
+    Ok(marker(host)?.is_some_and(|marker| marker.admitting(&volume, None).is_some()))
 }
 
 /// The message becomes the condition `PodBlocked`. The kubelet runs the container again, so the pod starts by itself once

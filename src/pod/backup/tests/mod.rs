@@ -224,3 +224,11 @@ fn needed(checkpoint: u32) -> [String; 6] {
 pub(crate) fn main_headers(checkpoint: u32) -> Vec<u8> {
     MAIN.file(&headers_path(checkpoint))
 }
+
+/// An empty volume whose copy of [`MAIN`] ends at this checkpoint, and that ledger.
+pub(in crate::pod) async fn main_backup(checkpoint: u32) -> (Backup, Ledger) {
+    (
+        Store::new().with(&MAIN.archive(7..=checkpoint).await),
+        MAIN.ledger(checkpoint),
+    )
+}

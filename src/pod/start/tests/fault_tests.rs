@@ -1,4 +1,4 @@
-//! Random volumes, whose start is interrupted after each action, and meets a failure at each observation.
+//! Random volumes, whose start meets a reboot after each action, and a failure at each observation.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -16,7 +16,7 @@ use crate::pod::start::archive::FIRST_STATE;
 use crate::pod::start::host::Call;
 
 #[derive(Clone, Copy, Debug)]
-enum Fault {
+pub(super) enum Fault {
     /// The process ends after this action.
     Interrupt(usize),
     /// This action alone fails.
@@ -26,7 +26,7 @@ enum Fault {
 }
 
 /// Runs the container with a fault; `None` if the start does not come that far.
-fn run_with(pod: &Pod, fault: Fault) -> Option<Result<(), String>> {
+pub(super) fn run_with(pod: &Pod, fault: Fault) -> Option<Result<(), String>> {
     let (counted, place) = match fault {
         Fault::Interrupt(place) | Fault::Refusal(place) => (Call::Change, place),
         Fault::Blindness(place) => (Call::Look, place),
@@ -67,8 +67,11 @@ fn check(original: &Pod) {
     assert_eq!(ledgers(&undisturbed), before);
     for kind in [Fault::Interrupt, Fault::Refusal, Fault::Blindness] {
         for fault in (0..).map(kind) {
-            let pod = original.copy();
+            let mut pod = original.copy();
             let Some(first) = run_with(&pod, fault) else { break };
+            if matches!(fault, Fault::Interrupt(_)) {
+                pod.reboot();
+            }
             let next = pod.run(&[("POD_UID", "pod")], |_| true);
             assert_eq!(ledgers(&pod), before, "{fault:?}");
             assert!(creates || pod.calls("new-").is_empty(), "{fault:?}");

@@ -56,6 +56,13 @@ impl Pod {
         }
     }
 
+    /// Empties the volume in memory, and runs `render-config` again. An `emptyDir` on the disk stays.
+    pub(super) fn reboot(&mut self) {
+        fs::remove_dir_all(self.path("../config")).unwrap();
+        self.write("../config/stellar-core.cfg", &self.read("../rendered"));
+        self.is_initialised = false;
+    }
+
     /// A child writes the file: that of another test could inherit our descriptor, and keep the program from running.
     pub(super) fn install(&self, name: &str, script: &str) {
         let mut shell = Command::new("sh");
@@ -90,7 +97,9 @@ impl Pod {
             }),
         };
         let config = core_config::render(&sources, &Seed::of_bytes([1; 32]).unwrap());
-        self.write("../config/stellar-core.cfg", &config.unwrap());
+        for file in ["../rendered", "../config/stellar-core.cfg"] {
+            self.write(file, config.as_ref().unwrap());
+        }
     }
 
     /// Runs the container once. An error is its termination message.

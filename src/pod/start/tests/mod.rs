@@ -5,3 +5,4 @@ mod database_tests;
 mod fault_tests;
 mod fixtures;
 mod manual_tests;
+mod reboot_tests;
