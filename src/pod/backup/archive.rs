@@ -19,11 +19,9 @@ use super::{BackupError, unless_damaged};
 use crate::crd::BackupUrl;
 use crate::ledger::Ledger;
 use crate::pod::history::layout::{
-    Hash, LARGEST_STATE, STATE, State, bucket_path, checkpoint_path, hash_of_bucket, state_path,
+    Hash, LARGEST_STATE, ROOT, State, bucket_path, checkpoint_path, hash_of_bucket, state_path,
 };
 
-/// The root state: a copy of the newest state, at which readers begin.
-pub(super) const ROOT: &str = STATE.split_at(1).1;
 /// Requests that run side by side.
 pub(super) const AT_ONCE: usize = 8;
 /// Checked bucket files that an archive remembers. A checkpoint names up to 66, and shares most with its neighbours.
@@ -177,7 +175,7 @@ impl Archive {
 
     pub(super) async fn root(&self) -> Result<Found<Parsed<State>>, BackupError> {
         let ends_checkpoint = |ledger: u32| ledger == 0 || LENGTHS.iter().any(|length| ledger % length == length - 1);
-        let parse = |text: &[u8]| State::parse(text).filter(|state| ends_checkpoint(state.ledger));
+        let parse = |text: &[u8]| State::with_buckets(text).filter(|state| ends_checkpoint(state.ledger));
         self.read(ROOT, LARGEST_STATE, parse).await
     }
 
@@ -187,7 +185,7 @@ impl Archive {
     }
 
     pub(super) async fn state(&self, number: u32) -> Result<Found<Parsed<State>>, BackupError> {
-        let parse = |text: &[u8]| State::parse(text).filter(|state| state.ledger == number);
+        let parse = |text: &[u8]| State::with_buckets(text).filter(|state| state.ledger == number);
         self.read(&state_path(number), LARGEST_STATE, parse).await
     }
 

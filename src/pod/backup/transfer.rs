@@ -9,11 +9,11 @@ use futures::TryStreamExt as _;
 use object_store::{Error, MultipartUpload, ObjectStoreExt as _, PutMode};
 use tracing::warn;
 
-use super::archive::{Archive, Checkpoint, Found, Parsed, ROOT, headers_path, side_by_side, votes};
+use super::archive::{Archive, Checkpoint, Found, Parsed, headers_path, side_by_side, votes};
 use super::content::{Check, Packed};
 use super::headers::Headers;
 use super::{BackupError, unless_damaged};
-use crate::pod::history::layout::state_path;
+use crate::pod::history::layout::{ROOT, state_path};
 
 /// The smallest part of an upload that S3 accepts. A larger file moves in parts, so that it fits the container's 64Mi.
 pub(super) const PART: usize = 5 * 1024 * 1024;

@@ -3,12 +3,12 @@
 use std::collections::BTreeSet;
 use std::time::SystemTime;
 
-use super::archive::{Archive, Found, ROOT, headers_path, votes};
+use super::archive::{Archive, Found, headers_path, votes};
 use super::content::Packed;
 use super::headers::Headers;
 use super::{BackupError, unless_damaged};
 use crate::ledger::Ledger;
-use crate::pod::history::layout::state_path;
+use crate::pod::history::layout::{ROOT, state_path};
 
 /// A checkpoint from which a network can go on.
 #[derive(Debug)]

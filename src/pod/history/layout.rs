@@ -8,6 +8,8 @@ use crate::util::digest::sha256;
 
 /// The file that says how far an archive goes (stellar-core, `HistoryArchiveState::wellKnownRemoteName`).
 pub(crate) const STATE: &str = "/.well-known/stellar-history.json";
+/// The same as a relative path. This root state is a copy of the newest one, and `new-hist` overwrites it.
+pub(crate) const ROOT: &str = STATE.split_at(1).1;
 /// Most bytes of such a state, which has some 6,000.
 pub(crate) const LARGEST_STATE: usize = 64 * 1024;
 
@@ -15,7 +17,7 @@ pub(crate) const LARGEST_STATE: usize = 64 * 1024;
 pub(crate) type Hash = [u8; 32];
 
 /// The state of a checkpoint.
-#[derive(Debug)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct State {
     pub(crate) ledger: u32,
     /// The state of an old release has none.
@@ -26,21 +28,27 @@ pub(crate) struct State {
 }
 
 impl State {
+    /// For a caller that copies or deletes by the buckets: a state that names none is damaged.
+    pub(crate) fn with_buckets(text: &[u8]) -> Option<Self> {
+        Self::parse(text).filter(|state| !state.buckets.is_empty())
+    }
+
     pub(crate) fn parse(text: &[u8]) -> Option<Self> {
         let mut state: Value = serde_json::from_slice(text).ok()?;
         let ledger = state["currentLedger"].as_u64()?.try_into().ok()?;
         // It is taken out, because it may look like a hash.
-        let passphrase = serde_json::from_value(state["networkPassphrase"].take()).ok();
+        let passphrase: Option<String> = serde_json::from_value(state["networkPassphrase"].take()).ok()?;
         let mut buckets = Vec::new();
         add_hashes(&state, &mut buckets);
-        (!buckets.is_empty()).then_some(Self {
+        Some(Self {
             ledger,
-            passphrase,
+            passphrase: passphrase.filter(|passphrase| !passphrase.is_empty()),
             buckets,
             bucket_list: bucket_list(&state),
         })
     }
 
+    /// stellar-core publishes without a look at the passphrase (`PutSnapshotFilesWork`).
     pub(crate) fn is_of_another_network(&self, passphrase: Option<&str>) -> bool {
         self.passphrase
             .as_deref()

@@ -12,10 +12,10 @@ use axum::routing::get;
 use axum::{Extension, Router};
 use futures::stream::BoxStream;
 use futures::{StreamExt as _, stream};
-use serde_json::Value;
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 
+use super::layout::State;
 use super::{LARGEST_STATE, STATE, relay};
 use crate::core_config::archive_host;
 use crate::core_config::pod_paths::{CHECKPOINT_PATH, PEERS_ARCHIVE_PATH};
@@ -120,8 +120,8 @@ async fn find(servers: Vec<Server>, path: &str) -> Option<Server> {
 }
 
 /// The archive that goes furthest, and its last ledger.
-async fn furthest(servers: Vec<Server>) -> Option<(Option<u64>, Server)> {
-    let newest = |body: &str| serde_json::from_str::<Value>(body).ok()?["currentLedger"].as_u64();
+async fn furthest(servers: Vec<Server>) -> Option<(Option<u32>, Server)> {
+    let newest = |body: &str| State::parse(body.as_bytes()).map(|state| state.ledger);
     let all = answers(servers, Method::GET, STATE).map(|(server, body)| (newest(&body), server));
     all.collect::<Vec<_>>().await.into_iter().max()
 }

@@ -166,7 +166,7 @@ impl Archive {
         let read = || {
             let mut text = Vec::new();
             self.0.open(path)?.take(LARGEST_STATE as u64).read_to_end(&mut text)?;
-            State::parse(&text).ok_or_else(|| io::Error::other("it is no state of an archive"))
+            State::with_buckets(&text).ok_or_else(|| io::Error::other("it is no state of an archive"))
         };
         read().map_err(cannot("read", path))
     }

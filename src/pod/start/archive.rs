@@ -4,47 +4,29 @@ use std::io;
 use std::path::Path;
 use std::time::Duration;
 
-use serde::Deserialize;
-
 use super::host::{Call, Host};
 use super::process::{self, Until};
 use super::seen::Seen;
 use crate::core_config::pod_paths::{DATA_DIR, PROGRAM_DIR};
 use crate::core_config::recovery::Rendered;
 use crate::core_config::{COMMANDS_ARCHIVE, with_files};
-use crate::crd::{HistoryCommands, Network};
+use crate::crd::HistoryCommands;
+use crate::pod::history::layout::{ROOT, State};
 use crate::util::digest;
 use crate::util::text::bare_value;
 
-/// The file that says how far an archive goes. `new-hist` overwrites it.
-pub(super) const STATE: &str = ".well-known/stellar-history.json";
-/// The copy of that file for ledger 0, which only `new-hist` writes.
+/// The state of ledger 0, which only `new-hist` writes.
 pub(super) const FIRST_STATE: &str = "history/00/00/00/history-00000000.json";
 /// Time for one command. Its files are small, and a store that hangs must not keep a validator from its network.
 const PATIENCE: Duration = Duration::from_secs(30);
 
-#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
-#[serde(rename_all = "camelCase")]
-pub(super) struct State {
-    pub(super) current_ledger: u32,
-    /// The state of an old stellar-core has none.
-    network_passphrase: Option<String>,
-}
-
-impl State {
-    /// Absent for a text that never was a state, such as a server's page for a missing file.
-    pub(super) fn parse(bytes: &[u8]) -> Seen<Self> {
-        let text = String::from_utf8_lossy(bytes);
-        match serde_json::from_str(bare_value(&text)) {
-            Ok(state) => Seen::Present(state),
-            Err(_) if text.contains("currentLedger") => Seen::Unknown(format!("{STATE} is damaged: restore that file")),
-            Err(_) => Seen::Absent,
-        }
-    }
-
-    /// stellar-core publishes without a look at the passphrase (`PutSnapshotFilesWork`).
-    pub(super) fn is_foreign_to(&self, network: &Network) -> bool {
-        !["", network.passphrase()].contains(&self.network_passphrase.as_deref().unwrap_or_default())
+/// Absent for a text that never was a state, such as a server's page for a missing file.
+pub(super) fn state_in(bytes: &[u8]) -> Seen<State> {
+    let text = String::from_utf8_lossy(bytes);
+    match State::parse(bare_value(&text).as_bytes()) {
+        Some(state) => Seen::Present(state),
+        None if text.contains("currentLedger") => Seen::Unknown(format!("{ROOT} is damaged: restore that file")),
+        None => Seen::Absent,
     }
 }
 
@@ -108,7 +90,7 @@ impl Archive {
     }
 
     pub(super) fn state(&self, host: &Host, file: &str) -> Seen<State> {
-        self.get(host, file).and_then(|bytes| State::parse(&bytes))
+        self.get(host, file).and_then(|bytes| state_in(&bytes))
     }
 
     /// Returns whether the commands succeed.

@@ -1,6 +1,6 @@
 //! Initialises an external archive, and keeps the validator from one that another ledger has written (rule R16).
 
-use super::archive::{Archive, FIRST_STATE, STATE, State};
+use super::archive::{Archive, FIRST_STATE};
 use super::handover::{Handover, Longest};
 use super::hold::Hold;
 use super::host::Host;
@@ -9,7 +9,7 @@ use super::stellar_core;
 use crate::crd::Network;
 use crate::ledger::Ledger;
 use crate::pod::backup::external;
-use crate::pod::history::layout::checkpoint_path;
+use crate::pod::history::layout::{ROOT, State, checkpoint_path};
 use crate::util::clock;
 
 /// How often `get` must fail for a state that counts as missing.
@@ -75,7 +75,7 @@ pub(super) fn prepare(host: &Host, archive: &Archive, network: &Network, handove
 /// the state counts as absent only if `get` keeps failing for it and for that of ledger 0, while it returns a file that
 /// `put` has just written. That file has a new name each time, which no cache can hold.
 fn observe(host: &Host, archive: &Archive) -> Seen<State> {
-    if let state @ Seen::Present(_) = archive.state(host, STATE) {
+    if let state @ Seen::Present(_) = archive.state(host, ROOT) {
         return state;
     }
     let probe = format!(".well-known/write-test-{}", clock::now().as_nanosecond());
@@ -85,9 +85,9 @@ fn observe(host: &Host, archive: &Archive) -> Seen<State> {
     let is_ours = host.entry(archive.begun_marker()) == Seen::Present(());
     for attempt in 1..=ATTEMPTS {
         std::thread::sleep(host.pause * attempt);
-        let mut state = archive.state(host, STATE);
+        let mut state = archive.state(host, ROOT);
         if state == Seen::Absent && !is_ours {
-            let lost = |_| Seen::Unknown(format!("it has history, and get fails for {STATE}: restore that file"));
+            let lost = |_| Seen::Unknown(format!("it has history, and get fails for {ROOT}: restore that file"));
             state = archive.state(host, FIRST_STATE).and_then(lost);
         }
         if state != Seen::Absent {
@@ -112,8 +112,10 @@ fn decide(facts: &Facts, archive: &Archive, network: &Network) -> Result<Action,
         Seen::Absent => return Ok(Action::Initialise),
         Seen::Unknown(cause) if facts.is_known => return Ok(Action::Skip { cause }),
         Seen::Unknown(cause) => return Err(Hold::ArchiveUnread { name, cause }),
-        Seen::Present(state) if state.is_foreign_to(network) => return Err(Hold::ForeignArchive { name, field }),
-        Seen::Present(state) => state.current_ledger,
+        Seen::Present(state) if state.is_of_another_network(Some(network.passphrase())) => {
+            return Err(Hold::ForeignArchive { name, field });
+        }
+        Seen::Present(state) => state.ledger,
     };
     // This validator starts without an order, and nothing that it has published is ahead of its volume.
     if network.is_private() && !facts.is_doubted && checkpoint > 0 {

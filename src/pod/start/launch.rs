@@ -10,7 +10,7 @@ use axum::http::Method;
 use serde_json::Value;
 use tokio::runtime::Handle;
 
-use super::archive::{Archive, STATE};
+use super::archive::Archive;
 use super::handover::{Handover, Task};
 use super::hold::Hold;
 use super::host::Host;
@@ -21,6 +21,7 @@ use crate::core_config::pod_paths::{BUCKET_DIR, CATCHUP_CONFIG, CONFIG_DIR, FORG
 use crate::core_config::recovery::Rendered;
 use crate::ledger::checkup::Step;
 use crate::ledger::{Ledger, to_text};
+use crate::pod::history::layout::ROOT;
 use crate::util::http::client::request;
 
 /// Time after which the run that replaces the saved vote is given up. It takes two or three seconds.
@@ -85,7 +86,7 @@ fn enter(host: &Host, handover: &mut Handover, step: Step) -> Result<(), Hold> {
 /// An order rests on what `new-db` read before the pod waited. Old validators may have published since.
 fn read_again(host: &Host, archive: &Archive, handover: &Handover) -> Result<(), Hold> {
     if let Some(expected) = Expected::of(handover, &archive.name)
-        && expected.is_overtaken(&archive.state(host, STATE).map(|state| state.current_ledger))?
+        && expected.is_overtaken(&archive.state(host, ROOT).map(|state| state.ledger))?
     {
         // Without the marker the next run is held too, and the next pod reads the archive.
         host.remove(archive.marker())?;

@@ -1,6 +1,6 @@
 //! Initialises the archive on the validator's own volume.
 
-use super::archive::State;
+use super::archive::state_in;
 use super::hold::Hold;
 use super::host::Host;
 use super::seen::Seen;
@@ -22,14 +22,16 @@ pub(super) fn prepare(host: &Host, network: &Network) -> Result<(), Hold> {
 
 /// An unfinished archive, or one without its state, is initialised again. Its other files stay. Pure.
 fn needs_first_state(file: Seen<Vec<u8>>, begun: &Seen, network: &Network) -> Result<bool, Hold> {
-    let Some(state) = file.known()?.as_deref().map(State::parse) else {
+    let Some(state) = file.known()?.as_deref().map(state_in) else {
         return Ok(true);
     };
     // `new-hist` writes ledger 0, so a person has copied any later one here.
-    let is_blank = state.as_ref().filter(|state| state.current_ledger > 0) == Seen::Absent;
+    let is_blank = state.as_ref().filter(|state| state.ledger > 0) == Seen::Absent;
     match state {
         _ if is_blank && begun.exists()? => Ok(true),
-        Seen::Present(state) if state.is_foreign_to(network) => Err(Hold::ForeignVolumeArchive),
+        Seen::Present(state) if state.is_of_another_network(Some(network.passphrase())) => {
+            Err(Hold::ForeignVolumeArchive)
+        }
         // A damaged state stays, and costs no vote.
         Seen::Present(_) | Seen::Absent | Seen::Unknown(_) => Ok(false),
     }
