@@ -106,7 +106,7 @@ impl BackupArgs {
         }
     }
 
-    /// One source gives all variables, so that the keys of one store never go to the endpoint of another.
+    /// One source gives the keys and the endpoint, so that the keys of one store never go to the endpoint of another.
     fn settings(&self, err: &mut dyn Write) -> Result<Settings, BackupCommandError> {
         let environment = Settings::from_env();
         let usual = Some(Path::new(ENV_FILE)).filter(|file| !environment.has_credentials() && file.exists());
@@ -114,7 +114,13 @@ impl BackupArgs {
             Some(file) => {
                 let read = std::fs::File::open(file).and_then(parse_env_file);
                 let settings = read.map_err(|error| BackupCommandError::EnvFile(file.to_owned(), error))?;
-                (settings, file.to_string_lossy())
+                for key in settings.unread() {
+                    writeln!(
+                        err,
+                        "warning: nothing reads the key {key:?}: use one that docs/backup.md lists"
+                    )?;
+                }
+                (settings.or_authorities_of(environment), file.to_string_lossy())
             }
             None => (environment, "the environment".into()),
         };
@@ -133,7 +139,10 @@ fn parse_env_file(file: impl io::Read) -> io::Result<Settings> {
     if text.len() > LARGEST_ENV_FILE {
         return Err(io::ErrorKind::FileTooLarge.into());
     }
-    let pairs = text.lines().filter_map(|line| line.split_once('='));
+    let lines = text.trim_start_matches('\u{feff}').lines();
+    let pairs = lines
+        .filter(|line| !line.trim_start().starts_with('#'))
+        .filter_map(|line| line.split_once('='));
     Ok(Settings::new(pairs.filter(|(_, value)| {
         value.trim() != super::check::placeholders::FILL_IN
     })))

@@ -205,7 +205,7 @@ pub fn check(files: &[(String, String)]) -> (Vec<Report>, Vec<CheckError>) {
             .warnings
             .extend(protection::warnings(&source.object, &budgets));
         comparison.errors.extend(seeds::error(source, &found));
-        comparison.errors.extend(secrets::backup_error(source, &found));
+        secrets::check_backup(source, &found, comparison);
     }
     let reports = found.into_iter().zip(comparisons).map(|(found, comparison)| {
         let unfilled = placeholders::errors(&found.object);

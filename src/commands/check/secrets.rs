@@ -4,8 +4,10 @@ use base64::prelude::{BASE64_STANDARD, Engine as _};
 use serde_json::Value;
 
 use super::SourceObject;
+use crate::admission::validate::Verdict;
 use crate::crd::BackupUrl;
 use crate::kubernetes::field_error::FieldError;
+use crate::kubernetes::names::is_key;
 use crate::pod::backup::settings::Settings;
 
 pub(super) const MAPS: [&str; 2] = ["stringData", "data"];
@@ -54,19 +56,34 @@ pub(super) fn find<'a>(node: &SourceObject<'_>, name: &str, objects: &'a [Source
     (!maps.all(serde_json::Map::is_empty) && secret.get("sops").is_none()).then_some(secret)
 }
 
-/// The error for a value in the backup's Secret that the pod would refuse.
-pub(super) fn backup_error(node: &SourceObject<'_>, objects: &[SourceObject<'_>]) -> Option<FieldError> {
+/// Names each key of the backup's Secret that the API server or the pod would refuse, or that has no effect.
+pub(super) fn check_backup(node: &SourceObject<'_>, objects: &[SourceObject<'_>], verdict: &mut Verdict) {
+    const FIELD: &str = "spec.validatorConfig.history.backup.credentialsSecretRef";
     let backup = &node.object["spec"]["validatorConfig"]["history"]["backup"];
-    let name = backup["credentialsSecretRef"].as_str()?;
-    let url: BackupUrl = backup["url"].as_str()?.parse().ok()?;
-    let given: Vec<_> = entries(find(node, name, objects)?).collect();
+    let url = backup["url"].as_str().and_then(|url| url.parse::<BackupUrl>().ok());
+    let Some((name, url)) = backup["credentialsSecretRef"].as_str().zip(url) else {
+        return;
+    };
+    let Some(secret) = find(node, name, objects) else {
+        return;
+    };
+    let (given, refused): (Vec<_>, Vec<_>) = entries(secret).partition(|entry| is_key(entry.key));
+    for Entry { key, .. } in refused {
+        let message = format!(
+            "key {key:?} of Secret {name}: use only letters, digits and -_. in a key, without `export` or blanks"
+        );
+        verdict.errors.push(FieldError::invalid(FIELD, message));
+    }
     let settings = Settings::new(given.iter().rev().map(|entry| (entry.key, &entry.value)));
-    let error = settings.client(&url.bucket).err()?;
-    let message = format!("key {} of Secret {name}: {}", error.key, error.fix);
-    Some(FieldError::invalid(
-        "spec.validatorConfig.history.backup.credentialsSecretRef",
-        message,
-    ))
+    for key in settings.unread() {
+        verdict.warnings.push(format!(
+            "{FIELD}: the backup does not read key {key} of Secret {name}: use one that docs/backup.md lists"
+        ));
+    }
+    if let Err(error) = settings.client(&url.bucket) {
+        let message = format!("key {} of Secret {name}: {}", error.key, error.fix);
+        verdict.errors.push(FieldError::invalid(FIELD, message));
+    }
 }
 
 #[cfg(test)]
@@ -75,19 +92,26 @@ mod tests {
 
     #[test]
     fn a_slip_in_the_secret_of_the_backup_is_named_by_its_key() {
-        for (endpoint, is_named) in [("localhost:9000", true), ("http://localhost:9000 \r\n", false)] {
+        for (key, endpoint, is_named) in [
+            ("AWS_ENDPOINT_URL", "localhost:9000", true),
+            ("AWS_ENDPOINT_URL", "http://localhost:9000 \r\n", false),
+            ("export AWS_ENDPOINT_URL", "http://localhost", true),
+            ("AWS_ENDPOINT_URL ", "http://localhost", true),
+            ("AWS_ENDPOINTS", "http://localhost", true),
+            ("aws_endpoint_url", "http://localhost", true),
+            ("https_proxy", "http://localhost", false),
+        ] {
             let history = json!({ "publish": "Volume", "backup": { "url": "s3://a/b", "credentialsSecretRef": "s3" } });
             let node = json!({
                 "apiVersion": crate::labels::API_VERSION, "kind": "StellarNode", "metadata": { "name": "a" },
                 "spec": { "nodeType": "Validator", "network": "A ; b", "version": "27", "validatorConfig": { "history": history } },
             });
-            let values =
-                json!({ "AWS_ACCESS_KEY_ID": "a", "AWS_SECRET_ACCESS_KEY": "b", "AWS_ENDPOINT_URL": endpoint });
+            let values = json!({ "AWS_ACCESS_KEY_ID": "a", "AWS_SECRET_ACCESS_KEY": "b", key: endpoint });
             let secret =
                 json!({ "apiVersion": "v1", "kind": "Secret", "metadata": { "name": "s3" }, "stringData": values });
             let (reports, _) = super::super::check(&[node, secret].map(|one| ("file".to_owned(), one.to_string())));
             let said = format!("{reports:?}");
-            assert_eq!(said.contains("key AWS_ENDPOINT_URL of Secret s3"), is_named, "{said}");
+            assert_eq!(said.contains(key), is_named, "{said}");
             assert!(!said.contains("localhost"));
         }
     }

@@ -219,7 +219,7 @@ impl Walk {
 /// A checkpoint that cannot be moved is a hole, unless the whole store is down.
 async fn has_moved(copy: &Archive, checkpoint: u32, moved: Result<bool, BackupError>) -> Result<bool, BackupError> {
     let Err(error) = moved else { return moved };
-    if matches!(error, BackupError::Store(_)) {
+    if matches!(error, BackupError::Store(_) | BackupError::UnknownAuthority) {
         copy.newest().await?;
     }
     warn!(checkpoint, %error, "an old checkpoint is left out");

@@ -51,6 +51,10 @@ pub(crate) enum BackupError {
     // Not a source: each of its causes repeats the one below.
     #[error("{}", with_innermost_cause(.0))]
     Store(Box<object_store::Error>),
+    #[error(
+        "the store's certificate is of an unknown authority: give that authority's PEM as CA_CERTIFICATES. A pod reads that key of its Secret. For a command, run: export CA_CERTIFICATES=\"$(cat ca.pem)\""
+    )]
+    UnknownAuthority,
     #[error(transparent)]
     Setting(#[from] SettingError),
     #[error("the store does not answer")]
@@ -120,8 +124,20 @@ impl BackupError {
 
 impl From<object_store::Error> for BackupError {
     fn from(error: object_store::Error) -> Self {
+        if is_unknown_authority(&error) {
+            return Self::UnknownAuthority;
+        }
         Self::Store(Box::new(error))
     }
+}
+
+fn is_unknown_authority(error: &(dyn std::error::Error + 'static)) -> bool {
+    // The source of an `io::Error` skips the error that it wraps.
+    if let Some(wrapped) = error.downcast_ref().and_then(std::io::Error::get_ref) {
+        return is_unknown_authority(wrapped);
+    }
+    let unknown = rustls::Error::InvalidCertificate(rustls::CertificateError::UnknownIssuer);
+    error.downcast_ref() == Some(&unknown) || error.source().is_some_and(is_unknown_authority)
 }
 
 /// The archive on a volume, and its copy.

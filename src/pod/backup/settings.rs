@@ -16,6 +16,16 @@ use crate::ledger::backup::REGION_ENV;
 const CERTIFICATES: &str = "CA_CERTIFICATES";
 const KEY_ID: &str = "AWS_ACCESS_KEY_ID";
 const SECRET_KEY: &str = "AWS_SECRET_ACCESS_KEY";
+/// Variables that the libraries of the program read by themselves.
+const OF_LIBRARIES: [&str; 7] = [
+    "HTTP_PROXY",
+    "HTTPS_PROXY",
+    "ALL_PROXY",
+    "NO_PROXY",
+    "SSL_CERT_FILE",
+    "SSL_CERT_DIR",
+    "RUST_LOG",
+];
 /// Time for the upload of one part, and the longest pause in a download.
 const PATIENCE: Duration = Duration::from_secs(120);
 /// Most bytes of a value that becomes part of a URL.
@@ -54,6 +64,22 @@ impl Settings {
     pub(crate) fn from_env() -> Self {
         let text = |text: std::ffi::OsString| text.to_string_lossy().into_owned();
         Self::new(std::env::vars_os().map(|(key, value)| (text(key), text(value))))
+    }
+
+    /// Takes the certificate authorities of `other` unless it has its own. A PEM does not fit into an env file.
+    pub(crate) fn or_authorities_of(mut self, mut other: Self) -> Self {
+        if let Some((key, pem)) = other.0.remove_entry(CERTIFICATES) {
+            self.0.entry(key).or_insert(pem);
+        }
+        self
+    }
+
+    /// The names of the variables that have no effect.
+    pub(crate) fn unread(&self) -> impl Iterator<Item = &str> {
+        let is_read = |name: &str| {
+            name == CERTIFICATES || key_of_store(name).is_some() || OF_LIBRARIES.contains(&&*name.to_ascii_uppercase())
+        };
+        self.0.keys().map(String::as_str).filter(move |name| !is_read(name))
     }
 
     /// Whether it has a key, or the variables of a role.
@@ -114,11 +140,9 @@ impl Settings {
     }
 
     fn of_store(&self) -> impl DoubleEndedIterator<Item = (&str, Key, &str)> {
-        self.0.iter().filter_map(|(name, value)| {
-            let key = name.to_ascii_lowercase().parse().ok()?;
-            let is_used = name.starts_with("AWS_") && !matches!(key, Key::Bucket | Key::Client(_));
-            is_used.then_some((name.as_str(), key, value.as_str()))
-        })
+        self.0
+            .iter()
+            .filter_map(|(name, value)| Some((name.as_str(), key_of_store(name)?, value.as_str())))
     }
 
     fn options(&self) -> Option<ClientOptions> {
@@ -135,6 +159,11 @@ impl Settings {
         let options = options.with_timeout_disabled().with_read_timeout(PATIENCE);
         Some(roots.into_iter().fold(options, ClientOptions::with_root_certificate))
     }
+}
+
+fn key_of_store(name: &str) -> Option<Key> {
+    let key = name.to_ascii_lowercase().parse().ok()?;
+    (name.starts_with("AWS_") && !matches!(key, Key::Bucket | Key::Client(_))).then_some(key)
 }
 
 /// The error is the fix.

@@ -1,8 +1,5 @@
 //! What is absent never passes for something that never was.
 
-use axum::http::StatusCode;
-use axum::routing::get;
-
 use super::*;
 
 /// The main history up to 95, where the fork has its first checkpoint, without the files whose paths have one of these parts.
@@ -177,42 +174,6 @@ async fn no_restore_is_offered_whose_replay_cannot_end() {
                 "{path}"
             );
             copy.delete(&path).await;
-        }
-    }
-}
-
-/// The archive in the bucket `vault` at this endpoint.
-fn at(endpoint: &str) -> Archive {
-    let settings = Settings::new([
-        ("AWS_ACCESS_KEY_ID", "id"),
-        ("AWS_SECRET_ACCESS_KEY", "secret"),
-        ("AWS_ENDPOINT_URL", endpoint),
-    ]);
-    Archive::in_store(&"s3://vault/chain".parse().unwrap(), &settings).unwrap()
-}
-
-#[tokio::test]
-async fn only_a_listing_shows_a_backup_to_be_empty() {
-    for (answer, is_empty) in [
-        (
-            "<?xml version=\"1.0\"?><ListBucketResult xmlns=\"a\"><Name>vault</Name></ListBucketResult>",
-            true,
-        ),
-        ("<!DOCTYPE html><html><body><p>Please sign in.</p></body></html>", false),
-        ("<ListAllMyBucketsResult><Buckets/></ListAllMyBucketsResult>", false),
-        ("<Error><Code>AccessDenied</Code></Error>", false),
-        ("{}", false),
-        ("", false),
-    ] {
-        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let archive = at(&format!("http://{}", listener.local_addr().unwrap()));
-        let routes = axum::Router::new()
-            .route("/vault", get(answer))
-            .fallback(StatusCode::NOT_FOUND);
-        tokio::spawn(async move { axum::serve(listener, routes).await });
-        match archive.newest().await {
-            Ok(newest) => assert!(is_empty && newest.is_none(), "{answer}"),
-            Err(error) => assert!(!is_empty && error.to_string().contains("AWS_ENDPOINT_URL"), "{error}"),
         }
     }
 }

@@ -1,6 +1,7 @@
 //! Tests: volumes and their copy, in memory.
 
 mod commands;
+mod endpoints;
 mod files;
 mod losses;
 mod properties;
