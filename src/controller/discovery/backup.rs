@@ -3,8 +3,11 @@
 use crate::controller::model::snapshot::Validator;
 use crate::controller::model::troubles::{Trouble, TroubleReason};
 use crate::controller::observe::observed::Observed;
+use crate::core_config::pod_paths::{BUCKET_DIR, HISTORY_DIR};
 use crate::crd::{BackupStatus, RestoreStatus};
+use crate::labels;
 use crate::ledger::backup::{Obstacle, Progress, STALE_AFTER};
+use crate::peers::NodeId;
 
 const NEW_PATH: &str = "give all validators a new path in validatorConfig.history.backup.url";
 
@@ -35,7 +38,7 @@ pub(super) fn restore(validator: &Validator, observed: &Observed) -> Option<Rest
     })
 }
 
-pub(super) fn trouble(progress: Progress) -> Option<Trouble> {
+pub(super) fn trouble(node: &NodeId, progress: Progress) -> Option<Trouble> {
     let culprit = progress.culprit.map(String::from).unwrap_or_default();
     let remedy = match progress.obstacle {
         Some(Obstacle::Foreign) => {
@@ -50,13 +53,16 @@ pub(super) fn trouble(progress: Progress) -> Option<Trouble> {
             return Some(Trouble::new(TroubleReason::BackupMisconfigured, &message));
         }
         Some(Obstacle::Damaged) => {
-            let effect = match progress.fetched {
-                Some(_) => "the restore goes on once it is repaired",
-                None => "this validator has no sound copy",
+            let (effect, repair) = match progress.fetched {
+                Some(_) => ("the restore goes on once it is repaired", None),
+                None => ("in this validator's archive", packing_command(node, &culprit)),
+            };
+            let advice = match repair {
+                Some(command) => format!("Pack stellar-core's own copy with `{command}`"),
+                None => "`stellar-operator backup verify` says what can be restored".to_owned(),
             };
             let message = format!(
-                "{culprit} is missing or damaged in the backup, and {effect}. `stellar-operator backup verify` says what can \
-                 be restored; see docs/backup.md, \"A damaged file\""
+                "{culprit} is missing or damaged in the backup, and {effect}. {advice}; see docs/backup.md, \"A damaged file\""
             );
             return Some(Trouble::new(TroubleReason::BackupDamaged, &message));
         }
@@ -72,12 +78,58 @@ pub(super) fn trouble(progress: Progress) -> Option<Trouble> {
     Some(Trouble::new(TroubleReason::BackupStale, &message))
 }
 
+/// stellar-core keeps each current bucket unpacked, and never publishes one again (`StateSnapshot.cpp`).
+///
+/// `None` for any other file. The path is a pod's claim, so only its hash gets into the command.
+fn packing_command(node: &NodeId, path: &str) -> Option<String> {
+    let (_, hash) = path.strip_suffix(".xdr.gz")?.rsplit_once("/bucket-")?;
+    if hash.len() != 64 || !hash.bytes().all(|digit| digit.is_ascii_hexdigit()) {
+        return None;
+    }
+    Some(format!(
+        "kubectl exec {pod} --namespace {namespace} -c {container} -- sh -c \
+         'f=bucket-{hash}.xdr d={HISTORY_DIR}/bucket/{directory}; mkdir -p $d && gzip <{BUCKET_DIR}/$f >$d/$f.gz'",
+        pod = labels::pod_name(&node.name),
+        namespace = node.namespace,
+        container = labels::CORE_CONTAINER,
+        directory = [&hash[..2], &hash[2..4], &hash[4..6]].join("/"),
+    ))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::controller::model::roster::Roster;
     use crate::controller::samples::{member, snapshot};
     use crate::ledger::from_text;
+
+    /// For a node with the longest names.
+    fn trouble(progress: Progress) -> Option<Trouble> {
+        super::trouble(&NodeId::new("n".repeat(63), "a".repeat(63)), progress)
+    }
+
+    #[test]
+    fn the_command_for_a_lost_bucket_file_packs_it_into_the_archive() {
+        let message = |path: &str| {
+            let answer = format!(r#"{{"obstacle":"damaged","culprit":"{path}"}}"#);
+            from_text(&answer).and_then(trouble).unwrap().message
+        };
+        let name = format!("bucket-{}.xdr", "0a1b2c3d".repeat(8));
+        let (path, pod) = (format!("bucket/0a/1b/2c/{name}.gz"), tempfile::tempdir().unwrap());
+        let said = message(&path);
+        assert!(said.ends_with("\"A damaged file\""), "{said}");
+        let (_, command) = said.split('`').nth(1).unwrap().split_once(" -- ").unwrap();
+        let script = format!(
+            "mkdir buckets && echo entries >buckets/{name} && {} && gzip -d <history/{path}",
+            command.replace("/data/", "")
+        );
+        let ran = std::process::Command::new("sh")
+            .args(["-c", &script])
+            .current_dir(&pod)
+            .output();
+        assert_eq!(ran.unwrap().stdout, b"entries\n");
+        assert!(!message("a/bucket-../../stellar.db.xdr.gz").contains("kubectl"));
+    }
 
     #[test]
     fn a_short_outage_is_no_trouble_and_another_history_is_at_once() {

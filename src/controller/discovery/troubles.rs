@@ -52,7 +52,7 @@ pub(super) fn find<'a>(
         let found = [
             storage(one, &own),
             release(one, own.protocols, network),
-            own.backup.and_then(backup::trouble),
+            own.backup.and_then(|progress| backup::trouble(&one.node, progress)),
         ];
         let mut found: Vec<Trouble> = found.into_iter().flatten().collect();
         // A new leader has not asked yet.
