@@ -216,3 +216,24 @@ fn only_the_containers_that_call_the_store_get_its_credentials() {
     more["validatorConfig"]["history"]["backup"]["url"] = json!("s3://a/$(AWS_SECRET_ACCESS_KEY)");
     assert!(template("Validator", &more).is_err());
 }
+
+#[test]
+fn a_small_limit_of_ephemeral_storage_gets_room_for_the_copied_program() {
+    let limit = |amount: &str| json!({ "limits": { "ephemeral-storage": amount } });
+    for (helper, core, expected) in [
+        (limit("32Mi"), json!({}), [Some("96Mi"), None]),
+        (json!({}), limit("10M"), [None, Some("74Mi")]),
+        (limit("32Mi"), limit("1Gi"), [Some("32Mi"), Some("1Gi")]),
+        (json!({}), json!({}), [None, None]),
+    ] {
+        let spec = json!({ "resources": core, "validatorConfig": { "helperResources": helper } });
+        let template = template("Validator", &spec).unwrap();
+        let limits = ["health", "stellar-core"].map(|name| {
+            let container = containers(&template)
+                .find(|container| container["name"] == name)
+                .unwrap();
+            container["resources"]["limits"]["ephemeral-storage"].as_str()
+        });
+        assert_eq!(limits, expected);
+    }
+}

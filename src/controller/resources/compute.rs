@@ -1,4 +1,4 @@
-//! CPU and memory of the containers in a validator's pod.
+//! CPU, memory and ephemeral storage of the containers in a validator's pod.
 
 use std::collections::BTreeMap;
 
@@ -8,6 +8,7 @@ use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use serde_json::{Value, json};
 
 use crate::crd::Network;
+use crate::kubernetes::quantity;
 use crate::labels;
 
 /// CPU and memory that a stellar-core requests where its spec says nothing.
@@ -20,6 +21,11 @@ const PUBLIC: Requests = ("6", "12Gi");
 const TEST: Requests = ("250m", "2Gi");
 /// A stellar-core of a private network at rest needs a hundredth of a CPU and 42 MB.
 const PRIVATE: Requests = ("100m", "256Mi");
+
+/// MiB for the copy of this program and its libraries in an `emptyDir`. It takes 36.
+const PROGRAM_MIB: u64 = 64;
+/// MiB from which a pod's limit stays as written: the copy fits, and a LimitRange may allow no more.
+const AMPLE_MIB: u64 = 512;
 
 /// The containers with stellar-core's image, and the one that may restore its ledger.
 const OF_CORE: [&str; 3] = [
@@ -50,6 +56,28 @@ pub(super) fn of_helper(given: Option<&ResourceRequirements>) -> Value {
         all
     };
     json!({ "requests": merged(requests), "limits": merged(limits) })
+}
+
+/// Adds the copy of this program to a small limit of `ephemeral-storage`.
+///
+/// The kubelet evicts a pod that uses more than the limits of its containers together, even if some of them have none.
+pub(super) fn make_room_for_program(pod: &mut Value) {
+    let mut limits = Vec::new();
+    for (list, containers) in pod.as_object_mut().into_iter().flatten() {
+        for container in containers.as_array_mut().into_iter().flatten() {
+            if (list == "containers" || container["restartPolicy"] == "Always")
+                && let Some(limit) = container.pointer_mut("/resources/limits/ephemeral-storage")
+                && let Some(amount) = limit.as_str().and_then(quantity::Quantity::parse)
+            {
+                limits.push((amount.whole().div_ceil(1 << 20), limit));
+            }
+        }
+    }
+    if limits.iter().map(|(mib, _)| mib).sum::<u64>() < AMPLE_MIB
+        && let Some((mib, limit)) = limits.into_iter().min_by_key(|(mib, _)| *mib)
+    {
+        *limit = json!(format!("{}Mi", mib + PROGRAM_MIB));
+    }
 }
 
 /// Adds the default requests to the StatefulSet of a new validator. Without requests, its pod would be the first one

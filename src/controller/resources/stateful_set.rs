@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 
 use super::downward::{annotation_file, file};
 use super::pod_settings::{self, Parts};
-use super::{Subject, containers, hash_of, quorum_hash, selector};
+use super::{Subject, compute, containers, hash_of, quorum_hash, selector};
 use crate::core_config::pod_paths;
 use crate::crd::{StellarNodeSpec, StorageConfig, StorageMode};
 use crate::labels::{self, BASE_VOLUME, CONFIG_VOLUME, DATA_VOLUME, PEERS_VOLUME, SEED_VOLUME, TMP_VOLUME};
@@ -67,7 +67,9 @@ fn template(subject: &Subject<'_>) -> Value {
         main: containers::core(subject),
         volumes: volumes(subject),
     };
-    pod_settings::template(own, subject.spec, subject.added)
+    let mut template = pod_settings::template(own, subject.spec, subject.added);
+    compute::make_room_for_program(&mut template["spec"]);
+    template
 }
 
 fn pod_annotations(subject: &Subject<'_>) -> BTreeMap<String, String> {
