@@ -47,13 +47,13 @@ pub(super) enum Disturbance {
     NewSeeds(Who),
     Restart,
     TakeSnapshots(Who),
-    /// docs/backup.md, "Restore": new StellarNodes, and new claims from the snapshots.
+    /// docs/snapshots.md, "Restore": new StellarNodes, and new claims from the snapshots.
     Restore(Who),
     /// Suspends them, makes new claims from the snapshots, and resumes them.
     ReplaceClaims(Who),
     /// Suspends all, rolls these back under their claims, and resumes all.
     RollBack(Who),
-    /// The same in the safe order of docs/backup.md: `recover` runs before they resume.
+    /// The same in the safe order of docs/snapshots.md: `recover` runs before they resume.
     RollBackAndRecover(Who),
     /// Makes new claims from the snapshots, while the StatefulSets keep their templates.
     SwapClaims(Who),

@@ -9,7 +9,7 @@ pub(super) type LedgerId = usize;
 
 pub(super) const GENESIS: LedgerId = 0;
 
-/// The restores that no operator can see. docs/backup.md has the same list.
+/// The restores that no operator can see. docs/snapshots.md has the same list.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, VariantArray)]
 pub(super) enum Unseen {
     /// The storage rolls a volume back under the same claim, and neither a recorded ledger nor a request shows it.

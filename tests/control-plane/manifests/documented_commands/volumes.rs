@@ -55,10 +55,10 @@ pub(super) fn printed_steps(shell: &Shell, directory: &str) -> Vec<String> {
         .collect()
 }
 
-/// Binds the volume of a PVC to `data-validator-1-0`, as docs/backup.md says. Returns the volume's name.
+/// Binds the volume of a PVC to `data-validator-1-0`, as docs/snapshots.md says. Returns the volume's name.
 fn hand_over(old_claim: &str) -> String {
     let volume = volume_of(old_claim);
-    let section = Section::of("docs/backup.md", "## Use an existing volume");
+    let section = Section::of("docs/snapshots.md", "## Use an existing volume");
     let filled = |block: String| block.replace(" VOLUME", &format!(" {volume}"));
     Shell::new().types(&filled(section.block("OLD-CLAIM")).replace("OLD-CLAIM", old_claim));
     tries(
