@@ -9,6 +9,7 @@ use std::path::Path;
 use serde_json::json;
 
 const FILE: &str = "volumes/data/ledger";
+const MARKER: &str = "volumes/data/.ledger-compared";
 
 /// The ledger on the volume of the pod with this directory.
 fn read(pod: &Path) -> u64 {
@@ -29,6 +30,17 @@ pub(crate) fn leave_findings(pod: &Path, checkpoint: Option<&String>) -> io::Res
     }
     std::fs::create_dir_all(tmp.join(".stellar-operator"))?;
     std::fs::write(tmp.join(".stellar-operator/handover.json"), handover.to_string())
+}
+
+/// Notes in the volume's marker that the tasks of an order are done, as the core container does before stellar-core runs.
+pub(crate) fn finish_order(pod: &Path) -> io::Result<()> {
+    let file = pod.join(MARKER);
+    let text = std::fs::read_to_string(&file).unwrap_or_default();
+    let mut marker: serde_json::Map<_, _> = serde_json::from_str(&text).unwrap_or_default();
+    match marker.remove("unfinished") {
+        Some(_) => replace(&file, &json!(marker).to_string()),
+        None => Ok(()),
+    }
 }
 
 /// Closes a ledger on the volumes of these pods.

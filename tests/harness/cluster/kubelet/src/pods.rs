@@ -176,6 +176,9 @@ async fn live(client: Client, arguments: Arguments, history: History, mut pod: P
         let Some(stored) = done else { return };
         pod = stored;
     }
+    if let Err(error) = ledgers::finish_order(&directory) {
+        tracing::warn!(pod = pod.name_any(), %error, "finishing the order");
+    }
     if served::is_served(&pod) {
         served::live(client, arguments, history, pod, &directory).await;
     }
