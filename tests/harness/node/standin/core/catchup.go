@@ -27,8 +27,13 @@ func (n *node) catchUp() {
 	}
 	n.trim()
 	few := n.applyAll || !n.c.parallelApply || n.tracked-last <= appliedAtOnce
-	if few && n.contiguous(last+1) >= n.tracked {
-		for seq := last + 1; seq <= n.tracked; seq++ {
+	// A slow node leaves later ledgers in its queue, and so stays in sync at any distance (HerderImpl::processSCPQueue).
+	slow := n.c.applyMillis > 0
+	if (few || slow) && n.contiguous(last+1) >= n.tracked {
+		if time.Now().Before(n.applied) {
+			return
+		}
+		for seq := last + 1; seq <= n.tracked && !time.Now().Before(n.applied); seq++ {
 			next := n.buffer[seq]
 			if !n.s.LCL.followedBy(next) {
 				fatal("Ledger", "ledger %d that was heard of does not follow this node's own", seq)

@@ -221,3 +221,18 @@ func TestWithoutNewHistNothingIsPublished(t *testing.T) {
 		return err == nil
 	})
 }
+
+func TestASlowNodeSaysSyncedWhileTheOthersMissIt(t *testing.T) {
+	n := newNetwork(t, 4, 4)
+	for _, m := range n.nodes {
+		m.archive(n.empty(), false)
+	}
+	slow, other := n.nodes[0], n.nodes[1]
+	slow.keys("ARTIFICIALLY_DELAY_LEDGER_CLOSE_FOR_TESTING=25000")
+	n.up()
+	eventually(t, 3*patience, "it falls behind", func() bool { return other.ledger() > slow.ledger()+appliedAtOnce+1 })
+	eventually(t, patience, "only its queue and the others show that", func() bool {
+		return slow.synced() && strings.Count(slow.get("scp"), "EXTERNALIZE") == 3 &&
+			!strings.Contains(other.get("scp"), "EXTERNALIZE") && strings.Contains(other.get("info"), `"missing" : 1`)
+	})
+}

@@ -32,6 +32,7 @@ type config struct {
 	database      string
 	buckets       string
 	slots         int
+	applyMillis   int
 	parallelApply bool
 	complete      bool
 	quorum        quorumSet
@@ -104,6 +105,7 @@ func (c *config) settings() {
 	c.preferred = c.texts("PREFERRED_PEERS")
 	c.database = c.text("DATABASE", "sqlite3://:memory:")
 	c.buckets = c.text("BUCKET_DIR_PATH", "buckets")
+	c.applyMillis = c.number("ARTIFICIALLY_DELAY_LEDGER_CLOSE_FOR_TESTING", 0)
 	c.slots = c.number("MAX_SLOTS_TO_REMEMBER", 12)
 	c.complete = c.flag("CATCHUP_COMPLETE", false)
 	c.unsafe = c.flag("UNSAFE_QUORUM", false)

@@ -158,7 +158,7 @@ func (n *node) track() {
 func (n *node) vote() bool {
 	now := time.Now()
 	last := n.s.LCL
-	if !n.c.validator || n.catchingUp || n.tracked > last.Seq || now.Before(n.due()) {
+	if !n.c.validator || n.catchingUp || n.tracked > last.Seq || now.Before(n.due()) || now.Before(n.applied) {
 		return false
 	}
 	b := &n.s.Ballot
@@ -292,6 +292,7 @@ func (n *node) leader(slot uint32, round int) string {
 // close makes a ledger the last closed one. The caller saves.
 func (n *node) close(one ledger) {
 	n.disarm(one)
+	n.applied = time.Now().Add(n.after(float64(n.c.applyMillis) / 1000))
 	n.s.remember(one, n.c.slots)
 	if n.s.Signer != n.c.id {
 		n.s.Signer, n.s.Signed = n.c.id, one.Seq

@@ -26,6 +26,7 @@ func (n *node) serve(listener net.Listener) error {
 	command("info", func(query) string { return styled(n.info()) })
 	command("peers", func(q query) string { return styled(n.peerList(q.is("fullkeys"))) })
 	command("quorum", n.quorumAnswer)
+	command("scp", func(query) string { return styled(n.scp()) })
 	command("metrics", n.metrics)
 	command("connect", n.connectAnswer)
 	command("droppeer", n.dropAnswer)
@@ -93,6 +94,25 @@ func (n *node) info() object {
 	return object{"info": answer}
 }
 
+// scp answers `/scp` with the queue alone: the last ledger of each validator that is ahead.
+func (n *node) scp() object {
+	queue := map[string][]string{}
+	for _, id := range n.c.quorum.members() {
+		if one := n.statements[id]; one != nil && one.LCL.Seq > n.s.LCL.Seq+1 {
+			slot := fmt.Sprint(one.LCL.Seq)
+			queue[slot] = append(queue[slot], fmt.Sprintf("{ENV@%s |  i: %s | EXTERNALIZE | h.n: 1 }", n.c.display(id, false), slot))
+		}
+	}
+	answer, slots := object{"you": n.c.display(n.c.id, false), "queue": nil}, object{}
+	for slot, pending := range queue {
+		slots[slot] = object{"pending": pending}
+	}
+	if len(slots) > 0 {
+		answer["queue"] = slots
+	}
+	return answer
+}
+
 // peerList answers `/peers`.
 func (n *node) peerList(full bool) object {
 	lists := map[bool][]object{}
@@ -120,14 +140,14 @@ func (n *node) peerList(full bool) object {
 	}
 }
 
-// split sorts the validators of the quorum set by their state: with this node, one ledger behind or more, silent.
+// split sorts the validators of the quorum set by their state: with this node, a ledger behind, silent or further behind.
 func (n *node) split() (agree, delayed, missing []string) {
 	for _, id := range n.c.quorum.members() {
 		one := n.statements[id]
 		switch {
-		case one == nil || id != n.c.id && time.Since(one.heard) > n.after(10):
+		case one == nil || id != n.c.id && (time.Since(one.heard) > n.after(10) || one.LCL.Seq+2 < n.s.LCL.Seq):
 			missing = append(missing, id)
-		case one.LCL.Seq+1 < n.tracked:
+		case one.LCL.Seq+1 < n.tracked && n.c.applyMillis == 0:
 			delayed = append(delayed, id)
 		default:
 			agree = append(agree, id)

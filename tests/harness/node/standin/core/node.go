@@ -47,6 +47,8 @@ type node struct {
 	fetching   bool
 	nextFetch  time.Time
 	applyAll   bool
+	// applied is when a slow node is done with its last ledger.
+	applied time.Time
 
 	publishing  bool
 	nextPublish time.Time
