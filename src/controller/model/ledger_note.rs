@@ -97,7 +97,7 @@ mod tests {
 
     #[test]
     fn each_reason_is_documented() {
-        let page = include_str!("../../../docs/recovery.md");
+        let page = std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/docs/recovery.md")).unwrap();
         for reason in LedgerReason::VARIANTS {
             assert!(page.contains(&format!("\n| `{}` |", reason.as_str())), "{reason:?}");
         }

@@ -303,7 +303,7 @@ mod tests {
         ] {
             assert!(text.lines().any(|one| one == line), "{line} is not in\n{text}");
         }
-        let documented = include_str!("../../../docs/metrics.md");
+        let documented = std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/docs/metrics.md")).unwrap();
         let rows = documented
             .lines()
             .filter(|line| line.starts_with("| `stellar_core_") || line.starts_with("| `stellar_health_"));
