@@ -5,6 +5,7 @@
 //! everything; with fewer rights, warnings name the missing parts.
 
 mod access;
+mod budgets;
 mod dot;
 mod live;
 mod next;
@@ -197,6 +198,7 @@ impl PeersArgs {
                 tracing::warn!("{}", access::left_out(OptionalKind::Slots, &view.slots_in));
             }
         }
+        budgets::warn_of_second_ones(&view.client, &rows).await;
         let mut table = Table::new(self.output == Output::Wide);
         table.timed = self.watch;
         table.live = self.live;
