@@ -9,6 +9,7 @@
 
 pub(crate) mod backup;
 pub(crate) mod checkup;
+pub(crate) mod hearing;
 pub(crate) mod introduction;
 pub(crate) mod live;
 pub(crate) mod maintenance;

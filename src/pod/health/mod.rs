@@ -8,6 +8,7 @@ mod arming;
 mod backup;
 mod connect;
 mod dialling;
+mod hearing;
 mod introduction;
 mod ledgers;
 pub(crate) mod metrics;
@@ -45,6 +46,7 @@ use crate::metrics::Format;
 use crate::util::http::{PlainLimits, limit_socket_buffers, listen, serve_within};
 use crate::util::telemetry::LogFormat;
 use connect::{Connections, Connector};
+use hearing::Hearing;
 use introduction::Introducer;
 use ledgers::Ledgers;
 use organisation::Organisation;
@@ -64,7 +66,7 @@ const DRAIN: Duration = Duration::from_secs(1);
 
 /// Report over HTTP whether the stellar-core in the same pod takes part in consensus, GET /voting (200 or 503), and
 /// whether it accepts its peers, GET /listening; and GET /ledger, GET /checkup, GET /maintenance,
-/// GET /introduction, GET /metrics, GET /alive.
+/// GET /introduction, GET /hearing, GET /metrics, GET /alive.
 /// Tell it of peers that join or move.
 #[derive(Debug, Clone, clap::Args)]
 pub struct Health {
@@ -141,6 +143,7 @@ impl Health {
         let (seen, asked, followed) = (Arc::clone(&ledgers), latest.clone(), latest.clone());
         let members = maintenance::members_of(self.organisation.as_deref().unwrap_or_default());
         let (organisation, judged) = (Arc::new(Organisation::new(core.clone(), members)), latest.clone());
+        let (hearing, following) = (Arc::new(Hearing::new(core.clone())), latest.clone());
         let (examined, checked) = watch::channel(Checkup::default());
         let following_protocols = protocols::follow(&core, latest.clone(), &examined);
         let following_start = starting::follow(latest.clone(), history.clone(), &examined);
@@ -202,6 +205,13 @@ impl Health {
                         [(header::CONTENT_TYPE, "application/json")],
                         to_text(&introducer.answer().await),
                     )
+                }),
+            )
+            .route(
+                crate::ledger::hearing::PATH,
+                get(move || {
+                    let follows_ledger = following.borrow().verdict.at(begin.elapsed()).is_ok();
+                    async move { hearing.answer(follows_ledger).await }
                 }),
             )
             .route(
