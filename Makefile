@@ -95,19 +95,19 @@ check: ## Format, lints, licences, documentation, generated files
 	@$(BUILD)
 	@tests/harness/generated
 
-simulation: long-histories forks ## The search for forks, and long random histories on a simulated cluster; HISTORIES=N sets their number
+simulation: long-histories forks ## The searches of rollouts and for forks, and long random histories on a simulated cluster; HISTORIES=N sets their number
 
 # Also runs each of these benchmarks once: a new rule may refuse its input.
 long-histories:
-	$(TEST) --test simulation -- --ignored
-	HISTORIES=$(or $(HISTORIES),200) $(TEST) --lib simulator::history_tests
+	$(TEST) --lib controller::simulator -- --ignored --skip long_search --nocapture
+	HISTORIES=$(or $(HISTORIES),200) $(TEST) --lib recovery::simulator::history_tests
 	cargo test --workspace --bench reviews --bench render_config
 
 forks:
 	$(TEST) --lib medium_search -- --ignored --nocapture
 
-search: ## The search for forks with wider bounds
-	tests/harness/cached count count $(TEST) --profile count --lib long_search -- --ignored --nocapture
+search: ## Both searches with wider bounds, and more random histories
+	HISTORIES=$(or $(HISTORIES),200) tests/harness/cached count count $(TEST) --profile count --lib -- --ignored --nocapture long_search controller::simulator
 
 # Replicas that share a certificate and a Lease.
 replicas:
@@ -145,7 +145,7 @@ rights: rbac
 
 quick: ## While you write: lints, unit tests, and the named situations of the simulation
 	cargo clippy --workspace --all-targets -- -D warnings
-	$(TEST) --lib --test simulation
+	$(TEST) --lib
 
 one: ## Run just the tests whose name contains T on a control plane of their own: make one T=validator_joins
 	@$(BUILD)

@@ -110,7 +110,7 @@ pub const LAST_RESTART: &str = "stellar.org/last-restart";
 /// Annotation of a StatefulSet (metadata): time of a slot that was given back unused, see `Step::GiveBack`.
 pub const SLOT_GIVEN_BACK: &str = "stellar.org/turn-given-back";
 /// Annotation of a StellarNode: approves the pending change with this hash: a restart with `--restart manual`, a
-/// recovery plan, or a generated quorum set that could lose a ledger.
+/// recovery plan, a generated quorum set that could lose a ledger, or a rollout that has failed at one validator.
 pub const APPROVE_RESTART: &str = "stellar.org/approve-restart";
 /// Annotation of a StellarNode or a namespace: blocks restarts, unless it is `false`.
 pub const PAUSE_RESTARTS: &str = "stellar.org/pause-restarts";
@@ -152,7 +152,15 @@ pub(crate) const UPGRADES: &str = "stellar.org/upgrades";
 pub(crate) const ARMS_UPGRADES: &str = "stellar.org/arms-upgrades";
 /// Annotation of a validator's pod template: the public keys of its home domain, on which its `health` container reports.
 pub(crate) const ORGANISATION: &str = "stellar.org/organisation";
-/// Annotation of a StellarNode: lets the restart with this hash go ahead, whatever its organisation does.
+/// Annotation of a validator's pod template: hash of its spec without peers and the quorum set.
+pub(crate) const SPEC_HASH_WITHOUT_QUORUM: &str = "stellar.org/spec-hash-without-quorum";
+/// Annotation of a pod whose restart waits: the absent validator because of which its network cannot spare it.
+pub(crate) const VETO: &str = "stellar.org/veto";
+/// Annotation of the Lease with the slots: the validators that got a changed template in this rollout, and deleted ones
+/// that a quorum set still names.
+pub(crate) const ROLLOUT: &str = "stellar.org/rollout";
+/// Annotation of a StellarNode or a StatefulSet: lets the restart with this hash go ahead, although its organisation or
+/// its network may need the validator.
 pub(crate) const RESTART_ANYWAY: &str = "stellar.org/restart-anyway";
 /// Annotation of a StellarNode: the public key of its seed, so that its first quorum set needs no pod to report that.
 pub(crate) const PUBLIC_KEY: &str = "stellar.org/public-key";
@@ -188,6 +196,9 @@ pub(crate) fn is_annotation(name: &str) -> bool {
             ARMS_UPGRADES,
             ORGANISATION,
             RESTART_ANYWAY,
+            SPEC_HASH_WITHOUT_QUORUM,
+            VETO,
+            ROLLOUT,
             PUBLIC_KEY,
             ADDED,
             STANDING,

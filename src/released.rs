@@ -2,7 +2,7 @@
 //!
 //! Their modules re-export them under the released paths. A [`StellarNode`] stands for a node without added fields.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use jiff::Timestamp;
@@ -34,7 +34,16 @@ pub fn decide(snapshot: &Snapshot, options: &Options) -> Plan {
 
 /// Plans the changes of all budgets, as if no validator had an organisation.
 pub fn plan(snapshot: &Snapshot, options: &Options, groups: &[Group<'_>]) -> Vec<BudgetStep> {
-    budgets::plan_with(snapshot, options, groups, &BTreeMap::new(), &BTreeMap::new(), |_| false).0
+    budgets::plan_with(
+        snapshot,
+        options,
+        groups,
+        &BTreeSet::new(),
+        &BTreeMap::new(),
+        |_| false,
+        |_, limit| limit,
+    )
+    .0
 }
 
 impl Caches {

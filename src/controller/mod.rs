@@ -8,6 +8,7 @@
 //!
 //! | module | what it is for |
 //! |---|---|
+//! | `simulator` | a simulated cluster, on which tests run both loops |
 //! | [`discovery`] | the loop: what one cycle decides, and how it is carried out |
 //! | `reconciler`, [`node`] | one StellarNode → its objects: a validator's, and those of Horizon and Stellar RPC |
 //! | [`peer_discovery`] | single questions to peer discovery, for other programs |
@@ -52,6 +53,8 @@ pub mod rollout;
 mod run;
 #[cfg(test)]
 pub(crate) mod samples;
+#[cfg(test)]
+mod simulator;
 #[doc(hidden)]
 pub mod status;
 mod upgrades;

@@ -121,6 +121,8 @@ pub async fn ensure_peers_config_map(
 pub async fn trigger_rolling_update(client: &Client, namespace: &str) -> Result<Vec<String>, ApplyError> {
     let options = Options {
         no_node_controller: true,
+        // It writes none, so no restart may wait for one.
+        no_disruption_budgets: true,
         ..Options::default()
     };
     let observed = read_with_pause(client, namespace).await?;

@@ -183,3 +183,8 @@ pub(super) fn with_list(mut snapshot: Snapshot, list: PublishedList) -> Snapshot
     snapshot.lists.insert(list_id("stellar"), list.into());
     snapshot
 }
+
+/// A public key for each number.
+pub(crate) fn key(number: u8) -> String {
+    format!("{}", stellar_strkey::ed25519::PublicKey([number; 32]))
+}

@@ -66,6 +66,10 @@ pub(crate) struct Held {
     /// The annotation [`LEDGER_VOLUME`](labels::LEDGER_VOLUME), if it was removed together with the label.
     #[serde(default, rename = "ledgerVolume", skip_serializing_if = "Option::is_none")]
     pub(crate) ledger_volume: Option<String>,
+    /// Whether its template is the one from before the label, but for the operator's labels and annotations. A pod without the
+    /// sidecar tells no key, so only then is its successor taken to have the same.
+    #[serde(default, rename = "onlyLabelled", skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_only_labelled: bool,
 }
 
 impl Held {

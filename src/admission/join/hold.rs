@@ -29,11 +29,13 @@ pub(crate) fn is_asked(object: &Json<'_>) -> bool {
     join_label(object).is_some() && wish::is_true(object, labels::PROTECT)
 }
 
-/// Begins, keeps or ends the hold of `set`, the copy of `object`. Returns the hold that it has then.
+/// Begins, keeps or ends the hold of `set`, the copy of `object`. Returns the hold that it has then. `unchanged` is such a
+/// copy of `old`. Both lack what admission added.
 pub(super) fn update(
     set: &mut Value,
     object: &Json<'_>,
     old: Option<&Json<'_>>,
+    unchanged: Option<&Value>,
     wanted: Option<&Added>,
 ) -> Result<Option<Held>, FieldError> {
     let (stored, sent) = (old.and_then(of), of(object));
@@ -46,6 +48,13 @@ pub(super) fn update(
         );
         return Err(FieldError::forbidden("spec.updateStrategy", message));
     }
+    let was_only_labelled = stored
+        .as_ref()
+        .map_or(old.is_some_and(|old| join_label(old).is_none()), |held| {
+            held.is_only_labelled
+        });
+    let is_only_labelled =
+        was_only_labelled && unchanged.is_some_and(|unchanged| users_template(unchanged) == users_template(set));
     // A second call for one request brings the hold of the first.
     let before = sent.or(stored);
     let strategy = own_strategy(&set["spec"]["updateStrategy"], before.as_ref());
@@ -69,11 +78,23 @@ pub(super) fn update(
         strategy,
         pods,
         ledger_volume,
+        is_only_labelled,
     };
     // All of it: Kubernetes refuses `OnDelete` beside the defaulted `rollingUpdate`.
     set["spec"]["updateStrategy"] = json!({ "type": ON_DELETE });
     put(set, "annotations", labels::HELD, Some(&to_text(&held)));
     Ok(Some(held))
+}
+
+/// The pod spec of a StatefulSet, with the labels and annotations of its template that are not the operator's.
+fn users_template(set: &Value) -> (&Value, Vec<(&String, &Value)>) {
+    let template = &set["spec"]["template"];
+    let all = ["labels", "annotations"]
+        .into_iter()
+        .filter_map(|kind| template["metadata"][kind].as_object())
+        .flatten();
+    let users = all.filter(|(name, _)| name.split_once('/').is_none_or(|(prefix, _)| prefix != labels::GROUP));
+    (&template["spec"], users.collect())
 }
 
 /// The update strategy that the user wants, given the one in a request.

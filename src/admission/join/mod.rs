@@ -72,8 +72,8 @@ pub(super) fn mutate(object: &Json<'_>, old: Option<&Json<'_>>, sidecar: &Sideca
         keep_annotations(&mut set, stored);
     }
     let (wanted, mut warnings) = (wish::of(&set).0, Vec::new());
-    let held = hold::update(&mut set, object, old, wanted.as_ref())?;
     let before = stored.as_ref().map(|stored| bare(stored, had.as_ref()));
+    let held = hold::update(&mut set, object, old, before.as_ref(), wanted.as_ref())?;
     let is_edited = before
         .as_ref()
         .is_none_or(|before| before["spec"]["template"] != set["spec"]["template"]);

@@ -11,6 +11,7 @@ use crate::controller::model::severity::{Condition, Severity};
 use crate::controller::model::troubles::Trouble;
 use crate::controller::model::votes::{UpgradeStatus, UpgradedReason};
 use crate::controller::observe::observed::Observed;
+use crate::controller::rollout::gate::Rule;
 use crate::controller::rollout::plan::Step;
 use crate::crd::{GuardedNode, StellarNode};
 use crate::peers::NodeId;
@@ -32,7 +33,8 @@ pub(super) fn fill_in(plan: &mut Plan, observed: &Observed, nodes: &[Arc<Guarded
         };
         report.conditions.extend(findings(node, &[ConditionType::Reachable]));
         plan.troubles.insert(id.clone(), Trouble::of(node));
-        if plan.organisations.reporters.contains(&id) && plan.organisations.held.contains_key(&id) {
+        let rule = plan.rollout.holds.get(&id).map(|hold| hold.rule);
+        if plan.organisations.reporters.contains(&id) && rule == Some(Rule::Organisation) {
             take_restart(plan, &id, node);
         }
     }

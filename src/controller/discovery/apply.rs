@@ -20,6 +20,7 @@ use super::decide::{ListRemoval, ListWrite, Plan, RecordWrite};
 use crate::controller::apply::{ApplyError, annotate_stateful_set, apply_object_with, ensure};
 use crate::controller::guests::{Change, GuestWrite};
 use crate::controller::model::node::Node;
+use crate::controller::model::rollout::RolloutRecord;
 use crate::controller::model::snapshot::{
     self, LastRestart, ListId, PublishedList, Slot, SlotLease, Snapshot, Validator, Workload,
 };
@@ -192,8 +193,40 @@ pub async fn slots(
     seen: Option<&SlotLease>,
     planned: &PlannedSlots,
 ) -> Result<(), ApplyError> {
-    let PlannedSlots { slots, served, joined } = planned;
+    slots_with_record(client, own_namespace, network, seen, planned, None).await
+}
+
+/// The same, with the record of its rollouts. Without one, the stored record stays.
+pub(super) async fn slots_with_record(
+    client: &Client,
+    own_namespace: &str,
+    network: &str,
+    seen: Option<&SlotLease>,
+    planned: &PlannedSlots,
+    record: Option<&RolloutRecord>,
+) -> Result<(), ApplyError> {
     let api: Api<Lease> = Api::namespaced(client.clone(), own_namespace);
+    let (name, body) = (
+        labels::slots_lease_name(network),
+        lease(network, seen, planned, record)?,
+    );
+    if seen.is_some() {
+        deadline(api.patch(&name, &merge(labels::MANAGER_ROLLOUT), &Patch::Merge(&body))).await?;
+    } else {
+        let object: Lease = serde_json::from_value(body)?;
+        deadline(api.create(&created_by(labels::MANAGER_ROLLOUT), &object)).await?;
+    }
+    Ok(())
+}
+
+/// A new Lease, or the merge patch for the one that was seen.
+pub(crate) fn lease(
+    network: &str,
+    seen: Option<&SlotLease>,
+    planned: &PlannedSlots,
+    record: Option<&RolloutRecord>,
+) -> Result<Value, serde_json::Error> {
+    let PlannedSlots { slots, served, joined } = planned;
     let name = labels::slots_lease_name(network);
     let holders: Vec<String> = slots.iter().map(|slot| slot.node.to_string()).collect();
     let remembered = [
@@ -222,21 +255,24 @@ pub async fn slots(
     for (name, value) in remembered {
         body["metadata"]["annotations"][name] = value;
     }
-    if seen.is_some() {
-        deadline(api.patch(&name, &merge(labels::MANAGER_ROLLOUT), &Patch::Merge(&body))).await?;
-    } else {
-        let object: Lease = serde_json::from_value(body)?;
-        deadline(api.create(&created_by(labels::MANAGER_ROLLOUT), &object)).await?;
+    if record.is_some() {
+        body["metadata"]["annotations"][labels::ROLLOUT] = annotation(record)?;
     }
-    Ok(())
+    Ok(body)
 }
 
 /// Restarts the holder of a slot with its present template, in one write.
 pub async fn restart(client: &Client, snapshot: &Snapshot, plan: &Plan, slot: &Slot) -> Result<(), ApplyError> {
+    let (name, patch) = (&workload_of(snapshot, slot)?.name, restart_patch(snapshot, plan, slot)?);
+    let api: Api<StatefulSet> = Api::namespaced(client.clone(), &slot.node.namespace);
+    deadline(api.patch(name, &merge(labels::MANAGER_ROLLOUT), &Patch::Merge(&patch))).await?;
+    Ok(())
+}
+
+pub(crate) fn restart_patch(snapshot: &Snapshot, plan: &Plan, slot: &Slot) -> Result<Value, ApplyError> {
     let holder = holder_of(snapshot, slot)?;
     let view = plan.view(holder).ok_or(ApplyError::Outdated)?;
     let workload = holder.workload.as_ref().ok_or(ApplyError::Outdated)?;
-    let api: Api<StatefulSet> = Api::namespaced(client.clone(), &slot.node.namespace);
     let last = LastRestart {
         at: slot.since,
         view: view.clone(),
@@ -246,15 +282,13 @@ pub async fn restart(client: &Client, snapshot: &Snapshot, plan: &Plan, slot: &S
     if let Some(volume) = plan.recovery.stragglers.get(&slot.node) {
         annotations[labels::VOLUME] = json!(volume);
     }
-    let patch = json!({
+    Ok(json!({
         "metadata": {
             "resourceVersion": workload.resource_version,
             "annotations": { labels::LAST_RESTART: annotation(Some(&last))? },
         },
         "spec": { "template": { "metadata": { "annotations": annotations } } },
-    });
-    deadline(api.patch(&workload.name, &merge(labels::MANAGER_ROLLOUT), &Patch::Merge(&patch))).await?;
-    Ok(())
+    }))
 }
 
 /// Patches the StatefulSet or the pod of a guest.

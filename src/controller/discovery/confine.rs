@@ -24,6 +24,7 @@ pub(super) fn leave_out(plan: &mut Plan, snapshot: &Snapshot, awaited: &BTreeSet
         removals,
         budgets,
         slots,
+        rollout,
         recovery,
         guests,
         upgrades,
@@ -58,6 +59,7 @@ pub(super) fn leave_out(plan: &mut Plan, snapshot: &Snapshot, awaited: &BTreeSet
             .chain(holders.map(|slot| &slot.node))
             .all(is_free)
     });
+    rollout.vetoes.retain(|write| is_free(&write.node));
     guests.writes.retain(|write| is_free(&write.node));
     guests.statuses.retain(|node, _| is_free(node));
     recovery.orders.retain(|order| is_free(&order.node));

@@ -10,23 +10,22 @@ use std::sync::Arc;
 use ahash::AHashMap;
 use jiff::Timestamp;
 
+use super::rollouts::Rollouts;
 use super::voting::{self, QuorumHolds};
 use super::{backup, confine, group_metrics, probing, servers, shared_seeds, starting, troubles};
 use crate::controller::guests::{self, Decided, GuestPlan};
+use crate::controller::model::budget::Expected;
 use crate::controller::model::conditions::{PeersReady, PodBlocked};
 use crate::controller::model::ledger_note::LedgerReason;
 use crate::controller::model::options::Options;
 use crate::controller::model::published_settings::PublishedSettings;
 use crate::controller::model::roster::Roster;
-use crate::controller::model::severity::Severity;
-use crate::controller::model::snapshot::{
-    AssumedLoad, ListId, MemberRecord, PublishedList, SlotLease, Snapshot, Validator,
-};
+use crate::controller::model::snapshot::{AssumedLoad, ListId, MemberRecord, PublishedList, Snapshot, Validator};
 use crate::controller::model::times;
 use crate::controller::model::troubles::Trouble;
 use crate::controller::observe::observed::Observed;
-use crate::controller::organisation::{OrganisationGuard, OrganisationPlan};
-use crate::controller::peering::budgets::{self, BudgetStep};
+use crate::controller::organisation::OrganisationPlan;
+use crate::controller::peering::budgets::BudgetStep;
 use crate::controller::peering::first_quorum;
 use crate::controller::peering::groups::{self, Group};
 use crate::controller::peering::leavers::{self, Leavers};
@@ -34,11 +33,11 @@ use crate::controller::peering::lists::ListAction;
 use crate::controller::peering::quorum::{Generator, Hold, Made, changes_until};
 use crate::controller::peering::tally::is_in;
 use crate::controller::recovery::{self, Input, Recovery, restarts};
-use crate::controller::rollout::guard::Guard;
-use crate::controller::rollout::guest_pods::GuestPods;
-use crate::controller::rollout::needs::{self, Need, Wait};
-use crate::controller::rollout::plan::{PlannedSlots, SlotPlan};
-use crate::controller::rollout::{older_sets, slots};
+use crate::controller::resources;
+use crate::controller::rollout::gate::Gate;
+use crate::controller::rollout::needs::{self, Need};
+use crate::controller::rollout::older_sets;
+use crate::controller::rollout::plan::{RolloutPlan, SlotPlan};
 use crate::controller::status::peers::{self, PeersReport};
 use crate::controller::status::readiness::is_of_its_spec;
 use crate::controller::status::report::Report;
@@ -61,6 +60,7 @@ pub struct Plan {
     pub(crate) strict_budgets: BTreeSet<ListId>,
     /// Slots and what their holders need, by the network's short hash.
     pub slots: BTreeMap<String, SlotPlan>,
+    pub(crate) rollout: RolloutPlan,
     /// The views of the members of each list.
     pub(super) views: BTreeMap<ListId, Arc<Views>>,
     pub(crate) recovery: Recovery,
@@ -120,6 +120,8 @@ pub fn make_plan(observed: &Observed, options: &Options) -> Plan {
         consumers: _,
         strict_budgets: _,
         guest_budgets: _,
+        rollouts: _,
+        hearings: _,
         programs,
         probes,
         shared_keys,
@@ -171,7 +173,6 @@ fn plan_groups(observed: &Observed, options: &Options) -> (Plan, Decided, Quorum
         roster,
         volumes,
         consumers,
-        strict_budgets,
         ..
     } = observed;
     let leavers = Leavers::of(snapshot, roster);
@@ -198,8 +199,8 @@ fn plan_groups(observed: &Observed, options: &Options) -> (Plan, Decided, Quorum
         .records
         .extract_if(.., |write| roster.of(&write.node).guest.is_some());
     let members = of_guests.map(|write| (write.node, write.member)).collect();
-    let guest_pods = GuestPods::new(observed, options, &groups);
-    needs.extend(guests::restarts::of_pods(snapshot, options, &guest_pods));
+    let gate = Gate::new(observed, snapshot, options, &groups);
+    needs.extend(guests::restarts::of_pods(snapshot, options, &gate.guests));
     let input = Input {
         snapshot,
         roster,
@@ -217,55 +218,25 @@ fn plan_groups(observed: &Observed, options: &Options) -> (Plan, Decided, Quorum
             uid: list.uid.clone(),
         })
         .collect();
-    let organisation_guard = OrganisationGuard::new(snapshot, roster, observed.spacing);
-    plan.organisations = organisation_guard.plan();
-    let evictions = &plan.organisations.evictions;
-    let drains = guests::drains::plan(snapshot, options, &guest_pods, evictions);
-    let has_guests = |list: &ListId| drains.budgets.contains_key(list);
-    (plan.budgets, plan.strict_budgets) =
-        budgets::plan_with(snapshot, options, &groups, evictions, strict_budgets, has_guests);
-    plan.budgets.extend(drains.steps(observed));
-    let unseen = SlotLease {
-        resource_version: None,
-        readable: true,
-        ..SlotLease::default()
+    let rollouts = Rollouts {
+        gate: &gate,
+        observed,
+        snapshot,
+        options,
+        groups: &groups,
     };
-    let guard = Guard::new(snapshot, options, &groups)
-        .with_volumes(volumes)
-        .with_guests(&guest_pods)
-        .with_organisations(&organisation_guard);
-    let mut networks = groups::networks(snapshot, &groups);
-    networks.extend(guest_pods.lists.values().map(|list| list.lease.as_str()));
-    for network in networks {
-        let lease = snapshot.slots.get(network).unwrap_or(&unseen);
-        let lease = restarts::without_void_slots(lease, &groups, &recovery);
-        let (mut slots, held) = slots::plan_with_holds(snapshot, options, network, &lease, &groups, &needs, &guard);
-        plan.organisations.held.extend(held);
-        if let Cow::Owned(lease) = lease {
-            slots.write.get_or_insert(PlannedSlots {
-                slots: lease.slots,
-                served: lease.served,
-                joined: lease.joined,
-            });
-        }
-        plan.slots.insert(network.to_owned(), slots);
-    }
-    let held = plan.organisations.held.iter();
-    for (node, hold) in held.filter(|(_, hold)| hold.severity == Severity::NeedsPerson) {
-        let own = needs.get_mut(node).into_iter().flatten();
-        for need in own.filter(|need| need.hash == hold.change) {
-            need.wait = Some(Wait::ForPerson(hold.why.clone().into()));
-        }
-    }
+    rollouts.plan_slots(&recovery, &needs, &mut plan);
+    let drains = rollouts.plan_budgets(&mut plan);
     let mut reports = Vec::with_capacity(snapshot.validators.len());
     for group in &groups {
-        let metrics = group_metrics::of_group(snapshot, group, &needs, &plan.slots, &guard);
-        reports.extend(peers::of_group(
+        let metrics = group_metrics::of_group(snapshot, group, &needs, &plan.slots, &gate.quorums);
+        reports.extend(peers::with_holds(
             snapshot,
             options,
             group,
             &needs,
             &plan.slots,
+            &plan.rollout.holds,
             metrics.connected,
         ));
         plan.group_metrics.push(metrics);
@@ -286,7 +257,8 @@ fn plan_groups(observed: &Observed, options: &Options) -> (Plan, Decided, Quorum
     report_followers(&recovery, observed, &mut plan.reports);
     plan.recovery = recovery;
     plan.wake = wake(snapshot, options, &groups, &plan);
-    let turns = guests::turns::plan(snapshot, options, &guest_pods, &needs, &plan.slots);
+    let turns = guests::turns::plan(snapshot, options, &gate.guests, &needs, &plan.rollout);
+    plan.organisations = gate.into_organisation_plan();
     plan.views = groups.into_iter().map(|group| (group.id, group.views)).collect();
     (plan, Decided { members, turns, drains }, quorum_holds)
 }
@@ -330,6 +302,18 @@ impl Plan {
             (node, report)
         });
         complete.collect()
+    }
+
+    /// The PodDisruptionBudget that one of `budgets` writes.
+    pub(crate) fn budget(&self, snapshot: &Snapshot, list: &ListId, evictions: u32) -> serde_json::Value {
+        let pods = Expected::of(&snapshot.validators).pods(list);
+        match self.guests.drains.budgets.get(list) {
+            Some(budget) => resources::budget_with_guests(&list.name, budget.least()),
+            None if self.strict_budgets.contains(list) => {
+                resources::strict_disruption_budget(&list.name, evictions, pods)
+            }
+            None => resources::disruption_budget_of(&list.name, evictions, pods),
+        }
     }
 
     /// The view that a validator would load after a restart; `None` if it is no member.

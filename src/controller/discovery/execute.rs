@@ -20,11 +20,10 @@ use super::decide::{ListRemoval, ListWrite, Plan, RecordWrite, make_plan, unpubl
 use super::order::{self, Write, all};
 use super::probing::Answers;
 use super::unwritten::{self, Subject, Unwritten, lines};
-use super::{apply, introductions, maintenance};
+use super::{apply, hearings, introductions, maintenance};
 use crate::controller::ControllerConfig;
 use crate::controller::apply::{ApplyError, StatusPatcher, recorder};
 use crate::controller::guests::{GuestWrite, turns};
-use crate::controller::model::budget::Expected;
 use crate::controller::model::options::Spacing;
 use crate::controller::model::published_settings::PublishedSettings;
 use crate::controller::model::snapshot::{Cause, ListId, PublishedList, Slot};
@@ -34,10 +33,10 @@ use crate::controller::observe::observed::Observed;
 use crate::controller::peering::budgets::BudgetStep;
 use crate::controller::peering::groups;
 use crate::controller::recovery::stragglers;
-use crate::controller::resources;
-use crate::controller::rollout::plan::{PlannedSlots, Step};
+use crate::controller::rollout::plan::{PlannedSlots, Step, VetoWrite};
 use crate::controller::status::events::{EventReason, Events, Reporting};
 use crate::labels;
+use crate::ledger::to_text;
 use crate::util::error_chain;
 use crate::util::retry::Failures;
 
@@ -133,6 +132,7 @@ impl Execution<'_> {
             Write::Order(permit) => self.permit(permit).boxed(),
             Write::Reminder(node) => self.remind(node).boxed(),
             Write::Guest(write) => self.guest(write).boxed(),
+            Write::Veto(write) => self.veto(write).boxed(),
             Write::Recall(stop) => self.stop_for_inspection(stop).boxed(),
         }
     }
@@ -196,14 +196,18 @@ impl Execution<'_> {
     async fn budget(&self, step: &BudgetStep) {
         let (BudgetStep::Write { id, .. } | BudgetStep::Remove { id, .. }) = step;
         let budget = format!("{}/{}", id.namespace, id.name);
-        let pods = Expected::of(&self.observed.snapshot.validators).pods(id);
-        let build = |list: &str, evictions| match self.plan.guests.drains.budgets.get(id) {
-            Some(budget) => resources::budget_with_guests(list, budget.least()),
-            None if self.plan.strict_budgets.contains(id) => resources::strict_disruption_budget(list, evictions, pods),
-            None => resources::disruption_budget_of(list, evictions, pods),
-        };
+        let build = |_: &str, evictions| self.plan.budget(&self.observed.snapshot, id, evictions);
         match apply::budget_of(&self.executor.client, step, build).await {
-            Ok(()) => {}
+            Ok(()) => {
+                if let Some(hold) = self.plan.rollout.drain_holds.get(id) {
+                    tracing::info!(
+                        budget,
+                        check = hold.check,
+                        "no eviction is allowed: {}",
+                        hold.wait.reason()
+                    );
+                }
+            }
             // A user's own budget of this name protects the validators as well.
             Err(error) if error.is_conflict() => {
                 let error = &error as &dyn Error;
@@ -222,13 +226,21 @@ impl Execution<'_> {
     async fn slots(&self, network: &str, write: &PlannedSlots) {
         let seen = self.observed.snapshot.slots.get(network);
         let Executor { client, config, .. } = self.executor;
-        match apply::slots(client, &config.own_namespace, network, seen, write).await {
+        let record = self.plan.rollout.records.get(network);
+        match apply::slots_with_record(client, &config.own_namespace, network, seen, write, record).await {
             Ok(()) => log_slots(seen.map_or(&[], |lease| &lease.slots), &write.slots),
             Err(error) => {
                 let lease = labels::slots_lease_name(network);
                 let lines = seen.map_or(&lines::FIRST_SLOTS, |_| &lines::SLOTS);
                 unwritten::log(self.failures, &error, Subject::Lease(&lease), lines);
             }
+        }
+    }
+
+    async fn veto(&self, VetoWrite { node, pod, veto }: &VetoWrite) {
+        let annotations = serde_json::json!({ labels::VETO: veto.as_ref().map(to_text) });
+        if let Err(error) = apply::annotate(&self.executor.client, &node.namespace, pod, annotations).await {
+            unwritten::log(self.failures, &error, Subject::Validator(node), &lines::VETO);
         }
     }
 
@@ -276,7 +288,13 @@ impl Execution<'_> {
             self.events
                 .report(node, EventType::Warning, reason, "Halt", halts.clone());
         }
-        if let Some((reason, action, note)) = self.event_of(step) {
+        if let Some((reason, action, mut note)) = self.event_of(step) {
+            if let Step::Restart(slot) | Step::ApplyTemplate(slot) = step
+                && slot.voting
+                && hearings::are_all_silent(self.observed, self.plan, slot)
+            {
+                note.push_str("; no sidecar tells which votes it hears, so only pods and specs decided");
+            }
             let reason = reason.as_str();
             tracing::info!(validator = %node, reason, "rolling update: {note}");
             self.events.report(node, EventType::Normal, reason, action, note);
@@ -298,8 +316,11 @@ impl Execution<'_> {
             .chain([slot.node.namespace.as_str()])
             .collect();
         let now = self.observed.snapshot.now;
+        // Before the pods are read: a blocked port makes this take seconds.
+        let hearings = hearings::ask_again(self.observed, self.plan, slot).await;
         let seen = caches.observe_now(client, &namespaces, now).await?;
         let mut seen = self.observed.with_objects_of(seen);
+        seen.hearings = Some(hearings.into());
         self.executor.answers.mark(&mut seen.snapshot);
         if !introductions::are_current(&seen, slot, &namespaces).await {
             return Err(ApplyError::Outdated);

@@ -12,6 +12,7 @@ pub mod decide;
 mod decide_tests;
 mod execute;
 pub mod group_metrics;
+mod hearings;
 mod introductions;
 mod live;
 mod maintenance;
@@ -20,6 +21,7 @@ mod node_metrics;
 pub mod order;
 mod pace;
 mod probing;
+mod rollouts;
 mod servers;
 pub(crate) mod shared_seeds;
 mod sidecars;
@@ -90,6 +92,7 @@ pub async fn run(executor: Executor) {
         ledgers: Scheduler::spawn(&mut reporters, changed.clone()),
         maintenance: Scheduler::spawn(&mut reporters, changed.clone()),
         introductions: Scheduler::spawn(&mut reporters, changed.clone()),
+        hearings: Scheduler::spawn(&mut reporters, changed.clone()),
         checkups: Scheduler::spawn(&mut reporters, changed),
         events,
         decided,
@@ -181,6 +184,7 @@ async fn run_cycle(
     log_observed(&observed.snapshot, logged);
     let mut plan = make_plan(&observed, &executor.config.options);
     outputs.maintenance.ask(maintenance::targets(&observed, &plan));
+    outputs.hearings.ask(hearings::targets(&observed, &plan));
     let reports = Arc::new(plan.take_reports(&observed));
     let (metrics, nodes) = (&executor.config.metrics, executor.caches.nodes());
     let slots = observed.snapshot.slots.values().map(|lease| lease.slots.len()).sum();
@@ -221,6 +225,7 @@ fn observe(executor: &Executor, now: Timestamp, claims: &mut VolumeReader, outpu
         &outputs.introductions.answers(),
     );
     outputs.introductions.ask(introductions::targets(&observed));
+    observed.hearings = Some(outputs.hearings.answers());
     observed.checkups = outputs.checkups.answers();
     outputs.checkups.ask(checkups::targets(observed.all_examined()));
     if options.probe_interval().is_some() {
@@ -244,6 +249,7 @@ struct Outputs {
     ledgers: Scheduler<live::Ledgers>,
     maintenance: Scheduler<maintenance::Maintenance>,
     introductions: Scheduler<introductions::Introductions>,
+    hearings: Scheduler<hearings::Listening>,
     checkups: Scheduler<checkups::Examination>,
 }
 

@@ -14,7 +14,7 @@ use super::decide::{ListRemoval, ListWrite, Plan, RecordWrite};
 use crate::controller::guests::GuestWrite;
 use crate::controller::peering::budgets::BudgetStep;
 use crate::controller::recovery::{StartPermit, StopForInspection};
-use crate::controller::rollout::plan::{PlannedSlots, SlotPlan, Step};
+use crate::controller::rollout::plan::{PlannedSlots, SlotPlan, Step, VetoWrite};
 use crate::peers::NodeId;
 
 /// Concurrent writes of one kind.
@@ -36,6 +36,7 @@ pub enum Write<'a> {
     Reminder(&'a NodeId),
     Recall(&'a StopForInspection),
     Guest(&'a GuestWrite),
+    Veto(&'a VetoWrite),
 }
 
 /// Makes one write. It handles its own failure.
@@ -58,6 +59,7 @@ pub async fn execute<'a, 'w>(plan: &'a Plan, patience: BoxFuture<'w, ()>, write:
         all(each(&plan.removals, Write::Removal, write)),
         all(each(&plan.budgets, Write::Budget, write)),
         slots,
+        all(each(&plan.rollout.vetoes, Write::Veto, write)),
         all(each(&plan.recovery.orders, Write::Order, write)),
         all(each(&plan.recovery.reminders, Write::Reminder, write)),
         all(each(&plan.recovery.stops, Write::Recall, write)),

@@ -51,6 +51,7 @@ pub(super) mod lines {
     pub(crate) const RECALL: Lines = Lines(Level::WARN, Some("halted validator changed meanwhile; decided again"), "pod not replaced for a comparison of ledgers; tried again", "pod still not replaced");
     pub(crate) const UPGRADES: Lines = Lines(Level::ERROR, Some("pod changed meanwhile; decided again"), "upgrades not written on a pod, which needs the right to patch pods; tried again", "upgrades still not written");
     pub(crate) const GUEST: Lines = Lines(Level::ERROR, Some("StatefulSet or pod changed meanwhile; decided again"), "annotation not written on a joined StatefulSet or its pod; tried again", "annotation still not written");
+    pub(crate) const VETO: Lines = Lines(Level::WARN, Some("pod changed meanwhile; decided again"), "veto not written on a pod, so `stellar-operator peers` does not show it; tried again", "veto still not written");
     pub(crate) const STEP: Lines = Lines(Level::WARN, Some("rolling update: changed meanwhile; decided again"), "rolling update failed; tried again, and discovery goes on", "rolling update still fails");
 }
 

@@ -100,8 +100,13 @@ pub(super) fn of(
     let awaited = budget
         .and_then(|budget| budget.awaited.as_ref())
         .filter(|awaited| **awaited != validator.id || !validator.is_voting());
-    if let Some((awaited, command)) = awaited.zip(turns::deletion(validator)) {
-        state.message += &format!("; a drain waits until {awaited} votes and is Ready; to move it anyway: {command}");
+    let is_closed = budget.is_some_and(|budget| observed.guest_budgets.get(&validator.list) >= Some(&budget.pods));
+    let until = match awaited {
+        Some(awaited) => Some(format!("{awaited} votes and is Ready")),
+        None => is_closed.then(|| "its network can spare it".to_owned()),
+    };
+    if let Some((until, command)) = until.zip(turns::deletion(validator)) {
+        state.message += &format!("; a drain waits until {until}; to move it anyway: {command}");
     }
     let findings = report.iter().flat_map(|report| &report.conditions);
     let findings = findings.filter(|one| !guest.is_restarted_alone() || one.condition() == ConditionType::Reachable);

@@ -6,7 +6,7 @@
 use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::controller::model::budget::{Expected, selects};
+use crate::controller::model::budget::Expected;
 use crate::controller::model::guest::Presence;
 use crate::controller::model::options::Options;
 use crate::controller::model::snapshot::{ListId, Snapshot};
@@ -55,38 +55,23 @@ impl Drains {
     }
 }
 
-/// `limits` are the evictions that organisations allow.
+/// `evictions` tells how many of a limit a list allows now.
 pub(crate) fn plan(
     snapshot: &Snapshot,
     options: &Options,
     pods: &GuestPods<'_>,
-    limits: &BTreeMap<ListId, u32>,
+    mut evictions: impl FnMut(&ListId, u32) -> u32,
 ) -> Drains {
     let (mut drains, nodes) = (Drains::default(), LazyCell::new(|| Expected::of(&snapshot.validators)));
-    let is_covered = |pod: &GuestPod<'_>| pod.guest.is_protected() && pod.guest.owes_vote();
     for (id, list) in &pods.lists {
-        let covered: Vec<&GuestPod<'_>> = list.pods.iter().filter(|pod| is_covered(pod)).collect();
+        let covered: Vec<&GuestPod<'_>> = list.covered().collect();
         if covered.is_empty() || options.no_disruption_budgets {
             continue;
         }
         let selected = covered.iter().filter(|pod| is_selected(pod, list));
         drains.selected.extend(selected.map(|pod| pod.validator.uid.clone()));
-        // Kubernetes takes these two kinds for healthy, or does not miss them.
-        let hidden = covered
-            .iter()
-            .find(|pod| pod.guest.budget.is_some() && pod.guest.ready_since.is_some() && !pod.presence.is_up());
-        let members = list.group.iter().flat_map(|group| group.own_members());
-        let members = members
-            .filter(|member| !member.record.never_voted)
-            .map(|member| member.validator);
-        let absent: Vec<_> = members.filter(|one| !one.is_voting()).collect();
-        let uncounted = absent
-            .iter()
-            .find(|one| !selects(one) && !pods.get(one).as_ref().is_some_and(is_covered));
-        let evictions = match hidden.is_some() || uncounted.is_some() {
-            true => 0,
-            false => limits.get(*id).copied().unwrap_or(1),
-        };
+        let mut members = list.group.iter().flat_map(|group| group.own_members());
+        let absent = members.find(|member| !member.record.never_voted && !member.validator.is_voting());
         let missed = covered
             .iter()
             .find(|pod| !pod.presence.is_up() || pod.guest.ready_since.is_none());
@@ -94,10 +79,10 @@ pub(crate) fn plan(
             pods: nodes
                 .pods(id)
                 .saturating_add(u32::try_from(covered.len()).unwrap_or(u32::MAX)),
-            evictions,
+            evictions: evictions(id, 1),
             awaited: missed
                 .map(|pod| pod.validator)
-                .or(absent.first().copied())
+                .or(absent.map(|member| member.validator))
                 .map(|one| one.id.clone()),
         };
         drains.budgets.insert((*id).clone(), budget);

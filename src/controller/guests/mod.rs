@@ -10,8 +10,6 @@ pub(crate) mod restarts;
 #[cfg(test)]
 mod restarts_tests;
 #[cfg(test)]
-mod simulator;
-#[cfg(test)]
 mod tests;
 pub(crate) mod turns;
 

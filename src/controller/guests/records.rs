@@ -68,7 +68,10 @@ fn proven(validator: &Validator, guest: &Guest, is_current: bool) -> Option<Prov
     let approved = guest
         .new_role(pod)
         .filter(|role| validator.approved == Some(approval(validator, role)));
-    proven.role = approved.or(proven.role).or_else(|| guest.role());
+    proven.role = approved.or(proven.role);
+    if proven.role.is_none() && !guest.had_unknown_role() {
+        proven.role = guest.role();
+    }
     if let Some(pod) = pod.filter(|_| is_current && workload.observed && guest.presence(pod).is_up()) {
         if proven.revision != pod.revision {
             proven.earlier = std::mem::replace(&mut proven.revision, pod.revision.clone());

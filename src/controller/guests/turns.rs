@@ -5,13 +5,14 @@ use std::collections::BTreeMap;
 use super::condition::{GuestCondition, says};
 use super::{records, restarts};
 use crate::controller::model::conditions::{RolloutStalled, UpdatePending};
-use crate::controller::model::guest::Protection;
+use crate::controller::model::guest::{Protection, Role};
 use crate::controller::model::options::Options;
 use crate::controller::model::severity::Severity::{NeedsPerson, Waiting};
 use crate::controller::model::snapshot::{Slot, Snapshot, Validator};
 use crate::controller::model::times::is_past;
+use crate::controller::rollout::gate::{Hold, WayOut};
 use crate::controller::rollout::guest_pods::{GuestPod, GuestPods};
-use crate::controller::rollout::plan::SlotPlan;
+use crate::controller::rollout::plan::RolloutPlan;
 use crate::controller::rollout::progress::{deadline, failed_lately, is_triggered};
 use crate::controller::rollout::wait::{Need, Wait, pause};
 use crate::labels;
@@ -30,7 +31,7 @@ pub(crate) fn plan(
     options: &Options,
     pods: &GuestPods<'_>,
     needs: &BTreeMap<NodeId, Vec<Need>>,
-    slots: &BTreeMap<String, SlotPlan>,
+    rollout: &RolloutPlan,
 ) -> BTreeMap<String, Turn> {
     let all = pods
         .lists
@@ -39,9 +40,10 @@ pub(crate) fn plan(
     let turns = all.filter_map(|(list, pod)| {
         let validator = pod.validator;
         let need = needs.get(&validator.id).and_then(|needs| needs.first());
-        let refusal = slots.get(&list.lease).and_then(|plan| plan.waiting.get(&validator.id));
+        let hold = rollout.holds.get(&validator.id);
+        let wait = hold.map(|hold| &hold.wait).or(need.and_then(|need| need.wait.as_ref()));
         let is_free = need.is_some_and(|need| need.wait.is_none());
-        let is_cure = is_free && !pod.presence.is_up() && (pod.needs_repair() || refusal.is_none());
+        let is_cure = is_free && !pod.presence.is_up() && (pod.needs_repair() || hold.is_none());
         let unreadable = || {
             need.and(snapshot.slots.get(&list.lease))
                 .filter(|lease| !lease.readable)?;
@@ -54,9 +56,10 @@ pub(crate) fn plan(
         let condition = of_role(pod)
             .filter(|_| !is_cure)
             .or_else(unreadable)
-            .or_else(|| of_person(snapshot, validator, need?))
+            .or_else(|| of_person(snapshot, validator, wait?))
+            .or_else(|| rollout.unheard.contains(&validator.id).then(unheard))
             .or_else(|| Some(of_slot(snapshot, options, pod, slot_of(snapshot, validator)?, is_cure)))
-            .or_else(|| need.and_then(|_| of_wait(validator, refusal)))
+            .or_else(|| need.and_then(|_| of_wait(validator, wait, hold)))
             .or_else(|| of_end(pod))?;
         Some((validator.uid.clone(), Turn { condition, is_cure }))
     });
@@ -90,14 +93,18 @@ pub(super) fn deletion(validator: &Validator) -> Option<String> {
 }
 
 fn of_role(GuestPod { validator, guest, .. }: &GuestPod<'_>) -> Option<GuestCondition> {
-    let (new, old) = (guest.new_role(validator.pod.as_ref())?, guest.proven_role()?);
-    let change = match (&new.key, &old.key) {
-        _ if new.network != old.network => {
+    let new = guest.new_role(validator.pod.as_ref())?;
+    let change = match (guest.proven_role(), &new.key) {
+        (None, Some(key)) => {
+            format!("has the key {key}. The old one had another template, and no sidecar to tell its key")
+        }
+        (None, None) => "is a watcher. The old one had another template, and no sidecar to tell its role".to_owned(),
+        (Some(old), _) if new.network != old.network => {
             format!("is on {}, and the old one was not", validator.network.display_name())
         }
-        (Some(new), Some(old)) => format!("has the key {new}, and the old one had {old}"),
-        (Some(_), None) => "is a validator, and the old one was a watcher".to_owned(),
-        (None, _) => "is a watcher, and the old one was a validator".to_owned(),
+        (Some(Role { key: Some(old), .. }), Some(new)) => format!("has the key {new}, and the old one had {old}"),
+        (Some(_), Some(_)) => "is a validator, and the old one was a watcher".to_owned(),
+        (Some(_), None) => "is a watcher, and the old one was a validator".to_owned(),
     };
     let why = format!("its new pod {change}. Roll the change back, or approve it");
     let wait = restarts::annotation(
@@ -109,8 +116,8 @@ fn of_role(GuestPod { validator, guest, .. }: &GuestPod<'_>) -> Option<GuestCond
     Some(says(NeedsPerson, "IdentityChanged", wait.reason()))
 }
 
-fn of_person(snapshot: &Snapshot, validator: &Validator, need: &Need) -> Option<GuestCondition> {
-    let Some(Wait::ForPerson(why)) = &need.wait else {
+fn of_person(snapshot: &Snapshot, validator: &Validator, wait: &Wait) -> Option<GuestCondition> {
+    let Wait::ForPerson(why) = wait else {
         return None;
     };
     let reason = pause(snapshot, validator).map_or(UpdatePending::WaitsForPerson, |_| UpdatePending::Paused);
@@ -149,13 +156,21 @@ fn of_slot(snapshot: &Snapshot, options: &Options, pod: &GuestPod<'_>, slot: &Sl
     says(NeedsPerson, RolloutStalled::DeadlineExceeded.into(), message)
 }
 
-fn of_wait(validator: &Validator, refusal: Option<&String>) -> Option<GuestCondition> {
-    let why = refusal.map_or("it waits for its slot", String::as_str);
-    let message = format!(
-        "{}; {why}; to replace it anyway: {}",
+fn unheard() -> GuestCondition {
+    let message = "its new pod follows the ledger, but the others do not hear its votes, and wait. If it stays so, roll the change back";
+    says(Waiting, UpdatePending::Rolling.into(), message)
+}
+
+fn of_wait(validator: &Validator, wait: Option<&Wait>, hold: Option<&Hold>) -> Option<GuestCondition> {
+    let mut message = format!(
+        "{}; {}",
         cause(validator),
-        deletion(validator)?
+        wait.map_or("it waits for its slot", Wait::reason)
     );
+    let has_command = hold.is_some_and(|hold| matches!(hold.way_out, WayOut::Override | WayOut::Approval(_)));
+    if !has_command {
+        message += &format!("; to replace it anyway: {}", deletion(validator)?);
+    }
     Some(says(Waiting, UpdatePending::WaitsForTurn.into(), &message))
 }
 

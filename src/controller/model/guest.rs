@@ -30,6 +30,8 @@ pub(crate) struct GuestSet {
     pub(crate) protection: Option<Protection>,
     /// The `partition` of the update strategy that the protection replaced.
     pub(crate) partition: u64,
+    /// Whether the upgrade that brought the label changed nothing else.
+    pub(crate) is_only_labelled: bool,
     /// Its `minReadySeconds`.
     pub(crate) min_ready: Duration,
     /// The digest of a request for a restart that the operator has not acted on.
@@ -111,7 +113,8 @@ impl Guest {
 
     /// Whether the others count on its vote. A new role counts only once a person has approved it.
     pub(crate) fn owes_vote(&self) -> bool {
-        self.proven_role().map_or(!self.is_watcher(), |role| role.key.is_some())
+        self.proven_role()
+            .map_or(!self.is_watcher() || self.had_unknown_role(), |role| role.key.is_some())
     }
 
     pub(crate) fn is_protected(&self) -> bool {
@@ -136,10 +139,23 @@ impl Guest {
         self.proven.as_ref().filter(|_| self.is_protected())?.role.as_ref()
     }
 
-    /// What this pod is, if the one before was something else.
+    /// Whether it was last up without the sidecar, and its template has changed in more than the label. Only a person knows then
+    /// whether a new pod has the old key and role.
+    pub(crate) fn had_unknown_role(&self) -> bool {
+        let was_bare = self
+            .proven
+            .as_ref()
+            .is_some_and(|proven| proven.revision.is_some() && proven.role.is_none());
+        was_bare && self.is_protected() && !self.set.is_only_labelled
+    }
+
+    /// What this pod is, if the one before was something else, or may have been.
     pub(crate) fn new_role(&self, pod: Option<&Pod>) -> Option<Role> {
-        let (before, standing) = (self.proven_role()?, self.standing_of(pod)?);
-        let core = standing.core.as_ref().filter(|_| standing.state.serves())?;
+        let standing = self.standing_of(pod).filter(|standing| standing.state.serves())?;
+        if self.had_unknown_role() {
+            return self.role();
+        }
+        let (before, core) = (self.proven_role()?, standing.core.as_ref()?);
         // Alone on another network, stellar-core never shows whether it validates.
         let role = Role::of(core, core.is_validator.unwrap_or(before.key.is_some()));
         (role != *before).then_some(role)

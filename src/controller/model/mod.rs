@@ -6,12 +6,14 @@
 //! `budget` counts the pods that a disruption budget should find. `organisation` is what is known of the other
 //! validators of a home domain. `troubles` are those of volumes and old releases. `severity` rates each condition.
 //! `node` is a StellarNode with its whole spec, `guest` a user's own StatefulSet, and `roster` has the record of each validator.
+//! `hearing` is what each stellar-core hears of the others, and `rollout` what a Lease remembers beyond its slots.
 //! [`published_settings`] lets `stellar-operator peers` decide as the operator does.
 
 pub(crate) mod budget;
 pub mod conditions;
 pub(crate) mod consumer;
 pub(crate) mod guest;
+pub(crate) mod hearing;
 pub(crate) mod ledger_note;
 pub(crate) mod node;
 pub mod options;
@@ -20,6 +22,7 @@ pub(crate) mod plan_text;
 pub mod published_settings;
 pub mod quorum;
 pub mod records;
+pub(crate) mod rollout;
 pub(crate) mod roster;
 pub mod scope;
 pub(crate) mod severity;

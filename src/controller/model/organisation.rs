@@ -17,8 +17,6 @@ pub(crate) struct Affiliation {
     pub(crate) wanted: Arc<Members>,
     /// The keys on which its pod reports; `None` for a pod that reports on none, such as one of an earlier release.
     pub(crate) running: Option<BTreeSet<String>>,
-    /// The annotation [`RESTART_ANYWAY`](crate::labels::RESTART_ANYWAY).
-    pub(crate) anyway: Option<String>,
     pub(crate) stored: OrganisationStatus,
 }
 

@@ -8,8 +8,10 @@ use std::sync::{Arc, LazyLock};
 use ahash::AHashMap;
 
 use super::guest::Guest;
+use super::hearing::Veto;
 use super::ledger_note::LedgerCondition;
 use super::organisation::{Affiliation, Heard};
+use super::rollout::Update;
 use super::snapshot::Validator;
 use super::starts::{Pace, Request, Start};
 use super::troubles::Examined;
@@ -51,6 +53,11 @@ pub(crate) struct Details {
     pub(crate) upgrades: Shared<Votes>,
     /// `None` unless its spec or its pod names a validator of its home domain.
     pub(crate) organisation: Option<Affiliation>,
+    /// The annotation [`RESTART_ANYWAY`](crate::labels::RESTART_ANYWAY).
+    pub(crate) anyway: Option<String>,
+    pub(crate) veto: Option<Arc<Veto>>,
+    /// `None` unless the template of a StellarNode is of another spec than the present one.
+    pub(crate) update: Option<Arc<Update>>,
     pub(crate) answers: Answers,
 }
 

@@ -105,7 +105,11 @@ impl Converted {
             let set = key.and_then(|key| QuorumSet::of_validator(&node.spec, key));
             set.map(|set| only_copy(&mut interned.quorum_sets, Arc::new(set)))
         };
-        let details = details::of(node, &validator.network, cached, from.pod.as_deref());
+        let mut details = details::of(node, &validator.network, cached, from.pod.as_deref());
+        details.update = from
+            .workload
+            .as_ref()
+            .and_then(|stored| details::update(whole, &hash, stored));
         votes::outdate_template(&mut validator, &details.upgrades, from.workload.as_deref());
         Some(Self {
             record: Record::new(validator, details),

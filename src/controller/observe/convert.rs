@@ -19,6 +19,7 @@ use crate::controller::exclusivity::shared_keys::{announced_key, reported_key};
 use crate::controller::model::conditions::ConditionType;
 use crate::controller::model::node::Node;
 use crate::controller::model::quorum::{MadeQuorum, declared_key};
+use crate::controller::model::rollout::RolloutRecord;
 use crate::controller::model::snapshot::{
     ListId, MemberRecord, Pod, PublishedBudget, PublishedList, SlotLease, Validator, Workload,
 };
@@ -406,6 +407,11 @@ fn own_json<T: DeserializeOwned + Default>(annotations: &BTreeMap<String, String
         .unwrap_or_default()
 }
 
+/// The record in the Lease with the slots; `None` if it has none, or a damaged one.
+pub(super) fn rollout_record(object: &Lease) -> Option<RolloutRecord> {
+    serde_json::from_str(object.annotations().get(labels::ROLLOUT)?).ok()
+}
+
 /// Converts the Lease with the slots of a network. A Lease that is damaged blocks all slots until a person deletes it.
 pub fn slot_lease(object: &Lease) -> SlotLease {
     let annotations = object.annotations();
@@ -413,9 +419,10 @@ pub fn slot_lease(object: &Lease) -> SlotLease {
         None => Some(Vec::new()),
         Some(json) => serde_json::from_str(json).ok(),
     };
+    let is_record_damaged = annotations.contains_key(labels::ROLLOUT) && rollout_record(object).is_none();
     SlotLease {
         resource_version: object.resource_version(),
-        readable: slots.is_some() && is_ours(object.labels()),
+        readable: slots.is_some() && !is_record_damaged && is_ours(object.labels()),
         created: object.creation_timestamp().map(|time| time.0),
         slots: slots.unwrap_or_default(),
         served: own_json(annotations, labels::SLOTS_SERVED),

@@ -5,12 +5,18 @@ use std::sync::Arc;
 use kube::ResourceExt as _;
 
 use super::cached_node::CachedNode;
+use super::convert::json_annotation;
 use super::{organisations, starts, troubles, votes};
+use crate::controller::model::hearing::Veto;
 use crate::controller::model::ledger_note::LedgerCondition;
+use crate::controller::model::node::Node;
+use crate::controller::model::rollout::Update;
 use crate::controller::model::roster::{Answers, Details, VolumeState};
 use crate::controller::model::starts::Request;
+use crate::controller::resources::hash_without_quorum;
 use crate::crd::{Network, StellarNode, StorageConfig, StorageMode};
-use crate::kubernetes::watched::Pod;
+use crate::kubernetes::stored::built_from;
+use crate::kubernetes::watched::{Pod, StatefulSet};
 use crate::labels;
 
 /// `cached` has the added fields of the node; a node from a released function has none.
@@ -34,6 +40,24 @@ pub(super) fn of(node: &StellarNode, network: &Network, cached: Option<&CachedNo
         .into(),
         upgrades: votes::of(node, cached.map(|cached| &cached.added), pod).into(),
         organisation: cached.and_then(|cached| organisations::affiliation(cached, pod)),
+        anyway: node.annotations().get(labels::RESTART_ANYWAY).cloned(),
+        veto: veto(pod),
+        update: None,
         answers: Answers::default(),
     }
+}
+
+pub(super) fn veto(pod: Option<&Pod>) -> Option<Arc<Veto>> {
+    json_annotation(pod?.annotations(), labels::VETO).map(Arc::new)
+}
+
+/// `hash` is the spec hash of the node.
+pub(super) fn update(node: Node<'_>, hash: &str, stored: &StatefulSet) -> Option<Arc<Update>> {
+    if built_from(stored) == Some(hash) {
+        return None;
+    }
+    Some(Arc::new(Update {
+        from: stored.of_template(labels::SPEC_HASH_WITHOUT_QUORUM).cloned(),
+        to: hash_without_quorum(&node.base.spec, node.added),
+    }))
 }

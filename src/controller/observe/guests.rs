@@ -81,6 +81,8 @@ pub(super) fn records(
             let mut guest = guest(set, Arc::clone(&shared), ordinal, pod.as_deref());
             guest.runs |= !own.is_empty();
             let mut record = record(validator(id, list, set, pod.as_deref(), &guest), guest);
+            record.details.anyway = set.annotations().get(labels::RESTART_ANYWAY).cloned();
+            record.details.veto = super::details::veto(pod.as_deref());
             explain(&mut record.validator, Some(set), pod.as_deref(), events);
             records.push(record);
         }
@@ -162,6 +164,7 @@ fn guest_set(set: &StatefulSet, list: &str, places: &Places, claimed_by: Option<
             && (held.is_some() || !is_asked),
         claimed_by,
         partition: held.as_ref().map_or(0, |held| partition(&held.strategy)),
+        is_only_labelled: held.as_ref().is_some_and(|held| held.is_only_labelled),
         min_ready: notes::min_ready(set),
         protection: held.map(|held| {
             if is_asked {

@@ -4,17 +4,20 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use jiff::Timestamp;
+use kube::ResourceExt as _;
 
 use super::assemble::Objects;
 use super::cached_node::CachedNode;
 use super::server_pods::{self, ServerPods};
-use super::{consumers, guests, organisations, troubles, votes};
+use super::{consumers, convert, guests, organisations, troubles, votes};
 use crate::controller::exclusivity::shared_keys::{self, SharedKey};
 use crate::controller::model::conditions::Finding;
 use crate::controller::model::consumer::Consumer;
 use crate::controller::model::guest::Guest;
+use crate::controller::model::hearing::Hearings;
 use crate::controller::model::options::Spacing;
 use crate::controller::model::organisation::{Heard, MaintenanceReports};
+use crate::controller::model::rollout::RolloutRecord;
 use crate::controller::model::roster::{Answers, Details, Roster};
 use crate::controller::model::snapshot::{ListId, Snapshot, Validator};
 use crate::controller::model::starts::{Live, Pace, Start};
@@ -22,6 +25,7 @@ use crate::controller::model::troubles::{Checkups, Examined};
 use crate::controller::model::volumes::Volumes;
 use crate::controller::model::votes::Program;
 use crate::crd::RecoveryStatus;
+use crate::labels;
 use crate::ledger::introduction::Introduction;
 use crate::ledger::start::Started;
 use crate::peers::NodeId;
@@ -43,6 +47,10 @@ pub struct Observed {
     pub(crate) strict_budgets: BTreeMap<ListId, u32>,
     /// The disruption budgets that cover guests, with the pods that each keeps.
     pub(crate) guest_budgets: BTreeMap<ListId, u32>,
+    /// The record of each Lease that was read, by the key of its slots. An earlier release wrote none.
+    pub(crate) rollouts: BTreeMap<String, Option<RolloutRecord>>,
+    /// `None` in a program that asks no pod.
+    pub(crate) hearings: Option<Shared<Hearings>>,
     /// The condition `Reachable` of each validator that has one; `None` without `--probe-peers`.
     pub(crate) probes: Option<BTreeMap<NodeId, Finding>>,
     /// The validators whose pod reports the same public key as another pod.
@@ -69,6 +77,8 @@ impl Observed {
             programs: Vec::new(),
             strict_budgets: BTreeMap::new(),
             guest_budgets: BTreeMap::new(),
+            rollouts: BTreeMap::new(),
+            hearings: None,
             probes: None,
             shared_keys: BTreeMap::new(),
             servers: BTreeMap::new(),
@@ -107,7 +117,14 @@ impl Observed {
     /// What these objects say. `nodes` are their StellarNodes with every field. The caller adds claims and answers.
     pub(crate) fn from_objects(objects: &Objects, nodes: &[Arc<CachedNode>], now: Timestamp) -> Self {
         let (snapshot, roster) = objects.snapshot_of(nodes, now);
+        let rollouts = objects.leases.iter().filter_map(|lease| {
+            Some((
+                lease.labels().get(labels::NETWORK)?.clone(),
+                convert::rollout_record(lease),
+            ))
+        });
         let mut observed = Self {
+            rollouts: rollouts.collect(),
             consumers: consumers::find(nodes, &objects.pods),
             programs: votes::programs(nodes, &objects.pods),
             strict_budgets: organisations::strict_budgets(&snapshot, objects),
@@ -210,6 +227,8 @@ impl Observed {
             shared_keys: newer.shared_keys,
             servers: newer.servers,
             examined: newer.examined,
+            rollouts: newer.rollouts,
+            hearings: self.hearings.clone(),
             consumers: self.consumers.clone(),
             volumes: self.volumes.clone(),
             probes: self.probes.clone(),

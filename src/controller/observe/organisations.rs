@@ -21,7 +21,6 @@ pub(super) fn affiliation(node: &CachedNode, pod: Option<&Pod>) -> Option<Affili
     (running.is_some() || !node.organisation().is_empty()).then(|| Affiliation {
         wanted: Arc::clone(node.organisation()),
         running: running.map(|text| members_of(text)),
-        anyway: node.annotations().get(labels::RESTART_ANYWAY).cloned(),
         stored: node.added.status.organisation.clone().unwrap_or_default(),
     })
 }

@@ -22,14 +22,9 @@ use super::model::roster::Roster;
 use super::model::severity::Severity;
 use super::model::snapshot::{Cause, ListId, Slot, Snapshot, Validator};
 use crate::crd::OrganisationStatus;
-use crate::labels;
 use crate::ledger::maintenance::{MAX_MEMBERS, Presence};
 use crate::peers::NodeId;
-use crate::util::digest;
 use colleagues::{Colleague, Directory, Place};
-
-/// Short enough to type.
-const HASH_LENGTH: usize = 12;
 
 /// What a cycle does for organisations, apart from the restarts that it holds back.
 #[derive(Debug, Default, PartialEq)]
@@ -37,19 +32,17 @@ pub(crate) struct OrganisationPlan {
     pub(crate) statuses: BTreeMap<NodeId, OrganisationStatus>,
     /// The validators with colleagues that only their own stellar-core can tell of.
     pub(crate) reporters: BTreeSet<NodeId>,
-    /// The validators whose restart waits only for their organisation.
-    pub(crate) held: BTreeMap<NodeId, Hold>,
-    /// The groups with validators of an organisation, and how many of their pods a drain may evict.
-    pub(crate) evictions: BTreeMap<ListId, u32>,
+    /// The lists with validators of an organisation. Their budgets are strict, and allow at most one eviction.
+    pub(crate) lists: BTreeSet<ListId>,
 }
 
 /// Why a restart waits.
-#[derive(Debug, PartialEq)]
-pub(crate) struct Hold {
-    /// The hash of its change.
-    pub(crate) change: String,
+#[derive(Debug)]
+pub(crate) struct Objection {
     pub(crate) severity: Severity,
     pub(crate) why: String,
+    /// Whether the status offers `restart-anyway`.
+    pub(crate) may_be_overridden: bool,
 }
 
 /// Judges the restarts and evictions of validators by their organisations.
@@ -75,58 +68,76 @@ impl<'a> OrganisationGuard<'a> {
         &self.roster.of(&validator.id).answers.maintenance
     }
 
-    /// Why a validator may not go down for the change with this hash, while others hold these slots.
-    pub(crate) fn holds(&self, validator: &Validator, cause: Cause, change: &str, slots: &[&Slot]) -> Option<Hold> {
-        let hold = |severity, why| {
-            Some(Hold {
-                change: change.to_owned(),
+    /// Why its organisation cannot spare a validator, while others hold these slots.
+    pub(crate) fn absence(&self, validator: &Validator, cause: Cause, slots: &[&Slot]) -> Option<Objection> {
+        let (affiliation, colleagues) = self.colleagues(validator)?;
+        if !self.votes(validator) {
+            if !interrupted::takes_turns(validator, &colleagues, self.spacing_for(cause)) {
+                return None;
+            }
+            let (severity, why) = interrupted::wait(validator, affiliation, self.snapshot.now)?;
+            return Some(Objection {
                 severity,
                 why,
-            })
-        };
-        let affiliation = self.roster.of(&validator.id).organisation.as_ref()?;
-        let heard = self.heard(validator);
-        let ledger = heard.report().and_then(|report| report.ledger);
-        let pod = validator.pod.as_ref();
-        // A pod can look unready and still vote.
-        let votes = pod.is_some() && (validator.is_voting() || ledger.is_some());
-        // With a uid, an approval that is in Git approves nothing in another cluster, or later.
-        let uid = pod.map_or(&validator.uid, |pod| &pod.uid);
-        let hash = digest::short_hex(format!("anyway {uid} {change}").as_bytes(), HASH_LENGTH);
-        if affiliation.anyway.as_ref() == Some(&hash) {
+                may_be_overridden: true,
+            });
+        }
+        let (severity, why) = obstacle(validator, affiliation, &colleagues, self.heard(validator), slots)?;
+        let is_unasked = self.is_unasked(validator, affiliation, &colleagues);
+        let severity = if is_unasked { Severity::Waiting } else { severity };
+        Some(Objection {
+            severity,
+            why,
+            may_be_overridden: !is_unasked,
+        })
+    }
+
+    /// Why it is too early for a voter.
+    pub(crate) fn turn(&self, validator: &Validator, cause: Cause) -> Option<Objection> {
+        let (affiliation, colleagues) = self.colleagues(validator)?;
+        if !self.votes(validator) {
             return None;
         }
-        let colleagues = self.directory.of(validator, affiliation, heard);
-        let spacing = if cause == Cause::SpecChanged {
+        let spacing = self.spacing_for(cause);
+        let why = turn::too_soon(validator, &colleagues, self.snapshot.now, spacing)
+            .or_else(|| turn::outside_window(validator, &colleagues, self.heard(validator).report()?, spacing))?;
+        // A plain window comes too soon to be worth the risk of overriding it.
+        let may_be_overridden = spacing != Spacing::NONE && !self.is_unasked(validator, affiliation, &colleagues);
+        Some(Objection {
+            severity: Severity::Waiting,
+            why,
+            may_be_overridden,
+        })
+    }
+
+    fn colleagues(&self, validator: &Validator) -> Option<(&'a Affiliation, Vec<Colleague<'a>>)> {
+        let affiliation = self.roster.of(&validator.id).organisation.as_ref()?;
+        Some((
+            affiliation,
+            self.directory.of(validator, affiliation, self.heard(validator)),
+        ))
+    }
+
+    /// A pod can look unready and still vote.
+    fn votes(&self, validator: &Validator) -> bool {
+        let reports_ledger = self
+            .heard(validator)
+            .report()
+            .is_some_and(|report| report.ledger.is_some());
+        validator.pod.is_some() && (validator.is_voting() || reports_ledger)
+    }
+
+    /// The answer may be that another one is down, so no person should override the wait before it.
+    fn is_unasked(&self, validator: &Validator, affiliation: &Affiliation, colleagues: &[Colleague<'_>]) -> bool {
+        matches!(self.heard(validator), Heard::NotAsked) && is_reporter(affiliation, colleagues)
+    }
+
+    fn spacing_for(&self, cause: Cause) -> Spacing {
+        if cause == Cause::SpecChanged {
             self.spacing
         } else {
             Spacing::NONE
-        };
-        let (severity, obstacle) = if !votes {
-            interrupted::wait(validator, affiliation, self.snapshot.now)
-                .filter(|_| interrupted::takes_turns(validator, &colleagues, spacing))?
-        } else if let Some(found) = obstacle(validator, affiliation, &colleagues, heard, slots) {
-            found
-        } else {
-            let wait = turn::too_soon(validator, &colleagues, self.snapshot.now, spacing);
-            let wait = wait.or_else(|| turn::outside_window(validator, &colleagues, heard.report()?, spacing))?;
-            // A plain window comes too soon to be worth the risk of overruling it.
-            if spacing == Spacing::NONE {
-                return hold(Severity::Waiting, wait);
-            }
-            (Severity::Waiting, wait)
-        };
-        // The answer may be that another one is down, so no person should overrule it unheard.
-        if votes && matches!(heard, Heard::NotAsked) && is_reporter(affiliation, &colleagues) {
-            return hold(Severity::Waiting, obstacle);
         }
-        let NodeId { namespace, name } = &validator.id;
-        let annotation = labels::RESTART_ANYWAY;
-        let why = format!(
-            "{obstacle}; to restart it anyway: kubectl annotate stellarnode {name} --namespace {namespace} --overwrite \
-             {annotation}={hash}"
-        );
-        hold(severity, why)
     }
 
     /// Whether the pod of a validator says that a checkpoint waits to be published.
@@ -160,8 +171,7 @@ impl<'a> OrganisationGuard<'a> {
                     .map(str::to_owned),
             };
             if validator.is_wanted() && colleagues.iter().any(|one| !one.is_retired()) {
-                let most = plan.evictions.entry(validator.list.clone()).or_insert(1);
-                *most = u32::from(status.missing.is_empty()).min(*most);
+                plan.lists.insert(validator.list.clone());
             }
             if status != OrganisationStatus::default() {
                 plan.statuses.insert(validator.id.clone(), status);

@@ -11,6 +11,7 @@ use crate::controller::peering::budgets::BudgetStep;
 use crate::controller::rollout::plan::Step;
 use crate::controller::samples::{at, list_id, member, pod, slot, snapshot, workload};
 use crate::crd::Network;
+use crate::labels;
 use crate::ledger::maintenance::MaintenanceReport;
 
 const PRIVATE: &str = "Ours ; 2026";
@@ -90,8 +91,11 @@ impl Cluster {
 
     fn holds_for(&self, cause: Cause) -> String {
         let guard = OrganisationGuard::new(&self.0.snapshot, &self.0.roster, self.0.spacing);
-        let reason = guard.holds(&self.0.snapshot.validators[0], cause, "change", &[]);
-        reason.map(|hold| hold.why).unwrap_or_default()
+        let first = &self.0.snapshot.validators[0];
+        match guard.absence(first, cause, &[]).or_else(|| guard.turn(first, cause)) {
+            Some(objection) if objection.may_be_overridden => format!("{} (may be overridden)", objection.why),
+            objection => objection.map(|objection| objection.why).unwrap_or_default(),
+        }
     }
 
     fn plan(&self) -> Plan {
@@ -117,8 +121,9 @@ impl Cluster {
         self.0.snapshot.slots.insert(network, lease);
     }
 
-    /// The evictions that the group's budget is to allow, and whether it is strict.
-    fn budget(&self) -> (u32, bool) {
+    /// The evictions that the group's budget is to allow, and whether it is strict. No slot closes it.
+    fn budget(&mut self) -> (u32, bool) {
+        self.validator(0).spec_hash = Some("old".to_owned());
         let (plan, list) = (self.plan(), list_id("stellar"));
         let most = plan.budgets.iter().find_map(|step| match step {
             BudgetStep::Write {
@@ -193,7 +198,7 @@ fn across_operators_a_template_waits_for_a_spaced_window_and_for_steady_colleagu
             (
                 48,
                 None,
-                "264 to 267, in about 18 min at 5 s a ledger; to restart it anyway",
+                "264 to 267, in about 18 min at 5 s a ledger (may be overridden)",
             ),
             (264, None, ""),
             (264, Some(136), ""),
@@ -345,7 +350,7 @@ fn a_person_can_give_the_change_to_a_validator_that_stopped_voting() {
         cluster.validator(0).pod.take_if(|_| !has_pod);
         let slots = |cluster: &Cluster| cluster.plan().slots.into_values().next().unwrap();
         let reason = slots(&cluster).waiting.into_values().next().unwrap();
-        cluster.affiliation().anyway = Some(reason.split_once("restart-anyway=").unwrap().1.to_owned());
+        cluster.details().anyway = Some(reason.split_once("restart-anyway=").unwrap().1.to_owned());
         assert_eq!(slots(&cluster).write.unwrap().slots.len(), 1);
     }
 }
@@ -365,7 +370,7 @@ fn under_one_operator_a_template_waits_only_on_the_networks_of_sdf() {
         cluster.0.spacing = Spacing { ledgers };
         pod(cluster.validator(2)).voting_since = Some(at(voting_since));
         assert_holds(network, &cluster, expected);
-        assert_eq!(cluster.plan().organisations.held.is_empty(), expected.is_empty());
+        assert_eq!(cluster.plan().rollout.holds.is_empty(), expected.is_empty());
         assert_eq!(cluster.holds_for(Cause::PeersChanged), "");
     }
 }
@@ -435,7 +440,7 @@ fn the_named_command_restarts_this_pod_for_this_change_alone() {
     let slots = |cluster: &Cluster| cluster.plan().slots.into_values().next().unwrap();
     let reason = slots(&cluster).waiting.into_values().next().unwrap();
     let command = "kubectl annotate stellarnode b --namespace stellar --overwrite stellar.org/restart-anyway=";
-    cluster.affiliation().anyway = Some(reason.split_once(command).unwrap().1.to_owned());
+    cluster.details().anyway = Some(reason.split_once(command).unwrap().1.to_owned());
     assert_eq!(slots(&cluster).write.unwrap().slots.len(), 1);
     cluster.validator(0).spec_hash = Some("newer".to_owned());
     assert_eq!(slots(&cluster).waiting.len(), 1);

@@ -30,9 +30,9 @@ pub enum BudgetStep {
 /// The evictions that some groups allow.
 type Limits = BTreeMap<ListId, u32>;
 
-/// Plans the changes of all budgets, and names those that are to be strict. Organisations limit the `evictions` of some
-/// groups, and some stored budgets are `strict`. While some StellarNode cannot be parsed, budgets of missing groups stay.
-/// It leaves out each budget that `has_guests`.
+/// Plans the changes of all budgets, and names those that are to be strict: the lists of `organisations`. Some stored budgets
+/// are `strict`. `evictions` tells how many of a limit a list allows now. While some StellarNode cannot be parsed, budgets of
+/// missing groups stay. It leaves out each budget that `has_guests`.
 ///
 /// Kubernetes evicts a pod that is not Ready under a strict budget only while another pod is. So a single validator that
 /// may go gets an ordinary one.
@@ -40,13 +40,12 @@ pub(crate) fn plan_with(
     snapshot: &Snapshot,
     options: &Options,
     groups: &[Group<'_>],
-    evictions: &Limits,
+    organisations: &BTreeSet<ListId>,
     strict: &Limits,
     has_guests: impl Fn(&ListId) -> bool,
+    mut evictions: impl FnMut(&ListId, u32) -> u32,
 ) -> (Vec<BudgetStep>, BTreeSet<ListId>) {
     let expected = LazyCell::new(|| Expected::of(&snapshot.validators));
-    let strictly = evictions.iter().filter(|(id, most)| expected.pods(id) > **most);
-    let strictly: BTreeSet<ListId> = strictly.map(|(id, _)| id.clone()).collect();
     let wanted: BTreeMap<&ListId, u32> = groups
         .iter()
         .filter(|group| {
@@ -54,8 +53,19 @@ pub(crate) fn plan_with(
                 && !has_guests(&group.id)
                 && (!group.nodes.is_empty() || group.other_network.iter().any(|one| selects(one)))
         })
-        .map(|group| (&group.id, *evictions.get(&group.id).unwrap_or(&options.max_unavailable)))
+        .map(|group| {
+            let limit = if organisations.contains(&group.id) {
+                1
+            } else {
+                options.max_unavailable
+            };
+            (&group.id, evictions(&group.id, limit))
+        })
         .collect();
+    let strictly = wanted
+        .iter()
+        .filter(|(id, most)| organisations.contains(**id) && expected.pods(id) > **most);
+    let strictly: BTreeSet<ListId> = strictly.map(|(id, _)| (*id).clone()).collect();
     let writes = wanted.iter().filter_map(|(id, most)| {
         let seen = snapshot.budgets.get(*id);
         let allows = match strictly.contains(*id) {

@@ -7,6 +7,7 @@ use serde_json::{Map, Value, json};
 
 use super::{containers, horizon_rpc, pod_settings};
 use crate::controller::model::node::Node;
+use crate::core_config::{parse_given, write};
 use crate::crd::{
     AddedSpec, GroupQuorum, HorizonConfig, KeySource, KnownPeersRef, Network, NodeType, PeersAs, RetentionPolicy,
     SorobanConfig, StellarNodeSpec, StorageConfig, StorageMode, ValidatorConfig,
@@ -87,6 +88,23 @@ pub(crate) fn hash_of(spec: &StellarNodeSpec, added: &AddedSpec) -> String {
         value["validatorConfig"]["seedSecretRef"] = Value::from("");
     }
     digest::short_hex(canonical(value).unwrap_or_default().to_string().as_bytes(), 16)
+}
+
+/// The same without peers and the quorum set. A restart that keeps this hash brings no version and no setting that could fail.
+pub(crate) fn hash_without_quorum(spec: &StellarNodeSpec, added: &AddedSpec) -> String {
+    let mut spec = spec.clone();
+    if let Some(config) = &mut spec.validator_config {
+        (config.quorum_set, config.quorum) = (None, None);
+        config.known_peers.clear();
+        if let Some(text) = &config.core_config
+            && let Ok(mut table) = parse_given("coreConfig", text)
+        {
+            // stellar-core refuses a smaller set without these two.
+            table.retain(|key, _| !matches!(key, "UNSAFE_QUORUM" | "FAILURE_SAFETY"));
+            config.core_config = (!table.is_empty()).then(|| write(&table));
+        }
+    }
+    hash_of(&spec, added)
 }
 
 /// Hash of the settings that a validator's quorum set is made from.

@@ -21,8 +21,8 @@ mod volume_name;
 
 pub use claim::ClaimStep;
 pub use compute::request_defaults;
-pub(crate) use hash::hash_of;
 pub use hash::quorum_hash;
+pub(crate) use hash::{hash_of, hash_without_quorum};
 use k8s_openapi::api::apps::v1::StatefulSet;
 use kube::{Resource as _, ResourceExt as _};
 pub use ownership::{Obstacle, OtherOwner, belonging, check_ours, check_owner, is_convertible, lacks};

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 
 use super::downward::{annotation_file, file};
 use super::pod_settings::{self, Parts};
-use super::{Subject, compute, containers, hash_of, quorum_hash, selector};
+use super::{Subject, compute, containers, hash_of, hash_without_quorum, quorum_hash, selector};
 use crate::core_config::pod_paths;
 use crate::crd::{StellarNodeSpec, StorageConfig, StorageMode};
 use crate::labels::{self, BASE_VOLUME, CONFIG_VOLUME, DATA_VOLUME, PEERS_VOLUME, SEED_VOLUME, TMP_VOLUME};
@@ -77,6 +77,10 @@ fn pod_annotations(subject: &Subject<'_>) -> BTreeMap<String, String> {
     // The operator decides by these, and sets them itself.
     annotations.retain(|name, _| !labels::is_annotation(name) && name != labels::START_PEERS);
     annotations.insert(labels::SPEC_HASH.to_owned(), hash_of(subject.spec, subject.added));
+    annotations.insert(
+        labels::SPEC_HASH_WITHOUT_QUORUM.to_owned(),
+        hash_without_quorum(subject.spec, subject.added),
+    );
     annotations.insert(labels::QUORUM_SET.to_owned(), quorum_hash(subject.spec));
     annotations.insert(labels::ARMS_UPGRADES.to_owned(), "true".to_owned());
     annotations.extend(containers::organisation(subject).map(|keys| (labels::ORGANISATION.to_owned(), keys)));

@@ -10,14 +10,12 @@ use std::rc::Rc;
 
 use jiff::Timestamp;
 
-use super::guest_pods::GuestPods;
 use super::older_sets;
 use super::quorums::{Effect, Quorums, has_older_set};
 use crate::controller::model::options::{Options, QuorumGuard};
 use crate::controller::model::snapshot::{Cause, ListId, Slot, Snapshot, Validator};
 use crate::controller::model::times::{is_credible, later};
 use crate::controller::model::volumes::Volumes;
-use crate::controller::organisation::OrganisationGuard;
 use crate::controller::peering::groups::Group;
 use crate::crd::Network;
 use crate::peers::NodeId;
@@ -29,8 +27,6 @@ pub struct Guard<'a> {
     options: &'a Options,
     groups: &'a [Group<'a>],
     volumes: &'a Volumes,
-    organisations: Option<&'a OrganisationGuard<'a>>,
-    guests: Option<&'a GuestPods<'a>>,
     known: RefCell<Known<'a>>,
 }
 
@@ -60,8 +56,6 @@ impl<'a> Guard<'a> {
             options,
             groups,
             volumes: &Volumes::Ignored,
-            organisations: None,
-            guests: None,
             known: RefCell::default(),
         }
     }
@@ -69,30 +63,6 @@ impl<'a> Guard<'a> {
     /// The same, with the claims that name the sets of running pods.
     pub(crate) fn with_volumes(self, volumes: &'a Volumes) -> Self {
         Self { volumes, ..self }
-    }
-
-    /// The same, with what organisations and archives need of their validators.
-    pub(crate) fn with_organisations(self, organisations: &'a OrganisationGuard<'a>) -> Self {
-        Self {
-            organisations: Some(organisations),
-            ..self
-        }
-    }
-
-    /// The same, with the guests whose pods the operator deletes.
-    pub(crate) fn with_guests(self, guests: &'a GuestPods<'a>) -> Self {
-        Self {
-            guests: Some(guests),
-            ..self
-        }
-    }
-
-    pub(super) fn guests(&self) -> Option<&'a GuestPods<'a>> {
-        self.guests
-    }
-
-    pub(super) fn organisations(&self) -> Option<&'a OrganisationGuard<'a>> {
-        self.organisations
     }
 
     /// Whether a voting validator may go down while the holders of the slots in `others` are down.

@@ -1,10 +1,17 @@
-//! Restarts: [`needs`] finds the validators that need one, [`slots`] decides which may go down now, and the result is a
-//! [`mod@plan`]. Pure.
+//! Restarts: [`needs`] finds the validators that need one, `gate` says whether a pod may stop now, [`slots`] gives and ends
+//! the slots, and the result is a [`mod@plan`]. Pure.
 //!
-//! `guard` holds back what the `quorums` of the others cannot spare, and warns by their `older_sets`, too. `progress`
-//! tracks a slot in use, `unavailable` finds the validators that do not vote or are about to go down, and `wait` names
-//! what a restart waits for. `guest_pods` adds the rules for the pods that the operator deletes.
+//! | module | what the gate and the slots learn from it |
+//! |---|---|
+//! | `guard`, `quorums`, `older_sets` | whom the quorum sets in the specs can spare |
+//! | `witnesses` | whom the running stellar-cores can spare |
+//! | `record` | which validators have got a change, and how they fare with it |
+//! | `guest_pods` | the state of each labelled pod that the operator deletes |
+//! | `unavailable` | which validators do not vote, or are about to go down |
+//! | `progress` | how far a slot is |
+//! | `wait` | what a restart waits for |
 
+pub(crate) mod gate;
 pub mod guard;
 pub(crate) mod guest_pods;
 #[cfg(test)]
@@ -18,6 +25,7 @@ pub(crate) mod progress;
 pub(crate) mod quorums;
 #[cfg(test)]
 mod quorums_tests;
+mod record;
 #[cfg(test)]
 mod shared_slots_tests;
 pub mod slots;
@@ -25,6 +33,7 @@ pub mod slots;
 mod slots_tests;
 pub(crate) mod unavailable;
 pub(crate) mod wait;
+pub(crate) mod witnesses;
 
 #[doc(hidden)]
 pub use crate::aliases::controller_rollout::*;

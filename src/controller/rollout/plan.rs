@@ -4,7 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use jiff::Timestamp;
 
-use crate::controller::model::snapshot::{ListId, Slot};
+use super::gate::Hold;
+use super::witnesses::AskedPod;
+use crate::controller::model::hearing::Veto;
+use crate::controller::model::rollout::RolloutRecord;
+use crate::controller::model::snapshot::{ListId, Pod, Slot};
 use crate::peers::NodeId;
 
 /// The desired content of a network's Lease, as in [`SlotLease`](crate::controller::model::snapshot::SlotLease).
@@ -32,6 +36,30 @@ pub struct SlotPlan {
     pub halting: BTreeMap<NodeId, String>,
     /// The reason why a validator that needs a restart has no slot.
     pub waiting: BTreeMap<NodeId, String>,
+}
+
+/// What the plans of all networks say beyond their slots.
+#[derive(Debug, Default, PartialEq)]
+pub(crate) struct RolloutPlan {
+    /// The record that goes into each Lease with its slots.
+    pub(crate) records: BTreeMap<String, RolloutRecord>,
+    /// The restarts that the gate holds.
+    pub(crate) holds: BTreeMap<NodeId, Hold>,
+    /// The lists whose evictions it holds.
+    pub(crate) drain_holds: BTreeMap<ListId, Hold>,
+    /// The holders of slots that say that they vote, and that the others do not hear.
+    pub(crate) unheard: BTreeSet<NodeId>,
+    /// The pods of each list whose answers the next plan needs.
+    pub(crate) asked: BTreeMap<ListId, Vec<AskedPod>>,
+    pub(crate) vetoes: Vec<VetoWrite>,
+}
+
+/// Sets or removes the annotation [`VETO`](crate::labels::VETO) of a pod.
+#[derive(Debug, PartialEq)]
+pub(crate) struct VetoWrite {
+    pub(crate) node: NodeId,
+    pub(crate) pod: Pod,
+    pub(crate) veto: Option<Veto>,
 }
 
 /// One write for the holder of a slot.

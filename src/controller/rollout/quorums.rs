@@ -324,6 +324,11 @@ pub(super) fn has_older_set(snapshot: &Snapshot, options: &Options, validator: &
     is_older && validator.is_voting() && end.is_some_and(|end| end > snapshot.now)
 }
 
+/// Whether a validator that does not vote needs a person to do so.
+pub(super) fn is_gone(snapshot: &Snapshot, options: &Options, validator: &Validator, group: &Group<'_>) -> bool {
+    presence(snapshot, options, validator, group, &[]) == Presence::Gone
+}
+
 fn presence(
     snapshot: &Snapshot,
     options: &Options,

@@ -64,9 +64,14 @@ fn wait_with(all: Vec<Validator>, options: &Options) -> Option<String> {
         .iter()
         .flat_map(|write| &write.slots)
         .any(|slot| slot.node == id);
-    let waits = slots.waiting.get(&id).cloned();
+    let waits = slots.waiting.get(&id).map(|wait| without_override(wait));
     assert_eq!(given, waits.is_none());
     waits
+}
+
+/// A wait without the command at its end. The simulator types those.
+pub(super) fn without_override(wait: &str) -> String {
+    wait.split("; to restart it anyway: ").next().unwrap().to_owned()
 }
 
 fn wait(all: Vec<Validator>) -> Option<String> {
@@ -87,7 +92,11 @@ fn a_member_that_is_away_counts_by_the_quorum_sets_that_have_it() {
     let expected = "it waits for stellar/d, which does not vote: the quorum set of stellar/b needs 3 of its 4";
     assert_eq!(wait(all.clone()).as_deref(), Some(expected));
     all[3].suspended = true;
-    assert_eq!(wait(all), None, "it does not come back by itself");
+    assert!(
+        wait(all)
+            .unwrap()
+            .starts_with("it waits for stellar/d, which is suspended")
+    );
 }
 
 #[test]

@@ -1,5 +1,4 @@
-//! Slots: which validator may go down now. One at a time, only while the others can spare it, whatever the reason (rule
-//! R3).
+//! Gives a slot to each validator that the gate lets stop, and ends it when the validator is back (rule R3).
 //!
 //! Pure. The operator takes and frees a slot by writing the network's Lease. It uses a slot (a [`Step`]) only after it
 //! has read the slot from that Lease.
@@ -11,19 +10,21 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 
-use super::guard::{Answer, Guard};
+use super::gate::{Gate, Hold, WayOut};
+use super::guard::Guard;
 use super::needs::{Need, Wait};
-use super::plan::{PlannedSlots, SlotPlan, Step};
+use super::plan::{PlannedSlots, RolloutPlan, SlotPlan, Step};
 use super::progress::{
     deadline, given_back_lately, is_done, is_left_to_a_person, is_triggered, now_votes, served_lately,
     serves_without_voting,
 };
-use super::unavailable::{members_not_voting, unavailable_others};
+use super::record;
+use super::witnesses::Heard;
 use crate::controller::model::guest::Presence;
 use crate::controller::model::options::Options;
 use crate::controller::model::snapshot::{Cause, ListId, Slot, SlotLease, Snapshot, Validator, Workload};
-use crate::controller::model::times::{is_past, later};
-use crate::controller::organisation::Hold;
+use crate::controller::model::times::{is_credible, is_past, later};
+use crate::controller::observe::observed::Observed;
 use crate::controller::peering::groups::Group;
 use crate::peers::NodeId;
 use crate::util::shared::Shared;
@@ -42,47 +43,53 @@ pub fn plan(
     lease: &SlotLease,
     groups: &[Group<'_>],
     needs: &BTreeMap<NodeId, Vec<Need>>,
-    guard: &Guard<'_>,
+    _guard: &Guard<'_>,
 ) -> SlotPlan {
-    plan_with_holds(snapshot, options, network, lease, groups, needs, guard).0
+    let mut observed = Observed::from(snapshot.clone());
+    observed.snapshot.slots.insert(network.to_owned(), lease.clone());
+    // The caller may write no budgets.
+    observed.snapshot.budgets.clear();
+    let gate = Gate::new(&observed, &observed.snapshot, options, groups);
+    plan_with_gate(&gate, network, lease, needs, &mut RolloutPlan::default())
 }
 
-/// The same, and the restarts that organisations hold back. The released plan has room only for their text.
-pub(crate) fn plan_with_holds(
-    snapshot: &Snapshot,
-    options: &Options,
+/// The same. It adds to `rollout` what the released plan has no room for.
+pub(crate) fn plan_with_gate(
+    gate: &Gate<'_>,
     network: &str,
     lease: &SlotLease,
-    groups: &[Group<'_>],
     needs: &BTreeMap<NodeId, Vec<Need>>,
-    guard: &Guard<'_>,
-) -> (SlotPlan, BTreeMap<NodeId, Hold>) {
+    rollout: &mut RolloutPlan,
+) -> SlotPlan {
+    if !lease.readable {
+        return SlotPlan::default();
+    }
+    let (snapshot, options, groups) = (gate.snapshot, gate.options, gate.groups);
     let mut planner = Planner {
-        guard,
+        gate,
         snapshot,
         options,
         network,
-        lease,
         groups,
         needs,
         served: served_lately(&lease.served, snapshot.now),
         plan: SlotPlan::default(),
-        held: BTreeMap::new(),
+        rollout,
     };
-    if !lease.readable {
-        return (planner.plan, planner.held);
-    }
     let mut kept: Vec<Slot> = Vec::new();
     for slot in &lease.slots {
         match planner.judge(slot, &lease.slots) {
             Some(slot) => {
-                planner.plan.halting.extend(guard.warning(&slot, &lease.slots));
+                if let Some(why) = gate.warning(&slot, &lease.slots) {
+                    planner.plan.halting.insert(slot.node.clone(), why);
+                }
                 kept.push(slot);
             }
             None => planner.record_served(&slot.node),
         }
     }
     planner.give(&mut kept);
+    let is_record_new = planner.update_record(&kept);
     let joined = joined_lists(network, groups);
     // The age of the Lease limits how long others wait for a pod that may go down. So a missing Lease is created for
     // that.
@@ -93,14 +100,14 @@ pub(crate) fn plan_with_holds(
         && all.any(|validator| validator.is_about_to_go());
     let age = lease.created.map(|created| later(created, options.rollout_deadline));
     age.into_iter().for_each(|end| planner.wake_at(end));
-    if kept != lease.slots || joined != lease.joined || is_missed {
+    if kept != lease.slots || joined != lease.joined || is_missed || is_record_new {
         planner.plan.write = Some(PlannedSlots {
             slots: kept,
             served: planner.served,
             joined,
         });
     }
-    (planner.plan, planner.held)
+    planner.plan
 }
 
 /// The lists of one network that are joined across namespaces.
@@ -113,17 +120,16 @@ fn joined_lists(network: &str, groups: &[Group<'_>]) -> BTreeSet<(ListId, ListId
 }
 
 struct Planner<'a, 'b> {
-    guard: &'a Guard<'b>,
+    gate: &'a Gate<'b>,
     snapshot: &'a Snapshot,
     options: &'a Options,
     network: &'a str,
-    lease: &'a SlotLease,
     groups: &'a [Group<'a>],
     needs: &'a BTreeMap<NodeId, Vec<Need>>,
     /// When each namespace last got or ended a slot.
     served: BTreeMap<String, Timestamp>,
     plan: SlotPlan,
-    held: BTreeMap<NodeId, Hold>,
+    rollout: &'a mut RolloutPlan,
 }
 
 impl<'a> Planner<'a, '_> {
@@ -132,18 +138,31 @@ impl<'a> Planner<'a, '_> {
         self.served.insert(node.namespace.clone(), self.snapshot.now);
     }
 
+    /// Plans the record for these slots. Returns whether the Lease must be written for it.
+    fn update_record(&mut self, slots: &[Slot]) -> bool {
+        let next = record::next(self.gate, self.network, slots, self.needs);
+        for changed in &next.changed {
+            if let record::Outcome::ProvenAt(time) = record::outcome(self.gate, changed) {
+                self.wake_at(time);
+            }
+        }
+        let is_new = match self.gate.observed.rollouts.get(self.network) {
+            Some(Some(stored)) => *stored != next,
+            // The released snapshot has the slots without their record.
+            None if self.snapshot.slots.contains_key(self.network) => false,
+            Some(None) | None => !next.is_empty(),
+        };
+        self.rollout.records.insert(self.network.to_owned(), next);
+        is_new
+    }
+
     /// The next state of a slot; `None` if it has ended.
     fn judge(&mut self, slot: &Slot, all: &[Slot]) -> Option<Slot> {
-        let guest = self.guard.guests().and_then(|guests| guests.holder(slot));
-        let mut listed = self.snapshot.validators.iter().map(|validator| &**validator);
-        let validator = guest
-            .map(|guest| guest.validator)
-            .or_else(|| listed.find(|validator| validator.uid == slot.uid));
         if self.snapshot.unreadable.contains(&slot.node) {
             self.watch_deadline(slot);
             return Some(slot.clone());
         }
-        let validator = validator.filter(|validator| validator.is_wanted())?;
+        let validator = self.gate.holder(slot).filter(|validator| validator.is_wanted())?;
         let Some(workload) = &validator.workload else {
             self.watch_deadline(slot);
             return Some(slot.clone());
@@ -158,8 +177,10 @@ impl<'a> Planner<'a, '_> {
             self.watch_deadline(&slot);
             return Some(slot);
         }
-        match guest {
-            _ if !triggered => self.judge_unused(slot, validator, workload, all),
+        if !triggered {
+            return self.judge_unused(slot, validator, workload, all);
+        }
+        match self.gate.guests.holder(slot) {
             Some(guest) => self.judge_deleted(slot, guest),
             None => self.judge_used(slot, validator, workload),
         }
@@ -168,10 +189,9 @@ impl<'a> Planner<'a, '_> {
     /// An unused slot: the next write. That is its restart; or its return, if the reason or the permission is gone, or
     /// the API server refuses the restart for too long.
     fn judge_unused(&mut self, slot: &Slot, validator: &Validator, workload: &Workload, all: &[Slot]) -> Option<Slot> {
-        let unused = is_past(slot.since, UNUSED_TIMEOUT, self.snapshot.now);
-        if let Some(step) = self.trigger(slot, validator, all).filter(|_| !unused) {
-            self.plan.steps.push(step);
-            self.wake_at(later(slot.since, UNUSED_TIMEOUT));
+        let end = later(slot.since, UNUSED_TIMEOUT);
+        if end > self.snapshot.now && self.use_or_keep(slot, validator, all) {
+            self.wake_at(end);
         } else if workload.ours {
             self.plan.steps.push(Step::GiveBack(slot.clone()));
         } else {
@@ -183,25 +203,30 @@ impl<'a> Planner<'a, '_> {
 
     /// A slot in use. It ends when the holder is back in its previous state, and restarts if its spec is reverted.
     fn judge_used(&mut self, slot: &Slot, validator: &Validator, workload: &Workload) -> Option<Slot> {
+        let is_back = is_done(slot, validator, self.snapshot.now, self.options)
+            && self.is_heard_long_enough(slot, validator)
+            && !self.waits_for_uploads(validator);
         // A StatefulSet that is no longer ours is no concern of the slot.
         if !workload.ours
-            || (is_done(slot, validator, self.snapshot.now, self.options) && !self.waits_for_uploads(validator))
+            || is_back
             || is_left_to_a_person(slot, validator, self.snapshot.now, self.options)
             || self.waits_for_links(slot, validator)
-            || self.waits_for_quorum_sets(slot, validator)
+            || self.waits_for_templates(slot, validator)
         {
             return None;
         }
         let pod = validator.pod.as_ref();
         let voting_since = pod.and_then(|pod| pod.voting_since);
-        let changed_again = self
-            .ready_need(validator, Cause::SpecChanged)
-            .filter(|_| voting_since.is_none());
-        let lacks_links = self
-            .ready_need(validator, Cause::NotLinked)
-            .filter(|_| serves_without_voting(slot, validator));
-        // A revert of a version that never becomes ready uses the same slot.
-        if let Some(need) = changed_again.or(lacks_links) {
+        // A revert of a version that never votes uses the same slot.
+        if (voting_since.is_none() || self.is_unheard(validator))
+            && let Some(need) = self.ready_need(validator, Cause::SpecChanged)
+            && self.may_take_template(slot, validator, need)
+        {
+            return Some(self.renewed(slot, validator, need));
+        }
+        if serves_without_voting(slot, validator)
+            && let Some(need) = self.ready_need(validator, Cause::NotLinked)
+        {
             return Some(self.renewed(slot, validator, need));
         }
         let kept = pod.filter(|pod| voting_since.is_none() && !workload.waits_for_person && workload.is_outdated(pod));
@@ -222,20 +247,45 @@ impl<'a> Planner<'a, '_> {
         Some(slot.clone())
     }
 
+    /// Whether a slot may go on with a changed template. The gate asks less of a restart for peers or a generated quorum set,
+    /// and each restarted pod is silent at first. So that silence lets no waiting template in.
+    fn may_take_template(&mut self, slot: &Slot, holder: &Validator, need: &Need) -> bool {
+        if slot.voting && slot.cause != Cause::SpecChanged {
+            self.wake_at(later(slot.since, self.options.propagation));
+            if !is_past(slot.since, self.options.propagation, self.snapshot.now) {
+                return false;
+            }
+        }
+        !self.gate.follows_failed_change(holder, need, self.network)
+    }
+
     /// Whether the holder still owes its archive a checkpoint. A changed spec may be what repairs its uploads, and needs
     /// a new slot.
     fn waits_for_uploads(&self, holder: &Validator) -> bool {
-        let uploads = self.guard.organisations().is_some_and(|guard| guard.uploads(holder));
-        uploads && self.ready_need(holder, Cause::SpecChanged).is_none()
+        self.gate.organisations.uploads(holder) && self.ready_need(holder, Cause::SpecChanged).is_none()
     }
 
-    /// The holder of a slot, for a message.
-    fn holder(&self, slot: &Slot) -> String {
-        let mut validators = self.snapshot.validators.iter();
-        let holder = validators.find(|holder| holder.uid == slot.uid);
-        match holder.is_some_and(|holder| self.waits_for_uploads(holder)) {
-            true => format!("{} (it has checkpoints to publish)", slot.node),
-            false => slot.node.to_string(),
+    /// Whether the others miss the votes of a validator that says that it votes. A slow one does so for a while.
+    fn is_unheard(&self, holder: &Validator) -> bool {
+        holder.is_voting() && self.gate.heard(&holder.list, holder.public_key.as_deref()) == Heard::No
+    }
+
+    /// Whether the others have heard the holder throughout `--min-ready`, as far as they tell.
+    fn is_heard_long_enough(&mut self, slot: &Slot, holder: &Validator) -> bool {
+        if !slot.voting || !holder.is_voting() {
+            return true;
+        }
+        let (now, min_ready) = (self.snapshot.now, self.options.min_ready);
+        match self.gate.heard(&holder.list, holder.public_key.as_deref()) {
+            Heard::Unknown => true,
+            Heard::No => {
+                self.rollout.unheard.insert(holder.id.clone());
+                false
+            }
+            Heard::Since(since) => {
+                self.wake_at(later(since, min_ready));
+                is_past(since, min_ready, now) || !is_credible(since, now)
+            }
         }
     }
 
@@ -251,22 +301,28 @@ impl<'a> Planner<'a, '_> {
         serves_without_voting(slot, validator) && all.any(|other| other.uid != validator.uid && may_be_linked(other))
     }
 
-    /// Whether the holder's new pod serves and cannot vote until others of its halted group have their new quorum sets:
-    /// a quorum satisfies the set of each of its members. The slot then ends, as it does for links. The holder first
-    /// gets the propagation time, because a network without a validator to spare also halts during an ordinary restart.
-    fn waits_for_quorum_sets(&mut self, slot: &Slot, validator: &Validator) -> bool {
+    /// Whether the holder's new pod serves and cannot vote until others of its halted group have their new templates: new quorum
+    /// sets, or the correction that the holder has got. The slot then ends, as it does for links. The holder first gets the
+    /// propagation time, because a network without a validator to spare also halts during an ordinary restart.
+    fn waits_for_templates(&mut self, slot: &Slot, validator: &Validator) -> bool {
         let group = self.groups.iter().find(|group| group.id == slot.group);
         let mut all = group
             .iter()
             .flat_map(|group| group.validators.iter().chain(&group.remote_members));
-        let awaits_its_set = |other: &&Validator| {
+        let awaits_its_template = |other: &&Validator| {
             let is_older = other.pod.as_ref().is_some_and(|pod| pod.has_older_quorum_set);
-            is_older && other.uid != validator.uid && self.ready_need(other, Cause::SpecChanged).is_some()
+            let failed_too = slot.began.is_some() && record::changed(self.gate).any(|changed| changed.node == other.id);
+            (is_older || failed_too)
+                && other.uid != validator.uid
+                && self.ready_need(other, Cause::SpecChanged).is_some()
         };
         let waits = serves_without_voting(slot, validator)
             && !all.clone().any(|other| other.is_voting())
-            && all.any(awaits_its_set);
-        let Some(started) = validator.pod.as_ref().and_then(|pod| pod.started).filter(|_| waits) else {
+            && all.any(awaits_its_template);
+        if !waits {
+            return false;
+        }
+        let Some(started) = validator.pod.as_ref().and_then(|pod| pod.started) else {
             return false;
         };
         self.wake_at(later(started, self.options.propagation));
@@ -279,68 +335,66 @@ impl<'a> Planner<'a, '_> {
         needs.find(|need| need.cause == cause && need.wait.is_none())
     }
 
-    /// The write for an unused slot; `None` if its reason or permission is gone.
-    fn trigger(&mut self, slot: &Slot, validator: &Validator, all: &[Slot]) -> Option<Step> {
-        let need = self
-            .needs
-            .get(&validator.id)?
-            .iter()
-            .find(|need| need.cause == slot.cause)?;
-        let same_target = slot.cause != Cause::SpecChanged || slot.spec_hash == validator.spec_hash;
-        if need.wait.is_some() || !same_target {
-            return None;
+    /// Plans the restart in an unused slot, if the gate allows it. Returns false if its reason or its permission is gone.
+    fn use_or_keep(&mut self, slot: &Slot, validator: &Validator, all: &[Slot]) -> bool {
+        let Some(need) = self.ready_need(validator, slot.cause) else {
+            return false;
+        };
+        if slot.cause == Cause::SpecChanged && slot.spec_hash != validator.spec_hash {
+            return false;
         }
         let others: Vec<&Slot> = all.iter().filter(|other| other.uid != slot.uid).collect();
-        // The holder is down already, and the others may be so because of it.
-        let goes_on = slot.began.is_some() && self.guest(validator).is_some_and(|guest| !guest.presence.is_up());
-        if !goes_on && self.refuses(validator, need, &others).is_some() {
-            return None;
+        // The holder stopped earlier in this slot, and the others may be down because of it.
+        let has_stopped = slot.began.is_some() && self.guest(validator).is_some_and(|guest| !guest.presence.is_up());
+        if !has_stopped && let Some(hold) = self.gate.restart(validator, need, self.network, &others) {
+            let keeps_slot = hold.way_out == WayOut::Moment;
+            self.hold(validator, hold);
+            return keeps_slot;
         }
-        Some(match slot.cause {
+        self.plan.steps.push(match slot.cause {
             Cause::SpecChanged => Step::ApplyTemplate(slot.clone()),
             Cause::PeersChanged | Cause::NotLinked => Step::Restart(slot.clone()),
-        })
+        });
+        true
     }
 
-    /// Gives new slots, as many as allowed.
+    /// Gives new slots, as many as the gate allows.
     fn give(&mut self, slots: &mut Vec<Slot>) {
         for validator in self.candidates() {
             if slots.iter().any(|slot| slot.uid == validator.uid) {
                 continue;
             }
-            let id = &validator.id;
-            let mut refused: Option<String> = None;
-            let mut given = None;
-            for need in self.needs.get(id).into_iter().flatten() {
-                if let Some(wait) = &need.wait {
-                    if let Wait::Until(time, _) = wait {
-                        self.wake_at(*time);
-                    }
-                    refused.get_or_insert_with(|| wait.reason().to_owned());
-                    continue;
-                }
-                let others: Vec<&Slot> = slots.iter().collect();
-                match self.refuses(validator, need, &others) {
-                    None => {
-                        given = Some(self.slot_for(validator, validator.list.clone(), need));
-                        break;
-                    }
-                    Some(wait) => {
-                        if let Wait::Until(time, _) = wait {
-                            self.wake_at(time);
-                        }
-                        refused = Some(wait.reason().to_owned());
-                    }
-                }
-            }
-            match given {
-                Some(slot) => {
-                    self.record_served(id);
-                    slots.push(slot);
-                }
-                None => self.plan.waiting.extend(refused.map(|reason| (id.clone(), reason))),
+            let others: Vec<&Slot> = slots.iter().collect();
+            if let Some(need) = self.first_that_may_go(validator, &others) {
+                self.record_served(&validator.id);
+                slots.push(self.slot_for(validator, validator.list.clone(), need));
             }
         }
+    }
+
+    /// The first need of a validator that waits for nothing. Without one, it notes what the most urgent need waits for.
+    fn first_that_may_go(&mut self, validator: &Validator, others: &[&Slot]) -> Option<&'a Need> {
+        let (mut own_wait, mut hold) = (None, None);
+        for need in self.needs.get(&validator.id)? {
+            if let Some(wait) = &need.wait {
+                self.wake_for(wait);
+                own_wait.get_or_insert(wait);
+            } else if let Some(held) = self.gate.restart(validator, need, self.network, others) {
+                self.wake_for(&held.wait);
+                hold.get_or_insert(held);
+            } else {
+                return Some(need);
+            }
+        }
+        let wait = hold.as_ref().map(|hold| &hold.wait).or(own_wait)?;
+        self.plan.waiting.insert(validator.id.clone(), wait.reason().to_owned());
+        self.hold(validator, hold?);
+        None
+    }
+
+    fn hold(&mut self, validator: &Validator, hold: Hold) {
+        self.wake_for(&hold.wait);
+        self.rollout.holds.insert(validator.id.clone(), hold);
     }
 
     /// The validators of this network that need a restart, in the order in which they may get one.
@@ -364,87 +418,6 @@ impl<'a> Planner<'a, '_> {
         candidates
     }
 
-    /// The reason why a validator may not go down while others hold these slots; `None` if it may.
-    ///
-    /// The organisation comes last: its reason names a command, which works only if nothing else holds the restart back.
-    fn refuses(&mut self, validator: &Validator, need: &Need, others: &[&Slot]) -> Option<Wait> {
-        let wait = |why: String| Wait::For(why.into());
-        self.network_refuses(validator, need.cause, others)
-            .map(wait)
-            .or_else(|| self.guard.guests()?.holds(validator, self.network, others))
-            .or_else(|| {
-                let hold = self
-                    .guard
-                    .organisations()?
-                    .holds(validator, need.cause, &need.hash, others)?;
-                let why = hold.why.clone();
-                self.held.insert(validator.id.clone(), hold);
-                Some(wait(why))
-            })
-    }
-
-    /// The same, by the slots, members and quorum sets that this operator knows.
-    fn network_refuses(&self, validator: &Validator, cause: Cause, others: &[&Slot]) -> Option<String> {
-        let limit = self.options.max_unavailable as usize;
-        let is_over = |slot: &Slot| deadline(slot, self.snapshot, self.options) <= self.snapshot.now;
-        let group = self.groups.iter().find(|group| group.id == validator.list);
-        let is_of_group =
-            |slot: &Slot| slot.group == validator.list || group.is_some_and(|group| group.includes(&slot.group));
-        // Reconnecting a split group never costs a voter, and a stuck node may be waiting for it.
-        let links = cause == Cause::NotLinked && !validator.is_voting();
-        let guest = self.guest(validator);
-        let is_repair = guest.is_some_and(|guest| guest.needs_repair());
-        let stalled = others.iter().find(|slot| is_of_group(slot) && is_over(slot));
-        if let Some(slot) = stalled.filter(|_| !links && !is_repair) {
-            return Some(format!(
-                "the restart of {} has not ended within its deadline",
-                self.holder(slot)
-            ));
-        }
-        let active: Vec<&Slot> = others.iter().copied().filter(|slot| !is_over(slot)).collect();
-        // Restarts for linking run one after the other within a group: each pod must read the new address of the one
-        // before.
-        let first = match cause {
-            Cause::NotLinked => active.iter().find(|slot| is_of_group(slot)),
-            Cause::PeersChanged | Cause::SpecChanged => None,
-        };
-        if let Some(first) = first.or(active.first().filter(|_| active.len() >= limit)) {
-            return Some(format!("it is the slot of {}", self.holder(first)));
-        }
-        if !validator.is_voting() && cause != Cause::PeersChanged {
-            return None;
-        }
-        let Some(group) = group else {
-            return guest.is_none().then(|| "its group is not known".to_owned());
-        };
-        let unavailable = unavailable_others(self.snapshot, self.options, self.lease, validator, others);
-        if let Some((node, reason)) = unavailable
-            .first()
-            .filter(|_| unavailable.len() + active.len() >= limit)
-        {
-            return Some(format!("it waits for {node}, {reason}"));
-        }
-        // A validator of another network is no concern of the group's members.
-        if group.network != validator.network {
-            return None;
-        }
-        let mut members = group.members.iter().map(|member| member.validator);
-        let is_other = |other: &&Validator| other.uid != validator.uid;
-        if !validator.is_voting() && !members.any(|other| is_other(&other) && other.is_voting()) {
-            return Some("it waits until another member of its group votes".to_owned());
-        }
-        match self.guard.answer(validator, cause, others) {
-            Answer::Goes => return None,
-            Answer::Waits(reason) => return Some(reason),
-            Answer::Unknown => {}
-        }
-        let not_voting = members_not_voting(self.snapshot, self.options, group, validator, &active);
-        (not_voting.len() + unavailable.len() + active.len() >= limit).then(|| match not_voting.into_iter().next() {
-            Some(member) => format!("it waits for {member}: the others cannot spare two"),
-            None => "its group cannot spare another member".to_owned(),
-        })
-    }
-
     /// Continues the holder's slot for another need. The others still miss the holder, and the deadline stays.
     fn renewed(&mut self, slot: &Slot, validator: &Validator, need: &Need) -> Slot {
         let renewed = Slot {
@@ -464,7 +437,11 @@ impl<'a> Planner<'a, '_> {
             since: self.snapshot.now,
             began: None,
             cause: need.cause,
-            spec_hash: validator.spec_hash.clone().filter(|_| need.cause == Cause::SpecChanged),
+            spec_hash: if need.cause == Cause::SpecChanged {
+                validator.spec_hash.clone()
+            } else {
+                None
+            },
             pod_uid: validator.pod.as_ref().map(|pod| pod.uid.clone()),
             voting: self
                 .guest(validator)
@@ -478,6 +455,12 @@ impl<'a> Planner<'a, '_> {
             self.plan.stalled.insert(slot.group.clone(), slot.node.clone());
         } else {
             self.wake_at(end);
+        }
+    }
+
+    fn wake_for(&mut self, wait: &Wait) {
+        if let Wait::Until(time, _) = wait {
+            self.wake_at(*time);
         }
     }
 

@@ -1,5 +1,6 @@
 use std::time::Duration;
 
+use super::quorums_tests::without_override;
 use crate::controller::discovery::decide::{Plan, decide};
 use crate::controller::model::options::Options;
 use crate::controller::model::snapshot::{Cause, MemberRecord, Slot, SlotLease, Snapshot, Validator};
@@ -59,7 +60,10 @@ fn given(snapshot: &Snapshot) -> (Vec<String>, Option<String>) {
         .map(|slot| slot.node.name);
     (
         names.collect(),
-        slots.waiting.get(&NodeId::new("stellar", "b")).cloned(),
+        slots
+            .waiting
+            .get(&NodeId::new("stellar", "b"))
+            .map(|wait| without_override(wait)),
     )
 }
 

@@ -1,8 +1,10 @@
 //! Validators that do not vote or are about to go down, so that the others cannot spare another one. Pure.
 
+use jiff::Timestamp;
+
 use super::progress::deadline;
 use crate::controller::model::options::Options;
-use crate::controller::model::snapshot::{Slot, SlotLease, Snapshot, Validator};
+use crate::controller::model::snapshot::{Slot, Snapshot, Validator};
 use crate::controller::model::times::is_past;
 use crate::controller::peering::groups::{Group, Member};
 use crate::peers::NodeId;
@@ -54,7 +56,7 @@ pub(crate) fn absence(snapshot: &Snapshot, options: &Options, member: &Member<'_
 pub(crate) fn unavailable_others(
     snapshot: &Snapshot,
     options: &Options,
-    lease: &SlotLease,
+    lease_created: Option<Timestamp>,
     validator: &Validator,
     others: &[&Slot],
 ) -> Vec<(NodeId, &'static str)> {
@@ -72,9 +74,7 @@ pub(crate) fn unavailable_others(
     let overdue = overdue.map(|slot| (slot.node.clone(), "whose restart has not ended within its deadline"));
     // A Lease that is older than a slot can last knows every template that the operator wrote. Any other unsettled
     // StatefulSet has a foreign cause, and blocks only its own namespace.
-    let may_be_lost = lease
-        .created
-        .is_none_or(|created| !is_past(created, options.rollout_deadline, snapshot.now));
+    let may_be_lost = lease_created.is_none_or(|created| !is_past(created, options.rollout_deadline, snapshot.now));
     let has_slot = |other: &Validator| others.iter().any(|slot| slot.uid == other.uid);
     let about_to_go = snapshot.validators.iter().filter(|other| {
         other.uid != validator.uid

@@ -38,6 +38,12 @@ impl Wait {
             Self::Until(_, reason) | Self::For(reason) | Self::ForPerson(reason) => reason,
         }
     }
+
+    pub(super) fn followed_by(mut self, text: &str) -> Self {
+        let (Self::Until(_, reason) | Self::For(reason) | Self::ForPerson(reason)) = &mut self;
+        reason.to_mut().push_str(text);
+        self
+    }
 }
 
 /// The hash of a pending change, by which a person approves it.

@@ -1,5 +1,6 @@
 //! The peer status of a validator: conditions and `status.peers`, as a pure function of the decision.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use jiff::Timestamp;
@@ -13,6 +14,7 @@ use crate::controller::model::options::{Options, RestartMode};
 use crate::controller::model::snapshot::{Blocked, Cause, Snapshot, Validator};
 use crate::controller::peering::groups::{Group, Member};
 use crate::controller::peering::lists::ListAction;
+use crate::controller::rollout::gate::Hold;
 use crate::controller::rollout::needs::{Need, Wait, loaded_view};
 use crate::controller::rollout::plan::SlotPlan;
 use crate::controller::rollout::progress;
@@ -49,6 +51,20 @@ pub fn of_group(
     plans: &BTreeMap<String, SlotPlan>,
     connected: bool,
 ) -> impl Iterator<Item = (NodeId, PeersReport)> {
+    static NONE: BTreeMap<NodeId, Hold> = BTreeMap::new();
+    with_holds(snapshot, options, group, needs, plans, &NONE, connected)
+}
+
+/// The same, with the answers of the gate. They tell whether a restart waits for a person.
+pub(crate) fn with_holds(
+    snapshot: &Snapshot,
+    options: &Options,
+    group: &Group<'_>,
+    needs: &BTreeMap<NodeId, Vec<Need>>,
+    plans: &BTreeMap<String, SlotPlan>,
+    holds: &BTreeMap<NodeId, Hold>,
+    connected: bool,
+) -> impl Iterator<Item = (NodeId, PeersReport)> {
     let linking_action = linking_action(options, group, needs, plans);
     let all = group.validators.iter().chain(&group.other_network);
     all.map(move |validator| {
@@ -58,6 +74,13 @@ pub fn of_group(
         let lease = snapshot.slots.get(network);
         let slot = lease.and_then(|lease| lease.slots.iter().find(|slot| slot.uid == validator.uid));
         let waiting = slot_plan.and_then(|plan| plan.waiting.get(&validator.id));
+        let mut needs = Cow::from(needs.get(&validator.id).map_or(&[][..], |needs| &needs[..]));
+        // The gate has judged the first need that has no wait of its own.
+        if let Some(hold) = holds.get(&validator.id)
+            && let Some(need) = needs.to_mut().iter_mut().find(|need| need.wait.is_none())
+        {
+            need.wait = Some(hold.wait.clone());
+        }
         let subject = Subject {
             group,
             links: if connected { None } else { Some(linking_action.as_str()) },
@@ -66,7 +89,7 @@ pub fn of_group(
                 .left_behind_from(snapshot.now, options.catch_up)
                 .is_some_and(|from| from <= snapshot.now),
             validator,
-            needs: needs.get(&validator.id).map_or(&[][..], |needs| &needs[..]),
+            needs: &needs,
             slot: update_pending::Slot {
                 is_held: slot.is_some(),
                 fails: slot.is_some_and(|slot| {
@@ -188,7 +211,7 @@ impl Subject<'_> {
         let mut stalled = self.slots?.stalled.iter();
         let (_, holder) = stalled.find(|(list, _)| self.group.includes(list))?;
         let message = format!(
-            "the restart of {holder} has not ended within its deadline: no other restarts in its group until it does"
+            "the restart of {holder} has not ended within its deadline: no other restarts in its group until it does. Revert or correct its spec"
         );
         Some(Finding::new(RolloutStalled::DeadlineExceeded, true, message).warning())
     }

@@ -29,6 +29,7 @@ pub(crate) fn trimmed_template(template: PodTemplateSpec) -> PodTemplateSpec {
                 metadata.annotations,
                 &[
                     labels::SPEC_HASH,
+                    labels::SPEC_HASH_WITHOUT_QUORUM,
                     labels::RESTART,
                     labels::ARMS_UPGRADES,
                     labels::ADDED,

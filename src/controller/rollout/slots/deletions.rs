@@ -8,12 +8,12 @@ use crate::controller::rollout::guest_pods::GuestPod;
 
 impl<'a> Planner<'a, '_> {
     pub(super) fn guest(&self, validator: &Validator) -> Option<GuestPod<'a>> {
-        self.guard.guests()?.get(validator)
+        self.gate.guests.get(validator)
     }
 
     /// The guests of this Lease that need a new pod.
     pub(super) fn needy_guests(&self) -> Vec<&'a Validator> {
-        let lists = self.guard.guests().into_iter().flat_map(|guests| guests.lists.values());
+        let lists = self.gate.guests.lists.values();
         let pods = lists
             .filter(|list| list.lease == self.network)
             .flat_map(|list| &list.pods);
@@ -26,15 +26,19 @@ impl<'a> Planner<'a, '_> {
     pub(super) fn judge_deleted(&mut self, slot: &Slot, holder: GuestPod<'_>) -> Option<Slot> {
         let (validator, now, min_ready) = (holder.validator, self.snapshot.now, self.options.min_ready);
         let pod = validator.pod.as_ref();
+        if (!holder.presence.is_up() || self.is_unheard(validator))
+            && let Some(need) = self.ready_need(validator, Cause::SpecChanged)
+        {
+            return Some(self.renewed(slot, validator, need));
+        }
         if let Some(since) = holder.presence.since() {
             let unseen = min_ready.saturating_sub(pod.and_then(|pod| pod.voted_for).unwrap_or(min_ready));
-            if unseen.is_zero() && (is_past(since, min_ready, now) || !is_credible(since, now)) {
+            let is_back = unseen.is_zero() && (is_past(since, min_ready, now) || !is_credible(since, now));
+            if is_back && self.is_heard_long_enough(slot, validator) {
                 return None;
             }
             self.wake_at(later(since, min_ready));
             self.wake_at(later(now, unseen));
-        } else if let Some(need) = self.ready_need(validator, Cause::SpecChanged) {
-            return Some(self.renewed(slot, validator, need));
         } else {
             let serves = pod.is_some_and(|pod| pod.ready) && holder.guest.new_role(pod).is_none();
             if (serves && !slot.voting) || self.yields_to_repair(holder) {
@@ -48,11 +52,7 @@ impl<'a> Planner<'a, '_> {
     /// Whether another pod of the list needs the slot: the holder may lack its quorum until that one is repaired. No voter
     /// goes meanwhile, because the holder is down. A pod that may vote unseen waits until the network shows a halt.
     fn yields_to_repair(&mut self, holder: GuestPod<'_>) -> bool {
-        let Some(list) = self
-            .guard
-            .guests()
-            .and_then(|guests| guests.lists.get(&holder.validator.list))
-        else {
+        let Some(list) = self.gate.guests.lists.get(&holder.validator.list) else {
             return false;
         };
         let started = holder

@@ -1,7 +1,7 @@
 //! All pods of six validators are lost at once. If their pods are of an earlier version, which does not dial peers
 //! while it runs, the operator restarts as few members as reconnect the group, one at a time, and then stops.
 //!
-//! `tests/local/simulation/power_cuts.rs` varies the delay of the kubelets and the number of lost pods.
+//! `src/controller/simulator/power_cut_tests.rs` varies the delay of the kubelets and the number of lost pods.
 
 use std::time::Duration;
 

@@ -8,7 +8,7 @@ use test_kit::{FOUR, Options, SOON, TestEnv, Validators, wait_for};
 use super::peers_list::PeersList;
 use super::{
     all_have_new_version, ask_for_new_version, assert_one_at_a_time, four_at_rest, four_linked, has_new_version,
-    holder, unlinked, wait_for_condition, with_more,
+    holder, sparing_two, unlinked, wait_for_condition, with_more,
 };
 
 /// The three voting validators.
@@ -20,7 +20,8 @@ async fn a_new_validator_that_is_never_ready_delays_others_only_in_its_own_slot(
         .with("--join-wait", "2s")
         .with("--rollout-deadline", "5s");
     let env = TestEnv::start("never-ready", options).await;
-    let validators = Validators::new(5);
+    // Quorum sets that need the newcomer would hold a new version (rule R17).
+    let validators = sparing_two();
     let downs = four_at_rest(&env, &validators).await;
     let list = PeersList::watch(&env).await;
     let mut newcomer = validators.node(5);

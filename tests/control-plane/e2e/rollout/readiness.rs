@@ -134,9 +134,7 @@ async fn a_node_counts_as_done_only_when_its_change_is_rolled_out() {
         is_done(&env, name, 2).await;
     }
 
-    // A suspended node is done once its pod is gone. One that waits for a person has failed until that person acts.
-    patch(&env, "validator-4", &json!({ "suspended": true }));
-    is_done(&env, "validator-4", 3).await;
+    // A node that waits for a person has failed until that person acts.
     let pause = |value: &str| {
         let value = format!("stellar.org/pause-restarts{value}");
         env.kubectl(&["annotate", "stellarnode/validator-1", &value])
@@ -152,6 +150,9 @@ async fn a_node_counts_as_done_only_when_its_change_is_rolled_out() {
     .await;
     pause("-");
     is_done(&env, "validator-1", 3).await;
+    // A suspended node is done once its pod is gone.
+    patch(&env, "validator-4", &json!({ "suspended": true }));
+    is_done(&env, "validator-4", 3).await;
 
     drop(tasks);
     let (nodes, pods) = (nodes.lock().unwrap(), pods.lock().unwrap());

@@ -1,0 +1,50 @@
+//! What the Lease of a network remembers beyond its slots, and what a waiting template would change.
+
+use jiff::Timestamp;
+use serde::{Deserialize, Serialize};
+
+use super::snapshot::ListId;
+use crate::peers::NodeId;
+
+/// Annotation [`ROLLOUT`](crate::labels::ROLLOUT). It outlives the validators that it names.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct RolloutRecord {
+    /// The oldest first.
+    pub(crate) changed: Vec<Changed>,
+    pub(crate) deleted: Vec<Deleted>,
+}
+
+impl RolloutRecord {
+    pub(crate) fn is_empty(&self) -> bool {
+        self.changed.is_empty() && self.deleted.is_empty()
+    }
+}
+
+/// A voter that got a changed template in the present rollout of its group (rule R18).
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Changed {
+    pub(crate) group: ListId,
+    pub(crate) node: NodeId,
+    /// When its slot began.
+    pub(crate) since: Timestamp,
+    /// The key with which it voted; `None` for a pod without the sidecar.
+    pub(crate) key: Option<String>,
+    /// The hash or revision of the template that it had before. A return to that one is a revert.
+    pub(crate) earlier: Option<String>,
+}
+
+/// The key of a deleted validator that a quorum set still names. It would otherwise look like one outside the cluster.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Deleted {
+    pub(crate) group: ListId,
+    pub(crate) key: String,
+}
+
+/// The two specs of a StellarNode whose template waits, as hashes that leave out peers and the quorum set.
+#[derive(Clone, Debug)]
+pub(crate) struct Update {
+    /// `None` for a template of an earlier release.
+    pub(crate) from: Option<String>,
+    pub(crate) to: String,
+}

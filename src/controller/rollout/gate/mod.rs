@@ -1,0 +1,366 @@
+//! The gate answers one question for slots and budgets, and for each kind of validator: may this pod stop now? Pure.
+//!
+//! [`CHECKS`] is the whole rule, and docs/architecture.md has it as a table. Each check passes, or returns a wait with its way
+//! out. The first wait is the answer.
+
+mod failed_change;
+mod one_at_a_time;
+mod organisation;
+mod quorum;
+mod stop;
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use jiff::Timestamp;
+
+use super::guard::Guard;
+use super::guest_pods::GuestPods;
+use super::wait::{Need, Wait};
+use super::witnesses::{AskedPod, Heard, Witnesses};
+use super::{record, wait};
+use crate::controller::model::budget::Expected;
+use crate::controller::model::hearing::Veto;
+use crate::controller::model::options::{Options, QuorumGuard};
+use crate::controller::model::roster::Details;
+use crate::controller::model::snapshot::{ListId, Slot, Snapshot, Validator};
+use crate::controller::model::times::{is_credible, later};
+use crate::controller::observe::observed::Observed;
+use crate::controller::organisation::{OrganisationGuard, OrganisationPlan};
+use crate::controller::peering::groups::Group;
+use crate::labels;
+pub(super) use stop::Change;
+use stop::{Purpose, Stop};
+
+/// The checks, in their order. A check that a person can override comes after those that nobody can, so that its command works.
+#[rustfmt::skip]
+pub(crate) const CHECKS: [Check; 13] = [
+    Check::restarts("stalled slot",      Rule::OneAtATime,   one_at_a_time::stalled_slot),
+    Check::all_stops("free slot",        Rule::OneAtATime,   one_at_a_time::free_slot),
+    Check::restarts("one pod of a list", Rule::OneAtATime,   one_at_a_time::one_pod_of_a_list),
+    Check::restarts("other restarts",    Rule::OneAtATime,   one_at_a_time::other_restarts),
+    Check::restarts("another voter",     Rule::OneAtATime,   one_at_a_time::another_voter),
+    Check::all_stops("failed change",    Rule::FailedChange, failed_change::check),
+    Check::restarts("quorum sets",       Rule::Quorum,       quorum::quorum_sets),
+    Check::all_stops("labelled pods",    Rule::Quorum,       quorum::labelled_pods),
+    Check::all_stops("organisation",     Rule::Organisation, organisation::others_vote),
+    Check::all_stops("witnesses",        Rule::Quorum,       quorum::witnesses),
+    Check::restarts("spacing",           Rule::Organisation, organisation::spacing),
+    Check::restarts("window",            Rule::Organisation, organisation::window),
+    Check::restarts("closed budget",     Rule::OneAtATime,   one_at_a_time::closed_budget),
+];
+
+type Run = fn(&Stop<'_, '_>) -> Option<Refusal>;
+
+pub(crate) struct Check {
+    pub(crate) name: &'static str,
+    rule: Rule,
+    /// Whether it also judges evictions. Kubernetes counts the Ready pods of a budget itself.
+    judges_evictions: bool,
+    run: Run,
+}
+
+impl Check {
+    const fn restarts(name: &'static str, rule: Rule, run: Run) -> Self {
+        Self {
+            name,
+            rule,
+            judges_evictions: false,
+            run,
+        }
+    }
+
+    const fn all_stops(name: &'static str, rule: Rule, run: Run) -> Self {
+        Self {
+            name,
+            rule,
+            judges_evictions: true,
+            run,
+        }
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Rule {
+    /// R3.
+    OneAtATime,
+    /// R15. `restart-anyway` overrides it.
+    Organisation,
+    /// R17. `restart-anyway` overrides it.
+    Quorum,
+    /// R18.
+    FailedChange,
+}
+
+/// What a check says if it does not pass.
+struct Refusal {
+    wait: Wait,
+    way_out: WayOut,
+    veto: Option<Veto>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum WayOut {
+    /// It passes within seconds, so a slot that is already given stays.
+    Moment,
+    /// It passes with time, or with the restart that it names.
+    Patience,
+    /// The annotation `restart-anyway`.
+    Override,
+    /// The annotation `approve-restart`, with this hash.
+    Approval(String),
+}
+
+impl Refusal {
+    fn new(wait: Wait, way_out: WayOut) -> Self {
+        Self {
+            wait,
+            way_out,
+            veto: None,
+        }
+    }
+
+    fn waits(why: String, way_out: WayOut) -> Self {
+        Self::new(Wait::For(why.into()), way_out)
+    }
+}
+
+/// Why a pod may not stop now.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Hold {
+    pub(crate) check: &'static str,
+    pub(crate) rule: Rule,
+    /// Its reason ends with the command of the way out, if that has one.
+    pub(crate) wait: Wait,
+    pub(crate) way_out: WayOut,
+    /// What only a program that asks the pods can know of it.
+    pub(crate) veto: Option<Veto>,
+}
+
+/// All that the checks read. One decision builds it once.
+#[derive(Debug)]
+pub(crate) struct Gate<'a> {
+    pub(super) observed: &'a Observed,
+    /// That of `observed`, in which suspended validators still run while a generated quorum set needs them.
+    pub(super) snapshot: &'a Snapshot,
+    pub(super) options: &'a Options,
+    pub(super) groups: &'a [Group<'a>],
+    pub(crate) quorums: Guard<'a>,
+    pub(crate) guests: GuestPods<'a>,
+    pub(super) organisations: OrganisationGuard<'a>,
+    pub(crate) organisation_plan: OrganisationPlan,
+    witnesses: BTreeMap<&'a ListId, Witnesses<'a>>,
+}
+
+impl<'a> Gate<'a> {
+    pub(crate) fn new(
+        observed: &'a Observed,
+        snapshot: &'a Snapshot,
+        options: &'a Options,
+        groups: &'a [Group<'a>],
+    ) -> Self {
+        let organisations = OrganisationGuard::new(snapshot, &observed.roster, observed.spacing);
+        let mut gate = Self {
+            observed,
+            snapshot,
+            options,
+            groups,
+            quorums: Guard::new(snapshot, options, groups).with_volumes(&observed.volumes),
+            guests: GuestPods::new(observed, groups),
+            organisation_plan: organisations.plan(),
+            organisations,
+            witnesses: BTreeMap::new(),
+        };
+        if options.quorum_guard != QuorumGuard::Off {
+            let without_group = gate.guests.lists.iter().filter(|(_, list)| list.group.is_none());
+            let lists = groups
+                .iter()
+                .map(|group| (&group.id, Some(group)))
+                .chain(without_group.map(|(id, _)| (*id, None)));
+            gate.witnesses = lists.map(|(id, group)| (id, gate.find_witnesses(id, group))).collect();
+        }
+        gate
+    }
+
+    fn find_witnesses(&self, list: &ListId, group: Option<&'a Group<'a>>) -> Witnesses<'a> {
+        let watchers = self.observed.roster.unlisted.iter().filter(|record| {
+            let Validator { network, pod, .. } = &*record.validator;
+            record.validator.list == *list
+                && group.is_none_or(|group| group.network == *network)
+                && record
+                    .details
+                    .guest
+                    .as_ref()
+                    .is_some_and(|guest| guest.has_sidecar && guest.presence(pod.as_ref()).is_up())
+        });
+        let watchers: Vec<&Validator> = watchers.map(|record| &*record.validator).collect();
+        let deleted = record::deleted_keys(self.observed, list);
+        Witnesses::new(self.observed, self.snapshot, self.options, group, &watchers, &deleted)
+    }
+
+    /// Why this validator may not restart for this need, while the `others` hold slots of its Lease; `None` if it may.
+    pub(super) fn restart(&self, validator: &Validator, need: &Need, lease: &str, others: &[&Slot]) -> Option<Hold> {
+        self.list(&validator.list)
+            .stop(validator, Purpose::Restart { need, lease }, others)
+            .check()
+    }
+
+    /// Whether rule R18 alone holds this restart.
+    pub(super) fn follows_failed_change(&self, validator: &Validator, need: &Need, lease: &str) -> bool {
+        let list = self.list(&validator.list);
+        failed_change::check(&list.stop(validator, Purpose::Restart { need, lease }, &[])).is_some()
+    }
+
+    /// How many pods of this list a drain may evict, up to `limit`, while these slots are held.
+    pub(crate) fn evictions(&self, list: &ListId, limit: u32, slots: &[&Slot]) -> Result<u32, Box<Hold>> {
+        let list = self.list(list);
+        if let Some(hold) = list
+            .pods()
+            .find_map(|pod| list.stop(pod, Purpose::Eviction, slots).check())
+        {
+            return Err(Box::new(hold));
+        }
+        Ok(quorum::evictions_at_once(&list, limit))
+    }
+
+    /// Why the network halts while the holder of this slot is down; `None` if nothing says so.
+    pub(super) fn warning(&self, slot: &Slot, all: &[Slot]) -> Option<String> {
+        let by_specs = self.quorums.warning(slot, all).map(|(_, why)| why);
+        by_specs.or_else(|| quorum::warning(&self.list(&slot.group), self.holder(slot)?))
+    }
+
+    pub(crate) fn into_organisation_plan(self) -> OrganisationPlan {
+        self.organisation_plan
+    }
+
+    /// The pods whose answers the next decision needs.
+    pub(crate) fn asked(&self) -> BTreeMap<ListId, Vec<AskedPod>> {
+        let lists = self
+            .witnesses
+            .iter()
+            .filter(|(_, witnesses)| !witnesses.asked.is_empty());
+        lists
+            .map(|(list, witnesses)| ((*list).clone(), witnesses.asked.clone()))
+            .collect()
+    }
+
+    /// What the witnesses of a list hear of a key. Only `--quorum-guard hold` acts on that.
+    pub(super) fn heard(&self, list: &ListId, key: Option<&str>) -> Heard {
+        match (self.witnesses.get(list), key) {
+            (Some(witnesses), Some(key)) if self.options.quorum_guard == QuorumGuard::Hold => witnesses.heard(key),
+            _ => Heard::Unknown,
+        }
+    }
+
+    /// The end of this span after the last change of a list. The witnesses take two ledgers to miss a validator that has left it.
+    pub(super) fn unsettled_until(&self, list: &ListId, span: Duration) -> Option<Timestamp> {
+        let changed = self.snapshot.list(list)?.list.as_ref()?.version;
+        let end = later(changed, span);
+        (end > self.snapshot.now && is_credible(changed, self.snapshot.now)).then_some(end)
+    }
+
+    pub(super) fn group(&self, list: &ListId) -> Option<&'a Group<'a>> {
+        self.groups.iter().find(|group| group.id == *list)
+    }
+
+    pub(super) fn holder(&self, slot: &Slot) -> Option<&'a Validator> {
+        if let Some(guest) = self.guests.holder(slot) {
+            return Some(guest.validator);
+        }
+        self.snapshot
+            .validators
+            .iter()
+            .map(|one| &**one)
+            .find(|one| one.uid == slot.uid)
+    }
+
+    pub(super) fn details(&self, validator: &Validator) -> &'a Details {
+        let roster = &self.observed.roster;
+        match roster
+            .unlisted
+            .iter()
+            .find(|record| record.validator.uid == validator.uid)
+        {
+            Some(record) => &record.details,
+            None => roster.of(&validator.id),
+        }
+    }
+
+    /// Whether the stored budget of this list allows no eviction.
+    fn is_budget_closed(&self, list: &ListId) -> bool {
+        if let Some(kept) = self.observed.guest_budgets.get(list) {
+            let guests = self.guests.lists.get(list).map_or(0, |guests| guests.covered().count());
+            return *kept as usize >= Expected::of(&self.snapshot.validators).pods(list) as usize + guests;
+        }
+        let ordinary = self
+            .snapshot
+            .budgets
+            .get(list)
+            .and_then(|budget| budget.max_unavailable);
+        ordinary == Some(0) || self.observed.strict_budgets.get(list) == Some(&0)
+    }
+}
+
+impl Stop<'_, '_> {
+    /// May this pod stop now? `None` means yes.
+    fn check(&self) -> Option<Hold> {
+        let is_overridden = self
+            .override_hash()
+            .is_some_and(|hash| self.gate.details(self.validator).anyway == Some(hash));
+        for check in &CHECKS {
+            if self.is_eviction() && !check.judges_evictions {
+                continue;
+            }
+            if is_overridden && matches!(check.rule, Rule::Organisation | Rule::Quorum) {
+                continue;
+            }
+            #[cfg(test)]
+            if TAKEN_OUT.get().contains(&check.name) {
+                continue;
+            }
+            if let Some(Refusal { wait, way_out, veto }) = (check.run)(self) {
+                let wait = wait.followed_by(&self.command(&way_out).unwrap_or_default());
+                return Some(Hold {
+                    check: check.name,
+                    rule: check.rule,
+                    wait,
+                    way_out,
+                    veto,
+                });
+            }
+        }
+        None
+    }
+
+    /// The value of `restart-anyway` for this pod and change. With a uid, one that is in Git approves nothing in another cluster,
+    /// or later.
+    fn override_hash(&self) -> Option<String> {
+        let Purpose::Restart { need, .. } = self.purpose else {
+            return None;
+        };
+        let uid = self.validator.pod.as_ref().map_or(&self.validator.uid, |pod| &pod.uid);
+        Some(wait::pending_hash("anyway", &format!("{uid} {}", need.hash)))
+    }
+
+    fn command(&self, way_out: &WayOut) -> Option<String> {
+        let (aim, annotation, hash) = match way_out {
+            WayOut::Moment | WayOut::Patience => return None,
+            WayOut::Override => ("to restart it anyway", labels::RESTART_ANYWAY, self.override_hash()?),
+            WayOut::Approval(hash) => ("to go on without it", labels::APPROVE_RESTART, hash.clone()),
+        };
+        let (kind, name) = match self.gate.details(self.validator).guest {
+            Some(_) => ("statefulset", self.validator.stateful_set()),
+            None => ("stellarnode", self.validator.id.name.as_str()),
+        };
+        let namespace = &self.validator.id.namespace;
+        Some(format!(
+            "; {aim}: kubectl annotate {kind} {name} --namespace {namespace} --overwrite {annotation}={hash}"
+        ))
+    }
+}
+
+#[cfg(test)]
+thread_local! {
+    /// The checks that a test has taken out, to show that something fails without them.
+    pub(crate) static TAKEN_OUT: std::cell::Cell<&'static [&'static str]> = const { std::cell::Cell::new(&[]) };
+}

@@ -1,0 +1,238 @@
+//! The API server: objects as JSON, with versions and preconditions. A copy of it shares all that has not changed.
+
+use std::collections::BTreeMap;
+use std::ops::Index;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
+
+use jiff::Timestamp;
+use k8s_openapi::api::coordination::v1::Lease;
+use k8s_openapi::api::core::v1::{ConfigMap, Service};
+use k8s_openapi::api::policy::v1::PodDisruptionBudget;
+use serde::de::DeserializeOwned;
+use serde::de::value::MapDeserializer;
+use serde_json::{Value, json};
+
+use crate::controller::observe::assemble::Objects;
+use crate::controller::observe::cached_node::{CachedNode, bases};
+use crate::controller::observe::observed::Observed;
+use crate::controller::observe::trim::Cached;
+use crate::kubernetes::watched::{Pod, StatefulSet};
+use crate::labels;
+use crate::peers::NodeId;
+
+/// Generations differ between all copies of the cluster, so that those can share the operator's conversions.
+static GENERATION: AtomicU64 = AtomicU64::new(1);
+
+thread_local! {
+    static SHARED: Objects = Objects::default();
+}
+
+pub(super) struct Object<K> {
+    fields: BTreeMap<String, Arc<Value>>,
+    cached: OnceLock<Arc<K>>,
+}
+
+impl<K> Index<&str> for Object<K> {
+    type Output = Value;
+
+    fn index(&self, field: &str) -> &Value {
+        self.fields.get(field).map_or(&Value::Null, |value| value)
+    }
+}
+
+impl<K> Object<K> {
+    pub(super) fn to_json(&self) -> Value {
+        self.fields
+            .iter()
+            .map(|(name, value)| (name.clone(), Value::clone(value)))
+            .collect()
+    }
+
+    pub(super) fn parse<T: DeserializeOwned>(&self) -> T {
+        let fields = self.fields.iter().map(|(name, value)| (name.as_str(), &**value));
+        T::deserialize(MapDeserializer::<_, serde_json::Error>::new(fields)).unwrap()
+    }
+
+    pub(super) fn uid(&self) -> &str {
+        self["metadata"]["uid"].as_str().unwrap()
+    }
+
+    pub(super) fn owner(&self) -> Option<&str> {
+        self["metadata"]["ownerReferences"][0]["uid"].as_str()
+    }
+
+    pub(super) fn label(&self, name: &str) -> Option<&str> {
+        self["metadata"]["labels"][name].as_str()
+    }
+}
+
+impl<K: Cached + DeserializeOwned> Object<K> {
+    /// The object as the operator's cache holds it.
+    pub(super) fn cached(&self) -> Arc<K> {
+        Arc::clone(self.cached.get_or_init(|| {
+            let mut object: K = self.parse();
+            object.trim();
+            Arc::new(object)
+        }))
+    }
+}
+
+/// The objects of one kind.
+#[derive(Clone)]
+pub(super) struct Store<K> {
+    pub(super) all: BTreeMap<NodeId, Arc<Object<K>>>,
+    /// The number of writes so far.
+    pub(super) version: u64,
+}
+
+impl<K> Default for Store<K> {
+    fn default() -> Self {
+        Self {
+            all: BTreeMap::new(),
+            version: 0,
+        }
+    }
+}
+
+impl<K> Store<K> {
+    pub(super) fn get(&self, id: &NodeId) -> Option<Arc<Object<K>>> {
+        self.all.get(id).cloned()
+    }
+
+    /// Returns false if the name is taken.
+    pub(super) fn create(&mut self, id: &NodeId, mut object: Value, now: Timestamp) -> bool {
+        if self.all.contains_key(id) {
+            return false;
+        }
+        let uid = format!(
+            "{}-{}-{}",
+            object["kind"].as_str().unwrap_or_default(),
+            id.name,
+            self.version
+        );
+        let metadata = json!({ "name": id.name, "namespace": id.namespace, "uid": uid, "creationTimestamp": now });
+        json_patch::merge(&mut object["metadata"], &metadata);
+        self.replace(id, object);
+        true
+    }
+
+    pub(super) fn replace(&mut self, id: &NodeId, object: Value) {
+        let Value::Object(fields) = object else {
+            panic!("{object}")
+        };
+        self.store(
+            id,
+            fields
+                .into_iter()
+                .map(|(name, value)| (name, Arc::new(value)))
+                .collect(),
+        );
+    }
+
+    /// Applies a merge patch. Returns false if the object is gone, or has another version than the patch names.
+    pub(super) fn patch(&mut self, id: &NodeId, patch: &Value) -> bool {
+        let Some(stored) = self.get(id) else { return false };
+        let version = &patch["metadata"]["resourceVersion"];
+        if !version.is_null() && *version != stored["metadata"]["resourceVersion"] {
+            return false;
+        }
+        let mut fields = stored.fields.clone();
+        for (name, change) in patch.as_object().unwrap() {
+            json_patch::merge(Arc::make_mut(fields.entry(name.clone()).or_default()), change);
+        }
+        self.store(id, fields);
+        true
+    }
+
+    /// Replaces one field of the top level, such as the status.
+    pub(super) fn set(&mut self, id: &NodeId, field: &str, value: Value) {
+        if let Some(stored) = self.get(id).filter(|stored| stored[field] != value) {
+            let mut fields = stored.fields.clone();
+            fields.insert(field.to_owned(), Arc::new(value));
+            self.store(id, fields);
+        }
+    }
+
+    pub(super) fn remove(&mut self, id: &NodeId) {
+        self.version += u64::from(self.all.remove(id).is_some());
+    }
+
+    pub(super) fn retain(&mut self, keep: impl Fn(&Object<K>) -> bool) {
+        let before = self.all.len();
+        self.all.retain(|_, object| keep(object));
+        self.version += u64::from(self.all.len() < before);
+    }
+
+    fn store(&mut self, id: &NodeId, mut fields: BTreeMap<String, Arc<Value>>) {
+        let stored = self.get(id);
+        if stored.as_ref().is_some_and(|stored| stored.fields == fields) {
+            return;
+        }
+        self.version += 1;
+        let has_new_spec = stored.is_none_or(|stored| stored.fields.get("spec") != fields.get("spec"));
+        let metadata = Arc::make_mut(fields.get_mut("metadata").unwrap());
+        metadata["resourceVersion"] = json!(self.version.to_string());
+        if has_new_spec {
+            metadata["generation"] = json!(GENERATION.fetch_add(1, Ordering::Relaxed));
+        }
+        self.all.insert(
+            id.clone(),
+            Arc::new(Object {
+                fields,
+                cached: OnceLock::new(),
+            }),
+        );
+    }
+}
+
+impl<K: Cached + DeserializeOwned> Store<K> {
+    pub(super) fn cached(&self) -> Vec<Arc<K>> {
+        self.all.values().map(|object| object.cached()).collect()
+    }
+}
+
+#[derive(Clone, Default)]
+pub(super) struct Api {
+    pub(super) nodes: Store<CachedNode>,
+    pub(super) sets: Store<StatefulSet>,
+    pub(super) pods: Store<Pod>,
+    pub(super) lists: Store<ConfigMap>,
+    pub(super) budgets: Store<PodDisruptionBudget>,
+    pub(super) leases: Store<Lease>,
+    /// The base configs of StellarNodes.
+    pub(super) configs: Store<ConfigMap>,
+    pub(super) services: Store<Service>,
+}
+
+impl Api {
+    /// The number of writes to what discovery watches.
+    pub(super) fn version(&self) -> u64 {
+        self.nodes.version
+            + self.sets.version
+            + self.pods.version
+            + self.lists.version
+            + self.budgets.version
+            + self.leases.version
+    }
+
+    pub(super) fn observe(&self, now: Timestamp) -> Observed {
+        let nodes = self.nodes.cached();
+        let watched = self
+            .pods
+            .all
+            .values()
+            .filter(|pod| pod.label(labels::JOINED).or(pod.label(labels::INSTANCE)).is_some());
+        let objects = Objects {
+            nodes: bases(&nodes),
+            stateful_sets: self.sets.cached(),
+            pods: watched.map(|pod| pod.cached()).collect(),
+            lists: self.lists.cached(),
+            budgets: self.budgets.cached(),
+            leases: self.leases.cached(),
+            known: SHARED.with(|shared| Arc::clone(&shared.known)),
+            ..Objects::default()
+        };
+        Observed::from_objects(&objects, &nodes, now)
+    }
+}

@@ -1,0 +1,274 @@
+//! The life of a pod: it reads its list and its config, starts, serves, and reports its status.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+
+use super::api::Object;
+use super::consensus::{Key, Keys, Trust, public_key};
+use super::world::{Millis, Place, Version, World, whole_second};
+use crate::kubernetes::watched::{Pod, StatefulSet};
+use crate::labels;
+use crate::peers::{NodeId, PeerList, Report};
+
+/// The annotation of a pod template with its [`Program`].
+pub(super) const PROGRAM: &str = "program";
+/// The annotation with the config of a user's own pod.
+pub(super) const CONFIG: &str = "config";
+
+/// The times from the creation of a pod until it has read its list, until stellar-core starts, and until that serves.
+const RENDERS: Millis = 400;
+const STARTS: Millis = 2_000;
+const SERVES: Millis = 2_500;
+/// The delay before a crashed container starts again.
+const BACK_OFF: Millis = 5_000;
+
+/// What runs in the pods of one template.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(super) struct Program {
+    pub(super) version: Version,
+    pub(super) seed: Key,
+    pub(super) network: String,
+    pub(super) list: String,
+    pub(super) port: u16,
+}
+
+impl Program {
+    pub(super) fn from_metadata(metadata: &Value) -> Self {
+        serde_json::from_str(metadata["annotations"][PROGRAM].as_str().unwrap()).unwrap()
+    }
+
+    pub(super) fn key(&self, ordinal: u8) -> Key {
+        match self.version {
+            Version::OtherKey | Version::Watcher(1..) => Keys::other_than(self.seed + ordinal),
+            _ => self.seed + ordinal,
+        }
+    }
+}
+
+/// A core container that crashes again and again in a pod that stays.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Crash {
+    pub(super) from: Millis,
+    pub(super) until: Millis,
+    /// How long it runs each time.
+    pub(super) runs: Millis,
+}
+
+/// The truth about one pod.
+#[derive(Clone, Debug)]
+pub(super) struct Process {
+    pub(super) uid: String,
+    pub(super) set: NodeId,
+    pub(super) ordinal: u8,
+    pub(super) program: Program,
+    pub(super) key: Key,
+    pub(super) is_node: bool,
+    pub(super) has_sidecar: bool,
+    /// Whether its sidecar is of a release that does not tell what it hears.
+    pub(super) has_old_sidecar: bool,
+    pub(super) has_claim: bool,
+    pub(super) ip: String,
+    pub(super) address: String,
+    pub(super) born: Millis,
+    pub(super) ends: Option<Millis>,
+    /// `None` until it has read its config.
+    pub(super) trust: Option<Arc<Trust>>,
+    /// The termination message of `render-config`.
+    pub(super) report: Option<String>,
+    /// The addresses that its stellar-core dials.
+    pub(super) dials: BTreeSet<String>,
+    /// When its core container last started.
+    started: Option<Millis>,
+    pub(super) serves: bool,
+    /// Whether it closes ledgers if it has a quorum.
+    pub(super) is_able: bool,
+    /// Whether it closes ledgers.
+    pub(super) follows: bool,
+    /// Until when its sidecar says that it closes ledgers.
+    pub(super) in_sync_until: Option<Millis>,
+    /// What its stored status says.
+    shown: Option<(bool, Option<Millis>, bool, bool)>,
+    readiness_changed: Millis,
+}
+
+impl Process {
+    pub(super) fn new(pod: &Object<Pod>, set: &Object<StatefulSet>, ordinal: u8, ip: String, now: Millis) -> Self {
+        let (program, annotations) = (
+            Program::from_metadata(&pod["metadata"]),
+            &pod["metadata"]["annotations"],
+        );
+        let text = |field: &str| set["metadata"][field].as_str().unwrap();
+        Self {
+            uid: pod.uid().to_owned(),
+            set: NodeId::new(text("namespace"), text("name")),
+            ordinal,
+            key: program.key(ordinal),
+            is_node: pod.label(labels::INSTANCE).is_some(),
+            has_sidecar: annotations[labels::ADDED].is_string()
+                || pod["spec"]["initContainers"][0]["name"] == labels::RENDER_CONTAINER,
+            has_old_sidecar: false,
+            has_claim: set["spec"]["volumeClaimTemplates"][0].is_object(),
+            address: format!("{ip}:{}", program.port),
+            ip,
+            born: now,
+            ends: None,
+            trust: annotations[CONFIG]
+                .as_str()
+                .map(|config| Trust::from_config(config, program.key(ordinal))),
+            program,
+            report: None,
+            dials: BTreeSet::new(),
+            started: None,
+            serves: false,
+            is_able: false,
+            follows: false,
+            in_sync_until: None,
+            shown: None,
+            readiness_changed: now,
+        }
+    }
+
+    /// Whether the others can count on it.
+    pub(super) fn can_vote(&self) -> bool {
+        self.is_able && self.ends.is_none() && !matches!(self.program.version, Version::Watcher(_) | Version::Slow)
+    }
+
+    pub(super) fn votes(&self) -> bool {
+        self.follows && self.can_vote()
+    }
+
+    pub(super) fn says_in_sync(&self, now: Millis) -> bool {
+        self.in_sync_until >= Some(now)
+    }
+
+    /// The start of the core container; `None` while it does not run.
+    fn last_start(&self, place: &Place, now: Millis) -> Option<Millis> {
+        let first = self.born + STARTS;
+        if now < first || self.program.version == Version::Crashing || self.trust.is_none() {
+            return None;
+        }
+        let Some(crash) = place.crash.filter(|crash| crash.until > first && crash.from <= now) else {
+            return Some(first);
+        };
+        let (begin, round) = (crash.from.max(first), BACK_OFF + crash.runs);
+        // After the crashes end, the container starts once more.
+        let start = begin + (now.min(crash.until - 1) - begin) / round * round + BACK_OFF;
+        (start <= now).then_some(start)
+    }
+
+    fn is_ready(&self, now: Millis) -> bool {
+        match (self.has_sidecar, self.is_node) {
+            (true, true) => self.says_in_sync(now),
+            // The probe of SDF's chart passes without a ledger.
+            (true, false) => self.serves,
+            // The operator must believe this probe.
+            (false, _) => self.can_vote() && self.program.version != Version::OtherKey,
+        }
+    }
+
+    fn status(&self, is_ready: bool, now: Millis) -> Value {
+        let running = |since: Option<Millis>| json!({ "running": since.map(|since| json!({ "startedAt": whole_second(since) })) });
+        let ended = |name: &str, message: &str| {
+            let terminated =
+                json!({ "exitCode": 0, "finishedAt": whole_second(self.born + RENDERS), "message": message });
+            json!({ "name": name, "state": { "terminated": terminated } })
+        };
+        let core = if self.is_node { labels::CORE_CONTAINER } else { "core" };
+        let mut containers = vec![json!({ "name": core, "ready": self.serves, "state": running(self.started) })];
+        let mut init = Vec::new();
+        if self.has_sidecar && !self.is_node && now >= self.born + STARTS {
+            containers.push(json!({ "name": labels::HEALTH_CONTAINER, "state": running(Some(self.born + STARTS)) }));
+        } else if self.has_sidecar
+            && let Some(report) = &self.report
+        {
+            init = vec![
+                ended(labels::RENDER_CONTAINER, report),
+                ended(labels::AWAIT_CONTAINER, "{}"),
+            ];
+        }
+        let ready = if is_ready { "True" } else { "False" };
+        json!({
+            "phase": if now >= self.born + STARTS { "Running" } else { "Pending" }, "podIP": self.ip,
+            "containerStatuses": containers, "initContainerStatuses": init,
+            "conditions": [{ "type": "Ready", "status": ready, "lastTransitionTime": whole_second(self.readiness_changed) }],
+        })
+    }
+}
+
+impl World {
+    pub(super) fn start_containers(&mut self) {
+        let now = self.now;
+        let due = self
+            .processes
+            .iter()
+            .filter(|(_, process)| process.trust.is_none() && now >= process.born + RENDERS);
+        for name in due.map(|(name, _)| name.clone()).collect::<Vec<_>>() {
+            self.render_config(&name);
+        }
+        for (name, process) in &mut self.processes {
+            let place = &self.places[name];
+            process.started = process.last_start(place, now);
+            let age = process.started.map_or(0, |started| now - started + STARTS);
+            let works = match process.program.version {
+                Version::Mute | Version::Crashing | Version::Silent | Version::OtherNetwork => false,
+                Version::Slow => age < 60_000,
+                Version::FailsLate => age < 35_000,
+                Version::Good(_) | Version::OtherKey | Version::Watcher(_) => {
+                    self.consensus.hung != Some(process.program.version)
+                }
+            };
+            process.serves = age >= SERVES && process.ends.is_none() && now >= place.unready_until;
+            process.is_able = process.serves && age >= self.timing.boot && works && !place.broken;
+        }
+    }
+
+    /// The list that a kubelet mounts for this pod at that time.
+    pub(super) fn mounted_list(&self, process: &Process, at: Millis) -> Option<Arc<PeerList>> {
+        let is_its = |id: &NodeId| id.namespace == process.set.namespace && id.name == process.program.list;
+        let mut lists = self.lists.iter().rev();
+        let (.., list) = lists.find(|(written, id, _)| written + self.timing.kubelet_lag <= at && is_its(id))?;
+        Some(Arc::clone(list))
+    }
+
+    fn render_config(&mut self, name: &NodeId) {
+        let process = &self.processes[name];
+        let config = NodeId::new(&name.namespace, labels::config_map_name(&process.set.name));
+        let Some(config) = self.api.configs.get(&config) else {
+            return;
+        };
+        let config = config["data"][labels::BASE_CONFIG_KEY].as_str().unwrap();
+        let list = self.mounted_list(process, process.born + RENDERS);
+        let report = list
+            .as_ref()
+            .map_or_else(Report::of_nothing, |list| Report::of_list(list, &process.set));
+        let process = self.processes.get_mut(name).unwrap();
+        process.trust = Some(Trust::from_config(config, process.key));
+        process.report = Some(report.to_message(public_key(process.key)));
+        process
+            .dials
+            .extend(list.iter().flat_map(|list| list.addresses()).map(str::to_owned));
+        process.dials.extend(self.places[name].database.values().cloned());
+    }
+
+    pub(super) fn report_pods(&mut self) {
+        let now = self.now;
+        for (name, process) in self
+            .processes
+            .iter_mut()
+            .filter(|(_, process)| process.ends.is_none() && now >= process.born + RENDERS)
+        {
+            let is_ready = process.is_ready(now);
+            let shown = (now >= process.born + STARTS, process.started, process.serves, is_ready);
+            if process.shown == Some(shown) {
+                continue;
+            }
+            if process.shown.replace(shown).is_some_and(|(.., was_ready)| was_ready) != is_ready {
+                process.readiness_changed = now;
+            }
+            self.api.pods.set(name, "status", process.status(is_ready, now));
+        }
+    }
+}

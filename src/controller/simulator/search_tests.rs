@@ -1,0 +1,140 @@
+//! Tests: the search, and the faults that it finds without each check of the gate.
+
+use strum::VariantArray as _;
+
+use super::events::{Event, Layout};
+use super::rules::Excuse;
+use super::search::Pause::{Long, Short};
+use super::search::{self, Bounds, Pause};
+use super::world::Version::{self, *};
+
+fn assert_sound(rollouts: &[(Layout, Version)], events: &[Event], pauses: &[Pause]) {
+    let findings = search::run(&Bounds {
+        rollouts,
+        events,
+        pauses,
+    });
+    println!(
+        "during {rollouts:?}: each sequence of {} of {} events, after pauses {pauses:?}",
+        pauses.len(),
+        events.len()
+    );
+    println!(
+        "  {} sequences, and the ways out of {} states",
+        findings.sequences, findings.states
+    );
+    for (excuse, count) in &findings.excused {
+        println!("  excused {count} times: {}", <&str>::from(excuse));
+    }
+    for (sequence, message) in &findings.faults {
+        println!("FAULT {sequence}: {message}");
+    }
+    assert_eq!(findings.faults.len(), 0);
+}
+
+/// A rollout of this version in each layout.
+fn everywhere(version: Version) -> Vec<(Layout, Version)> {
+    Layout::VARIANTS.iter().map(|layout| (*layout, version)).collect()
+}
+
+#[test]
+#[ignore = "make simulation"]
+fn one_event_in_each_layout() {
+    assert_sound(&everywhere(Good(1)), &Event::ALL, &[Short]);
+    assert_sound(&everywhere(Crashing), &Event::ALL, &[Long]);
+    assert_sound(
+        &[(Layout::Unlabelled, Good(0)), (Layout::Unlabelled, Watcher(0))],
+        &Event::ALL,
+        &[Short],
+    );
+}
+
+#[test]
+#[ignore = "make simulation"]
+fn two_events_in_a_good_rollout() {
+    assert_sound(&[(Layout::Mixed, Good(1))], &Event::LIKELIEST, &[Short, Short]);
+}
+
+#[test]
+#[ignore = "make simulation"]
+fn two_events_in_a_stalled_rollout() {
+    assert_sound(
+        &[(Layout::Generated, Crashing), (Layout::Releases, Crashing)],
+        &Event::ALL,
+        &[Long, Short],
+    );
+}
+
+#[test]
+#[ignore = "make search"]
+fn long_search_of_two_events_in_each_layout() {
+    for version in [Good(1), Crashing] {
+        for pauses in [[Short, Short], [Short, Long], [Long, Short]] {
+            assert_sound(&everywhere(version), &Event::ALL, &pauses);
+        }
+    }
+}
+
+#[test]
+#[ignore = "make search"]
+fn long_search_of_three_likely_events() {
+    assert_sound(&everywhere(Good(1)), &Event::LIKELIEST, &[Short; 3]);
+    assert_sound(&everywhere(Crashing), &Event::LIKELIEST, &[Long, Short, Long]);
+}
+
+#[test]
+fn the_search_finds_a_fault_without_the_check_that_prevents_it() {
+    let cases: [(&[&str], _, _, _); 8] = [
+        (
+            &["failed change"],
+            (Layout::PublicReleases, Crashing),
+            Event::Stop,
+            "R18",
+        ),
+        (
+            &["failed change"],
+            (Layout::PublicReleases, Crashing),
+            Event::Delete,
+            "R18",
+        ),
+        (
+            &["failed change", "witnesses"],
+            (Layout::Generated, Crashing),
+            Event::Stop,
+            "R18",
+        ),
+        (&["witnesses"], (Layout::Releases, Good(1)), Event::OutsiderStops, "R17"),
+        (&["witnesses"], (Layout::Generated, Good(1)), Event::LastHangs, "R17"),
+        (&["witnesses"], (Layout::Mixed, Good(1)), Event::StopLast, "R17"),
+        (
+            &["organisation"],
+            (Layout::Organisation, Good(1)),
+            Event::OutsiderStops,
+            "R15",
+        ),
+        (&["free slot"], (Layout::Three, Good(1)), Event::NewLeader, "R2"),
+    ];
+    for (checks, rollout, event, rule) in cases {
+        let faults = search::without(
+            checks,
+            &Bounds {
+                rollouts: &[rollout],
+                events: &[event],
+                pauses: &[Short],
+            },
+        )
+        .faults;
+        assert!(
+            faults.iter().any(|(_, message)| message.starts_with(rule)),
+            "{checks:?}, {rollout:?}, {event:?}: {faults:?}"
+        );
+    }
+}
+
+#[test]
+fn the_manual_names_each_excuse() {
+    let page = std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/docs/design.md")).unwrap();
+    for excuse in Excuse::VARIANTS.iter().map(<&str>::from) {
+        assert!(page.contains(&format!("| {excuse} |")), "{excuse}");
+    }
+}
