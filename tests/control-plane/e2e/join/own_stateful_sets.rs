@@ -7,12 +7,14 @@ use test_kit::{Guests, Options, SOON, TestEnv, wait_for};
 async fn one_label_connects_stateful_sets_of_the_charts_shape() {
     let env = TestEnv::start("own-connected", Options::default()).await;
     let guests = Guests::new(env.cluster(), env.namespace(), 4);
-    (1..=2).for_each(|number| guests.apply(number, &json!({})));
+    // A restart would wait for the third after its deletion, if a quorum set needed it.
+    let set = json!({ "THRESHOLD_PERCENT": 67, "VALIDATORS": [guests.keys.public_key(1), guests.keys.public_key(2)] });
+    (1..=2).for_each(|number| guests.apply(number, &json!({ "QUORUM_SET": set })));
     guests.wait_until("Voting", &[1, 2]).await;
     assert!(guests.run("wait").contains("the StatefulSets are up to date"));
     let pods = guests.of_pods(".metadata.uid", &[1, 2]);
     guests.apply(3, &json!({}));
-    guests.apply(4, &json!({ "NODE_IS_VALIDATOR": false }));
+    guests.apply(4, &json!({ "NODE_IS_VALIDATOR": false, "QUORUM_SET": set }));
     guests.wait_until("Watching", &[4]).await;
     guests.wait_for_list(&[1, 2, 3]).await;
     guests

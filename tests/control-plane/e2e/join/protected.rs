@@ -20,6 +20,8 @@ async fn a_running_release_joins_survives_a_bad_upgrade_and_leaves() {
     let guests = Guests::new(env.cluster(), env.namespace(), 4);
     // Its first pod with a sidecar finds no other on the list.
     let good = Release::new("core", 1..=3).with("KNOWN_PEERS", json!(["127.0.0.1:1"]));
+    let keys = [1, 2, 3].map(|number| guests.keys.public_key(number));
+    let good = good.with("QUORUM_SET", json!({ "THRESHOLD_PERCENT": 67, "VALIDATORS": keys }));
     let plain = Release {
         is_protected: false,
         ..good.clone()
@@ -120,4 +122,110 @@ async fn no_client_releases_a_held_change_with_the_operator_or_without() {
     operator.terminate().await;
     send_all(false);
     assert_eq!(guests.pods(), pods);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_adopted_pod_without_a_claim_waits_for_a_person() {
+    let env = TestEnv::start("protected-adopted", patient()).await;
+    let guests = Guests::new(env.cluster(), env.namespace(), 4);
+    let release = Release::new("core-1", [1]).with("KNOWN_PEERS", json!(["127.0.0.1:1"]));
+    let manifests = Release {
+        is_protected: false,
+        ..release.clone()
+    }
+    .manifests(&guests);
+    let (others, set) = manifests.rsplit_once("---").unwrap();
+    let mut set: Value = serde_json::from_str(set).unwrap();
+    set["spec"]["volumeClaimTemplates"] = json!([]);
+    let volumes = set["spec"]["template"]["spec"]["volumes"].as_array_mut().unwrap();
+    volumes.push(json!({ "name": "ledger", "emptyDir": {} }));
+    guests
+        .kubectl("apply -f -", &format!("{others}---\n{set}"))
+        .ok("no claim");
+    guests.kubectl("rollout status statefulset core-1", "").ok("its pod");
+    let pods = guests.pods();
+
+    guests
+        .kubectl("delete statefulset core-1 --cascade=orphan", "")
+        .ok("an orphan");
+    guests.kubectl("apply -f -", &release.manifests(&guests)).ok("a claim");
+    guests.wait_until("WaitsForPerson", &[1]).await;
+    let labelled = guests.kubectl("label statefulset core-1 stellar.org/accept-data-loss=true", "");
+    assert!(labelled.stderr.contains("works only as an annotation"), "{labelled:?}");
+    let partition = json!({ "spec": { "updateStrategy": { "rollingUpdate": { "partition": 1 } } } });
+    let pinned = guests.kubectl(&format!("patch statefulset core-1 --patch {partition}"), "");
+    assert!(
+        !pinned.success && pinned.stderr.contains("below the partition"),
+        "{pinned:?}"
+    );
+    assert_eq!(guests.pods(), pods);
+
+    guests
+        .kubectl("annotate statefulset core-1 stellar.org/accept-data-loss=true", "")
+        .ok("the loss");
+    let approval = way_out(&guests, "core-1", "no sidecar to tell its key").await;
+    guests.kubectl(&approval, "").ok("the key");
+    guests.run(WAIT);
+    assert_eq!(guests.replaced(&pods), ["core-1-0"]);
+}
+
+/// Waits until `peers` says this of a validator, and returns the arguments of the `kubectl` command that it names.
+async fn way_out(guests: &Guests, name: &str, words: &str) -> String {
+    wait_for(&format!("{name} to say {words}"), SOON, async || {
+        tokio::time::sleep(std::time::Duration::from_millis(500)).await;
+        let rows = guests.rows();
+        let (_, rest) = rows.get(name)?["why"].as_str()?.split_once(words)?;
+        Some(rest.split_once("kubectl ")?.1.split(';').next()?.to_owned())
+    })
+    .await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_failed_change_and_then_the_missing_vote_hold_the_others_until_their_commands() {
+    let env = TestEnv::start("protected-gate", patient()).await;
+    let guests = Guests::new(env.cluster(), env.namespace(), 4);
+    let releases = [1, 2, 3, 4].map(|seed| Release::new(&format!("core-{seed}"), [seed]));
+    let apply = |release: &Release| {
+        guests
+            .kubectl("apply -f -", &release.manifests(&guests))
+            .ok("a release")
+    };
+    for release in &releases {
+        apply(release);
+    }
+    guests.run(WAIT);
+    let pods = guests.pods();
+    apply(&releases[0].broken());
+    wait_for("the bad template to reach its pod", SOON, async || {
+        (guests.pods() != pods).then_some(())
+    })
+    .await;
+    guests
+        .kubectl("delete statefulset core-1 --cascade=foreground", "")
+        .ok("the deletion");
+
+    let pods = guests.pods();
+    apply(&releases[1].with("LOG_COLOR", true));
+    let approval = way_out(&guests, "core-2", "stopped or deleted").await;
+    guests.kubectl(&approval, "").ok("the approval");
+    let anyway = way_out(&guests, "core-2", "needs 3 of its 4").await;
+    assert!(!guests.can_evict("core-3-0"));
+    assert_eq!(guests.pods(), pods);
+    guests.kubectl(&anyway, "").ok("the override");
+    guests.run(WAIT);
+    assert_eq!(guests.replaced(&pods), ["core-2-0"]);
+
+    for (name, app) in [("second", "core-3"), ("unrelated", "shop")] {
+        guests
+            .kubectl(
+                &format!("create poddisruptionbudget {name} --selector app={app} --min-available 1"),
+                "",
+            )
+            .ok(name);
+    }
+    let warnings = guests.call(operator_binary(), "peers").stderr;
+    assert!(
+        warnings.contains("/second selects pod core-3-0") && !warnings.contains("unrelated"),
+        "{warnings}"
+    );
 }

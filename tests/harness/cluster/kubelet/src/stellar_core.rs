@@ -139,7 +139,20 @@ impl Core {
         let keys = self.colleagues().filter_map(|entry| entry["PUBLIC_KEY"].as_str());
         let members: Vec<&str> = keys.chain(self.key.as_deref()).collect();
         let agree = self.in_network(|network| network.running.clone());
-        json!({ "node": self.key, "qset": { "ledger": self.ledger(), "agree": agree, "value": { "v": members } } })
+        let agree: Vec<String> = agree.into_iter().flatten().collect();
+        let set = self.satisfied_set(&agree).unwrap_or_else(|| json!({ "v": members }));
+        let validated = (self.config["NODE_IS_VALIDATOR"] == true).then_some(true);
+        json!({ "node": self.key, "qset": { "ledger": self.ledger(), "agree": agree, "value": set, "validated": validated } })
+    }
+
+    /// Its flat quorum set, if these keys satisfy it. A real one closes no ledger otherwise, and so is no witness.
+    fn satisfied_set(&self, agree: &[String]) -> Option<Value> {
+        let set = &self.config["QUORUM_SET"];
+        let keys = set["VALIDATORS"].as_array()?;
+        let percent = usize::try_from(set["THRESHOLD_PERCENT"].as_u64()?).ok()?;
+        let threshold = (keys.len() * percent).div_ceil(100);
+        let present = keys.iter().filter(|key| agree.iter().any(|other| *key == other));
+        (present.count() >= threshold).then(|| json!({ "t": threshold, "v": keys }))
     }
 
     fn info(&self, has_forked: bool) -> Value {
