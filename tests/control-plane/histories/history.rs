@@ -316,6 +316,7 @@ impl<'a> Play<'a> {
         let mut amiss = None;
         wait_for("the cluster to converge", PATIENCE, async || {
             self.delete_pods_that_read_a_damaged_list();
+            self.approve_what_a_removed_validator_holds();
             let (env, world) = (&self.env, &self.world);
             // A look takes many reads: it can find the conditions from before the last step, and the list from after it.
             let now = world.amiss(env).or_else(|| world.amiss(env));
@@ -327,6 +328,27 @@ impl<'a> Play<'a> {
         })
         .await;
         self.env.all_slots_free_within(PATIENCE).await;
+    }
+
+    /// Types the command of each change that waits for a person, which only a removed validator may cause (rules R17 and R18).
+    fn approve_what_a_removed_validator_holds(&self) {
+        let members = self.world.members();
+        if members.len() == self.joined.len() {
+            return;
+        }
+        for number in members {
+            let node = self
+                .env
+                .get(&format!("stellarnode/{}", Validators::name(number)))
+                .unwrap_or_default();
+            let mut conditions = node["status"]["conditions"].as_array().into_iter().flatten();
+            let held = conditions.find(|one| one["type"] == "UpdatePending" && one["reason"] == "WaitsForPerson");
+            if let Some((_, command)) = held.and_then(|one| one["message"].as_str()?.rsplit_once("kubectl ")) {
+                self.env
+                    .kubectl(&command.split(' ').collect::<Vec<_>>())
+                    .ok("an approval");
+            }
+        }
     }
 
     /// Waits until the group is at rest and checks the result.
