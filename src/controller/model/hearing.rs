@@ -24,6 +24,14 @@ pub(crate) struct Hearing {
 }
 
 impl Hearing {
+    /// Since when it hears this key of its set; `None` if it misses it.
+    pub(crate) fn hears_since(&self, key: &str) -> Option<Timestamp> {
+        if self.missing.contains(key) {
+            return None;
+        }
+        Some(self.returned.get(key).copied().unwrap_or(Timestamp::UNIX_EPOCH))
+    }
+
     /// What is known after one more question. A pod that missed a validator does not take that back by its silence.
     pub(crate) fn after(before: Option<&Self>, answer: Option<HearingReport>, now: Timestamp) -> Option<Self> {
         let Some((set, missing)) = answer.and_then(checked) else {

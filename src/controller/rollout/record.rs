@@ -158,13 +158,12 @@ fn votes_since(gate: &Gate<'_>, changed: &Changed, validator: &Validator) -> Opt
     }
 }
 
-/// Since when a key that no pod of the list has any more votes somewhere else.
+/// Since when a key that no pod of the list has any more votes somewhere else. No pod confirms that, so all witnesses must.
 fn heard_elsewhere(gate: &Gate<'_>, list: &ListId, key: Option<&str>) -> Option<Timestamp> {
-    let is_settled = gate.group(list)?.is_published() && gate.unsettled_until(list, SURELY_MISSED).is_none();
-    match gate.heard(list, key) {
-        Heard::Since(since) if is_settled => Some(since),
-        Heard::Since(_) | Heard::No | Heard::Unknown => None,
+    if !gate.group(list)?.is_published() || gate.unsettled_until(list, SURELY_MISSED).is_some() {
+        return None;
     }
+    gate.heeded_witnesses(list)?.heard_by_all(key?)
 }
 
 /// The keys of this list's deleted validators: those on record, and those whose pods are ending.

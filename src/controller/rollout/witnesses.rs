@@ -167,26 +167,31 @@ impl<'a> Witnesses<'a> {
         matches!(self.down.get(key), Some(Down::Gone(_) | Down::Deleted))
     }
 
+    /// One witness that hears the key is enough, so this can only confirm what a pod says of itself.
     pub(super) fn heard(&self, key: &str) -> Heard {
-        let (mut first, mut is_missed) = (None, false);
-        for witness in &self.all {
-            let Some(hearing) = witness.hearing else { continue };
+        let mut answers = self.answers_on(key).peekable();
+        if answers.peek().is_none() {
+            return Heard::Unknown;
+        }
+        answers.flatten().min().map_or(Heard::No, Heard::Since)
+    }
+
+    /// Since when each witness that names the key hears it.
+    pub(super) fn heard_by_all(&self, key: &str) -> Option<Timestamp> {
+        let times: Option<Vec<Timestamp>> = self.answers_on(key).collect();
+        times?.into_iter().max()
+    }
+
+    /// For each other witness that names the key, since when it hears it; `None` if it misses it.
+    fn answers_on(&self, key: &str) -> impl Iterator<Item = Option<Timestamp>> {
+        self.all.iter().filter_map(move |witness| {
+            let hearing = witness.hearing?;
             let is_own = witness.node.public_key.as_deref() == Some(key);
             if hearing.is_stale || is_own || !witness.set.keys().contains(&key) {
-                continue;
+                return None;
             }
-            if hearing.missing.contains(key) {
-                is_missed = true;
-            } else {
-                let since = hearing.returned.get(key).copied().unwrap_or(Timestamp::UNIX_EPOCH);
-                first = Some(since.min(first.unwrap_or(since)));
-            }
-        }
-        match first {
-            Some(since) => Heard::Since(since),
-            None if is_missed => Heard::No,
-            None => Heard::Unknown,
-        }
+            Some(hearing.hears_since(key))
+        })
     }
 
     /// The veto of the first witness that does not consent. `name` names a key.

@@ -169,6 +169,8 @@ pub(super) struct Consensus {
     pub(super) needs_majority: bool,
     /// Whether the operator reaches no sidecar.
     pub(super) is_port_blocked: bool,
+    /// The key of a pod that claims to hear every vote.
+    pub(super) liar: Option<Key>,
     /// When each key could last vote.
     pub(super) last_votes: BTreeMap<Key, Millis>,
 }
@@ -317,6 +319,9 @@ impl World {
     pub(super) fn missed_by(&self, process: &Process) -> Option<Keys> {
         if !self.tells_what_it_hears(process) {
             return None;
+        }
+        if self.consensus.liar == Some(process.key) {
+            return Some(Keys::default());
         }
         let heard = match process.program.version {
             Version::Watcher(_) => self.heard().without(Keys::one(process.key)),

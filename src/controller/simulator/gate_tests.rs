@@ -100,6 +100,21 @@ fn a_revert_ends_no_hold_and_one_approval_does() {
 }
 
 #[test]
+fn a_removed_validator_votes_elsewhere_only_if_all_witnesses_hear_it() {
+    let mut world = World::new(&[], 7, 0, |_| {});
+    world.set_version(Mute);
+    world.settle();
+    world.happen(Event::Delete);
+    world.set_version(Good(1));
+    world.consensus.liar = Some(Keys::first_of_release(1));
+    world.run(600);
+    world.held_by("failed change");
+    world.consensus.outside = Keys::one(Keys::first_of_release(0));
+    world.settle();
+    assert_ne!(world.count(Good(1)), 0);
+}
+
+#[test]
 fn an_approval_leaves_the_quorum_to_restart_anyway_which_counts_for_one_pod() {
     let mut world = Layout::Releases.world();
     world.set_version(Mute);

@@ -339,6 +339,9 @@ impl World {
             && !self.consensus.needs_majority;
         let mut excuses = Vec::new();
         for (other, trial) in self.tally.trials.iter().filter(|(other, _)| is_judged && *other != pod) {
+            if self.consensus.outside.has(trial.key) {
+                continue;
+            }
             // The spec of a StellarNode names its key.
             if self
                 .processes

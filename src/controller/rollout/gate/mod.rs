@@ -244,10 +244,18 @@ impl<'a> Gate<'a> {
             .collect()
     }
 
-    /// What the witnesses of a list hear of a key. Only `--quorum-guard hold` acts on that.
+    /// The witnesses of a list, if their word counts: only `--quorum-guard hold` acts on it.
+    pub(super) fn heeded_witnesses(&self, list: &ListId) -> Option<&Witnesses<'a>> {
+        if self.options.quorum_guard != QuorumGuard::Hold {
+            return None;
+        }
+        self.witnesses.get(list)
+    }
+
+    /// What the witnesses of a list hear of a key.
     pub(super) fn heard(&self, list: &ListId, key: Option<&str>) -> Heard {
-        match (self.witnesses.get(list), key) {
-            (Some(witnesses), Some(key)) if self.options.quorum_guard == QuorumGuard::Hold => witnesses.heard(key),
+        match (self.heeded_witnesses(list), key) {
+            (Some(witnesses), Some(key)) => witnesses.heard(key),
             _ => Heard::Unknown,
         }
     }
