@@ -78,6 +78,7 @@ fn entry(gate: &Gate<'_>, slot: &Slot) -> Option<Changed> {
         since: slot.began(),
         key: bounded(holder.and_then(|holder| owed_key(gate, holder))),
         earlier: bounded(holder.and_then(|holder| running_template(gate, holder))),
+        has_left: false,
     })
 }
 
@@ -112,6 +113,12 @@ pub(super) fn approval(changed: &Changed) -> String {
 
 pub(super) fn outcome(gate: &Gate<'_>, changed: &Changed) -> Outcome {
     let wanted: Vec<&Validator> = successors(gate, changed).filter(|one| one.is_wanted()).collect();
+    if wanted.is_empty() && changed.has_left {
+        return match gate.heard(&changed.group, changed.key.as_deref()) {
+            Heard::No => Outcome::Silent,
+            Heard::Since(_) | Heard::Unknown => Outcome::Votes,
+        };
+    }
     let since = if wanted.is_empty() {
         let Some(since) = heard_elsewhere(gate, &changed.group, changed.key.as_deref()) else {
             return Outcome::Stopped;
@@ -201,6 +208,9 @@ pub(super) fn next(gate: &Gate<'_>, lease: &str, slots: &[Slot], needs: &BTreeMa
         note_slot(gate, slot, &mut changed);
     }
     let slots: Vec<&Slot> = slots.iter().collect();
+    for one in &mut changed {
+        one.has_left = !is_in_slot(one, &slots) && has_left(gate, one);
+    }
     changed.retain(|one| is_in_slot(one, &slots) || is_unknown(gate, &one.group) || !is_over(gate, one, needs));
     // The oldest of those that vote go first.
     while let Some(full) = over_limit(changed.iter().map(|one| &one.group)) {
@@ -217,6 +227,14 @@ pub(super) fn next(gate: &Gate<'_>, lease: &str, slots: &[Slot], needs: &BTreeMa
         changed,
         deleted: next_deleted(gate, lease),
     }
+}
+
+fn has_left(gate: &Gate<'_>, entry: &Changed) -> bool {
+    let Some(pod) = successors(gate, entry).find_map(|one| gate.guests.get(one)) else {
+        return entry.has_left;
+    };
+    let leaves = matches!(pod.guest.set.protection, Some(Protection::Ends(_)));
+    leaves && (entry.has_left || outcome(gate, entry) == Outcome::Votes)
 }
 
 fn ended_unused(gate: &Gate<'_>, slot: &Slot) -> bool {
@@ -257,10 +275,7 @@ fn is_over(gate: &Gate<'_>, entry: &Changed, needs: &BTreeMap<NodeId, Vec<Need>>
             let mut needs = needs.get(&one.id).into_iter().flatten();
             needs.any(|need| need.cause == Cause::SpecChanged)
         };
-        // A pod that leaves its protection is not seen any more.
-        let mut pods = successors(gate, entry).filter_map(|one| gate.guests.get(one));
-        let leaves = pods.any(|pod| matches!(pod.guest.set.protection, Some(Protection::Ends(_))));
-        return leaves || !members.iter().any(awaits_template);
+        return !members.iter().any(awaits_template);
     }
     // One approval covers all of the group that do not vote.
     let mut hashes = changed(gate)

@@ -141,6 +141,20 @@ fn a_version_that_fails_after_its_slot_holds_the_others_and_their_drains() {
 }
 
 #[test]
+fn a_version_that_comes_with_the_removal_of_the_label_and_fails_late_holds_the_others() {
+    let mut world = World::new(&[1; 7], 0, 0, |_| {});
+    world.upgrade_all(|values| (values.joins, values.version) = (false, FailsLate));
+    world.held_by("failed change");
+    assert_eq!(
+        world.count(FailsLate),
+        2,
+        "the second began before the first had failed"
+    );
+    world.set_version(Good(0));
+    world.assert_finishes();
+}
+
+#[test]
 fn a_revert_passes_a_failed_change() {
     for mut world in [World::new(&[], 7, 0, |_| {}), World::new(&[1; 7], 0, 0, |_| {})] {
         world.upgrade_all(|values| {

@@ -356,8 +356,8 @@ impl World {
                 .pods
                 .get(other)
                 .is_some_and(|new| new.label(labels::JOINED).or(new.label(labels::INSTANCE)).is_none());
-            let excuse = match (trial.outlived_rollout, says_so) {
-                _ if has_left || trial.is_forgotten => Some(Excuse::NotOnRecord),
+            let excuse = match (trial.outlived_rollout, says_so || has_left) {
+                _ if trial.is_forgotten => Some(Excuse::NotOnRecord),
                 (true, _) => Some(Excuse::AfterRollout),
                 (false, true) => self.why_unknown(trial.key, 0),
                 (false, false) => None,
