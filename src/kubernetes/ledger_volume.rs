@@ -42,15 +42,16 @@ pub(super) struct Volume {
 }
 
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Storage {
-    Claim,
+pub(super) enum Storage<'a> {
+    /// The PVC of this name; `None` for that of a claim template.
+    Claim(Option<&'a str>),
     /// A new pod may not find what the old one wrote.
     Ephemeral,
     ReadOnly,
 }
 
 impl Volume {
-    fn storage(&self) -> Storage {
+    fn storage(&self) -> Storage<'_> {
         let read_only = [
             self.config_map,
             self.secret,
@@ -60,7 +61,7 @@ impl Volume {
         ];
         match &self.persistent_volume_claim {
             Some(claim) if claim.read_only == Some(true) => Storage::ReadOnly,
-            Some(_) => Storage::Claim,
+            Some(claim) => Storage::Claim(Some(&claim.claim_name)),
             None if read_only.iter().any(Option::is_some) => Storage::ReadOnly,
             None => Storage::Ephemeral,
         }
@@ -68,41 +69,49 @@ impl Volume {
 }
 
 /// The storage behind each volume name. As in Kubernetes, a claim template replaces a volume of the same name.
-pub(super) fn storage<'a>(volumes: &'a [Volume], claim_templates: &[&'a str]) -> BTreeMap<&'a str, Storage> {
+pub(super) fn storage<'a>(volumes: &'a [Volume], claim_templates: &[&'a str]) -> BTreeMap<&'a str, Storage<'a>> {
     let volumes = volumes
         .iter()
         .filter_map(|volume| Some((volume.name.as_deref()?, volume.storage())));
     volumes
-        .chain(claim_templates.iter().map(|name| (*name, Storage::Claim)))
+        .chain(claim_templates.iter().map(|name| (*name, Storage::Claim(None))))
         .collect()
 }
 
 /// The PVCs that one container can write to.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct MountedClaims {
-    /// The names of their volumes.
-    volumes: BTreeSet<String>,
-    /// Whether one has the path of a ledger, and no ephemeral volume has a similar path.
-    is_evident: bool,
+    mounts: Vec<MountedClaim>,
+    /// Whether an ephemeral volume has a path like that of a ledger.
+    is_doubted: bool,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+struct MountedClaim {
+    volume: String,
+    /// `None` for a claim template.
+    claim: Option<String>,
+    sub_path: String,
+    has_ledger_path: bool,
 }
 
 impl MountedClaims {
-    pub(super) fn new(mounts: &[VolumeMount], storage: &BTreeMap<&str, Storage>) -> Self {
-        let (mut volumes, mut has_ledger_path, mut is_doubted) = (BTreeSet::new(), false, false);
+    pub(super) fn new(mounts: &[VolumeMount], storage: &BTreeMap<&str, Storage<'_>>) -> Self {
+        let mut claims = Self::default();
         for mount in mounts.iter().filter(|mount| mount.read_only != Some(true)) {
+            let sub_path = mount.sub_path.as_ref().or(mount.sub_path_expr.as_ref());
             match storage.get(mount.name.as_str()) {
-                Some(Storage::Claim) => {
-                    volumes.insert(mount.name.clone());
-                    has_ledger_path |= is_ledger_path(&mount.mount_path);
-                }
-                Some(Storage::Ephemeral) => is_doubted |= may_be_ledger_path(&mount.mount_path),
+                Some(Storage::Claim(claim)) => claims.mounts.push(MountedClaim {
+                    volume: mount.name.clone(),
+                    claim: claim.map(str::to_owned),
+                    sub_path: sub_path.cloned().unwrap_or_default(),
+                    has_ledger_path: is_ledger_path(&mount.mount_path),
+                }),
+                Some(Storage::Ephemeral) => claims.is_doubted |= may_be_ledger_path(&mount.mount_path),
                 Some(Storage::ReadOnly) | None => {}
             }
         }
-        Self {
-            volumes,
-            is_evident: has_ledger_path && !is_doubted,
-        }
+        claims
     }
 
     /// Those of this container in the pod template of a StatefulSet. A list that does not parse counts as empty.
@@ -120,12 +129,27 @@ impl MountedClaims {
     }
 
     pub(super) fn is_empty(&self) -> bool {
-        self.volumes.is_empty()
+        self.mounts.is_empty()
     }
 
     /// `named` is the value of the annotation [`LEDGER_VOLUME`](crate::labels::LEDGER_VOLUME).
     pub(crate) fn hold_ledger(&self, named: Option<&str>) -> bool {
-        named.map_or(self.is_evident, |name| self.volumes.contains(name))
+        self.of_ledger(named).next().is_some() && (named.is_some() || !self.is_doubted)
+    }
+
+    /// Each PVC on which the pod of this name keeps its ledger, with the `subPath`.
+    pub(crate) fn ledger_places(&self, named: Option<&str>, pod: &str) -> BTreeSet<(String, &str)> {
+        let places = self.of_ledger(named).map(|mount| {
+            let claim = mount.claim.clone().unwrap_or_else(|| format!("{}-{pod}", mount.volume));
+            (claim, mount.sub_path.as_str())
+        });
+        places.collect()
+    }
+
+    fn of_ledger(&self, named: Option<&str>) -> impl Iterator<Item = &MountedClaim> {
+        self.mounts
+            .iter()
+            .filter(move |mount| named.map_or(mount.has_ledger_path, |name| mount.volume == name))
     }
 }
 

@@ -3,7 +3,7 @@
 use jiff::Timestamp;
 
 use super::{Edits, list_of};
-use crate::controller::model::guest::{Guest, Proven, Role, Standing};
+use crate::controller::model::guest::{Guest, LedgerFate, Proven, Role, Standing};
 use crate::controller::model::snapshot::{Pod, Snapshot, Validator};
 use crate::controller::model::times::is_credible;
 use crate::controller::rollout::wait::pending_hash;
@@ -95,7 +95,8 @@ fn standing(
         let before = guest.core().filter(|before| before.network == told.network);
         Identity {
             is_validator: told.is_validator.or_else(|| before?.is_validator),
-            has_ledgers: told.has_ledgers || (guest.has_claim && before.is_some_and(|before| before.has_ledgers)),
+            has_ledgers: told.has_ledgers
+                || (guest.ledger != LedgerFate::Lost && before.is_some_and(|before| before.has_ledgers)),
             ..told.clone()
         }
     });

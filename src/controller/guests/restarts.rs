@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::controller::model::guest::{Guest, Presence};
+use crate::controller::model::guest::{Guest, LedgerFate, Presence};
 use crate::controller::model::options::{Options, RestartMode};
 use crate::controller::model::roster::Roster;
 use crate::controller::model::snapshot::{Cause, Snapshot, Validator};
@@ -95,6 +95,7 @@ fn new_pod(snapshot: &Snapshot, options: &Options, list: &GuestList<'_>, own: &G
         cause: Cause::SpecChanged,
         wait: held_back(snapshot, options, validator, guest, &hash)
             .or_else(|| loses_ledger(validator, guest))
+            .or_else(|| leaves_ledger_behind(validator, guest, &hash))
             .or_else(|| below_partition(validator, guest, &hash))
             .or_else(unknown)
             .or_else(lower)
@@ -104,7 +105,7 @@ fn new_pod(snapshot: &Snapshot, options: &Options, list: &GuestList<'_>, own: &G
 }
 
 fn loses_ledger(validator: &Validator, guest: &Guest) -> Option<Wait> {
-    if guest.has_claim || guest.accepts_data_loss {
+    if guest.ledger != LedgerFate::Lost || guest.accepts_data_loss {
         return None;
     }
     let why = format!(
@@ -113,6 +114,17 @@ fn loses_ledger(validator: &Validator, guest: &Guest) -> Option<Wait> {
         labels::LEDGER_VOLUME
     );
     Some(annotation(&why, validator, labels::ACCEPT_DATA_LOSS, "true"))
+}
+
+/// The new pod would begin at ledger 1, unless a person has copied the data. A single validator then votes for a second history.
+fn leaves_ledger_behind(validator: &Validator, guest: &Guest, hash: &str) -> Option<Wait> {
+    if guest.ledger != LedgerFate::LeftBehind || guest.accepts_data_loss || validator.approved.as_deref() == Some(hash)
+    {
+        return None;
+    }
+    let why = "its template has another PVC or subPath for the ledger than its pod, so the new pod may start empty. Revert that, or \
+               approve this pod";
+    Some(annotation(why, validator, labels::APPROVE_RESTART, hash))
 }
 
 /// Admission refuses a new partition, but a stored one still pins its pods.
@@ -171,7 +183,8 @@ fn undelivered(
         validator.workload.as_ref()?.last_restart.as_ref(),
     );
     // On SDF's networks its organisation is not known.
-    let is_allowed = options.restart != RestartMode::Never && guest.has_claim && validator.network.is_private();
+    let is_allowed =
+        options.restart != RestartMode::Never && guest.ledger == LedgerFate::Kept && validator.network.is_private();
     if !is_allowed || !group.is_published() || last.is_some_and(|last| last.view == *view) {
         return None;
     }

@@ -44,7 +44,7 @@ fn plan(stored: &Value, earlier: &Value) -> Plan {
                 "annotations": earlier["spec"]["template"]["metadata"]["annotations"],
                 "ownerReferences": [{ "apiVersion": "apps/v1", "kind": "StatefulSet", "name": "a", "uid": "a", "controller": true }],
             },
-            "spec": pod_spec(earlier),
+            "spec": pod_spec(earlier, &name),
             "status": { "phase": "Running", "conditions": [{ "type": "Ready", "status": "True", "lastTransitionTime": at(0) }] },
         })));
     }
@@ -62,16 +62,44 @@ fn said(plan: &Plan) -> &str {
     &plan.guests.statuses[&NodeId::new("stellar", "a-0")].0.message
 }
 
+/// The same StatefulSet with its ledger on a volume of this source.
+fn on(source: Value) -> Value {
+    let set = with(protected(), "/spec/volumeClaimTemplates", &json!([]));
+    with(
+        set,
+        "/spec/template/spec/volumes",
+        &json!([with(source, "/name", &json!("ledger"))]),
+    )
+}
+
+#[test]
+fn a_template_that_looks_for_the_ledger_elsewhere_waits_for_approval() {
+    let claim = |name: &str| on(json!({ "persistentVolumeClaim": { "claimName": name } }));
+    let below = |field: &str| {
+        let mounts = json!([{ "name": "ledger", "mountPath": "/var/lib/stellar", field: "core" }]);
+        with(protected(), "/spec/template/spec/containers/0/volumeMounts", &mounts)
+    };
+    for (name, earlier, written, waits) in [
+        ("the same PVC", claim("old"), claim("old"), false),
+        ("the PVC of the claim template", protected(), claim("ledger-a-0"), false),
+        ("another PVC", claim("old"), claim("new"), true),
+        ("a new claim template", claim("old"), protected(), true),
+        ("a new subPath", protected(), below("subPath"), true),
+        ("a dropped subPathExpr", below("subPathExpr"), protected(), true),
+    ] {
+        let stored = created(&written);
+        let first = plan(&stored, &earlier);
+        assert_eq!(holder(&first), (!waits).then_some("a-0"), "{name}");
+        if waits {
+            let (_, hash) = said(&first).split_once("approve-restart=").unwrap();
+            let approved = annotated(stored, labels::APPROVE_RESTART, &hash[..12]);
+            assert_eq!(holder(&plan(&approved, &earlier)), Some("a-0"), "{name}");
+        }
+    }
+}
+
 #[test]
 fn a_pod_is_judged_by_its_own_volumes() {
-    let on = |source: Value| {
-        let set = with(protected(), "/spec/volumeClaimTemplates", &json!([]));
-        with(
-            set,
-            "/spec/template/spec/volumes",
-            &json!([with(source, "/name", &json!("ledger"))]),
-        )
-    };
     let (vague, empty) = (mounted_at(protected(), "/mnt/one"), on(json!({ "emptyDir": {} })));
     let named = annotated(vague.clone(), labels::LEDGER_VOLUME, "ledger");
     let renamed = with(

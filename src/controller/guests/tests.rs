@@ -42,11 +42,11 @@ pub(super) fn cached<K: Cached + serde::de::DeserializeOwned>(object: Value) -> 
 }
 
 /// The spec of a pod of this StatefulSet, with a volume for each claim template.
-pub(crate) fn pod_spec(set: &Value) -> Value {
+pub(crate) fn pod_spec(set: &Value, pod: &str) -> Value {
     let mut spec = set["spec"]["template"]["spec"].clone();
     for claim in set["spec"]["volumeClaimTemplates"].as_array().into_iter().flatten() {
-        let name = &claim["metadata"]["name"];
-        let volume = json!({ "name": name, "persistentVolumeClaim": { "claimName": name } });
+        let name = claim["metadata"]["name"].as_str().unwrap();
+        let volume = json!({ "name": name, "persistentVolumeClaim": { "claimName": format!("{name}-{pod}") } });
         spec["volumes"].as_array_mut().unwrap().push(volume);
     }
     spec
@@ -117,7 +117,7 @@ impl World {
                 .map(|name| json!({ "name": name, "ready": true, "state": { "running": { "startedAt": at(0) } } }));
             let pod = json!({
                 "metadata": { "name": format!("{name}-0"), "namespace": "stellar", "uid": format!("pod-{index}"), "ownerReferences": [owner] },
-                "spec": pod_spec(&set),
+                "spec": pod_spec(&set, &format!("{name}-0")),
                 "status": { "phase": "Running", "podIP": ip, "containerStatuses": statuses, "conditions": [{ "type": "Ready", "status": "True" }] },
             });
             objects.pods.extend(

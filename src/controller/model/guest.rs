@@ -67,8 +67,7 @@ pub(crate) struct Guest {
     pub(crate) is_bare: bool,
     /// Since when its pod is Ready by its user's probes.
     pub(crate) ready_since: Option<Timestamp>,
-    /// Whether both its pod and its template keep the ledger on a PVC.
-    pub(crate) has_claim: bool,
+    pub(crate) ledger: LedgerFate,
     pub(crate) accepts_data_loss: bool,
     /// The annotation [`LIST_VERSION`](crate::labels::LIST_VERSION) of its pod.
     pub(crate) reminder: Option<String>,
@@ -76,6 +75,17 @@ pub(crate) struct Guest {
     pub(crate) budget: Option<String>,
     /// The labels of its pod that are from the operator.
     pub(crate) labelled: Vec<&'static str>,
+}
+
+/// What becomes of a guest's ledger when its pod is replaced.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum LedgerFate {
+    Kept,
+    /// The next pod looks for it on another PVC, or below another `subPath`.
+    LeftBehind,
+    /// Its pod or its template has no PVC that is known to hold it.
+    #[default]
+    Lost,
 }
 
 /// Whether a guest does its work: a validator votes, and a watcher follows the ledger.

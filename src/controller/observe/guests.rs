@@ -13,7 +13,7 @@ use super::convert::{convert_pod, convert_workload, json_annotation, leaves_upda
 use super::namespaces::pauses;
 use super::observed::Observed;
 use crate::controller::exclusivity::shared_keys::{MAX_NAMED, SharedKey};
-use crate::controller::model::guest::{Guest, GuestSet, NEW_POD, Protection, Standing};
+use crate::controller::model::guest::{Guest, GuestSet, LedgerFate, NEW_POD, Protection, Standing};
 use crate::controller::model::roster::{Details, Record};
 use crate::controller::model::snapshot::{self, ListId, Validator, Workload};
 use crate::controller::model::template;
@@ -25,6 +25,7 @@ use crate::kubernetes::core_container;
 use crate::kubernetes::join::{
     Added, MOST_PODS, ordinal_of_record, partition, record_name, restart_digest, split_pod_name,
 };
+use crate::kubernetes::ledger_volume::MountedClaims;
 use crate::kubernetes::names::is_subdomain;
 use crate::kubernetes::watched::{Pod, PodSpec, StatefulSet, notes};
 use crate::labels;
@@ -205,10 +206,10 @@ fn guest(set: &StatefulSet, shared: Arc<GuestSet>, ordinal: u32, pod: Option<&Po
         has_sidecar: !is_bare && pod.is_some_and(|pod| started(pod, labels::HEALTH_CONTAINER).is_some()),
         is_bare: is_bare && shared.protection.is_some(),
         ready_since: pod.and_then(|pod| convert_pod(pod, default_peer_port()).voting_since),
-        has_claim: shared
+        ledger: shared
             .added
             .as_ref()
-            .is_some_and(|added| has_claim(set, added, pod, running.as_ref())),
+            .map_or(LedgerFate::Lost, |added| ledger_fate(set, added, pod, running.as_ref())),
         accepts_data_loss: is_true(accepted),
         reminder: of_pod(labels::LIST_VERSION).cloned(),
         budget: pod.and_then(|pod| pod.labels().get(labels::PEERS).cloned()),
@@ -219,24 +220,38 @@ fn guest(set: &StatefulSet, shared: Arc<GuestSet>, ordinal: u32, pod: Option<&Po
 
 /// A pod is judged by its own volumes: it can be older than its template, and even than its StatefulSet. `running` is what
 /// admission added to that pod.
-fn has_claim(set: &StatefulSet, added: &Added, pod: Option<&Pod>, running: Option<&Added>) -> bool {
+fn ledger_fate(set: &StatefulSet, added: &Added, pod: Option<&Pod>, running: Option<&Added>) -> LedgerFate {
     // A rollback, or the removal of the label, can take the annotation along.
     let named = setting(set, labels::LEDGER_VOLUME)
         .or_else(|| pod?.annotations().get(labels::LEDGER_VOLUME))
         .cloned()
         .or_else(|| set.held()?.ledger_volume);
     let template = set.spec.as_ref().and_then(|spec| spec.template.spec.as_ref());
-    mounts_ledger(set, template, added, named.as_deref())
-        && pod.is_none_or(|pod| mounts_ledger(pod, pod.spec.as_ref(), running.unwrap_or(added), named.as_deref()))
+    let (named, next) = (named.as_deref(), core_claims(set, template, added));
+    if !next.hold_ledger(named) {
+        return LedgerFate::Lost;
+    }
+    let Some(pod) = pod else { return LedgerFate::Kept };
+    let (name, present) = (
+        pod.name_any(),
+        core_claims(pod, pod.spec.as_ref(), running.unwrap_or(added)),
+    );
+    if !present.hold_ledger(named) {
+        LedgerFate::Lost
+    } else if present.ledger_places(named, &name) == next.ledger_places(named, &name) {
+        LedgerFate::Kept
+    } else {
+        LedgerFate::LeftBehind
+    }
 }
 
-fn mounts_ledger(object: &impl Resource, spec: Option<&PodSpec>, added: &Added, named: Option<&str>) -> bool {
+fn core_claims(object: &impl Resource, spec: Option<&PodSpec>, added: &Added) -> MountedClaims {
     let containers = spec.map(|spec| spec.containers.iter()).unwrap_or_default();
     // The upgrade that adds or removes the label may also rename the container.
     let core = containers.clone().find(|one| one.name == added.container);
     let core = core.or_else(|| core_container::find(&containers, || added.peer_port));
-    let claims = core.and_then(|core| notes::mounted_claims(object, &core.name));
-    claims.is_some_and(|claims| claims.hold_ledger(named))
+    core.and_then(|core| notes::mounted_claims(object, &core.name))
+        .unwrap_or_default()
 }
 
 fn labelled(pod: &Pod) -> Vec<&'static str> {

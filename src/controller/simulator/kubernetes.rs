@@ -173,8 +173,9 @@ impl World {
         let mut pod = set["spec"]["template"].clone();
         json_patch::merge(&mut pod["metadata"], metadata);
         for claim in set["spec"]["volumeClaimTemplates"].as_array().into_iter().flatten() {
-            let name = &claim["metadata"]["name"];
-            let volume = json!({ "name": name, "persistentVolumeClaim": { "claimName": name } });
+            let volume = claim["metadata"]["name"].as_str().unwrap();
+            let claim = format!("{volume}-{}", name.name);
+            let volume = json!({ "name": volume, "persistentVolumeClaim": { "claimName": claim } });
             pod["spec"]["volumes"].as_array_mut().unwrap().push(volume);
         }
         if self.consensus.sidecars_do_not_dial {
