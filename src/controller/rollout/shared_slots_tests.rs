@@ -162,6 +162,18 @@ fn a_voter_that_is_not_back_after_its_slot_counts_as_down_for_the_network() {
 }
 
 #[test]
+fn a_stalled_slot_holds_its_own_group_even_where_no_vote_is_at_stake() {
+    let mut stuck = down("a", "v");
+    pod(&mut stuck).ready = false;
+    for (namespace, goes) in [("a", false), ("b", true)] {
+        let mut silent = changes(namespace, "w");
+        pod(&mut silent).voting_since = None;
+        let plan = with_slots(vec![stuck.clone(), silent], vec![slot(&stuck, 300, false)]);
+        assert_eq!(holders(plan.write.as_ref()).contains(&format!("{namespace}/w")), goes);
+    }
+}
+
+#[test]
 fn a_pod_about_to_be_replaced_without_a_known_slot_counts_as_down() {
     let with_lease_since = |created: Option<i64>, change: fn(&mut Validator)| {
         let mut other = changes("a", "v");

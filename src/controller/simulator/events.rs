@@ -79,6 +79,8 @@ pub(super) enum Event {
     LoseLastMachine,
     /// The last validator hangs, and its pod stays.
     LastHangs,
+    /// The last validator falls behind, and at first still says that it votes.
+    LastLags,
     OutsiderStops,
     NewLeader,
     /// The running pods, their templates and the Lease are as an earlier release left them.
@@ -88,11 +90,12 @@ pub(super) enum Event {
 
 impl Event {
     #[rustfmt::skip]
-    pub(super) const ALL: [Self; 22] = [
+    pub(super) const ALL: [Self; 23] = [
         Self::Upgrade(Version::Good(0)), Self::Upgrade(Version::Good(2)), Self::Upgrade(Version::Mute), Self::Upgrade(Version::Slow),
         Self::Upgrade(Version::FailsLate), Self::Upgrade(Version::OtherKey), Self::Upgrade(Version::Watcher(0)),
         Self::Stop, Self::StopLast, Self::Delete, Self::BringBack, Self::AddValidator, Self::Recreate, Self::RemoveLabel, Self::AddLabel,
-        Self::Evict, Self::LoseLastMachine, Self::LastHangs, Self::OutsiderStops, Self::NewLeader, Self::EarlierRelease, Self::BlockSidecars,
+        Self::Evict, Self::LoseLastMachine, Self::LastHangs, Self::LastLags, Self::OutsiderStops,
+        Self::NewLeader, Self::EarlierRelease, Self::BlockSidecars,
     ];
 
     #[rustfmt::skip]
@@ -119,7 +122,7 @@ impl Event {
             && world
                 .places
                 .get(&last.pod(0))
-                .is_some_and(|place| !place.broken && !place.no_machine);
+                .is_some_and(|place| !place.broken && !place.no_machine && place.lags_since.is_none());
         match self {
             // Without the label, Kubernetes rolls a version out.
             Self::Upgrade(version) if version == first.version || !first.joins => false,
@@ -134,7 +137,7 @@ impl Event {
             Self::AddValidator => !matches!(last.quorum, Quorum::Organisation { .. }) && last.joins,
             Self::RemoveLabel => is_labelled && first.joins,
             Self::AddLabel => is_labelled && !first.joins,
-            Self::Evict | Self::LoseLastMachine | Self::LastHangs => last_is_sound,
+            Self::Evict | Self::LoseLastMachine | Self::LastHangs | Self::LastLags => last_is_sound,
             Self::OutsiderStops => world.consensus.outside.among(Keys::outside(1)).count() > 0,
             Self::EarlierRelease => {
                 world.processes.values().all(|process| !process.has_old_sidecar) && world.releases.iter().all(runs)
@@ -167,6 +170,7 @@ impl World {
                 self.delete(&self.pod(last));
             }
             Event::LastHangs => self.place(last).broken = true,
+            Event::LastLags => self.place(last).lags_since = Some(self.now),
             Event::OutsiderStops => self.consensus.outside = self.consensus.outside.without(Keys::outside(1)),
             Event::NewLeader => self.lose_leader(15),
             Event::EarlierRelease => self.come_from_earlier_release(),
@@ -212,7 +216,7 @@ impl World {
             self.operator.races_with,
         ) = (outside, false, None);
         for place in self.places.values_mut() {
-            (place.broken, place.no_machine) = (false, false);
+            (place.broken, place.no_machine, place.lags_since) = (false, false, None);
         }
         self.upgrade_all(|values| {
             bring_back(values);

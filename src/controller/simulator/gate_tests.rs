@@ -313,9 +313,8 @@ fn labelled_pods_go_one_at_a_time_with_any_number_of_slots_and_wait_for_one_with
     let mut world = World::new(&[7], 0, 0, |_| {});
     world.operator.options.max_unavailable = 2;
     world.set_version(Good(1));
-    assert!(world.is_ever_held_by("one pod of a list"));
     world.assert_finishes();
-    assert_eq!(world.tally.most_down, 1);
+    assert_eq!((world.tally.most_down, world.tally.most_slots), (1, 1));
 
     let mut world = Layout::Unlabelled.world();
     world.happen(Event::LoseLastMachine);

@@ -24,6 +24,8 @@ const STARTS: Millis = 2_000;
 const SERVES: Millis = 2_500;
 /// The delay before a crashed container starts again.
 const BACK_OFF: Millis = 5_000;
+/// The time until a slow stellar-core is so far behind that its sidecar says so.
+const NOTICES_LAG: Millis = 60_000;
 
 /// What runs in the pods of one template.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -85,6 +87,8 @@ pub(super) struct Process {
     pub(super) serves: bool,
     /// Whether it closes ledgers if it has a quorum.
     pub(super) is_able: bool,
+    /// Whether its votes come too late for the others.
+    is_late: bool,
     /// Whether it closes ledgers.
     pub(super) follows: bool,
     /// Until when its sidecar says that it closes ledgers.
@@ -124,6 +128,7 @@ impl Process {
             started: None,
             serves: false,
             is_able: false,
+            is_late: false,
             follows: false,
             in_sync_until: None,
             shown: None,
@@ -133,7 +138,7 @@ impl Process {
 
     /// Whether the others can count on it.
     pub(super) fn can_vote(&self) -> bool {
-        self.is_able && self.ends.is_none() && !matches!(self.program.version, Version::Watcher(_) | Version::Slow)
+        self.is_able && self.ends.is_none() && !self.is_late && !matches!(self.program.version, Version::Watcher(_))
     }
 
     pub(super) fn votes(&self) -> bool {
@@ -214,14 +219,16 @@ impl World {
             let age = process.started.map_or(0, |started| now - started + STARTS);
             let works = match process.program.version {
                 Version::Mute | Version::Crashing | Version::Silent | Version::OtherNetwork => false,
-                Version::Slow => age < 60_000,
+                Version::Slow => age < NOTICES_LAG,
                 Version::FailsLate => age < 35_000,
                 Version::Good(_) | Version::OtherKey | Version::Watcher(_) => {
                     self.consensus.hung != Some(process.program.version)
                 }
             };
             process.serves = age >= SERVES && process.ends.is_none() && now >= place.unready_until;
-            process.is_able = process.serves && age >= self.timing.boot && works && !place.broken;
+            let is_behind = place.lags_since.is_some_and(|since| now - since >= NOTICES_LAG);
+            process.is_able = process.serves && age >= self.timing.boot && works && !place.broken && !is_behind;
+            process.is_late = process.program.version == Version::Slow || place.lags_since.is_some();
         }
     }
 

@@ -12,6 +12,7 @@ use super::api::Api;
 use super::consensus::Keys;
 use super::kubelet::Program;
 use super::plan_checks;
+use super::taken_out::{OWN_VOLUMES, is_taken_out};
 use super::world::{Millis, World, time, whole_second};
 use crate::admission::join::tests::with;
 use crate::controller::discovery::apply;
@@ -19,6 +20,7 @@ use crate::controller::discovery::decide::{ListWrite, Plan, make_plan};
 use crate::controller::discovery::order::{self, Write};
 use crate::controller::guests::{Change, GuestWrite};
 use crate::controller::model::conditions::ConditionType;
+use crate::controller::model::guest::LedgerFate;
 use crate::controller::model::hearing::{Hearing, Hearings};
 use crate::controller::model::options::Options;
 use crate::controller::model::snapshot::{ListId, Slot, Validator};
@@ -191,6 +193,16 @@ impl World {
         let mut observed = caches.observe(time(self.now + self.operator.skew));
         observed.snapshot.paused_namespaces.clone_from(&self.paused_namespaces);
         observed.spacing.ledgers = 10;
+        if is_taken_out(OWN_VOLUMES) {
+            let guests = observed
+                .roster
+                .unlisted
+                .iter_mut()
+                .filter_map(|record| record.details.guest.as_mut());
+            guests
+                .filter(|guest| guest.is_bare)
+                .for_each(|guest| guest.ledger = LedgerFate::Kept);
+        }
         observed.hearings = Some(self.operator.hearings.clone());
         if self.operator.is_new {
             return observed;

@@ -6,6 +6,7 @@ use super::events::{Event, Layout};
 use super::rules::Excuse;
 use super::search::Pause::{Long, Short};
 use super::search::{self, Bounds, Pause};
+use super::taken_out::OWN_VOLUMES;
 use super::world::Version::{self, *};
 
 fn assert_sound(rollouts: &[(Layout, Version)], events: &[Event], pauses: &[Pause]) {
@@ -84,7 +85,7 @@ fn long_search_of_three_likely_events() {
 
 #[test]
 fn the_search_finds_a_fault_without_the_check_that_prevents_it() {
-    let cases: [(&[&str], _, _, _); 8] = [
+    let cases: [(&[&str], _, _, _); 10] = [
         (
             &["failed change"],
             (Layout::PublicReleases, Crashing),
@@ -105,6 +106,8 @@ fn the_search_finds_a_fault_without_the_check_that_prevents_it() {
         ),
         (&["witnesses"], (Layout::Releases, Good(1)), Event::OutsiderStops, "R17"),
         (&["witnesses"], (Layout::Generated, Good(1)), Event::LastHangs, "R17"),
+        (&["witnesses"], (Layout::Releases, Good(1)), Event::LastLags, "R17"),
+        (&[OWN_VOLUMES], (Layout::WithoutClaim, Good(0)), Event::Recreate, "R12"),
         (&["witnesses"], (Layout::Mixed, Good(1)), Event::StopLast, "R17"),
         (
             &["organisation"],

@@ -76,6 +76,8 @@ impl Version {
 pub(super) struct Place {
     /// Whether it never votes, whatever its template is.
     pub(super) broken: bool,
+    /// Since when its machine is too slow for its network, as with [`Version::Slow`].
+    pub(super) lags_since: Option<Millis>,
     pub(super) crash: Option<Crash>,
     pub(super) unready_until: Millis,
     /// Whether no machine takes its next pod.

@@ -28,6 +28,8 @@ use crate::controller::model::times::{is_credible, later};
 use crate::controller::observe::observed::Observed;
 use crate::controller::organisation::{OrganisationGuard, OrganisationPlan};
 use crate::controller::peering::groups::Group;
+#[cfg(test)]
+use crate::controller::simulator::taken_out::is_taken_out;
 use crate::labels;
 pub(super) use stop::Change;
 use stop::{Purpose, Stop};
@@ -323,7 +325,7 @@ impl Stop<'_, '_> {
                 continue;
             }
             #[cfg(test)]
-            if TAKEN_OUT.get().contains(&check.name) {
+            if is_taken_out(check.name) {
                 continue;
             }
             if let Some(Refusal { wait, way_out, veto }) = (check.run)(self) {
@@ -365,10 +367,4 @@ impl Stop<'_, '_> {
             "; {aim}: kubectl annotate {kind} {name} --namespace {namespace} --overwrite {annotation}={hash}"
         ))
     }
-}
-
-#[cfg(test)]
-thread_local! {
-    /// The checks that a test has taken out, to show that something fails without them.
-    pub(crate) static TAKEN_OUT: std::cell::Cell<&'static [&'static str]> = const { std::cell::Cell::new(&[]) };
 }
