@@ -92,6 +92,7 @@ pub(crate) fn with_holds(
             needs: &needs,
             slot: update_pending::Slot {
                 is_held: slot.is_some(),
+                is_for_peers: slot.is_some_and(|slot| slot.cause != Cause::SpecChanged),
                 fails: slot.is_some_and(|slot| {
                     progress::failed_lately(validator, snapshot.now) && !progress::is_triggered(slot, validator)
                 }),

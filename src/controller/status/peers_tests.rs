@@ -11,7 +11,7 @@ use crate::controller::discovery::shared_seeds;
 use crate::controller::exclusivity::shared_keys::SharedKey;
 use crate::controller::model::conditions::{ConditionType, Finding, SeedInUse};
 use crate::controller::model::options::{AddressMode, Options, RestartMode};
-use crate::controller::model::snapshot::{LastRestart, SlotLease, Snapshot, Validator};
+use crate::controller::model::snapshot::{Cause, LastRestart, SlotLease, Snapshot, Validator};
 use crate::controller::observe::assemble::Objects;
 use crate::controller::samples;
 use crate::controller::status::{lacks_only_the_count, peers_part};
@@ -102,6 +102,13 @@ fn a_validator_of_another_network_reports_its_own_slots() {
     let conditions = reasons(&snapshot, "b");
     assert_eq!(conditions["UpdatePending"], (true, "Rolling"));
     assert_eq!(conditions["RolloutStalled"], (true, "DeadlineExceeded"));
+
+    // A restart for peers brings no template.
+    snapshot
+        .slots
+        .values_mut()
+        .for_each(|lease| lease.slots[0].cause = Cause::PeersChanged);
+    assert_eq!(reasons(&snapshot, "b")["UpdatePending"], (true, "WaitsForTurn"));
 }
 
 #[test]

@@ -8,6 +8,8 @@ use crate::controller::rollout::needs::{Need, Wait};
 /// What is known of the slot of a validator.
 pub(super) struct Slot<'a> {
     pub(super) is_held: bool,
+    /// Whether its restart keeps the running template.
+    pub(super) is_for_peers: bool,
     /// Whether nothing is written in it yet, and the validator returned its last slot unused.
     pub(super) fails: bool,
     /// Why the validator has none.
@@ -41,19 +43,19 @@ pub(super) fn condition(
         .workload
         .as_ref()
         .is_some_and(|workload| workload.drift.is_some());
-    if slot.is_held && !drifted {
+    if slot.is_held && !slot.is_for_peers && !drifted {
         return Finding::new(
             UpdatePending::Rolling,
             true,
             format!("its new pod template is being rolled out{halt}"),
         );
     }
-    let wait = need.wait.as_ref().map(Wait::reason).or(slot.waiting);
-    let message = format!(
-        "{}; {}",
-        template::reason(validator),
-        wait.unwrap_or("it waits for its slot")
-    );
+    let wait = match &need.wait {
+        Some(wait) => wait.reason().to_owned(),
+        None if slot.is_for_peers => format!("it first restarts for its peers, with its running template{halt}"),
+        None => slot.waiting.unwrap_or("it waits for its slot").to_owned(),
+    };
+    let message = format!("{}; {wait}", template::reason(validator));
     match need.wait {
         _ if drifted => Finding::new(UpdatePending::Drifted, true, message).warning(),
         Some(Wait::ForPerson(_)) if pause.is_some() => Finding::new(UpdatePending::Paused, true, message),
