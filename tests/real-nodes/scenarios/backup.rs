@@ -4,12 +4,15 @@ use std::fs;
 
 use test_kit::wait_for;
 
+use crate::client::creation;
 use crate::network::{LONG, Network};
 use crate::store::{STORE, Store};
 
+const CREDENTIALS: &str = "--env-file own/secrets/backup.env";
+
 /// A directory whose credentials are still to be filled in.
 async fn with_backup() -> Network {
-    let network = Network::new("--throwaway --backup s3://bucket/own").await;
+    let network = Network::new("--throwaway --quickstart --backup s3://bucket/own").await;
     network.edit(
         "secrets/backup.env",
         "# AWS_ENDPOINT_URL=https://s3.example.org",
@@ -32,6 +35,23 @@ async fn is_safe_beyond(network: &Network, ledger: u32) {
         })
         .await;
     println!("the backup is beyond ledger {ledger}");
+}
+
+/// Leaves ledgers with a payment between idle ones, after the upgrade from protocol 0.
+async fn pay_now_and_then(network: &Network) {
+    network
+        .until_all(r#"conditions[?(@.type=="Upgraded")].status"#, |status| status == "True")
+        .await;
+    println!("{}", network.ledger("validator-1"));
+    for account in 1..=5 {
+        let url = format!("http://127.0.0.1:11626/tx?blob={}", creation(account));
+        // stellar-core takes a transaction only once a ledger has the one before.
+        wait_for("a payment", LONG, async || {
+            let answer = network.kubectl(&format!("exec validator-1-0 -c stellar-core -- curl -s -m 5 {url}"));
+            answer.contains("PENDING").then_some(())
+        })
+        .await;
+    }
 }
 
 /// Loses all objects and volumes, and restores the network. Returns the ledger from which it went on.
@@ -92,7 +112,6 @@ async fn a_lost_network_is_restored_from_its_backup() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_restore_names_a_damaged_file_and_a_copy_returns_to_an_earlier_ledger() {
-    const CREDENTIALS: &str = "--env-file own/secrets/backup.env";
     if std::env::var_os("STELLAR_CORE_IMAGE").is_none() {
         return println!("skipped: a damaged bucket file: set STELLAR_CORE_IMAGE");
     }
@@ -102,6 +121,7 @@ async fn a_restore_names_a_damaged_file_and_a_copy_returns_to_an_earlier_ledger(
     let network = with_backup().await;
     fill_in(&network);
     network.directory("apply");
+    pay_now_and_then(&network).await;
     is_safe_beyond(&network, 90).await;
     network.lose().await;
     let files = store.files();
