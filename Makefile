@@ -249,7 +249,7 @@ bench: ## Figures: pure paths, instructions, the webhook under load compared wit
 	@benches/run
 
 bench-backup: ## Requests, time and memory of a first backup and of a restore, by the age of the network
-	@cargo bench --workspace --quiet --bench backup
+	@cargo bench --workspace --profile dev --quiet --bench backup
 
 fuzz: ## A million invalid inputs for the webhook
 	STELLAR_FUZZ_INPUTS=$${STELLAR_FUZZ_INPUTS:-1000000} cargo test --workspace --release --test fuzz -- --nocapture
