@@ -1,6 +1,6 @@
 # All targets. `make` alone prints them.
 .DEFAULT_GOAL := help
-.PHONY: help prerequisites install demo test ci test-all programs programs-e2e programs-all local smoke check simulation long-histories forks search e2e replicas parallel variants serial rbac mission promises one-by-one rights quick one versions real-node real-scenario real-bucket real-branches real-payments node-images real-node-joins real-node-faults real-node-restores real-node-doubts real-node-halts real-node-growth real-node-starts real-node-organisation instructions image image-or-skip packaging installed compatibility minimum-rust upgrade control-plane-faults histories soak sbom release publish hostile bench bench-backup fuzz faults leaders-killed scale generate up down
+.PHONY: help prerequisites install demo test ci test-all programs programs-e2e programs-all local smoke check simulation long-histories forks search e2e replicas parallel variants serial rbac mission promises one-by-one rights quick one versions real-node real-scenario real-bucket real-branches real-gitops real-acceptance acceptance real-payments node-images real-node-joins real-node-faults real-node-restores real-node-doubts real-node-halts real-node-growth real-node-starts real-node-organisation instructions image image-or-skip packaging installed compatibility minimum-rust upgrade control-plane-faults histories soak sbom release publish hostile bench bench-backup fuzz faults leaders-killed scale generate up down
 
 # Build everything before a cluster starts, so that progress is visible.
 BUILD = cargo build --workspace --bins
@@ -51,6 +51,9 @@ ci: ## What .ci/run runs: also lints, generated files, random histories, and the
 
 test-all: ## Every test: also other versions of Kubernetes, real nodes, budgets, image, release, upgrade, demo
 	@tests/harness/run programs-all $(STEPS_OF_CI) $(STEPS_OF_ALL)
+
+acceptance: ## Test the operator that is installed in a cluster, with Stellar's images: CONTEXT=NAME, and optionally NAMESPACE
+	@tests/acceptance/run
 
 e2e: ## Only the tests on a control plane that CI runs
 	@tests/harness/run programs-e2e replicas serial, smoke,parallel rbac
@@ -215,10 +218,21 @@ real-bucket real-branches:
 	@$(MAKE) --no-print-directory node-images
 	@NODE_IMAGES=target/node $(TOOLS) tests/harness/node/with tests/real-nodes/lanes/run $(@:real-%=%)
 
+real-gitops: target/argocd ## docs/gitops.md under Argo CD, with the real stellar-core, RPC and friendbot
+real-acceptance: ## make acceptance on real nodes, with the same programs
+real-gitops real-acceptance:
+	@test -n "$$FRIENDBOT_IMAGE" || { echo "give the images of the real programs: tests/real-nodes/README.md" >&2; exit 2; }
+	@tests/harness/node/check
+	@$(MAKE) --no-print-directory node-images
+	@NODE_IMAGES=target/node PATH=$$PATH:$(CURDIR)/target/argocd/bin tests/harness/node/with tests/real-nodes/lanes/run $(@:real-%=%)
+
+target/argocd:
+	micromamba create --yes --quiet --prefix $(CURDIR)/$@ --override-channels --channel conda-forge argocd-cli=3.4 kustomize redis-server
+
 # One cluster at a time: the real programs are busy. tests/real-nodes/README.md names the variables with their images.
 LANES ?= throwaway lasting quickstart
 real-payments: ## From `init` to payments and contracts, with the real stellar-core, RPC, Horizon, friendbot and PostgreSQL
-	@test -n "$$STELLAR_RPC_IMAGE" || { echo "give the images of the real programs: tests/real-nodes/README.md" >&2; exit 2; }
+	@test -n "$$STELLAR_RPC_IMAGE" -a -n "$$STELLAR_HORIZON_IMAGE" || { echo "give the images of the real programs: tests/real-nodes/README.md" >&2; exit 2; }
 	@tests/harness/node/check
 	@$(MAKE) --no-print-directory node-images
 	@python3 -m venv target/sdk && target/sdk/bin/pip install --quiet -r tests/real-nodes/lanes/requirements.txt

@@ -49,8 +49,11 @@ jobs:
           name: ${{ matrix.architecture }}
           path: dist
 
+  acceptance:
+    uses: ./.github/workflows/acceptance.yaml
+
   publish:
-    needs: build
+    needs: [build, acceptance]
     runs-on: ubuntu-24.04
     timeout-minutes: 20
     permissions:

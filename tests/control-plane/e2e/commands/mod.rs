@@ -1,5 +1,6 @@
 //! `stellar-operator peers` and `config`, kubectl, and the library as other programs call it.
 
+mod acceptance;
 mod check_command;
 mod config_command;
 mod init_command;

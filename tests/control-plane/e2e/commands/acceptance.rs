@@ -1,0 +1,33 @@
+//! Where `make acceptance` refuses to begin. Its whole run needs Stellar's programs: `make real-acceptance`.
+
+use std::process::Command;
+
+use test_kit::{Guests, Options, Release, TestEnv, operator_binary, root};
+
+#[tokio::test(flavor = "multi_thread")]
+async fn acceptance_refuses_a_missing_context_an_unwatched_namespace_and_one_with_validators() {
+    let env = TestEnv::start("refused-test", Options::default()).await;
+    let refuses = |context: &str, namespace: &str, words: &str| {
+        let output = Command::new(root().join("tests/acceptance/run"))
+            .envs([("CONTEXT", context.trim()), ("NAMESPACE", namespace)])
+            .env("KUBECONFIG", env.cluster().kubeconfig())
+            .env("STELLAR_OPERATOR_BIN", operator_binary())
+            .output()
+            .unwrap();
+        assert!(String::from_utf8_lossy(&output.stderr).contains(words), "{output:?}");
+        assert_eq!(output.status.code(), Some(2));
+    };
+    let context = env.kubectl(&["config", "current-context"]).ok("the context");
+    refuses("", env.namespace(), "CONTEXT=NAME");
+    refuses("no-such-context", env.namespace(), "check the context");
+    refuses(&context, "", "no operator watches");
+
+    let guests = Guests::new(env.cluster(), env.namespace(), 4);
+    env.apply(&Release::new("core", [1]).plain().manifests(&guests));
+    refuses(&context, env.namespace(), "has validators (core");
+    env.apply(&guests.keys.manifests([2]));
+    refuses(&context, env.namespace(), "has validators (validator-2");
+
+    let left = env.kubectl(&["get", "namespaces,stellarnodes,secrets", "-o", "name"]);
+    assert!(!left.ok("the objects").contains("acceptance-"));
+}
