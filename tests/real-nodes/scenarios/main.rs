@@ -11,6 +11,7 @@ mod absence;
 mod backup;
 mod client;
 mod external_archives;
+mod gate;
 mod import;
 mod local_port;
 mod minio;

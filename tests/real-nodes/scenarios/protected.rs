@@ -14,7 +14,7 @@ use crate::{NAMESPACE, install};
 const LAG: u64 = 2;
 
 /// Without an archive, a pod must come back within the ledgers that its peers remember.
-fn release(name: &str, seeds: impl IntoIterator<Item = usize>) -> Release {
+pub(crate) fn release(name: &str, seeds: impl IntoIterator<Item = usize>) -> Release {
     let release = Release::new(name, seeds).with("PUBLIC_HTTP_PORT", true);
     release
         .with("MAX_SLOTS_TO_REMEMBER", 120)
@@ -78,7 +78,7 @@ async fn ledgers_go_on(pod: &str, count: u64) {
     .await;
 }
 
-fn wait(guests: &Guests, what: &str) {
+pub(crate) fn wait(guests: &Guests, what: &str) {
     println!("== {what}\n{}", guests.run("wait --timeout 5m"));
 }
 
@@ -165,10 +165,7 @@ async fn a_running_release_joins_grows_and_leaves() {
         replicas: 4,
         ..five.clone()
     };
-    let plain = Release {
-        is_protected: false,
-        ..four.clone()
-    };
+    let plain = four.plain();
     plain.upgrade(&guests).ok("the install");
     for ordinal in 0..4 {
         ledgers_go_on(&format!("core-{ordinal}"), 2).await;

@@ -22,10 +22,7 @@ async fn a_running_release_joins_survives_a_bad_upgrade_and_leaves() {
     let good = Release::new("core", 1..=3).with("KNOWN_PEERS", json!(["127.0.0.1:1"]));
     let keys = [1, 2, 3].map(|number| guests.keys.public_key(number));
     let good = good.with("QUORUM_SET", json!({ "THRESHOLD_PERCENT": 67, "VALIDATORS": keys }));
-    let plain = Release {
-        is_protected: false,
-        ..good.clone()
-    };
+    let plain = good.plain();
     plain.upgrade(&guests).ok("the install");
     guests.kubectl("rollout status statefulset core", "").ok("its pods");
     let before = stored(&env, "core");
@@ -100,10 +97,7 @@ async fn no_client_releases_a_held_change_with_the_operator_or_without() {
                 strategy: json!({ "type": "RollingUpdate" }),
                 ..bad.clone()
             };
-            let plain = Release {
-                is_protected: false,
-                ..bad.clone()
-            };
+            let plain = bad.plain();
             for sent in [&bad, &bad, &rolling, &rolling, &plain, &bad] {
                 let output = send(how, sent);
                 assert!(
@@ -129,18 +123,8 @@ async fn an_adopted_pod_without_a_claim_waits_for_a_person() {
     let env = TestEnv::start("protected-adopted", patient()).await;
     let guests = Guests::new(env.cluster(), env.namespace(), 4);
     let release = Release::new("core-1", [1]).with("KNOWN_PEERS", json!(["127.0.0.1:1"]));
-    let manifests = Release {
-        is_protected: false,
-        ..release.clone()
-    }
-    .manifests(&guests);
-    let (others, set) = manifests.rsplit_once("---").unwrap();
-    let mut set: Value = serde_json::from_str(set).unwrap();
-    set["spec"]["volumeClaimTemplates"] = json!([]);
-    let volumes = set["spec"]["template"]["spec"]["volumes"].as_array_mut().unwrap();
-    volumes.push(json!({ "name": "ledger", "emptyDir": {} }));
     guests
-        .kubectl("apply -f -", &format!("{others}---\n{set}"))
+        .kubectl("apply -f -", &release.plain().manifests_without_claim(&guests))
         .ok("no claim");
     guests.kubectl("rollout status statefulset core-1", "").ok("its pod");
     let pods = guests.pods();
@@ -163,21 +147,10 @@ async fn an_adopted_pod_without_a_claim_waits_for_a_person() {
     guests
         .kubectl("annotate statefulset core-1 stellar.org/accept-data-loss=true", "")
         .ok("the loss");
-    let approval = way_out(&guests, "core-1", "no sidecar to tell its key").await;
+    let approval = guests.way_out("core-1", "no sidecar to tell its key").await;
     guests.kubectl(&approval, "").ok("the key");
     guests.run(WAIT);
     assert_eq!(guests.replaced(&pods), ["core-1-0"]);
-}
-
-/// Waits until `peers` says this of a validator, and returns the arguments of the `kubectl` command that it names.
-async fn way_out(guests: &Guests, name: &str, words: &str) -> String {
-    wait_for(&format!("{name} to say {words}"), SOON, async || {
-        tokio::time::sleep(std::time::Duration::from_millis(500)).await;
-        let rows = guests.rows();
-        let (_, rest) = rows.get(name)?["why"].as_str()?.split_once(words)?;
-        Some(rest.split_once("kubectl ")?.1.split(';').next()?.to_owned())
-    })
-    .await
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -206,9 +179,9 @@ async fn a_failed_change_and_then_the_missing_vote_hold_the_others_until_their_c
 
     let pods = guests.pods();
     apply(&releases[1].with("LOG_COLOR", true));
-    let approval = way_out(&guests, "core-2", "stopped or deleted").await;
+    let approval = guests.way_out("core-2", "stopped or deleted").await;
     guests.kubectl(&approval, "").ok("the approval");
-    let anyway = way_out(&guests, "core-2", "needs 3 of its 4").await;
+    let anyway = guests.way_out("core-2", "needs 3 of its 4").await;
     assert!(!guests.can_evict("core-3-0"));
     assert_eq!(guests.pods(), pods);
     guests.kubectl(&anyway, "").ok("the override");

@@ -121,6 +121,22 @@ impl Guests {
         .await;
     }
 
+    /// Waits until `peers` says this of a validator, and returns the arguments of the `kubectl` command that it names.
+    pub async fn way_out(&self, name: &str, words: &str) -> String {
+        let mut shown = Value::Null;
+        wait_for(&format!("{name} to say {words}"), SOON * 2, async || {
+            tokio::time::sleep(std::time::Duration::from_millis(500)).await;
+            let why = self.rows().get_mut(name)?["why"].take();
+            if why != shown {
+                println!("{name}: {why}");
+                shown = why;
+            }
+            let (_, rest) = shown.as_str()?.split_once(words)?;
+            Some(rest.split_once("kubectl ")?.1.split(';').next()?.to_owned())
+        })
+        .await
+    }
+
     /// One field of each of these pods; empty for a pod that is missing.
     pub fn of_pods(&self, field: &str, numbers: &[usize]) -> Vec<String> {
         let get = |number| format!("get pod core-{number}-0 --ignore-not-found -o jsonpath={{{field}}}");

@@ -48,6 +48,14 @@ impl Release {
         self.with("PREFERRED_PEERS_ONLY", true)
     }
 
+    /// The same without the label and the annotations.
+    pub fn plain(&self) -> Self {
+        Self {
+            is_protected: false,
+            ..self.clone()
+        }
+    }
+
     fn metadata(&self) -> Value {
         let mut metadata = json!({ "labels": {}, "annotations": { "config": self.config.to_string() } });
         if self.is_protected {
@@ -90,6 +98,19 @@ impl Release {
             "spec": { "clusterIP": "None", "publishNotReadyAddresses": true, "selector": { "app": name } },
         });
         format!("---\n{config}\n---\n{service}\n---\n{set}\n")
+    }
+
+    /// The same with the ledger on an `emptyDir`.
+    pub fn manifests_without_claim(&self, guests: &Guests) -> String {
+        let manifests = self.manifests(guests);
+        let (others, set) = manifests.rsplit_once("---").expect("documents");
+        let mut set: Value = serde_json::from_str(set).expect("JSON");
+        set["spec"]["volumeClaimTemplates"] = json!([]);
+        let volumes = set["spec"]["template"]["spec"]["volumes"]
+            .as_array_mut()
+            .expect("volumes");
+        volumes.push(json!({ "name": "ledger", "emptyDir": {} }));
+        format!("{others}---\n{set}")
     }
 
     /// The values of SDF's chart: its init script writes the config of its pod.
