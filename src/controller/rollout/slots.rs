@@ -381,7 +381,10 @@ impl<'a> Planner<'a, '_> {
                 own_wait.get_or_insert(wait);
             } else if let Some(held) = self.gate.restart(validator, need, self.network, others) {
                 self.wake_for(&held.wait);
-                hold.get_or_insert(held);
+                // A program that asks no pod would let this need pass without its veto.
+                let veto = held.veto.clone();
+                let first: &mut Hold = hold.get_or_insert(held);
+                first.veto = first.veto.take().or(veto);
             } else {
                 return Some(need);
             }

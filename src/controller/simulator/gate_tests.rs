@@ -86,6 +86,22 @@ fn stopping_or_deleting_the_broken_validator_releases_no_bad_version() {
 }
 
 #[test]
+fn a_program_that_asks_no_pod_also_knows_the_veto_of_a_second_need() {
+    let mut world = World::new(&[], 5, 2, |_| {});
+    world.set_version(Crashing);
+    world.settle();
+    world.happen(Event::OutsiderStops);
+    world.run(20);
+    world.happen(Event::Delete);
+    world.held_by("failed change");
+    assert_eq!(world.restarts(), 1, "the witnesses hold the restarts for peers");
+    let unasked = make_plan(&world.api.observe(time(world.now)), &world.operator.options);
+    let holds = unasked.rollout.holds.values();
+    let holds: Vec<_> = holds.map(|hold| (hold.check, hold.veto.is_some())).collect();
+    assert_eq!(holds, [("failed change", true); 4]);
+}
+
+#[test]
 fn a_revert_ends_no_hold_and_one_approval_does() {
     let mut world = World::new(&[], 7, 0, |_| {});
     world.set_version(Mute);
