@@ -42,6 +42,6 @@ mod rollout_tests;
 mod rules;
 mod search;
 mod search_tests;
-pub(crate) mod taken_out;
+mod taken_out;
 mod tenant_tests;
 mod world;

@@ -6,8 +6,8 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use super::consensus::Keys;
 use super::events::{Event, Layout};
 use super::rules::Excuse;
-use super::taken_out::TAKEN_OUT;
 use super::world::{Version, World};
+use crate::controller::rollout::gate::taken_out::TAKEN_OUT;
 
 /// When an event follows the one before.
 #[derive(Clone, Copy, Debug)]

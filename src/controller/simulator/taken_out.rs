@@ -1,26 +1,12 @@
 //! Takes a check out, to show that some test fails without it.
 
-use std::cell::Cell;
 use std::process::Command;
-use std::sync::LazyLock;
 
 use crate::controller::rollout::gate::CHECKS;
-
-/// The variable that takes one check out for all tests of a process.
-const VARIABLE: &str = "WITHOUT_CHECK";
+use crate::controller::rollout::gate::taken_out::VARIABLE;
 
 /// No check of the gate: without it, a pod that has no sidecar is taken to have a PVC.
 pub(super) const OWN_VOLUMES: &str = "own volumes";
-
-thread_local! {
-    /// The checks that the running search has taken out.
-    pub(super) static TAKEN_OUT: Cell<&'static [&'static str]> = const { Cell::new(&[]) };
-}
-
-pub(crate) fn is_taken_out(check: &str) -> bool {
-    static EVERYWHERE: LazyLock<String> = LazyLock::new(|| std::env::var(VARIABLE).unwrap_or_default());
-    *EVERYWHERE == check || TAKEN_OUT.get().contains(&check)
-}
 
 #[test]
 #[ignore = "make simulation"]

@@ -8,6 +8,8 @@ mod one_at_a_time;
 mod organisation;
 mod quorum;
 mod stop;
+#[cfg(test)]
+pub(crate) mod taken_out;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -28,8 +30,6 @@ use crate::controller::model::times::{is_credible, later};
 use crate::controller::observe::observed::Observed;
 use crate::controller::organisation::{OrganisationGuard, OrganisationPlan};
 use crate::controller::peering::groups::Group;
-#[cfg(test)]
-use crate::controller::simulator::taken_out::is_taken_out;
 use crate::labels;
 pub(super) use stop::Change;
 use stop::{Purpose, Stop};
@@ -325,7 +325,7 @@ impl Stop<'_, '_> {
                 continue;
             }
             #[cfg(test)]
-            if is_taken_out(check.name) {
+            if taken_out::is_taken_out(check.name) {
                 continue;
             }
             if let Some(Refusal { wait, way_out, veto }) = (check.run)(self) {
