@@ -10,6 +10,7 @@ use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
 
 use super::core_container;
+use super::names::is_subdomain;
 use crate::util::json::Json;
 
 /// Words of a path that holds a ledger.
@@ -61,6 +62,8 @@ impl Volume {
         ];
         match &self.persistent_volume_claim {
             Some(claim) if claim.read_only == Some(true) => Storage::ReadOnly,
+            // No PVC has such a name. Its length has no limit, and each mount would copy it.
+            Some(claim) if !is_subdomain(&claim.claim_name) => Storage::Ephemeral,
             Some(claim) => Storage::Claim(Some(&claim.claim_name)),
             None if read_only.iter().any(Option::is_some) => Storage::ReadOnly,
             None => Storage::Ephemeral,

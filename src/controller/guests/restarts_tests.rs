@@ -124,6 +124,12 @@ fn a_pod_is_judged_by_its_own_volumes() {
             &protected(),
             false,
         ),
+        (
+            "a name that no PVC can have",
+            &protected(),
+            &on(json!({ "persistentVolumeClaim": { "claimName": "a".repeat(254) } })),
+            false,
+        ),
         ("a read-only PVC", &read_only, &protected(), false),
         ("a PVC that held something else", &vague, &protected(), false),
         ("a template that drops the PVC", &protected(), &empty, false),
