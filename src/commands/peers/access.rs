@@ -42,22 +42,27 @@ pub(crate) async fn missing(
     let mut refused = Vec::new();
     let mut without = Vec::new();
     for part in scope.parts() {
-        let nodes = ask::<StellarNode>(client, &part).await;
+        let (nodes, stateful_sets, pods, config_maps, budgets, refusals) = tokio::join!(
+            ask::<StellarNode>(client, &part),
+            ask::<StatefulSet>(client, &part),
+            ask::<Pod>(client, &part),
+            ask::<ConfigMap>(client, &part),
+            ask::<PodDisruptionBudget>(client, &part),
+            ask::<Event>(client, &part),
+        );
         if nodes == Some(UNKNOWN) {
             return Err(PeersCommandError::NotInstalled);
         }
         let needed = [
             ("stellarnodes", nodes),
-            ("statefulsets", ask::<StatefulSet>(client, &part).await),
-            ("pods", ask::<Pod>(client, &part).await),
-            ("configmaps", ask::<ConfigMap>(client, &part).await),
+            ("statefulsets", stateful_sets),
+            ("pods", pods),
+            ("configmaps", config_maps),
         ];
         refused.extend(needed.into_iter().filter(|(_, answer)| *answer == Some(FORBIDDEN)));
-        let budgets = ask::<PodDisruptionBudget>(client, &part).await;
         if budgets == Some(FORBIDDEN) && !without.contains(&OptionalKind::Budgets) {
             without.push(OptionalKind::Budgets);
         }
-        let refusals = ask::<Event>(client, &part).await;
         if refusals == Some(FORBIDDEN) && !without.contains(&OptionalKind::Refusals) {
             without.push(OptionalKind::Refusals);
         }
@@ -110,7 +115,7 @@ where
     K::DynamicType: Default,
 {
     let api: Api<K> = api_of(part, client);
-    code(deadline(api.list_metadata(&one())).await)
+    code(Box::pin(deadline(api.list_metadata(&one()))).await)
 }
 
 /// The same for Namespaces: one list for all, or one request for each selected namespace.

@@ -9,7 +9,7 @@ use kube::core::{Selector, SelectorExt as _};
 use kube::{Api, Client, ResourceExt as _};
 
 use super::rows::Row;
-use super::view::PATIENCE;
+use crate::kubernetes::api::DEADLINE;
 use crate::labels;
 
 /// It says nothing of a namespace that it cannot read: the table does not depend on budgets.
@@ -25,7 +25,7 @@ pub(super) async fn warn_of_second_ones(client: &Client, rows: &[Row]) {
             }
         }
     };
-    _ = tokio::time::timeout(PATIENCE, look).await;
+    _ = tokio::time::timeout(DEADLINE, look).await;
 }
 
 /// The name of each such budget, with one of its pods.

@@ -18,8 +18,8 @@ use crate::controller::{Caches, Scope};
 use crate::run::connection::Connection;
 use crate::util::clock;
 
-/// Time limit for the first read of all objects.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(10);
+/// Time limit for the first read of all objects. It takes several calls in a row, and in a large cluster many pages.
+pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
 
 /// Where to read, and the settings to decide with.
 #[derive(Clone, Debug, clap::Args)]

@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
 
 use serde_json::Value;
 use test_kit::{Fate, Options, Proxy, SOON, THREE, TestEnv, Validators, wait_for};
@@ -14,7 +15,7 @@ use test_kit::{Fate, Options, Proxy, SOON, THREE, TestEnv, Validators, wait_for}
 struct Viewer {
     kubeconfig: PathBuf,
     writes: Arc<AtomicUsize>,
-    _proxy: Proxy,
+    proxy: Proxy,
 }
 
 impl Viewer {
@@ -31,7 +32,7 @@ impl Viewer {
         Self {
             kubeconfig: env.kubeconfig_through(&proxy),
             writes,
-            _proxy: proxy,
+            proxy,
         }
     }
 
@@ -162,6 +163,9 @@ async fn peers_shows_links_and_pending_restarts_and_changes_nothing() {
     assert!(follows, "`--watch` continues and shows the changes");
     assert!(as_plugin(&env, &viewer).starts_with("NAMESPACE"));
     assert_eq!(viewer.writes.load(Ordering::Relaxed), 0, "the command wrote nothing");
+
+    viewer.proxy.judge(|_| Fate::Late(Duration::from_secs(2)));
+    assert_eq!(viewer.rows().len(), 4, "a slow API server is waited for");
 }
 
 /// Whether `--watch` shows a validator that is being suspended.
