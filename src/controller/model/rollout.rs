@@ -32,7 +32,7 @@ pub(crate) struct Changed {
     pub(crate) key: Option<String>,
     /// The hash or revision of the template that it had before. A return to that one is a revert.
     pub(crate) earlier: Option<String>,
-    /// Whether it has voted with a template that ends its protection. Its pod may then be out of sight, and still run.
+    /// Whether it has voted elsewhere, or with a template that ends its protection. It may then be out of sight, and still run.
     #[serde(default, rename = "hasLeft")]
     pub(crate) has_left: bool,
 }

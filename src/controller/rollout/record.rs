@@ -229,12 +229,14 @@ pub(super) fn next(gate: &Gate<'_>, lease: &str, slots: &[Slot], needs: &BTreeMa
     }
 }
 
+/// Once its key votes out of sight, that is remembered: each later restart changes the list, and would raise the doubt again.
 fn has_left(gate: &Gate<'_>, entry: &Changed) -> bool {
-    let Some(pod) = successors(gate, entry).find_map(|one| gate.guests.get(one)) else {
-        return entry.has_left;
+    let stays = |one: &Validator| match gate.guests.get(one) {
+        Some(pod) => !matches!(pod.guest.set.protection, Some(Protection::Ends(_))),
+        None if gate.details(one).guest.is_some() => one.is_wanted() && !entry.has_left,
+        None => one.is_wanted(),
     };
-    let leaves = matches!(pod.guest.set.protection, Some(Protection::Ends(_)));
-    leaves && (entry.has_left || outcome(gate, entry) == Outcome::Votes)
+    !successors(gate, entry).any(stays) && (entry.has_left || outcome(gate, entry) == Outcome::Votes)
 }
 
 fn ended_unused(gate: &Gate<'_>, slot: &Slot) -> bool {

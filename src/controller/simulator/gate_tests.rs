@@ -126,8 +126,7 @@ fn a_removed_validator_votes_elsewhere_only_if_all_witnesses_hear_it() {
     world.run(600);
     world.held_by("failed change");
     world.consensus.outside = Keys::one(Keys::first_of_release(0));
-    world.settle();
-    assert_ne!(world.count(Good(1)), 0);
+    world.assert_finishes();
 }
 
 #[test]
