@@ -9,7 +9,8 @@ use crate::controller::model::snapshot::{Cause, Snapshot, Validator};
 use crate::controller::model::times::{is_credible, is_past, later};
 use crate::controller::peering::groups::Group;
 use crate::controller::rollout::guest_pods::{GuestList, GuestPod, GuestPods};
-use crate::controller::rollout::wait::{Need, Wait, by_hand, link_hash, pause, pending_hash, restartable};
+use crate::controller::rollout::ledgers::{leaves_ledger_behind, loses_ledger};
+use crate::controller::rollout::wait::{Need, Wait, annotation, by_hand, link_hash, pause, pending_hash, restartable};
 use crate::labels;
 use crate::ledger::introduction::State;
 use crate::peers::NodeId;
@@ -72,11 +73,11 @@ fn new_pod(snapshot: &Snapshot, options: &Options, list: &GuestList<'_>, own: &G
         guest,
         presence,
     } = *own;
-    let (workload, pod) = restartable(validator).filter(|_| guest.set.is_admitted)?;
+    let (_, pod) = restartable(validator).filter(|_| guest.set.is_admitted)?;
     if !(guest.is_protected() && validator.is_outdated()) && guest.replace.as_ref() != Some(&pod.uid) {
         return None;
     }
-    let hash = pending_hash(&pod.uid, workload.update_revision.as_ref()?);
+    let hash = own.pending_hash()?;
     // Its record is what the new pod is compared with.
     let is_unknown = presence == Presence::Unheard || (presence.is_up() && guest.is_protected() && !own.is_recorded());
     let unknown = || is_unknown.then(|| Wait::For("the operator has not heard from its pod yet".into()));
@@ -102,29 +103,6 @@ fn new_pod(snapshot: &Snapshot, options: &Options, list: &GuestList<'_>, own: &G
             .or_else(|| min_ready_seconds(snapshot, list, own)),
         hash,
     })
-}
-
-fn loses_ledger(validator: &Validator, guest: &Guest) -> Option<Wait> {
-    if guest.ledger != LedgerFate::Lost || guest.accepts_data_loss {
-        return None;
-    }
-    let why = format!(
-        "it has no PVC for its ledger, so a restart loses that. If its pod does mount one, name that volume in the annotation \
-         {}. To accept the loss",
-        labels::LEDGER_VOLUME
-    );
-    Some(annotation(&why, validator, labels::ACCEPT_DATA_LOSS, "true"))
-}
-
-/// The new pod would begin at ledger 1, unless a person has copied the data. A single validator then votes for a second history.
-fn leaves_ledger_behind(validator: &Validator, guest: &Guest, hash: &str) -> Option<Wait> {
-    if guest.ledger != LedgerFate::LeftBehind || guest.accepts_data_loss || validator.approved.as_deref() == Some(hash)
-    {
-        return None;
-    }
-    let why = "its template has another PVC or subPath for the ledger than its pod, so the new pod may start empty. Revert that, or \
-               approve this pod";
-    Some(annotation(why, validator, labels::APPROVE_RESTART, hash))
 }
 
 /// Admission refuses a new partition, but a stored one still pins its pods.
@@ -220,12 +198,4 @@ fn held_back(snapshot: &Snapshot, options: &Options, validator: &Validator, gues
         .or_else(|| by_hand(validator).filter(|_| !guest.is_protected()))
         .or_else(second_pod)
         .or_else(unapproved)
-}
-
-pub(super) fn annotation(why: &str, validator: &Validator, annotation: &str, value: &str) -> Wait {
-    let (namespace, name) = (&validator.id.namespace, validator.stateful_set());
-    Wait::ForPerson(
-        format!("{why}: kubectl annotate statefulset {name} --namespace {namespace} --overwrite {annotation}={value}")
-            .into(),
-    )
 }

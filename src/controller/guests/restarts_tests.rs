@@ -91,6 +91,12 @@ fn a_template_that_looks_for_the_ledger_elsewhere_waits_for_approval() {
         let first = plan(&stored, &earlier);
         assert_eq!(holder(&first), (!waits).then_some("a-0"), "{name}");
         if waits {
+            let accepting = annotated(stored.clone(), labels::ACCEPT_DATA_LOSS, "true");
+            assert_eq!(
+                holder(&plan(&accepting, &earlier)),
+                None,
+                "{name}: that annotation outlasts its change"
+            );
             let (_, hash) = said(&first).split_once("approve-restart=").unwrap();
             let approved = annotated(stored, labels::APPROVE_RESTART, &hash[..12]);
             assert_eq!(holder(&plan(&approved, &earlier)), Some("a-0"), "{name}");

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::condition::{GuestCondition, says};
-use super::{records, restarts};
+use super::records;
 use crate::controller::model::conditions::{RolloutStalled, UpdatePending};
 use crate::controller::model::guest::{Protection, Role};
 use crate::controller::model::options::Options;
@@ -14,7 +14,7 @@ use crate::controller::rollout::gate::{Hold, WayOut};
 use crate::controller::rollout::guest_pods::{GuestPod, GuestPods};
 use crate::controller::rollout::plan::RolloutPlan;
 use crate::controller::rollout::progress::{deadline, failed_lately, is_triggered};
-use crate::controller::rollout::wait::{Need, Wait, pause};
+use crate::controller::rollout::wait::{Need, Wait, annotation, pause};
 use crate::labels;
 use crate::peers::NodeId;
 
@@ -107,7 +107,7 @@ fn of_role(GuestPod { validator, guest, .. }: &GuestPod<'_>) -> Option<GuestCond
         (Some(_), None) => "is a watcher, and the old one was a validator".to_owned(),
     };
     let why = format!("its new pod {change}. Roll the change back, or approve it");
-    let wait = restarts::annotation(
+    let wait = annotation(
         &why,
         validator,
         labels::APPROVE_RESTART,
@@ -167,7 +167,8 @@ fn of_wait(validator: &Validator, wait: Option<&Wait>, hold: Option<&Hold>) -> O
         cause(validator),
         wait.map_or("it waits for its slot", Wait::reason)
     );
-    let has_command = hold.is_some_and(|hold| matches!(hold.way_out, WayOut::Override | WayOut::Approval(_)));
+    let has_command =
+        hold.is_some_and(|hold| matches!(hold.way_out, WayOut::Named | WayOut::Override | WayOut::Approval(_)));
     if !has_command {
         message += &format!("; to replace it anyway: {}", deletion(validator)?);
     }

@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 
+use super::wait::pending_hash;
 use crate::controller::model::guest::{Guest, Presence};
 use crate::controller::model::snapshot::{ListId, Slot, Validator};
 use crate::controller::observe::observed::Observed;
@@ -23,6 +24,12 @@ impl GuestPod<'_> {
     fn revisions(&self) -> Option<(&String, &String)> {
         let (pod, workload) = (self.validator.pod.as_ref()?, self.validator.workload.as_ref()?);
         pod.revision.as_ref().zip(workload.update_revision.as_ref())
+    }
+
+    /// The value of `approve-restart` for this pod and its newest template.
+    pub(crate) fn pending_hash(&self) -> Option<String> {
+        let (pod, workload) = (self.validator.pod.as_ref()?, self.validator.workload.as_ref()?);
+        Some(pending_hash(&pod.uid, workload.update_revision.as_ref()?))
     }
 
     /// Whether its record has its present pod and template. If it is down, the template came before it stopped.

@@ -7,6 +7,7 @@
 //! | `witnesses` | whom the running stellar-cores can spare |
 //! | `record` | which validators have got a change, and how they fare with it |
 //! | `guest_pods` | the state of each labelled pod that the operator deletes |
+//! | `ledgers` | whether its next pod would find its ledger |
 //! | `unavailable` | which validators do not vote, or are about to go down |
 //! | `progress` | how far a slot is |
 //! | `wait` | what a restart waits for |
@@ -14,6 +15,7 @@
 pub(crate) mod gate;
 pub mod guard;
 pub(crate) mod guest_pods;
+pub(crate) mod ledgers;
 #[cfg(test)]
 mod link_needs_tests;
 pub mod needs;

@@ -101,3 +101,12 @@ pub(crate) fn not_convertible(workload: &Workload) -> Option<Wait> {
         Wait::ForPerson(reason.into())
     })
 }
+
+/// A wait that a person ends with this annotation on the StatefulSet of a guest.
+pub(crate) fn annotation(why: &str, validator: &Validator, annotation: &str, value: &str) -> Wait {
+    let (namespace, name) = (&validator.id.namespace, validator.stateful_set());
+    Wait::ForPerson(
+        format!("{why}: kubectl annotate statefulset {name} --namespace {namespace} --overwrite {annotation}={value}")
+            .into(),
+    )
+}

@@ -247,5 +247,9 @@ fn a_claim_that_comes_with_the_template_does_not_hold_the_ledger_of_the_running_
     world.annotate(0, labels::LEDGER_VOLUME, &json!("ledger"));
     world.run(60);
     assert_eq!(world.restarts(), 0);
-    world.with_reason("WaitsForPerson");
+    let message = world.with_reason("WaitsForPerson");
+    assert!(!world.evict(&world.pod(0)), "a drain would lose the ledger too");
+    assert!(world.obey(&message));
+    world.assert_finishes();
+    assert!(world.evict(&world.pod(0)));
 }

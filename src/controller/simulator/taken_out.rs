@@ -18,6 +18,7 @@ fn a_test_fails_without_each_check_of_the_gate() {
         ("one pod of a list", "labelled_pods_go_one_at_a_time"),
         ("other restarts",    "a_pod_about_to_be_replaced_without_a_known_slot"),
         ("another voter",     "a_changed_view_alone_restarts_no_member"),
+        ("ledger",            "a_claim_that_comes_with_the_template"),
         ("failed change",     "a_revert_ends_no_hold"),
         ("quorum sets",       "others_wait_for_a_member_that_voted_once"),
         ("labelled pods",     "labelled_pods_go_one_at_a_time"),

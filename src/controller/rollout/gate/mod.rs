@@ -4,6 +4,7 @@
 //! out. The first wait is the answer.
 
 mod failed_change;
+mod ledger;
 mod one_at_a_time;
 mod organisation;
 mod quorum;
@@ -36,12 +37,13 @@ use stop::{Purpose, Stop};
 
 /// The checks, in their order. A check that a person can override comes after those that nobody can, so that its command works.
 #[rustfmt::skip]
-pub(crate) const CHECKS: [Check; 13] = [
+pub(crate) const CHECKS: [Check; 14] = [
     Check::restarts("stalled slot",      Rule::OneAtATime,   one_at_a_time::stalled_slot),
     Check::all_stops("free slot",        Rule::OneAtATime,   one_at_a_time::free_slot),
     Check::restarts("one pod of a list", Rule::OneAtATime,   one_at_a_time::one_pod_of_a_list),
     Check::restarts("other restarts",    Rule::OneAtATime,   one_at_a_time::other_restarts),
     Check::restarts("another voter",     Rule::OneAtATime,   one_at_a_time::another_voter),
+    Check::all_stops("ledger",           Rule::Data,         ledger::check),
     Check::all_stops("failed change",    Rule::FailedChange, failed_change::check),
     Check::restarts("quorum sets",       Rule::Quorum,       quorum::quorum_sets),
     Check::all_stops("labelled pods",    Rule::Quorum,       quorum::labelled_pods),
@@ -86,6 +88,8 @@ impl Check {
 pub(crate) enum Rule {
     /// R3.
     OneAtATime,
+    /// R12.
+    Data,
     /// R15. `restart-anyway` overrides it.
     Organisation,
     /// R17. `restart-anyway` overrides it.
@@ -107,6 +111,8 @@ pub(crate) enum WayOut {
     Moment,
     /// It passes with time, or with the restart that it names.
     Patience,
+    /// The command that its wait names.
+    Named,
     /// The annotation `restart-anyway`.
     Override,
     /// The annotation `approve-restart`, with this hash.
@@ -354,7 +360,7 @@ impl Stop<'_, '_> {
 
     fn command(&self, way_out: &WayOut) -> Option<String> {
         let (aim, annotation, hash) = match way_out {
-            WayOut::Moment | WayOut::Patience => return None,
+            WayOut::Moment | WayOut::Patience | WayOut::Named => return None,
             WayOut::Override => ("to restart it anyway", labels::RESTART_ANYWAY, self.override_hash()?),
             WayOut::Approval(hash) => ("to go on without it", labels::APPROVE_RESTART, hash.clone()),
         };
