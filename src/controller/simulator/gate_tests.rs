@@ -284,6 +284,22 @@ fn a_fifth_joins_three_are_upgraded_and_a_dead_key_leaves_without_a_person() {
 }
 
 #[test]
+fn no_restart_waits_for_the_key_of_a_replaced_seed_unless_the_sets_keep_it() {
+    let mut world = Layout::Generated.world();
+    world.place(0).has_new_seed = true;
+    world.set_version(Good(1));
+    world.assert_finishes();
+
+    let mut world = four_nodes();
+    world.place(0).has_new_seed = true;
+    world.set_version(Good(1));
+    world.held_by("witnesses");
+    let keys = world.processes.values().map(|process| process.key).collect();
+    world.upgrade_all(|values| values.quorum = Quorum::Written(keys, 67));
+    world.assert_finishes();
+}
+
+#[test]
 fn pods_that_stop_while_they_wait_get_a_version_that_another_has_proved() {
     let mut world = Layout::PublicReleases.world();
     world.set_version(Good(1));

@@ -67,6 +67,8 @@ pub(super) struct Process {
     pub(super) ordinal: u8,
     pub(super) program: Program,
     pub(super) key: Key,
+    /// The key with which its volume ran before.
+    pub(super) earlier_key: Option<Key>,
     pub(super) is_node: bool,
     pub(super) has_sidecar: bool,
     /// Whether its sidecar is of a release that does not tell what it hears.
@@ -110,6 +112,7 @@ impl Process {
             set: NodeId::new(text("namespace"), text("name")),
             ordinal,
             key: program.key(ordinal),
+            earlier_key: None,
             is_node: pod.label(labels::INSTANCE).is_some(),
             has_sidecar: annotations[labels::ADDED].is_string()
                 || pod["spec"]["initContainers"][0]["name"] == labels::RENDER_CONTAINER,
@@ -189,9 +192,10 @@ impl Process {
         } else if self.has_sidecar
             && let Some(report) = &self.report
         {
+            let started = json!({ "earlierKeys": self.earlier_key.map(public_key).as_slice() });
             init = vec![
                 ended(labels::RENDER_CONTAINER, report),
-                ended(labels::AWAIT_CONTAINER, "{}"),
+                ended(labels::AWAIT_CONTAINER, &started.to_string()),
             ];
         }
         let ready = if is_ready { "True" } else { "False" };

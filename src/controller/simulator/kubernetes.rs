@@ -6,6 +6,7 @@ use std::sync::Arc;
 use serde_json::{Value, json};
 
 use super::api::Object;
+use super::consensus::Keys;
 use super::kubelet::Process;
 use super::world::{Millis, World, whole_second};
 use crate::kubernetes::watched::{Pod, StatefulSet};
@@ -194,7 +195,10 @@ impl World {
             ),
         };
         self.api.pods.create(name, pod, whole_second(self.now));
-        let process = Process::new(&self.api.pods.all[name], set, ordinal, ip, self.now);
+        let mut process = Process::new(&self.api.pods.all[name], set, ordinal, ip, self.now);
+        if self.places[name].has_new_seed {
+            (process.earlier_key, process.key) = (Some(process.key), Keys::other_than(process.key));
+        }
         self.processes.insert(name.clone(), process);
     }
 

@@ -281,13 +281,14 @@ impl World {
         let halted = others
             .iter()
             .filter(|other| before.has(other.key) && !after.has(other.key));
+        let replaced: Keys = all.iter().filter_map(|other| other.earlier_key).collect();
         // The others stop only because these do.
         for trust in halted
             .filter_map(|other| other.trust.as_deref())
             .filter(|trust| !trust.is_met_by(before.without(own)))
         {
             let (possible, absent) = (trust.keys().without(own), trust.keys().without(before));
-            let excuse = if !trust.is_met_by(possible) {
+            let excuse = if !trust.is_met_by(possible.without(replaced)) {
                 Some(Excuse::WaitingCannotHelp)
             } else if !trust.is_met_by(possible.without(absent.among(excused))) {
                 Some(Excuse::OnlyPeers)

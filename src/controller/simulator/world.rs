@@ -87,6 +87,8 @@ pub(super) struct Place {
     /// Its peer database: where it last met each of the others.
     pub(super) database: BTreeMap<NodeId, String>,
     pub(super) has_voted: bool,
+    /// Whether its Secret has got another seed.
+    pub(super) has_new_seed: bool,
     /// When the operator restarted it.
     pub(super) restarts: Vec<Millis>,
 }
