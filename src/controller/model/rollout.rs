@@ -13,6 +13,8 @@ pub(crate) struct RolloutRecord {
     /// The oldest first.
     pub(crate) changed: Vec<Changed>,
     pub(crate) deleted: Vec<Deleted>,
+    /// When the slots began with which it was written. After a rollback, an earlier release gives slots and leaves the record alone.
+    pub(crate) slots: Vec<Timestamp>,
 }
 
 impl RolloutRecord {

@@ -48,17 +48,19 @@ pub(super) fn changed<'a>(gate: &Gate<'a>) -> impl Iterator<Item = Cow<'a, Chang
 }
 
 fn changed_in<'a>(gate: &Gate<'a>, lease: &str) -> Vec<Cow<'a, Changed>> {
-    if let Some(Some(record)) = gate.observed.rollouts.get(lease) {
-        return record.changed.iter().map(Cow::Borrowed).collect();
+    let (mut changed, known): (Vec<Cow<'a, Changed>>, &[Timestamp]) = match gate.observed.rollouts.get(lease) {
+        Some(Some(record)) => (record.changed.iter().map(Cow::Borrowed).collect(), &record.slots),
+        Some(None) | None => (Vec::new(), &[]),
+    };
+    let stored = gate.snapshot.slots.get(lease);
+    for slot in stored.into_iter().flat_map(|lease| &lease.slots) {
+        let is_of_earlier_release = !known.contains(&slot.began());
+        if is_of_earlier_release && let Some(new) = entry(gate, slot) {
+            changed.retain(|one| one.node != slot.node);
+            changed.push(Cow::Owned(new));
+        }
     }
-    // An earlier release gave these slots, and kept no record.
-    let slots = gate
-        .snapshot
-        .slots
-        .get(lease)
-        .into_iter()
-        .flat_map(|lease| &lease.slots);
-    slots.filter_map(|slot| entry(gate, slot)).map(Cow::Owned).collect()
+    changed
 }
 
 /// The entry for a slot; `None` unless it gives a voter a changed template.
@@ -226,6 +228,7 @@ pub(super) fn next(gate: &Gate<'_>, lease: &str, slots: &[Slot], needs: &BTreeMa
     RolloutRecord {
         changed,
         deleted: next_deleted(gate, lease),
+        slots: slots.iter().map(|slot| slot.began()).collect(),
     }
 }
 

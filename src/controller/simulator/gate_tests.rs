@@ -386,6 +386,24 @@ fn a_halted_group_gets_no_restart_for_a_new_member() {
 }
 
 #[test]
+fn a_record_from_before_a_rollback_hides_no_failed_change() {
+    let mut world = World::new(&[], 7, 0, |_| {});
+    let (lease, before) = world.api.leases.all.clone().pop_first().unwrap();
+    let record = before["metadata"]["annotations"][labels::ROLLOUT]
+        .as_str()
+        .unwrap_or("{}");
+    world.set_version(Mute);
+    world.held_by("stalled slot");
+    world.api.leases.patch(
+        &lease,
+        &json!({ "metadata": { "annotations": { labels::ROLLOUT: record } } }),
+    );
+    world.happen(Event::Delete);
+    world.held_by("failed change");
+    assert_eq!(world.count(Mute), 0);
+}
+
+#[test]
 fn a_damaged_record_holds_all_restarts() {
     let mut world = four_nodes();
     let lease = world.api.leases.all.keys().next().unwrap().clone();
