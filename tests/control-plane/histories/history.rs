@@ -14,6 +14,8 @@ const STEPS: usize = 12;
 /// The longest pause between two steps, in milliseconds. Some steps meet a group at rest, most a group that is
 /// changing.
 const PAUSE: usize = 8_000;
+/// The validators with which a history begins.
+const FOUNDERS: [usize; 4] = [1, 2, 3, 4];
 /// The fewest members of a group.
 const FEWEST: usize = 3;
 /// Time limit until the group is at rest.
@@ -142,11 +144,10 @@ impl<'a> Play<'a> {
             exposed: BTreeSet::new(),
             random,
         };
-        let four = [1, 2, 3, 4];
-        for number in four {
+        for number in FOUNDERS {
             play.joins(number);
         }
-        play.world.apply(&play.env, &four);
+        play.world.apply(&play.env, &FOUNDERS);
         play
     }
 
@@ -165,12 +166,14 @@ impl<'a> Play<'a> {
     async fn take(&mut self, step: Step) -> Option<String> {
         self.note_exposed_pods();
         let members = self.world.members();
-        // The written quorum set names six and needs five. One that never ran counts as running elsewhere.
-        let may_leave = members.len() > FEWEST && members.len() == self.joined.len();
+        let may_leave = members.len() > FEWEST && self.missing().is_empty();
         let done = |what: &dyn fmt::Debug| Some(format!("{step:?} {what:?}"));
         match step {
             Step::Join => {
                 let number = self.random.one_of(&self.world.absent())?;
+                if self.missing().iter().any(|other| *other != number) {
+                    return None;
+                }
                 self.joins(number);
                 self.world.apply(&self.env, &[number]);
                 done(&number)
@@ -246,6 +249,20 @@ impl<'a> Play<'a> {
             }
             Step::Suspend | Step::Delete => None,
         }
+    }
+
+    /// The validators that have left, and the newcomers that have not voted. The written quorum set can spare one of its six.
+    ///
+    /// A key counts as voting elsewhere until it gets its first pod, whose empty volume starts only while the others vote.
+    fn missing(&self) -> Vec<usize> {
+        let (members, history) = (self.world.members(), self.env.recorder().history());
+        let has_voted = |number: usize| {
+            let mut seen = history.readiness_of_pods();
+            seen.any(|(name, _, is_ready)| is_ready && name == Validators::name(number))
+        };
+        let is_missing =
+            |number: &usize| !members.contains(number) || !(FOUNDERS.contains(number) || has_voted(*number));
+        self.joined.iter().copied().filter(is_missing).collect()
     }
 
     /// Changes a spec whose address all others load.
