@@ -10,6 +10,11 @@ use super::taken_out::OWN_VOLUMES;
 use super::world::Version::{self, *};
 
 fn assert_sound(rollouts: &[(Layout, Version)], events: &[Event], pauses: &[Pause]) {
+    assert_eq!(count_faults(rollouts, events, pauses), 0);
+}
+
+/// Searches, and prints the bounds and all that it finds.
+fn count_faults(rollouts: &[(Layout, Version)], events: &[Event], pauses: &[Pause]) -> usize {
     let findings = search::run(&Bounds {
         rollouts,
         events,
@@ -30,7 +35,7 @@ fn assert_sound(rollouts: &[(Layout, Version)], events: &[Event], pauses: &[Paus
     for (sequence, message) in &findings.faults {
         println!("FAULT {sequence}: {message}");
     }
-    assert_eq!(findings.faults.len(), 0);
+    findings.faults.len()
 }
 
 /// A rollout of this version in each layout.
@@ -68,19 +73,24 @@ fn two_events_in_a_stalled_rollout() {
 
 #[test]
 #[ignore = "make search"]
-fn long_search_of_two_events_in_each_layout() {
-    for version in [Good(1), Crashing] {
-        for pauses in [[Short, Short], [Short, Long], [Long, Short]] {
-            assert_sound(&everywhere(version), &Event::ALL, &pauses);
-        }
-    }
+fn long_search_of_a_good_rollout() {
+    long_search(Good(1), [Short; 3]);
 }
 
 #[test]
 #[ignore = "make search"]
-fn long_search_of_three_likely_events() {
-    assert_sound(&everywhere(Good(1)), &Event::LIKELIEST, &[Short; 3]);
-    assert_sound(&everywhere(Crashing), &Event::LIKELIEST, &[Long, Short, Long]);
+fn long_search_of_a_stalled_rollout() {
+    long_search(Crashing, [Long, Short, Long]);
+}
+
+/// Three of the likeliest events, and two of all, in each layout. It goes on after a fault, because its build is slow.
+fn long_search(version: Version, pauses_of_three: [Pause; 3]) {
+    let rollouts = everywhere(version);
+    let mut faults = count_faults(&rollouts, &Event::LIKELIEST, &pauses_of_three);
+    for pauses in [[Short, Short], [Short, Long], [Long, Short]] {
+        faults += count_faults(&rollouts, &Event::ALL, &pauses);
+    }
+    assert_eq!(faults, 0);
 }
 
 #[test]
