@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use jiff::Timestamp;
 use strum::{IntoStaticStr, VariantArray};
 
 use super::api::Object;
@@ -62,6 +63,8 @@ pub(super) struct Tally {
     /// The most of those that one network had at once.
     pub(super) most_down: usize,
     pub(super) most_slots: usize,
+    /// The holder and the beginning of each slot that was ever past its deadline.
+    overdue: BTreeSet<(String, Timestamp)>,
     trials: BTreeMap<NodeId, Trial>,
     /// The releases with an unused `restart-anyway`.
     overridden: BTreeSet<NodeId>,
@@ -139,11 +142,17 @@ impl World {
     pub(super) fn check_slots(&mut self, observed: &Observed) {
         let (snapshot, options) = (&observed.snapshot, &self.operator.options);
         for lease in snapshot.slots.values() {
-            // A rollback can give the holder of an overdue slot the time to catch up.
+            // A rollback, or a StellarNode that can be read again, can give the holder of an overdue slot the time to catch up.
+            let name = |slot: &Slot| (slot.uid.clone(), slot.began());
+            let overdue = lease
+                .slots
+                .iter()
+                .filter(|slot| deadline(slot, snapshot, options) <= snapshot.now);
+            self.tally.overdue.extend(overdue.map(name));
             let active = lease
                 .slots
                 .iter()
-                .filter(|slot| slot.began.is_none() && deadline(slot, snapshot, options) > snapshot.now);
+                .filter(|slot| !self.tally.overdue.contains(&name(slot)));
             assert!(
                 self.operator.skew != 0 || active.count() <= options.max_unavailable as usize,
                 "R3: too many slots\n{}",
