@@ -33,6 +33,8 @@ pub(super) struct Witnesses<'a> {
     pub(super) unasked: Option<&'a Validator>,
     /// The keys that are known not to vote. stellar-core takes two ledgers to miss one.
     pub(super) down: BTreeMap<&'a str, Down<'a>>,
+    /// The keys that do not return, because their validators vote with new seeds. Empty while no key is absent.
+    replaced: BTreeSet<&'a str>,
 }
 
 #[derive(Debug)]
@@ -115,6 +117,11 @@ impl<'a> Witnesses<'a> {
         for node in unlisted.iter().take(MAX_WITNESSES) {
             witnesses.add(observed, node, true);
         }
+        if !witnesses.miss_nobody()
+            && let Some(group) = group
+        {
+            witnesses.replaced = replaced_keys(observed, group);
+        }
         witnesses
     }
 
@@ -165,6 +172,10 @@ impl<'a> Witnesses<'a> {
 
     pub(super) fn is_gone(&self, key: &str) -> bool {
         matches!(self.down.get(key), Some(Down::Gone(_) | Down::Deleted))
+    }
+
+    pub(super) fn is_replaced(&self, key: &str) -> bool {
+        self.replaced.contains(key) && !self.down.contains_key(key)
     }
 
     /// One witness that hears the key is enough, so this can only confirm what a pod says of itself.
@@ -253,6 +264,23 @@ impl Witness<'_> {
             None => needed_now.iter().copied().all(may_stop),
         }
     }
+}
+
+/// The earlier keys of the voters, unless another validator has them. They permit a stop, so no other namespace can name one.
+fn replaced_keys<'a>(observed: &'a Observed, group: &Group<'_>) -> BTreeSet<&'a str> {
+    let mut keys = BTreeSet::new();
+    for voter in group.validators.iter().filter(|one| one.is_voting()) {
+        if let Some(start) = &observed.roster.of(&voter.id).volume.start
+            && let Some((started, _)) = &start.started
+        {
+            keys.extend(started.earlier_keys.iter().map(String::as_str));
+        }
+    }
+    let all = group.validators.iter().chain(&group.remote_members);
+    for key in all.filter_map(|one| one.public_key.as_deref()) {
+        keys.remove(key);
+    }
+    keys
 }
 
 fn stays_voting(validator: &Validator) -> bool {

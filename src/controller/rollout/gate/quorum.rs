@@ -164,7 +164,7 @@ fn veto(stop: &Stop<'_, '_>, witnesses: &Witnesses<'_>) -> Option<Veto> {
     let is_dropped = |key: &str| next_set.as_ref().is_some_and(|keys| !keys.contains(&key));
     // A generated set drops a key only after the restarts that wait.
     let is_retired =
-        |key: &str| is_replaced(stop, witnesses, key) && (stop.validator.made_quorum.is_some() || is_dropped(key));
+        |key: &str| witnesses.is_replaced(key) && (stop.validator.made_quorum.is_some() || is_dropped(key));
     let is_excused = |key: &str| match change {
         Some(Change::Peers) => witnesses.is_gone(key),
         Some(Change::GeneratedQuorumSet | Change::WrittenQuorumSet | Change::QuorumSetOrMore) => {
@@ -185,23 +185,6 @@ fn veto(stop: &Stop<'_, '_>, witnesses: &Witnesses<'_>) -> Option<Veto> {
         proposal.stopping = holders.filter_map(|holder| holder.public_key.as_deref()).collect();
     }
     witnesses.veto(&proposal, |key| name(stop.list, key))
-}
-
-/// Whether the validator that had this key votes with a new seed, so that the key does not return. This permits a stop, so no other
-/// namespace can say it.
-fn is_replaced(stop: &Stop<'_, '_>, witnesses: &Witnesses<'_>, key: &str) -> bool {
-    let Some(group) = stop.own_group() else { return false };
-    let mut all = group.validators.iter().chain(&group.remote_members);
-    if witnesses.down.contains_key(key) || all.any(|one| one.public_key.as_deref() == Some(key)) {
-        return false;
-    }
-    group.validators.iter().filter(|one| one.is_voting()).any(|one| {
-        let start = stop.gate.details(one).volume.start.as_ref();
-        match start.and_then(|start| start.started.as_ref()) {
-            Some((started, _)) => started.earlier_keys.iter().any(|earlier| earlier == key),
-            None => false,
-        }
-    })
 }
 
 /// What the leader found, for a program that asks no pod.
