@@ -10,6 +10,7 @@ use crate::controller::model::guest::{Guest, Presence};
 use crate::controller::model::snapshot::{ListId, Slot, Validator};
 use crate::controller::observe::observed::Observed;
 use crate::controller::peering::groups::Group;
+use crate::ledger::introduction::State;
 use crate::util::digest;
 
 #[derive(Clone, Copy, Debug)]
@@ -48,6 +49,13 @@ impl GuestPod<'_> {
             Presence::Doubted => self.failed_with_its_template(),
             Presence::Down => self.failed_with_its_template() || self.was_rolled_back() || self.never_came_up(),
         }
+    }
+
+    /// Whether it votes with a key that may be its old one. No other counts on that vote, and yet the network may need it.
+    pub(super) fn may_vote_as_before(&self) -> bool {
+        let standing = self.guest.standing_of(self.validator.pod.as_ref());
+        let is_in_sync = standing.is_some_and(|standing| standing.state == State::InSync);
+        is_in_sync && self.guest.had_unknown_role() && !self.guest.is_watcher()
     }
 
     /// The revision of the last pod that was up.

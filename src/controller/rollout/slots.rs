@@ -12,6 +12,7 @@ use jiff::Timestamp;
 
 use super::gate::{Gate, Hold, WayOut};
 use super::guard::Guard;
+use super::guest_pods::GuestPod;
 use super::needs::{Need, Wait};
 use super::plan::{PlannedSlots, RolloutPlan, SlotPlan, Step};
 use super::progress::{
@@ -345,7 +346,8 @@ impl<'a> Planner<'a, '_> {
         }
         let others: Vec<&Slot> = all.iter().filter(|other| other.uid != slot.uid).collect();
         // The holder stopped earlier in this slot, and the others may be down because of it.
-        let has_stopped = slot.began.is_some() && self.guest(validator).is_some_and(|guest| !guest.presence.is_up());
+        let is_down = |pod: GuestPod<'_>| !pod.presence.is_up() && !pod.may_vote_as_before();
+        let has_stopped = slot.began.is_some() && self.guest(validator).is_some_and(is_down);
         if !has_stopped && let Some(hold) = self.gate.restart(validator, need, self.network, &others) {
             let keeps_slot = hold.way_out == WayOut::Moment;
             self.hold(validator, hold);

@@ -75,13 +75,13 @@ pub(super) struct Proposal<'p> {
 }
 
 impl<'a> Witnesses<'a> {
-    /// `unlisted` are the watchers of the list that follow the ledger, and `deleted` the keys that its Lease remembers.
+    /// `followers` follow the ledger, and do not count as voters. `deleted` are the keys that the Lease remembers.
     pub(super) fn new(
         observed: &'a Observed,
         snapshot: &Snapshot,
         options: &Options,
         group: Option<&'a Group<'a>>,
-        unlisted: &[&'a Validator],
+        followers: &[&'a Validator],
         deleted: &[&'a str],
     ) -> Self {
         let validators = group
@@ -114,7 +114,7 @@ impl<'a> Witnesses<'a> {
                 .map_or(details.has_sidecar, |guest| guest.has_sidecar);
             witnesses.add(observed, node, has_sidecar);
         }
-        for node in unlisted.iter().take(MAX_WITNESSES) {
+        for node in followers.iter().take(MAX_WITNESSES) {
             witnesses.add(observed, node, true);
         }
         if !witnesses.miss_nobody()

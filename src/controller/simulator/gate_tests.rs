@@ -5,7 +5,7 @@ use serde_json::json;
 use super::consensus::Keys;
 use super::events::{Event, Layout};
 use super::person::Quorum;
-use super::world::Version::*;
+use super::world::Version::{self, *};
 use super::world::{World, time};
 use crate::controller::discovery::decide::make_plan;
 use crate::controller::model::options::QuorumGuard;
@@ -443,4 +443,26 @@ fn a_revert_reaches_each_validator_of_a_network_that_a_late_failure_has_halted()
     assert_eq!((world.count(FailsLate), world.voting()), (2, 0), "{}", world.describe());
     world.set_version(Good(0));
     world.assert_finishes();
+}
+
+/// Four releases get the label together with this version. The first new pod waits for a person to confirm its key.
+fn labelled_with(version: Version) -> World {
+    let mut world = Layout::Unlabelled.world();
+    world.upgrade_all(|values| (values.version, values.joins) = (version, true));
+    world.settle();
+    assert_eq!(world.count(version), 1);
+    world
+}
+
+#[test]
+fn a_pod_with_an_unconfirmed_key_stays_while_the_others_need_it() {
+    let mut world = labelled_with(Good(1));
+    world.happen(Event::LastHangs);
+    world.settle();
+    world.set_version(Good(2));
+    world.held_by("witnesses");
+    assert_eq!(world.restarts(), 1);
+    world.place(3).broken = false;
+    world.settle();
+    assert_eq!(world.count(Good(2)), 1);
 }

@@ -201,9 +201,17 @@ impl<'a> Gate<'a> {
                     .as_ref()
                     .is_some_and(|guest| guest.has_sidecar && guest.presence(pod.as_ref()).is_up())
         });
-        let watchers: Vec<&Validator> = watchers.map(|record| &*record.validator).collect();
+        let mut followers: Vec<&Validator> = watchers.map(|record| &*record.validator).collect();
+        if let Some(guests) = self.guests.lists.get(list) {
+            // The first pod that gets the sidecar is the only one that can tell whether the others need it.
+            let unconfirmed = guests
+                .pods
+                .iter()
+                .filter(|pod| pod.needs_repair() && pod.may_vote_as_before());
+            followers.extend(unconfirmed.map(|pod| pod.validator));
+        }
         let deleted = record::deleted_keys(self.observed, list);
-        Witnesses::new(self.observed, self.snapshot, self.options, group, &watchers, &deleted)
+        Witnesses::new(self.observed, self.snapshot, self.options, group, &followers, &deleted)
     }
 
     /// Why this validator may not restart for this need, while the `others` hold slots of its Lease; `None` if it may.

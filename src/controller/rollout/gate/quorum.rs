@@ -138,7 +138,8 @@ pub(super) fn witnesses(stop: &Stop<'_, '_>) -> Option<Refusal> {
 }
 
 fn costs_a_vote(stop: &Stop<'_, '_>, witnesses: &Witnesses<'_>) -> bool {
-    if stop.is_repair() || stop.is_relinking() {
+    let is_repair_of_a_lost_vote = stop.is_repair() && !stop.guest.is_some_and(|pod| pod.may_vote_as_before());
+    if is_repair_of_a_lost_vote || stop.is_relinking() {
         return false;
     }
     let may_vote = match stop.guest {
