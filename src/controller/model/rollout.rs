@@ -13,7 +13,7 @@ pub(crate) struct RolloutRecord {
     /// The oldest first.
     pub(crate) changed: Vec<Changed>,
     pub(crate) deleted: Vec<Deleted>,
-    /// When the slots began with which it was written. After a rollback, an earlier release gives slots and leaves the record alone.
+    /// The beginning of each slot that it covers. Any other slot is from an earlier release, which leaves the record alone.
     pub(crate) slots: Vec<Timestamp>,
 }
 
@@ -28,6 +28,9 @@ impl RolloutRecord {
 pub(crate) struct Changed {
     pub(crate) group: ListId,
     pub(crate) node: NodeId,
+    /// The uid of the slot's holder.
+    #[serde(default)]
+    pub(crate) uid: String,
     /// When its slot began.
     pub(crate) since: Timestamp,
     /// The key with which it voted; `None` for a pod without the sidecar.

@@ -77,6 +77,7 @@ fn entry(gate: &Gate<'_>, slot: &Slot) -> Option<Changed> {
     Some(Changed {
         group: slot.group.clone(),
         node: slot.node.clone(),
+        uid: slot.uid.clone(),
         since: slot.began(),
         key: bounded(holder.and_then(|holder| owed_key(gate, holder))),
         earlier: bounded(holder.and_then(|holder| running_template(gate, holder))),
@@ -114,7 +115,9 @@ pub(super) fn approval(changed: &Changed) -> String {
 }
 
 pub(super) fn outcome(gate: &Gate<'_>, changed: &Changed) -> Outcome {
-    let wanted: Vec<&Validator> = successors(gate, changed).filter(|one| one.is_wanted()).collect();
+    let wanted: Vec<&Validator> = successors(gate, changed)
+        .filter(|one| one.is_wanted() && !has_unchecked_key(gate, changed, one))
+        .collect();
     if wanted.is_empty() && changed.has_left {
         return match gate.heard(&changed.group, changed.key.as_deref()) {
             Heard::No => Outcome::Silent,
@@ -138,6 +141,12 @@ pub(super) fn outcome(gate: &Gate<'_>, changed: &Changed) -> Outcome {
     } else {
         Outcome::Votes
     }
+}
+
+/// Whether its StatefulSet was made again before its first key was confirmed. The new one takes any key for the right one.
+fn has_unchecked_key(gate: &Gate<'_>, changed: &Changed, successor: &Validator) -> bool {
+    let guest = gate.details(successor).guest.as_ref();
+    changed.key.is_none() && changed.uid != successor.uid && guest.is_some_and(|guest| !guest.is_bare)
 }
 
 /// The nodes of its namespace that have its name or its key.

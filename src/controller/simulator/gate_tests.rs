@@ -466,3 +466,16 @@ fn a_pod_with_an_unconfirmed_key_stays_while_the_others_need_it() {
     world.settle();
     assert_eq!(world.count(Good(2)), 1);
 }
+
+#[test]
+fn a_stateful_set_that_is_made_again_confirms_no_key() {
+    for events in [&[Event::Recreate][..], &[Event::Delete, Event::BringBack]] {
+        let mut world = labelled_with(OtherKey);
+        for event in events {
+            world.happen(*event);
+            world.settle();
+        }
+        world.held_by("failed change");
+        assert_eq!(world.count(OtherKey), 1, "{events:?}");
+    }
+}
