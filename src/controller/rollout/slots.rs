@@ -303,17 +303,19 @@ impl<'a> Planner<'a, '_> {
     }
 
     /// Whether the holder's new pod serves and cannot vote until others of its halted group have their new templates: new quorum
-    /// sets, or the correction that the holder has got. The slot then ends, as it does for links. The holder first gets the
+    /// sets, or the correction of a failed change. The slot then ends, as it does for links. The holder first gets the
     /// propagation time, because a network without a validator to spare also halts during an ordinary restart.
     fn waits_for_templates(&mut self, slot: &Slot, validator: &Validator) -> bool {
         let group = self.groups.iter().find(|group| group.id == slot.group);
         let mut all = group
             .iter()
             .flat_map(|group| group.validators.iter().chain(&group.remote_members));
+        let tries_a_change =
+            slot.began.is_none() && record::changed(self.gate).any(|changed| record::is_in_slot(&changed, &[slot]));
         let awaits_its_template = |other: &&Validator| {
             let is_older = other.pod.as_ref().is_some_and(|pod| pod.has_older_quorum_set);
-            let failed_too = slot.began.is_some() && record::changed(self.gate).any(|changed| changed.node == other.id);
-            (is_older || failed_too)
+            let has_failed = !tries_a_change && record::changed(self.gate).any(|changed| changed.node == other.id);
+            (is_older || has_failed)
                 && other.uid != validator.uid
                 && self.ready_need(other, Cause::SpecChanged).is_some()
         };

@@ -479,3 +479,18 @@ fn a_stateful_set_that_is_made_again_confirms_no_key() {
         assert_eq!(world.count(OtherKey), 1, "{events:?}");
     }
 }
+
+#[test]
+fn a_restart_for_peers_yields_to_the_revert_that_it_needs() {
+    let mut world = Layout::Three.world();
+    world.set_version(Good(1));
+    world.run_until(|world| world.restarts() > 0);
+    for event in [Event::Upgrade(Mute), Event::Stop, Event::BringBack] {
+        world.run(15);
+        world.happen(event);
+    }
+    world.settle();
+    assert_eq!((world.count(Mute), world.voting()), (1, 0), "{}", world.describe());
+    world.set_version(Good(0));
+    world.assert_finishes();
+}
