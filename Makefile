@@ -23,8 +23,8 @@ STEPS_OF_TEST = local smoke
 # Commas make lanes, which run at once (tests/harness/run). `serial` mostly waits, so it runs beside the rest. Two steps run
 # alone: `check` holds cargo's lock, and `replicas` has deadlines of seconds.
 STEPS_OF_CI = check replicas serial, local,long-histories,smoke,parallel rbac
-# Clusters mostly wait: three of them and a compiler fit two processors.
-STEPS_OF_ALL = real-node,real-scenario,versions control-plane-faults,soak,histories,upgrade,demo nice:search,compatibility,minimum-rust,instructions,image-or-skip forks variants packaging installed
+# Two clusters and a compiler fit two processors. `real-node` and `upgrade` each start two.
+STEPS_OF_ALL = real-node real-scenario, versions,control-plane-faults,soak,histories,demo nice:search,compatibility,minimum-rust,instructions,image-or-skip upgrade forks variants packaging installed
 
 help: ## Print this list
 	@grep -hE '^[a-z0-9-]+:.*## ' $(MAKEFILE_LIST) | awk -F ':.*## ' '{ printf "  make %-20s %s\n", $$1, $$2 }'
