@@ -83,8 +83,17 @@ fn is_framed(text: &str, outer: impl Fn(char) -> bool, inner: impl Fn(char) -> b
 ///
 /// Its cost is the product of their lengths, and a review may compare 500 names with 240. So two cheap bounds go first.
 pub(crate) fn distance(one: &str, other: &str, most: usize) -> Option<usize> {
+    if one.len().abs_diff(other.len()) > most {
+        return None;
+    }
+    // A shared beginning, such as a domain, changes no distance.
+    let pairs = one.bytes().zip(other.bytes());
+    let shared = pairs
+        .take_while(|(left, right)| left == right && left.is_ascii())
+        .count();
+    let (one, other) = (one.get(shared..)?, other.get(shared..)?);
     // An edit adds at most one character, and removes at most one.
-    let is_near = one.len().abs_diff(other.len()) <= most && unmatched(one, other) <= 2 * most;
+    let is_near = unmatched(one, other) <= 2 * most;
     is_near
         .then(|| strsim::levenshtein(one, other))
         .filter(|distance| *distance <= most)
