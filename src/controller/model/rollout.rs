@@ -28,9 +28,8 @@ impl RolloutRecord {
 pub(crate) struct Changed {
     pub(crate) group: ListId,
     pub(crate) node: NodeId,
-    /// The uid of the slot's holder.
-    #[serde(default)]
-    pub(crate) uid: String,
+    /// The uid of the slot's holder; `None` if that was gone before it came on record.
+    pub(crate) uid: Option<String>,
     /// When its slot began.
     pub(crate) since: Timestamp,
     /// The key with which it voted; `None` for a pod without the sidecar.

@@ -77,7 +77,7 @@ fn entry(gate: &Gate<'_>, slot: &Slot) -> Option<Changed> {
     Some(Changed {
         group: slot.group.clone(),
         node: slot.node.clone(),
-        uid: slot.uid.clone(),
+        uid: holder.map(|holder| holder.uid.clone()),
         since: slot.began(),
         key: bounded(holder.and_then(|holder| owed_key(gate, holder))),
         earlier: bounded(holder.and_then(|holder| running_template(gate, holder))),
@@ -146,7 +146,8 @@ pub(super) fn outcome(gate: &Gate<'_>, changed: &Changed) -> Outcome {
 /// Whether its StatefulSet was made again before its first key was confirmed. The new one takes any key for the right one.
 fn has_unchecked_key(gate: &Gate<'_>, changed: &Changed, successor: &Validator) -> bool {
     let guest = gate.details(successor).guest.as_ref();
-    changed.key.is_none() && changed.uid != successor.uid && guest.is_some_and(|guest| !guest.is_bare)
+    let is_new = changed.uid.as_ref().is_some_and(|uid| *uid != successor.uid);
+    changed.key.is_none() && is_new && guest.is_some_and(|guest| !guest.is_bare)
 }
 
 /// The nodes of its namespace that have its name or its key.
