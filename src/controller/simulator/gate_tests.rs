@@ -456,15 +456,20 @@ fn labelled_with(version: Version) -> World {
 
 #[test]
 fn a_pod_with_an_unconfirmed_key_stays_while_the_others_need_it() {
-    let mut world = labelled_with(Good(1));
-    world.happen(Event::LastHangs);
-    world.settle();
-    world.set_version(Good(2));
-    world.held_by("witnesses");
-    assert_eq!(world.restarts(), 1);
-    world.place(3).broken = false;
-    world.settle();
-    assert_eq!(world.count(Good(2)), 1);
+    for (event, check) in [
+        (Event::LoseLastMachine, "labelled pods"),
+        (Event::StopLast, "witnesses"),
+    ] {
+        let mut world = labelled_with(Good(1));
+        world.happen(event);
+        world.settle();
+        world.set_version(Good(2));
+        world.held_by(check);
+        assert_eq!(world.restarts(), 1, "{event:?}");
+        world.repair(Keys::default());
+        world.settle();
+        assert_eq!(world.count(Good(1)), 0, "{}", world.describe());
+    }
 }
 
 #[test]

@@ -94,6 +94,16 @@ fn long_search(version: Version, pauses_of_three: [Pause; 3]) {
 }
 
 #[test]
+#[ignore = "make simulation"]
+fn a_machine_is_lost_before_the_first_key_is_confirmed() {
+    assert_sound(
+        &[(Layout::Unlabelled, Good(1))],
+        &[Event::Upgrade(Good(0)), Event::Upgrade(Mute), Event::LoseLastMachine],
+        &[Short; 3],
+    );
+}
+
+#[test]
 fn the_search_finds_a_fault_without_the_check_that_prevents_it() {
     let cases: [(&[&str], _, _, _); 10] = [
         (

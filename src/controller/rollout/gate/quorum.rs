@@ -54,6 +54,10 @@ pub(super) fn labelled_pods(stop: &Stop<'_, '_>) -> Option<Refusal> {
 }
 
 fn absent_beside(stop: &Stop<'_, '_>) -> Option<String> {
+    if stop.is_repair_of_a_voter() {
+        let is_absent = |other: &&GuestPod<'_>| !other.presence.is_up() && !other.may_vote_as_before();
+        return Some(stop.other_labelled_pods().find(is_absent)?.absence());
+    }
     if !stop.waits_for_labelled_pods() {
         return None;
     }
@@ -138,8 +142,7 @@ pub(super) fn witnesses(stop: &Stop<'_, '_>) -> Option<Refusal> {
 }
 
 fn costs_a_vote(stop: &Stop<'_, '_>, witnesses: &Witnesses<'_>) -> bool {
-    let is_repair_of_a_lost_vote = stop.is_repair() && !stop.guest.is_some_and(|pod| pod.may_vote_as_before());
-    if is_repair_of_a_lost_vote || stop.is_relinking() {
+    if (stop.is_repair() && !stop.is_repair_of_a_voter()) || stop.is_relinking() {
         return false;
     }
     let may_vote = match stop.guest {

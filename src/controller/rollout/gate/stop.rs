@@ -149,6 +149,11 @@ impl<'s, 'a> Stop<'s, 'a> {
         !self.is_eviction() && self.guest.is_some_and(|guest| guest.needs_repair())
     }
 
+    /// Whether it is a repair that may cost a vote.
+    pub(super) fn is_repair_of_a_voter(&self) -> bool {
+        self.is_repair() && self.guest.is_some_and(|pod| pod.may_vote_as_before())
+    }
+
     /// Whether the validator does not vote, and this restart may be what lets it.
     pub(super) fn may_be_cure(&self) -> bool {
         !self.validator.is_voting() && self.cause() != Some(Cause::PeersChanged)
