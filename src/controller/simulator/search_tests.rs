@@ -104,6 +104,21 @@ fn a_machine_is_lost_before_the_first_key_is_confirmed() {
 }
 
 #[test]
+#[ignore = "make simulation"]
+fn a_stateful_set_is_made_again_in_a_halted_network() {
+    assert_sound(
+        &[(Layout::Mixed, Crashing)],
+        &[
+            Event::Upgrade(FailsLate),
+            Event::StopLast,
+            Event::LastHangs,
+            Event::Recreate,
+        ],
+        &[Short, Long],
+    );
+}
+
+#[test]
 fn the_search_finds_a_fault_without_the_check_that_prevents_it() {
     let cases: [(&[&str], _, _, _); 10] = [
         (

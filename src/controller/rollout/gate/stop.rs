@@ -5,6 +5,7 @@ use crate::controller::model::snapshot::{Cause, ListId, Slot, Validator};
 use crate::controller::peering::groups::Group;
 use crate::controller::rollout::guest_pods::{GuestList, GuestPod};
 use crate::controller::rollout::progress::deadline;
+use crate::controller::rollout::record;
 use crate::controller::rollout::wait::Need;
 use crate::controller::rollout::witnesses::Witnesses;
 
@@ -146,7 +147,20 @@ impl<'s, 'a> Stop<'s, 'a> {
 
     /// Whether it replaces a labelled pod that has a withdrawn template.
     pub(super) fn is_repair(&self) -> bool {
-        !self.is_eviction() && self.guest.is_some_and(|guest| guest.needs_repair())
+        !self.is_eviction()
+            && self
+                .guest
+                .is_some_and(|pod| pod.needs_repair() && !self.may_be_halted_by_a_change(pod))
+    }
+
+    /// A StatefulSet that was made again does not know that its pod was up. If that pod ran before another got a change, it may
+    /// lack only its quorum.
+    fn may_be_halted_by_a_change(&self, pod: GuestPod<'_>) -> bool {
+        let Some(started) = self.validator.pod.as_ref().and_then(|pod| pod.started) else {
+            return false;
+        };
+        !pod.was_ever_up()
+            && record::changed(self.gate).any(|changed| self.list.includes(&changed.group) && changed.since > started)
     }
 
     /// Whether it is a repair that may cost a vote.
