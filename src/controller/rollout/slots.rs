@@ -312,10 +312,13 @@ impl<'a> Planner<'a, '_> {
             .flat_map(|group| group.validators.iter().chain(&group.remote_members));
         let tries_a_change =
             slot.began.is_none() && record::changed(self.gate).any(|changed| record::is_in_slot(&changed, &[slot]));
+        // A validator that got its template while it was suspended is not on record.
+        let is_overdue = deadline(slot, self.snapshot, self.options) <= self.snapshot.now;
         let awaits_its_template = |other: &&Validator| {
             let is_older = other.pod.as_ref().is_some_and(|pod| pod.has_older_quorum_set);
-            let has_failed = !tries_a_change && record::changed(self.gate).any(|changed| changed.node == other.id);
-            (is_older || has_failed)
+            let is_on_record = record::changed(self.gate).any(|changed| changed.node == other.id);
+            let may_have_failed = !tries_a_change && (is_on_record || is_overdue);
+            (is_older || may_have_failed)
                 && other.uid != validator.uid
                 && self.ready_need(other, Cause::SpecChanged).is_some()
         };

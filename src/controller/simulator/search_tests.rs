@@ -119,6 +119,21 @@ fn a_stateful_set_is_made_again_in_a_halted_network() {
 }
 
 #[test]
+#[ignore = "make simulation"]
+fn a_failure_that_is_not_on_record_halts_three() {
+    assert_sound(
+        &[(Layout::Three, Crashing)],
+        &[Event::StopLast, Event::BringBack],
+        &[Short, Short],
+    );
+    assert_sound(
+        &[(Layout::Three, Crashing)],
+        &[Event::Upgrade(FailsLate), Event::EarlierRelease],
+        &[Short, Long],
+    );
+}
+
+#[test]
 fn the_search_finds_a_fault_without_the_check_that_prevents_it() {
     let cases: [(&[&str], _, _, _); 10] = [
         (
