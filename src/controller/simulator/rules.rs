@@ -353,10 +353,14 @@ impl World {
                 continue;
             }
             // The spec of a StellarNode names its key.
+            let owed_key = match self.processes.get(other) {
+                Some(new) if new.is_node => new.key,
+                _ => trial.key,
+            };
             if self
                 .processes
                 .get(other)
-                .is_some_and(|new| new.can_vote() && (new.key == trial.key || new.is_node))
+                .is_some_and(|new| new.can_vote() && new.key == owed_key)
             {
                 continue;
             }
@@ -369,7 +373,7 @@ impl World {
             let excuse = match (trial.outlived_rollout, says_so || has_left) {
                 _ if trial.is_forgotten => Some(Excuse::NotOnRecord),
                 (true, _) => Some(Excuse::AfterRollout),
-                (false, true) => self.why_unknown(trial.key, 0),
+                (false, true) => self.why_unknown(owed_key, 0),
                 (false, false) => None,
             };
             self.require(

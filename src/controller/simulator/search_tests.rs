@@ -134,6 +134,16 @@ fn a_failure_that_is_not_on_record_halts_three() {
 }
 
 #[test]
+#[ignore = "make simulation"]
+fn a_validator_with_a_new_seed_lags() {
+    assert_sound(
+        &[(Layout::Organisation, Good(1))],
+        &[Event::Upgrade(OtherKey), Event::LastLags],
+        &[Short, Long],
+    );
+}
+
+#[test]
 fn the_search_finds_a_fault_without_the_check_that_prevents_it() {
     let cases: [(&[&str], _, _, _); 10] = [
         (
