@@ -467,8 +467,8 @@ fn a_pod_with_an_unconfirmed_key_stays_while_the_others_need_it() {
         world.held_by(check);
         assert_eq!(world.restarts(), 1, "{event:?}");
         world.repair(Keys::default());
-        world.settle();
-        assert_eq!(world.count(Good(1)), 0, "{}", world.describe());
+        super::search::finish(&mut world);
+        assert_eq!(world.count(Good(2)), 4, "{event:?}");
     }
 }
 
