@@ -499,3 +499,16 @@ fn a_restart_for_peers_yields_to_the_revert_that_it_needs() {
     world.set_version(Good(0));
     world.assert_finishes();
 }
+
+#[test]
+fn a_stellar_node_stays_for_labelled_pods_that_may_vote_unseen() {
+    let mut world = Layout::Mixed.world();
+    world.happen(Event::BlockSidecars);
+    world.happen(Event::LastHangs);
+    world.settle();
+    world.upgrade(1, |values| values.version = Good(1));
+    world.held_by("quorum sets");
+    assert_eq!(world.restarts(), 0);
+    world.repair(Keys::default());
+    world.assert_finishes();
+}

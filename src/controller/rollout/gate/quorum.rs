@@ -10,6 +10,7 @@ use crate::controller::model::hearing::Veto;
 use crate::controller::model::options::QuorumGuard;
 use crate::controller::model::snapshot::Validator;
 use crate::controller::model::times::is_past;
+use crate::controller::peering::groups::Group;
 use crate::controller::rollout::guard::Answer;
 use crate::controller::rollout::guest_pods::GuestPod;
 use crate::controller::rollout::quorums::HALTS;
@@ -27,9 +28,9 @@ pub(super) fn quorum_sets(stop: &Stop<'_, '_>) -> Option<Refusal> {
     }
     let group = stop.own_group()?;
     match stop.gate.quorums.answer(stop.validator, stop.cause()?, stop.slots) {
-        Answer::Goes => return None,
+        Answer::Goes if !has_unseen_voter(stop, group) => return None,
         Answer::Waits(why) => return Some(Refusal::waits(why, WayOut::Override)),
-        Answer::Unknown => {}
+        Answer::Goes | Answer::Unknown => {}
     }
     let active = stop.active_slots();
     let silent = members_not_voting(stop.gate.snapshot, stop.gate.options, group, stop.validator, &active);
@@ -41,6 +42,17 @@ pub(super) fn quorum_sets(stop: &Stop<'_, '_>) -> Option<Refusal> {
         format!("it waits for {first}: the others cannot spare two"),
         WayOut::Override,
     ))
+}
+
+/// Whether a labelled member may vote, though its sidecar does not say so. No spec tells whom it needs.
+fn has_unseen_voter(stop: &Stop<'_, '_>, group: &Group<'_>) -> bool {
+    let members = group.members.iter().map(|member| member.validator);
+    members
+        .filter(|one| !one.is_voting())
+        .any(|one| match &stop.gate.details(one).guest {
+            Some(guest) => matches!(guest.presence(one.pod.as_ref()), Presence::Doubted | Presence::Unheard),
+            None => false,
+        })
 }
 
 /// The other labelled pods of its list are up. Such a pod may be no member: it has no sidecar yet, or another role.
