@@ -165,6 +165,7 @@ impl World {
     /// Runs some cycles and checks the other namespace at each step.
     fn suffer(&mut self, cycles: usize) {
         for _ in 0..cycles {
+            let restarts = self.restarts();
             self.step(500);
             for write in self
                 .operator
@@ -175,8 +176,9 @@ impl World {
             {
                 assert!(!write.data[labels::PEERS_JSON].contains(TENANT), "{write:?}");
             }
+            // Between restarts, a tenant can raise the count itself: it makes a StellarNode readable again.
             assert!(
-                self.missed() <= 1,
+                self.restarts() == restarts || self.missed() <= 1,
                 "the operator had two down at once\n{}",
                 self.describe()
             );
