@@ -131,3 +131,28 @@ func TestSourceTellsConstantsOfOneNameApart(t *testing.T) {
 	}
 	expect(t, all, facts{"route GET /a (on 1 of the servers)": "", "route GET /b (on 1 of the servers)": ""})
 }
+
+func TestReasonTablesReadNoReasonFromAMeaning(t *testing.T) {
+	all := facts{}
+	reasonTables(all, strings.ReplaceAll(`| condition | reason | meaning |
+|---|---|---|
+| 'Ready' | 'A', 'B' | see 'Other' |
+| | 'C' | |
+
+| flag | meaning |
+|---|---|
+| 'Other' | |
+
+| reason | meaning |
+|---|---|
+| 'D' | see 'Other' |
+
+| Event | meaning |
+|---|---|
+| 'E' | |
+`, "'", "`"))
+	expect(t, all, facts{
+		"reason A of the condition Ready": "", "reason B of the condition Ready": "", "reason C of the condition Ready": "",
+		"reason D": "", "reason E of an Event": "",
+	})
+}

@@ -72,6 +72,10 @@ func read(dir string, whole bool, released map[string]bool) (facts, *crate, erro
 	}
 	all := facts{}
 	api.describe(all, whole)
+	// The enums come second, because they also tell how a reason is spelled.
+	if err := documentedReasons(all, dir+"/source/docs/"); err != nil {
+		return nil, nil, err
+	}
 	api.reasons(all)
 	program := dir + "/stellar-operator"
 	err = errors.Join(commandLine(all, program), crd(all, program), source(all, dir+"/source/src/"), metrics(all, dir+"/source/docs/metrics.md"))

@@ -1,4 +1,4 @@
-//! `docs/status.md` and `docs/network-upgrades.md` explain exactly the conditions, reasons and Events of the code.
+//! The tables of the manual explain exactly the conditions, reasons and Events of the code.
 
 use std::collections::BTreeSet;
 
@@ -64,6 +64,28 @@ fn documented_reasons_of_upgraded_equal_those_of_the_code() {
     let table = rows(section(&text, "## Follow a vote")).into_iter().skip(1);
     let explained: BTreeSet<String> = table.flat_map(|row| code(&row[0])).collect();
     assert_eq!(explained, given);
+}
+
+#[test]
+fn documented_reasons_of_ledger_equal_those_of_the_code() {
+    let given = variants("src/controller/model/ledger_note.rs", "LedgerReason");
+    let text = read("docs/recovery.md");
+    let table = rows(section(&text, "## The status")).into_iter().skip(1);
+    let explained: BTreeSet<String> = table.flat_map(|row| code(&row[0])).collect();
+    assert_eq!(explained, given);
+}
+
+#[test]
+fn documented_reasons_of_labelled_pods_are_in_the_code() {
+    let source = read("src/controller/guests/condition.rs") + &read("src/controller/guests/turns.rs");
+    let text = read("docs/own-statefulsets.md");
+    let table = rows(section(&text, "## Status")).into_iter().skip(1);
+    let explained: Vec<String> = table.flat_map(|row| code(&row[0])).collect();
+    assert!(!explained.is_empty());
+    for reason in explained {
+        let spellings = [format!("\"{reason}\""), format!("PeersReady::{reason}")];
+        assert!(spellings.iter().any(|one| source.contains(one)), "{reason}");
+    }
 }
 
 #[test]
