@@ -1,4 +1,4 @@
-//! Where `make acceptance` refuses to begin. Its whole run needs Stellar's programs: `make real-acceptance`.
+//! Where `make acceptance` refuses or is interrupted. Its whole run needs Stellar's programs: `make real-acceptance`.
 
 use std::process::Command;
 
@@ -29,5 +29,26 @@ async fn acceptance_refuses_a_missing_context_an_unwatched_namespace_and_one_wit
     refuses(&context, env.namespace(), "has validators (validator-2");
 
     let left = env.kubectl(&["get", "namespaces,stellarnodes,secrets", "-o", "name"]);
+    assert!(!left.ok("the objects").contains("acceptance-"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn acceptance_that_is_interrupted_in_a_wait_says_what_it_removes() {
+    let env = TestEnv::start("interrupted-test", Options::default()).await;
+    let context = env.kubectl(&["config", "current-context"]).ok("the context");
+    // bash imports this function, so the signal comes while the script collects the output of a command.
+    let kubectl = r#"() { command kubectl "$@" && if [[ $* == *" apply "* ]]; then kill $$; fi; }"#;
+    let output = Command::new(root().join("tests/acceptance/run"))
+        .envs([("CONTEXT", context.trim()), ("NAMESPACE", env.namespace())])
+        .env("KUBECONFIG", env.cluster().kubeconfig())
+        .env("STELLAR_OPERATOR_BIN", operator_binary())
+        .env("BASH_FUNC_kubectl%%", kubectl)
+        .output()
+        .unwrap();
+    assert_eq!(output.status.code(), Some(143), "{output:?}");
+    let said = String::from_utf8_lossy(&output.stdout);
+    assert!(said.contains("its objects and volumes are removed"), "{output:?}");
+
+    let left = env.kubectl(&["get", "stellarnodes,secrets,pvc", "-o", "name"]);
     assert!(!left.ok("the objects").contains("acceptance-"));
 }
