@@ -37,7 +37,14 @@ async fn acceptance_that_is_interrupted_in_a_wait_says_what_it_removes() {
     let env = TestEnv::start("interrupted-test", Options::default()).await;
     let context = env.kubectl(&["config", "current-context"]).ok("the context");
     // bash imports this function, so the signal comes while the script collects the output of a command.
-    let kubectl = r#"() { command kubectl "$@" && if [[ $* == *" apply "* ]]; then kill $$; fi; }"#;
+    // It also leaves a claim that has no owner yet.
+    let kubectl = r#"() {
+        command kubectl "$@" || return
+        [[ $* == *" apply "* ]] || return 0
+        k create -f - <<<"---
+          { apiVersion: v1, kind: PersistentVolumeClaim, metadata: { name: data-$name-validator-5-0 },
+            spec: { accessModes: [ReadWriteOnce], resources: { requests: { storage: 1Gi } } } }" && kill $$
+    }"#;
     let output = Command::new(root().join("tests/acceptance/run"))
         .envs([("CONTEXT", context.trim()), ("NAMESPACE", env.namespace())])
         .env("KUBECONFIG", env.cluster().kubeconfig())
