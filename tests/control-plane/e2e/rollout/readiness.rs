@@ -154,6 +154,14 @@ async fn a_node_counts_as_done_only_when_its_change_is_rolled_out() {
     patch(&env, "validator-4", &json!({ "suspended": true }));
     is_done(&env, "validator-4", 3).await;
 
+    let last = env.get("stellarnode/validator-4").expect("the node");
+    let last: u64 = last["metadata"]["resourceVersion"].as_str().unwrap().parse().unwrap();
+    wait_for("the watches to catch up", SOON, async || {
+        let (nodes, pods) = (nodes.lock().unwrap(), pods.lock().unwrap());
+        let (pod, is_gone) = pods.values().rfind(|(pod, _)| pod.name_any() == "validator-4-0")?;
+        (nodes.contains_key(&last) && *is_gone && image(pod).ends_with(NEXT)).then_some(())
+    })
+    .await;
     drop(tasks);
     let (nodes, pods) = (nodes.lock().unwrap(), pods.lock().unwrap());
     let states: Vec<(u64, &DynamicObject)> = nodes.iter().map(|(version, (node, _))| (*version, node)).collect();
