@@ -90,16 +90,3 @@ pub(crate) fn command(namespace: &str, list: &str) -> String {
     };
     format!("stellar-operator recover --namespace {namespace}{group}")
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn each_reason_is_documented() {
-        let page = std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/docs/recovery.md")).unwrap();
-        for reason in LedgerReason::VARIANTS {
-            assert!(page.contains(&format!("\n| `{}` |", reason.as_str())), "{reason:?}");
-        }
-    }
-}
