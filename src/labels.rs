@@ -410,7 +410,7 @@ pub fn pod_claim_name(node: &str) -> String {
 }
 
 /// The validator that would use a volume claim of this name; the inverse of [`pod_claim_name`].
-pub(crate) fn node_of_pod_claim(claim: &str) -> Option<&str> {
+pub(crate) fn node_name_from_pvc(claim: &str) -> Option<&str> {
     claim.strip_prefix(DATA_VOLUME)?.strip_prefix('-')?.strip_suffix("-0")
 }
 

@@ -56,12 +56,12 @@ impl Caches {
 /// Discovery's part of the status; `None` if it is up to date.
 pub fn peers_part(node: &StellarNode, report: &PeersReport, now: Timestamp) -> Option<Value> {
     let report = Report::from(report.clone());
-    (!report.is_stored(node, &AddedStatus::default())).then(|| report.part(node, now))
+    (!report.is_stored(node, &AddedStatus::default())).then(|| report.to_patch(node, now))
 }
 
 /// Whether discovery's part only has an old number of known peers.
 pub fn lacks_only_the_count(node: &StellarNode, report: &PeersReport, _now: Timestamp) -> bool {
-    Report::from(report.clone()).is_stored_but_for_the_count(node, &AddedStatus::default())
+    Report::from(report.clone()).is_stored_except_peer_count(node, &AddedStatus::default())
 }
 
 impl StatusWriter {
@@ -77,33 +77,33 @@ impl StatusWriter {
 
 /// Hash of the spec fields that determine the pods.
 pub fn spec_hash(spec: &StellarNodeSpec) -> String {
-    resources::hash_of(spec, &AddedSpec::default())
+    resources::hash_spec(spec, &AddedSpec::default())
 }
 
 /// Checks a node by the rules of the webhook.
 pub fn check(node: &StellarNode) -> Result<(), BuildError> {
-    resources::check_node(Node::released(node))
+    resources::check_node(Node::from_base(node))
 }
 
 /// Builds the objects of a validator.
 pub fn build(node: &StellarNode, settings: &BuildSettings) -> Result<ValidatorObjects, BuildError> {
-    resources::build_validator(Node::released(node), settings)
+    resources::build_validator(Node::from_base(node), settings)
 }
 
 /// Builds the objects of a Horizon or a SorobanRpc.
 pub fn build_server(node: &StellarNode, security: PodSecurity) -> Result<HorizonRpcObjects, BuildError> {
-    horizon_rpc::build_server(Node::released(node), security)
+    horizon_rpc::build_objects(Node::from_base(node), security)
 }
 
 impl Built {
     pub fn of(node: &StellarNode, settings: &BuildSettings) -> Self {
-        Self::new(Node::released(node), settings)
+        Self::new(Node::from_base(node), settings)
     }
 }
 
 impl Objects {
     pub fn snapshot(&self, now: Timestamp) -> Snapshot {
-        self.snapshot_of(&[], now).0
+        self.build_snapshot(&[], now).0
     }
 }
 
@@ -114,5 +114,5 @@ pub fn validator(
     workload: Option<&StatefulSet>,
     pod: Option<&Pod>,
 ) -> Option<Validator> {
-    convert::to_validator(Node::released(node), hash, workload, pod)
+    convert::to_validator(Node::from_base(node), hash, workload, pod)
 }

@@ -24,7 +24,7 @@ pub(super) fn replaces_pods(set: &Json<'_>) -> bool {
 }
 
 /// The variable with the list. It is optional: a pod must start before the first discovery.
-pub(super) fn known_peers(config_map: &str) -> Value {
+pub(super) fn known_peers_env(config_map: &str) -> Value {
     json!({
         "name": labels::KNOWN_PEERS,
         "valueFrom": { "configMapKeyRef": { "name": config_map, "key": labels::KNOWN_PEERS, "optional": true } },
@@ -32,7 +32,7 @@ pub(super) fn known_peers(config_map: &str) -> Value {
 }
 
 /// The warning for a container with another such variable.
-pub(super) fn sets_known_peers(core: Container<'_>, config_map: &str) -> String {
+pub(super) fn known_peers_override_warning(core: Container<'_>, config_map: &str) -> String {
     format!(
         "container {:?} sets {} itself and was left alone: remove that env to have the peers that the operator finds, \
          from ConfigMap {config_map:?}",
@@ -41,6 +41,6 @@ pub(super) fn sets_known_peers(core: Container<'_>, config_map: &str) -> String 
     )
 }
 
-pub(super) fn peer_port(port: u16) -> Value {
+pub(super) fn peer_container_port(port: u16) -> Value {
     json!({ "name": labels::PEER_PORT_NAME, "containerPort": port, "protocol": "TCP" })
 }

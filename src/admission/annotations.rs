@@ -1,12 +1,12 @@
 //! Warns of annotations that are mistyped, or written as labels.
 
 use crate::kubernetes::join::ordinal_of_record;
-use crate::kubernetes::names::distance;
+use crate::kubernetes::names::edit_distance;
 use crate::labels;
 use crate::util::json::Json;
 
 /// A warning for each label and annotation that `old` lacks, and that is meant for the operator but has no effect.
-pub(super) fn ignored_settings<'a>(
+pub(super) fn ignored_setting_warnings<'a>(
     object: &'a Json<'a>,
     old: Option<&'a Json<'a>>,
 ) -> impl Iterator<Item = String> + 'a {
@@ -27,12 +27,14 @@ fn settings() -> impl Iterator<Item = &'static str> {
 
 fn unknown_annotation(name: &str) -> Option<String> {
     let (domain, _) = name.split_once('/')?;
-    if distance(domain, labels::GROUP, 3).is_none() || labels::is_annotation(name) || ordinal_of_record(name).is_some()
+    if edit_distance(domain, labels::GROUP, 3).is_none()
+        || labels::is_annotation(name)
+        || ordinal_of_record(name).is_some()
     {
         return None;
     }
     let nearest = settings()
-        .filter_map(|candidate| Some((distance(name, candidate, 3)?, candidate)))
+        .filter_map(|candidate| Some((edit_distance(name, candidate, 3)?, candidate)))
         .min();
     let advice = match nearest {
         _ if name == labels::JOIN => "write it as a label".to_owned(),

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use super::context::NoContext;
 use super::reviewer::Rules;
 use crate::webhook::reviewer::Reviewer as _;
-use crate::webhook::wire::response::MOST;
+use crate::webhook::wire::response::MAX_MESSAGES;
 
 /// Largest answer in bytes: the most problems, each twice, and the most warnings.
 const LARGEST: usize = 128 << 10;
@@ -46,17 +46,20 @@ fn of_many_problems_the_first_are_told_and_how_many_more_there_are() {
     let review = worst::review(&(kind.expect("it is there").node)(4000));
     let response = &answer(&created(&review))["response"];
     let causes = response["status"]["details"]["causes"].as_array().expect("causes");
-    assert_eq!(causes.len(), MOST + 1);
-    let last = causes[MOST]["message"].as_str().expect("a message");
+    assert_eq!(causes.len(), MAX_MESSAGES + 1);
+    let last = causes[MAX_MESSAGES]["message"].as_str().expect("a message");
     assert!(
         last.starts_with("there are ") && last.contains(" more problems: fix these first"),
         "{last}"
     );
     let warnings = response["warnings"].as_array().expect("warnings");
-    assert_eq!(warnings.len(), MOST + 1);
+    assert_eq!(warnings.len(), MAX_MESSAGES + 1);
     assert!(
-        warnings[MOST].as_str().expect("text").ends_with(" more warnings"),
+        warnings[MAX_MESSAGES]
+            .as_str()
+            .expect("text")
+            .ends_with(" more warnings"),
         "{}",
-        warnings[MOST]
+        warnings[MAX_MESSAGES]
     );
 }

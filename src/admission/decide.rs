@@ -20,11 +20,11 @@ const NO_NODE: &str = "no StellarNode belongs to this StatefulSet, so no list of
 
 /// Answers a review to `/mutate`.
 pub fn decide_mutate(review: &mut Review<'_>, context: &dyn Context) -> Result<Response, BadReview> {
-    decide_mutate_with(review, context, &Sidecar::default())
+    decide_mutate_with_sidecar(review, context, &Sidecar::default())
 }
 
 /// The same, with the sidecar that guests get.
-pub(super) fn decide_mutate_with(
+pub(super) fn decide_mutate_with_sidecar(
     review: &mut Review<'_>,
     context: &dyn Context,
     sidecar: &Sidecar,
@@ -33,10 +33,10 @@ pub(super) fn decide_mutate_with(
     let Some((object, old)) = subject(request)? else {
         return Ok(pass(request));
     };
-    let Mutation { patch, mut warnings } = if join::concerns(&object, old.as_ref()) {
+    let Mutation { patch, mut warnings } = if join::applies_to(&object, old.as_ref()) {
         match join::mutate(&object, old.as_ref(), sidecar) {
             Ok(mutation) => mutation,
-            Err(error) => return Ok(answer(request, &object, Verdict::refusing(error))),
+            Err(error) => return Ok(answer(request, &object, Verdict::from_error(error))),
         }
     } else {
         mutate(&object, old.as_ref(), context)
@@ -55,7 +55,7 @@ pub fn decide_validate(review: &mut Review<'_>, context: &dyn Context) -> Result
     if request.operation == Operation::Delete && request.is_whole_object() && request.kind.kind == labels::KIND {
         // Without a stored object that can be read there is nothing to warn of.
         let old = request.take_old_object().ok().flatten();
-        let warning = old.and_then(|old| suspension::of_deletion(&old, context));
+        let warning = old.and_then(|old| suspension::deletion_warning(&old, context));
         return Ok(Response::allow(&request.uid, warning.into_iter().collect()));
     }
     let Some((object, old)) = subject(request)? else {
@@ -96,7 +96,7 @@ fn answer(request: &Request<'_>, object: &Json<'_>, verdict: Verdict) -> Respons
 /// The new object and the stored one; `None` if the request always passes.
 fn subject<'a>(request: &mut Request<'a>) -> Result<Option<(Json<'a>, Option<Json<'a>>)>, BadReview> {
     let decides = matches!(request.operation, Operation::Create | Operation::Update);
-    if !decides || !request.is_whole_object() || !is_known(request) {
+    if !decides || !request.is_whole_object() || !is_supported_kind(request) {
         return Ok(None);
     }
     let mut object = request.take_object()?;
@@ -115,7 +115,7 @@ fn subject<'a>(request: &mut Request<'a>) -> Result<Option<(Json<'a>, Option<Jso
 }
 
 /// Whether the rules cover objects of this kind.
-pub(super) fn is_known(request: &Request<'_>) -> bool {
+pub(super) fn is_supported_kind(request: &Request<'_>) -> bool {
     matches!(
         (request.kind.group.as_ref(), request.kind.kind.as_ref()),
         (labels::GROUP, labels::KIND) | ("apps", "StatefulSet")
@@ -123,7 +123,7 @@ pub(super) fn is_known(request: &Request<'_>) -> bool {
 }
 
 fn pass(request: &Request<'_>) -> Response {
-    let warnings = if is_known(request) {
+    let warnings = if is_supported_kind(request) {
         Vec::new()
     } else {
         vec![format!(
@@ -139,7 +139,7 @@ fn pass(request: &Request<'_>) -> Response {
 fn is_untouched(object: &Json<'_>, old: &Json<'_>) -> bool {
     let [now, before] =
         [object, old].map(
-            |one| match object["kind"] == labels::KIND || join::concerns(object, Some(old)) {
+            |one| match object["kind"] == labels::KIND || join::applies_to(object, Some(old)) {
                 true => &one["metadata"],
                 false => &one["metadata"]["annotations"][labels::PEER_PORT],
             },

@@ -101,7 +101,7 @@ proptest! {
         let place = at.index(body.len());
         body[place] = byte;
         let Ok(text) = std::str::from_utf8(&body) else { return Ok(()) };
-        let Some(mut at_once) = review::parse_at_once(text) else { return Ok(()) };
+        let Some(mut at_once) = review::parse_in_one_pass(text) else { return Ok(()) };
         let mut in_steps = review::parse_in_steps(text).expect("it is sound");
         let objects = |review: &mut review::Review<'_>| {
             let taken = (review.request.take_object(), review.request.take_old_object());

@@ -9,8 +9,8 @@ use json_patch::{AddOperation, PatchOperation};
 use serde_json::{Value, json};
 
 pub use super::additions::Mutation;
-use super::additions::{known_peers, peer_port, replaces_pods, sets_known_peers};
-use super::annotations::ignored_settings;
+use super::additions::{known_peers_env, known_peers_override_warning, peer_container_port, replaces_pods};
+use super::annotations::ignored_setting_warnings;
 use super::context::Context;
 use super::join::{self, Sidecar};
 use super::stateful_set::{Container, ValidatorSet, parse_port};
@@ -28,7 +28,7 @@ pub fn mutate(object: &Json<'_>, old: Option<&Json<'_>>, context: &dyn Context) 
             Some(old) => annotated(object, old),
             None => stellar_node(object),
         },
-        _ if join::concerns(object, old) => join::mutate(object, old, &Sidecar::default()).unwrap_or_default(),
+        _ if join::applies_to(object, old) => join::mutate(object, old, &Sidecar::default()).unwrap_or_default(),
         Some("StatefulSet") => ValidatorSet::new(object)
             .map(|set| stateful_set(object, old, set, context))
             .unwrap_or_default(),
@@ -47,7 +47,7 @@ pub fn apply(object: &mut Value, context: &dyn Context) -> Result<Vec<String>, j
 /// Warns of new annotations that mean nothing. The rules are asked only where the spec changed.
 fn annotated(node: &Json<'_>, old: &Json<'_>) -> Mutation {
     Mutation {
-        warnings: ignored_settings(node, Some(old)).collect(),
+        warnings: ignored_setting_warnings(node, Some(old)).collect(),
         ..Mutation::default()
     }
 }
@@ -185,11 +185,11 @@ impl Mutation {
     }
 
     fn add_known_peers(&mut self, core: Container<'_>, config_map: &str) {
-        let wanted = known_peers(config_map);
+        let wanted = known_peers_env(config_map);
         match core.env(labels::KNOWN_PEERS) {
             None => self.append(core, "env", wanted),
             Some(found) if *found == Json::from(&wanted) => {}
-            Some(_) => self.warnings.push(sets_known_peers(core, config_map)),
+            Some(_) => self.warnings.push(known_peers_override_warning(core, config_map)),
         }
     }
 
@@ -201,7 +201,7 @@ impl Mutation {
         // The API server would refuse a second port with this name. Validation reports the different number.
         let name_taken = core.ports().any(|each| each.name == labels::PEER_PORT_NAME);
         if !declared && !name_taken {
-            self.append(core, "ports", peer_port(port));
+            self.append(core, "ports", peer_container_port(port));
         }
     }
 }

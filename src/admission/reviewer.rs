@@ -4,7 +4,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use super::context::Context;
-use super::decide::{decide_mutate_with, decide_validate, is_known};
+use super::decide::{decide_mutate_with_sidecar, decide_validate, is_supported_kind};
 use super::join::Sidecar;
 use crate::webhook::wire::response::Response;
 use crate::webhook::wire::review::{self, BadReview, Review};
@@ -68,7 +68,7 @@ impl Rules {
 impl Reviewer for Rules {
     fn mutate(&self, body: &[u8]) -> Answer {
         self.answer(body, |review, context| {
-            decide_mutate_with(review, context, &self.sidecar)
+            decide_mutate_with_sidecar(review, context, &self.sidecar)
         })
     }
 
@@ -96,7 +96,7 @@ fn facts_of(review: &Review<'_>) -> Facts {
         namespace: request.namespace.as_deref().unwrap_or_default().to_owned(),
         name: request.name.as_deref().unwrap_or_default().to_owned(),
         allowed: None,
-        unknown_kind: !is_known(request),
+        unknown_kind: !is_supported_kind(request),
         code: None,
     }
 }

@@ -120,7 +120,7 @@ impl<'a> ValidatorSet<'a> {
 }
 
 /// Whether the StatefulSet is that of a StellarNode.
-pub(super) fn is_built(object: &Json<'_>) -> bool {
+pub(super) fn is_operator_managed(object: &Json<'_>) -> bool {
     let mut owners = object["metadata"]["ownerReferences"].as_array().into_iter().flatten();
     object["metadata"]["labels"][labels::MANAGED_BY] == labels::OPERATOR
         || owners.any(|owner| owner["kind"] == labels::KIND)
@@ -128,7 +128,7 @@ pub(super) fn is_built(object: &Json<'_>) -> bool {
 
 /// The field and the value of the label [`JOIN`](labels::JOIN); `None` unless it is a guest.
 pub(crate) fn join_label<'a>(object: &'a Json<'a>) -> Option<(String, &'a str)> {
-    core_container::setting(object, "labels", labels::JOIN).filter(|_| !is_built(object))
+    core_container::find_metadata_value(object, "labels", labels::JOIN).filter(|_| !is_operator_managed(object))
 }
 
 pub(super) fn items<'a>(list: &'a Json<'a>) -> impl Iterator<Item = &'a Json<'a>> + Clone {

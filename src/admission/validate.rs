@@ -4,7 +4,7 @@
 
 use std::collections::HashMap;
 
-use super::annotations::ignored_settings;
+use super::annotations::ignored_setting_warnings;
 use super::context::{Context, NoContext};
 use super::join;
 use super::rules::quorum::suspension;
@@ -124,5 +124,5 @@ fn alone(object: &Json<'_>, context: &dyn Context) -> Verdict {
 }
 
 fn check_annotations(object: &Json<'_>, verdict: &mut Verdict) {
-    ignored_settings(object, None).for_each(|warning| verdict.warn(warning));
+    ignored_setting_warnings(object, None).for_each(|warning| verdict.warn(warning));
 }

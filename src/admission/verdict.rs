@@ -1,7 +1,7 @@
 //! The errors and warnings that the rules find in one object.
 
-use crate::kubernetes::field_error::{FieldError, LONGEST};
-use crate::util::text::{cut, without_seeds};
+use crate::kubernetes::field_error::{FieldError, MAX_MESSAGE_CHARS};
+use crate::util::text::{truncate, without_seeds};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Verdict {
@@ -21,7 +21,7 @@ impl Verdict {
         self.errors.is_empty() && self.more == 0
     }
 
-    pub(super) fn refusing(error: FieldError) -> Self {
+    pub(super) fn from_error(error: FieldError) -> Self {
         Self {
             errors: vec![error],
             ..Self::default()
@@ -38,7 +38,8 @@ impl Verdict {
 
     pub(super) fn warn(&mut self, warning: impl Into<String>) {
         if self.warnings.len() < MOST {
-            self.warnings.push(cut(without_seeds(warning.into()), LONGEST));
+            self.warnings
+                .push(truncate(without_seeds(warning.into()), MAX_MESSAGE_CHARS));
         }
     }
 }

@@ -255,6 +255,6 @@ fn a_sound_review_is_read_at_once() {
         ("DELETE", Value::Null, validator("v1")),
     ] {
         let body = request(operation, &object, &old).to_string();
-        assert!(review::parse_at_once(&body).is_some(), "{body}");
+        assert!(review::parse_in_one_pass(&body).is_some(), "{body}");
     }
 }

@@ -114,13 +114,13 @@ impl BackupArgs {
             Some(file) => {
                 let read = std::fs::File::open(file).and_then(parse_env_file);
                 let settings = read.map_err(|error| BackupCommandError::EnvFile(file.to_owned(), error))?;
-                for key in settings.unread() {
+                for key in settings.unused_variables() {
                     writeln!(
                         err,
                         "warning: nothing reads the key {key:?}: use one that docs/backup.md lists"
                     )?;
                 }
-                (settings.or_authorities_of(environment), file.to_string_lossy())
+                (settings.with_fallback_certificates(environment), file.to_string_lossy())
             }
             None => (environment, "the environment".into()),
         };
@@ -174,8 +174,8 @@ fn show_verdict(verdict: &Verdict, url: &BackupUrl, now: SystemTime, out: &mut d
         end,
         oldest,
         restorable,
-        faults,
-        unproved,
+        damaged_files: faults,
+        unverified_files: unproved,
     } = verdict;
     writeln!(out, "Network: {}", plain(passphrase.as_deref().unwrap_or("unknown")))?;
     writeln!(out, "Checked: the checkpoints from {oldest} to {end}")?;
@@ -197,7 +197,7 @@ fn show_verdict(verdict: &Verdict, url: &BackupUrl, now: SystemTime, out: &mut d
         return Ok(ExitCode::FAILURE);
     };
     let age = restorable
-        .closed
+        .closed_at
         .map(|closed| now.duration_since(closed).unwrap_or_default().as_secs());
     let age = age.map(|seconds| format!(", closed {:#} ago", SignedDuration::from_secs(seconds.cast_signed())));
     writeln!(out, "Can be restored: {}{}", restorable.ledger, age.unwrap_or_default())?;
@@ -224,7 +224,7 @@ fn show_next_steps(extract: &Extract, to: &BackupUrl, out: &mut dyn Write) -> io
         plain(extract.passphrase.as_deref().unwrap_or("unknown"))
     )?;
     writeln!(out, "{to} holds {}.", extract.ledger)?;
-    if let Some(why) = &extract.left_out {
+    if let Some(why) = &extract.previous_checkpoint_error {
         writeln!(out, "Stellar RPC can start only at the next checkpoint, because {why}.")?;
     }
     writeln!(
@@ -235,7 +235,7 @@ fn show_next_steps(extract: &Extract, to: &BackupUrl, out: &mut dyn Write) -> io
          2. Give all validators {to} as validatorConfig.history.backup.url, and start them.\n  \
          3. Run stellar-operator recover in their namespace.\n\
          For {} min the new prefix looks as if validators wrote to it, and the plan waits. That is no reason to stop any.",
-        extract.silence.as_secs() / 60
+        extract.idle_delay.as_secs() / 60
     )
 }
 
@@ -282,10 +282,10 @@ mod tests {
                 oldest: 63,
                 restorable: number.map(|number| Restorable {
                     ledger: Ledger { number, hash: 1 },
-                    closed,
+                    closed_at: closed,
                 }),
-                faults: fault.into_iter().map(str::to_owned).collect(),
-                unproved: ["newer".to_owned()].into(),
+                damaged_files: fault.into_iter().map(str::to_owned).collect(),
+                unverified_files: ["newer".to_owned()].into(),
             };
             let (now, mut out) = (SystemTime::UNIX_EPOCH + Duration::from_secs(90), Vec::new());
             assert_eq!(

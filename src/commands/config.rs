@@ -11,8 +11,10 @@ use kube::{Api, Client, ResourceExt as _};
 use serde::de::DeserializeOwned;
 use stellar_strkey::ed25519::PublicKey;
 
-use crate::core_config::render::{Database, Members, Sources, preview_with};
-use crate::core_config::{ConfigError, GroupArchives, Keys, base_config, foreign, network_of, pod_paths, publishes};
+use crate::core_config::render::{Database, PeerArchives, Sources, preview_with};
+use crate::core_config::{
+    ConfigError, GroupArchives, Keys, base_config, network_mismatch, network_passphrase, pod_paths, publishes,
+};
 use crate::crd::{KeySource, Network, Publish, SecretKeyRef, StellarNode, ValidatorConfig};
 use crate::kubernetes::api::{ApiError, deadline};
 use crate::labels;
@@ -103,7 +105,7 @@ impl StoredObjects {
         let config = self.node.spec.validator_config.as_ref();
         let config = config.ok_or_else(|| refused(ConfigError::NoValidator))?;
         let public_key = public_key.or_else(|| self.reported_key());
-        let list = self.list(network_of(&base).as_deref(), err)?;
+        let list = self.list(network_passphrase(&base).as_deref(), err)?;
         let sources = Sources {
             base: &base,
             node: &self.id,
@@ -123,7 +125,7 @@ impl StoredObjects {
                 },
             ),
         };
-        let file = preview_with(&sources, Members::BySidecar, public_key).map_err(refused)?;
+        let file = preview_with(&sources, PeerArchives::BySidecar, public_key).map_err(refused)?;
         Ok(without_seeds(left_out(&self.id, config, public_key) + &file))
     }
 
@@ -135,7 +137,9 @@ impl StoredObjects {
         };
         let usable = PeerList::parse_noting(text)
             .map_err(|error| error.to_string())
-            .and_then(|read| foreign(&read.0, network).map_or(Ok(read), |problem| Err(format!("it {problem}"))));
+            .and_then(|read| {
+                network_mismatch(&read.0, network).map_or(Ok(read), |problem| Err(format!("it {problem}")))
+            });
         match usable {
             Ok((list, left_out)) => {
                 for what in left_out {

@@ -5,7 +5,7 @@ use std::io::{self, Write};
 use std::process::ExitCode;
 
 use crate::controller::DEFAULT_OPERATOR_IMAGE;
-use crate::kubernetes::names::{is_image, namespace};
+use crate::kubernetes::names::{is_image, parse_namespace};
 
 const INSTALL: &str = include_str!("../../manifests/install.yaml");
 /// The namespace in that file.
@@ -18,7 +18,7 @@ pub(crate) struct ManifestsArgs {
     #[arg(long, default_value = DEFAULT_OPERATOR_IMAGE, value_parser = image)]
     image: String,
     /// The operator's own namespace
-    #[arg(short, long, default_value = NAMESPACE, value_parser = namespace)]
+    #[arg(short, long, default_value = NAMESPACE, value_parser = parse_namespace)]
     namespace: String,
 }
 

@@ -11,7 +11,7 @@ pub(crate) mod manifests;
 mod network;
 pub mod peers;
 pub mod probe;
-mod question;
+mod prompt;
 pub(crate) mod recover;
 pub(crate) mod reset;
 pub mod restart;

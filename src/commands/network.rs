@@ -41,7 +41,7 @@ impl Role {
     }
 
     /// The name of the network, by that of a StellarNode or Deployment: `b-rpc` and `b-validator-1` are of `b`.
-    pub(super) fn network_of(self, object: &str) -> String {
+    pub(super) fn network_name(self, object: &str) -> String {
         let (before, mut after) = object.rsplit_once(self.word()).unwrap_or((object, ""));
         if self == Self::Validator {
             after = after.trim_start_matches('-');
@@ -54,7 +54,7 @@ impl Role {
 
 /// A StellarNode or a friendbot.
 #[derive(Clone, Debug)]
-pub(super) struct Member {
+pub(super) struct Component {
     pub(super) role: Role,
     /// The name of its network; empty for that of a plain `init`.
     name: String,
@@ -63,11 +63,11 @@ pub(super) struct Member {
     group: Option<String>,
 }
 
-impl Member {
+impl Component {
     fn new(role: Role, object: &str, passphrase: Option<&str>) -> Self {
         Self {
             role,
-            name: role.network_of(object),
+            name: role.network_name(object),
             passphrase: passphrase.map(Network::parse),
             group: None,
         }
@@ -80,7 +80,7 @@ impl Member {
         }
     }
 
-    pub(super) fn of_node(node: &StellarNode) -> Self {
+    pub(super) fn from_node(node: &StellarNode) -> Self {
         let role = match node.spec.node_type {
             NodeType::Validator => Role::Validator,
             NodeType::SorobanRpc => Role::Rpc,
@@ -94,18 +94,18 @@ impl Member {
     }
 
     /// `None` unless the Deployment with this name and these labels of its pods is a friendbot.
-    pub(super) fn of_friendbot(deployment: &str, pod_labels: &BTreeMap<String, String>) -> Option<Self> {
+    pub(super) fn from_friendbot(deployment: &str, pod_labels: &BTreeMap<String, String>) -> Option<Self> {
         let is_friendbot = pod_labels.get(labels::NAME)?.ends_with(Role::Friendbot.word());
         is_friendbot.then(|| Self::new(Role::Friendbot, deployment, None))
     }
 
     /// `None` unless it is a pod of RPC, Horizon or friendbot.
-    pub(super) fn of_pod(pod: &Pod) -> Option<Self> {
+    pub(super) fn from_pod(pod: &Pod) -> Option<Self> {
         let label = |name| pod.labels().get(name).map(String::as_str);
         let role = match (label(labels::NAME)?, label(labels::COMPONENT)) {
             (labels::STELLAR_NODE, Some(labels::SOROBAN_RPC)) => Role::Rpc,
             (labels::STELLAR_NODE, Some(labels::HORIZON)) => Role::Horizon,
-            _ => return Self::of_friendbot(deployment_of(pod)?, pod.labels()),
+            _ => return Self::from_friendbot(deployment_name(pod)?, pod.labels()),
         };
         let containers = &pod.spec.as_ref()?.containers;
         let mut variables = containers.iter().flat_map(|container| container.env.iter().flatten());
@@ -116,19 +116,19 @@ impl Member {
 }
 
 /// The network of each validator with this peer list.
-pub(super) fn of_group(members: &[Member], group: &str) -> Vec<Network> {
+pub(super) fn networks_in_group(members: &[Component], group: &str) -> Vec<Network> {
     let validators = members.iter().filter(|one| one.group.as_deref() == Some(group));
     validators.filter_map(|one| one.passphrase.clone()).collect()
 }
 
 /// The StellarNodes of a list that can be parsed.
-pub(super) fn members(nodes: &[DeserializeGuard<CompleteNode>]) -> Vec<Member> {
+pub(super) fn components(nodes: &[DeserializeGuard<CompleteNode>]) -> Vec<Component> {
     let parsed = nodes.iter().flat_map(|node| &node.0);
-    parsed.map(|node| Member::of_node(&node.base)).collect()
+    parsed.map(|node| Component::from_node(&node.base)).collect()
 }
 
 /// The name of the Deployment that a pod belongs to.
-pub(super) fn deployment_of(pod: &Pod) -> Option<&str> {
+pub(super) fn deployment_name(pod: &Pod) -> Option<&str> {
     let replica_set = &pod.owner_references().first()?.name;
     let hash = pod.labels().get(TEMPLATE_HASH)?;
     replica_set.strip_suffix(hash.as_str())?.strip_suffix('-')
@@ -140,19 +140,19 @@ pub(super) fn is_unseen(node: &StellarNode) -> bool {
 }
 
 /// What to say of such a node.
-pub(super) fn unseen_in(namespace: &str) -> String {
+pub(super) fn unseen_message(namespace: &str) -> String {
     format!("no operator has seen it: an operator must watch the namespace {namespace}")
 }
 
 /// One network of a namespace.
 #[derive(Debug)]
-pub(super) struct Chosen {
+pub(super) struct SelectedNetwork {
     pub(super) name: String,
     /// `None` stands for that of the objects with this name, which may not exist yet.
     passphrase: Option<Network>,
 }
 
-impl Chosen {
+impl SelectedNetwork {
     pub(super) fn named(name: &str) -> Self {
         Self {
             name: name.to_owned(),
@@ -161,7 +161,7 @@ impl Chosen {
     }
 
     /// Keeps its objects.
-    pub(super) fn only<T>(&self, mut all: Vec<(Member, T)>) -> Vec<(Member, T)> {
+    pub(super) fn filter<T>(&self, mut all: Vec<(Component, T)>) -> Vec<(Component, T)> {
         let by_name = || passphrase_of(&self.name, all.iter().map(|(member, _)| member));
         let passphrase = self.passphrase.clone().or_else(by_name);
         all.retain(|(member, _)| member.is_of(&self.name, passphrase.as_ref()));
@@ -169,14 +169,14 @@ impl Chosen {
     }
 }
 
-fn passphrase_of<'a>(name: &str, members: impl Iterator<Item = &'a Member>) -> Option<Network> {
+fn passphrase_of<'a>(name: &str, members: impl Iterator<Item = &'a Component>) -> Option<Network> {
     let mut named = members.filter(|member| member.name == name);
     named.find_map(|member| member.passphrase.clone())
 }
 
 /// The flags that select a network.
 #[derive(Clone, Debug, Default, clap::Args)]
-pub(super) struct Choice {
+pub(super) struct NetworkSelector {
     /// The network, if the namespace has several: what you gave to `init --name`, after any namePrefix
     #[arg(long)]
     name: Option<String>,
@@ -187,7 +187,7 @@ pub(super) struct Choice {
 
 /// The same flags for a command that changes validators, and so never guesses which.
 #[derive(Clone, Debug, clap::Args)]
-pub(super) struct GroupChoice {
+pub(super) struct GroupSelector {
     /// The network, if the namespace has several: what you gave to `init --name`, after any namePrefix
     #[arg(long)]
     name: Option<String>,
@@ -196,9 +196,9 @@ pub(super) struct GroupChoice {
     group: String,
 }
 
-impl GroupChoice {
+impl GroupSelector {
     /// The name of the peer list.
-    pub(super) fn among(&self, members: &[Member], namespace: &str) -> Result<String, NoNetwork> {
+    pub(super) fn select(&self, members: &[Component], namespace: &str) -> Result<String, SelectionError> {
         let Some(name) = self.name.as_deref().map(|name| name.trim_matches('-')) else {
             return Ok(self.group.clone());
         };
@@ -207,7 +207,7 @@ impl GroupChoice {
         let mut groups = named.clone().filter_map(|member| member.group.clone());
         match groups.next() {
             Some(first) if groups.all(|other| other == first) => Ok(first),
-            Some(_) => Err(NoNetwork::Several {
+            Some(_) => Err(SelectionError::Several {
                 namespace,
                 choices: group_flags(named),
             }),
@@ -216,17 +216,17 @@ impl GroupChoice {
     }
 }
 
-fn group_flags<'a>(members: impl Iterator<Item = &'a Member>) -> String {
+fn group_flags<'a>(members: impl Iterator<Item = &'a Component>) -> String {
     let groups: BTreeSet<&String> = members.flat_map(|member| &member.group).collect();
     let flags: Vec<String> = groups.iter().map(|group| format!("--group {group}")).collect();
     flags.join(", or ")
 }
 
-fn no_validators(name: &str, members: &[Member], namespace: String) -> NoNetwork {
+fn no_validators(name: &str, members: &[Component], namespace: String) -> SelectionError {
     let (name, choices, lacks) = (name.to_owned(), group_flags(members.iter()), "validator");
     match choices.is_empty() {
-        true => NoNetwork::Empty { namespace, lacks },
-        false => NoNetwork::Unknown {
+        true => SelectionError::Empty { namespace, lacks },
+        false => SelectionError::Unknown {
             namespace,
             name,
             choices,
@@ -235,7 +235,7 @@ fn no_validators(name: &str, members: &[Member], namespace: String) -> NoNetwork
 }
 
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum NoNetwork {
+pub(crate) enum SelectionError {
     #[error("namespace {namespace} has no {lacks}: apply the network first, or give --namespace")]
     Empty { namespace: String, lacks: &'static str },
     #[error("namespace {namespace} has no network called {name}: give {choices}")]
@@ -248,9 +248,9 @@ pub(crate) enum NoNetwork {
     Several { namespace: String, choices: String },
 }
 
-impl Choice {
+impl NetworkSelector {
     /// Whether the guests of this peer list are meant. Without a flag all are.
-    pub(super) fn includes(&self, list: &str, members: &[Member]) -> bool {
+    pub(super) fn includes(&self, list: &str, members: &[Component]) -> bool {
         let reads_it = |name: &str| {
             members
                 .iter()
@@ -261,16 +261,22 @@ impl Choice {
 
     /// The network: the given one, or else that of a plain `init`, or else the only one. `lacks` names what
     /// the members were read from.
-    pub(super) fn among(&self, members: &[Member], namespace: &str, lacks: &'static str) -> Result<Chosen, NoNetwork> {
+    pub(super) fn select(
+        &self,
+        members: &[Component],
+        namespace: &str,
+        lacks: &'static str,
+    ) -> Result<SelectedNetwork, SelectionError> {
         let namespace = namespace.to_owned();
         if let Some(group) = &self.group {
             let validator = members.iter().find(|member| member.group == self.group).cloned();
-            let Member { name, passphrase, .. } = validator.ok_or_else(|| no_validators(group, members, namespace))?;
-            return Ok(Chosen { name, passphrase });
+            let Component { name, passphrase, .. } =
+                validator.ok_or_else(|| no_validators(group, members, namespace))?;
+            return Ok(SelectedNetwork { name, passphrase });
         }
         let names: BTreeSet<&str> = members.iter().map(|member| member.name.as_str()).collect();
         if names.is_empty() {
-            return Err(NoNetwork::Empty { namespace, lacks });
+            return Err(SelectionError::Empty { namespace, lacks });
         }
         let choices = names.iter().map(|name| match *name {
             "" => "no --name".to_owned(),
@@ -282,15 +288,15 @@ impl Choice {
             name.is_empty() || members.iter().all(|member| member.is_of(name, passphrase.as_ref()))
         };
         match self.name.as_deref().map(|name| name.trim_matches('-').to_owned()) {
-            Some(name) if names.contains(name.as_str()) => Ok(Chosen::named(&name)),
-            Some(name) => Err(NoNetwork::Unknown {
+            Some(name) if names.contains(name.as_str()) => Ok(SelectedNetwork::named(&name)),
+            Some(name) => Err(SelectionError::Unknown {
                 namespace,
                 name,
                 choices,
             }),
             None => {
-                let name = names.iter().copied().find(is_default).map(Chosen::named);
-                name.ok_or(NoNetwork::Several { namespace, choices })
+                let name = names.iter().copied().find(is_default).map(SelectedNetwork::named);
+                name.ok_or(SelectionError::Several { namespace, choices })
             }
         }
     }
@@ -315,22 +321,22 @@ mod tests {
             (Role::Validator, "b-validator-1-2", "b-2"),
             (Role::Horizon, "api", "api"),
         ] {
-            assert_eq!(role.network_of(object), name, "{object}");
+            assert_eq!(role.network_name(object), name, "{object}");
         }
     }
 
     /// The objects that a choice selects. Each is `NAME=PASSPHRASE`, or the name of a friendbot.
     fn chosen(name: Option<&str>, objects: &str) -> String {
         let all = objects.split_whitespace().map(|text| match text.split_once('=') {
-            Some((object, passphrase)) => (Member::new(Role::Rpc, object, Some(passphrase)), object),
-            None => (Member::new(Role::Friendbot, text, None), text),
+            Some((object, passphrase)) => (Component::new(Role::Rpc, object, Some(passphrase)), object),
+            None => (Component::new(Role::Friendbot, text, None), text),
         });
         let all: Vec<_> = all.collect();
         let members: Vec<_> = all.iter().map(|(member, _)| member.clone()).collect();
         let name = name.map(str::to_owned);
-        match (Choice { name, group: None }).among(&members, "a", "pod") {
+        match (NetworkSelector { name, group: None }).select(&members, "a", "pod") {
             Ok(network) => network
-                .only(all)
+                .filter(all)
                 .into_iter()
                 .map(|(_, object)| object)
                 .collect::<Vec<_>>()
@@ -377,17 +383,17 @@ mod tests {
             ("validator-5", "two"),
             ("b-validator-1", "three"),
         ];
-        let members = all.map(|(object, group)| Member {
+        let members = all.map(|(object, group)| Component {
             group: Some(group.to_owned()),
-            ..Member::new(Role::Validator, object, Some(group))
+            ..Component::new(Role::Validator, object, Some(group))
         });
         for (_, group) in all {
-            let choice = Choice {
+            let choice = NetworkSelector {
                 name: None,
                 group: Some(group.to_owned()),
             };
-            let servers = all.map(|(_, network)| (Member::new(Role::Rpc, "rpc", Some(network)), network));
-            let own = choice.among(&members, "a", "pod").unwrap().only(servers.into());
+            let servers = all.map(|(_, network)| (Component::new(Role::Rpc, "rpc", Some(network)), network));
+            let own = choice.select(&members, "a", "pod").unwrap().filter(servers.into());
             assert_eq!(own.iter().map(|one| one.1).collect::<Vec<_>>(), [group]);
         }
         for (name, expected) in [
@@ -403,7 +409,7 @@ mod tests {
             ),
         ] {
             let (name, group) = (name.map(str::to_owned), "given".to_owned());
-            let found = GroupChoice { name, group }.among(&members, "a");
+            let found = GroupSelector { name, group }.select(&members, "a");
             assert_eq!(found.unwrap_or_else(|error| error.to_string()), expected);
         }
     }
@@ -420,7 +426,7 @@ mod tests {
                 },
                 "spec": { "containers": [{ "env": [{ "name": PASSPHRASE, "value": "A b" }] }] },
             });
-            let member = Member::of_pod(&serde_json::from_value(pod).unwrap())?;
+            let member = Component::from_pod(&serde_json::from_value(pod).unwrap())?;
             Some((member.role, member.name, member.passphrase.is_some()))
         };
         let (rpc, friendbot) = ((Role::Rpc, "dev".into(), true), (Role::Friendbot, "dev".into(), false));

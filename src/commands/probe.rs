@@ -8,7 +8,7 @@ use std::process::ExitCode;
 use futures::future::join_all;
 
 use crate::crd::Network;
-use crate::overlay::{Answer, GreetError, greet};
+use crate::overlay::{HandshakeError, PeerInfo, handshake};
 use crate::util::error_chain;
 use crate::util::text::plain;
 
@@ -34,7 +34,7 @@ enum ProbeError {
     #[error("it closed the connection: it is not on {networks}, or it has no room for a peer{hint}")]
     Closed { networks: String, hint: &'static str },
     #[error(transparent)]
-    Greet(#[from] GreetError),
+    Greet(#[from] HandshakeError),
 }
 
 impl ProbeArgs {
@@ -60,7 +60,7 @@ impl ProbeArgs {
     }
 
     /// Asks for one network after the other: a stellar-core answers only those of its own.
-    async fn ask(&self, address: &str, networks: &[Network]) -> Result<(Network, Answer), ProbeError> {
+    async fn ask(&self, address: &str, networks: &[Network]) -> Result<(Network, PeerInfo), ProbeError> {
         let has_port = address
             .rsplit_once(':')
             .is_some_and(|(_, port)| port.parse::<u16>().is_ok());
@@ -69,9 +69,9 @@ impl ProbeArgs {
             false => format!("{address}:{DEFAULT_PORT}"),
         };
         for network in networks {
-            match greet(&address, network).await {
+            match handshake(&address, network).await {
                 Ok(answer) => return Ok((network.clone(), answer)),
-                Err(GreetError::Closed(_)) => {}
+                Err(HandshakeError::Closed(_)) => {}
                 Err(error) => return Err(error.into()),
             }
         }
@@ -87,12 +87,12 @@ impl ProbeArgs {
     }
 }
 
-fn describe(network: &Network, answer: &Answer) -> String {
-    let Answer {
+fn describe(network: &Network, answer: &PeerInfo) -> String {
+    let PeerInfo {
         key,
         version,
         protocol,
-        overlay: (oldest, newest),
+        overlay_versions: (oldest, newest),
         port,
         network_id: _,
         expires: _,

@@ -122,7 +122,7 @@ fn guest_named<'a>(guests: &[StatefulSet], name: &'a str) -> Option<(&'a str, Op
 /// An account that may restart StellarNodes needs no permission for StatefulSets.
 async fn guests(sets: &Api<StatefulSet>) -> Result<Vec<StatefulSet>, RestartError> {
     match deadline(sets.list(&ListParams::default())).await {
-        Ok(all) => Ok(all.into_iter().filter(|set| set.joins().is_some()).collect()),
+        Ok(all) => Ok(all.into_iter().filter(|set| set.joined_peer_list().is_some()).collect()),
         Err(error) if error.code() == Some(403) => Ok(Vec::new()),
         Err(source) => Err(RestartError::Api {
             name: "*".to_owned(),

@@ -33,7 +33,6 @@ pub mod apply;
 pub mod discovery;
 #[doc(hidden)]
 pub mod exclusivity;
-pub(crate) mod guests;
 #[doc(hidden)]
 pub mod model;
 #[doc(hidden)]
@@ -58,6 +57,7 @@ mod simulator;
 #[doc(hidden)]
 pub mod status;
 mod upgrades;
+pub(crate) mod user_managed;
 
 use std::sync::Arc;
 
@@ -70,7 +70,7 @@ pub use peer_discovery::{
 };
 pub use resources::BuildSettings;
 pub use run::run_controller;
-pub(crate) use run::run_with;
+pub(crate) use run::run_with_spacing;
 
 use crate::admission::join::Sidecar;
 use crate::metrics::Metrics;
@@ -98,7 +98,7 @@ impl From<&BuildSettings> for Sidecar {
         Self {
             image: settings.operator_image.clone(),
             cluster_domain: settings.cluster_domain.clone(),
-            names_user: settings.pod_security == PodSecurity::Fixed,
+            sets_run_as_user: settings.pod_security == PodSecurity::Fixed,
         }
     }
 }

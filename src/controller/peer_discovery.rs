@@ -17,9 +17,9 @@ use super::model::options::{Options, PodSecurity};
 use super::model::scope::Scope;
 use super::model::snapshot::{Cause, Validator};
 use super::observe::assemble::Objects;
-use super::observe::cached_node::{CachedNode, bases};
+use super::observe::cached_node::{CachedNode, base_nodes};
 use super::observe::caches::Caches;
-use super::observe::namespaces::pauses;
+use super::observe::namespaces::pauses_restarts;
 use super::observe::observed::Observed;
 use super::peering::groups;
 use super::peering::lists::{ListAction, known_peers};
@@ -167,7 +167,7 @@ async fn read_with_pause(client: &Client, namespace: &str) -> Result<Observed, A
     let mut observed = read(client, namespace).await?;
     let namespaces: Api<Namespace> = Api::all(client.clone());
     let is_paused = match deadline(namespaces.get_metadata(namespace)).await {
-        Ok(found) => pauses(found.annotations().get(labels::PAUSE_RESTARTS)),
+        Ok(found) => pauses_restarts(found.annotations().get(labels::PAUSE_RESTARTS)),
         // A program of an earlier release lacks this right, and must keep working.
         Err(error) if error.code() == Some(403) => false,
         Err(error) => return Err(error),
@@ -178,7 +178,7 @@ async fn read_with_pause(client: &Client, namespace: &str) -> Result<Observed, A
         .extend(is_paused.then(|| namespace.to_owned()));
     // Only the operator asks their sidecars before a restart.
     for validator in &mut observed.snapshot.validators {
-        if observed.roster.is_guest(validator) {
+        if observed.roster.is_user_managed(validator) {
             validator.paused = true;
         }
     }
@@ -202,7 +202,7 @@ async fn read(client: &Client, namespace: &str) -> Result<Observed, ApiError> {
     let leases: Api<Lease> = Api::namespaced(client.clone(), namespace);
     let nodes = shared(deadline(nodes.list(&all)).await?);
     let objects = Objects {
-        nodes: bases(&nodes),
+        nodes: base_nodes(&nodes),
         stateful_sets: shared(deadline(stateful_sets.list(&all)).await?),
         pods: [
             deadline(pods.list(&of_nodes)).await?,

@@ -16,7 +16,7 @@ use super::exclusivity::Claims;
 use super::model::node::Node;
 use super::node::apply::Writer;
 use super::node::decide::{Built, RETRY, Settings, conclude, decide};
-use super::node::horizon_rpc::{report_hold, without_upstream};
+use super::node::horizon_rpc::{report_missing_upstream, report_recovery_hold};
 use super::node::memos::Memos;
 use super::node::read::Reader;
 use super::node::volume::Retention;
@@ -59,13 +59,14 @@ pub(crate) struct Context {
 pub(crate) async fn reconcile(node: Arc<CachedNode>, context: Arc<Context>) -> Result<Action, ApplyError> {
     let (name, namespace) = (node.meta().name.clone(), node.meta().namespace.clone());
     let work = Box::pin(async {
-        match node.whole() {
+        match node.as_node() {
             Ok(whole) => {
                 if context.memos.has_new_spec(&node) {
                     warn_of_seeds(whole, &context.events)?;
                 }
                 // A held server gets the objects of a suspended one.
-                let mut held = (node.is_held() && !whole.base.spec.suspended).then(|| whole.base.clone());
+                let mut held =
+                    (node.is_stopped_by_recovery() && !whole.base.spec.suspended).then(|| whole.base.clone());
                 held.iter_mut().for_each(|held| held.spec.suspended = true);
                 let base = held.as_ref().unwrap_or(whole.base);
                 Box::pin(reconcile_one(Node { base, ..whole }, held.is_some(), &context)).await
@@ -78,7 +79,7 @@ pub(crate) async fn reconcile(node: Arc<CachedNode>, context: Arc<Context>) -> R
         tracing::error!(node, namespace, "the reconcile of a StellarNode panicked; tried again");
         Ok(Action::requeue(AFTER_PANIC))
     });
-    result.inspect(|_| context.memos.succeeded(&node))
+    result.inspect(|_| context.memos.record_success(&node))
 }
 
 async fn reconcile_one(whole: Node<'_>, is_held: bool, context: &Context) -> Result<Action, ApplyError> {
@@ -88,7 +89,7 @@ async fn reconcile_one(whole: Node<'_>, is_held: bool, context: &Context) -> Res
     let built = match &upstream {
         Some(Ok(upstream)) => {
             let deployment = context.reader.deployment(node).await?;
-            Built::following(whole, upstream, deployment.as_ref(), &context.build)
+            Built::for_consumer(whole, upstream, deployment.as_ref(), &context.build)
         }
         Some(Err(_)) | None => Built::new(whole, &context.build),
     };
@@ -96,9 +97,13 @@ async fn reconcile_one(whole: Node<'_>, is_held: bool, context: &Context) -> Res
         let (stored, start) = context.reader.read(node, &built, &context.claims).await?;
         let mut decision = decide(node, &built, &stored, &context.settings);
         if let (Some(Err(why)), Some(report)) = (&upstream, &mut decision.report) {
-            without_upstream(whole, why, &stored, report);
+            report_missing_upstream(whole, why, &stored, report);
         }
-        decision.report.iter_mut().filter(|_| is_held).for_each(report_hold);
+        decision
+            .report
+            .iter_mut()
+            .filter(|_| is_held)
+            .for_each(report_recovery_hold);
         if let Some(start) = start.as_ref().filter(|_| decision.starts) {
             start.claim(node);
         }
@@ -138,7 +143,7 @@ fn warn_of_seeds(node: Node<'_>, events: &Events) -> Result<(), ApplyError> {
 
 /// No event tells when a server becomes `Stalled`.
 fn until_stalled(node: &StellarNode) -> Option<Action> {
-    let (_, from) = status::readiness::stall_of_server(node)?;
+    let (_, from) = status::readiness::consumer_stall(node)?;
     let left = Duration::try_from(from.duration_since(clock::now())).ok()?;
     Some(Action::requeue(left))
 }
@@ -167,7 +172,7 @@ async fn reconcile_unreadable(invalid: &InvalidObject, context: &Context) -> Res
         error = invalid.error,
         "StellarNode cannot be parsed; its objects stay as they are"
     );
-    let Some(stored) = context.reader.raw(&id.namespace, &id.name).await? else {
+    let Some(stored) = context.reader.untyped_node(&id.namespace, &id.name).await? else {
         return Ok(Action::await_change());
     };
     let storage = retain(&id, metadata.uid.as_deref(), &stored.data["spec"], context).await?;
@@ -191,13 +196,13 @@ async fn retain(
     let (Some(uid), Some(retention)) = (uid, Retention::asked(&id.name, spec)) else {
         return Ok(None);
     };
-    let claim = context.reader.claim(&id.namespace, &retention).await?;
+    let claim = context.reader.pvc(&id.namespace, &retention).await?;
     let Some(release) = retention.release(claim.as_ref(), uid) else {
-        return Ok(retention.in_force(claim.as_ref(), uid));
+        return Ok(retention.effective_status(claim.as_ref(), uid));
     };
     context.writer.apply(id, &[release]).await?;
-    let claim = context.reader.claim(&id.namespace, &retention).await?;
-    Ok(retention.in_force(claim.as_ref(), uid))
+    let claim = context.reader.pvc(&id.namespace, &retention).await?;
+    Ok(retention.effective_status(claim.as_ref(), uid))
 }
 
 /// When a reconcile that failed is repeated. A conflict is usual and passes, so only other failures back off.
@@ -217,6 +222,6 @@ pub(crate) fn on_error(node: Arc<CachedNode>, error: &ApplyError, context: Arc<C
         Action::requeue(RETRY)
     } else {
         tracing::warn!(node = name, namespace, error, "StellarNode not reconciled; tried again");
-        Action::requeue(context.memos.failed(&node))
+        Action::requeue(context.memos.record_failure(&node))
     }
 }

@@ -33,7 +33,7 @@ use super::resources::BuildSettings;
 use super::status::cache::StatusCache;
 use super::status::events::Events;
 use super::{ControllerConfig, reconciler};
-use crate::kubernetes::api::watched;
+use crate::kubernetes::api::watch_config;
 use crate::labels;
 
 /// The most StellarNodes that are reconciled at once. Each holds its objects in memory, and one whose API calls hang
@@ -43,11 +43,11 @@ const RECONCILES_AT_ONCE: u16 = 64;
 /// Runs discovery and the StellarNode controller. Returns only after one of them panicked; the caller then restarts
 /// both. Every replica fills the caches, because its webhook reads them. The work on a namespace waits for its own.
 pub async fn run_controller(client: Client, config: ControllerConfig, caches: Arc<Caches>) {
-    run_with(client, config, Spacing::default(), caches).await;
+    run_with_spacing(client, config, Spacing::default(), caches).await;
 }
 
 /// The same, with the setting that the released [`ControllerConfig`] lacks.
-pub(crate) async fn run_with(client: Client, config: ControllerConfig, spacing: Spacing, caches: Arc<Caches>) {
+pub(crate) async fn run_with_spacing(client: Client, config: ControllerConfig, spacing: Spacing, caches: Arc<Caches>) {
     let executor = Executor::with_spacing(client.clone(), Arc::clone(&caches), config.clone(), spacing);
     // A task of its own, so that neither of the two blocks the other.
     let discovery = task(discovery::run(executor));
@@ -117,9 +117,9 @@ async fn reconcile_nodes(
         events,
         claims: Claims::default(),
         memos: Memos::new(nodes.clone()),
-        statuses: StatusCache::in_front_of(vec![nodes.clone()]),
+        statuses: StatusCache::from_cached_nodes(vec![nodes.clone()]),
     });
-    let owned = watched().labels(labels::OURS);
+    let owned = watch_config().labels(labels::OURS);
     let claims = watcher(
         api_of::<PartialObjectMeta<PersistentVolumeClaim>>(part, client),
         owned.clone(),

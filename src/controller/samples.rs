@@ -27,7 +27,7 @@ pub(crate) fn list_id(namespace: &str) -> ListId {
 }
 
 /// A validator that is ready at this address, and was not a member yet.
-pub(super) fn newcomer(name: &str, ip: &str) -> Validator {
+pub(super) fn new_validator(name: &str, ip: &str) -> Validator {
     let pod = Pod {
         resource_version: "1".to_owned(),
         uid: format!("{name}-pod"),
@@ -96,7 +96,7 @@ pub(super) fn newcomer(name: &str, ip: &str) -> Validator {
 
 /// The same, a member since second 0.
 pub(crate) fn member(name: &str, ip: &str) -> Validator {
-    let mut validator = newcomer(name, ip);
+    let mut validator = new_validator(name, ip);
     workload(&mut validator).member = Some(record(ip));
     validator
 }

@@ -59,7 +59,7 @@ pub(super) fn normal_form(address: &str) -> (String, u16) {
 
 /// Appends a dot to a host name to make it absolute. For a relative name, a pod's resolver also tries each search
 /// domain, and stellar-core waits for that.
-pub(super) fn absolute(address: &str) -> String {
+pub(super) fn to_absolute(address: &str) -> String {
     let (host, port) = address
         .split_once(':')
         .map_or((address, None), |(host, port)| (host, Some(port)));
@@ -132,7 +132,7 @@ mod tests {
             ("10.0.0.7:11625", "10.0.0.7:11625"),
             ("10.0.0.7", "10.0.0.7"),
         ] {
-            assert_eq!(absolute(address), made);
+            assert_eq!(to_absolute(address), made);
             assert_eq!(problem(made), None);
             assert_eq!(normal_form(address), normal_form(made));
         }

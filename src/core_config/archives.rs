@@ -18,7 +18,7 @@ use crate::crd::{HistoryCommands, HistoryConfig, Network, Publish, ValidatorConf
 use crate::kubernetes::names::is_dns_label;
 use crate::labels;
 use crate::peers::{NodeId, PeerList, PeerRecord};
-use crate::util::text::cut;
+use crate::util::text::truncate;
 
 /// The table with a config's archives.
 const HISTORY: &str = "HISTORY";
@@ -57,15 +57,15 @@ pub struct GroupArchives<'a> {
 ///
 /// The default is its own volume on a private network if it names no archive to read from, otherwise nowhere.
 pub fn publishes(config: &ValidatorConfig, network: &Network) -> Publish {
-    publishes_if(config, network, || has_readable(&texts(config)))
+    publishes_if(config, network, || has_readable_archive(&texts(config)))
 }
 
 /// The same, and the warnings about the archives in its `quorumSet`. A large set is parsed once for both.
 pub(crate) fn examine_archives(config: &ValidatorConfig, network: &Network) -> (Publish, Vec<String>) {
     let texts = texts(config);
-    let warnings: Problems = pitfalls::of_validators(&texts).collect();
+    let warnings: Problems = pitfalls::validator_archive_warnings(&texts).collect();
     (
-        publishes_if(config, network, || has_readable(&texts)),
+        publishes_if(config, network, || has_readable_archive(&texts)),
         warnings.into_vec(),
     )
 }
@@ -91,26 +91,29 @@ pub fn published(config: &ValidatorConfig, network: &Network) -> Vec<String> {
 }
 
 /// The archives that a validator writes by the user's commands in `history` and `coreConfig`, each with its name.
-pub(crate) fn written_by(history: Option<&HistoryConfig>, core_config: Option<&str>) -> Vec<(String, HistoryCommands)> {
+pub(crate) fn writable_archives(
+    history: Option<&HistoryConfig>,
+    core_config: Option<&str>,
+) -> Vec<(String, HistoryCommands)> {
     let history = history
         .into_iter()
         .filter(|history| history.publish == Publish::Commands);
     let own = history.filter_map(|history| Some((COMMANDS.to_owned(), history.commands.clone()?)));
     let text = core_config.filter(|text| text.contains("put"));
     let given = text
-        .and_then(|text| document::parse_given("coreConfig", text).ok())
+        .and_then(|text| document::parse_untrusted("coreConfig", text).ok())
         .unwrap_or_default();
-    own.chain(external(&given)).collect()
+    own.chain(external_archives(&given)).collect()
 }
 
 /// Whether a rendered config has the archive on the volume.
-pub(super) fn has_volume(config: &Table) -> bool {
+pub(super) fn has_volume_archive(config: &Table) -> bool {
     config.get(HISTORY).and_then(|archives| archives.get(VOLUME)) == Some(&on_volume(IN_POD.dir))
 }
 
 /// The other archives that a config writes.
-pub(super) fn external(config: &Table) -> impl Iterator<Item = (String, HistoryCommands)> {
-    let others = tables(config).filter(|(name, _)| *name != VOLUME || !has_volume(config));
+pub(super) fn external_archives(config: &Table) -> impl Iterator<Item = (String, HistoryCommands)> {
+    let others = tables(config).filter(|(name, _)| *name != VOLUME || !has_volume_archive(config));
     others.filter_map(|(name, archive)| {
         let command = |key: &str| archive.get(key)?.as_str().map(str::to_owned);
         let commands = HistoryCommands {
@@ -123,7 +126,7 @@ pub(super) fn external(config: &Table) -> impl Iterator<Item = (String, HistoryC
 }
 
 /// A word of an archive's command with these files for `{0}` and `{1}`, as stellar-core formats it.
-pub(crate) fn with_files(word: &str, [first, second]: [&str; 2]) -> String {
+pub(crate) fn substitute_files(word: &str, [first, second]: [&str; 2]) -> String {
     let fields = [("{0}", first), ("{1}", second), ("{{", "{"), ("}}", "}")];
     let (mut text, mut rest) = (String::new(), word);
     while let Some((before, from)) = rest.find(['{', '}']).map(|brace| rest.split_at(brace)) {
@@ -142,7 +145,7 @@ pub fn takes_name_of_volume(config: &ValidatorConfig) -> bool {
 }
 
 /// The archives of the settings and the network, as a table `HISTORY`, without those of the pod.
-pub(super) fn of_settings(config: &ValidatorConfig, network: &Network) -> Table {
+pub(super) fn from_settings(config: &ValidatorConfig, network: &Network) -> Table {
     let mut archives = Table::new();
     if config.enable_history_archive {
         for (number, url) in config.history_archive_urls.iter().enumerate() {
@@ -166,7 +169,7 @@ pub(super) fn of_settings(config: &ValidatorConfig, network: &Network) -> Table 
 
 /// How a validator reads the archives of the other members of its group.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Members<'a> {
+pub(crate) enum PeerArchives<'a> {
     /// By one archive on loopback, for which its `history` sidecar asks the present members.
     BySidecar,
     /// By one archive for each member of this list. stellar-core picks one at random for each attempt
@@ -176,7 +179,7 @@ pub(crate) enum Members<'a> {
 
 /// Adds the archive on the validator's own volume, and those of other members of its group. An archive of the config
 /// with the same name takes precedence.
-pub(super) fn add_of_group(config: &mut Table, group: GroupArchives<'_>, members: Members<'_>) {
+pub(super) fn add_group_archives(config: &mut Table, group: GroupArchives<'_>, members: PeerArchives<'_>) {
     let taken: Vec<String> = named_by_validators(config).map(str::to_owned).collect();
     let Value::Table(archives) = config
         .entry(HISTORY.to_owned())
@@ -185,8 +188,8 @@ pub(super) fn add_of_group(config: &mut Table, group: GroupArchives<'_>, members
         return;
     };
     let members: Vec<(String, Value)> = match members {
-        Members::BySidecar => vec![by_sidecar()],
-        Members::Listed(node, list) => {
+        PeerArchives::BySidecar => vec![sidecar_archive()],
+        PeerArchives::Listed(node, list) => {
             let others = list.into_iter().flat_map(|list| others(list, node));
             others
                 .filter_map(|member| of_member(member, node, group.cluster_domain))
@@ -210,20 +213,20 @@ pub(crate) fn sidecar_url() -> String {
 /// The sidecar of an earlier release redirects to a member, and a captive core beside it reads this command. curl follows
 /// no second redirect: the member could send it to stellar-core's command port, where a GET bans peers or arms upgrades.
 /// The other generated commands follow none.
-pub(super) fn by_sidecar() -> (String, Value) {
+pub(super) fn sidecar_archive() -> (String, Value) {
     let url = format!("-L --max-redirs 1 {}", sidecar_url());
     (PEERS.to_owned(), in_cluster(&url))
 }
 
 /// Replaces the read-only archives, from which stellar-core catches up, by that of one member.
-pub(super) fn read_only_from(config: &mut Table, member: &NodeId, port: u16, domain: &str) {
-    if let Some(host) = host_of(member, domain) {
+pub(super) fn catch_up_from_member(config: &mut Table, member: &NodeId, port: u16, domain: &str) {
+    if let Some(host) = member_host(member, domain) {
         read_only(config, in_cluster(&format!("http://{host}:{port}")));
     }
 }
 
 /// The same by the archive on the volume.
-pub(super) fn read_only_from_volume(config: &mut Table) {
+pub(super) fn catch_up_from_volume(config: &mut Table) {
     read_only(
         config,
         archive(&[("get", format!("cp {}/{{0}} {{1}}", pod_paths::HISTORY_DIR))]),
@@ -231,7 +234,7 @@ pub(super) fn read_only_from_volume(config: &mut Table) {
 }
 
 /// The same by an archive that the config publishes to. Unless it `publishes`, it has no other archive.
-pub(super) fn read_only_from_own(config: &mut Table, name: &str, publishes: bool) {
+pub(super) fn catch_up_from_external(config: &mut Table, name: &str, publishes: bool) {
     let get = |archives: &Value| Some(archives.get(name)?.get("get")?.as_str()?.to_owned());
     let Some(get) = config.get(HISTORY).and_then(get) else {
         return;
@@ -254,7 +257,7 @@ fn read_only(config: &mut Table, source: Value) {
 ///
 /// With parallel ledger apply, a node takes only 12 ledgers at a time from its peers and then waits for an archive
 /// (`LedgerApplyManagerImpl`).
-pub(super) fn add_memory(config: &mut Table, network: &Network, keys: Keys) {
+pub(super) fn add_rejoin_defaults(config: &mut Table, network: &Network, keys: Keys) {
     if !network.is_private() {
         return;
     }
@@ -308,9 +311,9 @@ pub(super) fn problems(config: &Table) -> Problems {
 }
 
 /// The message for a complete config without a readable archive; `None` if it has one.
-pub(super) fn none_readable(config: &Table) -> Option<&'static str> {
+pub(super) fn no_readable_archive_problem(config: &Table) -> Option<&'static str> {
     let standalone = config.get("RUN_STANDALONE").and_then(Value::as_bool) == Some(true);
-    (!standalone && !has_readable(config)).then_some(NONE_READABLE)
+    (!standalone && !has_readable_archive(config)).then_some(NONE_READABLE)
 }
 
 /// The message for a config without a readable archive.
@@ -347,7 +350,7 @@ pub fn command_problem(place: &str, text: &str, files: u8) -> Option<String> {
         };
         match field.parse::<u8>() {
             Ok(number) if number < files && field.len() == 1 => rest = after,
-            _ => return wrong(&format!("it has {{{}}}", cut(field.to_owned(), 20))),
+            _ => return wrong(&format!("it has {{{}}}", truncate(field.to_owned(), 20))),
         }
     }
     None
@@ -357,7 +360,7 @@ pub fn command_problem(place: &str, text: &str, files: u8) -> Option<String> {
 fn texts(config: &ValidatorConfig) -> Table {
     let parsed = |text: &Option<String>| {
         let text = text.as_deref().filter(|text| text.contains(HISTORY));
-        text.and_then(|text| document::parse_given("the text", text).ok())
+        text.and_then(|text| document::parse_untrusted("the text", text).ok())
             .unwrap_or_default()
     };
     let mut all = parsed(&config.quorum_set);
@@ -396,7 +399,7 @@ fn is_text(value: Option<&Value>) -> bool {
     value.and_then(Value::as_str).is_some_and(|text| !text.is_empty())
 }
 
-pub(super) fn has_readable(config: &Table) -> bool {
+pub(super) fn has_readable_archive(config: &Table) -> bool {
     tables(config).any(|(_, archive)| is_text(archive.get("get"))) || named_by_validators(config).next().is_some()
 }
 
@@ -445,7 +448,7 @@ fn others<'a>(list: &'a PeerList, node: &'a NodeId) -> Vec<&'a PeerRecord> {
 }
 
 /// The stable name of a member's pod. It is absolute, so a resolver tries no search domains.
-pub(crate) fn host_of(NodeId { namespace, name }: &NodeId, domain: &str) -> Option<String> {
+pub(crate) fn member_host(NodeId { namespace, name }: &NodeId, domain: &str) -> Option<String> {
     // Other accounts may also write the list, so only valid names become part of a command.
     let is_valid = is_dns_label(namespace) && is_dns_label(name);
     is_valid.then(|| format!("{}.svc.{domain}.", labels::pod_host(name, namespace)))
@@ -459,7 +462,7 @@ fn in_cluster(url: &str) -> Value {
 /// The archive of another member.
 fn of_member(member: &PeerRecord, node: &NodeId, domain: &str) -> Option<(String, Value)> {
     let NodeId { namespace, name } = &member.node;
-    let url = format!("http://{}:{}", host_of(&member.node, domain)?, member.history?);
+    let url = format!("http://{}:{}", member_host(&member.node, domain)?, member.history?);
     let called = match *namespace == node.namespace {
         true => format!("peer-{name}"),
         false => format!("peer-{namespace}-{name}"),

@@ -175,7 +175,7 @@ fn of_group(node: &NodeId, list: Option<&PeerList>, more: &Json) -> Table {
         dir: "/data/history",
         cluster_domain: "example.org",
     };
-    add_of_group(&mut config, group, Members::Listed(node, list));
+    add_group_archives(&mut config, group, PeerArchives::Listed(node, list));
     config
 }
 
@@ -290,7 +290,7 @@ fn a_published_file_replaces_the_old_one_in_one_step() {
 #[test]
 fn a_generated_command_follows_no_redirect_of_an_archive() {
     let get = |archive: toml::Value| archive["get"].as_str().unwrap().to_owned();
-    assert!(get(super::by_sidecar().1).contains(" -L --max-redirs 1 http://127.0.0.1:11629/peers/{0} "));
+    assert!(get(super::sidecar_archive().1).contains(" -L --max-redirs 1 http://127.0.0.1:11629/peers/{0} "));
     for archive in [super::fetched_from("http://a"), super::in_cluster("http://a")] {
         let command = get(archive);
         assert!(

@@ -4,16 +4,16 @@
 
 use toml::{Table, Value};
 
-use super::check::{check_document, check_validator, set_postgres};
+use super::check::{check_document, check_validator, set_postgres_placeholder};
 use super::problems::Problems;
-use super::quorum::made;
+use super::quorum::generated;
 use super::{ConfigError, Keys, archives, document, pod_paths};
 use crate::crd::{Network, NodeType, Publish, StellarNodeSpec, ValidatorConfig};
 use crate::labels;
 
 /// SDF's three validators of the test network, from stellar-core's `docs/stellar-core_testnet_validator.cfg` (commit
 /// 80f80669). Like that example, it is unsafe by stellar-core's rules: a single failure can stop the node.
-pub(super) const TESTNET: &str = r#"
+pub(super) const TESTNET_QUORUM: &str = r#"
 UNSAFE_QUORUM=true
 
 [[HOME_DOMAINS]]
@@ -66,8 +66,8 @@ pub fn config_of(config: &ValidatorConfig, network: &str, version: &str) -> Resu
     let mut base = settings(config, &network);
     let made = config.quorum.as_ref().filter(|_| config.quorum_set.is_none());
     let quorum = match (&config.quorum_set, made) {
-        (Some(text), _) => document::parse_given("quorumSet", text)?,
-        (None, Some(made)) => made::settings(made),
+        (Some(text), _) => document::parse_untrusted("quorumSet", text)?,
+        (None, Some(made)) => generated::settings(made),
         (None, None) if network.is_testnet() => testnet_quorum(config, &mut base)?,
         (None, None) => {
             return Err(ConfigError::NoQuorumSet {
@@ -76,21 +76,21 @@ pub fn config_of(config: &ValidatorConfig, network: &str, version: &str) -> Resu
         }
     };
     let core = match &config.core_config {
-        Some(text) => document::parse_given("coreConfig", text)?,
+        Some(text) => document::parse_untrusted("coreConfig", text)?,
         None => Table::new(),
     };
     let mut problems = Problems::default();
     merge(&mut base, core, &mut problems);
-    merge(&mut base, archives::of_settings(config, &network), &mut problems);
+    merge(&mut base, archives::from_settings(config, &network), &mut problems);
     merge(&mut base, quorum, &mut problems);
-    archives::add_memory(&mut base, &network, keys);
+    archives::add_rejoin_defaults(&mut base, &network, keys);
     let mut whole = base.clone();
     if archives::publishes(config, &network) == Publish::Volume {
-        archives::add_of_group(&mut whole, archives::IN_POD, archives::Members::BySidecar);
+        archives::add_group_archives(&mut whole, archives::IN_POD, archives::PeerArchives::BySidecar);
     }
-    problems.extend(archives::none_readable(&whole).map(str::to_owned));
+    problems.extend(archives::no_readable_archive_problem(&whole).map(str::to_owned));
     if config.database.is_some() {
-        set_postgres(&mut whole);
+        set_postgres_placeholder(&mut whole);
     }
     problems.extend(check_document(&whole, None, keys).into_vec());
     if made.is_some_and(|wish| wish.made.is_none()) {
@@ -130,7 +130,7 @@ fn settings(config: &ValidatorConfig, network: &Network) -> Table {
 /// The default quorum set of testnet, with the validator as an organisation of its own. Without a home domain, it gets
 /// a unique one, which stellar-core uses only for grouping.
 fn testnet_quorum(config: &ValidatorConfig, base: &mut Table) -> Result<Table, ConfigError> {
-    let mut quorum = document::parse("the default quorum set", TESTNET)?;
+    let mut quorum = document::parse("the default quorum set", TESTNET_QUORUM)?;
     let domain = config.home_domain.clone().unwrap_or_else(|| "self".to_owned());
     base.insert("NODE_HOME_DOMAIN".to_owned(), Value::String(domain.clone()));
     if let Some(Value::Array(domains)) = quorum.get_mut("HOME_DOMAINS") {

@@ -8,7 +8,7 @@ use std::path::Path;
 use toml::{Table, Value};
 
 use super::problems::Problems;
-use super::quorum::{made, tables, watcher_problems};
+use super::quorum::{generated, tables, watcher_problems};
 use super::{ConfigError, Keys, TestingKeys, archives, base, document, keys, pod_paths};
 use crate::crd::Network;
 use crate::labels;
@@ -75,7 +75,7 @@ const LISTED: [&str; 37] = [
 /// or there is none and the network has no default.
 pub fn captive_core_config(text: Option<&str>, network: &Network) -> Result<String, ConfigError> {
     match text {
-        None if network.is_testnet() => Ok(base::TESTNET.trim_start().to_owned()),
+        None if network.is_testnet() => Ok(base::TESTNET_QUORUM.trim_start().to_owned()),
         None => Err(ConfigError::NoCaptiveCoreConfig {
             network: network.display_name(),
         }),
@@ -84,7 +84,7 @@ pub fn captive_core_config(text: Option<&str>, network: &Network) -> Result<Stri
             if !problems.is_empty() {
                 return Err(ConfigError::Refused(problems));
             }
-            let given = document::parse_given("captiveCoreConfig", text)?;
+            let given = document::parse_untrusted("captiveCoreConfig", text)?;
             Ok(with_default(&given, network).map_or_else(|| text.to_owned(), |whole| document::write(&whole)))
         }
     }
@@ -95,14 +95,14 @@ fn with_default(given: &Table, network: &Network) -> Option<Table> {
     if !network.is_testnet() || has_validators(given) || given.contains_key("HOME_DOMAINS") {
         return None;
     }
-    let mut whole = document::parse("the default quorum set", base::TESTNET).ok()?;
+    let mut whole = document::parse("the default quorum set", base::TESTNET_QUORUM).ok()?;
     whole.extend(given.clone());
     Some(whole)
 }
 
 /// The problems of a captive core's config.
 pub fn check_captive_core(text: &str, network: &Network) -> Vec<String> {
-    let table = match document::parse_given("captiveCoreConfig", text) {
+    let table = match document::parse_untrusted("captiveCoreConfig", text) {
         Ok(table) => with_default(&table, network).unwrap_or(table),
         Err(error) => return vec![error.to_string()],
     };
@@ -157,12 +157,12 @@ fn has_validators(config: &Table) -> bool {
 
 /// Whether a `captiveCoreConfig` says whom it trusts. One that cannot be read has an error of its own.
 pub(crate) fn names_validators(text: &str) -> bool {
-    document::parse_given("captiveCoreConfig", text).is_ok_and(|config| has_validators(&config))
+    document::parse_untrusted("captiveCoreConfig", text).is_ok_and(|config| has_validators(&config))
 }
 
 /// The port on which a captive core with this config accepts peers.
-pub(crate) fn peer_port_of(text: &str) -> u16 {
-    let config = document::parse_given("captiveCoreConfig", text).unwrap_or_default();
+pub(crate) fn captive_peer_port(text: &str) -> u16 {
+    let config = document::parse_untrusted("captiveCoreConfig", text).unwrap_or_default();
     let given = config.get("PEER_PORT").and_then(Value::as_integer);
     given
         .and_then(|port| u16::try_from(port).ok())
@@ -185,7 +185,7 @@ fn list_problems(config: &Table) -> Vec<String> {
 
 /// Warnings about a config with which a captive core may never be in sync. `has_peers`: the operator adds some.
 pub(crate) fn captive_warnings(text: &str, has_peers: bool) -> Vec<String> {
-    let config = document::parse_given("captiveCoreConfig", text).unwrap_or_default();
+    let config = document::parse_untrusted("captiveCoreConfig", text).unwrap_or_default();
     let mut warnings = Vec::new();
     if !config.contains_key("VALIDATORS") && list_problems(&config).is_empty() {
         let problems = watcher_problems(&config).into_vec().into_iter();
@@ -216,7 +216,7 @@ pub(crate) fn captive_warnings(text: &str, has_peers: bool) -> Vec<String> {
 
 /// The settings that a captive core takes from the validators that it follows.
 #[derive(Debug)]
-pub(crate) struct Following {
+pub(crate) struct UpstreamSettings {
     pub(crate) peers: Vec<String>,
     pub(crate) threshold_percent: u8,
     pub(crate) public_keys: Vec<String>,
@@ -226,16 +226,22 @@ pub(crate) struct Following {
 }
 
 /// A `captiveCoreConfig` with the settings that it lacks.
-pub(crate) fn completed(given: Option<&str>, following: Following) -> Result<String, ConfigError> {
-    let mut config = document::parse_given("captiveCoreConfig", given.unwrap_or_default())?;
+pub(crate) fn complete_captive_config(given: Option<&str>, following: UpstreamSettings) -> Result<String, ConfigError> {
+    let mut config = document::parse_untrusted("captiveCoreConfig", given.unwrap_or_default())?;
     let mut defaults = following.testing.settings();
     defaults.insert("PREFERRED_PEERS".to_owned(), following.peers.into());
     if !has_validators(&config) {
-        defaults.extend(made::flat(following.public_keys, following.threshold_percent));
+        defaults.extend(generated::flat_settings(
+            following.public_keys,
+            following.threshold_percent,
+        ));
     }
     // The command that Horizon and Stellar RPC would write follows no redirect.
-    if following.has_sidecar && !archives::has_readable(&config) {
-        defaults.insert("HISTORY".to_owned(), Table::from_iter([archives::by_sidecar()]).into());
+    if following.has_sidecar && !archives::has_readable_archive(&config) {
+        defaults.insert(
+            "HISTORY".to_owned(),
+            Table::from_iter([archives::sidecar_archive()]).into(),
+        );
     }
     for (key, value) in defaults {
         config.entry(key).or_insert(value);
@@ -246,7 +252,7 @@ pub(crate) fn completed(given: Option<&str>, following: Following) -> Result<Str
 /// Warnings about keys that stellar-core knows but Horizon or Stellar RPC may refuse at start: these programs have
 /// their own list of keys, which grows with their versions.
 pub fn unlisted_keys(text: &str) -> Vec<String> {
-    let table = document::parse_given("captiveCoreConfig", text).unwrap_or_default();
+    let table = document::parse_untrusted("captiveCoreConfig", text).unwrap_or_default();
     let unlisted = table.keys().filter(|key| !LISTED.contains(&key.as_str()));
     unlisted
         .map(|key| {
@@ -291,7 +297,7 @@ mod tests {
 
     #[test]
     fn of_a_key_that_only_stellar_core_knows_it_is_told() {
-        assert_eq!(unlisted_keys(base::TESTNET), [""; 0]);
+        assert_eq!(unlisted_keys(base::TESTNET_QUORUM), [""; 0]);
         let told = unlisted_keys("KNOWN_PEERS=['a:11625']\nPEER_PORT=11725\n[QUORUM_SET]\nVALIDATORS=['a']\n");
         assert!(
             told.len() == 1 && told[0].starts_with("KNOWN_PEERS is not in the operator's list"),
@@ -303,7 +309,7 @@ mod tests {
     fn what_a_captive_core_may_be_given() {
         let testnet = Network::parse("testnet");
         for text in [
-            base::TESTNET,
+            base::TESTNET_QUORUM,
             "NETWORK_PASSPHRASE='Test SDF Network ; September 2015'\n[QUORUM_SET]\nVALIDATORS=['a']\n",
             "PEER_PORT=11725\nHTTP_PORT=11626\n[QUORUM_SET]\nVALIDATORS=['a']\n",
         ] {
@@ -402,7 +408,10 @@ mod tests {
     fn only_testnet_has_a_default() {
         assert!(captive_core_config(None, &Network::parse("testnet")).is_ok());
         let whole = captive_core_config(Some("PEER_PORT=11725"), &Network::parse("testnet")).unwrap();
-        assert!(names_validators(&whole) && peer_port_of(&whole) == 11725, "{whole}");
+        assert!(
+            names_validators(&whole) && captive_peer_port(&whole) == 11725,
+            "{whole}"
+        );
         for network in ["mainnet", "futurenet", "My network"] {
             let error = captive_core_config(None, &Network::parse(network)).unwrap_err();
             assert!(error.to_string().contains("captiveCoreConfig"), "{error}");

@@ -4,7 +4,7 @@
 use toml::{Table, Value};
 
 use super::problems::Problems;
-use super::quorum::{Consensus, examine, examine_member, kinds_of_domains};
+use super::quorum::{ParsedQuorum, parse_member_quorum, parse_quorum, representative_domains};
 use super::render::peers_key;
 use super::{Keys, address, archives, base, document, keys};
 use crate::crd::{PeersAs, ValidatorConfig};
@@ -52,7 +52,7 @@ pub fn check_validator(config: &ValidatorConfig, keys: Keys) -> Vec<Problem> {
     }
     if let Some(text) = &config.quorum_set {
         let core = core_table(config);
-        let messages = match document::parse_given("quorumSet", text) {
+        let messages = match document::parse_untrusted("quorumSet", text) {
             Err(error) => Problems::from_iter([format!(
                 "{error}: write the part of stellar-core.cfg that begins with [QUORUM_SET] or [[VALIDATORS]]"
             )]),
@@ -95,8 +95,8 @@ pub fn preferred_warning(config: &ValidatorConfig) -> Option<String> {
 
 /// Whether a `coreConfig` has no key but the one that `init` writes. The operator relies on that in any release, as on
 /// the keys that it owns.
-pub(crate) fn only_prefers_keys(text: &str) -> bool {
-    document::parse_given("coreConfig", text).is_ok_and(|core| core.keys().eq(["PREFERRED_PEER_KEYS"]))
+pub(crate) fn has_only_preferred_peer_keys(text: &str) -> bool {
+    document::parse_untrusted("coreConfig", text).is_ok_and(|core| core.keys().eq(["PREFERRED_PEER_KEYS"]))
 }
 
 /// Whether a validator is its own quorum, as far as `quorumSet` shows it without the key: it contains only `$self`.
@@ -107,7 +107,7 @@ pub fn trusts_only_itself(config: &ValidatorConfig) -> bool {
     let parsed = config
         .quorum_set
         .as_deref()
-        .map(|text| document::parse_given("quorumSet", text));
+        .map(|text| document::parse_untrusted("quorumSet", text));
     let Some(Ok(mut quorum)) = parsed else {
         return false;
     };
@@ -118,11 +118,11 @@ pub fn trusts_only_itself(config: &ValidatorConfig) -> bool {
 
 /// Number of validators in its `quorumSet` that can fail without stopping the validator; `None` if the set is invalid.
 pub fn failures_tolerated(config: &ValidatorConfig) -> Option<usize> {
-    let mut quorum = document::parse_given("quorumSet", config.quorum_set.as_deref()?).ok()?;
+    let mut quorum = document::parse_untrusted("quorumSet", config.quorum_set.as_deref()?).ok()?;
     complete(&mut quorum, &core_table(config));
-    let consensus = examine_alone(&quorum, config.home_domain.as_deref(), examine_member);
+    let consensus = examine_alone(&quorum, config.home_domain.as_deref(), parse_member_quorum);
     if consensus.problems.is_empty() {
-        consensus.set.map(|set| set.fewest_that_block().saturating_sub(1))
+        consensus.set.map(|set| set.min_failures_to_block().saturating_sub(1))
     } else {
         None
     }
@@ -130,19 +130,19 @@ pub fn failures_tolerated(config: &ValidatorConfig) -> Option<usize> {
 
 /// All problems of `coreConfig`, including keys that the operator owns.
 pub(super) fn core_config_problems(toml: &str, known: Keys, has_database: bool) -> Problems {
-    let mut table = match document::parse_given("coreConfig", toml) {
+    let mut table = match document::parse_untrusted("coreConfig", toml) {
         Ok(table) => table,
         Err(error) => return Problems::from_iter([error.to_string()]),
     };
     let mut problems = Problems::default();
     for (key, value) in &table {
-        match keys::owner(key) {
+        match keys::reserved_key_advice(key) {
             Some(place) => problems.push(format!("{key} belongs to the operator: {place}")),
             None => problems.extend(keys::problems(key, value, known)),
         }
     }
     if has_database {
-        set_postgres(&mut table);
+        set_postgres_placeholder(&mut table);
     }
     problems.extend(together(&table, known));
     problems
@@ -151,14 +151,14 @@ pub(super) fn core_config_problems(toml: &str, known: Keys, has_database: bool) 
 /// Warnings about accepted keys of `coreConfig` or `captiveCoreConfig`: stellar-core may not know the key, ignores it,
 /// or needs a file for it.
 pub fn key_warnings(toml: &str, known: Keys) -> Vec<String> {
-    let table = document::parse_given("the text", toml).unwrap_or_default();
+    let table = document::parse_untrusted("the text", toml).unwrap_or_default();
     let warnings = table.iter().filter_map(|(key, value)| keys::warning(key, value, known));
     warnings.collect::<Problems>().into_vec()
 }
 
 /// Sets a placeholder for the connection string, which only the pod may read, so that the rules see an external
 /// database.
-pub(super) fn set_postgres(table: &mut Table) {
+pub(super) fn set_postgres_placeholder(table: &mut Table) {
     table.insert("DATABASE".to_owned(), Value::String("postgresql://".to_owned()));
 }
 
@@ -169,19 +169,19 @@ pub(super) fn check_document(table: &Table, own: Option<&str>, known: Keys) -> P
         .flat_map(|(key, value)| keys::problems(key, value, known))
         .collect();
     problems.extend(together(table, known));
-    problems.extend(examine(table, own).problems.into_vec());
+    problems.extend(parse_quorum(table, own).problems.into_vec());
     problems
 }
 
 pub(super) fn quorum_problems(mut quorum: Table, core: &Table, home_domain: Option<&str>) -> Problems {
     let mut problems = Problems::default();
     for (key, value) in &quorum {
-        if keys::OF_QUORUM.contains(&key.as_str()) {
+        if keys::QUORUM_KEYS.contains(&key.as_str()) {
             problems.extend(keys::problems(key, value, Keys::Listed));
         } else {
             problems.push(format!(
                 "{key} does not belong in quorumSet, which takes {}",
-                keys::OF_QUORUM.join(", ")
+                keys::QUORUM_KEYS.join(", ")
             ));
         }
     }
@@ -210,13 +210,13 @@ fn complete(quorum: &mut Table, core: &Table) {
 /// `coreConfig` as a table; empty if it is absent or not TOML.
 fn core_table(config: &ValidatorConfig) -> Table {
     let text = config.core_config.as_deref().unwrap_or_default();
-    document::parse_given("coreConfig", text).unwrap_or_default()
+    document::parse_untrusted("coreConfig", text).unwrap_or_default()
 }
 
 /// Checks `quorumSet` on its own. Without a home domain, the validator may belong to any of the listed domains: the
 /// result is that of the domain with the fewest problems. The check of the complete config refuses a missing domain if
 /// it matters.
-fn examine_alone(quorum: &Table, home_domain: Option<&str>, examine: fn(&Table) -> Consensus) -> Consensus {
+fn examine_alone(quorum: &Table, home_domain: Option<&str>, examine: fn(&Table) -> ParsedQuorum) -> ParsedQuorum {
     let in_domain = |domain: &str| {
         let mut document = quorum.clone();
         document.insert("NODE_HOME_DOMAIN".to_owned(), Value::String(domain.to_owned()));
@@ -225,8 +225,8 @@ fn examine_alone(quorum: &Table, home_domain: Option<&str>, examine: fn(&Table) 
     if let Some(domain) = home_domain {
         return in_domain(domain);
     }
-    let mut best: Option<Consensus> = None;
-    for domain in kinds_of_domains(quorum) {
+    let mut best: Option<ParsedQuorum> = None;
+    for domain in representative_domains(quorum) {
         let consensus = in_domain(domain);
         if consensus.problems.is_empty() {
             return consensus;
@@ -241,8 +241,8 @@ fn examine_alone(quorum: &Table, home_domain: Option<&str>, examine: fn(&Table) 
     best.unwrap_or_else(|| examine(quorum))
 }
 
-fn with_any_key(document: &Table) -> Consensus {
-    examine(document, None)
+fn with_any_key(document: &Table) -> ParsedQuorum {
+    parse_quorum(document, None)
 }
 
 /// Problems of key combinations, and of `HISTORY`.
@@ -264,7 +264,7 @@ pub(super) fn history_problems(history: &Value) -> Vec<String> {
         let Some(commands) = archive.as_table() else {
             problems.push(format!(
                 "HISTORY.{name} is {}: write it below [HISTORY.{name}]",
-                keys::found(archive)
+                keys::describe_value(archive)
             ));
             continue;
         };
@@ -276,7 +276,7 @@ pub(super) fn history_problems(history: &Value) -> Vec<String> {
             } else if !value.is_str() {
                 problems.push(format!(
                     "HISTORY.{name}.{key} is {}: write a command as a string",
-                    keys::found(value)
+                    keys::describe_value(value)
                 ));
             }
         }

@@ -27,11 +27,11 @@ pub(super) fn parse(what: &'static str, text: &str) -> Result<Table, ConfigError
 
 /// Like [`parse`], for any text from a user. It refuses a text larger than any real config before parsing costs
 /// memory.
-pub(crate) fn parse_given(what: &'static str, text: &str) -> Result<Table, ConfigError> {
+pub(crate) fn parse_untrusted(what: &'static str, text: &str) -> Result<Table, ConfigError> {
     let too_large = |reason: String| ConfigError::TooLarge { what, reason };
-    limits::of_text(text).map_err(too_large)?;
+    limits::check_text(text).map_err(too_large)?;
     let table = parse(what, text)?;
-    limits::of_table(&table).map_err(too_large)?;
+    limits::check_table(&table).map_err(too_large)?;
     Ok(table)
 }
 

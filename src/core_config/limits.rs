@@ -8,7 +8,7 @@ use toml_parser::Source;
 use toml_parser::lexer::TokenKind;
 
 /// Most bytes. A thousand validators take half of that.
-pub(crate) const MOST_BYTES: usize = 512 << 10;
+pub(crate) const MAX_CONFIG_BYTES: usize = 512 << 10;
 /// Most tokens: words, signs, blanks and line ends. The parser keeps them all, at some 50 bytes each.
 const MOST_TOKENS: usize = 180_000;
 /// Most lines and values. A value takes some 200 bytes.
@@ -22,9 +22,9 @@ const LONGEST_PATH: usize = 512;
 const DEEPEST_PATH: usize = 12;
 
 /// Checks a text without building anything. It counts with the parser's own lexer, so no syntax hides a table.
-pub(super) fn of_text(text: &str) -> Result<(), String> {
-    if text.len() > MOST_BYTES {
-        return Err(format!("it has {} bytes: write at most {MOST_BYTES}", text.len()));
+pub(super) fn check_text(text: &str) -> Result<(), String> {
+    if text.len() > MAX_CONFIG_BYTES {
+        return Err(format!("it has {} bytes: write at most {MAX_CONFIG_BYTES}", text.len()));
     }
     // Everything that is counted takes a byte.
     if text.len() <= MOST_TABLES {
@@ -62,7 +62,7 @@ pub(super) fn of_text(text: &str) -> Result<(), String> {
 }
 
 /// Checks that a parsed text does not grow beyond measure when it is written.
-pub(super) fn of_table(table: &Table) -> Result<(), String> {
+pub(super) fn check_table(table: &Table) -> Result<(), String> {
     if table.len() > MOST_KEYS {
         return Err(format!("it has {} keys: write at most {MOST_KEYS}", table.len()));
     }

@@ -4,7 +4,7 @@ use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
 
 use super::*;
-use crate::core_config::document::{parse_given, write};
+use crate::core_config::document::{parse_untrusted, write};
 
 /// Repeats a piece, in which `%` is its number.
 fn repeated(piece: &str, count: usize) -> String {
@@ -33,14 +33,14 @@ fn each_way_to_make_tables_is_refused_before_the_parser_runs() {
         ("k%=[[[[[[1]]]]]]\n", 4000, "values"),
         ("] ", 100_000, "words and signs"),
     ] {
-        let reason = of_text(&format!("[HISTORY]\n{}", repeated(piece, count))).unwrap_err();
+        let reason = check_text(&format!("[HISTORY]\n{}", repeated(piece, count))).unwrap_err();
         assert!(reason.contains(words), "{piece}: {reason}");
     }
 }
 
 #[test]
 fn a_deep_path_is_refused() {
-    let error = parse_given("coreConfig", &format!("a{}=1", ".a".repeat(DEEPEST_PATH))).unwrap_err();
+    let error = parse_untrusted("coreConfig", &format!("a{}=1", ".a".repeat(DEEPEST_PATH))).unwrap_err();
     assert!(error.to_string().contains("tables deep"), "{error}");
 }
 
@@ -48,7 +48,7 @@ fn a_deep_path_is_refused() {
 fn a_thousand_validators_with_dots_in_texts_and_comments_pass() {
     let validator = "# a.b.c.d.e.f\n[[HOME_DOMAINS]]\nHOME_DOMAIN = 'a.b.c.org'\nQUALITY = 'LOW'\n[[VALIDATORS]]\n\
                      NAME = 'v%'\nADDRESS = \"10.0.0.1\"\n[HISTORY.v%]\nget = 'curl a.b.c.org/{0} -o {1}'\n";
-    parse_given("quorumSet", &repeated(validator, 1000)).unwrap();
+    parse_untrusted("quorumSet", &repeated(validator, 1000)).unwrap();
 }
 
 /// A line of TOML with a numbered key: a header or a value, dotted or not.
@@ -79,10 +79,10 @@ proptest! {
     #[test]
     fn a_text_that_passes_builds_no_more_tables_than_the_limit(line in line(), count in 1..4000_usize) {
         let text = format!("[HISTORY]\n{}", repeated(&line.replace("[k%", "[HISTORY.k%"), count));
-        if of_text(&text).is_ok() {
+        if check_text(&text).is_ok() {
             let table: Table = text.parse().unwrap();
-            let written = of_table(&table).map_or(0, |()| write(&table).len());
-            prop_assert!(written <= 2 * MOST_BYTES && tables(&Value::Table(table)) <= MOST_TABLES + 1);
+            let written = check_table(&table).map_or(0, |()| write(&table).len());
+            prop_assert!(written <= 2 * MAX_CONFIG_BYTES && tables(&Value::Table(table)) <= MOST_TABLES + 1);
         }
     }
 }

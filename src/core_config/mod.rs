@@ -33,7 +33,7 @@ mod base;
 mod captive;
 mod check;
 mod document;
-pub(crate) mod foreign;
+pub(crate) mod imported;
 mod keys;
 mod limits;
 pub(crate) mod pitfalls;
@@ -53,28 +53,31 @@ pub(crate) mod upgrades;
 mod version;
 
 pub(crate) use archives::{
-    COMMANDS as COMMANDS_ARCHIVE, examine_archives, host_of as archive_host, sidecar_url, with_files, written_by,
+    COMMANDS as COMMANDS_ARCHIVE, examine_archives, member_host as archive_host, sidecar_url, substitute_files,
+    writable_archives,
 };
 pub use archives::{
     GroupArchives, NONE_READABLE, VOLUME as VOLUME_ARCHIVE, command_problem, published, publishes, takes_name_of_volume,
 };
 pub use base::{base_config, config_of};
-pub(crate) use captive::{Following, captive_warnings, completed, names_validators, peer_port_of};
+pub(crate) use captive::{
+    UpstreamSettings, captive_peer_port, captive_warnings, complete_captive_config, names_validators,
+};
 pub use captive::{archive_problem, captive_core_config, check_captive_core, history_archives, unlisted_keys};
-pub(crate) use check::only_prefers_keys;
+pub(crate) use check::has_only_preferred_peer_keys;
 pub use check::{
     Problem, check_validator, failures_tolerated, key_warnings, preferred_warning, quorum_warnings, trusts_only_itself,
 };
-pub(crate) use document::{parse_given, quoted, substitute, write};
-pub(crate) use keys::{OF_QUORUM, owner};
-pub(crate) use limits::MOST_BYTES;
-pub use quorum::made::render_config_args as made_quorum_args;
+pub(crate) use document::{parse_untrusted, quoted, substitute, write};
+pub(crate) use keys::{QUORUM_KEYS, reserved_key_advice};
+pub(crate) use limits::MAX_CONFIG_BYTES;
+pub use quorum::generated::render_config_args as made_quorum_args;
 pub use quorum::table::QuorumSet;
 pub use quorum::tolerance::Tolerance;
 pub use render::{Database, Sources, preview, problems_as_listed, render};
 pub use seed::Seed;
 pub(crate) use testing::TestingKeys;
-pub(crate) use version::protocol_of;
+pub(crate) use version::supported_protocol;
 pub use version::{Keys, release};
 
 use crate::crd::Network;
@@ -84,18 +87,18 @@ use crate::peers::PeerList;
 pub use crate::aliases::core_config::*;
 
 /// The network of a base config, as its passphrase.
-pub(crate) fn network_of(base: &str) -> Option<String> {
+pub(crate) fn network_passphrase(base: &str) -> Option<String> {
     let base = document::parse("the base config", base).ok()?;
     Some(base.get("NETWORK_PASSPHRASE")?.as_str()?.to_owned())
 }
 
 /// Identifies the quorum set in a base config, if the operator made it.
-pub(crate) fn quorum_set_of(base: &str) -> Option<String> {
-    quorum::made::fingerprint(&document::parse("the base config", base).ok()?)
+pub(crate) fn quorum_set_fingerprint(base: &str) -> Option<String> {
+    quorum::generated::fingerprint(&document::parse("the base config", base).ok()?)
 }
 
 /// The reason to ignore a list of another network; `None` if the networks agree, or one of them is unknown.
-pub(crate) fn foreign(list: &PeerList, network: Option<&str>) -> Option<String> {
+pub(crate) fn network_mismatch(list: &PeerList, network: Option<&str>) -> Option<String> {
     let ours = network?;
     let theirs = list.other_network(ours)?;
     Some(format!(

@@ -21,7 +21,7 @@ const APART: [(&str, &str); 2] = [
 const WRITERS: [&str; 5] = ["cp", "mv", "mkdir", "install", "rsync"];
 
 /// The warnings about a `coreConfig`. `mounts` are the user's own mounts that keep what is written to them.
-pub(crate) fn of_core_config(text: &str, network: &Network, mounts: &[&str]) -> Vec<String> {
+pub(crate) fn core_config_warnings(text: &str, network: &Network, mounts: &[&str]) -> Vec<String> {
     let mut names = APART
         .iter()
         .map(|(key, _)| key)
@@ -30,7 +30,7 @@ pub(crate) fn of_core_config(text: &str, network: &Network, mounts: &[&str]) -> 
     if !names.any(|name| text.contains(name)) {
         return Vec::new();
     }
-    let config = document::parse_given("coreConfig", text).unwrap_or_default();
+    let config = document::parse_untrusted("coreConfig", text).unwrap_or_default();
     let is_on = |key: &str| config.get(key).and_then(Value::as_bool) == Some(true);
     let apart = APART.into_iter().filter(|(key, _)| is_on(key)).map(|(key, effect)| {
         format!("with {key} the validator {effect}, so it takes no part in a network: remove the key")
@@ -45,35 +45,37 @@ pub(crate) fn of_core_config(text: &str, network: &Network, mounts: &[&str]) -> 
 }
 
 /// The warnings about the archives in a `captiveCoreConfig`.
-pub(crate) fn of_archives_in(text: &str) -> Vec<String> {
+pub(crate) fn captive_archive_warnings(text: &str) -> Vec<String> {
     if !text.contains("HISTORY") {
         return Vec::new();
     }
-    of_archives(&document::parse_given("the text", text).unwrap_or_default(), &[])
+    of_archives(&document::parse_untrusted("the text", text).unwrap_or_default(), &[])
 }
 
 fn of_archives(config: &Table, mounts: &[&str]) -> Vec<String> {
     let archives = config.get("HISTORY").and_then(Value::as_table).into_iter().flatten();
     let own = archives.flat_map(|(name, archive)| {
         ["get", "put", "mkdir"].into_iter().filter_map(move |key| {
-            let warning = of_command(key, archive.get(key)?.as_str()?, mounts)?;
+            let warning = command_warning(key, archive.get(key)?.as_str()?, mounts)?;
             Some(format!("HISTORY.{name}.{key}: {warning}"))
         })
     });
-    own.chain(of_validators(config)).collect::<Problems>().into_vec()
+    own.chain(validator_archive_warnings(config))
+        .collect::<Problems>()
+        .into_vec()
 }
 
 /// The warnings about the archives of the entries of `VALIDATORS`.
-pub(super) fn of_validators(config: &Table) -> impl Iterator<Item = String> {
+pub(super) fn validator_archive_warnings(config: &Table) -> impl Iterator<Item = String> {
     tables(config, "VALIDATORS").into_iter().filter_map(|entry| {
-        let warning = of_command("get", entry.get("HISTORY")?.as_str()?, &[])?;
+        let warning = command_warning("get", entry.get("HISTORY")?.as_str()?, &[])?;
         Some(format!("HISTORY of VALIDATORS {}: {warning}", entry.get("NAME")?))
     })
 }
 
 /// Whether a validator's own settings name no peer. Its colleagues count only if it trusts nobody else.
-pub(crate) fn dials_nobody(config: &ValidatorConfig) -> bool {
-    let parsed = |text: &Option<String>| document::parse_given("the text", text.as_deref()?).ok();
+pub(crate) fn has_no_configured_peers(config: &ValidatorConfig) -> bool {
+    let parsed = |text: &Option<String>| document::parse_untrusted("the text", text.as_deref()?).ok();
     let Some(quorum) = parsed(&config.quorum_set).filter(|_| config.known_peers.is_empty()) else {
         return false;
     };
@@ -87,7 +89,7 @@ pub(crate) fn dials_nobody(config: &ValidatorConfig) -> bool {
 
 /// The warning about the command `get`, `put` or `mkdir` of an archive. It does not quote the command, which may hold a
 /// token.
-pub(crate) fn of_command(key: &str, command: &str, mounts: &[&str]) -> Option<String> {
+pub(crate) fn command_warning(key: &str, command: &str, mounts: &[&str]) -> Option<String> {
     of_program(command, mounts).or_else(|| of_files(key, command))
 }
 
@@ -183,7 +185,7 @@ mod tests {
                 Some("HISTORY.a.put: only /data"),
             ),
         ] {
-            let found = of_core_config(text, &Network::parse(network), &[]);
+            let found = core_config_warnings(text, &Network::parse(network), &[]);
             assert_eq!(found.len(), usize::from(words.is_some()), "{text}");
             assert!(found.concat().contains(words.unwrap_or_default()), "{found:?}");
         }

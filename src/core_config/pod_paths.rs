@@ -59,13 +59,13 @@ pub(crate) const LOADER: &str = "loader";
 /// The variables of `spec.env` that would load the image's libraries into this program. The template prefixes their names,
 /// and the program gives them back to its children.
 pub(crate) const LOADER_ENV: [&str; 2] = ["LD_PRELOAD", "LD_AUDIT"];
-pub(crate) const FOR_CHILDREN: &str = "STELLAR_CORE_";
+pub(crate) const CHILD_ENV_PREFIX: &str = "STELLAR_CORE_";
 /// The document that the containers of a pod pass on.
 pub(crate) const HANDOVER: &str = "/tmp/.stellar-operator/handover.json";
 /// Mount path of the pod's annotations with its order, and the names of the two files.
 pub(crate) const START_DIR: &str = "/etc/stellar/start";
-pub(crate) const ORDER_FILE: &str = "order.json";
-pub(crate) const ORDER_PEERS_FILE: &str = "peers.json";
+pub(crate) const PERMIT_FILE: &str = "order.json";
+pub(crate) const PERMIT_PEERS_FILE: &str = "peers.json";
 /// Files there with the pod's uid, and its annotations [`labels::VOLUME`] and [`labels::EMPTY_DATABASE`]. The user's
 /// environment could replace a variable.
 pub(crate) const UID_FILE: &str = "uid";
@@ -73,7 +73,7 @@ pub(crate) const VOLUME_FILE: &str = "volume";
 pub(crate) const EMPTY_DATABASE_FILE: &str = "empty-database";
 /// Files that `await-ledger` leaves beside the config: the config of a run that replaces the saved vote, and that of
 /// `stellar-core catchup`.
-pub(crate) const FORGET_CONFIG: &str = "forget-vote.cfg";
+pub(crate) const FORGET_VOTE_CONFIG: &str = "forget-vote.cfg";
 pub(crate) const CATCHUP_CONFIG: &str = "catchup.cfg";
 /// Environment variables of `await-ledger`: the annotation [`labels::VOLUME`], and the pod's uid.
 pub(crate) const VOLUME_ENV: &str = "STELLAR_VOLUME";
@@ -110,7 +110,7 @@ pub const QUORUM_FLAG: &str = "--quorum-set";
 /// The exit code of `render-config` with the flag [`ONLY_KEY_FLAG`] alone (`EX_TEMPFAIL` of `sysexits.h`).
 pub const KEY_REPORTED: u8 = 75;
 /// The exit code with which a container keeps its pod from starting (`EX_CONFIG`). Its message says why.
-pub(crate) const HELD: u8 = 78;
+pub(crate) const BLOCKED_EXIT_CODE: u8 = 78;
 /// Environment variable of `render-config` with the pod's IP (`status.podIP`), to keep the validator out of its own
 /// list of peers.
 pub const POD_IP_ENV: &str = "POD_IP";

@@ -8,7 +8,7 @@ use super::render::peers_key;
 use super::{ConfigError, Seed, address, archives, document};
 use crate::crd::{HistoryCommands, PeersAs};
 use crate::ledger::Ledger;
-use crate::ledger::start::{Order, Role, Source};
+use crate::ledger::start::{Role, Source, StartPermit};
 use crate::peers::{NodeId, PeerList};
 
 /// Ledgers of a checkpoint. The 8 of accelerated time divide it.
@@ -19,9 +19,9 @@ const FROM_PEERS: u32 = 90;
 
 /// A config that `render-config` wrote.
 #[derive(Clone)]
-pub(crate) struct Rendered(Table);
+pub(crate) struct RenderedConfig(Table);
 
-impl Rendered {
+impl RenderedConfig {
     pub(crate) fn parse(text: &str) -> Result<Self, ConfigError> {
         document::parse("the config", text).map(Self)
     }
@@ -45,12 +45,12 @@ impl Rendered {
     }
 
     pub(crate) fn publishes_to_volume(&self) -> bool {
-        archives::has_volume(&self.0)
+        archives::has_volume_archive(&self.0)
     }
 
     /// The archives that it writes by the user's commands, each with its name.
     pub(crate) fn external_archives(&self) -> impl Iterator<Item = (String, HistoryCommands)> {
-        archives::external(&self.0)
+        archives::external_archives(&self.0)
     }
 
     fn seed_and_alias(&self) -> (&str, &str) {
@@ -62,7 +62,7 @@ impl Rendered {
     pub(crate) fn add_peers(&mut self, list: &PeerList, node: &NodeId, peers_as: PeersAs) {
         let listed = list.others(node).filter_map(|member| member.address.as_deref());
         let usable = listed.filter(|listed| address::problem(listed).is_none());
-        self.extend(peers_key(peers_as), usable.map(address::absolute));
+        self.extend(peers_key(peers_as), usable.map(address::to_absolute));
     }
 
     /// Makes the validator trust only this key. `[QUORUM_SET]` takes precedence over `[[VALIDATORS]]`.
@@ -88,7 +88,7 @@ impl Rendered {
     /// stellar-core restores its last messages at each start (`HerderImpl::restoreSCPState`) and keeps one record for
     /// each ledger. Under the seed `stranger` it ignores them, and its first own vote overwrites that record. It has no
     /// peers and needs the vote of `absent`.
-    pub(crate) fn forgetting_its_vote(&self, stranger: &Seed, absent: &Seed) -> Self {
+    pub(crate) fn for_forgetting_vote(&self, stranger: &Seed, absent: &Seed) -> Self {
         let mut config = self.clone();
         config.set("NODE_SEED", format!("{}{}", stranger.expose(), self.seed_and_alias().1));
         config.trust_only(absent.public_key());
@@ -103,7 +103,7 @@ impl Rendered {
     /// A halted network closes no further checkpoint, for which a running stellar-core would wait. And peers send their
     /// oldest 100 slots, so stellar-core 27 can latch onto one that is too far below the present slot to hear that. It then
     /// advances one slot in 35 s (`HerderImpl::sendSCPStateToPeer`, `recvSCPEnvelope`, `herderOutOfSync`).
-    pub(crate) fn catchup(&self, order: &Order, cluster_domain: &str) -> Option<(String, Self)> {
+    pub(crate) fn catchup(&self, order: &StartPermit, cluster_domain: &str) -> Option<(String, Self)> {
         let own = order.ledger?;
         let (newest, config) = match &order.role {
             Role::Restore(_) => return None,
@@ -118,16 +118,19 @@ impl Rendered {
                     ledger: Some(newest), ..
                 },
             ) => (*newest, self.catching_up_with(source, cluster_domain)),
-            _ => (order.reached.filter(|reached| is_far(own, *reached))?, self.clone()),
+            _ => (
+                order.reached.filter(|reached| is_too_far_behind(own, *reached))?,
+                self.clone(),
+            ),
         };
         let is_complete = self.0.get("CATCHUP_COMPLETE").and_then(Value::as_bool) == Some(true);
         Some((catchup_target(own, newest, is_complete)?, config))
     }
 
     /// The argument and the config of the `stellar-core catchup` to a checkpoint of the archive on the volume.
-    pub(crate) fn restoring(&self, checkpoint: u32) -> (String, Self) {
+    pub(crate) fn restore_from_volume(&self, checkpoint: u32) -> (String, Self) {
         let mut config = self.clone();
-        archives::read_only_from_volume(&mut config.0);
+        archives::catch_up_from_volume(&mut config.0);
         (target_at(checkpoint, false), config)
     }
 
@@ -135,14 +138,14 @@ impl Rendered {
     ///
     /// stellar-core would publish each checkpoint that it replays, and set the archive's state back meanwhile. So it may
     /// publish only if the volume has begun that very checkpoint: its files must be completed, as in [`target_at`].
-    pub(crate) fn restoring_from(&self, archive: &str, own: u32, checkpoint: u32) -> (String, Self) {
+    pub(crate) fn restore_from_external(&self, archive: &str, own: u32, checkpoint: u32) -> (String, Self) {
         let is_accelerated = self
             .0
             .get("ARTIFICIALLY_ACCELERATE_TIME_FOR_TESTING")
             .and_then(Value::as_bool);
         let length = if is_accelerated == Some(true) { 8 } else { CHECKPOINT };
         let mut config = self.clone();
-        archives::read_only_from_own(&mut config.0, archive, checkpoint.saturating_sub(own) <= length);
+        archives::catch_up_from_external(&mut config.0, archive, checkpoint.saturating_sub(own) <= length);
         (target_at(checkpoint, false), config)
     }
 
@@ -150,7 +153,7 @@ impl Rendered {
     fn catching_up_with(&self, source: &Source, cluster_domain: &str) -> Self {
         let mut config = self.clone();
         if let Some(port) = source.history {
-            archives::read_only_from(&mut config.0, &source.node, port, cluster_domain);
+            archives::catch_up_from_member(&mut config.0, &source.node, port, cluster_domain);
         }
         config
     }
@@ -184,14 +187,14 @@ fn named(set: &Value, names: &mut Vec<String>) {
 }
 
 /// Whether its peers cannot bring a validator to the newest ledger.
-pub(crate) fn is_far(own: Ledger, newest: u32) -> bool {
+pub(crate) fn is_too_far_behind(own: Ledger, newest: u32) -> bool {
     newest.saturating_sub(own.number) > FROM_PEERS
 }
 
 /// The argument of `stellar-core catchup` for the last checkpoint; `None` if the peers are enough.
 fn catchup_target(own: Ledger, newest: u32, is_complete: bool) -> Option<String> {
     let checkpoint = (newest.saturating_add(1) / CHECKPOINT * CHECKPOINT).checked_sub(1)?;
-    let is_far = own.is_genesis() || is_far(own, newest);
+    let is_far = own.is_genesis() || is_too_far_behind(own, newest);
     (is_far && own.number < checkpoint).then(|| target_at(checkpoint, is_complete))
 }
 
@@ -214,9 +217,10 @@ mod tests {
 
     #[test]
     fn a_restore_publishes_no_checkpoint_before_the_last() {
-        let config = Rendered::parse("[HISTORY.own]\nget='own'\nput='put'\n[HISTORY.other]\nget='other'").unwrap();
+        let config =
+            RenderedConfig::parse("[HISTORY.own]\nget='own'\nput='put'\n[HISTORY.other]\nget='other'").unwrap();
         for (own, checkpoint, publishes) in [(1, 63, true), (63, 127, true), (62, 127, false), (1, 127, false)] {
-            let text = config.restoring_from("own", own, checkpoint).1.text();
+            let text = config.restore_from_external("own", own, checkpoint).1.text();
             assert_eq!(
                 ["newest", "other", "put"].map(|word| text.contains(word)),
                 [true, false, publishes],
@@ -226,11 +230,11 @@ mod tests {
     }
 
     fn seed(byte: u8) -> Seed {
-        Seed::of_bytes([byte; 32]).unwrap()
+        Seed::from_bytes([byte; 32]).unwrap()
     }
 
     /// A config of validator 1 whose quorum set gives a name that another key uses.
-    fn rendered() -> Rendered {
+    fn rendered() -> RenderedConfig {
         let [a, b, c, d] = [1, 2, 3, 4].map(|byte| seed(byte).public_key().to_owned());
         let text = format!(
             "NODE_SEED=\"{} self\"\nNODE_IS_VALIDATOR=true\nPREFERRED_PEER_KEYS=[\"$two\"]\n\
@@ -238,13 +242,13 @@ mod tests {
              [HISTORY.peers]\nget=\"curl {{0}} {{1}}\"\n[HISTORY.volume]\nget=\"cp {{0}} {{1}}\"\nput=\"cp {{0}} {{1}}\"\n",
             seed(1).expose()
         );
-        let config = Rendered::parse(&text).unwrap();
+        let config = RenderedConfig::parse(&text).unwrap();
         assert_eq!(config.seed().unwrap().public_key(), a);
         config
     }
 
-    fn problems(config: &Rendered) -> Vec<String> {
-        let config = Rendered::parse(&config.text()).unwrap();
+    fn problems(config: &RenderedConfig) -> Vec<String> {
+        let config = RenderedConfig::parse(&config.text()).unwrap();
         check_document(&config.0, Some(config.seed().unwrap().public_key()), Keys::Listed).into_vec()
     }
 
@@ -259,7 +263,7 @@ mod tests {
 
     #[test]
     fn the_run_that_forgets_a_vote_has_no_seed_of_a_validator() {
-        let config = rendered().forgetting_its_vote(&seed(8), &seed(9));
+        let config = rendered().for_forgetting_vote(&seed(8), &seed(9));
         assert_eq!(problems(&config), [] as [&str; 0]);
         assert!(!config.text().contains(seed(1).expose()));
         assert_eq!(config.seed().unwrap().public_key(), seed(8).public_key());

@@ -8,11 +8,11 @@ use std::net::Ipv4Addr;
 
 use toml::{Table, Value};
 
-use super::address::{self, absolute, normal_form};
-pub(crate) use super::archives::Members;
-use super::check::{check_document, set_postgres};
+use super::address::{self, normal_form, to_absolute};
+pub(crate) use super::archives::PeerArchives;
+use super::check::{check_document, set_postgres_placeholder};
 use super::document::substitute;
-use super::quorum::{for_member, listed_members, mentions};
+use super::quorum::{config_for_member, contains_string, representative_members};
 use super::{ConfigError, GroupArchives, Keys, Seed, archives, config_of, document, publishes};
 use crate::crd::{Network, PeersAs, Publish, ValidatorConfig};
 use crate::labels;
@@ -65,14 +65,18 @@ pub struct Sources<'a> {
 /// entry is dropped, and `$self` becomes an alias of the seed if it is used. Fails if stellar-core would refuse the
 /// result; no error contains the seed.
 pub fn render(sources: &Sources<'_>, seed: &Seed) -> Result<String, ConfigError> {
-    render_with(sources, Members::Listed(sources.node, sources.list), seed)
+    render_with(sources, PeerArchives::Listed(sources.node, sources.list), seed)
 }
 
 /// Like [`render`], with a choice of how the archives of the group are read.
-pub(crate) fn render_with(sources: &Sources<'_>, members: Members<'_>, seed: &Seed) -> Result<String, ConfigError> {
+pub(crate) fn render_with(
+    sources: &Sources<'_>,
+    members: PeerArchives<'_>,
+    seed: &Seed,
+) -> Result<String, ConfigError> {
     let own = seed.public_key();
     let mut config = compose(sources, members, Some(own))?;
-    let alias = if mentions(&config, "$self") { " self" } else { "" };
+    let alias = if contains_string(&config, "$self") { " self" } else { "" };
     config.insert(
         "NODE_SEED".to_owned(),
         Value::String(format!("{}{alias}", seed.expose())),
@@ -84,19 +88,19 @@ pub(crate) fn render_with(sources: &Sources<'_>, members: Members<'_>, seed: &Se
 /// The same file without `NODE_SEED`, for readers without access to the seed. Without the public key, the validator's
 /// own `[[VALIDATORS]]` entry stays in it.
 pub fn preview(sources: &Sources<'_>, public_key: Option<&str>) -> Result<String, ConfigError> {
-    preview_with(sources, Members::Listed(sources.node, sources.list), public_key)
+    preview_with(sources, PeerArchives::Listed(sources.node, sources.list), public_key)
 }
 
 /// Like [`preview`], with a choice of how the archives of the group are read.
 pub(crate) fn preview_with(
     sources: &Sources<'_>,
-    members: Members<'_>,
+    members: PeerArchives<'_>,
     public_key: Option<&str>,
 ) -> Result<String, ConfigError> {
     let mut config = compose(sources, members, public_key)?;
     let withheld = matches!(sources.database, Database::Withheld);
     if withheld {
-        set_postgres(&mut config);
+        set_postgres_placeholder(&mut config);
     }
     checked(&config, public_key, sources.keys)?;
     if withheld {
@@ -127,7 +131,7 @@ pub fn problems_as_listed(config: &ValidatorConfig, network: &str, version: &str
         keys: Keys::of(version),
         archives: (publishes(config, &Network::parse(network)) == Publish::Volume).then_some(archives::IN_POD),
     };
-    let refused = listed_members(&document, name).find_map(|key| match preview(&sources, Some(key)) {
+    let refused = representative_members(&document, name).find_map(|key| match preview(&sources, Some(key)) {
         Err(ConfigError::Refused(problems)) => Some(problems),
         Ok(_) | Err(_) => None,
     });
@@ -135,10 +139,10 @@ pub fn problems_as_listed(config: &ValidatorConfig, network: &str, version: &str
 }
 
 /// Builds everything except the seed.
-fn compose(sources: &Sources<'_>, members: Members<'_>, own: Option<&str>) -> Result<Table, ConfigError> {
+fn compose(sources: &Sources<'_>, members: PeerArchives<'_>, own: Option<&str>) -> Result<Table, ConfigError> {
     let mut config = document::parse("the base config", sources.base)?;
     if let Some(own) = own {
-        config = for_member(&config, own);
+        config = config_for_member(&config, own);
     }
     let peers_key = peers_key(sources.peers_as);
     let mut problems: Vec<String> = ["NODE_SEED", labels::KNOWN_PEERS, peers_key]
@@ -161,7 +165,7 @@ fn compose(sources: &Sources<'_>, members: Members<'_>, own: Option<&str>) -> Re
         return Err(ConfigError::Refused(problems));
     }
     if let Some(group) = sources.archives {
-        archives::add_of_group(&mut config, group, members);
+        archives::add_group_archives(&mut config, group, members);
     }
     if !peers.is_empty() {
         let peers = peers.into_iter().map(Value::String).collect();
@@ -178,7 +182,7 @@ fn compose(sources: &Sources<'_>, members: Members<'_>, own: Option<&str>) -> Re
 
 fn checked(config: &Table, own: Option<&str>, keys: Keys) -> Result<(), ConfigError> {
     let mut problems = check_document(config, own, keys).into_vec();
-    problems.extend(archives::none_readable(config).map(str::to_owned));
+    problems.extend(archives::no_readable_archive_problem(config).map(str::to_owned));
     if problems.is_empty() {
         Ok(())
     } else {
@@ -233,7 +237,7 @@ fn known_peers(sources: &Sources<'_>) -> Vec<String> {
         .filter_map(|member| member.address.as_ref())
         // stellar-core would fail on an unreadable address.
         .filter(|address| address::problem(address).is_none())
-        .map(|address| absolute(address));
+        .map(|address| to_absolute(address));
     let mut peers: Vec<String> = sources
         .own_peers
         .iter()

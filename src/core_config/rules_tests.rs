@@ -265,7 +265,7 @@ fn what_no_stellar_core_takes_is_refused_before_it_costs_anything() {
         ("keys", keys),
         ("characters", path),
     ] {
-        let error = document::parse_given("coreConfig", &text).unwrap_err();
+        let error = document::parse_untrusted("coreConfig", &text).unwrap_err();
         assert!(matches!(error, ConfigError::TooLarge { .. }), "{what}: {error}");
         assert!(error.to_string().contains(what), "{what}: {error}");
     }

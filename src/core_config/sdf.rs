@@ -30,7 +30,7 @@ const MARKS: [(&str, [&str; 7]); 3] = [
 ];
 
 /// The problem of a text that names, outside of comments, what SDF runs for another network.
-pub(crate) fn of_other_network(text: &str, network: &Network) -> Option<String> {
+pub(crate) fn wrong_network_problem(text: &str, network: &Network) -> Option<String> {
     if !may_have_a_mark(text) {
         return None;
     }
@@ -64,7 +64,7 @@ mod tests {
     fn each_mark_is_found_on_another_network_only() {
         for (own, marks) in MARKS {
             for text in marks.map(|mark| format!("Größe = '{mark}'")) {
-                let is_found = |network| of_other_network(&text, &Network::parse(network)).is_some();
+                let is_found = |network| wrong_network_problem(&text, &Network::parse(network)).is_some();
                 assert_eq!([own, "Ours ; 2026"].map(is_found), [false, true], "{text}");
             }
         }

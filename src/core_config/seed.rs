@@ -57,14 +57,14 @@ impl Seed {
     }
 
     /// The seed that consists of these bytes.
-    pub(crate) fn of_bytes(bytes: [u8; 32]) -> Result<Self, ConfigError> {
+    pub(crate) fn from_bytes(bytes: [u8; 32]) -> Result<Self, ConfigError> {
         Self::parse(PrivateKey(bytes).as_unredacted().to_string().as_str())
     }
 
     pub(crate) fn random() -> Result<Self, ConfigError> {
         let bytes = ring::rand::generate(&ring::rand::SystemRandom::new());
         let bytes = bytes.map_err(|_| ConfigError::Seed("the system gives no random bytes"))?;
-        Self::of_bytes(bytes.expose())
+        Self::from_bytes(bytes.expose())
     }
 
     pub fn public_key(&self) -> &str {
@@ -72,8 +72,8 @@ impl Seed {
     }
 
     /// The seed of a network's root account, which follows from its passphrase (`startNewLedger` in stellar-core).
-    pub(crate) fn of_root(network: &Network) -> Result<Self, ConfigError> {
-        Self::of_bytes(digest::sha256(network.passphrase().as_bytes()))
+    pub(crate) fn for_root_account(network: &Network) -> Result<Self, ConfigError> {
+        Self::from_bytes(digest::sha256(network.passphrase().as_bytes()))
     }
 
     /// The seed itself, only for a file or a pipe of its owner.
@@ -114,7 +114,7 @@ mod tests {
 
     #[test]
     fn a_seed_is_read_as_people_save_it() {
-        let seed = Seed::of_bytes(bytes(SECRET)).unwrap();
+        let seed = Seed::from_bytes(bytes(SECRET)).unwrap();
         let parse = |form: &str| Seed::parse(&form.replace('S', seed.expose()));
         for form in [
             "S self",

@@ -18,9 +18,9 @@ pub(crate) struct TestingKeys([bool; 2]);
 
 impl TestingKeys {
     /// Those of a `coreConfig` or a `captiveCoreConfig`.
-    pub(crate) fn of(text: Option<&str>) -> Self {
+    pub(crate) fn from_config(text: Option<&str>) -> Self {
         let text = text.filter(|text| text.contains("TESTING"));
-        let config = text.and_then(|text| document::parse_given("the text", text).ok());
+        let config = text.and_then(|text| document::parse_untrusted("the text", text).ok());
         let config = config.unwrap_or_default();
         Self(NAMES.map(|name| config.get(name).and_then(Value::as_bool) == Some(true)))
     }
@@ -30,7 +30,7 @@ impl TestingKeys {
     }
 
     /// The lines of these that differ from `other`.
-    pub(crate) fn unlike(self, other: Self) -> String {
+    pub(crate) fn describe_differences(self, other: Self) -> String {
         let keys = NAMES.iter().zip(self.0).zip(other.0);
         let lines = keys
             .filter(|((_, own), other)| own != other)

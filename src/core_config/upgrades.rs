@@ -5,7 +5,7 @@
 
 use std::ops::RangeInclusive;
 
-use super::version::{Release, protocol_of};
+use super::version::{Release, supported_protocol};
 
 /// Releases with the same ranges, up to the next series.
 #[derive(Debug, PartialEq, Eq)]
@@ -53,7 +53,7 @@ const UNKNOWN: Release = Release::new(29, 0, 0);
 
 impl Series {
     fn of(version: &str) -> Option<&'static Self> {
-        let release = Release::of(version).filter(|release| *release < UNKNOWN)?;
+        let release = Release::from_tag(version).filter(|release| *release < UNKNOWN)?;
         SERIES.iter().rfind(|series| series.first <= release)
     }
 
@@ -87,10 +87,10 @@ impl Series {
 
 /// The warning about an upgrade that cannot roll, cannot be taken back, or cannot be judged. The arguments are image tags.
 pub(crate) fn warning(was: &str, new: &str) -> Option<String> {
-    let (before, after) = Release::of(was).zip(Release::of(new))?;
+    let (before, after) = Release::from_tag(was).zip(Release::from_tag(new))?;
     let Some(to) = Series::of(new) else {
         // A date is no release.
-        let is_unknown = after >= UNKNOWN && after > before && protocol_of(new).is_some();
+        let is_unknown = after >= UNKNOWN && after > before && supported_protocol(new).is_some();
         return of_unknown(was, new).filter(|_| is_unknown);
     };
     let from = Series::of(was)?;

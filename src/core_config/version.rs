@@ -24,7 +24,7 @@ pub enum Keys {
 impl Keys {
     /// The keys of a stellar-core with this image tag.
     pub fn of(version: &str) -> Self {
-        match Release::of(version) {
+        match Release::from_tag(version) {
             None => Self::PerhapsMore,
             // The numbers of another image: no network runs a stellar-core that old.
             Some(release) if keys::releases().first().is_some_and(|first| release < *first) => Self::PerhapsMore,
@@ -38,17 +38,17 @@ impl Keys {
 
     /// Whether this version knows the key; `None` if unknown.
     pub fn knows(self, key: &str) -> Option<bool> {
-        match (self, keys::judge(key, self)) {
+        match (self, keys::key_support(key, self)) {
             (Self::Listed | Self::PerhapsMore, _) => None,
-            (_, keys::Judgement::Known(_)) => Some(true),
-            (_, keys::Judgement::Gone(_)) => Some(false),
-            (_, _) => self.are_listed().then_some(false),
+            (_, keys::KeySupport::Known(_)) => Some(true),
+            (_, keys::KeySupport::RemovedIn(_)) => Some(false),
+            (_, _) => self.is_fully_known().then_some(false),
         }
     }
 
     /// Whether this version certainly does not know a key that is not listed for it. That is uncertain if the release
     /// is newer than all listed releases of its series.
-    pub(super) fn are_listed(self) -> bool {
+    pub(super) fn is_fully_known(self) -> bool {
         match self {
             Self::Listed => true,
             Self::PerhapsMore => false,
@@ -71,7 +71,7 @@ impl Keys {
     }
 
     /// Whether the version is certainly before this release.
-    pub(super) fn are_before(self, release: Release) -> bool {
+    pub(super) fn is_before(self, release: Release) -> bool {
         matches!(self, Self::Of { release: own, .. } if own < release)
     }
 }
@@ -95,7 +95,7 @@ impl Release {
         Self([major, minor, patch])
     }
 
-    pub(super) fn of(tag: &str) -> Option<Self> {
+    pub(super) fn from_tag(tag: &str) -> Option<Self> {
         let mut numbers = [u32::MAX; 3];
         for (number, given) in numbers.iter_mut().zip(release(tag)?) {
             *number = given;
@@ -125,8 +125,8 @@ impl fmt::Display for Release {
 
 /// The newest protocol of a stellar-core, Horizon or Stellar RPC with this image tag. Earlier numbers than 19, and dates,
 /// are those of something else.
-pub(crate) fn protocol_of(tag: &str) -> Option<u32> {
-    Some(Release::of(tag)?.major()).filter(|major| (19..100).contains(major))
+pub(crate) fn supported_protocol(tag: &str) -> Option<u32> {
+    Some(Release::from_tag(tag)?.major()).filter(|major| (19..100).contains(major))
 }
 
 /// The version numbers at the start of an image tag such as `26.0.1-3109.e78c97ed0.jammy`, `v26.0.0rc1` or
@@ -191,13 +191,13 @@ mod tests {
             ("26", "26"),
             ("26.1", "26.1"),
         ] {
-            assert_eq!(Release::of(tag).unwrap().to_string(), text);
+            assert_eq!(Release::from_tag(tag).unwrap().to_string(), text);
         }
         assert!(
             ["", "latest", "26.x", "4294967296.0.0"]
                 .iter()
-                .all(|tag| Release::of(tag).is_none())
+                .all(|tag| Release::from_tag(tag).is_none())
         );
-        assert!(Release::of("26") > Release::of("26.9.9"));
+        assert!(Release::from_tag("26") > Release::from_tag("26.9.9"));
     }
 }

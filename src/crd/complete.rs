@@ -16,8 +16,8 @@ use serde_json::Value;
 
 use super::status::readable;
 use super::{
-    BackupConfig, BackupStatus, LEAST_KEPT_LEDGERS, LedgerStatus, MOST_VOLUMES, Mount, OrganisationStatus,
-    RecoveryStatus, RestoreStatus, StellarNode, Upgrades, volumes,
+    BackupConfig, BackupStatus, LedgerStatus, MAX_VOLUMES, MIN_KEPT_LEDGERS, Mount, OrganisationStatus, RecoveryStatus,
+    RestoreStatus, StellarNode, Upgrades, volumes,
 };
 
 /// A StellarNode with every field of its definition. Use it with `Api<CompleteNode>`: a `replace` drops nothing.
@@ -62,7 +62,7 @@ pub struct AddedSpec {
     pub(crate) volumes: Vec<Value>,
     /// Where the main container mounts those volumes. A validator's container new-db mounts them too.
     #[serde(default, deserialize_with = "readable", skip_serializing_if = "Vec::is_empty")]
-    #[schemars(length(max = MOST_VOLUMES))]
+    #[schemars(length(max = MAX_VOLUMES))]
     pub(crate) volume_mounts: Vec<Mount>,
 }
 
@@ -96,7 +96,7 @@ pub struct AddedValidatorConfig {
 pub(crate) struct AddedHistory {
     /// With publish: Volume, how many of the newest ledgers the archive keeps. Older checkpoints are deleted for good, and a node that was away for longer needs an empty volume. Default: nothing is deleted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schemars(range(min = LEAST_KEPT_LEDGERS), extend("format" = "int32"))]
+    #[schemars(range(min = MIN_KEPT_LEDGERS), extend("format" = "int32"))]
     pub(crate) keep_ledgers: Option<u32>,
     /// With publish: Volume on a private network, an object store that gets a copy of each checkpoint. The network can be restored from it alone.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -160,7 +160,7 @@ impl From<StellarNode> for CompleteNode {
 }
 
 /// Reads an object as `Base`, and the fields that this lacks.
-pub(crate) fn read_both<'de, D: Deserializer<'de>, Base: DeserializeOwned>(
+pub(crate) fn deserialize_with_added_fields<'de, D: Deserializer<'de>, Base: DeserializeOwned>(
     from: D,
 ) -> Result<(Base, AddedFields), D::Error> {
     let object = Value::deserialize(from)?;
@@ -170,7 +170,7 @@ pub(crate) fn read_both<'de, D: Deserializer<'de>, Base: DeserializeOwned>(
 
 impl<'de> Deserialize<'de> for CompleteNode {
     fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
-        let (base, added) = read_both(from)?;
+        let (base, added) = deserialize_with_added_fields(from)?;
         Ok(Self { base, added })
     }
 }

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 /// The least `keepLedgers`. A catch-up needs its first checkpoint until it ends, and a network can close a ledger each
 /// second.
-pub(crate) const LEAST_KEPT_LEDGERS: u32 = 1000;
+pub(crate) const MIN_KEPT_LEDGERS: u32 = 1000;
 
 /// Where a validator publishes history, and how.
 #[derive(Clone, Debug, Deserialize, Serialize, KubeSchema, PartialEq, Eq)]

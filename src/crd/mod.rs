@@ -32,7 +32,7 @@ pub(crate) use backup::{BackupConfig, BackupStatus, BackupUrl, RestoreStatus};
 pub use complete::{AddedFields, AddedSpec, AddedStatus, AddedValidatorConfig, CompleteNode, Lenient};
 pub use core::{DatabaseConfig, PeersAs, SecretKeyRef};
 pub use exclusive::SeedSource;
-pub(crate) use history::LEAST_KEPT_LEDGERS;
+pub(crate) use history::MIN_KEPT_LEDGERS;
 pub use history::{HistoryCommands, HistoryConfig, Publish};
 pub use horizon_rpc::{HorizonConfig, SorobanConfig};
 pub use network::Network;
@@ -48,7 +48,7 @@ pub use types::{
     default_peer_port,
 };
 pub use upgrades::{LedgerStatus, Protocol, Upgrades};
-pub(crate) use volumes::{MOST_VOLUMES, Mount};
+pub(crate) use volumes::{MAX_VOLUMES, Mount};
 
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::{
     CustomResourceDefinition, JSON, JSONSchemaProps,

@@ -82,7 +82,7 @@ impl Upgrades {
     }
 
     /// The message about a protocol below that of the ledger.
-    pub(crate) fn downgrade(wanted: u32, ledger: u32) -> String {
+    pub(crate) fn downgrade_message(wanted: u32, ledger: u32) -> String {
         format!("the ledger has protocol {ledger} and cannot go back to {wanted}: write {ledger} or more")
     }
 }

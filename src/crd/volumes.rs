@@ -4,7 +4,7 @@ use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::{Deserialize, Serialize};
 
 /// Most volumes of a spec, and most mounts.
-pub(crate) const MOST_VOLUMES: usize = 32;
+pub(crate) const MAX_VOLUMES: usize = 32;
 
 /// Where a container mounts a volume.
 #[derive(Clone, Debug, Deserialize, Serialize, JsonSchema, PartialEq)]
@@ -26,7 +26,7 @@ pub(crate) struct Mount {
 pub(super) fn schema(_: &mut SchemaGenerator) -> Schema {
     json_schema!({
         "type": "array",
-        "maxItems": MOST_VOLUMES,
+        "maxItems": MAX_VOLUMES,
         "items": {
             "type": "object",
             "description": "A volume, as in a pod's spec.",

@@ -56,7 +56,7 @@ impl ApiError {
 }
 
 /// Whether a watch needs a right that is missing.
-pub(crate) fn is_refused(error: &watcher::Error) -> bool {
+pub(crate) fn is_watch_forbidden(error: &watcher::Error) -> bool {
     let (watcher::Error::InitialListFailed(error) | watcher::Error::WatchStartFailed(error)) = error else {
         return false;
     };
@@ -76,7 +76,7 @@ pub const PART: u32 = 16;
 const WATCH_SECONDS: u32 = 600;
 
 /// The parameters of every watch. kube reconnects a watch that is silent for 5 s longer than [`WATCH_SECONDS`].
-pub(crate) fn watched() -> watcher::Config {
+pub(crate) fn watch_config() -> watcher::Config {
     watcher::Config::default().page_size(PART).timeout(WATCH_SECONDS)
 }
 
@@ -89,18 +89,18 @@ pub async fn deadline<T>(call: impl Future<Output = kube::Result<T>>) -> Result<
 }
 
 /// A merge patch or a JSON patch by this manager.
-pub(crate) fn merge(manager: &str) -> PatchParams {
+pub(crate) fn patch_params(manager: &str) -> PatchParams {
     PatchParams {
         field_manager: Some(manager.to_owned()),
         ..PatchParams::default()
     }
 }
 
-pub(crate) fn server_side(manager: &str) -> PatchParams {
+pub(crate) fn apply_params(manager: &str) -> PatchParams {
     PatchParams::apply(manager).force()
 }
 
-pub(crate) fn created_by(manager: &str) -> PostParams {
+pub(crate) fn create_params(manager: &str) -> PostParams {
     PostParams {
         field_manager: Some(manager.to_owned()),
         ..PostParams::default()
@@ -108,7 +108,7 @@ pub(crate) fn created_by(manager: &str) -> PostParams {
 }
 
 /// What a write onto just this version of an object has to name.
-pub(crate) fn as_read(object: &impl Resource) -> Preconditions {
+pub(crate) fn preconditions_for(object: &impl Resource) -> Preconditions {
     Preconditions {
         uid: object.meta().uid.clone(),
         resource_version: object.meta().resource_version.clone(),
@@ -116,7 +116,7 @@ pub(crate) fn as_read(object: &impl Resource) -> Preconditions {
 }
 
 /// A delete of just this object.
-pub(crate) fn only_uid(uid: &str) -> DeleteParams {
+pub(crate) fn delete_params_for_uid(uid: &str) -> DeleteParams {
     DeleteParams {
         preconditions: Some(Preconditions {
             uid: Some(uid.to_owned()),

@@ -17,7 +17,7 @@ use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 use tracing::debug;
 
-use super::api::{deadline, is_refused, watched};
+use super::api::{deadline, is_watch_forbidden, watch_config};
 
 /// How long a loop may rest without a change. Only a defect or a lost event makes a difference after that.
 pub const LONGEST_REST: Duration = Duration::from_secs(600);
@@ -74,7 +74,7 @@ where
     let by_name = format!("metadata.name={name}");
     loop {
         wait_until_allowed(&api, &name, &ListParams::default().fields(&by_name)).await;
-        let mut events = pin!(watcher(api.clone(), watched().fields(&by_name)).default_backoff());
+        let mut events = pin!(watcher(api.clone(), watch_config().fields(&by_name)).default_backoff());
         let mut works = false;
         while let Some(event) = events.next().await {
             match event {
@@ -82,7 +82,7 @@ where
                     working.send_modify(|working| *working += usize::from(!works));
                     works = true;
                 }
-                Err(error) if is_refused(&error) => break,
+                Err(error) if is_watch_forbidden(&error) => break,
                 // After any other error the watch continues where it was, or lists the object again.
                 Ok(Event::Init | Event::InitApply(_)) | Err(_) => {}
             }
@@ -117,7 +117,7 @@ mod tests {
     use tokio::time::Instant;
 
     use super::*;
-    use crate::kubernetes::played::{api_server, refusing};
+    use crate::kubernetes::mock::{api_server, refusing};
 
     const POLL: Duration = Duration::from_secs(3);
 

@@ -96,7 +96,7 @@ pub fn parse_port(text: &str) -> Option<u16> {
 }
 
 /// The field and the value of one of the `labels` or `annotations` of a StatefulSet, or else of its pod template.
-pub(crate) fn setting<'a>(object: &'a Json<'a>, kind: &str, name: &str) -> Option<(String, &'a str)> {
+pub(crate) fn find_metadata_value<'a>(object: &'a Json<'a>, kind: &str, name: &str) -> Option<(String, &'a str)> {
     let mut places = [("", object), ("spec.template.", &object["spec"]["template"])].into_iter();
     places.find_map(|(path, place)| {
         let value = place["metadata"][kind][name].as_str()?;
@@ -113,14 +113,14 @@ pub(crate) fn containers<'a>(set: &'a Json<'a>) -> impl Iterator<Item = Containe
 }
 
 /// The container that the annotation of a user's StatefulSet names, else the one that [`find`] picks.
-pub(crate) fn of_set<'a>(set: &'a Json<'a>) -> Result<Container<'a>, FieldError> {
-    if let Some((field, name)) = setting(set, "annotations", labels::CORE_CONTAINER_NAME) {
+pub(crate) fn find_in_stateful_set<'a>(set: &'a Json<'a>) -> Result<Container<'a>, FieldError> {
+    if let Some((field, name)) = find_metadata_value(set, "annotations", labels::CORE_CONTAINER_NAME) {
         let message = || format!("the pod has no container {name:?}: write the name of the one that runs stellar-core");
         return containers(set)
             .find(|one| one.name() == name)
             .ok_or_else(|| FieldError::invalid(field, message()));
     }
-    let dialled = setting(set, "annotations", labels::PEER_PORT).and_then(|(_, text)| parse_port(text));
+    let dialled = find_metadata_value(set, "annotations", labels::PEER_PORT).and_then(|(_, text)| parse_port(text));
     find(&containers(set), || dialled.unwrap_or(DEFAULT_PEER_PORT)).ok_or_else(|| {
         let message = format!(
             "no container is known as stellar-core: name it in the annotation {}",
@@ -136,7 +136,7 @@ pub(crate) struct CorePort {
     pub(crate) field: String,
     pub(crate) number: u16,
     /// The warning, if the declared ports leave room for another number.
-    pub(crate) doubt: Option<String>,
+    pub(crate) warning: Option<String>,
 }
 
 /// The peer port and the command port of a user's StatefulSet.
@@ -171,7 +171,7 @@ const COMMAND: Signs = Signs {
 
 impl Signs {
     fn find(&self, set: &Json<'_>, core: Container<'_>, taken: Option<u16>) -> Result<CorePort, FieldError> {
-        if let Some((field, text)) = setting(set, "annotations", self.annotation) {
+        if let Some((field, text)) = find_metadata_value(set, "annotations", self.annotation) {
             return self.parse(field, text, None);
         }
         let free = || core.ports().filter(|port| Some(port.number) != taken.map(i64::from));
@@ -183,7 +183,7 @@ impl Signs {
             return Ok(CorePort {
                 field,
                 number: self.default,
-                doubt: None,
+                warning: None,
             });
         };
         let field = format!("{field}[{index}].containerPort");
@@ -200,7 +200,11 @@ impl Signs {
 
     fn parse(&self, field: String, text: &str, doubt: Option<String>) -> Result<CorePort, FieldError> {
         match parse_port(text) {
-            Some(number) => Ok(CorePort { field, number, doubt }),
+            Some(number) => Ok(CorePort {
+                field,
+                number,
+                warning: doubt,
+            }),
             None => Err(FieldError::invalid(
                 field,
                 format!(
@@ -269,9 +273,9 @@ mod tests {
             let pod = json!({ "containers": [{ "ports": all.collect::<Vec<_>>() }] });
             let set = json!({ "spec": { "template": { "spec": pod } } });
             let set = Json::from(&set);
-            let found = ports(&set, of_set(&set).unwrap()).map(Result::unwrap);
+            let found = ports(&set, find_in_stateful_set(&set).unwrap()).map(Result::unwrap);
             assert_eq!(
-                found.map(|port| (port.number, port.doubt.is_some())),
+                found.map(|port| (port.number, port.warning.is_some())),
                 expected,
                 "{declared:?}"
             );

@@ -2,12 +2,12 @@
 
 use serde::Serialize;
 
-use crate::util::text::{cut, plain};
+use crate::util::text::{plain, truncate};
 
 /// Longest message in characters. A message may quote the author's text, which has no limit.
-pub(crate) const LONGEST: usize = 1000;
+pub(crate) const MAX_MESSAGE_CHARS: usize = 1000;
 /// Longest path in characters. A path may hold the name of a label.
-pub(crate) const LONGEST_FIELD: usize = 400;
+pub(crate) const MAX_FIELD_CHARS: usize = 400;
 
 /// The machine-readable reason of a field error (`StatusCause`, apimachinery `meta/v1/types.go`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize)]
@@ -47,8 +47,8 @@ impl FieldError {
     fn new(reason: Reason, field: impl Into<String>, message: impl Into<String>) -> Self {
         Self {
             reason,
-            message: cut(plain(&message.into()), LONGEST),
-            field: cut(plain(&field.into()), LONGEST_FIELD),
+            message: truncate(plain(&message.into()), MAX_MESSAGE_CHARS),
+            field: truncate(plain(&field.into()), MAX_FIELD_CHARS),
         }
     }
 }

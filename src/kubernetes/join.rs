@@ -13,7 +13,7 @@ use crate::labels;
 use crate::util::digest;
 
 /// Most pods of one StatefulSet.
-pub(crate) const MOST_PODS: u32 = 32;
+pub(crate) const MAX_PODS: u32 = 32;
 /// The value of [`HELD`](labels::HELD) with which the operator ends a hold. `kubectl replace` merely omits the annotation.
 pub(crate) const RELEASED: &str = "released";
 /// The annotations that a StatefulSet has for each of its pods, so that they outlive the pod.
@@ -24,7 +24,7 @@ const LONGEST_REQUEST: usize = 256;
 /// The annotation [`ADDED`](labels::ADDED) of a pod template: what admission found, and what it added.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
-pub(crate) struct Added {
+pub(crate) struct AdmissionRecord {
     pub(crate) list: String,
     /// The container with stellar-core.
     pub(crate) container: String,
@@ -50,7 +50,7 @@ pub(crate) struct Added {
     pub(crate) is_ordered: bool,
 }
 
-impl Added {
+impl AdmissionRecord {
     pub(crate) fn parse(text: &str) -> Option<Self> {
         serde_json::from_str(text).ok()
     }
@@ -58,11 +58,11 @@ impl Added {
 
 /// The annotation [`HELD`](labels::HELD): the `OnDelete` of this StatefulSet is the operator's.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Held {
+pub(crate) struct HoldRecord {
     /// The `updateStrategy` that its user wants.
     pub(crate) strategy: Value,
     /// Describes the pods while the template no longer does.
-    pub(crate) pods: Added,
+    pub(crate) pods: AdmissionRecord,
     /// The annotation [`LEDGER_VOLUME`](labels::LEDGER_VOLUME), if it was removed together with the label.
     #[serde(default, rename = "ledgerVolume", skip_serializing_if = "Option::is_none")]
     pub(crate) ledger_volume: Option<String>,
@@ -72,7 +72,7 @@ pub(crate) struct Held {
     pub(crate) is_only_labelled: bool,
 }
 
-impl Held {
+impl HoldRecord {
     pub(crate) fn parse(text: &str) -> Option<Self> {
         serde_json::from_str(text).ok()
     }
@@ -113,7 +113,7 @@ pub(crate) fn split_pod_name(name: &str) -> Option<(&str, u32)> {
 fn ordinal(text: &str) -> Option<u32> {
     text.parse()
         .ok()
-        .filter(|number: &u32| *number < MOST_PODS && number.to_string() == text)
+        .filter(|number: &u32| *number < MAX_PODS && number.to_string() == text)
 }
 
 /// What a pod template has of this value of the annotation [`RESTART`](labels::RESTART).
@@ -124,35 +124,41 @@ pub(crate) fn restart_digest(request: &str) -> String {
 
 impl StatefulSet {
     /// The list that it joins, or that its pods leave one at a time; `None` unless it is a guest.
-    pub(crate) fn joins(&self) -> Option<&String> {
-        let leaves = || self.labels().get(labels::JOINED).filter(|_| self.held().is_some());
-        let list = self.label().or_else(leaves)?;
+    pub(crate) fn joined_peer_list(&self) -> Option<&String> {
+        let leaves = || {
+            self.labels()
+                .get(labels::JOINED)
+                .filter(|_| self.hold_record().is_some())
+        };
+        let list = self.join_label().or_else(leaves)?;
         let mut owners = self.owner_references().iter();
         let is_built = is_ours(self.labels()) || owners.any(|owner| owner.kind == labels::KIND);
         (!is_built).then_some(list)
     }
 
     /// The label [`JOIN`](labels::JOIN), here or on its pod template.
-    pub(crate) fn label(&self) -> Option<&String> {
+    pub(crate) fn join_label(&self) -> Option<&String> {
         let of_pods = || self.template()?.labels.as_ref()?.get(labels::JOIN);
         self.labels().get(labels::JOIN).or_else(of_pods)
     }
 
-    pub(crate) fn of_template(&self, annotation: &str) -> Option<&String> {
+    pub(crate) fn template_annotation(&self, annotation: &str) -> Option<&String> {
         self.template()?.annotations.as_ref()?.get(annotation)
     }
 
-    pub(crate) fn held(&self) -> Option<Held> {
-        Held::parse(self.annotations().get(labels::HELD)?)
+    pub(crate) fn hold_record(&self) -> Option<HoldRecord> {
+        HoldRecord::parse(self.annotations().get(labels::HELD)?)
     }
 
     /// What admission last found of its pods.
-    pub(crate) fn added(&self) -> Option<Added> {
-        let added = self.of_template(labels::ADDED).and_then(|text| Added::parse(text));
-        added.or_else(|| Some(self.held()?.pods))
+    pub(crate) fn admission_record(&self) -> Option<AdmissionRecord> {
+        let added = self
+            .template_annotation(labels::ADDED)
+            .and_then(|text| AdmissionRecord::parse(text));
+        added.or_else(|| Some(self.hold_record()?.pods))
     }
 
     pub(crate) fn has_distinct_seeds(&self) -> bool {
-        self.added().is_some_and(|added| added.distinct_seeds)
+        self.admission_record().is_some_and(|added| added.distinct_seeds)
     }
 }

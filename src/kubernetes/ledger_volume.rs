@@ -72,7 +72,10 @@ impl Volume {
 }
 
 /// The storage behind each volume name. As in Kubernetes, a claim template replaces a volume of the same name.
-pub(super) fn storage<'a>(volumes: &'a [Volume], claim_templates: &[&'a str]) -> BTreeMap<&'a str, Storage<'a>> {
+pub(super) fn storage_by_volume<'a>(
+    volumes: &'a [Volume],
+    claim_templates: &[&'a str],
+) -> BTreeMap<&'a str, Storage<'a>> {
     let volumes = volumes
         .iter()
         .filter_map(|volume| Some((volume.name.as_deref()?, volume.storage())));
@@ -83,7 +86,7 @@ pub(super) fn storage<'a>(volumes: &'a [Volume], claim_templates: &[&'a str]) ->
 
 /// The PVCs that one container can write to.
 #[derive(Debug, Default, Serialize, Deserialize)]
-pub(crate) struct MountedClaims {
+pub(crate) struct MountedPvcs {
     mounts: Vec<MountedClaim>,
     /// Whether an ephemeral volume has a path like that of a ledger.
     is_doubted: bool,
@@ -98,7 +101,7 @@ struct MountedClaim {
     has_ledger_path: bool,
 }
 
-impl MountedClaims {
+impl MountedPvcs {
     pub(super) fn new(mounts: &[VolumeMount], storage: &BTreeMap<&str, Storage<'_>>) -> Self {
         let mut claims = Self::default();
         for mount in mounts.iter().filter(|mount| mount.read_only != Some(true)) {
@@ -128,7 +131,7 @@ impl MountedClaims {
         let templates: Vec<&str> = templates
             .filter_map(|claim| claim["metadata"]["name"].as_str())
             .collect();
-        Self::new(&mounts, &storage(&volumes, &templates))
+        Self::new(&mounts, &storage_by_volume(&volumes, &templates))
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -136,12 +139,12 @@ impl MountedClaims {
     }
 
     /// `named` is the value of the annotation [`LEDGER_VOLUME`](crate::labels::LEDGER_VOLUME).
-    pub(crate) fn hold_ledger(&self, named: Option<&str>) -> bool {
+    pub(crate) fn persists_ledger(&self, named: Option<&str>) -> bool {
         self.of_ledger(named).next().is_some() && (named.is_some() || !self.is_doubted)
     }
 
     /// Each PVC on which the pod of this name keeps its ledger, with the `subPath`.
-    pub(crate) fn ledger_places(&self, named: Option<&str>, pod: &str) -> BTreeSet<(String, &str)> {
+    pub(crate) fn ledger_locations(&self, named: Option<&str>, pod: &str) -> BTreeSet<(String, &str)> {
         let places = self.of_ledger(named).map(|mount| {
             let claim = mount.claim.clone().unwrap_or_else(|| format!("{}-{pod}", mount.volume));
             (claim, mount.sub_path.as_str())

@@ -32,7 +32,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::kubernetes::played::{Call, api_server};
+    use crate::kubernetes::mock::{Call, api_server};
 
     #[tokio::test]
     async fn a_list_is_read_in_parts_of_sixteen_to_its_end() {

@@ -10,9 +10,9 @@ pub mod field_error;
 pub(crate) mod join;
 pub(crate) mod ledger_volume;
 pub mod list;
-pub mod names;
 #[cfg(test)]
-pub(crate) mod played;
+pub(crate) mod mock;
+pub mod names;
 pub(crate) mod quantity;
 pub mod stored;
 pub mod watched;

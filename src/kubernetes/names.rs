@@ -57,7 +57,7 @@ pub fn not_qualified(name: &str, what: &str) -> String {
 }
 
 /// Parses a namespace on a command line.
-pub(crate) fn namespace(text: &str) -> Result<String, &'static str> {
+pub(crate) fn parse_namespace(text: &str) -> Result<String, &'static str> {
     let advice = "write at most 63 of a-z, 0-9 and -, first and last a letter or digit";
     is_dns_label(text).then(|| text.to_owned()).ok_or(advice)
 }
@@ -82,7 +82,7 @@ fn is_framed(text: &str, outer: impl Fn(char) -> bool, inner: impl Fn(char) -> b
 /// The edit distance (Levenshtein) between two texts, if it is at most `most`.
 ///
 /// Its cost is the product of their lengths, and a review may compare 500 names with 240. So two cheap bounds go first.
-pub(crate) fn distance(one: &str, other: &str, most: usize) -> Option<usize> {
+pub(crate) fn edit_distance(one: &str, other: &str, most: usize) -> Option<usize> {
     if one.len().abs_diff(other.len()) > most {
         return None;
     }
@@ -133,7 +133,7 @@ mod tests {
             ("xabcdefgh", "abcdefghx", 2),
         ] {
             for most in 0..10 {
-                let found = (distance(one, other, most), distance(other, one, most));
+                let found = (edit_distance(one, other, most), edit_distance(other, one, most));
                 let wanted = (number <= most).then_some(number);
                 assert_eq!(found, (wanted, wanted), "{one} {other} {most}");
             }
@@ -146,7 +146,7 @@ mod tests {
         #[test]
         fn the_bounds_hide_no_near_text(one in "[abAB_0]{0,6}", other in "[abAB_0]{0,6}", most in 0..5_usize) {
             let expected = Some(strsim::levenshtein(&one, &other)).filter(|edits| *edits <= most);
-            prop_assert_eq!(distance(&one, &other, most), expected);
+            prop_assert_eq!(edit_distance(&one, &other, most), expected);
         }
     }
 

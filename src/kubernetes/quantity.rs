@@ -31,7 +31,7 @@ impl Quantity {
     }
 
     /// The whole units, such as bytes, as far as they fit.
-    pub(crate) fn whole(self) -> u64 {
+    pub(crate) fn whole_units(self) -> u64 {
         u64::try_from(self.0 / NANO).unwrap_or(u64::MAX)
     }
 

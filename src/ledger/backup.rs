@@ -17,14 +17,14 @@ pub(crate) const LISTEN_ENV: &str = "STELLAR_RESTORE_LISTEN";
 pub(crate) const PATH: &str = "/backup";
 
 /// Most time between two checkpoints of a running network: 64 ledgers take under six minutes.
-pub(crate) const LONGEST_SILENCE: Duration = Duration::from_secs(8 * 60);
+pub(crate) const MAX_CHECKPOINT_INTERVAL: Duration = Duration::from_secs(8 * 60);
 /// Time without a checkpoint after which a copy is stale.
 pub(crate) const STALE_AFTER: Duration = Duration::from_secs(15 * 60);
 
 /// What the copy held when a pod began to wait.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", rename_all_fields = "camelCase")]
-pub(crate) enum Reading {
+pub(crate) enum BackupContents {
     Empty,
     Holds {
         /// The end of its newest whole checkpoint.
@@ -42,7 +42,7 @@ pub(crate) enum Reading {
     Unreadable,
 }
 
-impl Reading {
+impl BackupContents {
     pub(crate) fn ledger(self) -> Option<Ledger> {
         match self {
             Self::Holds { ledger, .. } => Some(ledger),
@@ -68,7 +68,7 @@ pub(crate) struct Progress {
     /// The ledger of a stellar-core that is still below `ledger`, as after that download. Only `health` says this.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) replayed: Option<u32>,
-    pub(crate) obstacle: Option<Obstacle>,
+    pub(crate) obstacle: Option<UploadError>,
     /// The variable or the file that causes the obstacle.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) culprit: Option<Name>,
@@ -78,14 +78,14 @@ pub(crate) struct Progress {
 
 impl Progress {
     pub(crate) fn damaged_file(self) -> Option<Name> {
-        self.culprit.filter(|_| self.obstacle == Some(Obstacle::Damaged))
+        self.culprit.filter(|_| self.obstacle == Some(UploadError::Damaged))
     }
 }
 
 /// Why the last upload failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub(crate) enum Obstacle {
+pub(crate) enum UploadError {
     /// The copy holds another history.
     Foreign,
     /// The volume lacks the next checkpoint.

@@ -13,10 +13,10 @@ pub(crate) const PATH: &str = "/ledger";
 
 /// After this time without a new ledger, a stellar-core stands still. An overloaded network takes 20 s for one, and
 /// stellar-core itself gives up after 35 s. A poll adds 1 s and two probes 10 s, so a pod shows a halt within 45 s.
-pub(crate) const STILL_AFTER: Duration = Duration::from_secs(33);
+pub(crate) const STALL_TIMEOUT: Duration = Duration::from_secs(33);
 
 /// Most earlier ledgers in a report.
-pub(crate) const MOST_ASKED: usize = 8;
+pub(crate) const MAX_REQUESTED_LEDGERS: usize = 8;
 
 /// Most ledgers that a container remembers: those of a day.
 const MOST_SEEN: usize = 17_280;
@@ -33,14 +33,14 @@ pub(crate) struct Report {
     /// The last ledger that stellar-core knows its network to have closed, if it lacks ledgers before that.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) heard: Option<u32>,
-    #[serde(default, skip_serializing_if = "Upgrading::is_unknown")]
-    pub(crate) upgrades: Upgrading,
+    #[serde(default, skip_serializing_if = "UpgradeReport::is_unknown")]
+    pub(crate) upgrades: UpgradeReport,
 }
 
 /// The part of a report that concerns upgrades.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub(crate) struct Upgrading {
+pub(crate) struct UpgradeReport {
     /// The newest protocol that stellar-core supports.
     pub(crate) supported: Option<u32>,
     /// What stellar-core votes for, in its own words.
@@ -49,7 +49,7 @@ pub(crate) struct Upgrading {
     pub(crate) vote: Option<Vote>,
 }
 
-impl Upgrading {
+impl UpgradeReport {
     fn is_unknown(&self) -> bool {
         *self == Self::default()
     }
@@ -57,16 +57,20 @@ impl Upgrading {
 
 impl Report {
     pub(crate) fn ledgers(&self) -> impl Iterator<Item = Ledger> + Clone {
-        self.earlier.iter().take(MOST_ASKED).copied().chain([self.ledger])
+        self.earlier
+            .iter()
+            .take(MAX_REQUESTED_LEDGERS)
+            .copied()
+            .chain([self.ledger])
     }
 }
 
 /// The ledgers that one container has seen.
 #[derive(Debug, Default)]
-pub(crate) struct Seen(BTreeMap<u32, Ledger>);
+pub(crate) struct SeenLedgers(BTreeMap<u32, Ledger>);
 
-impl Seen {
-    pub(crate) fn note(&mut self, ledger: Ledger) {
+impl SeenLedgers {
+    pub(crate) fn record(&mut self, ledger: Ledger) {
         self.0.insert(ledger.number, ledger);
         if self.0.len() > MOST_SEEN {
             self.0.pop_first();
@@ -74,15 +78,17 @@ impl Seen {
     }
 
     /// The ledgers that a query asks for.
-    pub(crate) fn asked(&self, query: &str) -> Vec<Ledger> {
+    pub(crate) fn query(&self, query: &str) -> Vec<Ledger> {
         let numbers = query.strip_prefix("at=").unwrap_or_default().split(',');
-        let numbers = numbers.take(MOST_ASKED).filter_map(|number| number.parse().ok());
+        let numbers = numbers
+            .take(MAX_REQUESTED_LEDGERS)
+            .filter_map(|number| number.parse().ok());
         numbers.filter_map(|number| self.0.get(&number).copied()).collect()
     }
 }
 
 /// For each validator that disagrees with another: that other one, and the number of the ledger.
-pub(crate) fn forks<'a, K: Copy + Ord>(reports: impl Iterator<Item = (K, &'a Report)>) -> BTreeMap<K, (K, u32)> {
+pub(crate) fn find_forks<'a, K: Copy + Ord>(reports: impl Iterator<Item = (K, &'a Report)>) -> BTreeMap<K, (K, u32)> {
     let mut by_number: BTreeMap<u32, BTreeMap<u64, Vec<K>>> = BTreeMap::new();
     for (owner, report) in reports {
         for Ledger { number, hash } in report.ledgers() {
@@ -122,10 +128,10 @@ mod tests {
             protocol: 0,
             earlier: ledgers[1..].iter().copied().map(ledger).collect(),
             heard: None,
-            upgrades: Upgrading::default(),
+            upgrades: UpgradeReport::default(),
         };
         let reports: Vec<Report> = reports.iter().map(report).collect();
-        forks(reports.iter().enumerate()).into_iter().collect()
+        find_forks(reports.iter().enumerate()).into_iter().collect()
     }
 
     #[test]
@@ -138,10 +144,13 @@ mod tests {
 
     #[test]
     fn memory_and_answers_are_bounded() {
-        let mut seen = Seen::default();
-        (1..=20_000).for_each(|number| seen.note(ledger((number, 7))));
-        assert_eq!(seen.asked("at=1,x,19999,30000"), [ledger((19_999, 7))]);
-        assert_eq!(seen.asked(&format!("at={}", "20000,".repeat(99))).len(), MOST_ASKED);
-        assert_eq!(seen.asked(""), []);
+        let mut seen = SeenLedgers::default();
+        (1..=20_000).for_each(|number| seen.record(ledger((number, 7))));
+        assert_eq!(seen.query("at=1,x,19999,30000"), [ledger((19_999, 7))]);
+        assert_eq!(
+            seen.query(&format!("at={}", "20000,".repeat(99))).len(),
+            MAX_REQUESTED_LEDGERS
+        );
+        assert_eq!(seen.query(""), []);
     }
 }

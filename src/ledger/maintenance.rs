@@ -39,13 +39,13 @@ pub(crate) enum Presence {
 }
 
 /// The public keys of an organisation, as a pod carries them; `None` for none, or for too many.
-pub(crate) fn members_text<'a>(keys: impl ExactSizeIterator<Item = &'a String>) -> Option<String> {
+pub(crate) fn format_members<'a>(keys: impl ExactSizeIterator<Item = &'a String>) -> Option<String> {
     let fits = (1..=MAX_MEMBERS).contains(&keys.len());
     fits.then(|| keys.map(String::as_str).collect::<Vec<_>>().join(","))
 }
 
 /// The public keys in such a text.
-pub(crate) fn members_of(text: &str) -> BTreeSet<String> {
+pub(crate) fn parse_members(text: &str) -> BTreeSet<String> {
     let keys = text.split(',').take(MAX_MEMBERS);
     let keys = keys.filter(|key| stellar_strkey::ed25519::PublicKey::from_string(key).is_ok());
     keys.map(str::to_owned).collect()
@@ -60,10 +60,10 @@ mod tests {
 
     #[test]
     fn a_list_of_members_holds_keys_alone_and_is_bounded() {
-        let text = |count: usize| members_text(vec![KEY.to_owned(); count].iter());
+        let text = |count: usize| format_members(vec![KEY.to_owned(); count].iter());
         assert_eq!((text(0), text(MAX_MEMBERS + 1)), (None, None));
-        assert_eq!(members_of(&text(MAX_MEMBERS).unwrap()), [KEY.to_owned()].into());
-        assert_eq!(members_of(&format!("a&b=c,,{KEY}")), [KEY.to_owned()].into());
+        assert_eq!(parse_members(&text(MAX_MEMBERS).unwrap()), [KEY.to_owned()].into());
+        assert_eq!(parse_members(&format!("a&b=c,,{KEY}")), [KEY.to_owned()].into());
     }
 
     #[test]

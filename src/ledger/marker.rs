@@ -6,7 +6,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::Ledger;
-use super::start::{Order, Role, VolumeReport};
+use super::start::{Role, StartPermit, VolumeReport};
 
 /// Most public keys in a marker: the present one, and earlier ones that a quorum set may still name.
 const MAX_KEYS: usize = 3;
@@ -31,7 +31,7 @@ pub(crate) struct Marker {
 
 impl Marker {
     /// The marker of a volume that starts by this order.
-    pub(crate) fn ordered(before: Option<Self>, volume: &str, order: &Order) -> Self {
+    pub(crate) fn from_permit(before: Option<Self>, volume: &str, order: &StartPermit) -> Self {
         Self {
             volume: volume.to_owned(),
             claim: order.claim.clone(),
@@ -49,7 +49,7 @@ impl Marker {
 
     /// The same marker if it lets the volume of this name start without an order. `ledger` is what the volume holds, if
     /// that was read.
-    pub(crate) fn admitting(&self, volume: &str, ledger: Option<Ledger>) -> Option<Self> {
+    pub(crate) fn admit(&self, volume: &str, ledger: Option<Ledger>) -> Option<Self> {
         let is_named = self.volume == volume || self.claim.as_deref() == Some(volume);
         (is_named && !self.unfinished && self.has_caught_up(ledger)).then(|| Self {
             after: None,
@@ -64,7 +64,7 @@ impl Marker {
     }
 
     /// Notes that this key runs with the volume. Returns whether another one did before.
-    pub(crate) fn runs_with(&mut self, key: &str) -> bool {
+    pub(crate) fn record_key(&mut self, key: &str) -> bool {
         let is_new = self.keys.first().is_some_and(|last| last != key);
         self.keys = std::iter::once(key.to_owned()).chain(self.earlier_keys(key)).collect();
         is_new
@@ -98,7 +98,7 @@ mod tests {
     use crate::peers::NodeId;
 
     fn ordered(role: Role) -> Marker {
-        let order = Order {
+        let order = StartPermit {
             pod: "pod".to_owned(),
             ledger: None,
             claim: Some("claim".to_owned()),
@@ -106,7 +106,7 @@ mod tests {
             request: None,
             reached: None,
         };
-        Marker::ordered(None, "first", &order)
+        Marker::from_permit(None, "first", &order)
     }
 
     fn at(number: u32) -> Option<Ledger> {
@@ -117,7 +117,7 @@ mod tests {
     fn it_admits_the_volume_that_was_compared_and_no_copy_of_it() {
         let marker = ordered(Role::Start);
         for (volume, admits) in [("first", true), ("claim", true), ("copy", false), ("", false)] {
-            assert_eq!(marker.admitting(volume, None).is_some(), admits, "{volume}");
+            assert_eq!(marker.admit(volume, None).is_some(), admits, "{volume}");
         }
         assert!(!to_text(&marker).contains("after"));
     }
@@ -133,16 +133,16 @@ mod tests {
         }));
         assert!(to_text(&marker).contains("after"));
         for (ledger, admits) in [(None, false), (at(1), false), (at(30), false), (at(31), true)] {
-            assert_eq!(marker.admitting("first", ledger).is_some(), admits, "{ledger:?}");
+            assert_eq!(marker.admit("first", ledger).is_some(), admits, "{ledger:?}");
             assert_eq!(Marker::report(Some(&marker), ledger, "B").claim.is_some(), admits);
         }
-        assert_eq!(marker.admitting("first", at(31)), Some(ordered(Role::Start)));
+        assert_eq!(marker.admit("first", at(31)), Some(ordered(Role::Start)));
     }
 
     #[test]
     fn a_restore_that_was_cut_short_does_not_start_alone() {
         let marker = ordered(Role::Restore(at(63).unwrap()));
-        let admits = [1, 40, 63, 64].map(|number| marker.admitting("first", at(number)).is_some());
+        let admits = [1, 40, 63, 64].map(|number| marker.admit("first", at(number)).is_some());
         assert_eq!(admits, [false, false, false, true]);
     }
 
@@ -155,13 +155,13 @@ mod tests {
             history: None,
             restored: false,
         }));
-        assert_eq!(marker.admitting("first", at(1_000_000)), None);
+        assert_eq!(marker.admit("first", at(1_000_000)), None);
     }
 
     #[test]
     fn it_tells_a_new_seed_once_and_keeps_the_last_keys() {
         let mut marker = ordered(Role::Start);
-        let told = ["A", "A", "B", "B", "C", "D"].map(|key| marker.runs_with(key));
+        let told = ["A", "A", "B", "B", "C", "D"].map(|key| marker.record_key(key));
         assert_eq!(told, [false, false, true, false, true, true]);
         assert_eq!(marker.earlier_keys("D"), ["C", "B"]);
     }

@@ -1,19 +1,19 @@
 //! What the pod of a validator and the operator tell each other about the ledger on its volume.
 //!
 //! stellar-core proposes the next ledger from whatever its volume holds. So on a private network a pod whose volume is
-//! doubted reports it ([`start::VolumeReport`]) and waits for an order ([`start::Order`]). A [`marker`] on the volume
+//! doubted reports it ([`start::VolumeReport`]) and waits for an order ([`start::StartPermit`]). A [`marker`] on the volume
 //! lets it start alone from then on. While it runs, it answers with a [`live::Report`] and a [`maintenance::MaintenanceReport`], and
 //! votes for the [`upgrade::Parameters`] that the operator gives it.
 //!
 //! Both sides share this module, so the formats cannot drift apart. They only ever gain fields.
 
 pub(crate) mod backup;
-pub(crate) mod checkup;
-pub(crate) mod hearing;
-pub(crate) mod introduction;
+pub(crate) mod diagnostics;
+pub(crate) mod identity_report;
 pub(crate) mod live;
 pub(crate) mod maintenance;
 pub(crate) mod marker;
+pub(crate) mod quorum_report;
 pub(crate) mod start;
 pub(crate) mod upgrade;
 
@@ -39,7 +39,7 @@ pub(crate) struct Ledger {
 
 impl Ledger {
     /// The last closed ledger in the object `info` of stellar-core's `/info` or `offline-info`.
-    pub(crate) fn of_info(info: &Value) -> Option<Self> {
+    pub(crate) fn from_info(info: &Value) -> Option<Self> {
         let ledger = &info["ledger"];
         Some(Self {
             number: u32::try_from(ledger["num"].as_u64()?).ok()?,
@@ -48,7 +48,7 @@ impl Ledger {
     }
 
     /// The ledger in a status; `None` for one that the operator cannot have written.
-    pub(crate) fn of_status(stored: &ClosedLedger) -> Option<Self> {
+    pub(crate) fn from_status(stored: &ClosedLedger) -> Option<Self> {
         Some(Self {
             number: stored.number,
             hash: u64::from_str_radix(&stored.hash, 16).ok()?,
@@ -116,7 +116,7 @@ mod tests {
     #[test]
     fn a_ledger_is_read_from_info_and_survives_its_text() {
         let hash = "00ab".repeat(16);
-        let ledger = Ledger::of_info(&json!({ "ledger": { "num": 27, "hash": hash } })).unwrap();
+        let ledger = Ledger::from_info(&json!({ "ledger": { "num": 27, "hash": hash } })).unwrap();
         assert_eq!(to_text(&ledger), r#""27:00ab00ab00ab00ab""#);
         assert_eq!(from_text(&to_text(&ledger)), Some(ledger));
         for wrong in [
@@ -125,7 +125,7 @@ mod tests {
             json!({ "ledger": { "num": 1, "hash": "ab" } }),
             json!({ "ledger": { "num": 1, "hash": "ü".repeat(32) } }),
         ] {
-            assert_eq!(Ledger::of_info(&wrong), None, "{wrong}");
+            assert_eq!(Ledger::from_info(&wrong), None, "{wrong}");
         }
     }
 }

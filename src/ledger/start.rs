@@ -7,15 +7,15 @@
 use serde::{Deserialize, Serialize};
 
 use super::Ledger;
-use super::backup::{Name, Reading};
+use super::backup::{BackupContents, Name};
 use crate::peers::NodeId;
 
 /// The exit code with which `await-ledger` reports in a pod without `report-ledger` (`EX_TEMPFAIL` of `sysexits.h`). The
 /// kubelet starts it again, and then it waits.
-pub(crate) const REPORTED: u8 = 75;
+pub(crate) const REPORTED_EXIT_CODE: u8 = 75;
 
 /// The reason in a line of its log with which stellar-core ends.
-pub(crate) fn fatal_line(line: &str) -> Option<&str> {
+pub(crate) fn find_fatal_error(line: &str) -> Option<&str> {
     let marks = ["Got an exception: ", "current exception: ", "fatal error "];
     marks.iter().find_map(|mark| line.get(line.find(mark)?..))
 }
@@ -37,7 +37,7 @@ pub(crate) struct VolumeReport {
     pub(crate) archives: Option<Archives>,
     /// Absent without `history.backup`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) backup: Option<Reading>,
+    pub(crate) backup: Option<BackupContents>,
     /// The variable or the file that keeps the backup from being read.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) culprit: Option<Box<Name>>,
@@ -55,7 +55,7 @@ pub(crate) struct Archives {
 
 /// Lets a waiting pod start.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Order {
+pub(crate) struct StartPermit {
     /// The uid of the pod: a copy from a backup must not obey.
     pub(crate) pod: String,
     /// The ledger that the pod reported.
@@ -71,7 +71,7 @@ pub(crate) struct Order {
     pub(crate) reached: Option<u32>,
 }
 
-impl Order {
+impl StartPermit {
     pub(crate) fn is_for(&self, pod: &str, ledger: Option<Ledger>) -> bool {
         self.pod == pod && self.ledger == ledger
     }

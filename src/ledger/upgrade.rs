@@ -6,7 +6,7 @@ use super::to_text;
 use crate::util::digest;
 
 /// What an expired vote means, and the fix.
-pub(crate) const EXPIRED: &str = "the vote has expired, since stellar-core drops it 15 minutes after its time: remove \
+pub(crate) const EXPIRED_MESSAGE: &str = "the vote has expired, since stellar-core drops it 15 minutes after its time: remove \
      upgrades, or write the next agreed time";
 
 /// The values to vote for (`Upgrades::UpgradeParameters` in stellar-core).

@@ -44,7 +44,7 @@ pub(super) struct Call {
 
 #[cfg(test)]
 impl Call {
-    pub(super) fn of_test() -> Self {
+    pub(super) fn for_test() -> Self {
         Self {
             verb: "get",
             resource: "pods",

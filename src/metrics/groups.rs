@@ -11,7 +11,7 @@ use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::registry::Registry;
 
-use super::nodes::{LazyClaims, LazyCounts};
+use super::nodes::{LazyCounts, LazyPvcs};
 use crate::util::text::plain;
 
 /// One group in numbers.
@@ -102,11 +102,11 @@ struct Decision {
     nodes: Option<LazyCounts>,
     /// The namespaces whose caches have not caught up.
     awaited: Vec<String>,
-    claims: Option<LazyClaims>,
+    claims: Option<LazyPvcs>,
 }
 
 impl Groups {
-    pub(super) fn registered(registry: &mut Registry) -> Arc<Self> {
+    pub(super) fn register(registry: &mut Registry) -> Arc<Self> {
         let groups = Arc::new(Self::default());
         registry.register(
             "restarts",
@@ -118,12 +118,12 @@ impl Groups {
     }
 
     /// Starts or stops the export of the gauges.
-    pub(super) fn lead(&self, leads: bool) {
+    pub(super) fn set_leading(&self, leads: bool) {
         *self.last() = leads.then(Decision::default);
     }
 
     /// Exports this decision instead of the last one, if this replica leads.
-    pub(super) fn decided(&self, groups: Vec<GroupMetrics>, slots: usize) {
+    pub(super) fn set_groups(&self, groups: Vec<GroupMetrics>, slots: usize) {
         if let Some(last) = &mut *self.last() {
             // Prometheus sees the first restart as an increase only if the series was there before, at 0.
             for group in &groups {
@@ -136,26 +136,26 @@ impl Groups {
     }
 
     /// Exports these counts instead of the last ones, if this replica leads.
-    pub(super) fn counted(&self, nodes: LazyCounts) {
+    pub(super) fn set_node_counts(&self, nodes: LazyCounts) {
         if let Some(last) = &mut *self.last() {
             last.nodes = Some(nodes);
         }
     }
 
-    pub(super) fn awaits(&self, namespaces: Vec<String>) {
+    pub(super) fn set_awaited_namespaces(&self, namespaces: Vec<String>) {
         if let Some(last) = &mut *self.last() {
             last.awaited = namespaces;
         }
     }
 
-    pub(super) fn claims(&self, claims: LazyClaims) {
+    pub(super) fn set_pvcs(&self, claims: LazyPvcs) {
         if let Some(last) = &mut *self.last() {
             last.claims = Some(claims);
         }
     }
 
     /// Counts a restart of a validator of this group.
-    pub(super) fn restarted(&self, namespace: &str, config_map: &str, cause: &'static str) {
+    pub(super) fn count_restart(&self, namespace: &str, config_map: &str, cause: &'static str) {
         let labels = (labels(namespace, config_map), [("cause", cause)]);
         self.restarts.get_or_create(&labels).inc();
     }
@@ -284,15 +284,15 @@ mod tests {
     #[test]
     fn what_is_gone_has_no_series() {
         let mut registry = Registry::default();
-        let groups = Groups::registered(&mut registry);
+        let groups = Groups::register(&mut registry);
         let text = || {
             let mut text = String::new();
             encode(&mut text, &registry).unwrap();
             text
         };
-        groups.lead(true);
-        groups.decided(vec![group("a", &[("PeersChanged", 2)]), group("b", &[])], 1);
-        groups.restarted("stellar", "b", "NotLinked");
+        groups.set_leading(true);
+        groups.set_groups(vec![group("a", &[("PeersChanged", 2)]), group("b", &[])], 1);
+        groups.count_restart("stellar", "b", "NotLinked");
         let first = text();
         for line in [
             r#"peers{namespace="stellar",configmap="a"} 4"#,
@@ -311,7 +311,7 @@ mod tests {
         ] {
             assert!(first.contains(line), "{line} is not in\n{first}");
         }
-        groups.decided(vec![group("b", &[])], 0);
+        groups.set_groups(vec![group("b", &[])], 0);
         let then = text();
         let series = |text: &str, group: &str| {
             text.lines()
@@ -321,9 +321,9 @@ mod tests {
         assert_eq!(series(&then, r#"configmap="a""#), 0, "{then}");
         assert!(series(&then, r#"configmap="b""#) > 5, "{then}");
         assert!(then.contains("turns 0"), "{then}");
-        groups.lead(false);
+        groups.set_leading(false);
         // From a decision that was on its way when the lead was lost.
-        groups.decided(vec![group("b", &[])], 1);
+        groups.set_groups(vec![group("b", &[])], 1);
         let last = text();
         assert_eq!(series(&last, r#"configmap="b""#), 0, "{last}");
         assert!(last.contains("turns 0"), "{last}");

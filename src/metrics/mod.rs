@@ -28,7 +28,7 @@ pub use calls::CountCalls;
 pub use exposition::Format;
 pub use groups::GroupMetrics;
 use groups::Groups;
-use nodes::{LazyClaims, LazyCounts};
+use nodes::{LazyCounts, LazyPvcs};
 pub use nodes::{NodeCondition, NodeCounts};
 
 /// How a review ended.
@@ -140,7 +140,7 @@ impl Default for Metrics {
                 "1 while this replica is ready, else 0; /readyz says what it waits for",
                 Gauge::default(),
             ),
-            groups: Groups::registered(all),
+            groups: Groups::register(all),
             registry,
         };
         // Prometheus sees the first one as an increase only if the series was there before, at 0.
@@ -162,28 +162,28 @@ impl Metrics {
     /// Sets whether this replica leads. Only the leader exports gauges of groups.
     pub fn leading(&self, leads: bool) {
         self.leader.set(i64::from(leads));
-        self.groups.lead(leads);
+        self.groups.set_leading(leads);
     }
 
     /// Sets the groups and the number of slots held, while this replica [leads](Self::leading).
     pub fn groups(&self, groups: Vec<GroupMetrics>, slots: usize) {
-        self.groups.decided(groups, slots);
+        self.groups.set_groups(groups, slots);
     }
 
     /// Sets the conditions of all StellarNodes, while this replica [leads](Self::leading). The next scrape calls
     /// `count`.
     pub fn nodes(&self, count: impl FnOnce() -> NodeCounts + Send + 'static) {
-        self.groups.counted(LazyCounts::new(Box::new(count)));
+        self.groups.set_node_counts(LazyCounts::new(Box::new(count)));
     }
 
     /// Sets the namespaces for whose caches this leader waits.
-    pub(crate) fn awaits(&self, namespaces: &BTreeSet<String>) {
-        self.groups.awaits(namespaces.iter().cloned().collect());
+    pub(crate) fn set_awaited_namespaces(&self, namespaces: &BTreeSet<String>) {
+        self.groups.set_awaited_namespaces(namespaces.iter().cloned().collect());
     }
 
     /// Sets namespace and name of each node's volume claim, while this replica leads. The next scrape calls `list`.
-    pub(crate) fn claims(&self, list: impl FnOnce() -> Vec<(String, String)> + Send + 'static) {
-        self.groups.claims(LazyClaims::new(Box::new(list)));
+    pub(crate) fn set_pvcs(&self, list: impl FnOnce() -> Vec<(String, String)> + Send + 'static) {
+        self.groups.set_pvcs(LazyPvcs::new(Box::new(list)));
     }
 
     /// Counts a cycle of discovery. `done`: no write failed, and no conflict lasts.
@@ -216,7 +216,7 @@ impl Metrics {
 
     /// Counts a restart of a validator that reads this ConfigMap.
     pub fn restarted(&self, namespace: &str, config_map: &str, cause: &'static str) {
-        self.groups.restarted(namespace, config_map, cause);
+        self.groups.count_restart(namespace, config_map, cause);
     }
 
     pub fn list_written(&self, written: bool) {
@@ -256,7 +256,7 @@ mod tests {
         metrics.leading(true);
         metrics.certificate_expires("leaf", Timestamp::UNIX_EPOCH);
         metrics.discovered(Duration::from_millis(1), false);
-        metrics.called(&Call::of_test());
+        metrics.called(&Call::for_test());
         let pending = BTreeMap::from([("PeersChanged", 1)]);
         let group = GroupMetrics {
             namespace: "stellar".to_owned(),
@@ -286,8 +286,8 @@ mod tests {
             reason: "Refused",
         };
         metrics.nodes(|| NodeCounts::from([(degraded, 1)]));
-        metrics.awaits(&["team-a".to_owned()].into());
-        metrics.claims(|| vec![("stellar".to_owned(), "data-a-0".to_owned())]);
+        metrics.set_awaited_namespaces(&["team-a".to_owned()].into());
+        metrics.set_pvcs(|| vec![("stellar".to_owned(), "data-a-0".to_owned())]);
         metrics
     }
 

@@ -23,4 +23,4 @@ pub(super) type LazyCounts = LazyLock<NodeCounts, Box<dyn FnOnce() -> NodeCounts
 
 /// Namespace and name of the volume claim of each node.
 type Claims = Vec<(String, String)>;
-pub(super) type LazyClaims = LazyLock<Claims, Box<dyn FnOnce() -> Claims + Send>>;
+pub(super) type LazyPvcs = LazyLock<Claims, Box<dyn FnOnce() -> Claims + Send>>;

@@ -17,7 +17,7 @@ use crate::crd::Network;
 use crate::util::digest::sha256;
 
 /// Largest answer: a HELLO has at most 400 bytes.
-pub(crate) const LONGEST: usize = 1024;
+pub(crate) const MAX_MESSAGE_BYTES: usize = 1024;
 /// Set in the length of each message (`TCPPeer::sendMessage`): it has one fragment.
 const LAST_FRAGMENT: u32 = 1 << 31;
 /// What an `AuthenticatedMessage` with a HELLO begins with: version 0, sequence 0, type 13.
@@ -34,7 +34,7 @@ const VALID_SECONDS: u64 = 600;
 
 /// What a stellar-core says of itself.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Answer {
+pub(crate) struct PeerInfo {
     /// Its public key, G….
     pub(crate) key: String,
     /// Its version, in its own words.
@@ -42,7 +42,7 @@ pub(crate) struct Answer {
     /// The newest protocol of the ledger that it knows.
     pub(crate) protocol: u32,
     /// The oldest and the newest overlay protocol that it speaks.
-    pub(crate) overlay: (u32, u32),
+    pub(crate) overlay_versions: (u32, u32),
     /// Its `PEER_PORT`.
     pub(crate) port: u32,
     /// SHA-256 of its network's passphrase.
@@ -54,23 +54,23 @@ pub(crate) struct Answer {
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum HelloError {
     #[error("no key could be made")]
-    Key,
+    KeyGeneration,
     /// Something else than a stellar-core listens there, or another port of it.
     #[error("what listens there does not speak as stellar-core does on its PEER_PORT")]
-    Other,
+    Malformed,
     /// The certificate of the answer does not fit the public key in it.
     #[error("it says that its public key is {0}, and does not prove it")]
-    Unproven(String),
+    InvalidSignature(String),
 }
 
 impl From<Unspecified> for HelloError {
     fn from(_: Unspecified) -> Self {
-        Self::Key
+        Self::KeyGeneration
     }
 }
 
 /// A complete HELLO for a network, with the time in seconds since 1970.
-pub(crate) fn hello(network: &Network, now: u64) -> Result<Vec<u8>, HelloError> {
+pub(crate) fn encode(network: &Network, now: u64) -> Result<Vec<u8>, HelloError> {
     let random = SystemRandom::new();
     let seed: [u8; 32] = generate(&random)?.expose();
     let pair = Ed25519KeyPair::from_seed_unchecked(&seed).map_err(|_| Unspecified)?;
@@ -96,13 +96,13 @@ pub(crate) fn hello(network: &Network, now: u64) -> Result<Vec<u8>, HelloError> 
     body.extend(nonce);
     // A HELLO is not authenticated.
     body.extend([0; 32]);
-    let length = u32::try_from(body.len()).map_err(|_| HelloError::Other)?;
+    let length = u32::try_from(body.len()).map_err(|_| HelloError::Malformed)?;
     Ok([&(length | LAST_FRAGMENT).to_be_bytes()[..], &body].concat())
 }
 
 /// Adds bytes with their length before them, filled up to a multiple of four (RFC 4506).
 fn add_variable(body: &mut Vec<u8>, bytes: &[u8]) -> Result<(), HelloError> {
-    let length = u32::try_from(bytes.len()).map_err(|_| HelloError::Other)?;
+    let length = u32::try_from(bytes.len()).map_err(|_| HelloError::Malformed)?;
     body.extend(length.to_be_bytes());
     body.extend(bytes);
     body.resize(body.len().next_multiple_of(4), 0);
@@ -110,23 +110,23 @@ fn add_variable(body: &mut Vec<u8>, bytes: &[u8]) -> Result<(), HelloError> {
 }
 
 /// The length of a message, from its first four bytes.
-pub(crate) fn length(head: [u8; 4]) -> Result<usize, HelloError> {
+pub(crate) fn body_length(head: [u8; 4]) -> Result<usize, HelloError> {
     let head = u32::from_be_bytes(head);
     let length = usize::try_from(head & !LAST_FRAGMENT).unwrap_or(usize::MAX);
-    let fits = head & LAST_FRAGMENT != 0 && length <= LONGEST;
-    if fits { Ok(length) } else { Err(HelloError::Other) }
+    let fits = head & LAST_FRAGMENT != 0 && length <= MAX_MESSAGE_BYTES;
+    if fits { Ok(length) } else { Err(HelloError::Malformed) }
 }
 
 /// Reads the answer to a HELLO, and checks that the owner of the key in it signed it. Whoever met that owner can repeat
 /// it.
-pub(crate) fn read(body: &[u8]) -> Result<Answer, HelloError> {
-    let (answer, certificate) = fields(&mut Reader(body)).ok_or(HelloError::Other)?;
+pub(crate) fn decode(body: &[u8]) -> Result<PeerInfo, HelloError> {
+    let (answer, certificate) = fields(&mut Reader(body)).ok_or(HelloError::Malformed)?;
     UnparsedPublicKey::new(&ED25519, certificate.key)
         .verify(
             &signed(&answer.network_id, answer.expires, &certificate.session),
             certificate.signature,
         )
-        .map_err(|_| HelloError::Unproven(answer.key.clone()))?;
+        .map_err(|_| HelloError::InvalidSignature(answer.key.clone()))?;
     Ok(answer)
 }
 
@@ -139,7 +139,7 @@ struct Certificate<'a> {
 }
 
 /// The fields of a HELLO; `None` if it is none.
-fn fields<'a>(body: &mut Reader<'a>) -> Option<(Answer, Certificate<'a>)> {
+fn fields<'a>(body: &mut Reader<'a>) -> Option<(PeerInfo, Certificate<'a>)> {
     (body.fixed::<16>()? == HELLO).then_some(())?;
     let (protocol, newest, oldest) = (body.number()?, body.number()?, body.number()?);
     let network_id = body.fixed()?;
@@ -151,11 +151,11 @@ fn fields<'a>(body: &mut Reader<'a>) -> Option<(Answer, Certificate<'a>)> {
     let signature = body.variable()?;
     // A nonce, and the code that authenticates later messages.
     body.fixed::<64>()?;
-    let answer = Answer {
+    let answer = PeerInfo {
         key: PublicKey(key).to_string().as_str().to_owned(),
         version,
         protocol,
-        overlay: (oldest, newest),
+        overlay_versions: (oldest, newest),
         port,
         network_id,
         expires,
@@ -223,35 +223,43 @@ mod tests {
     #[test]
     fn the_answer_of_a_real_stellar_core_is_read() {
         let mut recorded = bytes(RECORDED);
-        assert_eq!(length(0x8000_0124_u32.to_be_bytes()).unwrap(), recorded.len());
-        let answer = read(&recorded).unwrap();
+        assert_eq!(body_length(0x8000_0124_u32.to_be_bytes()).unwrap(), recorded.len());
+        let answer = decode(&recorded).unwrap();
         assert!(answer.key.starts_with('G') && answer.key.len() == 56, "{answer:?}");
         assert_eq!(
-            (answer.version.as_str(), answer.protocol, answer.overlay, answer.port),
+            (
+                answer.version.as_str(),
+                answer.protocol,
+                answer.overlay_versions,
+                answer.port
+            ),
             ("v26.1.0-private", 26, (38, 40), 11625)
         );
         recorded[100] ^= 1;
-        assert!(matches!(read(&recorded), Err(HelloError::Unproven(_))), "another key");
+        assert!(
+            matches!(decode(&recorded), Err(HelloError::InvalidSignature(_))),
+            "another key"
+        );
     }
 
     #[test]
     fn our_own_hello_proves_its_key() {
-        let sent = hello(&Network::parse("testnet"), 1_000).unwrap();
+        let sent = encode(&Network::parse("testnet"), 1_000).unwrap();
         let (head, body) = sent.split_first_chunk().unwrap();
-        assert_eq!(length(*head).unwrap(), body.len());
-        let read = read(body).unwrap();
+        assert_eq!(body_length(*head).unwrap(), body.len());
+        let read = decode(body).unwrap();
         assert_eq!((read.port, read.version.as_str()), (0, "stellar-operator probe"));
-        let other = hello(&Network::parse("testnet"), 1_000).unwrap();
+        let other = encode(&Network::parse("testnet"), 1_000).unwrap();
         assert_ne!(sent, other, "each has a key of its own");
     }
 
     #[test]
     fn other_answers_are_refused() {
         for head in [*b"HTTP", *b"SSH-", 0x8fff_ffff_u32.to_be_bytes(), [0; 4]] {
-            assert!(matches!(length(head), Err(HelloError::Other)), "{head:?}");
+            assert!(matches!(body_length(head), Err(HelloError::Malformed)), "{head:?}");
         }
         for body in [&[][..], &[0; 12], &[0xff; 292]] {
-            assert!(matches!(read(body), Err(HelloError::Other)), "{body:?}");
+            assert!(matches!(decode(body), Err(HelloError::Malformed)), "{body:?}");
         }
     }
 }

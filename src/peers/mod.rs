@@ -259,7 +259,7 @@ impl PeerList {
     /// The view of every member, by node. Cheaper than [`Self::view_of`] for each.
     pub fn views(&self) -> Views {
         let nodes = self.members.iter().map(|member| member.node.clone());
-        nodes.zip(View::of_each(self.identities())).collect()
+        nodes.zip(View::for_each_member(self.identities())).collect()
     }
 
     fn identities(&self) -> impl Iterator<Item = (&NodeId, u16)> {

@@ -29,7 +29,7 @@ pub fn peer_hash(node: &NodeId, address: &str) -> String {
 pub enum Report {
     /// The pod loaded a list, or found none.
     Loaded {
-        /// View of the list; [`View::empty`] without a list.
+        /// View of the list; [`ClusterView::empty`] without a list.
         view: View,
         /// Version of the list; `None` without a list.
         version: Option<Timestamp>,

@@ -25,7 +25,7 @@ impl View {
     }
 
     /// The view that each of these members has of the others, in their order.
-    pub(super) fn of_each<'a>(members: impl Iterator<Item = (&'a NodeId, u16)>) -> impl Iterator<Item = Self> {
+    pub(super) fn for_each_member<'a>(members: impl Iterator<Item = (&'a NodeId, u16)>) -> impl Iterator<Item = Self> {
         let hashes: Vec<_> = members.map(|(node, port)| hash(node, port)).collect();
         let all = Sum::of(hashes.iter().copied());
         hashes.into_iter().map(move |hash| all.without(hash))
@@ -122,7 +122,7 @@ mod tests {
             let one = NodeId::new("n", name);
             let mut all = members.clone();
             all.push((one, port));
-            let views = View::of_each(all.iter().map(|(node, port)| (node, *port)));
+            let views = View::for_each_member(all.iter().map(|(node, port)| (node, *port)));
             prop_assert_eq!(views.last(), Some(view(&members)));
         }
     }

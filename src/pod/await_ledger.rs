@@ -16,16 +16,16 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::watch;
 
 use super::backup::{Backup, BackupError, restore};
-use super::render_config::{parse_peers_as, write_private, write_whole};
+use super::render_config::{parse_peers_as, write_atomically, write_private};
 use super::start::handover::{Handover, Task};
-use super::{interim, script_files};
-use crate::core_config::recovery::Rendered;
+use super::{init_diagnostics, script_files};
+use crate::core_config::recovery::RenderedConfig;
 use crate::core_config::{ConfigError, Seed, pod_paths};
 use crate::crd::{BackupUrl, PeersAs};
 use crate::ledger::backup::{LISTEN_ENV, URL_ENV};
-use crate::ledger::checkup::Checkup;
+use crate::ledger::diagnostics::Diagnostics;
 use crate::ledger::marker::Marker;
-use crate::ledger::start::{Order, REPORTED, Role, Started, VolumeReport};
+use crate::ledger::start::{REPORTED_EXIT_CODE, Role, StartPermit, Started, VolumeReport};
 use crate::ledger::{Ledger, from_text, to_text};
 use crate::peers::{NodeId, PeerList, REPORT_LIMIT, Report};
 use crate::util::error_chain::on_one_line;
@@ -133,7 +133,7 @@ impl AwaitLedger {
             return Ok(ExitCode::SUCCESS);
         }
         let result = tokio::select! {
-            result = self.pass() => result,
+            result = self.run_step() => result,
             // Success would let the kubelet start the next container.
             _ = terminate.recv() => Ok(ExitCode::FAILURE),
         };
@@ -143,10 +143,10 @@ impl AwaitLedger {
         result
     }
 
-    pub(super) async fn pass(&self) -> Result<ExitCode, AwaitError> {
+    pub(super) async fn run_step(&self) -> Result<ExitCode, AwaitError> {
         let has_reported = remove(&self.beside(HAS_REPORTED))?;
         let mut handover = self.read_handover()?;
-        let config = Rendered::parse(&fs::read_to_string(&self.config).map_err(failed(&self.config))?)?;
+        let config = RenderedConfig::parse(&fs::read_to_string(&self.config).map_err(failed(&self.config))?)?;
         let key = config.seed()?.public_key().to_owned();
         let (before, ledger, archives) = (self.read_marker()?, handover.ledger, handover.archives());
         let offered = handover.longest.as_ref().and_then(|longest| longest.reading);
@@ -157,7 +157,7 @@ impl AwaitLedger {
         let admitted = before
             .as_ref()
             .filter(|_| !is_behind)
-            .and_then(|one| one.admitting(&self.volume, ledger));
+            .and_then(|one| one.admit(&self.volume, ledger));
         let report = async {
             let held = ledger.map_or_else(|| "no ledger that can be read".to_owned(), |held| held.to_string());
             println!("{}: its volume holds {held}; it reports that, and waits", self.node);
@@ -181,12 +181,12 @@ impl AwaitLedger {
             (Some(Step::Report), None) => return report.await.map(|()| ExitCode::SUCCESS),
             (None, None) if !has_reported => {
                 write(&self.beside(HAS_REPORTED), "")?;
-                return report.await.map(|()| ExitCode::from(REPORTED));
+                return report.await.map(|()| ExitCode::from(REPORTED_EXIT_CODE));
             }
             (_, Some(marker)) => (marker, Started::default()),
             (_, None) => {
                 let order = self.order(ledger).await;
-                let mut marker = Marker::ordered(before.clone(), &self.volume, &order);
+                let mut marker = Marker::from_permit(before.clone(), &self.volume, &order);
                 let mut tasks = VecDeque::new();
                 if let Role::Restore(checkpoint) = order.role {
                     tasks.push_back(Box::pin(self.restore(checkpoint, &handover, &config)).await?);
@@ -199,7 +199,7 @@ impl AwaitLedger {
                 (marker, started)
             }
         };
-        started.has_new_seed = marker.runs_with(&key);
+        started.has_new_seed = marker.record_key(&key);
         started.earlier_keys = marker.earlier_keys(&key);
         if before.as_ref() != Some(&marker) {
             write(&self.marker, &to_text(&marker))?;
@@ -216,7 +216,7 @@ impl AwaitLedger {
     /// What `new-db` has found.
     fn read_handover(&self) -> Result<Handover, AwaitError> {
         if let Some(offline_info) = &self.offline_info {
-            for left_over in script_files::OF_TASKS {
+            for left_over in script_files::TASK_FILES {
                 remove(&self.beside(left_over))?;
             }
             return script_files::read(offline_info).map_err(failed(offline_info));
@@ -230,15 +230,15 @@ impl AwaitLedger {
     fn write_handover(&self, handover: &Handover) -> Result<(), AwaitError> {
         match self.offline_info {
             Some(_) => script_files::write(handover, &self.config).map_err(failed(&self.config)),
-            None => write_whole(&self.handover, &to_text(handover), 0o666).map_err(failed(&self.handover)),
+            None => write_atomically(&self.handover, &to_text(handover), 0o666).map_err(failed(&self.handover)),
         }
     }
 
-    async fn order(&self, ledger: Option<Ledger>) -> Order {
+    async fn order(&self, ledger: Option<Ledger>) -> StartPermit {
         println!("{}: waits for the operator; its condition Ledger says why", self.node);
         loop {
-            let text = fs::read_to_string(self.order_dir.join(pod_paths::ORDER_FILE)).unwrap_or_default();
-            if let Some(order) = from_text(&text).filter(|order: &Order| order.is_for(&self.pod_uid, ledger)) {
+            let text = fs::read_to_string(self.order_dir.join(pod_paths::PERMIT_FILE)).unwrap_or_default();
+            if let Some(order) = from_text(&text).filter(|order: &StartPermit| order.is_for(&self.pod_uid, ledger)) {
                 return order;
             }
             tokio::time::sleep(PERIOD).await;
@@ -246,13 +246,13 @@ impl AwaitLedger {
     }
 
     /// Prepares the catch-up of the core container.
-    async fn restore(&self, checkpoint: Ledger, found: &Handover, config: &Rendered) -> Result<Task, AwaitError> {
+    async fn restore(&self, checkpoint: Ledger, found: &Handover, config: &RenderedConfig) -> Result<Task, AwaitError> {
         let (target, restoring) = if let Some(url) = &self.backup {
             self.fetch(url, checkpoint, found.ledger).await?;
-            config.restoring(checkpoint.number)
+            config.restore_from_volume(checkpoint.number)
         } else {
             let (longest, own) = found.longest.as_ref().zip(found.ledger).ok_or(AwaitError::NoBackup)?;
-            config.restoring_from(&longest.archive, own.number, checkpoint.number)
+            config.restore_from_external(&longest.archive, own.number, checkpoint.number)
         };
         write(&self.beside(pod_paths::CATCHUP_CONFIG), &restoring.text())?;
         Ok(Task::Restore {
@@ -269,9 +269,9 @@ impl AwaitLedger {
         let progress = watch::Sender::default();
         if let Some(address) = self.listen {
             let told = progress.subscribe();
-            tokio::spawn(interim::serve(address, move || Checkup {
+            tokio::spawn(init_diagnostics::serve(address, move || Diagnostics {
                 backup: Some(*told.borrow()),
-                ..Checkup::default()
+                ..Diagnostics::default()
             }));
         }
         Ok(backup.restore(checkpoint, own, &progress).await?)
@@ -282,7 +282,7 @@ impl AwaitLedger {
         let begun = self.marker.with_file_name(RESTORE_BEGUN);
         let attempt = format!("{} {}", self.pod_uid, String::from(checkpoint));
         if read(&begun)?.as_ref() != Some(&attempt) {
-            backup.expect(checkpoint).await?;
+            backup.ensure_ends_at(checkpoint).await?;
             write(&begun, &attempt)?;
         }
         Ok(())
@@ -295,8 +295,8 @@ impl AwaitLedger {
     /// Writes the configs for an order, and adds their tasks.
     fn obey(
         &self,
-        order: &Order,
-        mut config: Rendered,
+        order: &StartPermit,
+        mut config: RenderedConfig,
         key: &str,
         tasks: &mut VecDeque<Task>,
     ) -> Result<Started, AwaitError> {
@@ -304,7 +304,7 @@ impl AwaitLedger {
             ledger: order.ledger,
             ..Started::default()
         };
-        let peers = fs::read_to_string(self.order_dir.join(pod_paths::ORDER_PEERS_FILE)).unwrap_or_default();
+        let peers = fs::read_to_string(self.order_dir.join(pod_paths::PERMIT_PEERS_FILE)).unwrap_or_default();
         if let Ok(list) = PeerList::parse(&peers) {
             config.add_peers(&list, &self.node, self.peers_as);
             started.loaded = Some(loaded(&list, &self.node, key));
@@ -316,8 +316,8 @@ impl AwaitLedger {
                     "{}: goes on from the newest ledger, and votes anew on the next one",
                     self.node
                 );
-                let forgetting = config.forgetting_its_vote(&Seed::random()?, &Seed::random()?);
-                write(&self.beside(pod_paths::FORGET_CONFIG), &forgetting.text())?;
+                let forgetting = config.for_forgetting_vote(&Seed::random()?, &Seed::random()?);
+                write(&self.beside(pod_paths::FORGET_VOTE_CONFIG), &forgetting.text())?;
                 tasks.push_back(Task::ForgetVote);
             }
             Role::Follow(source) => {

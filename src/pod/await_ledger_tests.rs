@@ -59,7 +59,7 @@ impl Pod {
     }
 
     fn order(&self, pod: &str, ledger: Option<Ledger>, role: Role) {
-        let order = Order {
+        let order = StartPermit {
             pod: pod.to_owned(),
             ledger,
             claim: Some("claim".to_owned()),
@@ -67,16 +67,16 @@ impl Pod {
             request: None,
             reached: None,
         };
-        fs::write(self.dir.path().join(pod_paths::ORDER_FILE), to_text(&order)).unwrap();
+        fs::write(self.dir.path().join(pod_paths::PERMIT_FILE), to_text(&order)).unwrap();
     }
 
     /// The exit code of one run; `None` if it waits.
     fn run(&self) -> Option<ExitCode> {
-        self.command.pass().now_or_never().map(Result::unwrap)
+        self.command.run_step().now_or_never().map(Result::unwrap)
     }
 
     fn reports(&self) -> VolumeReport {
-        assert_eq!(self.run(), Some(ExitCode::from(REPORTED)));
+        assert_eq!(self.run(), Some(ExitCode::from(REPORTED_EXIT_CODE)));
         from_text(&self.read("report").unwrap()).unwrap()
     }
 
@@ -185,7 +185,7 @@ async fn a_validator_far_behind_a_running_network_fetches_its_last_checkpoint_fi
         )
         .unwrap();
         let order = json!({ "pod": "pod", "ledger": pod.holds(own), "role": "start", "reached": reached });
-        fs::write(pod.dir.path().join(pod_paths::ORDER_FILE), order.to_string()).unwrap();
+        fs::write(pod.dir.path().join(pod_paths::PERMIT_FILE), order.to_string()).unwrap();
         pod.starts();
         assert_eq!(
             pod.read(script_files::CATCHUP_TARGET).as_deref(),
@@ -201,13 +201,13 @@ async fn a_vote_is_forgotten_once_and_a_new_seed_is_told() {
     pod.order("pod", pod.holds(27), Role::Resume);
     pod.reports();
     assert!(!pod.starts().has_new_seed);
-    assert!(pod.read(pod_paths::FORGET_CONFIG).is_some());
+    assert!(pod.read(pod_paths::FORGET_VOTE_CONFIG).is_some());
 
     pod.render(2);
     let started = pod.starts();
     assert!(started.has_new_seed);
-    assert_eq!(started.earlier_keys, [Seed::of_bytes([1; 32]).unwrap().public_key()]);
-    assert_eq!(pod.read(pod_paths::FORGET_CONFIG), None);
+    assert_eq!(started.earlier_keys, [Seed::from_bytes([1; 32]).unwrap().public_key()]);
+    assert_eq!(pod.read(pod_paths::FORGET_VOTE_CONFIG), None);
 }
 
 #[tokio::test]
@@ -237,7 +237,7 @@ async fn a_restore_reaches_the_core_container_of_a_new_template_and_of_a_stored_
 
     let found = script_files::read(&pod.command.offline_info.take().unwrap()).unwrap();
     assert_eq!(found.longest.as_ref().unwrap().archive, "far away");
-    assert!(matches!(pod.command.pass().await, Err(AwaitError::NoHandover)));
+    assert!(matches!(pod.command.run_step().await, Err(AwaitError::NoHandover)));
     fs::write(&pod.command.handover, to_text(&found)).unwrap();
     for _ in 0..2 {
         pod.starts();

@@ -11,10 +11,10 @@
 
 pub(crate) mod await_ledger;
 pub(crate) mod backup;
+mod group_args;
 pub mod health;
 pub mod history;
-mod interim;
-mod own_group;
+mod init_diagnostics;
 pub mod render_config;
 mod script_files;
 pub(crate) mod start;

@@ -13,8 +13,10 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use super::start::program;
-use crate::core_config::render::{Database, Members, Sources, render_with};
-use crate::core_config::{ConfigError, GroupArchives, Keys, Seed, foreign, network_of, pod_paths, quorum_set_of};
+use crate::core_config::render::{Database, PeerArchives, Sources, render_with};
+use crate::core_config::{
+    ConfigError, GroupArchives, Keys, Seed, network_mismatch, network_passphrase, pod_paths, quorum_set_fingerprint,
+};
 use crate::crd::PeersAs;
 use crate::peers::{NodeId, PeerList, Report};
 use crate::util::error_chain::on_one_line;
@@ -180,11 +182,11 @@ impl RenderConfig {
         self.check_ordinal()?;
         let seed = self.read_seed()?;
         let base = fs::read_to_string(&self.base).map_err(RenderError::reading("base config", &self.base))?;
-        if self.quorum_set.is_some() && self.quorum_set != quorum_set_of(&base) {
+        if self.quorum_set.is_some() && self.quorum_set != quorum_set_fingerprint(&base) {
             return Err(RenderError::OlderQuorumSet);
         }
         let own_peers = self.read_own_peers()?;
-        let peers = self.read_peers(network_of(&base).as_deref());
+        let peers = self.read_peers(network_passphrase(&base).as_deref());
         let (list, report, source) = match &peers {
             Peers::Listed(list) => {
                 let source = format!("list of {} with {} members", list.version, list.members.len());
@@ -211,8 +213,8 @@ impl RenderConfig {
             archives: self.archives(),
         };
         let members = match self.peers_archive {
-            true => Members::BySidecar,
-            false => Members::Listed(&self.node, list),
+            true => PeerArchives::BySidecar,
+            false => PeerArchives::Listed(&self.node, list),
         };
         let config = render_with(&sources, members, &seed).map_err(|source| RenderError::Config {
             node: self.node.clone(),
@@ -302,7 +304,7 @@ impl RenderConfig {
             Err(error) => return self.unreadable(&on_one_line(&error)),
             Ok(read) => read,
         };
-        if let Some(problem) = foreign(&list, network) {
+        if let Some(problem) = network_mismatch(&list, network) {
             eprintln!("warning: {} {problem}", self.peers.display());
             return Peers::Foreign;
         }
@@ -347,11 +349,11 @@ pub(super) fn parse_peers_as(text: &str) -> Result<PeersAs, String> {
 
 /// Writes a file atomically, readable only by its owner.
 pub(super) fn write_private(path: &Path, text: &str) -> io::Result<()> {
-    write_whole(path, text, 0o600)
+    write_atomically(path, text, 0o600)
 }
 
 /// Writes a file atomically, with this mode less the umask.
-pub(super) fn write_whole(path: &Path, text: &str, mode: u32) -> io::Result<()> {
+pub(super) fn write_atomically(path: &Path, text: &str, mode: u32) -> io::Result<()> {
     let mut name = path.file_name().ok_or(io::ErrorKind::InvalidInput)?.to_owned();
     name.push(".new");
     let new = path.with_file_name(name);

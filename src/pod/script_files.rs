@@ -8,9 +8,9 @@ use std::path::Path;
 
 use super::backup::external;
 use super::render_config::write_private;
-use super::start::handover::{Handover, Longest, Task};
+use super::start::handover::{Handover, LongestArchive, Task};
 use super::start::stellar_core::parse_ledger;
-use crate::core_config::pod_paths::FORGET_CONFIG;
+use crate::core_config::pod_paths::FORGET_VOTE_CONFIG;
 use crate::ledger::Ledger;
 use crate::util::clock;
 
@@ -22,7 +22,7 @@ const EXCERPT: &str = "archive-excerpt";
 pub(super) const CATCHUP_TARGET: &str = "catchup-target";
 const RESTORE_TARGET: &str = "restore-target";
 /// The script runs a task if its file exists.
-pub(super) const OF_TASKS: [&str; 3] = [RESTORE_TARGET, CATCHUP_TARGET, FORGET_CONFIG];
+pub(super) const TASK_FILES: [&str; 3] = [RESTORE_TARGET, CATCHUP_TARGET, FORGET_VOTE_CONFIG];
 
 pub(super) fn read(offline_info: &Path) -> io::Result<Handover> {
     let ledger = fs::read_to_string(offline_info).ok().as_deref().and_then(parse_ledger);
@@ -41,13 +41,13 @@ pub(super) fn read(offline_info: &Path) -> io::Result<Handover> {
     })
 }
 
-fn longest(excerpt: &Path, own: Ledger) -> Option<Longest> {
+fn longest(excerpt: &Path, own: Ledger) -> Option<LongestArchive> {
     let end = fs::read_to_string(excerpt.join("end")).ok()?;
     let (checkpoint, archive) = end.split_once(' ')?;
     let headers = |checkpoint: u32| fs::read(excerpt.join(checkpoint.to_string())).ok();
-    Some(Longest {
+    Some(LongestArchive {
         archive: archive.to_owned(),
-        reading: external::read(checkpoint.parse().ok()?, own, clock::now().into(), headers),
+        reading: external::compare_with_volume(checkpoint.parse().ok()?, own, clock::now().into(), headers),
     })
 }
 

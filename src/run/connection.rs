@@ -80,7 +80,7 @@ async fn of_kubeconfig(kubeconfig: Kubeconfig, context: Option<String>) -> Resul
     let mut config = Config::from_custom_kubeconfig(kubeconfig, &options).await?;
     // kube falls back to HTTPS_PROXY for every server.
     if !names_proxy {
-        config.proxy_url = proxy::of_environment(&config.cluster_url, |name| std::env::var(name).ok());
+        config.proxy_url = proxy::from_environment(&config.cluster_url, |name| std::env::var(name).ok());
     }
     Ok(config)
 }

@@ -26,8 +26,8 @@ use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 use tracing::{debug, error, info, warn};
 
 use super::client::Watches;
-use super::seen::{Renewals, Seen};
-use crate::kubernetes::api::{ApiError, created_by, deadline, merge};
+use super::lease_watch::{LeaseWatch, ObservedLease};
+use crate::kubernetes::api::{ApiError, create_params, deadline, patch_params};
 use crate::labels;
 use crate::metrics::Metrics;
 use crate::metrics::probes::Readiness;
@@ -158,8 +158,8 @@ impl Election {
     }
 
     async fn campaign<W: Future<Output = ()>>(&self, mut work: impl FnMut() -> W) -> std::convert::Infallible {
-        let mut seen = Seen::default();
-        let mut renewals = Renewals::new(self.leases.clone(), self.watches.clone());
+        let mut seen = ObservedLease::default();
+        let mut renewals = LeaseWatch::new(self.leases.clone(), self.watches.clone());
         let mut reported: Option<Instant> = None;
         let mut silent = false;
         loop {
@@ -176,7 +176,7 @@ impl Election {
                     tokio::select! {
                         () = work() => error!("the leader's work ended; restarting it"),
                         () = self.keep_renewing(held) => warn!("the lead is lost; the work stops until it is regained"),
-                        () = renewals.expect(self.duration) => {}
+                        () = renewals.detect_hangs(self.duration) => {}
                     }
                     self.metrics.leading(false);
                 }
@@ -185,7 +185,8 @@ impl Election {
                     if silent {
                         renewals.replace_watches();
                     }
-                    let wait = renewals.wait_for_chance(&mut seen, &self.identity, self.duration, pause(self.duration));
+                    let wait =
+                        renewals.wait_until_available(&mut seen, &self.identity, self.duration, pause(self.duration));
                     silent = wait.await;
                     continue;
                 }
@@ -216,10 +217,10 @@ impl Election {
     }
 
     /// Acquires the Lease if it is available.
-    async fn try_acquire(&self, seen: &mut Seen) -> Result<Option<Held>, LeaderError> {
+    async fn try_acquire(&self, seen: &mut ObservedLease) -> Result<Option<Held>, LeaderError> {
         let Some(lease) = deadline(self.leases.get_opt(labels::LEADER_LEASE)).await? else {
             let asked = Instant::now();
-            let params = created_by(labels::MANAGER_LEADER);
+            let params = create_params(labels::MANAGER_LEADER);
             return self.acquired(asked, deadline(self.leases.create(&params, &self.first_lease())).await);
         };
         self.history.note(&lease);
@@ -335,7 +336,7 @@ impl Election {
     }
 
     async fn write(&self, patch: serde_json::Value) -> Result<Lease, ApiError> {
-        let params = merge(labels::MANAGER_LEADER);
+        let params = patch_params(labels::MANAGER_LEADER);
         deadline(self.leases.patch(labels::LEADER_LEASE, &params, &Patch::Merge(&patch))).await
     }
 

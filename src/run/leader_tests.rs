@@ -37,18 +37,18 @@ fn a_lease_without_a_holder_or_our_own_is_acquired_at_once() {
     let now = Instant::now();
     for holder in [None, Some(""), Some("me")] {
         assert!(
-            Seen::default().may_acquire(&lease(holder, 0, Some(15)), "me", MINE, now),
+            ObservedLease::default().may_acquire(&lease(holder, 0, Some(15)), "me", MINE, now),
             "{holder:?}"
         );
     }
-    assert!(Seen::default().may_acquire(&LeaseSpec::default(), "me", MINE, now));
+    assert!(ObservedLease::default().may_acquire(&LeaseSpec::default(), "me", MINE, now));
 }
 
 #[test]
 fn a_holder_is_deposed_only_after_its_own_lease_duration_without_a_renewal() {
     let start = Instant::now();
     let after = |seconds| start + Duration::from_secs(seconds);
-    let mut seen = Seen::default();
+    let mut seen = ObservedLease::default();
     // Its renew time does not count: clocks differ.
     assert!(!seen.may_acquire(&lease(Some("other"), 0, Some(10)), "me", MINE, start));
     assert!(!seen.may_acquire(&lease(Some("other"), 0, Some(10)), "me", MINE, after(9)));
@@ -64,7 +64,7 @@ fn a_holder_is_deposed_only_after_its_own_lease_duration_without_a_renewal() {
 fn a_holder_without_a_valid_duration_gets_our_own() {
     let start = Instant::now();
     for seconds in [None, Some(-1)] {
-        let mut seen = Seen::default();
+        let mut seen = ObservedLease::default();
         let spec = lease(Some("other"), 0, seconds);
         assert!(!seen.may_acquire(&spec, "me", MINE, start));
         assert!(!seen.may_acquire(&spec, "me", MINE, start + Duration::from_secs(14)));
@@ -74,7 +74,7 @@ fn a_holder_without_a_valid_duration_gets_our_own() {
 
 #[test]
 fn another_leader_is_logged_once() {
-    let mut seen = Seen::default();
+    let mut seen = ObservedLease::default();
     assert_eq!(
         seen.new_holder(&lease(Some("other"), 0, None)).as_deref(),
         Some("other")

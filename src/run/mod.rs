@@ -5,9 +5,9 @@
 mod client;
 pub mod connection;
 pub mod leader;
+mod lease_watch;
 mod pages;
 mod proxy;
-mod seen;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -253,7 +253,8 @@ async fn lead(
     spacing: Spacing,
     caches: Arc<SetOnce<Arc<Caches>>>,
 ) {
-    let control = async { controller::run_with(client, config, spacing, Arc::clone(caches.wait().await)).await };
+    let control =
+        async { controller::run_with_spacing(client, config, spacing, Arc::clone(caches.wait().await)).await };
     tokio::select! {
         () = keeper.run() => {}
         () = control => {}

@@ -26,7 +26,7 @@ struct ProxyError {
 }
 
 /// The proxy that the environment names for a server (Go's `golang.org/x/net/http/httpproxy`).
-pub(super) fn of_environment(server: &Uri, variable: impl Fn(&str) -> Option<String>) -> Option<Uri> {
+pub(super) fn from_environment(server: &Uri, variable: impl Fn(&str) -> Option<String>) -> Option<Uri> {
     let given = |name: &str| variable(name).filter(|value| !value.is_empty());
     let either = |name: &str| given(name).or_else(|| given(&name.to_ascii_lowercase()));
     let proxy = either(if server.scheme_str() == Some("http") {
@@ -162,7 +162,7 @@ mod tests {
                 let mut pairs = environment.split(' ');
                 pairs.find_map(|pair| Some(pair.strip_prefix(name)?.strip_prefix('=')?.to_owned()))
             };
-            let found = of_environment(&format!("{scheme}://example.org").parse().unwrap(), variable);
+            let found = from_environment(&format!("{scheme}://example.org").parse().unwrap(), variable);
             assert_eq!(found.as_ref().and_then(Uri::host), proxy, "{environment}");
         }
     }

@@ -11,7 +11,7 @@ use kube::api::{Api, ApiResource, DynamicObject, Patch};
 use serde_json::{Value, json};
 use tracing::info;
 
-use crate::kubernetes::api::{ApiError, deadline, merge};
+use crate::kubernetes::api::{ApiError, deadline, patch_params};
 use crate::kubernetes::changes::Changes;
 use crate::labels;
 
@@ -112,7 +112,7 @@ impl Configurations {
         let Some(patch) = repair(&object, bundle) else {
             return Ok(Before::Same);
         };
-        match deadline(api.patch(&self.name, &merge(labels::MANAGER), &Patch::<()>::Json(patch))).await {
+        match deadline(api.patch(&self.name, &patch_params(labels::MANAGER), &Patch::<()>::Json(patch))).await {
             Ok(_) => info!(kind, name = self.name, "wrote caBundle"),
             Err(error) if self.is_overtaken(&error, &object, api).await? => {
                 info!(kind, name = self.name, %error, "caBundle not written, the configuration was changed meanwhile");

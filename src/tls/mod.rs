@@ -18,12 +18,12 @@
 //! It signs only after the API server has had that bundle for a while. The former CA no longer signs (its key is
 //! discarded), and stays in the bundle until it expires. No leaf outlives its CA.
 
+mod backoff;
 pub mod ca_bundle;
 pub mod certificate;
 pub mod due;
 pub mod issue;
 pub mod material;
-mod pace;
 pub mod plan;
 pub mod serving;
 pub mod store;

@@ -15,7 +15,7 @@ use kube::core::PartialObjectMeta;
 use serde_json::json;
 
 use super::material::{Material, MaterialError};
-use crate::kubernetes::api::{ApiError, deadline, merge};
+use crate::kubernetes::api::{ApiError, deadline, patch_params};
 use crate::kubernetes::changes::Changes;
 use crate::labels;
 use crate::util::{clock, digest};
@@ -157,10 +157,13 @@ impl Store {
     async fn update(&self, version: &str, material: &Material) -> Result<(), StoreError> {
         let data = encoded(material.to_entries());
         let patch = json!({ "metadata": { "resourceVersion": version }, "data": data });
-        deadline(self.api.patch(&self.name, &merge(&self.manager), &Patch::Merge(&patch)))
-            .await
-            .map(drop)
-            .map_err(|error| self.error(error))
+        deadline(
+            self.api
+                .patch(&self.name, &patch_params(&self.manager), &Patch::Merge(&patch)),
+        )
+        .await
+        .map(drop)
+        .map_err(|error| self.error(error))
     }
 
     fn error(&self, source: ApiError) -> StoreError {

@@ -15,12 +15,12 @@ use std::time::Duration;
 use jiff::Timestamp;
 use tracing::{info, warn};
 
+use super::backoff::Backoff;
 use super::ca_bundle::{BundleState, Configurations};
 use super::certificate::{Certificate, CertificateError};
 use super::due::until_due;
 use super::issue::IssueError;
 use super::material::{Material, MaterialError};
-use super::pace::Pace;
 use super::plan::{self, Policy, Step};
 use super::serving::{Serving, ServingError};
 use super::store::{Store, StoreError};
@@ -157,7 +157,7 @@ impl Follower {
     pub async fn run(self) {
         let mut trusted = false;
         let mut memory = Memory::default();
-        let mut pace = Pace::new(self.keeper.interval, Arc::clone(&self.keeper.metrics));
+        let mut pace = Backoff::new(self.keeper.interval, Arc::clone(&self.keeper.metrics));
         let mut news = News::default();
         if let Source::Secret(store) = &self.keeper.source {
             store.watch(&mut news.changes);
@@ -266,7 +266,7 @@ impl Keeper {
     /// Never returns.
     pub async fn run(self) {
         let mut memory = Memory::default();
-        let mut pace = Pace::new(self.interval, Arc::clone(&self.metrics));
+        let mut pace = Backoff::new(self.interval, Arc::clone(&self.metrics));
         let mut news = News::default();
         if let Source::Secret(store) = &self.source {
             store.watch(&mut news.changes);

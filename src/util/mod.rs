@@ -12,7 +12,7 @@ pub(crate) mod recorded;
 pub(crate) mod retry;
 pub(crate) mod seeds;
 pub mod shared;
+pub(crate) mod single_flight;
 pub mod survive;
 pub mod telemetry;
 pub mod text;
-pub(crate) mod together;

@@ -5,7 +5,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 /// The first wait after a failure.
-pub(crate) const RETRY: Duration = Duration::from_secs(2);
+pub(crate) const INITIAL_RETRY_DELAY: Duration = Duration::from_secs(2);
 /// The longest wait. No event signals that writes succeed again, so recovery is noticed up to this much late.
 const LONGEST: Duration = Duration::from_secs(15);
 /// In how many cycles in a row a conflict is usual. A cache lags behind each write, and other controllers write too.
@@ -14,7 +14,7 @@ const USUAL_CONFLICTS: u32 = 3;
 /// The wait after this many consecutive failures.
 pub(crate) fn retry_after(failures: u32) -> Duration {
     let doubled = 2u32.saturating_pow(failures.saturating_sub(1));
-    RETRY.saturating_mul(doubled).min(LONGEST)
+    INITIAL_RETRY_DELAY.saturating_mul(doubled).min(LONGEST)
 }
 
 /// The failures of one cycle.
@@ -33,12 +33,12 @@ struct Cycle {
 }
 
 impl Failures {
-    pub(crate) fn next(&mut self) {
+    pub(crate) fn start_cycle(&mut self) {
         self.before = std::mem::take(self.now.get_mut().unwrap_or_else(PoisonError::into_inner));
     }
 
     /// Records that `what` failed. Returns true if it did not fail in the previous cycle.
-    pub(crate) fn is_news(&self, what: impl Into<String>) -> bool {
+    pub(crate) fn record_failure(&self, what: impl Into<String>) -> bool {
         let what = what.into();
         let news = !self.before.failed.contains(&what);
         self.now().failed.insert(what);
@@ -46,7 +46,7 @@ impl Failures {
     }
 
     /// Records that `what` lost to another writer; the next cycle decides again. Returns true if the conflict lasts.
-    pub(crate) fn conflict(&self, what: impl Into<String>) -> bool {
+    pub(crate) fn record_conflict(&self, what: impl Into<String>) -> bool {
         let what = what.into();
         let cycles = self
             .before
@@ -57,7 +57,7 @@ impl Failures {
         cycles > USUAL_CONFLICTS
     }
 
-    pub(crate) fn any(&self) -> bool {
+    pub(crate) fn has_failure(&self) -> bool {
         !self.now().failed.is_empty()
     }
 
@@ -81,18 +81,18 @@ mod tests {
     #[test]
     fn an_outage_is_news_once() {
         let mut failures = Failures::default();
-        assert!(failures.is_news("a list") && failures.any());
-        failures.next();
-        assert!(!failures.any());
-        assert!(!failures.is_news("a list"), "it goes on");
-        assert!(failures.is_news("another"));
-        failures.next();
-        failures.next();
-        assert!(failures.is_news("a list"), "it was over in between");
-        failures.next();
-        failures.conflict("a list");
-        assert!(failures.has_conflict() && !failures.any());
-        failures.next();
+        assert!(failures.record_failure("a list") && failures.has_failure());
+        failures.start_cycle();
+        assert!(!failures.has_failure());
+        assert!(!failures.record_failure("a list"), "it goes on");
+        assert!(failures.record_failure("another"));
+        failures.start_cycle();
+        failures.start_cycle();
+        assert!(failures.record_failure("a list"), "it was over in between");
+        failures.start_cycle();
+        failures.record_conflict("a list");
+        assert!(failures.has_conflict() && !failures.has_failure());
+        failures.start_cycle();
         assert!(!failures.has_conflict());
     }
 
@@ -101,8 +101,8 @@ mod tests {
         for (writes, lasts) in [("aaa", false), ("aaaa", true), ("abcd", false), ("aaaaba", false)] {
             let mut failures = Failures::default();
             for write in writes.chars() {
-                failures.next();
-                assert_eq!(failures.conflict(write), failures.has_lasting_conflict());
+                failures.start_cycle();
+                assert_eq!(failures.record_conflict(write), failures.has_lasting_conflict());
             }
             assert_eq!(failures.has_lasting_conflict(), lasts, "{writes}");
         }

@@ -90,7 +90,7 @@ pub(crate) fn without_seeds(text: String) -> String {
 }
 
 /// Truncates a text to `most` characters and marks the cut with `…`.
-pub(crate) fn cut(mut text: String, most: usize) -> String {
+pub(crate) fn truncate(mut text: String, most: usize) -> String {
     // No later step would recognise the first part of a seed.
     if text.len() > most {
         text = without_seeds(text);
@@ -139,7 +139,7 @@ mod tests {
             coloured: true,
         };
         log.write_all(text.as_bytes()).unwrap();
-        for shown in [plain(&text), cut(text, 50), String::from_utf8(log.inner).unwrap()] {
+        for shown in [plain(&text), truncate(text, 50), String::from_utf8(log.inner).unwrap()] {
             assert_eq!(shown, "a (a secret seed, not shown) b");
         }
     }
@@ -194,7 +194,7 @@ mod tests {
             ("äöü", "äöü"),
             ("äöüß", "äöü…"),
         ] {
-            assert_eq!(cut(text.to_owned(), 3), shown);
+            assert_eq!(truncate(text.to_owned(), 3), shown);
         }
     }
 }

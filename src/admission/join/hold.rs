@@ -5,12 +5,12 @@
 use serde::Deserialize as _;
 use serde_json::{Value, json};
 
-use super::template::put;
-use super::wish;
-use crate::admission::stateful_set::{is_built, join_label};
+use super::settings;
+use super::template::set_metadata;
+use crate::admission::stateful_set::{is_operator_managed, join_label};
 use crate::admission::verdict::Verdict;
 use crate::kubernetes::field_error::FieldError;
-use crate::kubernetes::join::{Added, Held, RELEASED, partition};
+use crate::kubernetes::join::{AdmissionRecord, HoldRecord, RELEASED, partition};
 use crate::kubernetes::names::is_dns_label;
 use crate::labels;
 use crate::ledger::to_text;
@@ -21,12 +21,12 @@ const ROLLING_UPDATE: &str = "RollingUpdate";
 /// Most bytes of a strategy as JSON. The API server never validates one that admission replaces.
 const LONGEST_STRATEGY: usize = 200;
 
-pub(super) fn of(object: &Json<'_>) -> Option<Held> {
-    Held::parse(object["metadata"]["annotations"][labels::HELD].as_str()?)
+pub(super) fn read_hold(object: &Json<'_>) -> Option<HoldRecord> {
+    HoldRecord::parse(object["metadata"]["annotations"][labels::HELD].as_str()?)
 }
 
-pub(crate) fn is_asked(object: &Json<'_>) -> bool {
-    join_label(object).is_some() && wish::is_true(object, labels::PROTECT)
+pub(crate) fn is_protection_requested(object: &Json<'_>) -> bool {
+    join_label(object).is_some() && settings::is_true(object, labels::PROTECT)
 }
 
 /// Begins, keeps or ends the hold of `set`, the copy of `object`. Returns the hold that it has then. `unchanged` is such a
@@ -36,12 +36,12 @@ pub(super) fn update(
     object: &Json<'_>,
     old: Option<&Json<'_>>,
     unchanged: Option<&Value>,
-    wanted: Option<&Added>,
-) -> Result<Option<Held>, FieldError> {
-    let (stored, sent) = (old.and_then(of), of(object));
-    let is_released = is_built(object) || object["metadata"]["annotations"][labels::HELD] == RELEASED;
+    wanted: Option<&AdmissionRecord>,
+) -> Result<Option<HoldRecord>, FieldError> {
+    let (stored, sent) = (old.and_then(read_hold), read_hold(object));
+    let is_released = is_operator_managed(object) || object["metadata"]["annotations"][labels::HELD] == RELEASED;
     let lasts = stored.is_some() && !(is_released && old.is_some_and(|old| replaces_nothing(object, old)));
-    if lasts && is_built(object) {
+    if lasts && is_operator_managed(object) {
         let message = format!(
             "the operator still replaces its pods for {}: first run `stellar-operator wait`",
             labels::PROTECT
@@ -59,14 +59,14 @@ pub(super) fn update(
     let before = sent.or(stored);
     let strategy = own_strategy(&set["spec"]["updateStrategy"], before.as_ref());
     let pods = wanted.or(before.as_ref().map(|before| &before.pods));
-    let Some(pods) = pods.filter(|_| lasts || is_asked(object)) else {
+    let Some(pods) = pods.filter(|_| lasts || is_protection_requested(object)) else {
         if before.is_some() {
             set["spec"]["updateStrategy"] = strategy;
         }
-        put(set, "annotations", labels::HELD, None);
+        set_metadata(set, "annotations", labels::HELD, None);
         return Ok(None);
     };
-    let pods = Added {
+    let pods = AdmissionRecord {
         pull_secret: None,
         ..pods.clone()
     };
@@ -74,7 +74,7 @@ pub(super) fn update(
         (None, Some(old)) => last_ledger_volume(old),
         _ => None,
     };
-    let held = Held {
+    let held = HoldRecord {
         strategy,
         pods,
         ledger_volume,
@@ -82,7 +82,7 @@ pub(super) fn update(
     };
     // All of it: Kubernetes refuses `OnDelete` beside the defaulted `rollingUpdate`.
     set["spec"]["updateStrategy"] = json!({ "type": ON_DELETE });
-    put(set, "annotations", labels::HELD, Some(&to_text(&held)));
+    set_metadata(set, "annotations", labels::HELD, Some(&to_text(&held)));
     Ok(Some(held))
 }
 
@@ -98,7 +98,7 @@ fn users_template(set: &Value) -> (&Value, Vec<(&String, &Value)>) {
 }
 
 /// The update strategy that the user wants, given the one in a request.
-fn own_strategy(sent: &Value, before: Option<&Held>) -> Value {
+fn own_strategy(sent: &Value, before: Option<&HoldRecord>) -> Value {
     let strategy = match before {
         Some(before) if sent["type"] == ON_DELETE => {
             // A patch of the partition alone arrives with the operator's `OnDelete`.
@@ -119,8 +119,8 @@ fn own_strategy(sent: &Value, before: Option<&Held>) -> Value {
 }
 
 fn last_ledger_volume(old: &Json<'_>) -> Option<String> {
-    let named = wish::ledger_volume(old).filter(|name| is_dns_label(name));
-    named.map(str::to_owned).or_else(|| of(old)?.ledger_volume)
+    let named = settings::ledger_volume(old).filter(|name| is_dns_label(name));
+    named.map(str::to_owned).or_else(|| read_hold(old)?.ledger_volume)
 }
 
 /// Whether each pod already has the template of this request. The admission policy asks the same.
@@ -134,11 +134,11 @@ fn replaces_nothing(object: &Json<'_>, old: &Json<'_>) -> bool {
 /// With `OnDelete`, a pod below the partition gets the newest template whenever it is deleted. The message has no number, so
 /// a stored partition can change.
 pub(super) fn check_partition(object: &Json<'_>, verdict: &mut Verdict) {
-    if !is_asked(object) {
+    if !is_protection_requested(object) {
         return;
     }
     let sent = Value::deserialize(&object["spec"]["updateStrategy"]).unwrap_or_default();
-    if partition(&own_strategy(&sent, of(object).as_ref())) > 0 {
+    if partition(&own_strategy(&sent, read_hold(object).as_ref())) > 0 {
         let message = format!(
             "with {}, an evicted pod below the partition gets the new template: write 0, which updates all pods one at a time, or \
              remove that annotation",

@@ -31,7 +31,7 @@ fn protected(place: &str) -> Value {
 
 fn is_held(set: &Value) -> bool {
     set["spec"]["updateStrategy"] == json!({ "type": "OnDelete" })
-        && hold::of(&set.into()).is_some_and(|held| held.strategy == rolling())
+        && hold::read_hold(&set.into()).is_some_and(|held| held.strategy == rolling())
 }
 
 #[test]
@@ -155,7 +155,7 @@ fn only_a_stored_partition_passes_with_protection() {
     ] {
         let new = admit(&sent, old, "").unwrap();
         let verdict = validate(&(&new).into(), old.map(Json::from).as_ref(), &NoContext);
-        let kept = crate::kubernetes::join::partition(&hold::of(&(&new).into()).unwrap().strategy);
+        let kept = crate::kubernetes::join::partition(&hold::read_hold(&(&new).into()).unwrap().strategy);
         assert_eq!(verdict.passes().then_some(kept), expected, "{name}: {verdict:?}");
     }
 }

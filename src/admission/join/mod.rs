@@ -10,26 +10,26 @@
 mod hold;
 #[cfg(test)]
 mod hold_tests;
+mod settings;
 mod template;
 #[cfg(test)]
 pub(crate) mod tests;
-mod wish;
 
 use serde::Deserialize as _;
 use serde_json::{Value, json};
 
 use super::additions::{Mutation, replaces_pods};
 pub(crate) use super::stateful_set::join_label as label;
-use super::stateful_set::{is_built, items};
+use super::stateful_set::{is_operator_managed, items};
 use super::verdict::Verdict;
 use crate::kubernetes::field_error::FieldError;
-use crate::kubernetes::join::{Added, MOST_PODS, ordinal_of_record, restart_digest};
-use crate::kubernetes::ledger_volume::MountedClaims;
+use crate::kubernetes::join::{AdmissionRecord, MAX_PODS, ordinal_of_record, restart_digest};
+use crate::kubernetes::ledger_volume::MountedPvcs;
 use crate::labels;
 use crate::util::json::Json;
-pub(crate) use hold::is_asked as asks_for_protection;
+pub(crate) use hold::is_protection_requested as asks_for_protection;
 pub(crate) use template::Sidecar;
-use template::put;
+use template::set_metadata;
 
 /// Most JSON values in what admission copies of a guest. SDF's chart has 150.
 const MOST_VALUES: usize = 5000;
@@ -39,17 +39,17 @@ const RECORDS: [&str; 3] = [labels::LAST_RESTART, labels::SLOT_GIVEN_BACK, label
 const RESTARTS: [&str; 2] = [labels::RESTART, labels::RESTARTS];
 
 /// Whether this StatefulSet is a guest, or still has what admission added to one.
-pub(super) fn concerns(object: &Json<'_>, old: Option<&Json<'_>>) -> bool {
+pub(super) fn applies_to(object: &Json<'_>, old: Option<&Json<'_>>) -> bool {
     object["kind"] == "StatefulSet"
         && (label(object).is_some()
             || [object]
                 .into_iter()
                 .chain(old)
-                .any(|one| added(one).is_some() || hold::of(one).is_some()))
+                .any(|one| added(one).is_some() || hold::read_hold(one).is_some()))
 }
 
-fn added(object: &Json<'_>) -> Option<Added> {
-    Added::parse(object["spec"]["template"]["metadata"]["annotations"][labels::ADDED].as_str()?)
+fn added(object: &Json<'_>) -> Option<AdmissionRecord> {
+    AdmissionRecord::parse(object["spec"]["template"]["metadata"]["annotations"][labels::ADDED].as_str()?)
 }
 
 /// A stored object without what admission added to its pod template.
@@ -65,19 +65,19 @@ pub(crate) fn without_additions(object: Value) -> Value {
 pub(super) fn mutate(object: &Json<'_>, old: Option<&Json<'_>>, sidecar: &Sidecar) -> Result<Mutation, FieldError> {
     let (sent, had) = (copy(object)?, old.and_then(added));
     let stored = old.and_then(|old| copy(old).ok());
-    let was_held = old.and_then(hold::of).is_some();
+    let was_held = old.and_then(hold::read_hold).is_some();
     // A merge can drop the annotation and keep the sidecar.
     let mut set = bare(&sent, added(object).or_else(|| had.clone()).as_ref());
     if let Some(stored) = stored.as_ref().filter(|_| had.is_some() || was_held) {
         keep_annotations(&mut set, stored);
     }
-    let (wanted, mut warnings) = (wish::of(&set).0, Vec::new());
+    let (wanted, mut warnings) = (settings::desired_additions(&set).0, Vec::new());
     let before = stored.as_ref().map(|stored| bare(stored, had.as_ref()));
     let held = hold::update(&mut set, object, old, before.as_ref(), wanted.as_ref())?;
     let is_edited = before
         .as_ref()
         .is_none_or(|before| before["spec"]["template"] != set["spec"]["template"]);
-    let has_left = label(object).is_none() && !is_built(object);
+    let has_left = label(object).is_none() && !is_operator_managed(object);
     let corrects_port = had
         .as_ref()
         .zip(wanted.as_ref())
@@ -86,9 +86,9 @@ pub(super) fn mutate(object: &Json<'_>, old: Option<&Json<'_>>, sidecar: &Sideca
     let is_asked = before
         .as_ref()
         .is_none_or(|before| corrects_port || wish_changed(before, wanted.as_ref(), is_edited))
-        && !is_built(object);
+        && !is_operator_managed(object);
     let given =
-        template::sidecar_of(&sent).filter(|given| Some(*given) != stored.as_ref().and_then(template::sidecar_of));
+        template::find_sidecar(&sent).filter(|given| Some(*given) != stored.as_ref().and_then(template::find_sidecar));
     if let Some(stored) = stored.as_ref().filter(|_| !is_edited && !is_asked) {
         warnings.extend(given.map(|_| sidecar_undone()));
         set["spec"]["template"] = stored["spec"]["template"].clone();
@@ -115,7 +115,7 @@ pub(super) fn mutate(object: &Json<'_>, old: Option<&Json<'_>>, sidecar: &Sideca
             }
         } else if has_left && had.is_some() {
             for name in RESTARTS {
-                put(&mut set["spec"]["template"], "annotations", name, None);
+                set_metadata(&mut set["spec"]["template"], "annotations", name, None);
             }
         }
     }
@@ -124,14 +124,14 @@ pub(super) fn mutate(object: &Json<'_>, old: Option<&Json<'_>>, sidecar: &Sideca
     }
     let list = label(object).map(|(_, list)| list);
     let list = list.or(held.as_ref().map(|held| &*held.pods.list));
-    put(&mut set, "labels", labels::JOINED, list);
+    set_metadata(&mut set, "labels", labels::JOINED, list);
     let patch = json_patch::diff(&sent, &set);
     Ok(Mutation { patch, warnings })
 }
 
 /// Whether the labels and annotations ask for another template than before. Naming the ledger's volume needs no new pod.
-fn wish_changed(before: &Value, wanted: Option<&Added>, is_edited: bool) -> bool {
-    let mut asked = wish::of(before).0;
+fn wish_changed(before: &Value, wanted: Option<&AdmissionRecord>, is_edited: bool) -> bool {
+    let mut asked = settings::desired_additions(before).0;
     if let (Some(asked), Some(wanted)) = (&mut asked, wanted)
         && !is_edited
     {
@@ -144,23 +144,23 @@ fn wish_changed(before: &Value, wanted: Option<&Added>, is_edited: bool) -> bool
 fn fulfil_restart(set: &mut Value, object: &Json<'_>) {
     if let Some(request) = object["metadata"]["annotations"][labels::RESTART].as_str() {
         let template = &mut set["spec"]["template"];
-        put(template, "annotations", labels::RESTART, Some(&restart_digest(request)));
+        set_metadata(template, "annotations", labels::RESTART, Some(&restart_digest(request)));
     }
 }
 
 fn forget_records(set: &mut Value) {
     for name in records(set).iter().map(String::as_str).chain([labels::RESTART]) {
-        put(set, "annotations", name, None);
+        set_metadata(set, "annotations", name, None);
     }
 }
 
 /// An earlier release may have chosen another port for the same template, and a new annotation corrects that.
-fn corrects_port(object: &Json<'_>, old: Option<&Json<'_>>, had: &Added, wanted: &Added) -> bool {
+fn corrects_port(object: &Json<'_>, old: Option<&Json<'_>>, had: &AdmissionRecord, wanted: &AdmissionRecord) -> bool {
     had.command_port != wanted.command_port && names_port(object) && !old.is_some_and(names_port)
 }
 
 fn names_port(object: &Json<'_>) -> bool {
-    wish::annotation(object, labels::COMMAND_PORT).is_some()
+    settings::annotation(object, labels::COMMAND_PORT).is_some()
 }
 
 fn sidecar_undone() -> String {
@@ -182,11 +182,11 @@ fn unprotected() -> String {
 /// Refuses a replacement that the operator causes, if it loses the ledger of the running pod.
 fn keeps_ledger(object: &Json<'_>, old: &Json<'_>, container: &str) -> Result<(), FieldError> {
     // A rollback drops the acceptance together with the label.
-    let accepted =
-        wish::annotation(object, labels::ACCEPT_DATA_LOSS).or_else(|| wish::annotation(old, labels::ACCEPT_DATA_LOSS));
+    let accepted = settings::annotation(object, labels::ACCEPT_DATA_LOSS)
+        .or_else(|| settings::annotation(old, labels::ACCEPT_DATA_LOSS));
     let is_accepted = accepted.is_some_and(|(_, value)| value == "true");
-    let named = wish::ledger_volume(object).or_else(|| wish::ledger_volume(old));
-    if is_accepted || MountedClaims::from_stateful_set(old, container).hold_ledger(named) {
+    let named = settings::ledger_volume(object).or_else(|| settings::ledger_volume(old));
+    if is_accepted || MountedPvcs::from_stateful_set(old, container).persists_ledger(named) {
         return Ok(());
     }
     let [now, before] = [object, old].map(|set| items(&set["spec"]["volumeClaimTemplates"]).count());
@@ -207,10 +207,10 @@ fn keeps_ledger(object: &Json<'_>, old: &Json<'_>, container: &str) -> Result<()
 /// Judges a guest, whether or not admission has completed it.
 pub(super) fn check(object: &Json<'_>) -> Verdict {
     let (wanted, mut verdict) = match copy(object) {
-        Ok(set) => wish::of(&bare(&set, added(object).as_ref())),
-        Err(error) => (None, Verdict::refusing(error)),
+        Ok(set) => settings::desired_additions(&bare(&set, added(object).as_ref())),
+        Err(error) => (None, Verdict::from_error(error)),
     };
-    wish::check_switch(object, &mut verdict);
+    settings::check_boolean_label(object, &mut verdict);
     hold::check_partition(object, &mut verdict);
     if let Err(error) = check_pods(object) {
         verdict.error(error);
@@ -224,8 +224,8 @@ pub(super) fn check(object: &Json<'_>) -> Verdict {
              quorum, a halted network cannot start: create the StatefulSet with Parallel",
         );
     }
-    let is_accepted = wish::is_true(object, labels::ACCEPT_DATA_LOSS);
-    if let Some(Added { container, .. }) = wanted.filter(|wanted| !wanted.has_claim && !is_accepted) {
+    let is_accepted = settings::is_true(object, labels::ACCEPT_DATA_LOSS);
+    if let Some(AdmissionRecord { container, .. }) = wanted.filter(|wanted| !wanted.has_claim && !is_accepted) {
         verdict.warn(format!(
             "spec.volumeClaimTemplates: container {container:?} has no PVC that is known to hold its ledger, so each new pod \
              may lose it: create the StatefulSet with one, in SDF's chart with core.persistence.enabled, or name its volume in \
@@ -238,7 +238,7 @@ pub(super) fn check(object: &Json<'_>) -> Verdict {
 /// The admission policy refuses the same pods.
 fn check_pods(object: &Json<'_>) -> Result<(), FieldError> {
     let replicas = object["spec"]["replicas"].as_i64().unwrap_or(1);
-    if replicas > 1 && !wish::is_true(object, labels::DISTINCT_SEEDS) {
+    if replicas > 1 && !settings::is_true(object, labels::DISTINCT_SEEDS) {
         let message = format!(
             "{replicas} pods would run with one seed, which harms consensus: write 1, or give each pod its own seed and add the \
              annotation {}: \"true\"",
@@ -246,9 +246,9 @@ fn check_pods(object: &Json<'_>) -> Result<(), FieldError> {
         );
         return Err(FieldError::invalid("spec.replicas", message));
     }
-    if replicas > MOST_PODS.into() {
+    if replicas > MAX_PODS.into() {
         let message =
-            format!("{replicas} pods are too many: write at most {MOST_PODS}, and another StatefulSet for the rest");
+            format!("{replicas} pods are too many: write at most {MAX_PODS}, and another StatefulSet for the rest");
         return Err(FieldError::invalid("spec.replicas", message));
     }
     if let Some(start) = object["spec"]["ordinals"]["start"].as_i64().filter(|start| *start != 0) {
@@ -308,7 +308,7 @@ fn values(json: &Json<'_>) -> usize {
 }
 
 /// The StatefulSet as its user wrote it.
-fn bare(set: &Value, added: Option<&Added>) -> Value {
+fn bare(set: &Value, added: Option<&AdmissionRecord>) -> Value {
     let mut set = set.clone();
     if let Some(added) = added {
         template::remove(&mut set["spec"]["template"], added);
@@ -324,7 +324,7 @@ fn keep_annotations(set: &mut Value, stored: &Value) {
                 &object["metadata"]["annotations"][name],
                 &stored["metadata"]["annotations"][name],
             ) {
-                put(object, "annotations", name, Some(kept));
+                set_metadata(object, "annotations", name, Some(kept));
             }
         }
     };

@@ -4,9 +4,9 @@
 
 use serde_json::{Value, json};
 
-use crate::admission::additions::{known_peers, peer_port};
+use crate::admission::additions::{known_peers_env, peer_container_port};
 use crate::core_config::pod_paths::{PEERS_DIR, PEERS_FILE};
-use crate::kubernetes::join::Added;
+use crate::kubernetes::join::AdmissionRecord;
 use crate::labels;
 use crate::ledger::to_text;
 
@@ -19,7 +19,7 @@ pub(crate) struct Sidecar {
     pub(crate) image: String,
     pub(crate) cluster_domain: String,
     /// False where the platform assigns users.
-    pub(crate) names_user: bool,
+    pub(crate) sets_run_as_user: bool,
 }
 
 /// The defaults of the operator's flags.
@@ -28,14 +28,14 @@ impl Default for Sidecar {
         Self {
             image: labels::OPERATOR_IMAGE.to_owned(),
             cluster_domain: "cluster.local".to_owned(),
-            names_user: true,
+            sets_run_as_user: true,
         }
     }
 }
 
 impl Sidecar {
     /// A plain container without probes: no failure of it keeps stellar-core from starting, or stops it.
-    fn container(&self, node: &str, added: &Added) -> Value {
+    fn container(&self, node: &str, added: &AdmissionRecord) -> Value {
         // Equal, so that a pod with guaranteed resources keeps that class.
         let mut amount = json!({ "cpu": "50m", "memory": "64Mi" });
         json_patch::merge(&mut amount, &json!(added.resources));
@@ -68,14 +68,14 @@ impl Sidecar {
             let name = json!({ "apiVersion": "v1", "fieldPath": "metadata.name" });
             container["env"] = json!([{ "name": "POD_NAME", "valueFrom": { "fieldRef": name } }]);
         }
-        if self.names_user {
+        if self.sets_run_as_user {
             container["securityContext"]["runAsUser"] = json!(USER);
         }
         container
     }
 }
 
-pub(super) fn sidecar_of(set: &Value) -> Option<&Value> {
+pub(super) fn find_sidecar(set: &Value) -> Option<&Value> {
     set["spec"]["template"]["spec"]["containers"]
         .as_array()?
         .iter()
@@ -89,7 +89,7 @@ fn is_sidecar(container: &Value) -> bool {
 
 /// `given` is a sidecar that this request brings. It stays if it has the right arguments: another webhook may have
 /// given it the image of a mirror.
-pub(super) fn add(set: &mut Value, added: &Added, sidecar: &Sidecar, given: Option<&Value>) {
+pub(super) fn add(set: &mut Value, added: &AdmissionRecord, sidecar: &Sidecar, given: Option<&Value>) {
     // With `generateName` the name comes after admission. stellar-core drops a connection to itself.
     let [namespace, name] = ["namespace", "name"].map(|field| set["metadata"][field].as_str().unwrap_or("unknown"));
     let name = if added.distinct_seeds { "$(POD_NAME)" } else { name };
@@ -99,15 +99,15 @@ pub(super) fn add(set: &mut Value, added: &Added, sidecar: &Sidecar, given: Opti
         .cloned()
         .unwrap_or(container);
     let template = &mut set["spec"]["template"];
-    put(template, "labels", labels::JOINED, Some(&added.list));
-    put(template, "annotations", labels::ADDED, Some(&to_text(added)));
+    set_metadata(template, "labels", labels::JOINED, Some(&added.list));
+    set_metadata(template, "annotations", labels::ADDED, Some(&to_text(added)));
     let pod = &mut template["spec"];
     if let Some(core) = core(pod, added) {
         if added.added_variable {
-            push(core, "env", known_peers(&added.list));
+            push(core, "env", known_peers_env(&added.list));
         }
         if added.added_port {
-            push(core, "ports", peer_port(added.peer_port));
+            push(core, "ports", peer_container_port(added.peer_port));
         }
     }
     push(pod, "containers", container);
@@ -123,16 +123,16 @@ pub(super) fn add(set: &mut Value, added: &Added, sidecar: &Sidecar, given: Opti
     );
 }
 
-pub(super) fn remove(template: &mut Value, added: &Added) {
-    put(template, "labels", labels::JOINED, None);
-    put(template, "annotations", labels::ADDED, None);
+pub(super) fn remove(template: &mut Value, added: &AdmissionRecord) {
+    set_metadata(template, "labels", labels::JOINED, None);
+    set_metadata(template, "annotations", labels::ADDED, None);
     let pod = &mut template["spec"];
     if let Some(core) = core(pod, added) {
         take(core, "env", |one| {
-            added.added_variable && *one == known_peers(&added.list)
+            added.added_variable && *one == known_peers_env(&added.list)
         });
         take(core, "ports", |one| {
-            added.added_port && *one == peer_port(added.peer_port)
+            added.added_port && *one == peer_container_port(added.peer_port)
         });
     }
     take(pod, "containers", is_sidecar);
@@ -142,7 +142,7 @@ pub(super) fn remove(template: &mut Value, added: &Added) {
     take(pod, "volumes", |one| one["name"] == labels::JOIN_VOLUME);
 }
 
-fn core<'a>(pod: &'a mut Value, added: &Added) -> Option<&'a mut Value> {
+fn core<'a>(pod: &'a mut Value, added: &AdmissionRecord) -> Option<&'a mut Value> {
     let mut containers = pod.get_mut("containers")?.as_array_mut()?.iter_mut();
     containers.find(|one| one["name"] == added.container)
 }
@@ -178,7 +178,7 @@ fn take(object: &mut Value, list: &str, is_ours: impl Fn(&Value) -> bool) {
 }
 
 /// Sets or removes one of the `labels` or `annotations` of an object.
-pub(super) fn put(object: &mut Value, kind: &str, name: &str, value: Option<&str>) {
+pub(super) fn set_metadata(object: &mut Value, kind: &str, name: &str, value: Option<&str>) {
     let Some(metadata) = field(object, "metadata", json!({})) else {
         return;
     };

@@ -94,7 +94,7 @@ fn stellar_core_and_its_ports_are_found_unless_annotations_name_them() {
             ),
             expected
         );
-        let sidecar = template::sidecar_of(&stored).unwrap();
+        let sidecar = template::find_sidecar(&stored).unwrap();
         assert_eq!(sidecar["args"][2], format!("http://127.0.0.1:{}/info", expected.2));
         assert!(!sidecar.to_string().contains("Probe") && sidecar["restartPolicy"].is_null());
         assert!(check(&(&stored).into()).passes());
@@ -292,7 +292,7 @@ fn the_sidecar_gets_the_resources_and_the_pull_secret_of_the_annotations() {
             &json!({ "imagePullSecrets": own }),
         );
         let (stored, amount) = (created(&written), json!({ "cpu": "100m", "memory": "128Mi" }));
-        let resources = &template::sidecar_of(&stored).unwrap()["resources"];
+        let resources = &template::find_sidecar(&stored).unwrap()["resources"];
         assert_eq!(*resources, json!({ "requests": amount, "limits": amount }));
         assert_eq!(
             stored.pointer(POD).unwrap()["imagePullSecrets"],
@@ -350,7 +350,7 @@ fn admission_locks_out_no_pod_that_was_stored_without_it() {
 
 #[test]
 fn only_a_changed_template_gets_a_sidecar_or_a_newer_one() {
-    let image = |set: &Value| template::sidecar_of(set).map(|sidecar| sidecar["image"].clone());
+    let image = |set: &Value| template::find_sidecar(set).map(|sidecar| sidecar["image"].clone());
     for stored in [chart("a"), created(&chart("a"))] {
         let [annotated, restarted] =
             [OWN, OF_PODS].map(|path| updated(&with(stored.clone(), path, &json!({ "a": "b" })), &stored));
@@ -392,7 +392,7 @@ fn the_label_means_nothing_on_a_stateful_set_of_the_operator() {
             &json!({ labels::MANAGED_BY: labels::OPERATOR }),
         )
     };
-    assert!(!concerns(&(&built(chart("a"))).into(), None));
+    assert!(!applies_to(&(&built(chart("a"))).into(), None));
     let stored = created(&chart("a"));
     assert_eq!(
         updated(&built(stored.clone()), &stored)["spec"],
@@ -408,7 +408,7 @@ proptest! {
         let changes = [
             (&*core, json!({ "ports": null })),
             (&core, json!({ "env": [{ "name": "A", "value": "b" }] })),
-            (&core, json!({ "env": [crate::admission::additions::known_peers("stellar-peers")] })),
+            (&core, json!({ "env": [crate::admission::additions::known_peers_env("stellar-peers")] })),
             (POD, json!({ "volumes": null })),
             (OF_PODS, json!({ labels::PEER_PORT: "7000" })),
             ("/metadata/labels", json!({ labels::JOIN: "stellar-peers" })),
@@ -416,7 +416,7 @@ proptest! {
         let chosen = changes.iter().zip(choices).filter(|(_, is_chosen)| *is_chosen);
         let written = chosen.fold(chart("a"), |set, ((path, value), _)| with(set, path, value));
         let stored = created(&written);
-        prop_assert!(template::sidecar_of(&stored).is_some());
+        prop_assert!(template::find_sidecar(&stored).is_some());
         for again in [created(&stored), updated(&stored, &stored), updated(&written, &stored)] {
             prop_assert_eq!(&again, &stored);
         }

@@ -14,7 +14,7 @@ const MAX_COMPARED: usize = 16;
 
 /// Refuses a validator whose `put` writes where that of another one in its namespace does, unless one is suspended.
 pub(super) fn check(node: &Json<'_>, config: &ValidatorConfig, context: &dyn Context, verdict: &mut Verdict) {
-    let archives = core_config::written_by(config.history.as_ref(), config.core_config.as_deref());
+    let archives = core_config::writable_archives(config.history.as_ref(), config.core_config.as_deref());
     let own = archives.iter().take(MAX_COMPARED);
     let mut own: Vec<_> = own
         .filter_map(|(name, commands)| Some((name, destination(&commands.put)?)))
@@ -39,7 +39,7 @@ pub(super) fn check(node: &Json<'_>, config: &ValidatorConfig, context: &dyn Con
             .filter(|_| parsed < MAX_COMPARED)
             .filter(mentions);
         parsed += usize::from(text.is_some());
-        for (_, commands) in core_config::written_by(theirs.history.as_ref(), text) {
+        for (_, commands) in core_config::writable_archives(theirs.history.as_ref(), text) {
             let place = destination(&commands.put);
             for (name, _) in own.extract_if(.., |(_, words)| Some(&*words) == place.as_ref()) {
                 verdict.error(in_use(name, config, &other.name_any()));

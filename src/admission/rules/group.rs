@@ -6,7 +6,7 @@ use crate::labels;
 use crate::util::json::Json;
 
 /// Calls `visit` for each other validator that has this one's list of peers and is not being deleted.
-pub(super) fn each_on_list(
+pub(super) fn each_on_peer_list(
     node: &Json<'_>,
     context: &dyn Context,
     mut visit: impl FnMut(&StellarNode, &ValidatorConfig),
@@ -24,7 +24,7 @@ pub(super) fn each_on_list(
     });
 }
 
-/// Like [`each_on_list`], for those that are also on its network. It visits none on a public network.
+/// Like [`each_on_peer_list`], for those that are also on its network. It visits none on a public network.
 pub(super) fn each_in_private_group(
     node: &Json<'_>,
     context: &dyn Context,
@@ -32,7 +32,7 @@ pub(super) fn each_in_private_group(
 ) {
     let network = Network::parse(node["spec"]["network"].as_str().unwrap_or_default());
     if network.is_private() {
-        each_on_list(node, context, |other, config| {
+        each_on_peer_list(node, context, |other, config| {
             if other.spec.network == network.passphrase() {
                 visit(other, config);
             }

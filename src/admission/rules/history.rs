@@ -1,11 +1,11 @@
 //! The rules for `history`: the archive that a validator publishes, and its use of the pod.
 
-use super::pod::volumes::lasting_mounts;
-use super::stellar_node::amount_of;
+use super::pod::volumes::persistent_mounts;
+use super::stellar_node::parse_quantity;
 use super::storage;
 use crate::admission::verdict::Verdict;
 use crate::core_config::{self, VOLUME_ARCHIVE, pitfalls};
-use crate::crd::{BackupUrl, HistoryConfig, LEAST_KEPT_LEDGERS, Network, Publish, ValidatorConfig};
+use crate::crd::{BackupUrl, HistoryConfig, MIN_KEPT_LEDGERS, Network, Publish, ValidatorConfig};
 use crate::kubernetes::field_error::FieldError;
 use crate::kubernetes::names::{is_subdomain, not_a_name};
 use crate::kubernetes::quantity::Quantity;
@@ -19,7 +19,7 @@ const SMALL: &str = "10Gi";
 pub(crate) fn check(spec: &Json<'_>, config: &ValidatorConfig, verdict: &mut Verdict) {
     let network = Network::parse(spec["network"].as_str().unwrap_or_default());
     if let Some(history) = &config.history {
-        check_commands(history, &lasting_mounts(spec), verdict);
+        check_commands(history, &persistent_mounts(spec), verdict);
         check_credentials(history, verdict);
         check_pruning(&spec["validatorConfig"], history, verdict);
         check_backup(
@@ -98,7 +98,7 @@ fn check_commands(history: &HistoryConfig, mounts: &[&str], verdict: &mut Verdic
             verdict.error(FieldError::required(format!("{field}.{name}"), message));
         } else if let Some(problem) = core_config::command_problem(name, text, files) {
             verdict.error(FieldError::invalid(format!("{field}.{name}"), problem));
-        } else if let Some(warning) = pitfalls::of_command(name, text, mounts) {
+        } else if let Some(warning) = pitfalls::command_warning(name, text, mounts) {
             verdict.warn(format!("{field}.{name}: {warning}"));
         }
     }
@@ -161,7 +161,7 @@ fn check_credentials(history: &HistoryConfig, verdict: &mut Verdict) {
 fn check_pruning(config: &Json<'_>, history: &HistoryConfig, verdict: &mut Verdict) {
     let field = "spec.validatorConfig.history.keepLedgers";
     let kept = &config["history"]["keepLedgers"];
-    let allowed = i64::from(LEAST_KEPT_LEDGERS)..=i64::from(i32::MAX);
+    let allowed = i64::from(MIN_KEPT_LEDGERS)..=i64::from(i32::MAX);
     if kept.is_null() {
         return;
     }
@@ -244,7 +244,7 @@ fn check_sidecars(spec: &Json<'_>, verdict: &mut Verdict) {
 }
 
 fn warn_of_room(spec: &Json<'_>, verdict: &mut Verdict) {
-    if storage::in_pod(spec) {
+    if storage::uses_empty_dir(spec) {
         verdict.warn(
             "spec.storage.mode: with EmptyDir the archive that this validator publishes is lost with each pod: write \
              PersistentVolume, or validatorConfig.history.publish: None where another validator's archive is read",
@@ -252,7 +252,7 @@ fn warn_of_room(spec: &Json<'_>, verdict: &mut Verdict) {
         return;
     }
     let size = &spec["storage"]["size"];
-    if let (Some(given), Some(least)) = (amount_of(size), Quantity::parse(SMALL))
+    if let (Some(given), Some(least)) = (parse_quantity(size), Quantity::parse(SMALL))
         && given < least
         && spec["validatorConfig"]["history"]["keepLedgers"].is_null()
     {

@@ -4,7 +4,7 @@
 
 use axum::http::Uri;
 
-use super::stellar_node::amount_of;
+use super::stellar_node::parse_quantity;
 use super::{disruption, storage, url};
 use crate::admission::context::Context;
 use crate::admission::verdict::Verdict;
@@ -88,8 +88,8 @@ fn check_size(spec: &Json<'_>, verdict: &mut Verdict) {
             .iter()
             .any(|kind| !spec["resources"][*kind][name].is_null())
     };
-    if spec["storage"].is_object() && !storage::in_pod(spec) {
-        let size = amount_of(&spec["storage"]["size"]).or_else(|| Quantity::parse(&StorageConfig::default().size));
+    if spec["storage"].is_object() && !storage::uses_empty_dir(spec) {
+        let size = parse_quantity(&spec["storage"]["size"]).or_else(|| Quantity::parse(&StorageConfig::default().size));
         if size < Quantity::parse(disk) {
             verdict.warn(format!(
                 "spec.storage.size: SDF recommends {disk}B on mainnet: write {disk}i or more"
@@ -160,7 +160,7 @@ fn check_rpc(spec: &Json<'_>, verdict: &mut Verdict) {
             .warn("spec.sorobanConfig.enablePreflight: Stellar RPC always simulates, so it has no effect: remove it");
     }
     let replicas = spec["replicas"].as_i64().unwrap_or(1);
-    if replicas > 1 && spec["storage"].is_object() && !storage::in_pod(spec) {
+    if replicas > 1 && spec["storage"].is_object() && !storage::uses_empty_dir(spec) {
         verdict.error(FieldError::invalid(
             "spec.replicas",
             format!(
@@ -301,7 +301,7 @@ fn check_captive_core(spec: &Json<'_>, block: &str, verdict: &mut Verdict) {
             for warning in core_config::key_warnings(text, Keys::PerhapsMore)
                 .into_iter()
                 .chain(core_config::unlisted_keys(text))
-                .chain(core_config::pitfalls::of_archives_in(text))
+                .chain(core_config::pitfalls::captive_archive_warnings(text))
                 .chain(core_config::captive_warnings(text, follows_group(spec, block)))
             {
                 verdict.warn(format!("{}: {warning}", field("captiveCoreConfig")));

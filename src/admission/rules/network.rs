@@ -4,7 +4,7 @@ use crate::admission::verdict::Verdict;
 use crate::core_config::sdf;
 use crate::crd::Network;
 use crate::kubernetes::field_error::FieldError;
-use crate::kubernetes::names::distance;
+use crate::kubernetes::names::edit_distance;
 use crate::util::json::{Fields, Json};
 
 /// Most edits between a name and a misspelt form of it.
@@ -67,7 +67,7 @@ fn warn_of_other_network(spec: &Json<'_>, network: &Network, verdict: &mut Verdi
         let fields = spec[block].as_object().into_iter().flatten();
         for (field, value) in fields.filter(|(field, _)| FIELDS.contains(&&**field)) {
             let mut texts = value.as_array().into_iter().flatten().chain([value]);
-            if let Some(problem) = texts.find_map(|text| sdf::of_other_network(text.as_str()?, network)) {
+            if let Some(problem) = texts.find_map(|text| sdf::wrong_network_problem(text.as_str()?, network)) {
                 verdict.warn(format!("spec.{block}.{field}: {problem}"));
             }
         }
@@ -114,7 +114,7 @@ fn stray(text: &str) -> Option<&'static str> {
 /// The known network whose name or passphrase this text is close to.
 fn meant(text: &str) -> Option<&'static str> {
     let text = text.trim().to_lowercase();
-    let is_close = |name: &str| distance(&text, name, MOST_EDITS).is_some();
+    let is_close = |name: &str| edit_distance(&text, name, MOST_EDITS).is_some();
     let is_begun = |passphrase: &str| text.contains(' ') && text.starts_with(passphrase);
     let mut known = KNOWN.iter();
     let found = known.find(|(name, passphrase)| is_close(name) || is_begun(passphrase));

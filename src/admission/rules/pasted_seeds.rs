@@ -5,10 +5,10 @@
 use std::collections::{BTreeSet, HashSet};
 
 use crate::admission::verdict::{Verdict, without_indices};
-use crate::kubernetes::field_error::{FieldError, LONGEST_FIELD};
+use crate::kubernetes::field_error::{FieldError, MAX_FIELD_CHARS};
 use crate::util::json::Json;
 use crate::util::seeds::{has_seed, seeds};
-use crate::util::text::cut;
+use crate::util::text::truncate;
 
 /// kubectl's copy of the manifest, which changes whenever any field does.
 const LAST_APPLIED: &str = "metadata.annotations.kubectl.kubernetes.io/last-applied-configuration";
@@ -93,13 +93,13 @@ fn collect<'a>(field: &str, value: &'a Json<'_>, found: &mut Vec<Pasted<'a>>) {
         Json::String(text) if has_seed(text) => found.push(here(text)),
         Json::Array(items) => {
             for (index, item) in items.iter().enumerate() {
-                collect(&cut(format!("{field}[{index}]"), LONGEST_FIELD), item, found);
+                collect(&truncate(format!("{field}[{index}]"), MAX_FIELD_CHARS), item, found);
             }
         }
         Json::Object(fields) => {
             found.extend(value.names().filter(|name| has_seed(name)).map(here));
             for (name, value) in fields {
-                collect(&cut(format!("{field}.{name}"), LONGEST_FIELD), value, found);
+                collect(&truncate(format!("{field}.{name}"), MAX_FIELD_CHARS), value, found);
             }
         }
         Json::Null | Json::Bool(_) | Json::Number(_) | Json::String(_) => {}

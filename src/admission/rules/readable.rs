@@ -20,7 +20,7 @@ pub(crate) fn check(spec: &Json<'_>, verdict: &mut Verdict) {
     let found = match StellarNodeSpec::deserialize(spec) {
         Ok(_) => problem_of_helpers(spec),
         // serde gives no path inside a flattened struct, so `PodSettings` is parsed separately.
-        Err(_) => problem::<PodSettings>(spec).or_else(|| problem::<StellarNodeSpec>(spec)),
+        Err(_) => parse_error::<PodSettings>(spec).or_else(|| parse_error::<StellarNodeSpec>(spec)),
     };
     let Some((path, reason)) = found else {
         return;
@@ -43,14 +43,14 @@ pub(crate) fn check(spec: &Json<'_>, verdict: &mut Verdict) {
 fn problem_of_helpers(spec: &Json<'_>) -> Option<(String, String)> {
     ["horizonConfig", "sorobanConfig"].into_iter().find_map(|block| {
         let given = Some(&spec[block]["helperResources"]).filter(|given| !given.is_null())?;
-        let (path, reason) = problem::<ResourceRequirements>(given)?;
+        let (path, reason) = parse_error::<ResourceRequirements>(given)?;
         let field = format!("{block}.helperResources.{path}");
         Some((field.trim_end_matches('.').to_owned(), reason))
     })
 }
 
 /// The first field of a spec that does not parse as `T`, with the reason.
-pub(super) fn problem<'a, T: Deserialize<'a>>(spec: &'a Json<'a>) -> Option<(String, String)> {
+pub(super) fn parse_error<'a, T: Deserialize<'a>>(spec: &'a Json<'a>) -> Option<(String, String)> {
     let error = serde_path_to_error::deserialize::<_, T>(spec).err()?;
     Some((error.path().to_string(), format!("{CANNOT_BE_READ}: {}", error.inner())))
 }

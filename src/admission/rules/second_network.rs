@@ -54,7 +54,7 @@ pub(super) fn check_new(node: &Json<'_>, context: &dyn Context, verdict: &mut Ve
         return;
     };
     let (mut has_others, mut has_own) = (false, false);
-    group::each_on_list(node, context, |other, _| {
+    group::each_on_peer_list(node, context, |other, _| {
         has_others = true;
         has_own |= id_of(other) == Some(own);
     });

@@ -21,7 +21,7 @@ use crate::labels;
 use crate::util::json::{Fields, Json};
 
 /// Longest name of a StatefulSet with pods: the revision label of a longer one would exceed 63 characters.
-pub(crate) const NAME_LIMIT: usize = 52;
+pub(crate) const MAX_NODE_NAME_LENGTH: usize = 52;
 /// The block of each `nodeType`, and the least that it holds.
 const BLOCKS: [(&str, &str, &str); 3] = [
     ("Validator", "validatorConfig", "{seedSecretRef: NAME}"),
@@ -86,11 +86,11 @@ fn check_name(node: &Json<'_>, verdict: &mut Verdict) {
         return;
     };
     let starts_with_letter = name.starts_with(|first: char| first.is_ascii_lowercase());
-    if name.len() > NAME_LIMIT || !is_dns_label(name) || !starts_with_letter {
+    if name.len() > MAX_NODE_NAME_LENGTH || !is_dns_label(name) || !starts_with_letter {
         verdict.error(FieldError::invalid(
             "metadata.name",
             format!(
-                "{name:?} ({} characters) cannot name a Service and pods: write at most {NAME_LIMIT} of a-z, 0-9 and -, \
+                "{name:?} ({} characters) cannot name a Service and pods: write at most {MAX_NODE_NAME_LENGTH} of a-z, 0-9 and -, \
                  first a letter, last no -",
                 name.len()
             ),
@@ -149,7 +149,7 @@ fn check_resources(resources: &Json<'_>, field: &str, verdict: &mut Verdict) {
                     "no container has that: write cpu, memory, ephemeral-storage, hugepages-SIZE, or domain/name of a device",
                 ));
             }
-            if amount_of(amount).is_none() {
+            if parse_quantity(amount).is_none() {
                 verdict.error(FieldError::invalid(
                     format!("{field}.{part}.{name}"),
                     format!("{amount} is not a quantity: write for example 500m or 2 (cpu), 4Gi (memory)"),
@@ -161,7 +161,7 @@ fn check_resources(resources: &Json<'_>, field: &str, verdict: &mut Verdict) {
     }
     for (name, request) in requests {
         let limit = limits.get(name);
-        if let (Some(asked), Some(most)) = (amount_of(request), limit.and_then(amount_of))
+        if let (Some(asked), Some(most)) = (parse_quantity(request), limit.and_then(parse_quantity))
             && asked > most
         {
             verdict.error(FieldError::invalid(
@@ -177,7 +177,7 @@ fn check_resources(resources: &Json<'_>, field: &str, verdict: &mut Verdict) {
 
 /// Warns of a number of bytes without a sensible unit.
 pub(super) fn check_unit(amount: &Json<'_>, field: impl Fn() -> String, verdict: &mut Verdict) {
-    if amount_of(amount).is_some_and(Quantity::is_tiny) {
+    if parse_quantity(amount).is_some_and(Quantity::is_tiny) {
         verdict.warn(format!(
             "{}: {amount} is less than 1Mi, since a number alone counts bytes and m means a thousandth: write Mi or Gi",
             field()
@@ -192,7 +192,7 @@ fn is_resource(name: &str) -> bool {
 }
 
 /// Parses a quantity: a string or, in YAML without quotes, a number.
-pub(crate) fn amount_of(value: &Json<'_>) -> Option<Quantity> {
+pub(crate) fn parse_quantity(value: &Json<'_>) -> Option<Quantity> {
     match value {
         Json::String(text) => Quantity::parse(text),
         Json::Number(number) => Quantity::parse(&number.to_string()),
@@ -330,17 +330,21 @@ fn check_core_settings(node: &Json<'_>, context: &dyn Context, verdict: &mut Ver
         }
         if let Some(text) = &config.core_config {
             let warnings = core_config::key_warnings(text, keys).into_iter();
-            for warning in warnings
-                .chain(core_config::preferred_warning(&config))
-                .chain(pitfalls::of_core_config(
-                    text,
-                    &network,
-                    &pod::volumes::lasting_mounts(spec),
-                ))
+            for warning in
+                warnings
+                    .chain(core_config::preferred_warning(&config))
+                    .chain(pitfalls::core_config_warnings(
+                        text,
+                        &network,
+                        &pod::volumes::persistent_mounts(spec),
+                    ))
             {
                 verdict.warn(format!("spec.validatorConfig.coreConfig: {warning}"));
             }
-            if let Some(warning) = keys.newer_warning().filter(|_| !core_config::only_prefers_keys(text)) {
+            if let Some(warning) = keys
+                .newer_warning()
+                .filter(|_| !core_config::has_only_preferred_peer_keys(text))
+            {
                 verdict.warn(format!("spec.version: {warning}"));
             }
         }

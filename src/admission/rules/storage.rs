@@ -1,6 +1,6 @@
 //! The rules for data: on a volume or in the pod, in SQLite or in an external database.
 
-use super::stellar_node::{amount_of, check_unit};
+use super::stellar_node::{check_unit, parse_quantity};
 use crate::admission::verdict::Verdict;
 use crate::kubernetes::field_error::FieldError;
 use crate::kubernetes::names::{is_key, is_subdomain, not_a_key, not_a_name};
@@ -9,7 +9,7 @@ use crate::util::json::Json;
 
 pub(crate) fn check(spec: &Json<'_>, verdict: &mut Verdict) {
     check_size(&spec["storage"], verdict);
-    if in_pod(spec) {
+    if uses_empty_dir(spec) {
         check_empty_dir(spec, verdict);
     }
     check_database(&spec["validatorConfig"]["database"], verdict);
@@ -19,7 +19,7 @@ pub(crate) fn check(spec: &Json<'_>, verdict: &mut Verdict) {
 /// that a person has made.
 pub(crate) fn check_new(spec: &Json<'_>, verdict: &mut Verdict) {
     let class = spec["storage"]["storageClass"].as_str().unwrap_or_default();
-    if !class.is_empty() && !is_subdomain(class) && !in_pod(spec) {
+    if !class.is_empty() && !is_subdomain(class) && !uses_empty_dir(spec) {
         verdict.error(FieldError::invalid(
             "spec.storage.storageClass",
             not_a_name(class, "StorageClass"),
@@ -34,8 +34,12 @@ pub(crate) fn check_change(spec: &Json<'_>, old: &Json<'_>, verdict: &mut Verdic
     if spec["nodeType"] != "Validator" {
         return;
     }
-    if in_pod(spec) != in_pod(before) {
-        let keep = if in_pod(before) { "EmptyDir" } else { "PersistentVolume" };
+    if uses_empty_dir(spec) != uses_empty_dir(before) {
+        let keep = if uses_empty_dir(before) {
+            "EmptyDir"
+        } else {
+            "PersistentVolume"
+        };
         verdict.error(FieldError::forbidden(
             "spec.storage.mode",
             format!("where a validator keeps its data never changes: write {keep}, or create another StellarNode"),
@@ -52,7 +56,7 @@ pub(crate) fn check_change(spec: &Json<'_>, old: &Json<'_>, verdict: &mut Verdic
 }
 
 /// Whether the data is in the pod and lost with it, even with `storage` given.
-pub(crate) fn in_pod(spec: &Json<'_>) -> bool {
+pub(crate) fn uses_empty_dir(spec: &Json<'_>) -> bool {
     spec["storage"]["mode"] == "EmptyDir"
 }
 
@@ -93,7 +97,7 @@ fn check_size(storage: &Json<'_>, verdict: &mut Verdict) {
     let Some(size) = storage.get("size") else {
         return;
     };
-    if amount_of(size).is_none_or(Quantity::is_zero) {
+    if parse_quantity(size).is_none_or(Quantity::is_zero) {
         verdict.error(FieldError::invalid(
             "spec.storage.size",
             format!("{size} is not a size of a volume: write for example 100Gi"),

@@ -13,7 +13,7 @@ const FIELD: &str = "spec.validatorConfig.coreConfig";
 const MAX_COMPARED: usize = 3;
 
 fn keys(node: &Json<'_>) -> TestingKeys {
-    TestingKeys::of(node["spec"]["validatorConfig"]["coreConfig"].as_str())
+    TestingKeys::from_config(node["spec"]["validatorConfig"]["coreConfig"].as_str())
 }
 
 /// Refuses a validator that differs from those of its group that have run.
@@ -37,7 +37,7 @@ pub(super) fn check_new(node: &Json<'_>, context: &dyn Context, verdict: &mut Ve
 }
 
 fn refuse(theirs: TestingKeys, own: TestingKeys, verdict: &mut Verdict) {
-    let lines = theirs.unlike(own);
+    let lines = theirs.describe_differences(own);
     let message = format!("other validators of its network have {lines}, and all must agree: write the same");
     verdict.error(FieldError::invalid(FIELD, message));
 }
@@ -59,7 +59,7 @@ pub(in crate::admission) fn check_change(
     }
     let (new, was) = (keys(node), keys(old));
     if new != was && of_others(node, context, true).is_empty() {
-        let lines = was.unlike(new);
+        let lines = was.describe_differences(new);
         let message =
             format!("its network has begun with {lines}, which never changes: keep that, or make a new network");
         verdict.error(FieldError::forbidden(FIELD, message));
@@ -72,7 +72,7 @@ fn of_others(node: &Json<'_>, context: &dyn Context, have_run: bool) -> Vec<Test
     group::each_in_private_group(node, context, |other, config| {
         let peers = other.status.as_ref().and_then(|status| status.peers.as_ref());
         if found.len() < MAX_COMPARED && peers.is_some_and(|peers| peers.public_key.is_some()) == have_run {
-            found.push(TestingKeys::of(config.core_config.as_deref()));
+            found.push(TestingKeys::from_config(config.core_config.as_deref()));
         }
     });
     found

@@ -5,11 +5,11 @@ use serde::Deserialize as _;
 use super::readable;
 use crate::admission::context::Context;
 use crate::admission::verdict::Verdict;
-use crate::core_config::protocol_of;
+use crate::core_config::supported_protocol;
 use crate::crd::Network;
 use crate::crd::upgrades::{Protocol, Upgrades};
 use crate::kubernetes::field_error::FieldError;
-use crate::ledger::upgrade::EXPIRED;
+use crate::ledger::upgrade::EXPIRED_MESSAGE;
 use crate::util::json::Json;
 
 const FIELD: &str = "spec.validatorConfig.upgrades";
@@ -27,18 +27,18 @@ pub(super) fn check(spec: &Json<'_>, context: &dyn Context, verdict: &mut Verdic
             verdict.error(FieldError::invalid(format!("{FIELD}.{field}"), message));
         }
         if upgrades.has_expired(&network, context.review_time()) {
-            verdict.warn(format!("{FIELD}.time: it has passed, and {EXPIRED}"));
+            verdict.warn(format!("{FIELD}.time: it has passed, and {EXPIRED_MESSAGE}"));
         }
         warn_of_protocol(spec["version"].as_str().unwrap_or_default(), &upgrades, verdict);
     }
-    if let Some((field, reason)) = readable::problem::<Upgrades>(given) {
+    if let Some((field, reason)) = readable::parse_error::<Upgrades>(given) {
         let field = format!("{FIELD}.{field}");
         verdict.error(FieldError::invalid(field.trim_end_matches('.'), reason));
     }
 }
 
 fn warn_of_protocol(version: &str, upgrades: &Upgrades, verdict: &mut Verdict) {
-    if let (Some(Protocol::Number(wanted)), Some(supported)) = (upgrades.protocol_version, protocol_of(version))
+    if let (Some(Protocol::Number(wanted)), Some(supported)) = (upgrades.protocol_version, supported_protocol(version))
         && wanted > supported
     {
         verdict.warn(format!(
@@ -56,7 +56,7 @@ pub(super) fn check_release(node: &Json<'_>, context: &dyn Context, verdict: &mu
     // A validator that is too old never gets a current ledger, so its namespace cannot tell.
     let least = network.is_public().then_some(MAINNET_AT_LEAST);
     if let Some(ledger) = context.ledger_protocol(namespace, &network).max(least)
-        && let Some(supported) = protocol_of(version).filter(|supported| *supported < ledger)
+        && let Some(supported) = supported_protocol(version).filter(|supported| *supported < ledger)
     {
         verdict.warn(format!(
             "spec.version: {version} supports protocol {supported}, and the ledger of its network has protocol {ledger} \
@@ -75,7 +75,10 @@ pub(super) fn check_change(spec: &Json<'_>, old: &Json<'_>, verdict: &mut Verdic
         && protocol(spec) != protocol(&old["spec"])
     {
         let field = format!("{FIELD}.protocolVersion");
-        verdict.error(FieldError::forbidden(field, Upgrades::downgrade(wanted, ledger)));
+        verdict.error(FieldError::forbidden(
+            field,
+            Upgrades::downgrade_message(wanted, ledger),
+        ));
     }
 }
 

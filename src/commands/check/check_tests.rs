@@ -20,7 +20,7 @@ fn checked(text: &str) -> Vec<Report> {
 
 fn printed(text: &str) -> String {
     let mut out = Vec::new();
-    report::lines(&checked(text), &mut out).expect("written");
+    report::write_text(&checked(text), &mut out).expect("written");
     String::from_utf8(out).expect("text")
 }
 
@@ -233,8 +233,8 @@ fn the_exit_code_says_which() {
     let directory = tempfile::tempdir().expect("a directory");
     for (text, code) in [
         (node("a", "11625"), 0),
-        (node("a", "11626"), REFUSED),
-        ("a: [".to_owned(), UNREADABLE),
+        (node("a", "11626"), EXIT_INVALID),
+        ("a: [".to_owned(), EXIT_UNREADABLE),
     ] {
         let file = directory.path().join("f.yaml");
         std::fs::write(&file, text).expect("written");
@@ -262,7 +262,7 @@ fn strict_counts_a_warning_as_an_error() {
     let directory = tempfile::tempdir().expect("a directory");
     let file = directory.path().join("f.yaml");
     std::fs::write(&file, node("a", "11625").replace("testnet", "tesnet")).expect("written");
-    for (strict, code) in [(false, 0), (true, REFUSED)] {
+    for (strict, code) in [(false, 0), (true, EXIT_INVALID)] {
         let args = CheckArgs {
             files: vec![file.clone(), directory.path().join("g.yaml")],
             kustomize: false,
@@ -270,7 +270,7 @@ fn strict_counts_a_warning_as_an_error() {
             strict,
         };
         let all = args.run(&mut Vec::new(), &mut Vec::new()).expect("written");
-        assert_eq!(all, ExitCode::from(UNREADABLE), "there is no g.yaml");
+        assert_eq!(all, ExitCode::from(EXIT_UNREADABLE), "there is no g.yaml");
         let args = CheckArgs {
             files: vec![file.clone()],
             ..args
@@ -293,7 +293,7 @@ fn an_annotation_names_file_and_object() {
         ("a,b.yaml".to_owned(), node("a", "11626")),
         ("c.yaml".to_owned(), "a: [".to_owned()),
     ]);
-    report::annotations(&reports, &unreadable, &mut out).expect("written");
+    report::write_github_annotations(&reports, &unreadable, &mut out).expect("written");
     let said = String::from_utf8(out).expect("text");
     let begins = "::error file=a%2Cb.yaml,title=StellarNode a::spec.validatorConfig.peerPort: 11626";
     assert!(said.starts_with(begins), "{said}");
@@ -402,7 +402,10 @@ fn a_directory_stands_for_its_manifests_and_no_object_is_an_error() {
     let (good, bad) = (node("a", "11625"), node("b", "11626").replace("seed,", "other,"));
     let files = [("a.yml", good.as_bytes()), ("notes.txt", b"["), ("empty.yaml", b"")];
     assert_eq!(run_on(&files, true).0, ExitCode::SUCCESS);
-    assert_eq!(run_on(&[files[0], ("b.yaml", bad.as_bytes())], true).0, REFUSED.into());
+    assert_eq!(
+        run_on(&[files[0], ("b.yaml", bad.as_bytes())], true).0,
+        EXIT_INVALID.into()
+    );
     for (files, as_directory, words) in [
         (&files[1..2], true, "no file that ends"),
         (&files[2..], false, "no object"),
@@ -413,7 +416,7 @@ fn a_directory_stands_for_its_manifests_and_no_object_is_an_error() {
         ),
     ] {
         let (code, said) = run_on(files, as_directory);
-        assert!(code == UNREADABLE.into() && said.contains(words), "{said}");
+        assert!(code == EXIT_UNREADABLE.into() && said.contains(words), "{said}");
     }
 }
 
@@ -564,9 +567,9 @@ fn the_parent_of_overlays_is_no_kustomization() {
     let parent = tempfile::tempdir().expect("a directory");
     std::fs::create_dir(parent.path().join("one")).expect("a directory");
     std::fs::write(parent.path().join("one/Kustomization"), "").expect("written");
-    let plainly = files_of(parent.path()).expect_err("it has no manifest");
+    let plainly = list_files(parent.path()).expect_err("it has no manifest");
     assert!(plainly.to_string().contains("add -k"), "{plainly}");
-    let rendered = kustomized(parent.path()).expect_err("it is no kustomization");
+    let rendered = render_kustomization(parent.path()).expect_err("it is no kustomization");
     assert!(rendered.to_string().contains("no kustomization.yaml"), "{rendered}");
 }
 

@@ -24,7 +24,7 @@ static DATE_TIME: LazyLock<Result<Regex, regex::Error>> = LazyLock::new(|| {
 });
 
 /// What a value of this format must be, if this one is not.
-pub(super) fn expected(format: &str, value: &Value) -> Option<&'static str> {
+pub(super) fn describe_mismatch(format: &str, value: &Value) -> Option<&'static str> {
     let has_bits = |bits: i32| {
         let bound = 2_f64.powi(bits - 1);
         value.as_f64().is_none_or(|number| (-bound..bound).contains(&number))
@@ -50,7 +50,7 @@ fn is_date_time(text: &str) -> bool {
 }
 
 /// What to write in place of `value`, in the field for a whole number at `path`.
-pub(super) fn whole_number(path: &str, value: &Value) -> String {
+pub(super) fn describe_whole_number(path: &str, value: &Value) -> String {
     let unit = UNITS.iter().find(|(end, _)| path.ends_with(end));
     let unit = unit.map(|(_, unit)| format!(" of {unit}")).unwrap_or_default();
     let fix = match value.as_str().map(str::parse::<i64>) {
@@ -86,7 +86,7 @@ mod tests {
             ("int64", json!(i64::MAX), true),
             ("int64", json!(1_u64 << 63), false),
         ] {
-            assert_eq!(expected(format, &value).is_none(), fits, "{value}");
+            assert_eq!(describe_mismatch(format, &value).is_none(), fits, "{value}");
         }
     }
 }

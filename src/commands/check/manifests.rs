@@ -27,10 +27,10 @@ const MOST_ALIASES: usize = 50_000;
 /// The files of a directory that kubectl reads (`FileExtensions` of cli-runtime).
 const EXTENSIONS: [&str; 3] = ["json", "yaml", "yml"];
 /// The files that make a directory a kustomization (`RecognizedKustomizationFileNames` of kustomize).
-pub(crate) const KUSTOMIZATIONS: [&str; 3] = ["kustomization.yaml", "kustomization.yml", "Kustomization"];
+pub(crate) const KUSTOMIZATION_FILES: [&str; 3] = ["kustomization.yaml", "kustomization.yml", "Kustomization"];
 
 /// The files that an argument stands for: itself, or the manifests directly in a directory.
-pub(super) fn files_of(path: &Path) -> Result<Vec<PathBuf>, CheckError> {
+pub(super) fn list_files(path: &Path) -> Result<Vec<PathBuf>, CheckError> {
     if !path.is_dir() {
         return Ok(vec![path.to_owned()]);
     }
@@ -40,7 +40,7 @@ pub(super) fn files_of(path: &Path) -> Result<Vec<PathBuf>, CheckError> {
     };
     let entries = fs::read_dir(path).and_then(|all| all.map(|entry| Ok(entry?.path())).collect());
     let mut files: Vec<PathBuf> = entries.map_err(failed)?;
-    let has_overlays = files.iter().any(|file| kustomization_of(file).is_some());
+    let has_overlays = files.iter().any(|file| find_kustomization(file).is_some());
     files.retain(|file| {
         !file.is_dir()
             && file
@@ -48,7 +48,7 @@ pub(super) fn files_of(path: &Path) -> Result<Vec<PathBuf>, CheckError> {
                 .is_some_and(|end| EXTENSIONS.iter().any(|one| end == *one))
     });
     files.sort();
-    if kustomization_of(path).is_some() {
+    if find_kustomization(path).is_some() {
         return Err(failed(io::Error::other(
             "it is a kustomization: add -k, or pipe `kubectl kustomize` into `stellar-operator check -`",
         )));
@@ -65,20 +65,20 @@ pub(super) fn files_of(path: &Path) -> Result<Vec<PathBuf>, CheckError> {
 }
 
 /// The file that makes this directory a kustomization.
-pub(crate) fn kustomization_of(directory: &Path) -> Option<PathBuf> {
-    let mut files = KUSTOMIZATIONS.iter().map(|name| directory.join(name));
+pub(crate) fn find_kustomization(directory: &Path) -> Option<PathBuf> {
+    let mut files = KUSTOMIZATION_FILES.iter().map(|name| directory.join(name));
     files.find(|file| file.is_file())
 }
 
 /// Name and rendered text of a kustomization.
-pub(super) fn kustomized(directory: &Path) -> Result<(String, String), CheckError> {
+pub(super) fn render_kustomization(directory: &Path) -> Result<(String, String), CheckError> {
     let file = directory.display().to_string();
     let failed = |reason: String| CheckError::Read {
         file: file.clone(),
         source: io::Error::other(reason),
     };
     // kubectl would take any other argument for a URL.
-    if kustomization_of(directory).is_none() {
+    if find_kustomization(directory).is_none() {
         return Err(failed(
             "it has no kustomization.yaml: name a directory that has one".to_owned(),
         ));
@@ -104,9 +104,9 @@ pub(crate) fn read(path: &Path) -> Result<(String, String), CheckError> {
     read_at_most(path, MOST_BYTES)
 }
 
-/// Like [`read`], for a config of stellar-core. It stops reading one that the TOML reader would refuse for its size.
+/// Like [`decode`], for a config of stellar-core. It stops reading one that the TOML reader would refuse for its size.
 pub(crate) fn read_config(path: &Path) -> Result<(String, String), CheckError> {
-    read_at_most(path, core_config::MOST_BYTES as u64)
+    read_at_most(path, core_config::MAX_CONFIG_BYTES as u64)
 }
 
 pub(crate) fn read_at_most(path: &Path, most: u64) -> Result<(String, String), CheckError> {
@@ -135,7 +135,7 @@ fn decoded(source: impl Read, most: u64) -> io::Result<String> {
 }
 
 /// The non-empty documents of a file.
-pub(crate) fn documents(file: &str, text: &str) -> Result<Vec<Value>, CheckError> {
+pub(crate) fn parse_documents(file: &str, text: &str) -> Result<Vec<Value>, CheckError> {
     // A sequence of JSON objects is not valid YAML.
     let json = serde_json::Deserializer::from_str(text).into_iter();
     let json = json.map(|document| document.and_then(|Strict(document)| Value::deserialize(&document)));
@@ -200,7 +200,7 @@ fn reason(error: &str, text: &str) -> String {
 
 /// The objects of a document: the items of a `List` or of a typed list such as a `StellarNodeList`, otherwise the
 /// document itself.
-pub(crate) fn items(mut document: Value) -> Vec<Value> {
+pub(crate) fn flatten_list(mut document: Value) -> Vec<Value> {
     let is_list = document["kind"].as_str().is_some_and(|kind| kind.ends_with("List"));
     match document.get_mut("items").map(Value::take) {
         Some(Value::Array(items)) if is_list => items,
@@ -224,7 +224,7 @@ impl Manifests {
     }
 
     /// The names of the validators that run in one group with this one.
-    pub(super) fn group_of(&self, validator: &StellarNode) -> Vec<String> {
+    pub(super) fn group_members(&self, validator: &StellarNode) -> Vec<String> {
         let group = |node: &StellarNode| {
             let config = node.spec.validator_config.as_ref()?;
             Some((

@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use super::check;
-use crate::core_config::{Seed, protocol_of};
+use crate::core_config::{Seed, supported_protocol};
 use crate::util::seeds::sample;
 
 fn node(name: &str, kind: &str, more: &Value) -> Value {
@@ -46,7 +46,7 @@ pub(super) fn assert_warns(objects: &[Value], words: &str, is_expected: bool) {
 }
 
 fn key() -> String {
-    Seed::of_bytes([1; 32]).unwrap().public_key().to_owned()
+    Seed::from_bytes([1; 32]).unwrap().public_key().to_owned()
 }
 
 /// A quorum set with one other validator, which has these further keys.
@@ -242,7 +242,7 @@ fn a_release_that_mainnet_has_left_is_warned_of_without_a_cluster() {
     #[allow(clippy::disallowed_methods, reason = "the text is part of the program")]
     let images: Value = toml::from_str(include_str!("../../../manifests/images.toml")).unwrap();
     let current = images["public"]["core"]["tag"].as_str().unwrap();
-    let protocol = protocol_of(current).unwrap();
+    let protocol = supported_protocol(current).unwrap();
     let (previous, fix) = (
         format!("{}.1.0", protocol - 1),
         format!("write a release of {protocol} or later"),
@@ -297,7 +297,8 @@ fn a_server_of_mainnet_needs_a_size() {
 fn a_validator_that_declares_its_key_is_not_taken_for_its_colleague() {
     let set = trusting("").replace("'a.example'\nQUALITY='MEDIUM'", "'own.example'");
     let mut object = validator(&json!({ "quorumSet": set, "homeDomain": "own.example" }));
-    object["metadata"]["annotations"]["stellar.org/public-key"] = json!(Seed::of_bytes([2; 32]).unwrap().public_key());
+    object["metadata"]["annotations"]["stellar.org/public-key"] =
+        json!(Seed::from_bytes([2; 32]).unwrap().public_key());
     let (reports, _) = check(&[("file".to_owned(), object.to_string())]);
     assert_eq!(reports[0].tolerance.as_ref().unwrap().validators, 2);
 }

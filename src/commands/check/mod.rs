@@ -7,12 +7,12 @@
 //! Four things go beyond the webhook: `placeholders` finds what is left to fill in, `seeds` reads the Secrets,
 //! `protection` the budgets and update strategies, and `organisation` compares the validators of several clusters.
 
+mod api_server;
 #[cfg(test)]
 mod check_tests;
 mod formats;
-mod identity;
-mod idle_label;
 pub(crate) mod manifests;
+mod misplaced_label;
 #[cfg(test)]
 mod mistakes_tests;
 mod organisation;
@@ -39,7 +39,7 @@ use crate::admission::mutate::mutate;
 use crate::admission::rules::readable::CANNOT_BE_READ;
 use crate::admission::stateful_set::ValidatorSet;
 use crate::admission::validate::{Verdict, validate};
-use crate::core_config::quorum::made::MOST_VALIDATORS;
+use crate::core_config::quorum::generated::MAX_GENERATED_VALIDATORS;
 use crate::core_config::{QuorumSet, Tolerance};
 use crate::crd::{self, StellarNode, StellarNodeSpec};
 use crate::kubernetes::field_error::{FieldError, Reason};
@@ -47,12 +47,12 @@ use crate::labels;
 use crate::util::json::Json;
 use crate::util::text::{plain, without_seeds};
 use crate::webhook::wire::response::{bounded_errors, bounded_warnings};
-use manifests::{Manifests, documents, files_of, items, kustomized, read};
+use manifests::{Manifests, flatten_list, list_files, parse_documents, read, render_kustomization};
 
 /// Exit code if a manifest has an error.
-pub(crate) const REFUSED: u8 = 1;
+pub(crate) const EXIT_INVALID: u8 = 1;
 /// Exit code if a file or document is not a manifest.
-pub(crate) const UNREADABLE: u8 = 2;
+pub(crate) const EXIT_UNREADABLE: u8 = 2;
 
 const QUORUM_SET: &str = "spec.validatorConfig.quorumSet";
 
@@ -130,10 +130,10 @@ impl CheckArgs {
         let mut files = Vec::new();
         for path in &self.files {
             if self.kustomize {
-                files.extend(kustomized(path).map_err(|error| unreadable.push(error)));
+                files.extend(render_kustomization(path).map_err(|error| unreadable.push(error)));
                 continue;
             }
-            let paths = files_of(path).map_err(|error| unreadable.push(error));
+            let paths = list_files(path).map_err(|error| unreadable.push(error));
             for path in paths.unwrap_or_default() {
                 files.extend(read(&path).map_err(|error| unreadable.push(error)));
             }
@@ -151,8 +151,8 @@ impl CheckArgs {
             writeln!(err, "{}", plain(&error.to_string()))?;
         }
         match self.output {
-            Output::Text => report::lines(&reports, out)?,
-            Output::Github => report::annotations(&reports, &unreadable, out)?,
+            Output::Text => report::write_text(&reports, out)?,
+            Output::Github => report::write_github_annotations(&reports, &unreadable, out)?,
             Output::Json => {
                 let unreadable = unreadable
                     .iter()
@@ -163,9 +163,9 @@ impl CheckArgs {
         }
         let is_bad = |report: &Report| !report.errors.is_empty() || self.strict && !report.warnings.is_empty();
         Ok(ExitCode::from(if !unreadable.is_empty() {
-            UNREADABLE
+            EXIT_UNREADABLE
         } else if reports.iter().any(is_bad) {
-            REFUSED
+            EXIT_INVALID
         } else {
             0
         }))
@@ -176,13 +176,13 @@ impl CheckArgs {
 pub fn check(files: &[(String, String)]) -> (Vec<Report>, Vec<CheckError>) {
     let (mut found, mut unreadable) = (Vec::new(), Vec::new());
     for (file, text) in files {
-        let documents = documents(file, text).unwrap_or_else(|error| {
+        let documents = parse_documents(file, text).unwrap_or_else(|error| {
             unreadable.push(error);
             Vec::new()
         });
         for (index, content) in documents.into_iter().enumerate() {
             let document = index + 1;
-            for object in items(content) {
+            for object in flatten_list(content) {
                 if object["kind"].as_str().is_none_or(str::is_empty) {
                     let file = file.clone();
                     unreadable.push(CheckError::NoKind { file, document });
@@ -195,12 +195,14 @@ pub fn check(files: &[(String, String)]) -> (Vec<Report>, Vec<CheckError>) {
     let context = Manifests(found.iter().filter_map(SourceObject::node).collect());
     let schema = crd::schema();
     let mut comparisons = organisation::verdicts(&found);
-    let has_guests = found.iter().any(|source| idle_label::is_guest(&source.object));
+    let has_guests = found
+        .iter()
+        .any(|source| misplaced_label::is_user_managed(&source.object));
     let budgets: Vec<_> = found.iter().filter_map(protection::Budget::from_source).collect();
     for (source, comparison) in found.iter().zip(&mut comparisons) {
         comparison
             .warnings
-            .extend(idle_label::warning(&source.object, has_guests));
+            .extend(misplaced_label::warning(&source.object, has_guests));
         comparison
             .warnings
             .extend(protection::warnings(&source.object, &budgets));
@@ -276,7 +278,7 @@ impl SourceObject<'_> {
             tolerance: None,
         };
         if !report.judged {
-            report.errors.extend(identity::of_kind(&object));
+            report.errors.extend(api_server::check_kind(&object));
             report.judged = !report.errors.is_empty();
             report
                 .warnings
@@ -305,9 +307,9 @@ impl SourceObject<'_> {
         if let Some(schema) = schema {
             merge(&mut report.errors, schema::check(schema, &object));
         }
-        merge(&mut report.errors, identity::of_metadata(&object["metadata"]));
+        merge(&mut report.errors, api_server::check_metadata(&object["metadata"]));
         if rules == RuleSet::StatefulSet {
-            merge(&mut report.errors, identity::of_stateful_set(&object["spec"]));
+            merge(&mut report.errors, api_server::check_stateful_set(&object["spec"]));
         }
         report
     }
@@ -337,11 +339,11 @@ fn tolerance(node: &Value, context: &Manifests) -> Option<Tolerance> {
         // Without its key, it is taken for one of those that its set lists in its home domain.
         let key = node["metadata"]["annotations"][labels::PUBLIC_KEY].as_str();
         let set = key.and_then(|key| QuorumSet::of_validator(&spec, key.trim()));
-        return set.map_or_else(|| Tolerance::of(&spec), |set| Some(Tolerance::of_set(&set)));
+        return set.map_or_else(|| Tolerance::of(&spec), |set| Some(Tolerance::for_set(&set)));
     };
-    let group = context.group_of(&serde_json::from_value(node.clone()).ok()?);
-    let is_generated = (1..=MOST_VALIDATORS).contains(&group.len());
-    is_generated.then(|| Tolerance::of_equals(group, quorum.percent()))
+    let group = context.group_members(&serde_json::from_value(node.clone()).ok()?);
+    let is_generated = (1..=MAX_GENERATED_VALIDATORS).contains(&group.len());
+    is_generated.then(|| Tolerance::for_flat_set(group, quorum.percent()))
 }
 
 /// The warning for a StellarNode of another group, which may be a misspelt apiVersion.

@@ -57,14 +57,14 @@ impl<'a> Validator<'a> {
     fn of(source: &'a SourceObject<'a>, objects: &[SourceObject<'_>]) -> Option<Self> {
         let node: StellarNode = source.node().filter(|node| !node.spec.suspended)?;
         let config = node.spec.validator_config?;
-        let archives = core_config::written_by(config.history.as_ref(), config.core_config.as_deref());
+        let archives = core_config::writable_archives(config.history.as_ref(), config.core_config.as_deref());
         Some(Self {
             source,
             network: Network::parse(&node.spec.network),
             key: seeds::public_key(source, &config, objects).and_then(Result::ok),
             listed: members(&config).unwrap_or_default(),
             puts: archives.into_iter().map(|(_, commands)| commands.put).collect(),
-            has_peer: !core_config::pitfalls::dials_nobody(&config),
+            has_peer: !core_config::pitfalls::has_no_configured_peers(&config),
             config,
         })
     }
@@ -195,7 +195,7 @@ impl<'a> Validator<'a> {
 }
 
 fn members(config: &ValidatorConfig) -> Option<Vec<Member>> {
-    let mut set = core_config::parse_given("quorumSet", config.quorum_set.as_ref()?).ok()?;
+    let mut set = core_config::parse_untrusted("quorumSet", config.quorum_set.as_ref()?).ok()?;
     let mut members: Vec<Member> = set.remove("VALIDATORS")?.try_into().ok()?;
     members.retain(|member| Some(&member.home_domain) == config.home_domain.as_ref());
     Some(members)

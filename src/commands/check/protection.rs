@@ -9,9 +9,9 @@ use serde::Deserialize as _;
 use serde_json::Value;
 
 use super::SourceObject;
-use super::idle_label::is_guest;
+use super::misplaced_label::is_user_managed;
 use crate::admission::join;
-use crate::kubernetes::join::MOST_PODS;
+use crate::kubernetes::join::MAX_PODS;
 use crate::labels;
 use crate::util::json::Json;
 
@@ -45,7 +45,7 @@ impl<'a> Budget<'a> {
 }
 
 pub(super) fn warnings(object: &Value, budgets: &[Budget<'_>]) -> Vec<String> {
-    if !is_guest(object) || !join::asks_for_protection(&object.into()) {
+    if !is_user_managed(object) || !join::asks_for_protection(&object.into()) {
         return Vec::new();
     }
     replaced_strategy(object)
@@ -95,7 +95,7 @@ fn labels_of_pods(set: &Value) -> Vec<BTreeMap<String, String>> {
         shared.insert(labels::PEERS.to_owned(), labels::peers_value(list));
     }
     let name = set["metadata"]["name"].as_str().unwrap_or_default();
-    let replicas = set["spec"]["replicas"].as_u64().unwrap_or(1).clamp(1, MOST_PODS.into());
+    let replicas = set["spec"]["replicas"].as_u64().unwrap_or(1).clamp(1, MAX_PODS.into());
     let of_pod = |ordinal: u64| {
         let mut all = shared.clone();
         all.insert(

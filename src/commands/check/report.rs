@@ -6,7 +6,7 @@ use super::{CheckError, Report};
 use crate::util::text::plain;
 
 /// One line per problem.
-pub(crate) fn lines(reports: &[Report], out: &mut dyn Write) -> io::Result<()> {
+pub(crate) fn write_text(reports: &[Report], out: &mut dyn Write) -> io::Result<()> {
     for report in reports {
         let Report {
             file,
@@ -39,7 +39,11 @@ pub(crate) fn lines(reports: &[Report], out: &mut dyn Write) -> io::Result<()> {
 }
 
 /// One workflow command per problem (GitHub docs, "Workflow commands for GitHub Actions").
-pub(crate) fn annotations(reports: &[Report], unreadable: &[CheckError], out: &mut dyn Write) -> io::Result<()> {
+pub(crate) fn write_github_annotations(
+    reports: &[Report],
+    unreadable: &[CheckError],
+    out: &mut dyn Write,
+) -> io::Result<()> {
     for report in reports {
         let place = format!(
             "file={},title={}",

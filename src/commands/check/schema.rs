@@ -12,7 +12,7 @@ use serde_json::{Map, Value};
 
 use super::formats;
 use crate::kubernetes::field_error::FieldError;
-use crate::kubernetes::names::distance;
+use crate::kubernetes::names::edit_distance;
 
 /// Fields that the API server validates in its own way, or not at all on a create.
 const NOT_OURS: [&str; 4] = ["apiVersion", "kind", "metadata", "status"];
@@ -93,7 +93,7 @@ fn hint(root: &JSONSchemaProps, path: &str) -> Option<String> {
     let (parent, name) = path.rsplit_once('.').unwrap_or(("", path));
     let known = at(root, parent)?.properties.as_ref()?.keys();
     let most = MOST_EDITS.min(name.len() / 2);
-    let edits = |other: &String| distance(&other.to_lowercase(), &name.to_lowercase(), most);
+    let edits = |other: &String| edit_distance(&other.to_lowercase(), &name.to_lowercase(), most);
     // `storageClassName` for `storageClass`.
     let begins = |other: &String| {
         let is_long = other.len().min(name.len()) >= LONG_ENOUGH;
@@ -179,7 +179,7 @@ fn check_value(schema: &JSONSchemaProps, value: &Value, path: &str, errors: &mut
         Value::Null | Value::Bool(_) => {}
     }
     let format = schema.format.as_deref().filter(|_| errors.len() == known);
-    if let Some(expected) = format.and_then(|format| formats::expected(format, value)) {
+    if let Some(expected) = format.and_then(|format| formats::describe_mismatch(format, value)) {
         errors.push(FieldError::invalid(path, format!("{} is not {expected}", shown(value))));
     }
 }
@@ -220,7 +220,7 @@ fn wrong_type(schema: &JSONSchemaProps, value: &Value, path: &str) -> Option<Str
             (false, "a text: write one value, or after | several lines")
         }
         "string" => (value.is_string(), "a text: put it in quotes"),
-        "integer" => return (!is_whole(value)).then(|| formats::whole_number(path, value)),
+        "integer" => return (!is_whole(value)).then(|| formats::describe_whole_number(path, value)),
         "number" => (value.is_number(), "a number: write it without quotes"),
         "boolean" => (value.is_boolean(), "true or false, without quotes"),
         "array" => (value.is_array(), "a list"),

@@ -233,7 +233,7 @@ fn every_keyword_of_our_schema_is_read() {
         "x-kubernetes-validations",
     ];
     fn is_judged(format: &Value) -> bool {
-        let refuses = |value: Value| formats::expected(format.as_str().expect("a format"), &value).is_some();
+        let refuses = |value: Value| formats::describe_mismatch(format.as_str().expect("a format"), &value).is_some();
         refuses(json!("?")) || refuses(json!(1e30))
     }
     fn visit(schema: &Value) {

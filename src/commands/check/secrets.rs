@@ -75,7 +75,7 @@ pub(super) fn check_backup(node: &SourceObject<'_>, objects: &[SourceObject<'_>]
         verdict.errors.push(FieldError::invalid(FIELD, message));
     }
     let settings = Settings::new(given.iter().rev().map(|entry| (entry.key, &entry.value)));
-    for key in settings.unread() {
+    for key in settings.unused_variables() {
         verdict.warnings.push(format!(
             "{FIELD}: the backup does not read key {key} of Secret {name}: use one that docs/backup.md lists"
         ));

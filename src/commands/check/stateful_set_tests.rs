@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 
 use super::mistakes_tests::{assert_warns, said};
 use crate::admission::join::tests::{chart, created, with};
-use crate::controller::resources::budget_with_guests;
+use crate::controller::resources::user_managed_disruption_budget;
 use crate::labels;
 
 fn protected() -> Value {
@@ -151,7 +151,7 @@ fn a_second_budget_for_protected_pods_is_named() {
         assert_warns(&[budget.clone(), protected()], "PodDisruptionBudget \"mine\"", warns);
         assert_warns(&[budget, chart("a")], "PodDisruptionBudget", false);
     }
-    let mut own = budget_with_guests("stellar-peers", 3);
+    let mut own = user_managed_disruption_budget("stellar-peers", 3);
     own["kind"] = json!("PodDisruptionBudget");
     assert_warns(&[own, protected()], "PodDisruptionBudget", false);
 }

@@ -16,7 +16,7 @@ use tokio::sync::Notify;
 use tokio::task::{JoinHandle, JoinSet};
 
 use super::routes::Server;
-use super::tunnels::{Servers, Unreached};
+use super::tunnels::{ConnectError, Servers};
 use super::*;
 
 /// A network whose pods a test replaces.
@@ -39,12 +39,14 @@ impl Servers for Arc<Network> {
         self.pods.lock().unwrap().contains_key(&server)
     }
 
-    async fn open(&self, server: Server) -> Result<TcpStream, Unreached> {
+    async fn open(&self, server: Server) -> Result<TcpStream, ConnectError> {
         let pod = self.pods.lock().unwrap().get(&server).copied();
         self.attempts.fetch_add(1, SeqCst);
         self.attempted.notify_waiters();
-        let address = pod.ok_or(Unreached::Absent)?.ok_or(Unreached::NotReady)?;
-        TcpStream::connect(address).await.map_err(|_| Unreached::Silent)
+        let address = pod.ok_or(ConnectError::Absent)?.ok_or(ConnectError::NotReady)?;
+        TcpStream::connect(address)
+            .await
+            .map_err(|_| ConnectError::Unresponsive)
     }
 }
 
@@ -239,7 +241,7 @@ async fn a_foreign_host_and_a_huge_request_reach_no_server() {
     let port = network.forward(PATIENCE);
     let foreign = send(port, "example.org", "/rpc", "a").await;
     assert_eq!(foreign.status(), StatusCode::MISDIRECTED_REQUEST);
-    let (status, _) = ask(port, "/rpc", &"a".repeat(proxy::LARGEST + 1)).await;
+    let (status, _) = ask(port, "/rpc", &"a".repeat(proxy::MAX_BODY_BYTES + 1)).await;
     assert_eq!(status, StatusCode::PAYLOAD_TOO_LARGE);
     assert_eq!(network.attempts.load(SeqCst), 0);
 }

@@ -23,7 +23,7 @@ use axum::Router;
 use axum_server::Handle;
 use futures::future::try_join_all;
 
-use super::network::{Choice, NoNetwork};
+use super::network::{NetworkSelector, SelectionError};
 use crate::kubernetes::api::ApiError;
 use crate::run::connection::{Connection, ConnectionError};
 use crate::util::http::{self, PlainLimits};
@@ -37,7 +37,7 @@ const PATIENCE: Duration = Duration::from_secs(60);
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct ForwardArgs {
     #[command(flatten)]
-    network: Choice,
+    network: NetworkSelector,
     /// The port on this machine's loopback; 0 takes a free one
     #[arg(long, default_value_t = 8000)]
     port: u16,
@@ -50,7 +50,7 @@ pub(crate) enum ForwardError {
     #[error(transparent)]
     Connection(#[from] ConnectionError),
     #[error(transparent)]
-    Network(#[from] NoNetwork),
+    Network(#[from] SelectionError),
     #[error(
         "your account needs to list pods, and to get and create pods/portforward; with --group also to list stellarnodes"
     )]

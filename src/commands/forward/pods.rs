@@ -14,8 +14,8 @@ use tokio::time::{Instant, timeout};
 
 use super::ForwardError;
 use super::routes::Server;
-use super::tunnels::{RETRY, Servers, Unreached};
-use crate::commands::network::{self, Choice, Chosen, Member, Role};
+use super::tunnels::{ConnectError, RETRY_INTERVAL, Servers};
+use crate::commands::network::{self, Component, NetworkSelector, Role, SelectedNetwork};
 use crate::kubernetes::api::{ApiError, DEADLINE, deadline};
 use crate::kubernetes::watched::Pod;
 use crate::labels;
@@ -27,16 +27,16 @@ const FORBIDDEN: Option<u16> = Some(403);
 pub(super) struct Pods {
     lists: Api<Pod>,
     forwards: Api<core::Pod>,
-    network: Chosen,
+    network: SelectedNetwork,
     /// The last list and its time. Requests that wait together share it.
-    listed: Mutex<(Instant, Vec<(Member, Pod)>)>,
+    listed: Mutex<(Instant, Vec<(Component, Pod)>)>,
     /// The servers that ever had a pod: one that is replaced has none for a moment.
     seen: std::sync::Mutex<BTreeSet<Server>>,
 }
 
 impl Pods {
     /// Fails if there is no such network, or the account lacks a right.
-    pub(super) async fn find(client: Client, namespace: &str, choice: &Choice) -> Result<Self, ForwardError> {
+    pub(super) async fn find(client: Client, namespace: &str, choice: &NetworkSelector) -> Result<Self, ForwardError> {
         let lists = Api::namespaced(client.clone(), namespace);
         let failed = |error: ApiError| match error.code() {
             FORBIDDEN => ForwardError::Forbidden(error),
@@ -45,7 +45,7 @@ impl Pods {
         let all = list(&lists).await.map_err(failed)?;
         let members = if choice.group.is_some() {
             let nodes = Api::namespaced(client.clone(), namespace);
-            network::members(
+            network::components(
                 &deadline(nodes.list(&ListParams::default()))
                     .await
                     .map_err(failed)?
@@ -54,8 +54,8 @@ impl Pods {
         } else {
             all.iter().map(|(member, _)| member.clone()).collect()
         };
-        let network = choice.among(&members, namespace, "pod of RPC, Horizon or friendbot")?;
-        let own = network.only(all);
+        let network = choice.select(&members, namespace, "pod of RPC, Horizon or friendbot")?;
+        let own = network.filter(all);
         let pods = Self {
             lists,
             forwards: Api::namespaced(client, namespace),
@@ -65,7 +65,7 @@ impl Pods {
         };
         // The API server checks the right first, so a pod that does not run yet will do.
         if let Some((_, pod)) = own.first()
-            && let Err(Unreached::Api(error)) = pods.forward(pod, port_of(pod)).await
+            && let Err(ConnectError::Api(error)) = pods.forward(pod, port_of(pod)).await
             && error.code() == FORBIDDEN
         {
             return Err(ForwardError::Forbidden(error));
@@ -73,10 +73,10 @@ impl Pods {
         Ok(pods)
     }
 
-    async fn ready(&self, server: Server) -> Result<Pod, Unreached> {
+    async fn ready(&self, server: Server) -> Result<Pod, ConnectError> {
         let mut listed = self.listed.lock().await;
-        if listed.0.elapsed() >= RETRY {
-            let own = self.network.only(list(&self.lists).await?);
+        if listed.0.elapsed() >= RETRY_INTERVAL {
+            let own = self.network.filter(list(&self.lists).await?);
             let servers = own.iter().flat_map(servers_in);
             self.seen.lock().unwrap_or_else(PoisonError::into_inner).extend(servers);
             *listed = (Instant::now(), own);
@@ -84,14 +84,14 @@ impl Pods {
         let mut own = listed.1.iter();
         match own.find(|one| servers_in(one).contains(&server) && serves(&one.1)) {
             Some((_, pod)) => Ok(pod.clone()),
-            None if self.has(server) => Err(Unreached::NotReady),
-            None => Err(Unreached::Absent),
+            None if self.has(server) => Err(ConnectError::NotReady),
+            None => Err(ConnectError::Absent),
         }
     }
 
-    async fn forward(&self, pod: &Pod, port: u16) -> Result<DuplexStream, Unreached> {
+    async fn forward(&self, pod: &Pod, port: u16) -> Result<DuplexStream, ConnectError> {
         let mut forward = Box::pin(deadline(self.forwards.portforward(&pod.name_any(), &[port]))).await?;
-        forward.take_stream(port).ok_or(Unreached::Silent)
+        forward.take_stream(port).ok_or(ConnectError::Unresponsive)
     }
 }
 
@@ -105,7 +105,7 @@ impl Servers for Pods {
             .contains(&server)
     }
 
-    async fn open(&self, server: Server) -> Result<DuplexStream, Unreached> {
+    async fn open(&self, server: Server) -> Result<DuplexStream, ConnectError> {
         // Requests queue for the list, so the limit of each call alone would not bound their wait.
         let pod = timeout(DEADLINE, self.ready(server)).await;
         let pod = pod.map_err(|_| ApiError::Deadline)??;
@@ -119,14 +119,16 @@ impl Servers for Pods {
 }
 
 /// The pods of RPC, Horizon and friendbot, of all networks.
-async fn list(pods: &Api<Pod>) -> Result<Vec<(Member, Pod)>, ApiError> {
+async fn list(pods: &Api<Pod>) -> Result<Vec<(Component, Pod)>, ApiError> {
     let selector = format!("{},{}!={}", labels::NAME, labels::COMPONENT, labels::VALIDATOR);
     let pods = deadline(pods.list(&ListParams::default().labels(&selector))).await?;
-    let members = pods.into_iter().filter_map(|pod| Some((Member::of_pod(&pod)?, pod)));
+    let members = pods
+        .into_iter()
+        .filter_map(|pod| Some((Component::from_pod(&pod)?, pod)));
     Ok(members.collect())
 }
 
-fn servers_in((member, pod): &(Member, Pod)) -> Vec<Server> {
+fn servers_in((member, pod): &(Component, Pod)) -> Vec<Server> {
     let main = match member.role {
         Role::Horizon => Some(Server::Horizon),
         Role::Rpc => Some(Server::Rpc),

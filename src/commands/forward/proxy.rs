@@ -13,11 +13,11 @@ use axum::response::{IntoResponse as _, Response};
 use serde_json::json;
 
 use super::routes::{self, Advertisement, Server};
-use super::tunnels::{Servers, Tunnels, Unreached};
+use super::tunnels::{ConnectError, Servers, Tunnels};
 use crate::util::error_chain::on_one_line;
 
 /// Largest request, and largest answer in which friendbot's URL is replaced. quickstart takes requests of 1 MiB.
-pub(super) const LARGEST: usize = 4 << 20;
+pub(super) const MAX_BODY_BYTES: usize = 4 << 20;
 
 /// The headers that concern one connection (RFC 9110, 7.6.1), and `Expect`: the body is read here.
 #[rustfmt::skip]
@@ -32,10 +32,10 @@ enum Failure {
     Host,
     #[error("the path cannot be read")]
     Path(#[from] InvalidUri),
-    #[error("the request is incomplete, or larger than {} MiB", LARGEST >> 20)]
+    #[error("the request is incomplete, or larger than {} MiB", MAX_BODY_BYTES >> 20)]
     Body,
     #[error("the request was not sent to {0}")]
-    NotSent(Server, #[source] Unreached),
+    NotSent(Server, #[source] ConnectError),
     #[error("the answer of {0} broke off. The request may have arrived, so it was not sent again")]
     BrokeOff(Server, #[source] axum::BoxError),
 }
@@ -72,9 +72,9 @@ pub(super) fn router<S: Servers>(tunnels: Tunnels<S>) -> Router {
 async fn pass_on<S: Servers>(tunnels: &Arc<Tunnels<S>>, request: Request) -> Result<Response, Failure> {
     let (mut head, body) = request.into_parts();
     let host = local_host(&head.headers).ok_or(Failure::Host)?;
-    let body = to_bytes(body, LARGEST).await.map_err(|_| Failure::Body)?;
+    let body = to_bytes(body, MAX_BODY_BYTES).await.map_err(|_| Failure::Body)?;
     let (server, path) = routes::route(head.uri.path());
-    let advertisement = Advertisement::asked(server, &head.method, &path, &body);
+    let advertisement = Advertisement::for_request(server, &head.method, &path, &body);
     let query = head.uri.query().map(|query| format!("?{query}")).unwrap_or_default();
     head.uri = format!("{path}{query}").parse()?;
     head.version = Version::HTTP_11;
@@ -84,12 +84,12 @@ async fn pass_on<S: Servers>(tunnels: &Arc<Tunnels<S>>, request: Request) -> Res
     }
 
     let mut tunnel = tunnels
-        .take(server)
+        .acquire(server)
         .await
         .map_err(|why| Failure::NotSent(server, why))?;
     let answer = tunnel.send_request(Request::from_parts(head, body.into())).await;
     let answer = answer.map_err(|error| Failure::BrokeOff(server, error.into()))?;
-    tunnels.give_back(server, tunnel);
+    tunnels.release(server, tunnel);
 
     let mut answer = answer.map(Body::new);
     end_to_end(answer.headers_mut());
@@ -105,8 +105,8 @@ async fn pass_on<S: Servers>(tunnels: &Arc<Tunnels<S>>, request: Request) -> Res
 
 async fn with_own_friendbot(answer: Response, kind: Advertisement, host: &Authority) -> Result<Response, axum::Error> {
     let (mut head, body) = answer.into_parts();
-    let body = to_bytes(body, LARGEST).await?;
-    let body = kind.at(host, &body).map_or(body, Into::into);
+    let body = to_bytes(body, MAX_BODY_BYTES).await?;
+    let body = kind.rewrite(host, &body).map_or(body, Into::into);
     let length = HeaderValue::from(body.len());
     head.headers.insert(header::CONTENT_LENGTH, length);
     Ok(Response::from_parts(head, body.into()))

@@ -77,7 +77,7 @@ pub(super) enum Advertisement {
 
 impl Advertisement {
     /// The one that this request asks for.
-    pub(super) fn asked(server: Server, method: &Method, path: &str, body: &[u8]) -> Option<Self> {
+    pub(super) fn for_request(server: Server, method: &Method, path: &str, body: &[u8]) -> Option<Self> {
         match server {
             Server::Horizon => (method == Method::GET && path == "/").then_some(Self::Root),
             Server::Rpc => {
@@ -90,7 +90,7 @@ impl Advertisement {
     }
 
     /// The answer with the friendbot at `host`; `None` if it names no friendbot.
-    pub(super) fn at(self, host: &Authority, answer: &[u8]) -> Option<String> {
+    pub(super) fn rewrite(self, host: &Authority, answer: &[u8]) -> Option<String> {
         let (field, template) = match self {
             Self::GetNetwork => ("/result/friendbotUrl", ""),
             Self::Root => ("/_links/friendbot/href", "{?addr}"),
@@ -155,7 +155,7 @@ mod tests {
 
     #[test]
     fn only_the_url_of_friendbot_changes() {
-        let at = |answer: &str| Advertisement::GetNetwork.at(&"localhost:1".parse().unwrap(), answer.as_bytes());
+        let at = |answer: &str| Advertisement::GetNetwork.rewrite(&"localhost:1".parse().unwrap(), answer.as_bytes());
         let batch = r#"[{"result":{"friendbotUrl":"URL"}},{"id":18446744073709551615}]"#;
         assert_eq!(at(batch), Some(batch.replace("URL", "http://localhost:1/friendbot")));
         for other in [r#"{"result":{"passphrase":"A b"}}"#, r#"{"error":{}}"#, "<html>", ""] {

@@ -20,7 +20,7 @@ use super::routes::Server;
 use crate::kubernetes::api::ApiError;
 
 /// Time between two attempts to reach a server.
-pub(super) const RETRY: Duration = Duration::from_millis(500);
+pub(super) const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 /// Time limit for the answer to the question.
 const QUESTION: Duration = Duration::from_secs(5);
 /// Most unused connections to a server. A new one costs handshakes with the API server and the kubelet.
@@ -36,12 +36,12 @@ pub(super) trait Servers: Send + Sync + 'static {
     fn has(&self, server: Server) -> bool;
 
     /// Tries once to open a stream to one.
-    fn open(&self, server: Server) -> impl Future<Output = Result<Self::Stream, Unreached>> + Send;
+    fn open(&self, server: Server) -> impl Future<Output = Result<Self::Stream, ConnectError>> + Send;
 }
 
 /// Why there is no connection to a server.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum Unreached {
+pub(super) enum ConnectError {
     #[error(
         "this network has no pod of it. Horizon is at /, RPC at /rpc, friendbot at /friendbot and the archive at /archive"
     )]
@@ -49,18 +49,18 @@ pub(super) enum Unreached {
     #[error("it has no ready pod: `stellar-operator wait` says why")]
     NotReady,
     #[error("its pod does not answer")]
-    Silent,
+    Unresponsive,
     #[error(transparent)]
     Api(#[from] ApiError),
 }
 
-impl Unreached {
+impl ConnectError {
     /// Whether a new pod would change nothing.
     fn is_final(&self) -> bool {
         match self {
             Self::Absent => true,
             Self::Api(error) => matches!(error.code(), Some(401 | 403)),
-            Self::NotReady | Self::Silent => false,
+            Self::NotReady | Self::Unresponsive => false,
         }
     }
 }
@@ -68,7 +68,7 @@ impl Unreached {
 #[derive(Debug)]
 pub(super) struct Tunnels<S> {
     pub(super) servers: S,
-    /// How long [`Self::take`] tries.
+    /// How long [`Self::acquire`] tries.
     patience: Duration,
     idle: Mutex<BTreeMap<Server, Vec<Tunnel>>>,
 }
@@ -84,7 +84,7 @@ impl<S: Servers> Tunnels<S> {
     }
 
     /// A connection that has just answered. Waits for the next pod if there is none.
-    pub(super) async fn take(&self, server: Server) -> Result<Tunnel, Unreached> {
+    pub(super) async fn acquire(&self, server: Server) -> Result<Tunnel, ConnectError> {
         let end = Instant::now() + self.patience;
         let idle = self.idle.lock().await.get_mut(&server).and_then(Vec::pop);
         if let Some(tunnel) = idle {
@@ -96,14 +96,14 @@ impl<S: Servers> Tunnels<S> {
         }
         loop {
             match self.open(server).await {
-                Err(why) if !why.is_final() && Instant::now() < end => sleep(RETRY).await,
+                Err(why) if !why.is_final() && Instant::now() < end => sleep(RETRY_INTERVAL).await,
                 result => return result,
             }
         }
     }
 
     /// Keeps a connection for another request, once the answer on it has been read to its end.
-    pub(super) fn give_back(self: &Arc<Self>, server: Server, mut tunnel: Tunnel) {
+    pub(super) fn release(self: &Arc<Self>, server: Server, mut tunnel: Tunnel) {
         let tunnels = Arc::clone(self);
         tokio::spawn(async move {
             if tunnel.ready().await.is_ok() {
@@ -116,12 +116,12 @@ impl<S: Servers> Tunnels<S> {
         });
     }
 
-    async fn open(&self, server: Server) -> Result<Tunnel, Unreached> {
+    async fn open(&self, server: Server) -> Result<Tunnel, ConnectError> {
         let stream = TokioIo::new(self.servers.open(server).await?);
-        let (tunnel, connection) = http1::handshake(stream).await.map_err(|_| Unreached::Silent)?;
+        let (tunnel, connection) = http1::handshake(stream).await.map_err(|_| ConnectError::Unresponsive)?;
         // It ends with the tunnel, whose requests get its errors.
         tokio::spawn(connection);
-        answering(tunnel).await.ok_or(Unreached::Silent)
+        answering(tunnel).await.ok_or(ConnectError::Unresponsive)
     }
 }
 

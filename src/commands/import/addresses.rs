@@ -7,7 +7,7 @@ use kube::core::{Selector, SelectorExt as _};
 use serde::Deserialize as _;
 use serde_json::{Value, json};
 
-use super::node::{Imported, Release, list, name_of};
+use super::node::{ImportedNode, OldObjects, array_items, name_of};
 use super::pod::is_set;
 use super::workload::Workload;
 use crate::kubernetes::core_container;
@@ -29,7 +29,7 @@ struct Pods<'a> {
     peer_port: u64,
 }
 
-pub(super) fn convert(workload: &Workload<'_>, node: &mut Imported, release: &mut Release) {
+pub(super) fn convert(workload: &Workload<'_>, node: &mut ImportedNode, release: &mut OldObjects) {
     let (pods, neighbours) = (Pods::of(workload, node), workload.neighbours());
     for object in &neighbours {
         let (name, spec) = (name_of(object), &object["spec"]);
@@ -49,7 +49,7 @@ pub(super) fn convert(workload: &Workload<'_>, node: &mut Imported, release: &mu
 }
 
 impl<'a> Pods<'a> {
-    fn of(workload: &Workload<'a>, node: &Imported) -> Self {
+    fn of(workload: &Workload<'a>, node: &ImportedNode) -> Self {
         let mut new = pod_labels(&node.spec["podLabels"], Some(labels::pod_name(&node.name)));
         let own = [
             (labels::NAME, labels::STELLAR_NODE),
@@ -58,13 +58,15 @@ impl<'a> Pods<'a> {
             (labels::MANAGED_BY, labels::OPERATOR),
         ];
         new.extend(own.map(|(key, value)| (key.to_owned(), value.to_owned())));
-        let containers = list(&workload.pod["initContainers"])
+        let containers = array_items(&workload.pod["initContainers"])
             .iter()
-            .chain(list(&workload.pod["containers"]));
+            .chain(array_items(&workload.pod["containers"]));
         Self {
-            old: pod_labels(template_labels(workload.set), workload.pod_name()),
+            old: pod_labels(template_labels(workload.object), workload.pod_name()),
             new,
-            ports: containers.flat_map(|container| list(&container["ports"])).collect(),
+            ports: containers
+                .flat_map(|container| array_items(&container["ports"]))
+                .collect(),
             peer_port: node.peer_port(),
         }
     }
@@ -80,14 +82,14 @@ impl<'a> Pods<'a> {
         Some(format!("the NetworkPolicy {name} {advice}"))
     }
 
-    fn service(&self, service: &Value, neighbours: &[&Value], node: &mut Imported, release: &mut Release) {
+    fn service(&self, service: &Value, neighbours: &[&Value], node: &mut ImportedNode, release: &mut OldObjects) {
         let name = name_of(service);
         let is_shared = neighbours
             .iter()
             .any(|other| leads_to(service, &pod_labels(template_labels(other), None)));
         let is_replaced = name == node.name && service["spec"]["clusterIP"] == "None" && !is_shared;
         let stays = !is_replaced && name != labels::headless_service_name(&node.name);
-        let serves_archive = node.get("history")["publish"] == "Volume";
+        let serves_archive = node.validator_field("history")["publish"] == "Volume";
         let mut note = |text: String| node.notes.push(format!("the Service {name} {text}"));
         if stays && !leads_to(service, &self.new) {
             let when = if self.old.get(POD_NAME) == self.new.get(POD_NAME) {
@@ -100,7 +102,7 @@ impl<'a> Pods<'a> {
                 false => format!("will not select the new pod: replace its selector by {POD_NAME}: {}{when}", self.new[POD_NAME]),
             });
         }
-        for port in list(&service["spec"]["ports"]) {
+        for port in array_items(&service["spec"]["ports"]) {
             let (outer, target) = (&port["port"], port.get("targetPort").unwrap_or(&port["port"]));
             let declared = self.ports.iter().find(|declared| declared["name"] == *target);
             if *declared.map_or(target, |declared| &declared["containerPort"]) == self.peer_port {
@@ -127,51 +129,51 @@ impl<'a> Pods<'a> {
     }
 
     /// Objects that the input lacks can select by them too.
-    fn name_labels(&self, node: &mut Imported) {
+    fn name_labels(&self, node: &mut ImportedNode) {
         let lost = self
             .old
             .iter()
             .filter(|(key, value)| self.new.get(*key) != Some(value) && !key.starts_with(labels::GROUP));
         let lost: Vec<_> = lost.map(|(key, value)| format!("{key}={value}")).collect();
         if !lost.is_empty() {
-            node.note(format!(
+            node.add_note(format!(
                 "the new pod lacks {}: correct each Service, policy, monitor and affinity that selects by that",
                 lost.join(", ")
             ));
         }
     }
 
-    fn name_ports(&self, workload: &Workload<'_>, node: &mut Imported) {
+    fn name_ports(&self, workload: &Workload<'_>, node: &mut ImportedNode) {
         let peer = self.peer_port;
         if workload.pod["hostNetwork"] == true {
-            node.note(format!(
+            node.add_note(format!(
                 "hostNetwork ends: if peers dial port {peer} of its machine, give them a Service (docs/networking.md)"
             ));
         }
         for port in &self.ports {
             if let Some(number) = port["hostPort"].as_u64().filter(|number| *number > 0) {
-                node.note(format!(
+                node.add_note(format!(
                     "the hostPort {number} ends: if others dial it, give them a Service (docs/networking.md)"
                 ));
             }
             if port["containerPort"] != peer {
-                node.leave_out(
+                node.record_dropped(
                     format!("the port {}", port["containerPort"]),
                     "the new pod has the ports of docs/networking.md",
                 );
             } else if port["name"].is_string() && port["name"] != labels::PEER_PORT_NAME {
-                node.leave_out(
+                node.record_dropped(
                     format!("the port name {}", port["name"]),
                     &format!("Services and policies must use {peer}"),
                 );
             }
         }
-        let set = Json::from(workload.set);
-        let core = core_container::containers(&set).find(|core| workload.index.as_ref().ok() == Some(&core.index));
+        let set = Json::from(workload.object);
+        let core = core_container::containers(&set).find(|core| workload.core_index.as_ref().ok() == Some(&core.index));
         if let Some([Ok(declared), _]) = core.map(|core| core_container::ports(&set, core))
             && ![peer, core_container::DEFAULT_PEER_PORT.into()].contains(&declared.number.into())
         {
-            node.note(format!(
+            node.add_note(format!(
                 "the old pod declares the peer port {}, and its config has {peer}: set peerPort to the one that peers dial",
                 declared.number
             ));
@@ -180,14 +182,14 @@ impl<'a> Pods<'a> {
 }
 
 /// Frees the name of the operator's Service, and says whether the pod's DNS name ends.
-fn host_name(workload: &Workload<'_>, neighbours: &[&Value], node: &mut Imported, release: &mut Release) {
+fn host_name(workload: &Workload<'_>, neighbours: &[&Value], node: &mut ImportedNode, release: &mut OldObjects) {
     let (own, service) = (
         labels::headless_service_name(&node.name),
-        &workload.set["spec"]["serviceName"],
+        &workload.object["spec"]["serviceName"],
     );
     if *service == own || object(neighbours, "Service", &own).is_some() {
         release.replaced.push(format!("service/{own}"));
-        node.note(format!(
+        node.add_note(format!(
             "the operator replaces the Service {own} by one that selects only the new pod"
         ));
     }
@@ -197,14 +199,14 @@ fn host_name(workload: &Workload<'_>, neighbours: &[&Value], node: &mut Imported
         .zip(service.as_str())
         .map(|(pod, service)| format!("{pod}.{service}.{}", node.namespace));
     if let Some(old) = old.filter(|old| *old != new) {
-        node.note(format!(
+        node.add_note(format!(
             "the DNS name {old}.svc ends with the old pod: write {new}.svc in the configs that use it"
         ));
     }
 }
 
 /// The chart's Service is headless, so it could not lead port 80 to the new port of the archive.
-fn replace_service(node: &mut Imported, serves_archive: bool) {
+fn replace_service(node: &mut ImportedNode, serves_archive: bool) {
     let name = &node.name;
     let mut ports =
         vec![json!({ "name": "core-peer", "port": node.peer_port(), "targetPort": labels::PEER_PORT_NAME })];
@@ -218,7 +220,7 @@ fn replace_service(node: &mut Imported, serves_archive: bool) {
 }
 
 /// Points the router of the archive at the Service, so that the archive keeps its public URL.
-fn redirect_router(neighbours: &[&Value], node: &mut Imported) -> Option<String> {
+fn redirect_router(neighbours: &[&Value], node: &mut ImportedNode) -> Option<String> {
     let name = format!("{}-history-router-nginx", node.name);
     let config = object(neighbours, "ConfigMap", &name)?["data"]["default.conf"].as_str()?;
     let config = config.replace(&format!("//{}-$pod_index.", node.name), "//");

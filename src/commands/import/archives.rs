@@ -3,23 +3,23 @@
 use serde_json::json;
 use toml::{Table, Value};
 
-use super::node::{Imported, Secret};
-use super::reader::text;
-use super::{needs, passwords};
+use super::node::{ImportedNode, SecretKind};
+use super::reader::string_field;
+use super::{dependencies, passwords};
 use crate::commands::check::placeholders::FILL_IN;
 use crate::core_config::pod_paths::{DATA_DIR, HISTORY_SUBDIR};
 use crate::labels;
 
 /// Moves one archive into `history`: the first in a directory, or else the first that it writes. The others stay.
-pub(super) fn convert(config: &mut Table, node: &mut Imported) {
+pub(super) fn convert(config: &mut Table, node: &mut ImportedNode) {
     move_directories(config, node);
     let mut uses_aws = false;
     for (place, command) in commands(config) {
         // A copy from a directory has its note.
         if !place.starts_with("HISTORY.") || directory(command, "/{0}").is_none() {
-            needs::of_command(&place, command, node);
+            dependencies::check_command(&place, command, node);
         }
-        uses_aws |= needs::programs(command)
+        uses_aws |= dependencies::programs(command)
             .iter()
             .any(|program| program.rsplit('/').next() == Some("aws"));
         passwords::hide_command(&place, command, node);
@@ -30,9 +30,9 @@ pub(super) fn convert(config: &mut Table, node: &mut Imported) {
             .find(|(_, archive)| archive.get("put").is_some() && archive.get("get").is_some());
         if let Some(name) = written
             .map(|(name, _)| name.clone())
-            .filter(|_| node.get("history").is_null())
+            .filter(|_| node.validator_field("history").is_null())
         {
-            node.set(
+            node.set_validator_field(
                 "history",
                 json!({ "publish": "Commands", "commands": kept.remove(&name) }),
             );
@@ -73,7 +73,7 @@ fn commands(config: &mut Table) -> Vec<(String, &mut String)> {
 }
 
 /// Gives each archive that it writes to a directory a place on the volume.
-fn move_directories(config: &mut Table, node: &mut Imported) {
+fn move_directories(config: &mut Table, node: &mut ImportedNode) {
     let Some(Value::Table(given)) = config.remove("HISTORY") else {
         return;
     };
@@ -83,7 +83,7 @@ fn move_directories(config: &mut Table, node: &mut Imported) {
         if let Some(commands) = archive.as_table_mut() {
             commands.retain(|_, command| command.as_str() != Some(""));
         }
-        let local = |key, file| directory(text(&archive, key)?, file).filter(|path| !node.keeps(path));
+        let local = |key, file| directory(string_field(&archive, key)?, file).filter(|path| !node.keeps_path(path));
         match (local("put", "/{1}"), local("get", "/{0}")) {
             (Some(path), _) if directories == 0 => {
                 directories = 1;
@@ -96,7 +96,7 @@ fn move_directories(config: &mut Table, node: &mut Imported) {
                 archive = copied_to(&format!("{DATA_DIR}/{new}"));
                 node.paths.push((path, new));
             }
-            (None, Some(path)) => node.note(format!(
+            (None, Some(path)) => node.add_note(format!(
                 "HISTORY.{name} reads {path}, which the new pod lacks: give it a URL"
             )),
             (None, None) => {}
@@ -114,9 +114,9 @@ fn directory(command: &str, file: &str) -> Option<String> {
     (copies && !path.is_empty() && !path.contains(':')).then(|| path.to_owned())
 }
 
-fn on_volume(name: &str, path: String, node: &mut Imported) {
-    node.set("history", json!({ "publish": "Volume" }));
-    node.note(format!(
+fn on_volume(name: &str, path: String, node: &mut ImportedNode) {
+    node.set_validator_field("history", json!({ "publish": "Volume" }));
+    node.add_note(format!(
         "HISTORY.{name} moves from {path} to {HISTORY_SUBDIR}/ on the volume. The pod serves it inside the cluster, at \
          http://{}.svc:{}/. If a web server publishes it now, route that URL there",
         labels::pod_host(&node.name, &node.namespace),
@@ -135,12 +135,12 @@ fn copied_to(path: &str) -> Value {
 }
 
 /// Asks for the credentials that the AWS CLI found on the old machine.
-fn ask_for_aws(node: &mut Imported) {
+fn ask_for_aws(node: &mut ImportedNode) {
     for name in ["AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY", "AWS_DEFAULT_REGION"] {
-        let reference = node.keep_secret(Secret::Archive, name, FILL_IN);
-        match node.get("history")["publish"] == "Commands" {
-            true => node.set("history", json!({ "credentialsSecretRef": reference["name"] })),
-            false => node.add(
+        let reference = node.store_secret(SecretKind::Archive, name, FILL_IN);
+        match node.validator_field("history")["publish"] == "Commands" {
+            true => node.set_validator_field("history", json!({ "credentialsSecretRef": reference["name"] })),
+            false => node.add_to_list(
                 "env",
                 json!({ "name": name, "valueFrom": { "secretKeyRef": reference } }),
             ),

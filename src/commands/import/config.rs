@@ -4,12 +4,12 @@ use serde_json::{Value, json};
 use toml::Table;
 
 use super::input::InputError;
-use super::node::{Imported, Origin, Secret, list};
-use super::reader::{ConfigFile, add_entry, entries, seed_and_name, text};
+use super::node::{ImportedNode, Origin, SecretKind, array_items};
+use super::reader::{ConfigFile, add_entry, entries, seed_and_name, string_field};
 use super::volumes::{self, BUCKETS, DATABASE};
-use super::{archives, needs};
+use super::{archives, dependencies};
 use crate::commands::check::placeholders::FILL_IN;
-use crate::core_config::{self, OF_QUORUM, QuorumSet, Seed, foreign};
+use crate::core_config::{self, QUORUM_KEYS, QuorumSet, Seed, imported};
 use crate::crd::Network;
 use crate::labels;
 use crate::util::postgres;
@@ -33,7 +33,7 @@ const CONVERTED: [&str; 5] = [
 const FROM_FILE: &str = "$FILE:";
 
 /// Adds the settings of a config to a node.
-pub(super) fn convert(file: &ConfigFile, node: &mut Imported) -> Result<(), InputError> {
+pub(super) fn convert(file: &ConfigFile, node: &mut ImportedNode) -> Result<(), InputError> {
     let mut config = file.table.clone();
     node.notes.extend(file.notes.iter().cloned());
     network(file, node)?;
@@ -46,18 +46,18 @@ pub(super) fn convert(file: &ConfigFile, node: &mut Imported) -> Result<(), Inpu
     ));
     database(file, node)?;
     if !node.is_on_machine() {
-        volumes::plan(node);
+        volumes::plan_transfer(node);
     }
     drop_unread(file, &mut config, node)?;
-    needs::of_keys(&config, node);
+    dependencies::check_config(&config, node);
     sort(config, node);
     if file.input.name == node.input.name {
         for (key, field) in FIELDS
             .into_iter()
             .chain([("HISTORY", "history"), ("NODE_SEED", "seedSecretRef")])
         {
-            let line = foreign::line_of(&file.input.text, key, None);
-            node.lines
+            let line = imported::find_line(&file.input.text, key, None);
+            node.source_lines
                 .extend(line.map(|line| (format!("spec.validatorConfig.{field}"), file.input.lines_before + line)));
         }
     }
@@ -65,45 +65,45 @@ pub(super) fn convert(file: &ConfigFile, node: &mut Imported) -> Result<(), Inpu
 }
 
 /// Leaves out the keys that its release has no use for.
-fn drop_unread(file: &ConfigFile, config: &mut Table, node: &mut Imported) -> Result<(), InputError> {
+fn drop_unread(file: &ConfigFile, config: &mut Table, node: &mut ImportedNode) -> Result<(), InputError> {
     const INVARIANTS: &str = "INVARIANT_CHECKS";
-    let version = node.version();
+    let version = node.config_keys();
     config.retain(|key, _| {
-        foreign::unread(key, version)
-            .inspect(|reason| node.leave_out(key, reason))
+        imported::unused_key_reason(key, version)
+            .inspect(|reason| node.record_dropped(key, reason))
             .is_none()
     });
     // SDF's own example enables all of them, which no validator of a recent release can.
-    if let Some(fault) = foreign::conflict(config, version).filter(|fault| fault.key == INVARIANTS) {
-        node.leave_out(INVARIANTS, &format!("stellar-core would not start ({})", fault.message));
+    if let Some(fault) = imported::first_conflict(config, version).filter(|fault| fault.key == INVARIANTS) {
+        node.record_dropped(INVARIANTS, &format!("stellar-core would not start ({})", fault.message));
         config.remove(INVARIANTS);
     }
-    foreign::conflict(config, version).map_or(Ok(()), |fault| Err(file.error(fault.key, None, fault.message)))
+    imported::first_conflict(config, version).map_or(Ok(()), |fault| Err(file.error(fault.key, None, fault.message)))
 }
 
-fn sort(config: Table, node: &mut Imported) {
+fn sort(config: Table, node: &mut ImportedNode) {
     let (mut quorum, mut core) = (Table::new(), Table::new());
     for (key, value) in config.into_iter().filter(|(key, _)| !CONVERTED.contains(&key.as_str())) {
         if let Some((_, field)) = FIELDS.iter().find(|(known, _)| *known == key) {
-            node.set(field, Some(value).filter(|value| value.as_str() != Some("")));
-        } else if OF_QUORUM.contains(&key.as_str()) {
+            node.set_validator_field(field, Some(value).filter(|value| value.as_str() != Some("")));
+        } else if QUORUM_KEYS.contains(&key.as_str()) {
             quorum.insert(key, value);
-        } else if let Some(reason) = core_config::owner(&key) {
-            node.leave_out(key, reason);
+        } else if let Some(reason) = core_config::reserved_key_advice(&key) {
+            node.record_dropped(key, reason);
         } else {
             core.insert(key, value);
         }
     }
     for (field, table) in [("quorumSet", quorum), ("coreConfig", core)] {
         if !table.is_empty() {
-            node.set(field, core_config::write(&table).trim_start());
+            node.set_validator_field(field, core_config::write(&table).trim_start());
         }
     }
 }
 
-fn network(file: &ConfigFile, node: &mut Imported) -> Result<(), InputError> {
+fn network(file: &ConfigFile, node: &mut ImportedNode) -> Result<(), InputError> {
     let Some(passphrase) = file.text("NETWORK_PASSPHRASE") else {
-        node.spec["network"] = node.take("network").unwrap_or_else(|| FILL_IN.into());
+        node.spec["network"] = node.take_field("network").unwrap_or_else(|| FILL_IN.into());
         return Ok(());
     };
     let network = Network::parse(passphrase);
@@ -125,11 +125,13 @@ fn network(file: &ConfigFile, node: &mut Imported) -> Result<(), InputError> {
     Ok(())
 }
 
-fn seed(file: &ConfigFile, config: &mut Table, node: &mut Imported) -> Result<(), InputError> {
+fn seed(file: &ConfigFile, config: &mut Table, node: &mut ImportedNode) -> Result<(), InputError> {
     let reference = match file.text("NODE_SEED") {
-        None if node.get("seedSecretRef").is_string() || node.get("kmsConfig").is_object() => return Ok(()),
-        None => node.keep_secret(Secret::Seed, labels::SEED_KEY, FILL_IN),
-        Some(given) if given.starts_with(FROM_FILE) => from_file(given, Secret::Seed, labels::SEED_KEY, node),
+        None if node.validator_field("seedSecretRef").is_string() || node.validator_field("kmsConfig").is_object() => {
+            return Ok(());
+        }
+        None => node.store_secret(SecretKind::Seed, labels::SEED_KEY, FILL_IN),
+        Some(given) if given.starts_with(FROM_FILE) => from_file(given, SecretKind::Seed, labels::SEED_KEY, node),
         Some(given) => {
             let (seed, name) = seed_and_name(given);
             let seed = Seed::parse(seed).map_err(|error| {
@@ -149,11 +151,11 @@ fn seed(file: &ConfigFile, config: &mut Table, node: &mut Imported) -> Result<()
                 );
             }
             node.public_key = Some(seed.public_key().to_owned());
-            node.keep_secret(Secret::Seed, labels::SEED_KEY, seed.expose())
+            node.store_secret(SecretKind::Seed, labels::SEED_KEY, seed.expose())
         }
     };
-    node.set("seedSecretRef", &reference["name"]);
-    node.set(
+    node.set_validator_field("seedSecretRef", &reference["name"]);
+    node.set_validator_field(
         "seedSecretKey",
         Some(&reference["key"]).filter(|key| **key != labels::SEED_KEY),
     );
@@ -161,22 +163,22 @@ fn seed(file: &ConfigFile, config: &mut Table, node: &mut Imported) -> Result<()
 }
 
 /// The reference to the Secret that the old pod mounts at a `$FILE:`, or to one that is left to fill in.
-fn from_file(given: &str, secret: Secret, key: &str, node: &mut Imported) -> Value {
+fn from_file(given: &str, secret: SecretKind, key: &str, node: &mut ImportedNode) -> Value {
     let path = given.trim_start_matches(FROM_FILE);
-    let mounted = node.mounted(path).and_then(|(volume, inner)| {
-        let item = list(&volume["secret"]["items"])
+    let mounted = node.find_mounted_volume(path).and_then(|(volume, inner)| {
+        let item = array_items(&volume["secret"]["items"])
             .iter()
             .find(|item| item["path"] == inner);
         let key = item.map_or_else(|| json!(inner), |item| item["key"].clone());
         Some(json!({ "name": volume["secret"].get("secretName")?, "key": key }))
     });
     mounted.unwrap_or_else(|| {
-        node.note(format!("secrets/{secret}.env needs the content of {path}"));
-        node.keep_secret(secret, key, FILL_IN)
+        node.add_note(format!("secrets/{secret}.env needs the content of {path}"));
+        node.store_secret(secret, key, FILL_IN)
     })
 }
 
-fn quorum(file: &ConfigFile, config: &mut Table, node: &mut Imported) -> Result<(), InputError> {
+fn quorum(file: &ConfigFile, config: &mut Table, node: &mut ImportedNode) -> Result<(), InputError> {
     let is_whole = !matches!(node.origin, Origin::StellarK8s);
     let is_watcher = is_whole && config.get("NODE_IS_VALIDATOR") != Some(&true.into());
     let may_be_alone = !is_watcher && file.text("NODE_HOME_DOMAIN").is_some();
@@ -192,10 +194,10 @@ fn quorum(file: &ConfigFile, config: &mut Table, node: &mut Imported) -> Result<
         };
     };
     let own = node.public_key.as_deref();
-    let watched = foreign::watched_set(config);
+    let watched = imported::watcher_quorum_set(config);
     let (set, problem) = match config.contains_key("VALIDATORS") && file.text("NODE_HOME_DOMAIN").is_none() {
         true => leave_domain_open(config, own),
-        false => foreign::quorum_of(config, own),
+        false => imported::validator_quorum_set(config, own),
     };
     let change = match [watched, set].map(|set| set.map(thresholds)) {
         [Some(old), Some(new)] if old != new => {
@@ -209,12 +211,12 @@ fn quorum(file: &ConfigFile, config: &mut Table, node: &mut Imported) -> Result<
             let message = format!("this node only watches, and as a validator it is refused: {problem}{change}");
             return Err(file.error(key, None, message));
         }
-        (None, true) => node.note(format!(
+        (None, true) => node.add_note(format!(
             "NODE_IS_VALIDATOR is not true, so the old node only watches. The new one votes, and no other node may vote with its seed{change}"
         )),
         (None, false) if key == "HOME_DOMAINS" => {
             config.extend(toml::toml! { QUORUM_SET = { VALIDATORS = ["$self"] } });
-            node.note("it lists no other validator, so it trusts only itself: quorumSet now says that as [QUORUM_SET]");
+            node.add_note("it lists no other validator, so it trusts only itself: quorumSet now says that as [QUORUM_SET]");
         }
         (None, false) => {}
     }
@@ -223,7 +225,7 @@ fn quorum(file: &ConfigFile, config: &mut Table, node: &mut Imported) -> Result<
 
 /// The threshold of a set, with those of its inner sets: `2 of 2 (2 of 3, 3 of 5)`.
 fn thresholds(set: QuorumSet) -> String {
-    let top = format!("{} of {}", set.threshold, set.entries());
+    let top = format!("{} of {}", set.threshold, set.entry_count());
     let mut inner: Vec<_> = set.inner.into_iter().map(thresholds).collect();
     inner.sort();
     if inner.is_empty() {
@@ -240,20 +242,20 @@ fn leave_domain_open(config: &mut Table, own: Option<&str>) -> (Option<QuorumSet
     let lacks_one = |entry: &&toml::Value| {
         let members = entries(config, "VALIDATORS")
             .iter()
-            .filter(|member| text(member, "PUBLIC_KEY") != own);
+            .filter(|member| string_field(member, "PUBLIC_KEY") != own);
         let count = members
             .filter(|member| member.get("HOME_DOMAIN") == entry.get("HOME_DOMAIN"))
             .count();
-        count == 0 || count == 2 && matches!(text(entry, "QUALITY"), Some("HIGH" | "CRITICAL"))
+        count == 0 || count == 2 && matches!(string_field(entry, "QUALITY"), Some("HIGH" | "CRITICAL"))
     };
     if let Some(entry) = entries(config, "HOME_DOMAINS").iter().find(lacks_one) {
         let mut trial = config.clone();
         trial.insert(
             "NODE_HOME_DOMAIN".to_owned(),
-            text(entry, "HOME_DOMAIN").unwrap_or_default().into(),
+            string_field(entry, "HOME_DOMAIN").unwrap_or_default().into(),
         );
         // Without a problem there, that domain is taken for its own.
-        if let valid @ (_, None) = foreign::quorum_of(&trial, own) {
+        if let valid @ (_, None) = imported::validator_quorum_set(&trial, own) {
             return valid;
         }
     }
@@ -263,20 +265,20 @@ fn leave_domain_open(config: &mut Table, own: Option<&str>) -> (Option<QuorumSet
         "HOME_DOMAINS",
         toml::toml! { HOME_DOMAIN = FILL_IN QUALITY = "MEDIUM" }.into(),
     );
-    foreign::quorum_of(config, own)
+    imported::validator_quorum_set(config, own)
 }
 
-fn database(file: &ConfigFile, node: &mut Imported) -> Result<(), InputError> {
+fn database(file: &ConfigFile, node: &mut ImportedNode) -> Result<(), InputError> {
     const KEY: &str = "DATABASE";
     let given = match file.text(KEY) {
-        None if node.get("database").is_object() => return Ok(()),
+        None if node.validator_field("database").is_object() => return Ok(()),
         given => given.unwrap_or("sqlite3://stellar.db"),
     };
     let reference = match given.split_once("://") {
-        _ if given.starts_with(FROM_FILE) => from_file(given, Secret::Database, KEY, node),
+        _ if given.starts_with(FROM_FILE) => from_file(given, SecretKind::Database, KEY, node),
         Some(("sqlite3", path)) => {
-            if node.take("validatorConfig.database").is_some() {
-                node.leave_out("spec.database", "its config names an SQLite database");
+            if node.take_field("validatorConfig.database").is_some() {
+                node.record_dropped("spec.database", "its config names an SQLite database");
             }
             node.paths
                 .extend(sqlite_files(path).into_iter().zip(sqlite_files(DATABASE)));
@@ -284,7 +286,7 @@ fn database(file: &ConfigFile, node: &mut Imported) -> Result<(), InputError> {
         }
         Some(("postgresql" | "postgres", rest)) => {
             let keywords = reachable(&postgres::keywords(given).unwrap_or_else(|| rest.to_owned()), node);
-            node.keep_secret(Secret::Database, KEY, &format!("postgresql://{keywords}"))
+            node.store_secret(SecretKind::Database, KEY, &format!("postgresql://{keywords}"))
         }
         _ => {
             return Err(file.error(
@@ -294,7 +296,7 @@ fn database(file: &ConfigFile, node: &mut Imported) -> Result<(), InputError> {
             ));
         }
     };
-    node.set("database", json!({ "secretKeyRef": reference }));
+    node.set_validator_field("database", json!({ "secretKeyRef": reference }));
     Ok(())
 }
 
@@ -311,7 +313,7 @@ fn sqlite_files(path: &str) -> Vec<String> {
 }
 
 /// The keywords of a connection, with the host left to fill in if it is the old machine or pod.
-fn reachable(keywords: &str, node: &mut Imported) -> String {
+fn reachable(keywords: &str, node: &mut ImportedNode) -> String {
     let settings = postgres::service_file(keywords).unwrap_or_default();
     let value = |key: &str| {
         settings
@@ -319,12 +321,13 @@ fn reachable(keywords: &str, node: &mut Imported) -> String {
             .find_map(|line| line.strip_prefix(key)?.strip_prefix('='))
     };
     let host = value("hostaddr").or_else(|| value("host")).unwrap_or_default();
-    needs::of_connection(value, node);
-    if !host.split(',').all(needs::is_local) {
-        host.split(',').for_each(|name| needs::host("DATABASE", name, node));
+    dependencies::check_connection(value, node);
+    if !host.split(',').all(dependencies::is_local) {
+        host.split(',')
+            .for_each(|name| dependencies::check_host("DATABASE", name, node));
         return keywords.to_owned();
     }
-    node.note(match node.is_on_machine() {
+    node.add_note(match node.is_on_machine() {
         true => "PostgreSQL runs beside the old node. Let the new pod reach it, and write that host into secrets/database.env",
         false => "DATABASE names no other host, and a PostgreSQL or proxy in the old pod stops with it. Run that elsewhere, and \
                   write its host into secrets/database.env",

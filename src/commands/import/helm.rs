@@ -2,11 +2,11 @@
 
 use serde_json::Value;
 
-use super::node::Imported;
+use super::node::ImportedNode;
 use crate::labels;
 
 #[derive(Debug)]
-pub(super) enum Helm {
+pub(super) enum HelmRelease {
     Named {
         name: String,
         namespace: String,
@@ -15,9 +15,9 @@ pub(super) enum Helm {
     Unnamed,
 }
 
-impl Helm {
+impl HelmRelease {
     /// The label `release` counts only in SDF's chart: many objects have that of their Prometheus.
-    pub(super) fn of(workload: &Value, node: &Imported) -> Option<Self> {
+    pub(super) fn detect(workload: &Value, node: &ImportedNode) -> Option<Self> {
         let label = |key: &str| workload["metadata"]["labels"][key].as_str();
         let annotation = |key: &str| workload["metadata"]["annotations"][key].as_str();
         let version = label("chart").and_then(|chart| chart.strip_prefix("core-"));

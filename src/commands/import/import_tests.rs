@@ -9,8 +9,8 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use super::ImportArgs;
-use crate::commands::check::manifests::documents;
-use crate::core_config::quorum::examine;
+use crate::commands::check::manifests::parse_documents;
+use crate::core_config::quorum::parse_quorum;
 use crate::core_config::{QuorumSet, Seed};
 use crate::util::seeds::sample;
 
@@ -31,7 +31,7 @@ impl Written {
     }
 
     pub(super) fn object(&self, path: &str) -> Value {
-        documents(path, &self.read(path)).unwrap().remove(0)
+        parse_documents(path, &self.read(path)).unwrap().remove(0)
     }
 
     pub(super) fn spec(&self) -> Value {
@@ -104,7 +104,7 @@ pub(super) fn import(text: &str) -> Written {
 }
 
 pub(super) fn key(number: u8) -> String {
-    Seed::of_bytes([number; 32]).unwrap().public_key().to_owned()
+    Seed::from_bytes([number; 32]).unwrap().public_key().to_owned()
 }
 
 /// The config of one of twelve validators in four organisations. Further settings begin at line 5.
@@ -137,7 +137,7 @@ fn bucket(path: u8) -> String {
 
 #[track_caller]
 fn assert_same_set(spec: Value, old: &str, own: u8) {
-    let mut expected = examine(&old.parse().unwrap(), Some(&key(own))).set.unwrap();
+    let mut expected = parse_quorum(&old.parse().unwrap(), Some(&key(own))).set.unwrap();
     expected.sort();
     assert_eq!(
         QuorumSet::of_validator(&serde_json::from_value(spec).unwrap(), &key(own)),
@@ -655,7 +655,7 @@ fn a_service_with_an_address_is_not_replaced() {
 
 #[test]
 fn an_own_stateful_set_may_use_the_operators_names_and_paths() {
-    let mut set = documents(
+    let mut set = parse_documents(
         "pod.yaml",
         include_str!("../../../manifests/samples/own-statefulsets/pod.yaml"),
     )

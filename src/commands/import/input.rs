@@ -62,7 +62,7 @@ impl Input {
     }
 
     /// The text of a field. Where it is a block of this file, its lines keep their numbers.
-    pub(super) fn inner(&self, what: &str, text: &str) -> Self {
+    pub(super) fn embedded(&self, what: &str, text: &str) -> Self {
         let [outer, inner] =
             [&*self.text, text.trim_end()].map(|text| text.lines().map(str::trim).collect::<Vec<_>>().join("\n"));
         match outer.split_once(&inner) {

@@ -5,10 +5,10 @@ use std::collections::BTreeSet;
 use serde_json::{Value, json};
 use serde_saphyr::ser::Error;
 
-use super::node::{Imported, Secret};
+use super::node::{ImportedNode, SecretKind};
 use super::organisation;
 use super::volumes::SOURCES_DIR;
-use crate::commands::init::template::{for_shell, quoted, substitute};
+use crate::commands::init::template::{quote_for_shell, quoted, substitute};
 use crate::commands::init::write::SECRETS;
 use crate::labels;
 
@@ -18,7 +18,7 @@ const NODE: &str = "node.yaml";
 const SHELL_IMAGE: &str = "busybox:1.37";
 
 /// Gives each of several nodes a directory. Those of different clusters or namespaces can have one name.
-pub(super) fn place(nodes: &mut [Imported]) {
+pub(super) fn assign_directories(nodes: &mut [ImportedNode]) {
     if nodes.len() < 2 {
         return;
     }
@@ -27,15 +27,15 @@ pub(super) fn place(nodes: &mut [Imported]) {
         let mut names = std::iter::once(node.name.clone()).chain((2..).map(|number| format!("{}-{number}", node.name)));
         let free = names.find(|name| taken.insert(name.clone())).unwrap_or_default();
         if free != node.name {
-            node.note("its name is taken here. Two nodes with one name need different clusters or namespaces");
+            node.add_note("its name is taken here. Two nodes with one name need different clusters or namespaces");
         }
         node.directory = format!("{free}/");
     }
 }
 
 /// Path and content of each file.
-pub(super) fn files(nodes: &[Imported]) -> Result<Vec<(String, String)>, Error> {
-    let (base, mut files) = (organisation::base(nodes), Vec::new());
+pub(super) fn files(nodes: &[ImportedNode]) -> Result<Vec<(String, String)>, Error> {
+    let (base, mut files) = (organisation::shared_spec(nodes), Vec::new());
     if let Some(spec) = &base {
         let object = json!({ "apiVersion": labels::API_VERSION, "kind": labels::KIND, "metadata": { "name": "validator" }, "spec": spec });
         let comment = "What the validators share. Apply an overlay, and never this directory.";
@@ -55,8 +55,8 @@ pub(super) fn files(nodes: &[Imported]) -> Result<Vec<(String, String)>, Error> 
     Ok(files)
 }
 
-fn manifests(node: &Imported, base: Option<&Value>) -> Result<Vec<(String, String)>, Error> {
-    let (mut object, mut files) = (node.object(), Vec::new());
+fn manifests(node: &ImportedNode, base: Option<&Value>) -> Result<Vec<(String, String)>, Error> {
+    let (mut object, mut files) = (node.to_manifest(), Vec::new());
     let mut fields = json!({ "namespace": node.namespace });
     object["spec"]["suspended"] = json!(true);
     object["metadata"]
@@ -92,9 +92,9 @@ fn manifests(node: &Imported, base: Option<&Value>) -> Result<Vec<(String, Strin
 }
 
 /// Adds the files of the Secrets, and returns their generators.
-fn secrets(node: &Imported, files: &mut Vec<(String, String)>) -> Value {
+fn secrets(node: &ImportedNode, files: &mut Vec<(String, String)>) -> Value {
     let generators = node.secrets.iter().map(|(&secret, values)| {
-        let (field, own): (_, Vec<_>) = if secret == Secret::Files {
+        let (field, own): (_, Vec<_>) = if secret == SecretKind::Files {
             (
                 "files",
                 values
@@ -116,11 +116,11 @@ fn secrets(node: &Imported, files: &mut Vec<(String, String)>) -> Value {
 }
 
 /// Whether peers on the internet have dialled it at an address that does not move with it.
-pub(super) fn has_load_balancer(node: &Imported) -> bool {
+pub(super) fn has_load_balancer(node: &ImportedNode) -> bool {
     node.is_on_machine() && !node.network().is_private()
 }
 
-fn load_balancer(node: &Imported) -> String {
+fn load_balancer(node: &ImportedNode) -> String {
     let values = [
         ("{service}", &*format!("{}-peers", node.name)),
         ("{instance}", &quoted(&node.name)),
@@ -130,7 +130,7 @@ fn load_balancer(node: &Imported) -> String {
 }
 
 /// The files that only the steps use.
-fn for_move(node: &Imported) -> Vec<(String, String)> {
+fn for_move(node: &ImportedNode) -> Vec<(String, String)> {
     let text = |field: &str| node.spec[field].as_str();
     let (script, paths, image) = if node.is_on_machine() {
         (
@@ -151,7 +151,7 @@ fn for_move(node: &Imported) -> Vec<(String, String)> {
             image,
         )
     };
-    let claim = match node.transfer.handed_over {
+    let claim = match node.transfer.reused_pvc {
         Some(_) => Some(include_str!("templates/claim.template")),
         None => (!paths.is_empty()).then_some(include_str!("templates/new-claim.template")),
     };
@@ -170,7 +170,7 @@ fn for_move(node: &Imported) -> Vec<(String, String)> {
     let placement: String = placement
         .filter_map(|field| Some(format!("\n  {field}: {}", node.spec.get(field)?)))
         .collect();
-    let sources = (1..).zip(&node.transfer.sources).map(|(number, claim)| {
+    let sources = (1..).zip(&node.transfer.source_pvcs).map(|(number, claim)| {
         let (path, claim) = (quoted(&format!("{SOURCES_DIR}/{claim}")), quoted(claim));
         (
             format!("\n        - {{ name: old-{number}, mountPath: {path}, readOnly: true }}"),
@@ -198,7 +198,7 @@ fn for_move(node: &Imported) -> Vec<(String, String)> {
 fn calls(paths: &[(String, String)]) -> String {
     let lines = paths
         .iter()
-        .map(|(old, new)| format!("\"$1\" {} {new}", for_shell(old)));
+        .map(|(old, new)| format!("\"$1\" {} {new}", quote_for_shell(old)));
     lines.collect::<Vec<_>>().join("\n  ")
 }
 

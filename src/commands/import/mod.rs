@@ -20,12 +20,12 @@ mod archives;
 mod carried_tests;
 mod chart;
 mod config;
+mod dependencies;
 mod helm;
 #[cfg(test)]
 mod import_tests;
 pub(super) mod input;
 mod layout;
-mod needs;
 mod node;
 mod organisation;
 pub(super) mod passwords;
@@ -46,17 +46,17 @@ use std::process::ExitCode;
 
 use serde_json::{Value, json};
 
-use super::check::manifests::{documents, items, read_at_most};
+use super::check::manifests::{flatten_list, parse_documents, read_at_most};
 use super::check::placeholders::{self, FILL_IN};
 use super::check::{CheckError, check};
 use super::init::{InitError, write};
 use super::manifests::NAMESPACE;
 use crate::admission::join::without_additions;
 use crate::core_config::Keys;
-use crate::kubernetes::names::{is_image, namespace};
+use crate::kubernetes::names::{is_image, parse_namespace};
 use crate::labels;
 use input::{Input, InputError};
-use node::{Imported, Origin, name_of};
+use node::{ImportedNode, Origin, name_of};
 use reader::ConfigFile;
 use workload::Workload;
 
@@ -73,7 +73,7 @@ pub(crate) struct ImportArgs {
     #[arg(required = true)]
     files: Vec<PathBuf>,
     /// The namespace of the nodes whose files name none
-    #[arg(short, long, default_value = NAMESPACE, value_parser = namespace)]
+    #[arg(short, long, default_value = NAMESPACE, value_parser = parse_namespace)]
     namespace: String,
     /// The name of the validator of a stellar-core.cfg; repeat it in the order of the files
     #[arg(long)]
@@ -107,16 +107,16 @@ impl ImportArgs {
         organisation::refuse_shared_seeds(&nodes)?;
         organisation::share_quorum_set(&mut nodes);
         judge(&mut nodes)?;
-        layout::place(&mut nodes);
+        layout::assign_directories(&mut nodes);
         let mut files = layout::files(&nodes)?;
-        let text = steps::text(&self.directory.to_string_lossy(), &nodes, &files);
+        let text = steps::render(&self.directory.to_string_lossy(), &nodes, &files);
         files.push((steps::FILE.to_owned(), text.clone()));
         write::new_directory(&self.directory, &files)?;
         write!(out, "{text}")?;
         Ok(ExitCode::SUCCESS)
     }
 
-    fn read(&self) -> Result<Vec<Imported>, ImportError> {
+    fn read(&self) -> Result<Vec<ImportedNode>, ImportError> {
         let version = self.core_version.as_deref().unwrap_or(FILL_IN);
         let (mut nodes, mut manifests, mut configs) = (Vec::new(), Vec::new(), Vec::new());
         for path in &self.files {
@@ -132,7 +132,7 @@ impl ImportArgs {
                 false => configs.push(ConfigFile::read(input, Keys::of(version))?),
             }
         }
-        let mut own: Vec<_> = configs.iter().filter(|file| !file.is_published).collect();
+        let mut own: Vec<_> = configs.iter().filter(|file| !file.is_stellar_toml).collect();
         for input in &manifests {
             nodes.extend(self.of_manifests(input, &mut own)?);
         }
@@ -143,18 +143,18 @@ impl ImportArgs {
             return Err(ImportError::UnusedFlag("--core-version"));
         }
         for (place, file) in own.into_iter().enumerate() {
-            let entry = organisation::entry_of(file, &configs);
+            let entry = organisation::find_validator_entry(file, &configs);
             let name = self
                 .name
                 .get(place)
                 .cloned()
-                .unwrap_or_else(|| organisation::name_of(file, entry));
+                .unwrap_or_else(|| organisation::default_name(file, entry));
             let address = entry.and_then(|entry| Some(entry.get("ADDRESS")?.as_str()?.to_owned()));
-            let mut node = Imported::new(&file.input, &name, &self.namespace, Origin::Machine { address });
+            let mut node = ImportedNode::new(&file.input, &name, &self.namespace, Origin::Machine { address });
             node.spec = json!({ "nodeType": "Validator", "version": version });
             node.spec["storage"] = json!({ "size": "100Gi", "storageClass": FILL_IN });
             config::convert(file, &mut node)?;
-            node.note(format!(
+            node.add_note(format!(
                 "its address stays with the old machine: peers that dial port {} there, and firewalls that admit it, need the new one",
                 node.peer_port()
             ));
@@ -170,23 +170,27 @@ impl ImportArgs {
     }
 
     /// The nodes of a file. If it has only a workload without a config, that takes the only one of `configs`.
-    fn of_manifests(&self, input: &Input, configs: &mut Vec<&ConfigFile>) -> Result<Vec<Imported>, ImportError> {
-        let documents = documents(&input.name, &input.text).map_err(ImportError::Read)?;
-        let objects: Vec<Value> = documents.into_iter().flat_map(items).map(without_additions).collect();
+    fn of_manifests(&self, input: &Input, configs: &mut Vec<&ConfigFile>) -> Result<Vec<ImportedNode>, ImportError> {
+        let documents = parse_documents(&input.name, &input.text).map_err(ImportError::Read)?;
+        let objects: Vec<Value> = documents
+            .into_iter()
+            .flat_map(flatten_list)
+            .map(without_additions)
+            .collect();
         let (mut nodes, mut others) = (Vec::new(), Vec::new());
         for object in objects.iter().filter(|object| object["kind"] == labels::KIND) {
             let namespace = object["metadata"]["namespace"].as_str().unwrap_or(&self.namespace);
             nodes.push(stellar_k8s::convert(input, object, namespace)?);
         }
-        for workload in Workload::all(&objects, &self.namespace) {
+        for workload in Workload::find_all(&objects, &self.namespace) {
             // The config that a Deployment mounts is mostly that of a captive core.
             match workload
                 .config
                 .as_ref()
-                .filter(|_| workload.set["kind"] == "StatefulSet")
+                .filter(|_| workload.object["kind"] == "StatefulSet")
             {
                 Some(config) => {
-                    let config = input.inner(&format!("ConfigMap {}", name_of(config.config_map)), config.text);
+                    let config = input.embedded(&format!("ConfigMap {}", name_of(config.config_map)), config.text);
                     nodes.push(chart::convert(input, &workload, config)?);
                 }
                 None => others.push(workload),
@@ -196,14 +200,16 @@ impl ImportArgs {
             others.retain(Workload::seems_to_run_core);
         }
         match (nodes.first_mut(), &others[..], &configs[..]) {
-            (Some(first), ..) => first
-                .notes
-                .extend(others.iter().map(|other| format!("not imported: {}", other.advice()))),
+            (Some(first), ..) => first.notes.extend(
+                others
+                    .iter()
+                    .map(|other| format!("not imported: {}", other.missing_config_advice())),
+            ),
             (None, [workload], [config]) => {
                 nodes.push(chart::convert(input, workload, config.input.clone())?);
                 configs.clear();
             }
-            (None, [workload, ..], _) => return Err(input.error(None, workload.advice()).into()),
+            (None, [workload, ..], _) => return Err(input.error(None, workload.missing_config_advice()).into()),
             (None, [], _) => {
                 let message = "it has no StellarNode, and no StatefulSet with the ConfigMap of its stellar-core.cfg: give the \
                                output of `helm get manifest` or of `kubectl get stellarnodes -o yaml`";
@@ -215,13 +221,13 @@ impl ImportArgs {
 }
 
 /// Applies the rules of `check` to the nodes as they will run. Only what is left to fill in may be wrong.
-fn judge(nodes: &mut [Imported]) -> Result<(), InputError> {
+fn judge(nodes: &mut [ImportedNode]) -> Result<(), InputError> {
     let files: Vec<_> = nodes
         .iter()
-        .map(|node| (node.input.name.clone(), node.object().to_string()))
+        .map(|node| (node.input.name.clone(), node.to_manifest().to_string()))
         .collect();
     for (node, report) in nodes.iter_mut().zip(check(&files).0) {
-        let unfilled = placeholders::errors(&node.object());
+        let unfilled = placeholders::errors(&node.to_manifest());
         let has_open_domain = node.spec["validatorConfig"]["homeDomain"] == FILL_IN;
         let has_open_size = node.spec["storage"]["size"] == FILL_IN;
         let errors = report.errors.iter().filter(|error| !unfilled.contains(error));

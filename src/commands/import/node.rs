@@ -5,7 +5,7 @@ use std::path::Path;
 
 use serde_json::{Value, json};
 
-use super::helm::Helm;
+use super::helm::HelmRelease;
 use super::input::{Input, InputError};
 use super::volumes::{OldVolumes, Transfer};
 use crate::core_config::Keys;
@@ -19,14 +19,14 @@ pub(super) enum Origin {
     Machine {
         address: Option<String>,
     },
-    Chart(Release),
+    Chart(OldObjects),
     StellarK8s,
 }
 
 /// The objects around a StatefulSet that the steps name.
 #[derive(Debug, Default)]
-pub(super) struct Release {
-    pub(super) helm: Option<Helm>,
+pub(super) struct OldObjects {
+    pub(super) helm: Option<HelmRelease>,
     /// As `kind/name`.
     pub(super) workload: String,
     /// `None` for a Deployment.
@@ -39,8 +39,8 @@ pub(super) struct Release {
     pub(super) router: Option<String>,
 }
 
-impl Release {
-    pub(super) fn of(name: &str, pod: Option<String>) -> Self {
+impl OldObjects {
+    pub(super) fn new(name: &str, pod: Option<String>) -> Self {
         let kind = if pod.is_some() { "statefulset" } else { "deployment" };
         Self {
             workload: format!("{kind}/{name}"),
@@ -53,7 +53,7 @@ impl Release {
 /// A Secret that kustomize generates from files in `secrets`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, strum::Display)]
 #[strum(serialize_all = "lowercase")]
-pub(super) enum Secret {
+pub(super) enum SecretKind {
     Seed,
     Database,
     Archive,
@@ -62,7 +62,7 @@ pub(super) enum Secret {
 }
 
 #[derive(Debug)]
-pub(super) struct Imported {
+pub(super) struct ImportedNode {
     pub(super) input: Input,
     pub(super) origin: Origin,
     pub(super) name: String,
@@ -70,7 +70,7 @@ pub(super) struct Imported {
     pub(super) labels: BTreeMap<String, Value>,
     pub(super) spec: Value,
     pub(super) public_key: Option<String>,
-    pub(super) secrets: BTreeMap<Secret, BTreeMap<String, String>>,
+    pub(super) secrets: BTreeMap<SecretKind, BTreeMap<String, String>>,
     /// The objects beside the StellarNode.
     pub(super) objects: Vec<Value>,
     pub(super) volumes: OldVolumes,
@@ -78,17 +78,17 @@ pub(super) struct Imported {
     /// The old path of each file and directory, and its name on the new volume. The main database is the last.
     pub(super) paths: Vec<(String, String)>,
     /// The line of the key from which a field came.
-    pub(super) lines: BTreeMap<String, usize>,
+    pub(super) source_lines: BTreeMap<String, usize>,
     /// The settings that are left out, by the reason.
     pub(super) dropped: BTreeMap<String, Vec<String>>,
     pub(super) notes: Vec<String>,
     /// The spec of the old pod as JSON. No new Secret may take a name that it uses.
-    pub(super) old_pod: String,
+    pub(super) old_pod_json: String,
     /// Its directory within the written one, with a final `/`; empty for the only node.
     pub(super) directory: String,
 }
 
-impl Imported {
+impl ImportedNode {
     pub(super) fn new(input: &Input, name: &str, namespace: &str, origin: Origin) -> Self {
         Self {
             input: input.clone(),
@@ -103,16 +103,16 @@ impl Imported {
             volumes: OldVolumes::default(),
             transfer: Transfer::default(),
             paths: Vec::new(),
-            lines: BTreeMap::new(),
+            source_lines: BTreeMap::new(),
             dropped: BTreeMap::new(),
             notes: Vec::new(),
-            old_pod: String::new(),
+            old_pod_json: String::new(),
             directory: String::new(),
         }
     }
 
     /// The StellarNode as it will run.
-    pub(super) fn object(&self) -> Value {
+    pub(super) fn to_manifest(&self) -> Value {
         let mut metadata = json!({ "name": self.name, "namespace": self.namespace });
         if !self.labels.is_empty() {
             metadata["labels"] = json!(self.labels);
@@ -135,20 +135,22 @@ impl Imported {
         Network::parse(self.spec["network"].as_str().unwrap_or_default())
     }
 
-    pub(super) fn version(&self) -> Keys {
+    pub(super) fn config_keys(&self) -> Keys {
         Keys::of(self.spec["version"].as_str().unwrap_or_default())
     }
 
     pub(super) fn peer_port(&self) -> u64 {
-        self.get("peerPort").as_u64().unwrap_or(default_peer_port().into())
+        self.validator_field("peerPort")
+            .as_u64()
+            .unwrap_or(default_peer_port().into())
     }
 
     /// A field of `validatorConfig`.
-    pub(super) fn get(&self, field: &str) -> &Value {
+    pub(super) fn validator_field(&self, field: &str) -> &Value {
         &self.spec["validatorConfig"][field]
     }
 
-    pub(super) fn set(&mut self, field: &str, value: impl serde::Serialize) {
+    pub(super) fn set_validator_field(&mut self, field: &str, value: impl serde::Serialize) {
         self.merge(&json!({ "validatorConfig": { field: value } }));
     }
 
@@ -158,7 +160,7 @@ impl Imported {
     }
 
     /// Removes a field of the spec, such as `storage.mode`, and returns it.
-    pub(super) fn take(&mut self, field: &str) -> Option<Value> {
+    pub(super) fn take_field(&mut self, field: &str) -> Option<Value> {
         let mut parts = field.split('.');
         let last = parts.next_back()?;
         let parent = parts.try_fold(&mut self.spec, |parent, part| parent.get_mut(part))?;
@@ -166,8 +168,8 @@ impl Imported {
     }
 
     /// Adds an item to a list of the spec that lacks it.
-    pub(super) fn add(&mut self, field: &str, item: Value) {
-        let mut items = list(&self.spec[field]).to_vec();
+    pub(super) fn add_to_list(&mut self, field: &str, item: Value) {
+        let mut items = array_items(&self.spec[field]).to_vec();
         if !items.contains(&item) {
             items.push(item);
         }
@@ -175,7 +177,7 @@ impl Imported {
     }
 
     /// Puts a value into `secrets`, and returns the reference to it.
-    pub(super) fn keep_secret(&mut self, secret: Secret, key: &str, value: &str) -> Value {
+    pub(super) fn store_secret(&mut self, secret: SecretKind, key: &str, value: &str) -> Value {
         self.secrets
             .entry(secret)
             .or_default()
@@ -183,19 +185,19 @@ impl Imported {
         json!({ "name": self.secret_name(secret), "key": key })
     }
 
-    pub(super) fn secret_name(&self, secret: Secret) -> String {
+    pub(super) fn secret_name(&self, secret: SecretKind) -> String {
         let name = format!("{}-{secret}", self.name);
-        match self.old_pod.contains(&format!("{name:?}")) {
+        match self.old_pod_json.contains(&format!("{name:?}")) {
             true => name + "-imported",
             false => name,
         }
     }
 
-    pub(super) fn leave_out(&mut self, what: impl Into<String>, reason: &str) {
+    pub(super) fn record_dropped(&mut self, what: impl Into<String>, reason: &str) {
         self.dropped.entry(reason.to_owned()).or_default().push(what.into());
     }
 
-    pub(super) fn note(&mut self, note: impl Into<String>) {
+    pub(super) fn add_note(&mut self, note: impl Into<String>) {
         let note = note.into();
         if !self.notes.contains(&note) {
             self.notes.push(note);
@@ -205,7 +207,7 @@ impl Imported {
     /// An error about a field, at the line from which it came.
     pub(super) fn error(&self, field: &str, message: &str) -> InputError {
         let line = self
-            .lines
+            .source_lines
             .iter()
             .find(|(known, _)| field.starts_with(*known))
             .map(|(_, line)| *line);
@@ -214,30 +216,30 @@ impl Imported {
     }
 
     /// Whether the new pod mounts what the old one has at a path. An emptyDir comes back empty.
-    pub(super) fn keeps(&self, path: &str) -> bool {
-        self.mounted(path)
+    pub(super) fn keeps_path(&self, path: &str) -> bool {
+        self.find_mounted_volume(path)
             .is_some_and(|(volume, _)| volume.get("emptyDir").is_none())
     }
 
     /// The volume of the spec that is mounted above a path, and the path within that volume.
-    pub(super) fn mounted(&self, path: &str) -> Option<(&Value, String)> {
-        list(&self.spec["volumeMounts"]).iter().find_map(|mount| {
+    pub(super) fn find_mounted_volume(&self, path: &str) -> Option<(&Value, String)> {
+        array_items(&self.spec["volumeMounts"]).iter().find_map(|mount| {
             let inner = Path::new(path).strip_prefix(mount["mountPath"].as_str()?).ok()?;
             let inner = Path::new(mount["subPath"].as_str().unwrap_or_default()).join(inner);
-            let volume = named(&self.spec["volumes"], &mount["name"])?;
+            let volume = find_by_name(&self.spec["volumes"], &mount["name"])?;
             Some((volume, inner.to_str()?.trim_end_matches('/').to_owned()))
         })
     }
 }
 
 /// The items of a list; none for anything else.
-pub(super) fn list(value: &Value) -> &[Value] {
+pub(super) fn array_items(value: &Value) -> &[Value] {
     value.as_array().map_or(&[], Vec::as_slice)
 }
 
 /// The item of a list with this name.
-pub(super) fn named<'a>(items: &'a Value, name: &Value) -> Option<&'a Value> {
-    list(items).iter().find(|item| item["name"] == *name)
+pub(super) fn find_by_name<'a>(items: &'a Value, name: &Value) -> Option<&'a Value> {
+    array_items(items).iter().find(|item| item["name"] == *name)
 }
 
 pub(super) fn name_of(object: &Value) -> &str {
@@ -245,7 +247,7 @@ pub(super) fn name_of(object: &Value) -> &str {
 }
 
 /// The spec of the pods of an object of any kind.
-pub(super) fn pod_of(object: &Value) -> &Value {
+pub(super) fn pod_spec(object: &Value) -> &Value {
     let spec = object.pointer("/spec/jobTemplate/spec").unwrap_or(&object["spec"]);
     spec.pointer("/template/spec").unwrap_or(spec)
 }

@@ -5,10 +5,10 @@ use std::sync::LazyLock;
 use regex::Regex;
 use serde_json::{Value, json};
 
-use super::node::{Imported, Secret, list};
+use super::node::{ImportedNode, SecretKind, array_items};
 use super::pod::is_set;
-use crate::commands::init::template::for_shell;
-use crate::core_config::with_files;
+use crate::commands::init::template::quote_for_shell;
+use crate::core_config::substitute_files;
 use crate::util::seeds::has_seed;
 
 /// Where the pod mounts the commands that hold a password.
@@ -47,34 +47,34 @@ fn is_plain(command: &str) -> bool {
 
 /// Replaces a command with a password by a script in a Secret, because stellar-core expands no variable in a command.
 /// Warns of one that may have a password of an unknown form.
-pub(super) fn hide_command(place: &str, command: &mut String, node: &mut Imported) {
+pub(super) fn hide_command(place: &str, command: &mut String, node: &mut ImportedNode) {
     if has_password(command) {
-        let files = node.secrets.get(&Secret::Files).into_iter().flatten();
+        let files = node.secrets.get(&SecretKind::Files).into_iter().flatten();
         let number = files.filter(|(file, _)| file.ends_with(".sh")).count() + 1;
         // With the node's name, `check` does not take two validators' scripts for one archive.
         let file = format!("{}-{number}.sh", node.name);
-        let reference = node.keep_secret(Secret::Files, &file, &script(command));
-        node.add(
+        let reference = node.store_secret(SecretKind::Files, &file, &script(command));
+        node.add_to_list(
             "volumes",
             json!({ "name": "archive-commands", "secret": { "secretName": reference["name"] } }),
         );
-        node.add(
+        node.add_to_list(
             "volumeMounts",
             json!({ "name": "archive-commands", "mountPath": MOUNT, "readOnly": true }),
         );
-        node.note(format!(
+        node.add_note(format!(
             "a command of {place} seems to hold a password, and is now the script secrets/{file}"
         ));
         let files = if command.contains("{1}") { "{0} {1}" } else { "{0}" };
         *command = format!("sh {MOUNT}/{file} {files}");
     } else if !is_plain(command) {
-        node.note(format!("a command of {place} {UNREAD}"));
+        node.add_note(format!("a command of {place} {UNREAD}"));
     }
 }
 
 /// A script that runs the same words as stellar-core does for a command.
 pub(super) fn script(command: &str) -> String {
-    let word = |word: &str| with_files(&for_shell(word), ["'\"$1\"'", "'\"$2\"'"]);
+    let word = |word: &str| substitute_files(&quote_for_shell(word), ["'\"$1\"'", "'\"$2\"'"]);
     format!(
         "exec {}\n",
         command.split_ascii_whitespace().map(word).collect::<Vec<_>>().join(" ")
@@ -82,9 +82,9 @@ pub(super) fn script(command: &str) -> String {
 }
 
 /// Replaces each value with a password in `env`, also of a sidecar, by a reference to a Secret.
-pub(super) fn hide_variables(node: &mut Imported) {
+pub(super) fn hide_variables(node: &mut ImportedNode) {
     let mut spec = node.spec.take();
-    let sidecars = (0..list(&spec["sidecars"]).len()).map(|place| format!("/sidecars/{place}/env"));
+    let sidecars = (0..array_items(&spec["sidecars"]).len()).map(|place| format!("/sidecars/{place}/env"));
     let (mut count, mut open) = (0, Vec::new());
     for pointer in sidecars.chain(["/env".to_owned()]) {
         for variable in spec
@@ -97,8 +97,8 @@ pub(super) fn hide_variables(node: &mut Imported) {
                 && has_password(&format!("{name}={value}"))
             {
                 count += 1;
-                let reference = node.keep_secret(Secret::Files, &format!("variable-{count}"), value);
-                node.note(format!(
+                let reference = node.store_secret(SecretKind::Files, &format!("variable-{count}"), value);
+                node.add_note(format!(
                     "{name} seems to hold a password, and its value is now secrets/variable-{count}"
                 ));
                 *variable = json!({ "name": name, "valueFrom": { "secretKeyRef": reference } });
@@ -108,13 +108,13 @@ pub(super) fn hide_variables(node: &mut Imported) {
         }
     }
     if !open.is_empty() {
-        node.note(format!("the value of {} {UNREAD}", open.join(", ")));
+        node.add_note(format!("the value of {} {UNREAD}", open.join(", ")));
     }
-    if list(&spec["sidecars"])
+    if array_items(&spec["sidecars"])
         .iter()
         .any(|sidecar| is_set(&sidecar["command"]) || is_set(&sidecar["args"]))
     {
-        node.note(format!("the command of a sidecar {UNREAD}"));
+        node.add_note(format!("the command of a sidecar {UNREAD}"));
     }
     if spec["podAnnotations"]
         .as_object()
@@ -122,7 +122,7 @@ pub(super) fn hide_variables(node: &mut Imported) {
         .flatten()
         .any(|(key, value)| has_password(&format!("{key}={value}").replace(['"', '\\'], "")))
     {
-        node.note(format!("podAnnotations {UNREAD}"));
+        node.add_note(format!("podAnnotations {UNREAD}"));
     }
     node.spec = spec;
 }

@@ -2,43 +2,47 @@
 
 use serde_json::Value;
 
-use super::node::{Imported, list, named};
+use super::node::{ImportedNode, array_items, find_by_name};
 use super::passwords;
-use crate::admission::rules::pod::volumes::{OWN_NAMES, SOURCES, own_mount_at};
+use crate::admission::rules::pod::volumes::{ALLOWED_SOURCES, RESERVED_NAMES, overlapping_operator_mount};
 use crate::commands::check::schema;
 use crate::crd;
 
 /// Leaves out what a StellarNode cannot have, and hides passwords.
-pub(super) fn fit(node: &mut Imported) {
-    let volumes = node.take("volumes").unwrap_or_default();
-    for volume in list(&volumes) {
-        match SOURCES.iter().any(|source| volume.get(source).is_some()) {
-            true => node.add("volumes", volume.clone()),
-            false => node.leave_out(
+pub(super) fn remove_unsupported_settings(node: &mut ImportedNode) {
+    let volumes = node.take_field("volumes").unwrap_or_default();
+    for volume in array_items(&volumes) {
+        match ALLOWED_SOURCES.iter().any(|source| volume.get(source).is_some()) {
+            true => node.add_to_list("volumes", volume.clone()),
+            false => node.record_dropped(
                 format!("the volume {}", volume["name"]),
                 "spec.volumes takes none of its kind",
             ),
         }
     }
-    for mount in list(&node.take("volumeMounts").unwrap_or_default()) {
-        let reason = if named(&node.spec["volumes"], &mount["name"]).is_none() {
+    for mount in array_items(&node.take_field("volumeMounts").unwrap_or_default()) {
+        let reason = if find_by_name(&node.spec["volumes"], &mount["name"]).is_none() {
             "its volume is not kept"
-        } else if mount["mountPath"].as_str().and_then(own_mount_at).is_some() {
+        } else if mount["mountPath"]
+            .as_str()
+            .and_then(overlapping_operator_mount)
+            .is_some()
+        {
             "the operator mounts that path; if stellar-core needs these files, give spec.volumeMounts another one"
         } else {
-            node.add("volumeMounts", mount.clone());
+            node.add_to_list("volumeMounts", mount.clone());
             continue;
         };
-        node.leave_out(format!("the mount at {}", mount["mountPath"]), reason);
+        node.record_dropped(format!("the mount at {}", mount["mountPath"]), reason);
     }
-    for name in OWN_NAMES {
-        if named(&node.spec["volumes"], &name.into()).is_some() {
+    for name in RESERVED_NAMES {
+        if find_by_name(&node.spec["volumes"], &name.into()).is_some() {
             rename_volume(&mut node.spec, name);
         }
     }
     if let Some(spec) = crd::schema().and_then(|root| root.properties?.remove("spec")) {
         for field in schema::remove_unknown(&spec, &mut node.spec, "spec") {
-            node.leave_out(field, "this operator has no such feature");
+            node.record_dropped(field, "this operator has no such feature");
         }
     }
     passwords::hide_variables(node);

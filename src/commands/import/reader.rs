@@ -4,7 +4,7 @@ use axum::http::Uri;
 use toml::{Table, Value};
 
 use super::input::{Input, InputError};
-use crate::core_config::{self, Keys, Seed, foreign, parse_given};
+use crate::core_config::{self, Keys, Seed, imported, parse_untrusted};
 use crate::util::text::plain;
 
 /// Keys that only a stellar.toml has.
@@ -25,7 +25,7 @@ pub(crate) struct ConfigFile {
     /// With the keys of a `stellar-core.cfg`, whichever the file was.
     pub(crate) table: Table,
     /// Whether the file was a stellar.toml.
-    pub(crate) is_published: bool,
+    pub(crate) is_stellar_toml: bool,
     /// What the reader changed or left out.
     pub(crate) notes: Vec<String>,
 }
@@ -36,7 +36,7 @@ impl ConfigFile {
             0 => ("it", None),
             _ => ("the config that begins here", Some(1)),
         };
-        let table = parse_given(what, &input.text).map_err(|error| input.error(line, error.to_string()))?;
+        let table = parse_untrusted(what, &input.text).map_err(|error| input.error(line, error.to_string()))?;
         let is_of_sep_1 =
             |entry: &Value| entry.get("HOME_DOMAIN").is_none() && entry.get("ALIAS").or(entry.get("HOST")).is_some();
         let is_published = OF_SEP_1.iter().any(|key| table.contains_key(*key))
@@ -44,7 +44,7 @@ impl ConfigFile {
         let mut file = Self {
             input,
             table,
-            is_published,
+            is_stellar_toml: is_published,
             notes: Vec::new(),
         };
         if is_published {
@@ -52,7 +52,7 @@ impl ConfigFile {
         }
         file.refuse_unfit_texts()?;
         file.make_commands()?;
-        match foreign::first_fault(&file.table, version) {
+        match imported::first_problem(&file.table, version) {
             Some(fault) => Err(file.error(fault.key, fault.entry, fault.message)),
             None => Ok(file),
         }
@@ -61,7 +61,7 @@ impl ConfigFile {
     /// An error at the line of a key, or of an entry of its list.
     pub(crate) fn error(&self, key: &str, entry: Option<usize>, message: impl Into<String>) -> InputError {
         self.input
-            .error(foreign::line_of(&self.input.text, key, entry), message)
+            .error(imported::find_line(&self.input.text, key, entry), message)
     }
 
     /// The value of a key; `None` for an empty one.
@@ -83,7 +83,10 @@ impl ConfigFile {
                 format!("a stellar.toml has no [[{key}]]: write [[VALIDATORS]]"),
             ));
         }
-        let url = self.table.get("DOCUMENTATION").and_then(|table| text(table, "ORG_URL"));
+        let url = self
+            .table
+            .get("DOCUMENTATION")
+            .and_then(|table| string_field(table, "ORG_URL"));
         let domain = url.and_then(|url| Some(url.parse::<Uri>().ok()?.host()?.to_ascii_lowercase()));
         let domain = domain.ok_or_else(|| {
             let message =
@@ -163,7 +166,7 @@ impl ConfigFile {
             (*command, count) = (format!("curl -sf {url}/{{0}} -o {{1}}"), count + 1);
         }
         self.table = table;
-        if count > 0 && !self.is_published {
+        if count > 0 && !self.is_stellar_toml {
             self.notes.push(format!(
                 "each archive that was a URL is now a command of curl ({count} in all)"
             ));
@@ -224,7 +227,7 @@ pub(crate) fn entries<'a>(config: &'a Table, key: &str) -> &'a [Value] {
 }
 
 /// A text of an entry; `None` for an empty one.
-pub(crate) fn text<'a>(entry: &'a Value, key: &str) -> Option<&'a str> {
+pub(crate) fn string_field<'a>(entry: &'a Value, key: &str) -> Option<&'a str> {
     entry.get(key)?.as_str().filter(|text| !text.is_empty())
 }
 

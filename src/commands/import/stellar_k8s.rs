@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 
 use super::config;
 use super::input::{Input, InputError};
-use super::node::{Imported, Origin, list};
+use super::node::{ImportedNode, Origin, array_items};
 use super::pod::{self, is_set};
 use super::reader::ConfigFile;
 use super::volumes::OldVolumes;
@@ -17,16 +17,16 @@ const MOUNT: &str = "/opt/stellar/data";
 /// `CATCHUP_RECENT` of its `historyMode: Recent`.
 const RECENT_LEDGERS: i64 = 60_480;
 
-pub(super) fn convert(input: &Input, object: &Value, namespace: &str) -> Result<Imported, InputError> {
+pub(super) fn convert(input: &Input, object: &Value, namespace: &str) -> Result<ImportedNode, InputError> {
     let name = object["metadata"]["name"].as_str().unwrap_or_default();
-    let mut node = Imported::new(input, name, namespace, Origin::StellarK8s);
+    let mut node = ImportedNode::new(input, name, namespace, Origin::StellarK8s);
     if !object["spec"].is_object() {
         return Err(node.error("spec", "absent: give the output of `kubectl get stellarnodes -o yaml`"));
     }
     node.merge(&object["spec"]);
     if ["coreConfig", "quorum", "history", "homeDomain"]
         .iter()
-        .any(|field| is_set(node.get(field)))
+        .any(|field| is_set(node.validator_field(field)))
     {
         return Err(node.error(
             "spec.validatorConfig",
@@ -41,39 +41,39 @@ pub(super) fn convert(input: &Input, object: &Value, namespace: &str) -> Result<
         validator(&mut node)?;
     } else {
         server(&mut node);
-        pod::fit(&mut node);
+        pod::remove_unsupported_settings(&mut node);
     }
     Ok(node)
 }
 
-fn discard(node: &mut Imported, field: &str, reason: &str) {
-    if node.take(field).is_some() {
-        node.leave_out(format!("spec.{field}"), reason);
+fn discard(node: &mut ImportedNode, field: &str, reason: &str) {
+    if node.take_field(field).is_some() {
+        node.record_dropped(format!("spec.{field}"), reason);
     }
 }
 
-fn metadata(metadata: &Value, node: &mut Imported) {
+fn metadata(metadata: &Value, node: &mut ImportedNode) {
     node.labels = metadata["labels"].as_object().cloned().into_iter().flatten().collect();
     let reason = "it belongs to the old object";
     if node.labels.remove(labels::MANAGED_BY).is_some() {
-        node.leave_out(format!("the label {}", labels::MANAGED_BY), reason);
+        node.record_dropped(format!("the label {}", labels::MANAGED_BY), reason);
     }
     for field in ["annotations", "finalizers", "ownerReferences"]
         .into_iter()
         .filter(|field| is_set(&metadata[field]))
     {
-        node.leave_out(format!("metadata.{field}"), reason);
+        node.record_dropped(format!("metadata.{field}"), reason);
     }
 }
 
-fn network(node: &mut Imported) {
+fn network(node: &mut ImportedNode) {
     let network = node.network();
     node.spec["network"] = if network.is_private() {
         // Any other value only names the network.
         let written = node
-            .take("network")
+            .take_field("network")
             .filter(|text| text.as_str().is_some_and(|text| text.contains(' ')));
-        node.take("customNetworkPassphrase")
+        node.take_field("customNetworkPassphrase")
             .filter(is_set)
             .or(written)
             .unwrap_or_else(|| FILL_IN.into())
@@ -81,14 +81,14 @@ fn network(node: &mut Imported) {
         discard(node, "customNetworkPassphrase", "the network is one of SDF's");
         network.display_name().into()
     };
-    if let Some(secret) = node.take("passphraseSecretRef") {
-        node.note(format!("spec.network must be the passphrase in the Secret {secret}"));
+    if let Some(secret) = node.take_field("passphraseSecretRef") {
+        node.add_note(format!("spec.network must be the passphrase in the Secret {secret}"));
     }
 }
 
-fn pod_settings(node: &mut Imported) {
-    if node.take("suspended") == Some(true.into()) {
-        node.note("the old node is suspended: start the new one only if it is to run");
+fn pod_settings(node: &mut ImportedNode) {
+    if node.take_field("suspended") == Some(true.into()) {
+        node.add_note("the old node is suspended: start the new one only if it is to run");
     }
     if let Some(digest) = node.spec["version"]
         .as_str()
@@ -102,10 +102,13 @@ fn pod_settings(node: &mut Imported) {
     } else {
         "horizonEnv"
     };
-    for variable in list(&node.take(env).unwrap_or_default()) {
-        node.add("env", variable.clone());
+    for variable in array_items(&node.take_field(env).unwrap_or_default()) {
+        node.add_to_list("env", variable.clone());
     }
-    if let Some(affinity) = node.take("nodeAffinity").or_else(|| node.take("storage.nodeAffinity")) {
+    if let Some(affinity) = node
+        .take_field("nodeAffinity")
+        .or_else(|| node.take_field("storage.nodeAffinity"))
+    {
         node.merge(&json!({ "affinity": { "nodeAffinity": affinity } }));
     }
     discard(node, "probes", "the operator has its own probes");
@@ -123,7 +126,7 @@ fn pod_settings(node: &mut Imported) {
     }
 }
 
-fn storage(node: &mut Imported) {
+fn storage(node: &mut ImportedNode) {
     if node.spec["storage"]["mode"] == "Local" {
         discard(node, "storage.mode", "a local volume needs only its storage class");
     }
@@ -140,61 +143,61 @@ fn storage(node: &mut Imported) {
 }
 
 /// The reference to the URL of its PostgreSQL.
-fn database(node: &mut Imported) -> Option<Value> {
-    if node.take("managedDatabase").is_some() {
-        node.note("the CloudNativePG cluster of managedDatabase stays in use, and is now yours to manage");
+fn database(node: &mut ImportedNode) -> Option<Value> {
+    if node.take_field("managedDatabase").is_some() {
+        node.add_note("the CloudNativePG cluster of managedDatabase stays in use, and is now yours to manage");
         return Some(json!({ "name": format!("{}-app", node.name), "key": "uri" }));
     }
     let unknown = || json!({ "name": FILL_IN, "key": FILL_IN });
     Some(
-        node.take("database")?
+        node.take_field("database")?
             .get("secretKeyRef")
             .cloned()
             .unwrap_or_else(unknown),
     )
 }
 
-fn validator(node: &mut Imported) -> Result<(), InputError> {
+fn validator(node: &mut ImportedNode) -> Result<(), InputError> {
     seed(node);
     if let Some(reference) = database(node) {
-        node.set("database", json!({ "secretKeyRef": reference }));
+        node.set_validator_field("database", json!({ "secretKeyRef": reference }));
     }
     node.volumes = old_volumes(node);
     // Its quorumSet is the whole stellar-core.cfg of the old pod.
     let mut file = config_in("quorumSet", node)?;
-    if node.get("knownPeers").is_string() {
+    if node.validator_field("knownPeers").is_string() {
         file.table.extend(config_in("knownPeers", node)?.table);
     }
-    match node.take("historyMode").as_ref().and_then(Value::as_str) {
-        Some("Full") => node.set("catchupComplete", true),
+    match node.take_field("historyMode").as_ref().and_then(Value::as_str) {
+        Some("Full") => node.set_validator_field("catchupComplete", true),
         Some(_) => _ = file.table.entry("CATCHUP_RECENT").or_insert(RECENT_LEDGERS.into()),
         None => {}
     }
-    let is_fetched = node.take("validatorConfig.vlSource").is_some();
-    pod::fit(node);
+    let is_fetched = node.take_field("validatorConfig.vlSource").is_some();
+    pod::remove_unsupported_settings(node);
     config::convert(&file, node)?;
     if is_fetched {
-        node.note(format!(
+        node.add_note(format!(
             "its quorum set came from vlSource: copy the present one from the ConfigMap {}-config",
             node.name
         ));
-        node.set("quorumSet", FILL_IN);
-    } else if node.get("quorumSet").is_null() {
+        node.set_validator_field("quorumSet", FILL_IN);
+    } else if node.validator_field("quorumSet").is_null() {
         match node.network().is_testnet() {
-            true => node.note("it has no quorumSet, so it will trust SDF's three validators"),
-            false => node.set("quorumSet", FILL_IN),
+            true => node.add_note("it has no quorumSet, so it will trust SDF's three validators"),
+            false => node.set_validator_field("quorumSet", FILL_IN),
         }
     }
     Ok(())
 }
 
-fn old_volumes(node: &Imported) -> OldVolumes {
-    let with = |own: Value, field: &str| [&[own], list(&node.spec[field])].concat();
+fn old_volumes(node: &ImportedNode) -> OldVolumes {
+    let with = |own: Value, field: &str| [&[own], array_items(&node.spec[field])].concat();
     let claim = json!({ "claimName": labels::claim_name(&node.name) });
     let volumes = with(json!({ "name": "data", "persistentVolumeClaim": claim }), "volumes");
     let mounts = with(json!({ "name": "data", "mountPath": MOUNT }), "volumeMounts");
     let core = json!({ "workingDir": MOUNT, "volumeMounts": mounts });
-    OldVolumes::of(
+    OldVolumes::new(
         &json!({ "spec": { "volumes": volumes } }),
         &core,
         Some(&labels::pod_name(&node.name)),
@@ -203,32 +206,32 @@ fn old_volumes(node: &Imported) -> OldVolumes {
 }
 
 /// Takes a field with TOML out of `validatorConfig`.
-fn config_in(field: &str, node: &mut Imported) -> Result<ConfigFile, InputError> {
+fn config_in(field: &str, node: &mut ImportedNode) -> Result<ConfigFile, InputError> {
     let field = format!("validatorConfig.{field}");
-    let Value::String(text) = node.take(&field).unwrap_or_else(|| "".into()) else {
+    let Value::String(text) = node.take_field(&field).unwrap_or_else(|| "".into()) else {
         return Err(node.error(
             &format!("spec.{field}"),
             "it is not a text: write the TOML of a stellar-core.cfg",
         ));
     };
-    let input = node.input.inner(&format!("{field} of {}", node.name), &text);
-    ConfigFile::read(input, node.version())
+    let input = node.input.embedded(&format!("{field} of {}", node.name), &text);
+    ConfigFile::read(input, node.config_keys())
 }
 
-fn seed(node: &mut Imported) {
-    let source = node.take("validatorConfig.seedSecretSource").unwrap_or_default();
-    let key_source = node.take("validatorConfig.keySource").unwrap_or_default();
+fn seed(node: &mut ImportedNode) {
+    let source = node.take_field("validatorConfig.seedSecretSource").unwrap_or_default();
+    let key_source = node.take_field("validatorConfig.keySource").unwrap_or_default();
     let is_in_service = key_source.as_str().is_some_and(|text| text.eq_ignore_ascii_case("kms"));
-    let plain = node.take("validatorConfig.seedSecretRef").filter(is_set);
+    let plain = node.take_field("validatorConfig.seedSecretRef").filter(is_set);
     for field in ["validatorConfig.kmsConfig", "validatorConfig.hsmConfig"] {
         discard(node, field, "the operator calls no key service: see docs/security.md");
     }
     if let Some(local) = source.get("localRef") {
-        node.set("seedSecretRef", &local["name"]);
-        node.set("seedSecretKey", &local["key"]);
+        node.set_validator_field("seedSecretRef", &local["name"]);
+        node.set_validator_field("seedSecretKey", &local["key"]);
     } else if source.get("externalRef").is_some() {
-        node.note("the ExternalSecret of its seed stays in use, and is now yours to manage");
-        node.set("seedSecretRef", format!("{}-seed", node.name));
+        node.add_note("the ExternalSecret of its seed stays in use, and is now yours to manage");
+        node.set_validator_field("seedSecretRef", format!("{}-seed", node.name));
     } else if let Some(csi) = source.get("csiRef") {
         let directory = csi["mountPath"]
             .as_str()
@@ -237,19 +240,19 @@ fn seed(node: &mut Imported) {
         let path = format!("{directory}/{}", csi["seedFileName"].as_str().unwrap_or("seed"));
         let attributes = json!({ "secretProviderClass": csi["secretProviderClassName"] });
         let volume = json!({ "driver": "secrets-store.csi.k8s.io", "readOnly": true, "volumeAttributes": attributes });
-        node.set("keySource", "KMS");
-        node.set("kmsConfig", json!({ "seedPath": path, "csi": volume }));
+        node.set_validator_field("keySource", "KMS");
+        node.set_validator_field("kmsConfig", json!({ "seedPath": path, "csi": volume }));
     } else if is_set(&source) {
-        node.leave_out(
+        node.record_dropped(
             "spec.validatorConfig.seedSecretSource",
             "docs/security.md shows how a vault provides a seed",
         );
     } else if !is_in_service {
-        node.set("seedSecretRef", plain);
+        node.set_validator_field("seedSecretRef", plain);
     }
 }
 
-fn server(node: &mut Imported) {
+fn server(node: &mut ImportedNode) {
     let is_horizon = node.spec["nodeType"] == "Horizon";
     let block = if is_horizon { "horizonConfig" } else { "sorobanConfig" };
     node.merge(&json!({ block: {} }));
@@ -266,7 +269,7 @@ fn server(node: &mut Imported) {
         ("additionalConfig", "captiveCoreConfig"),
     ] {
         if let Some(value) = node
-            .take(&format!("sorobanConfig.captiveCoreStructuredConfig.{from}"))
+            .take_field(&format!("sorobanConfig.captiveCoreStructuredConfig.{from}"))
             .filter(is_set)
         {
             node.merge(&json!({ block: { to: value } }));

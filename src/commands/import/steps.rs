@@ -1,10 +1,10 @@
 //! The text that `import` prints: what it left out, what is left to fill in, and the steps of each move. Pure.
 
-use super::helm::Helm;
+use super::helm::HelmRelease;
 use super::layout::has_load_balancer;
-use super::node::{Imported, Origin, Release};
+use super::node::{ImportedNode, OldObjects, Origin};
 use crate::commands::check::placeholders::{FILL_IN, has_placeholder};
-use crate::commands::init::template::{for_shell, substitute};
+use crate::commands::init::template::{quote_for_shell, substitute};
 use crate::labels;
 use crate::util::text::plain;
 
@@ -13,14 +13,15 @@ pub(super) const FILE: &str = "steps.txt";
 /// Joins the commands of a step.
 const AND: &str = " &&\n";
 
-pub(super) fn text(root: &str, nodes: &[Imported], files: &[(String, String)]) -> String {
+pub(super) fn render(root: &str, nodes: &[ImportedNode], files: &[(String, String)]) -> String {
     // No command may take it for an option.
     let root = format!(
         "{}{}",
         if root.starts_with('-') { "./" } else { "" },
         root.trim_end_matches('/')
     );
-    let directory = |node: &Imported| for_shell(&plain(format!("{root}/{}", node.directory).trim_end_matches('/')));
+    let directory =
+        |node: &ImportedNode| quote_for_shell(&plain(format!("{root}/{}", node.directory).trim_end_matches('/')));
     let names: Vec<&str> = nodes.iter().map(|node| &*node.name).collect();
     let mut lines = vec![format!(
         "Wrote {} to {root}, suspended. This text is also in {FILE} there.",
@@ -55,7 +56,7 @@ fn block(heading: String, items: Vec<String>) -> Vec<String> {
         .collect()
 }
 
-fn findings(node: &Imported) -> Vec<String> {
+fn findings(node: &ImportedNode) -> Vec<String> {
     let dropped = node
         .dropped
         .iter()
@@ -82,15 +83,15 @@ fn placeholders(root: &str, files: &[(String, String)]) -> Vec<String> {
 }
 
 /// The names of a node's sections, each with whether it applies.
-fn sections(node: &Imported, release: &Release) -> Vec<(&'static str, bool)> {
-    let (old_claim, has_moves) = (node.transfer.handed_over.as_ref(), !node.transfer.moves.is_empty());
+fn sections(node: &ImportedNode, release: &OldObjects) -> Vec<(&'static str, bool)> {
+    let (old_claim, has_moves) = (node.transfer.reused_pvc.as_ref(), !node.transfer.moves.is_empty());
     let has_volume = old_claim.is_some() || has_moves;
     vec![
         ("check", true),
         ("prepare", node.is_on_machine()),
         ("copy", node.is_on_machine()),
-        ("ask helm", matches!(release.helm, Some(Helm::Unnamed))),
-        ("keep", !node.volumes.claims.is_empty()),
+        ("ask helm", matches!(release.helm, Some(HelmRelease::Unnamed))),
+        ("keep", !node.volumes.pvcs.is_empty()),
         ("stop", !node.is_on_machine()),
         (
             "bind",
@@ -109,8 +110,8 @@ fn sections(node: &Imported, release: &Release) -> Vec<(&'static str, bool)> {
     ]
 }
 
-fn steps(node: &Imported, directory: &str) -> Vec<String> {
-    let bare = Release::of(&node.name, node.is_validator().then(|| labels::pod_name(&node.name)));
+fn steps(node: &ImportedNode, directory: &str) -> Vec<String> {
+    let bare = OldObjects::new(&node.name, node.is_validator().then(|| labels::pod_name(&node.name)));
     let release = match &node.origin {
         Origin::Chart(release) => release,
         Origin::Machine { .. } | Origin::StellarK8s => &bare,
@@ -118,8 +119,8 @@ fn steps(node: &Imported, directory: &str) -> Vec<String> {
     let mut values = words(node, release);
     values.push(("{directory}", directory.to_owned()));
     let forget = match release.helm {
-        Some(Helm::Named { .. }) => "known release",
-        Some(Helm::Unnamed) | None => "asked release",
+        Some(HelmRelease::Named { .. }) => "known release",
+        Some(HelmRelease::Unnamed) | None => "asked release",
     };
     values.extend([
         ("{retain}", retain(node, &values)),
@@ -133,7 +134,7 @@ fn steps(node: &Imported, directory: &str) -> Vec<String> {
 /// A placeholder of the sections, and its text.
 type Word = (&'static str, String);
 
-fn words(node: &Imported, release: &Release) -> Vec<Word> {
+fn words(node: &ImportedNode, release: &OldObjects) -> Vec<Word> {
     // A Deployment that is deleted in the foreground outlives its pods.
     let pod = release
         .pod
@@ -144,8 +145,8 @@ fn words(node: &Imported, release: &Release) -> Vec<Word> {
         .chain(&release.replaced)
         .map(|object| word(object))
         .collect();
-    let claims: Vec<_> = node.volumes.claims.iter().map(|claim| word(&claim.name)).collect();
-    let loss = match &node.transfer.left[..] {
+    let claims: Vec<_> = node.volumes.pvcs.iter().map(|claim| word(&claim.name)).collect();
+    let loss = match &node.transfer.left_behind[..] {
         [] => String::new(),
         left => format!(
             ". NO STEP MOVES {}, so first save what you need",
@@ -165,13 +166,13 @@ fn words(node: &Imported, release: &Release) -> Vec<Word> {
     ];
     values.extend(
         node.transfer
-            .handed_over
+            .reused_pvc
             .as_ref()
             .map(|name| ("{old_claim}", word(name))),
     );
     values.extend(release.config_map.as_ref().map(|name| ("{config_map}", word(name))));
     values.extend(release.router.as_ref().map(|name| ("{router}", word(name))));
-    if let Some(Helm::Named { name, namespace }) = &release.helm {
+    if let Some(HelmRelease::Named { name, namespace }) = &release.helm {
         values.extend([("{release}", word(name)), ("{release_namespace}", word(namespace))]);
     }
     if let Origin::Machine { address } = &node.origin {
@@ -181,21 +182,21 @@ fn words(node: &Imported, release: &Release) -> Vec<Word> {
 }
 
 /// The commands that protect each volume of the old pod, whatever it holds.
-fn retain(node: &Imported, values: &[Word]) -> String {
-    let each = node.volumes.claims.iter().flat_map(|claim| {
+fn retain(node: &ImportedNode, values: &[Word]) -> String {
+    let each = node.volumes.pvcs.iter().flat_map(|claim| {
         let values = [values, &[("{each_claim}", word(&claim.name))]].concat();
         fill_each([("retain", true), ("disown", claim.is_ephemeral)], &values)
     });
-    let reserve = fill_each([("reserve", node.transfer.handed_over.is_some())], values);
+    let reserve = fill_each([("reserve", node.transfer.reused_pvc.is_some())], values);
     each.chain(reserve).collect::<Vec<_>>().join(AND)
 }
 
 /// The commands that stop the old pod. A StatefulSet can own PVCs that the input does not show, so it takes nothing along.
-fn delete(node: &Imported, release: &Release, values: &[Word]) -> String {
+fn delete(node: &ImportedNode, release: &OldObjects, values: &[Word]) -> String {
     let is_of_operator = matches!(node.origin, Origin::StellarK8s);
     let parts = [
         // Without a PVC, no earlier command has failed in a wrong namespace.
-        ("find", node.volumes.claims.is_empty()),
+        ("find", node.volumes.pvcs.is_empty()),
         ("retired", is_of_operator),
         ("orphan", release.pod.is_some()),
         ("delete", true),
@@ -205,7 +206,7 @@ fn delete(node: &Imported, release: &Release, values: &[Word]) -> String {
 }
 
 fn word(text: &str) -> String {
-    for_shell(&plain(text))
+    quote_for_shell(&plain(text))
 }
 
 fn fill_each(sections: impl IntoIterator<Item = (&'static str, bool)>, values: &[Word]) -> Vec<String> {

@@ -5,7 +5,7 @@ use std::path::{Component, Path, PathBuf};
 
 use serde_json::{Value, json};
 
-use super::node::{Imported, Origin, list, name_of, named, pod_of};
+use super::node::{ImportedNode, Origin, array_items, find_by_name, name_of, pod_spec};
 use super::pod::is_set;
 use crate::commands::check::placeholders::FILL_IN;
 use crate::labels;
@@ -19,7 +19,7 @@ const WORKING_DIR: &str = "/etc/stellar";
 
 /// A PVC of the old pod.
 #[derive(Debug)]
-pub(super) struct Claim {
+pub(super) struct Pvc {
     pub(super) name: String,
     /// Whether the pod owns it.
     pub(super) is_ephemeral: bool,
@@ -33,7 +33,7 @@ pub(super) struct Claim {
 
 #[derive(Debug, Default)]
 pub(super) struct OldVolumes {
-    pub(super) claims: Vec<Claim>,
+    pub(super) pvcs: Vec<Pvc>,
     volumes: Value,
     /// The container of stellar-core.
     core: Value,
@@ -43,33 +43,33 @@ pub(super) struct OldVolumes {
 #[derive(Debug, Default)]
 pub(super) struct Transfer {
     /// The PVC whose volume the new pod gets.
-    pub(super) handed_over: Option<String>,
+    pub(super) reused_pvc: Option<String>,
     /// The PVCs from which files are copied.
-    pub(super) sources: BTreeSet<String>,
+    pub(super) source_pvcs: BTreeSet<String>,
     /// Each path in the pod of the move, and its new name.
     pub(super) moves: Vec<(String, String)>,
     /// The old paths that do not move.
-    pub(super) left: Vec<String>,
+    pub(super) left_behind: Vec<String>,
 }
 
 /// A file or directory on a PVC.
 struct Place<'a> {
-    claim: &'a Claim,
+    claim: &'a Pvc,
     /// From the top of the volume, which is the empty path.
     path: String,
 }
 
 impl OldVolumes {
     /// `pod` is the name of the pod, which a Deployment does not fix.
-    pub(super) fn of(workload: &Value, core: &Value, pod: Option<&str>, neighbours: &[&Value]) -> Self {
-        let claim = |name, volume: &Value, spec: &Value| Claim {
+    pub(super) fn new(workload: &Value, core: &Value, pod: Option<&str>, neighbours: &[&Value]) -> Self {
+        let claim = |name, volume: &Value, spec: &Value| Pvc {
             name,
             is_ephemeral: false,
             is_shared: false,
             volume: volume.clone(),
             spec: spec.clone(),
         };
-        let templates = list(&workload["spec"]["volumeClaimTemplates"]).iter();
+        let templates = array_items(&workload["spec"]["volumeClaimTemplates"]).iter();
         let templates = templates.map(|one| {
             claim(
                 format!("{}-{}", name_of(one), pod.unwrap_or_default()),
@@ -77,11 +77,11 @@ impl OldVolumes {
                 &one["spec"],
             )
         });
-        let volumes = &pod_of(workload)["volumes"];
-        let others = list(volumes).iter().filter_map(|volume| {
+        let volumes = &pod_spec(workload)["volumes"];
+        let others = array_items(volumes).iter().filter_map(|volume| {
             if let Some(template) = volume["ephemeral"].get("volumeClaimTemplate") {
                 let name = format!("{}-{}", pod?, volume["name"].as_str()?);
-                return Some(Claim {
+                return Some(Pvc {
                     is_ephemeral: true,
                     ..claim(name, &volume["name"], &template["spec"])
                 });
@@ -91,34 +91,36 @@ impl OldVolumes {
                 .iter()
                 .find(|one| one["kind"] == "PersistentVolumeClaim" && name_of(one) == name);
             let spec = given.map_or(&Value::Null, |given| &given["spec"]);
-            let mut of_others = neighbours.iter().flat_map(|other| list(&pod_of(other)["volumes"]));
-            let mut mounts = list(&core["volumeMounts"])
+            let mut of_others = neighbours
+                .iter()
+                .flat_map(|other| array_items(&pod_spec(other)["volumes"]));
+            let mut mounts = array_items(&core["volumeMounts"])
                 .iter()
                 .filter(|mount| mount["name"] == volume["name"]);
             let is_shared = of_others.any(|other| claim_name(other) == Some(name))
-                || list(&spec["accessModes"]).contains(&json!("ReadWriteMany"))
+                || array_items(&spec["accessModes"]).contains(&json!("ReadWriteMany"))
                 || mounts.all(|mount| is_set(&mount["subPath"]));
-            Some(Claim {
+            Some(Pvc {
                 is_shared,
                 ..claim(name.to_owned(), &volume["name"], spec)
             })
         });
         Self {
-            claims: templates.chain(others).collect(),
+            pvcs: templates.chain(others).collect(),
             volumes: volumes.clone(),
             core: core.clone(),
         }
     }
 
-    pub(super) fn claim_of(&self, volume: &Value) -> Option<&Claim> {
-        self.claims.iter().find(|claim| claim.volume == *volume)
+    pub(super) fn pvc_for_volume(&self, volume: &Value) -> Option<&Pvc> {
+        self.pvcs.iter().find(|claim| claim.volume == *volume)
     }
 
     /// Where a path of the old stellar-core is. The error says why that is no known place on a PVC.
     fn locate(&self, path: &str) -> Result<Place<'_>, String> {
         let directory = self.core["workingDir"].as_str();
         let whole = normal(&Path::new(directory.unwrap_or(WORKING_DIR)).join(path));
-        let above = list(&self.core["volumeMounts"]).iter().filter_map(|mount| {
+        let above = array_items(&self.core["volumeMounts"]).iter().filter_map(|mount| {
             Some((
                 mount,
                 whole
@@ -127,7 +129,7 @@ impl OldVolumes {
             ))
         });
         let nearest = above.min_by_key(|(_, inner)| inner.components().count());
-        match nearest.map(|(mount, inner)| (mount, inner, self.claim_of(&mount["name"]))) {
+        match nearest.map(|(mount, inner)| (mount, inner, self.pvc_for_volume(&mount["name"]))) {
             Some((mount, _, Some(claim))) if is_set(&mount["subPathExpr"]) => Err(format!(
                 "is on the PVC {} below a subPathExpr: write its value as subPath in the input, and import again",
                 claim.name
@@ -143,7 +145,7 @@ impl OldVolumes {
                 "is on no PVC if stellar-core runs in {WORKING_DIR}: otherwise set workingDir in the input, and import again"
             )),
             Some((mount, ..)) => {
-                let fields = named(&self.volumes, &mount["name"]).and_then(Value::as_object);
+                let fields = find_by_name(&self.volumes, &mount["name"]).and_then(Value::as_object);
                 let kind = fields.and_then(|fields| fields.keys().find(|key| *key != "name"));
                 let kind = kind.map_or("emptyDir", String::as_str);
                 Err(format!(
@@ -174,7 +176,7 @@ fn normal(path: &Path) -> PathBuf {
 }
 
 /// Plans the transfer of a node's paths, and names each path and PVC that stays behind.
-pub(super) fn plan(node: &mut Imported) {
+pub(super) fn plan_transfer(node: &mut ImportedNode) {
     let (volumes, own) = (&node.volumes, labels::pod_claim_name(&node.name));
     let mut found: Vec<_> = node
         .paths
@@ -190,7 +192,7 @@ pub(super) fn plan(node: &mut Imported) {
         .find(|(_, new)| *new == BUCKETS)
         .map(|(place, _)| place.claim);
     // The new pod takes the PVC with this name, whatever it holds.
-    let target = volumes.claims.iter().find(|claim| claim.name == own);
+    let target = volumes.pvcs.iter().find(|claim| claim.name == own);
     let target = target.or(of_buckets.filter(|claim| !claim.is_shared));
     let mut transfer = Transfer::to(target, found);
     // The other files of SQLite are beside the main one.
@@ -205,11 +207,11 @@ pub(super) fn plan(node: &mut Imported) {
             Err(reason) => reason,
         };
         node.notes.push(format!("{old} {reason}"));
-        transfer.left.push(old.clone());
+        transfer.left_behind.push(old.clone());
     }
     node.notes.extend(
         volumes
-            .claims
+            .pvcs
             .iter()
             .filter_map(|claim| transfer.note_on(&claim.name, &own)),
     );
@@ -228,8 +230,8 @@ pub(super) fn plan(node: &mut Imported) {
 }
 
 /// The field `storage` for a volume that is handed over or new, and the note about it.
-fn storage(target: Option<&Claim>) -> (Value, Option<String>) {
-    let Some(Claim { name, spec, .. }) = target else {
+fn storage(target: Option<&Pvc>) -> (Value, Option<String>) {
+    let Some(Pvc { name, spec, .. }) = target else {
         return (json!({ "size": "100Gi", "storageClass": FILL_IN }), None);
     };
     match spec.pointer("/resources/requests/storage") {
@@ -244,9 +246,9 @@ fn storage(target: Option<&Claim>) -> (Value, Option<String>) {
 }
 
 impl Transfer {
-    fn to(target: Option<&Claim>, mut found: Vec<(Place<'_>, &str)>) -> Self {
+    fn to(target: Option<&Pvc>, mut found: Vec<(Place<'_>, &str)>) -> Self {
         let mut transfer = Self {
-            handed_over: target.map(|claim| claim.name.clone()),
+            reused_pvc: target.map(|claim| claim.name.clone()),
             ..Self::default()
         };
         let is_there = |place: &Place<'_>| target.is_some_and(|claim| claim.name == place.claim.name);
@@ -260,7 +262,7 @@ impl Transfer {
                 transfer
                     .moves
                     .push((format!("{SOURCES_DIR}/{}/{path}", place.claim.name), new.to_owned()));
-                transfer.sources.insert(place.claim.name.clone());
+                transfer.source_pvcs.insert(place.claim.name.clone());
             } else if path != new || moves_top {
                 transfer.moves.push((path.to_owned(), new.to_owned()));
             }
@@ -269,8 +271,8 @@ impl Transfer {
     }
 
     fn note_on(&self, claim: &str, own: &str) -> Option<String> {
-        let target = self.handed_over.as_deref().unwrap_or(own);
-        (claim != target).then(|| match self.sources.contains(claim) {
+        let target = self.reused_pvc.as_deref().unwrap_or(own);
+        (claim != target).then(|| match self.source_pvcs.contains(claim) {
             true => format!(
                 "the PVC {claim} stays. A step copies its files to the volume of {target}, which needs room for them"
             ),

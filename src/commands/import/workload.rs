@@ -5,7 +5,7 @@ use std::path::Path;
 
 use serde_json::Value;
 
-use super::node::{list, name_of, named, pod_of};
+use super::node::{array_items, find_by_name, name_of, pod_spec};
 use crate::kubernetes::core_container;
 use crate::kubernetes::field_error::FieldError;
 use crate::labels;
@@ -15,17 +15,17 @@ const CONFIG: &str = "stellar-core.cfg";
 
 /// A StatefulSet or Deployment, among the objects of its file.
 pub(super) struct Workload<'a> {
-    pub(super) set: &'a Value,
+    pub(super) object: &'a Value,
     pub(super) pod: &'a Value,
     pub(super) namespace: &'a str,
     /// The place of stellar-core among the containers, or why it is unknown.
-    pub(super) index: Result<usize, FieldError>,
-    pub(super) config: Option<Mounted<'a>>,
+    pub(super) core_index: Result<usize, FieldError>,
+    pub(super) config: Option<MountedConfig<'a>>,
     objects: &'a [Value],
 }
 
 /// A key of a ConfigMap, as a file of a container.
-pub(super) struct Mounted<'a> {
+pub(super) struct MountedConfig<'a> {
     pub(super) path: String,
     pub(super) text: &'a str,
     pub(super) mount: &'a Value,
@@ -38,13 +38,13 @@ type ConfigMaps<'a> = BTreeMap<(&'a str, &'a str), &'a Value>;
 
 impl<'a> Workload<'a> {
     /// Those of a file, without those that are imported with their StellarNode.
-    pub(super) fn all(objects: &'a [Value], default_namespace: &'a str) -> Vec<Self> {
+    pub(super) fn find_all(objects: &'a [Value], default_namespace: &'a str) -> Vec<Self> {
         let namespace_of = |object: &'a Value| object["metadata"]["namespace"].as_str().unwrap_or(default_namespace);
         let maps = objects.iter().filter(|object| object["kind"] == "ConfigMap");
         let maps: ConfigMaps<'a> = maps.map(|map| ((namespace_of(map), name_of(map)), map)).collect();
         let sets = objects.iter().filter(|set| {
             matches!(set["kind"].as_str(), Some("StatefulSet" | "Deployment"))
-                && !list(&set["metadata"]["ownerReferences"])
+                && !array_items(&set["metadata"]["ownerReferences"])
                     .iter()
                     .any(|owner| owner["kind"] == labels::KIND)
         });
@@ -53,51 +53,54 @@ impl<'a> Workload<'a> {
     }
 
     fn new(set: &'a Value, namespace: &'a str, objects: &'a [Value], maps: &ConfigMaps<'a>) -> Self {
-        let (pod, json) = (pod_of(set), Json::from(set));
-        let containers = list(&pod["containers"]);
+        let (pod, json) = (pod_spec(set), Json::from(set));
+        let containers = array_items(&pod["containers"]);
         let config_of = |container: &'a Value| config(container, pod, |name| maps.get(&(namespace, name)).copied());
-        let is_named = core_container::setting(&json, "annotations", labels::CORE_CONTAINER_NAME).is_some();
+        let is_named = core_container::find_metadata_value(&json, "annotations", labels::CORE_CONTAINER_NAME).is_some();
         // Where the webhook asks for the annotation, one container can still be the only candidate.
-        let index = core_container::of_set(&json).map(|core| core.index).or_else(|error| {
-            let index = only(containers, has_core_image).or_else(|| only(containers, |one| config_of(one).is_some()));
-            index.filter(|_| !is_named).ok_or(error)
-        });
+        let index = core_container::find_in_stateful_set(&json)
+            .map(|core| core.index)
+            .or_else(|error| {
+                let index =
+                    only(containers, has_core_image).or_else(|| only(containers, |one| config_of(one).is_some()));
+                index.filter(|_| !is_named).ok_or(error)
+            });
         let config = match index {
             Ok(index) => config_of(&pod["containers"][index]),
             Err(_) => containers.iter().find_map(config_of),
         };
         Self {
-            set,
+            object: set,
             pod,
             namespace,
-            index,
+            core_index: index,
             config,
             objects,
         }
     }
 
     /// The container of stellar-core; null if it is unknown.
-    pub(super) fn core(&self) -> &'a Value {
-        self.index
+    pub(super) fn core_container(&self) -> &'a Value {
+        self.core_index
             .as_ref()
             .map_or(&Value::Null, |index| &self.pod["containers"][*index])
     }
 
     pub(super) fn seems_to_run_core(&self) -> bool {
-        self.config.is_some() || list(&self.pod["containers"]).iter().any(has_core_image)
+        self.config.is_some() || array_items(&self.pod["containers"]).iter().any(has_core_image)
     }
 
     /// `None` for a Deployment.
     pub(super) fn pod_name(&self) -> Option<String> {
-        let ordinal = self.set["spec"]["ordinals"]["start"].as_u64().unwrap_or_default();
-        (self.set["kind"] == "StatefulSet").then(|| format!("{}-{ordinal}", name_of(self.set)))
+        let ordinal = self.object["spec"]["ordinals"]["start"].as_u64().unwrap_or_default();
+        (self.object["kind"] == "StatefulSet").then(|| format!("{}-{ordinal}", name_of(self.object)))
     }
 
     /// The other objects of its namespace, without its own pod.
     pub(super) fn neighbours(&self) -> Vec<&'a Value> {
         let pod = self.pod_name();
         let is_own = |other: &Value| {
-            std::ptr::eq(other, self.set) || other["kind"] == "Pod" && pod.as_deref() == Some(name_of(other))
+            std::ptr::eq(other, self.object) || other["kind"] == "Pod" && pod.as_deref() == Some(name_of(other))
         };
         let is_near = |other: &Value| {
             other["metadata"]["namespace"]
@@ -111,12 +114,12 @@ impl<'a> Workload<'a> {
     }
 
     /// How to import it with the config of its running pod.
-    pub(super) fn advice(&self) -> String {
-        let kind = self.set["kind"].as_str().unwrap_or_default();
+    pub(super) fn missing_config_advice(&self) -> String {
+        let kind = self.object["kind"].as_str().unwrap_or_default();
         format!(
             "the {kind} {0:?} needs the config of its running pod: save that with `kubectl exec POD -- cat FILE >core.cfg`, \
              and import core.cfg together with a file that has only this {kind}, its Services and its PVCs",
-            name_of(self.set)
+            name_of(self.object)
         )
     }
 }
@@ -134,10 +137,17 @@ fn has_core_image(container: &Value) -> bool {
 }
 
 /// The mounted config that the container's command names, else the one with the usual name.
-fn config<'a>(container: &'a Value, pod: &'a Value, map: impl Fn(&'a str) -> Option<&'a Value>) -> Option<Mounted<'a>> {
+fn config<'a>(
+    container: &'a Value,
+    pod: &'a Value,
+    map: impl Fn(&'a str) -> Option<&'a Value>,
+) -> Option<MountedConfig<'a>> {
     let mut files = Vec::new();
-    for mount in list(&container["volumeMounts"]) {
-        for source in named(&pod["volumes"], &mount["name"]).into_iter().flat_map(config_maps) {
+    for mount in array_items(&container["volumeMounts"]) {
+        for source in find_by_name(&pod["volumes"], &mount["name"])
+            .into_iter()
+            .flat_map(config_maps)
+        {
             files.extend(
                 source["name"]
                     .as_str()
@@ -152,8 +162,8 @@ fn config<'a>(container: &'a Value, pod: &'a Value, map: impl Fn(&'a str) -> Opt
         .split([' ', '"', '\'', '=', ',', ';', '\\'])
         .filter(|word| !word.is_empty())
         .collect();
-    let is_given = |file: &Mounted<'_>| words.windows(2).any(|pair| pair == ["--conf", &file.path]);
-    let is_usual = |file: &Mounted<'_>| file.key == CONFIG || Path::new(&file.path).ends_with(CONFIG);
+    let is_given = |file: &MountedConfig<'_>| words.windows(2).any(|pair| pair == ["--conf", &file.path]);
+    let is_usual = |file: &MountedConfig<'_>| file.key == CONFIG || Path::new(&file.path).ends_with(CONFIG);
     let place = files
         .iter()
         .position(is_given)
@@ -163,19 +173,19 @@ fn config<'a>(container: &'a Value, pod: &'a Value, map: impl Fn(&'a str) -> Opt
 
 /// The references of a volume to ConfigMaps.
 pub(super) fn config_maps(volume: &Value) -> impl Iterator<Item = &Value> {
-    list(&volume["projected"]["sources"])
+    array_items(&volume["projected"]["sources"])
         .iter()
         .chain([volume])
         .filter_map(|source| source.get("configMap"))
 }
 
-fn mounted<'a>(mount: &'a Value, source: &'a Value, config_map: &'a Value) -> impl Iterator<Item = Mounted<'a>> {
+fn mounted<'a>(mount: &'a Value, source: &'a Value, config_map: &'a Value) -> impl Iterator<Item = MountedConfig<'a>> {
     config_map["data"]
         .as_object()
         .into_iter()
         .flatten()
         .filter_map(move |(key, text)| {
-            let name = match list(&source["items"]) {
+            let name = match array_items(&source["items"]) {
                 [] => key.as_str(),
                 items => items.iter().find(|item| item["key"] == *key)?["path"].as_str()?,
             };
@@ -184,7 +194,7 @@ fn mounted<'a>(mount: &'a Value, source: &'a Value, config_map: &'a Value) -> im
                 .ok()?;
             let path = Path::new(mount["mountPath"].as_str()?).join(inner);
             let path = path.to_str()?.trim_end_matches('/').to_owned();
-            Some(Mounted {
+            Some(MountedConfig {
                 path,
                 text: text.as_str()?,
                 mount,

@@ -9,13 +9,13 @@ use std::path::{Path, PathBuf};
 
 use serde_json::{Map, Value, json};
 
-use super::template::{for_shell, quoted};
+use super::template::{quote_for_shell, quoted};
 use super::write::{self, SECRETS};
 use super::{InitError, list_edit};
 use crate::commands::check::CheckError;
-use crate::commands::check::manifests::{documents, items, kustomization_of, read};
+use crate::commands::check::manifests::{find_kustomization, flatten_list, parse_documents, read};
 use crate::core_config::Seed;
-use crate::core_config::quorum::made::MOST_VALIDATORS;
+use crate::core_config::quorum::generated::MAX_GENERATED_VALIDATORS;
 use crate::crd::Network;
 use crate::kubernetes::names::is_dns_label;
 use crate::labels;
@@ -33,7 +33,7 @@ pub(crate) enum AddError {
          init wrote, and not an overlay"
     )]
     NoValidator,
-    #[error("it has {MOST_VALIDATORS} validators, the most for a generated quorum set")]
+    #[error("it has {MAX_GENERATED_VALIDATORS} validators, the most for a generated quorum set")]
     Full,
     #[error(
         "secretGenerator does not make the seed of {0}: copy the directory secrets here if this is a clone, or make the \
@@ -60,7 +60,7 @@ struct Addition {
 /// Adds a validator, and returns what to do next.
 pub(super) fn add(directory: &Path, shown: &str) -> Result<String, InitError> {
     let refused = |error| InitError::Add(directory.to_owned(), error);
-    let path = kustomization_of(directory).ok_or_else(|| refused(AddError::NoKustomization))?;
+    let path = find_kustomization(directory).ok_or_else(|| refused(AddError::NoKustomization))?;
     // Of two runs at once, the later would undo the earlier. Not each file system has locks.
     let _lock = File::open(directory).inspect(|directory| drop(directory.lock()));
     let seed = Seed::random()?;
@@ -75,10 +75,10 @@ pub(super) fn add(directory: &Path, shown: &str) -> Result<String, InitError> {
             write::replace(&path, &text).map_err(|error| InitError::Write(path, error))?;
             format!(
                 "{}/{SECRETS}\nThen commit {manifest_file} and the kustomization.",
-                for_shell(shown)
+                quote_for_shell(shown)
             )
         }
-        None => for_shell(shown),
+        None => quote_for_shell(shown),
     };
     write::replace(&path, &addition.kustomization).map_err(|error| InitError::Write(path, error))?;
     Ok(format!(
@@ -103,7 +103,7 @@ impl Addition {
         for file in resources.filter(|file| file.is_file()) {
             validators.extend(objects(&file)?.into_iter().filter(is_private_validator));
         }
-        if validators.len() >= MOST_VALIDATORS {
+        if validators.len() >= MAX_GENERATED_VALIDATORS {
             return Err(AddError::Full);
         }
         let numbered = validators
@@ -155,7 +155,7 @@ impl Generator {
     fn find(directory: &Path, own: &Path, secret: &Value) -> Result<Option<Self>, AddError> {
         for path in [own.to_owned()]
             .into_iter()
-            .chain(kustomization_of(&directory.join(SECRETS)))
+            .chain(find_kustomization(&directory.join(SECRETS)))
         {
             let kustomization = objects(&path)?.into_iter().next().unwrap_or_default();
             let found = list(&kustomization["secretGenerator"]).find(|entry| entry["name"] == *secret);
@@ -168,8 +168,12 @@ impl Generator {
 }
 
 fn objects(path: &Path) -> Result<Vec<Value>, AddError> {
-    let documents = read(path).and_then(|(file, text)| documents(&file, &text));
-    Ok(documents.map_err(AddError::Read)?.into_iter().flat_map(items).collect())
+    let documents = read(path).and_then(|(file, text)| parse_documents(&file, &text));
+    Ok(documents
+        .map_err(AddError::Read)?
+        .into_iter()
+        .flat_map(flatten_list)
+        .collect())
 }
 
 fn list(value: &Value) -> impl Iterator<Item = &Value> {

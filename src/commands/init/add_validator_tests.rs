@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use super::init_tests::{contents, run};
-use crate::commands::check::manifests::documents;
+use crate::commands::check::manifests::parse_documents;
 use crate::core_config::Seed;
 use crate::labels;
 
@@ -35,7 +35,7 @@ impl Directory {
     }
 
     fn object(&self, file: &str) -> Value {
-        documents(file, self.read(file).trim_start_matches('\u{feff}'))
+        parse_documents(file, self.read(file).trim_start_matches('\u{feff}'))
             .unwrap()
             .remove(0)
     }

@@ -9,7 +9,7 @@ use clap::Parser;
 
 use super::write::{SECRETS, create};
 use super::*;
-use crate::commands::check::manifests::documents;
+use crate::commands::check::manifests::parse_documents;
 
 #[derive(Debug, Parser)]
 struct Init {
@@ -119,7 +119,7 @@ fn a_passphrase_stays_text() {
         let said = init(scratch.path(), &["--passphrase", text]).unwrap();
         let read = |name: &str| fs::read_to_string(scratch.path().join(name)).unwrap();
         for name in ["validators.yaml", "rpc.yaml", "horizon.yaml"] {
-            assert_eq!(documents(name, &read(name)).unwrap()[0]["spec"]["network"], text);
+            assert_eq!(parse_documents(name, &read(name)).unwrap()[0]["spec"]["network"], text);
         }
         let config: toml::Table = read("secrets/friendbot.cfg").parse().unwrap();
         assert_eq!(config["network_passphrase"].as_str(), Some(text));
@@ -171,7 +171,7 @@ fn flags_that_cannot_work_are_refused() {
 
 #[test]
 fn the_root_account_is_that_of_stellar_core() {
-    let root = Seed::of_root(&Network::parse("testnet")).unwrap();
+    let root = Seed::for_root_account(&Network::parse("testnet")).unwrap();
     assert_eq!(
         root.public_key(),
         "GBRPYHIL2CI3FNQ4BXLFMNDLFJUNPU2HY3ZMFSHONUCEOASW7QC7OX2H"

@@ -5,7 +5,7 @@
 
 use serde_json::Value;
 
-use crate::commands::check::manifests::documents;
+use crate::commands::check::manifests::parse_documents;
 
 /// The text with one more item in the list of a top-level key; `None` if that cannot be done. `item` is one line of YAML.
 pub(super) fn with_item(text: &str, key: &str, item: &str) -> Option<String> {
@@ -30,7 +30,7 @@ pub(super) fn with_item(text: &str, key: &str, item: &str) -> Option<String> {
 
 /// The first document of a text.
 fn parse(text: &str) -> Option<Value> {
-    let all = documents("", text.trim_start_matches('\u{feff}')).ok()?;
+    let all = parse_documents("", text.trim_start_matches('\u{feff}')).ok()?;
     all.into_iter().next()
 }
 

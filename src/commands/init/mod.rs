@@ -25,10 +25,10 @@ use super::check::manifests::read_config;
 use super::import::input::InputError;
 use super::import::reader::ConfigFile;
 use super::manifests::NAMESPACE;
-use crate::admission::rules::stellar_node::NAME_LIMIT;
+use crate::admission::rules::stellar_node::MAX_NODE_NAME_LENGTH;
 use crate::core_config::{ConfigError, Keys, Seed};
 use crate::crd::{BackupUrl, Network};
-use crate::kubernetes::names::{is_dns_label, is_subdomain, namespace};
+use crate::kubernetes::names::{is_dns_label, is_subdomain, parse_namespace};
 use crate::util::text::plain;
 use crate::util::{clock, digest};
 use add_validator::AddError;
@@ -39,7 +39,7 @@ use trust::{Trust, TrustError};
 
 /// The passphrase of stellar/quickstart's local network, and of `stellar --network local`.
 const QUICKSTART: &str = "Standalone Network ; February 2017";
-const MAX_NAME_LENGTH: usize = NAME_LIMIT - "-validator-100".len();
+const MAX_NAME_LENGTH: usize = MAX_NODE_NAME_LENGTH - "-validator-100".len();
 /// An account holds its home domain as a `string32`.
 const MAX_HOME_DOMAIN_LENGTH: usize = 32;
 /// The flags that describe a private network.
@@ -72,7 +72,7 @@ pub(crate) struct InitArgs {
     #[arg(long, value_name = "s3://BUCKET/PREFIX")]
     backup: Option<BackupUrl>,
     /// The namespace of the network; an operator must watch it
-    #[arg(short, long, default_value = NAMESPACE, value_parser = namespace)]
+    #[arg(short, long, default_value = NAMESPACE, value_parser = parse_namespace)]
     namespace: String,
     /// Begin each object's name with this one, for a second network in a namespace
     // Horizon and RPC find their validators by the passphrase, so networks in one namespace must differ in it.
@@ -169,7 +169,7 @@ impl InitArgs {
                 .map(|file| &*file.input.name)
                 .collect::<Vec<_>>()
                 .join(" with ");
-            let trust = Trust::of(files, &Network::parse(network), home_domain)?;
+            let trust = Trust::from_files(files, &Network::parse(network), home_domain)?;
             organisation
                 .trust(trust)
                 .map_err(|error| InitError::Trust(names, error))?;
@@ -190,7 +190,7 @@ impl InitArgs {
             id: random_hex(12)?,
             prefix: self.name.as_ref().map(|name| format!("{name}-")).unwrap_or_default(),
             namespace: self.namespace.clone(),
-            root: Seed::of_root(&Network::parse(&passphrase))?,
+            root: Seed::for_root_account(&Network::parse(&passphrase))?,
             passphrase,
             protocol: self.protocol_version,
             seeds: (0..self.validators).map(|_| Seed::random()).collect::<Result<_, _>>()?,

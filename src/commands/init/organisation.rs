@@ -3,7 +3,7 @@
 use serde_json::json;
 
 use super::images::Images;
-use super::template::{Values, for_shell};
+use super::template::{Values, quote_for_shell};
 use super::trust::{Trust, TrustError};
 use super::write::{SECRETS, kustomizations, secrets_prefix, seed_file};
 use crate::commands::check::placeholders::FILL_IN;
@@ -37,7 +37,7 @@ impl NewOrganisation {
         if !trust.config.contains_key("VALIDATORS") {
             return Err(TrustError::NoOthers);
         }
-        let refused = if trust.is_published {
+        let refused = if trust.only_stellar_tomls {
             TrustError::OnlyPublished
         } else {
             TrustError::Refused
@@ -64,7 +64,7 @@ impl NewOrganisation {
         let (trust, [first, others @ ..]) = (self.trust.as_ref()?, &self.seeds);
         let set = QuorumSet::of_validator(&self.spec()?, first.public_key())?;
         let is_blocked = set.is_blocked_by(&others.iter().map(Seed::public_key).collect());
-        is_blocked.then(|| trust.for_one_of(&self.home_domain))
+        is_blocked.then(|| trust.quorum_set_for_sole_validator(&self.home_domain))
     }
 
     /// Path and content of each file.
@@ -140,7 +140,7 @@ impl NewOrganisation {
         self.fill_if(
             template,
             &conditions,
-            &[("{directory}", &for_shell(directory)), ("{notes}", &notes)],
+            &[("{directory}", &quote_for_shell(directory)), ("{notes}", &notes)],
         )
     }
 
@@ -193,7 +193,10 @@ impl NewOrganisation {
             ("{alias}", alias.trim_end_matches('-')),
             ("{fill_in}", FILL_IN),
         ];
-        let is_rated = self.trust.as_ref().is_some_and(|trust| trust.rates(&self.home_domain));
+        let is_rated = self
+            .trust
+            .as_ref()
+            .is_some_and(|trust| trust.has_quality_for(&self.home_domain));
         let always = [
             ("namespace", self.namespace != NAMESPACE),
             ("gitops", self.is_gitops),
@@ -209,7 +212,7 @@ impl NewOrganisation {
             images: &self.images,
             conditions: &[&always[..], conditions].concat(),
             validators: &[],
-            texts: &[&texts[..], more].concat(),
+            placeholders: &[&texts[..], more].concat(),
         };
         values.fill(template)
     }

@@ -10,14 +10,14 @@ use tempfile::TempDir;
 
 use super::init_tests::run;
 use crate::commands::check::check;
-use crate::commands::check::manifests::documents;
+use crate::commands::check::manifests::parse_documents;
 use crate::core_config::{QuorumSet, Seed};
 
 const MAINNET: [&str; 2] = ["--network=mainnet", "--home-domain=example.org"];
 const CONFIG: &str = "/spec/validatorConfig";
 
 fn key(number: u8) -> String {
-    Seed::of_bytes([number; 32]).unwrap().public_key().to_owned()
+    Seed::from_bytes([number; 32]).unwrap().public_key().to_owned()
 }
 
 /// The config of a stellar-core that trusts this many organisations of three.
@@ -67,7 +67,7 @@ struct Overlay {
 fn overlays(directory: &TempDir, bucket: &str) -> [Overlay; 3] {
     ["cluster-1", "cluster-2", "cluster-3"].map(|cluster| {
         let read = |path: &str| read(directory, &format!("{cluster}/{path}")).replace("FILL_IN", bucket);
-        let object = |path: &str| documents(path, &read(path)).unwrap().remove(0);
+        let object = |path: &str| parse_documents(path, &read(path)).unwrap().remove(0);
         let secret = |name: &str| {
             let mut secret = json!({ "kind": "Secret", "metadata": { "name": format!("validator-{name}") } });
             for line in read(&format!("secrets/{name}.env")).lines() {
@@ -256,7 +256,7 @@ fn the_first_starts_alone_where_the_others_are_no_quorum() {
         assert_eq!(directory.path().join("first-start").exists(), starts_alone, "{text}");
         if starts_alone {
             let [mut first, ..] = overlays(&directory, "bucket");
-            let patch = documents("patch", &read(&directory, "first-start/validator.yaml")).unwrap();
+            let patch = parse_documents("patch", &read(&directory, "first-start/validator.yaml")).unwrap();
             json_patch::merge(&mut first.node["spec"], &patch[0]["spec"]);
             let spec = serde_json::from_value(first.node["spec"].clone()).unwrap();
             let (own, stranger) = (key(100), key(0));
@@ -449,7 +449,7 @@ fn testnet_shares_no_archive_and_no_name_with_mainnet() {
 #[test]
 fn the_three_reach_and_prefer_each_other_behind_load_balancers() {
     let (directory, _) = init(None);
-    let service = documents("peers", &read(&directory, "base/peers.yaml"))
+    let service = parse_documents("peers", &read(&directory, "base/peers.yaml"))
         .unwrap()
         .remove(0);
     assert_eq!(

@@ -1,7 +1,7 @@
 //! The files of a new private network. Pure.
 
 use super::images::Images;
-use super::template::{Values, for_shell, for_yaml, quoted};
+use super::template::{Values, quote_for_shell, quote_for_yaml, quoted};
 use super::write::{SECRETS, kustomizations, secrets_prefix, seed_file};
 use crate::commands::manifests::NAMESPACE;
 use crate::core_config::Seed;
@@ -80,7 +80,7 @@ impl NewNetwork {
     pub(super) fn next_steps(&self, directory: &str) -> String {
         self.fill(
             include_str!("templates/private/next.txt"),
-            &[("{directory}", &for_shell(directory))],
+            &[("{directory}", &quote_for_shell(directory))],
         )
     }
 
@@ -100,9 +100,9 @@ impl NewNetwork {
                 &format!("{}{}", self.prefix, labels::DEFAULT_PEERS_CONFIG_MAP),
             ),
             ("{namespace}", &self.namespace),
-            ("{passphrase_yaml}", &for_yaml(&self.passphrase)),
+            ("{passphrase_yaml}", &quote_for_yaml(&self.passphrase)),
             ("{passphrase_toml}", &quoted(&self.passphrase)),
-            ("{passphrase_shell}", &for_shell(&self.passphrase)),
+            ("{passphrase_shell}", &quote_for_shell(&self.passphrase)),
             (
                 "{backup}",
                 &self.backup.as_ref().map(ToString::to_string).unwrap_or_default(),
@@ -127,7 +127,7 @@ impl NewNetwork {
                 ("no name", self.prefix.is_empty()),
             ],
             validators: &self.validators().collect::<Vec<_>>(),
-            texts: &[&texts[..], more].concat(),
+            placeholders: &[&texts[..], more].concat(),
         };
         values.fill(template)
     }

@@ -14,7 +14,7 @@ pub(super) struct Values<'a> {
     pub(super) conditions: &'a [(&'a str, bool)],
     pub(super) validators: &'a [String],
     /// The placeholders, each with its text.
-    pub(super) texts: &'a [(&'a str, &'a str)],
+    pub(super) placeholders: &'a [(&'a str, &'a str)],
 }
 
 impl Values<'_> {
@@ -29,7 +29,7 @@ impl Values<'_> {
                 text.extend([line, "\n"]);
             }
         }
-        substitute(&text, self.texts)
+        substitute(&text, self.placeholders)
     }
 }
 
@@ -50,7 +50,7 @@ pub(crate) fn quoted(text: &str) -> String {
 }
 
 /// A passphrase of the usual form, `Words ; 2026`, needs no quotes.
-pub(super) fn for_yaml(text: &str) -> String {
+pub(super) fn quote_for_yaml(text: &str) -> String {
     let is_plain =
         |word: &str| !word.is_empty() && word.chars().all(|sign| sign.is_ascii_alphanumeric() || sign == ';');
     match text.contains(';') && text.split(' ').all(is_plain) {
@@ -60,7 +60,7 @@ pub(super) fn for_yaml(text: &str) -> String {
 }
 
 /// A text as one word of a shell.
-pub(crate) fn for_shell(text: &str) -> String {
+pub(crate) fn quote_for_shell(text: &str) -> String {
     match text
         .chars()
         .all(|sign| sign.is_ascii_alphanumeric() || "/._-".contains(sign))

@@ -4,7 +4,7 @@ use toml::{Table, Value};
 
 use crate::commands::import::input::InputError;
 use crate::commands::import::passwords::has_password;
-use crate::commands::import::reader::{ConfigFile, add_entry, entries, text};
+use crate::commands::import::reader::{ConfigFile, add_entry, entries, string_field};
 use crate::core_config::{ConfigError, pitfalls, sdf};
 use crate::crd::Network;
 
@@ -39,19 +39,23 @@ pub(super) struct Trust {
     pub(super) config: Table,
     pub(super) peers: Vec<String>,
     /// Whether each file was a stellar.toml.
-    pub(super) is_published: bool,
+    pub(super) only_stellar_tomls: bool,
     /// What was changed or left out.
     pub(super) notes: Vec<String>,
 }
 
 impl Trust {
-    pub(super) fn of(mut files: Vec<ConfigFile>, network: &Network, home_domain: &str) -> Result<Self, InputError> {
+    pub(super) fn from_files(
+        mut files: Vec<ConfigFile>,
+        network: &Network,
+        home_domain: &str,
+    ) -> Result<Self, InputError> {
         let mut trust = Self {
-            is_published: files.iter().all(|file| file.is_published),
+            only_stellar_tomls: files.iter().all(|file| file.is_stellar_toml),
             ..Self::default()
         };
         // The user's qualities come before those that follow from a stellar.toml.
-        files.sort_by_key(|file| file.is_published);
+        files.sort_by_key(|file| file.is_stellar_toml);
         for file in &files {
             check(file, network, home_domain)?;
             let known = entries(&trust.config, "VALIDATORS").len();
@@ -71,7 +75,7 @@ impl Trust {
                 ));
             }
         }
-        if trust.peers.is_empty() && validators.iter().all(|entry| text(entry, "ADDRESS").is_none()) {
+        if trust.peers.is_empty() && validators.iter().all(|entry| string_field(entry, "ADDRESS").is_none()) {
             trust
                 .notes
                 .push("no other organisation has an ADDRESS, so there is nobody to dial: add some".to_owned());
@@ -91,7 +95,7 @@ impl Trust {
                         return Err(file.error(key, None, format!("another file has another {key}: keep one")));
                     }
                 }
-                "HOME_DOMAINS" if file.is_published => notes.extend(items.filter_map(|entry| self.rate(entry))),
+                "HOME_DOMAINS" if file.is_stellar_toml => notes.extend(items.filter_map(|entry| self.rate(entry))),
                 "HOME_DOMAINS" | "VALIDATORS" => {
                     items.for_each(|entry| add_entry(&mut self.config, key, entry.clone()));
                 }
@@ -114,20 +118,20 @@ impl Trust {
 
     /// Takes the quality that follows from a stellar.toml, unless the domain has one. Returns the note about that.
     fn rate(&mut self, entry: &Value) -> Option<String> {
-        let domain = domain_of(entry).filter(|domain| !self.rates(domain))?;
+        let domain = domain_of(entry).filter(|domain| !self.has_quality_for(domain))?;
         add_entry(&mut self.config, "HOME_DOMAINS", entry.clone());
-        Some(format!("{domain} got the quality {}", text(entry, "QUALITY")?))
+        Some(format!("{domain} got the quality {}", string_field(entry, "QUALITY")?))
     }
 
     /// Whether it gives a domain a quality.
-    pub(super) fn rates(&self, domain: &str) -> bool {
+    pub(super) fn has_quality_for(&self, domain: &str) -> bool {
         entries(&self.config, "HOME_DOMAINS")
             .iter()
             .any(|entry| domain_of(entry) == Some(domain))
     }
 
     /// The quorum set of a validator that is the only one of its home domain.
-    pub(super) fn for_one_of(&self, home_domain: &str) -> String {
+    pub(super) fn quorum_set_for_sole_validator(&self, home_domain: &str) -> String {
         let [mut domains, validators] = ["HOME_DOMAINS", "VALIDATORS"].map(|key| entries(&self.config, key).to_vec());
         domains.retain(|entry| domain_of(entry) != Some(home_domain));
         // A higher quality needs three validators.
@@ -167,7 +171,7 @@ fn check(file: &ConfigFile, network: &Network, home_domain: &str) -> Result<(), 
         return Err(file.error("NODE_HOME_DOMAIN", None, taken));
     }
     let problem = |entry: &Value| {
-        let command = text(entry, "HISTORY").unwrap_or_default();
+        let command = string_field(entry, "HISTORY").unwrap_or_default();
         if domain_of(entry).is_some_and(is_own) {
             Some(taken.clone())
         } else if has_password(command) {
@@ -176,8 +180,9 @@ fn check(file: &ConfigFile, network: &Network, home_domain: &str) -> Result<(), 
                     .to_owned(),
             )
         } else {
-            let of_command = pitfalls::of_command("get", command, &[]).map(|problem| format!("HISTORY: {problem}"));
-            of_command.or_else(|| sdf::of_other_network(&entry.to_string().replace('#', ""), network))
+            let of_command =
+                pitfalls::command_warning("get", command, &[]).map(|problem| format!("HISTORY: {problem}"));
+            of_command.or_else(|| sdf::wrong_network_problem(&entry.to_string().replace('#', ""), network))
         }
     };
     for key in ["VALIDATORS", "KNOWN_PEERS", "PREFERRED_PEERS"] {
@@ -200,5 +205,5 @@ fn check(file: &ConfigFile, network: &Network, home_domain: &str) -> Result<(), 
 }
 
 fn domain_of(entry: &Value) -> Option<&str> {
-    text(entry, "HOME_DOMAIN")
+    string_field(entry, "HOME_DOMAIN")
 }

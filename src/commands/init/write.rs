@@ -7,7 +7,7 @@ use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::Path;
 
 use super::InitError;
-use crate::commands::check::manifests::KUSTOMIZATIONS;
+use crate::commands::check::manifests::KUSTOMIZATION_FILES;
 use crate::core_config::Seed;
 use crate::labels;
 
@@ -21,7 +21,7 @@ pub(super) fn seed_file(seed: &Seed) -> String {
 
 /// Path and content of a kustomization with the generators of its Secrets. For GitOps those are a second one, in `secrets`.
 pub(super) fn kustomizations(objects: String, generators: String, is_gitops: bool) -> Vec<(String, String)> {
-    let [name, ..] = KUSTOMIZATIONS;
+    let [name, ..] = KUSTOMIZATION_FILES;
     if is_gitops {
         vec![(name.to_owned(), objects), (format!("{SECRETS}/{name}"), generators)]
     } else {
@@ -44,7 +44,7 @@ pub(crate) fn new_directory(root: &Path, files: &[(String, String)]) -> Result<(
     let directories: BTreeSet<&Path> = paths().flat_map(|path| path.ancestors().skip(1)).collect();
     let kustomizations = directories
         .iter()
-        .flat_map(|directory| KUSTOMIZATIONS.map(|name| root.join(directory).join(name)));
+        .flat_map(|directory| KUSTOMIZATION_FILES.map(|name| root.join(directory).join(name)));
     let mut needed = kustomizations.chain(paths().map(|path| root.join(path)));
     if let Some(path) = needed.find(|path| path.symlink_metadata().is_ok()) {
         return Err(InitError::Exists(path));

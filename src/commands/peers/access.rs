@@ -34,7 +34,7 @@ const UNKNOWN: u16 = 404;
 ///
 /// # Errors
 /// Fails if the account may not read a required kind.
-pub(crate) async fn missing(
+pub(crate) async fn check_permissions(
     client: &Client,
     scope: &Scope,
     slots_in: &str,
@@ -138,7 +138,7 @@ fn code<T>(answer: Result<T, ApiError>) -> Option<u16> {
 }
 
 /// The warning for the slots of another operator than the one whose slots were read.
-pub(crate) fn other_slots(namespace: &str) -> String {
+pub(crate) fn unread_slots_warning(namespace: &str) -> String {
     format!(
         "the slots of the operator in namespace {namespace} were not read, so restarts are shown as if no validator had one: \
          --namespace with one of its namespaces reads them"
@@ -146,7 +146,7 @@ pub(crate) fn other_slots(namespace: &str) -> String {
 }
 
 /// The warning for claims that a decision needs.
-pub(crate) fn unread_claims(namespace: &str, error: &ApiError) -> String {
+pub(crate) fn unread_pvcs_warning(namespace: &str, error: &ApiError) -> String {
     let cause = match error.code() {
         Some(FORBIDDEN) => "your account may not list",
         _ => "the API server did not list",
@@ -157,7 +157,7 @@ pub(crate) fn unread_claims(namespace: &str, error: &ApiError) -> String {
 }
 
 /// The warning for a skipped kind.
-pub(crate) fn left_out(what: OptionalKind, slots_in: &str) -> String {
+pub(crate) fn skipped_kind_warning(what: OptionalKind, slots_in: &str) -> String {
     match what {
         OptionalKind::Slots => format!(
             "your account may not list leases in namespace {slots_in}, where the operator keeps the slots: their holders \

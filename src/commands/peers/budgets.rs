@@ -13,7 +13,7 @@ use crate::kubernetes::api::DEADLINE;
 use crate::labels;
 
 /// It says nothing of a namespace that it cannot read: the table does not depend on budgets.
-pub(super) async fn warn_of_second_ones(client: &Client, rows: &[Row]) {
+pub(super) async fn warn_about_overlaps(client: &Client, rows: &[Row]) {
     let namespaces: BTreeSet<&str> = rows.iter().map(|row| row.namespace.as_str()).collect();
     let look = async {
         for namespace in namespaces {

@@ -13,14 +13,14 @@
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
 
-use super::settings::Part;
+use super::settings::OperatorState;
 use crate::controller::discovery::decide::Plan;
 use crate::controller::model::snapshot::{Snapshot, Validator};
 use crate::controller::peering::groups::{self, Group};
 use crate::controller::peering::links::Acquaintance;
 
 /// The graph of all groups, one box per group.
-pub(crate) fn graph(parts: &[(Part, Plan)]) -> String {
+pub(crate) fn graph(parts: &[(OperatorState, Plan)]) -> String {
     let mut text = "digraph peers {\n  node [shape=box, style=filled];\n".to_owned();
     let groups = parts.iter().flat_map(|(part, plan)| {
         let groups = groups::form(&part.observed.snapshot, &part.options);

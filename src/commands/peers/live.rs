@@ -53,7 +53,7 @@ enum LiveError {
 }
 
 /// Adds to each row what the stellar-core in its pod says. Warns of each pod that does not answer.
-pub(crate) async fn ask(client: &Client, rows: &mut [Row]) {
+pub(crate) async fn fill_in(client: &Client, rows: &mut [Row]) {
     let all = stream::iter(rows);
     all.for_each_concurrent(AT_ONCE, |row| async {
         let Some(pod) = &row.pod else { return };

@@ -7,8 +7,8 @@
 mod access;
 mod budgets;
 mod dot;
+mod dry_run;
 mod live;
-mod next;
 mod quorum;
 mod rows;
 mod select;
@@ -32,9 +32,9 @@ use crate::run::connection::ConnectionError;
 use crate::util::{clock, error_chain};
 use quorum::QuorumArgs;
 use rows::{Health, Row, rows};
-use select::{Labelled, Selection};
+use select::{LabelMatches, Selection};
 use table::Table;
-use view::{PATIENCE, Source, View};
+use view::{ClusterView, SYNC_TIMEOUT, ViewArgs};
 
 /// Time in which changes are collected before they are shown.
 const SETTLE: Duration = Duration::from_millis(250);
@@ -72,7 +72,7 @@ pub struct PeersArgs {
     #[arg(long, conflicts_with_all = ["watch", "output", "names", "selector"])]
     dry_run: bool,
     #[command(flatten)]
-    source: Source,
+    source: ViewArgs,
     #[command(subcommand)]
     other: Option<OtherView>,
 }
@@ -118,7 +118,7 @@ pub enum PeersCommandError {
     )]
     NotInstalled,
     /// Some objects could not be read in time.
-    #[error("the API server has not listed everything within {} s: check it with kubectl, and repeat the command", PATIENCE.as_secs())]
+    #[error("the API server has not listed everything within {} s: check it with kubectl, and repeat the command", SYNC_TIMEOUT.as_secs())]
     Incomplete,
     #[error("--selector cannot be applied")]
     Selector(#[source] ApiError),
@@ -162,16 +162,16 @@ impl PeersArgs {
         self.show(&view, out).await
     }
 
-    async fn show(&self, view: &View<'_>, out: &mut dyn Write) -> Result<ExitCode, PeersCommandError> {
-        let parts = view.decided().await;
+    async fn show(&self, view: &ClusterView<'_>, out: &mut dyn Write) -> Result<ExitCode, PeersCommandError> {
+        let parts = view.plans().await;
         let unread_slots = || {
             for namespace in parts.iter().filter_map(|(part, _)| part.unread_slots.as_deref()) {
-                tracing::warn!("{}", access::other_slots(namespace));
+                tracing::warn!("{}", access::unread_slots_warning(namespace));
             }
         };
         if self.dry_run {
             unread_slots();
-            out.write_all(next::text(&parts).as_bytes())?;
+            out.write_all(dry_run::render(&parts).as_bytes())?;
             return Ok(ExitCode::SUCCESS);
         }
         if self.output == Output::Dot {
@@ -186,27 +186,30 @@ impl PeersArgs {
                 .any(|(part, _)| !part.observed.snapshot.unreadable.is_empty());
             return Ok(self.code(&rows(&parts), is_unreadable));
         }
-        let labelled = self.selection.labelled(&view.client, &view.scope).await;
+        let labelled = self.selection.list_label_matches(&view.client, &view.scope).await;
         let labelled = labelled.map_err(PeersCommandError::Selector)?;
-        let mut rows = self.selection.of(view.rows(&parts), labelled.as_ref());
+        let mut rows = self.selection.filter(view.rows(&parts), labelled.as_ref());
         if self.live {
-            live::ask(&view.client, &mut rows).await;
+            live::fill_in(&view.client, &mut rows).await;
         }
         if rows.iter().any(|row| row.pending_restart.is_some()) {
             unread_slots();
-            if !view.has_slots && self.source.operator_namespace.is_none() {
-                tracing::warn!("{}", access::left_out(OptionalKind::Slots, &view.slots_in));
+            if !view.can_list_slots && self.source.operator_namespace.is_none() {
+                tracing::warn!(
+                    "{}",
+                    access::skipped_kind_warning(OptionalKind::Slots, &view.slots_namespace)
+                );
             }
         }
-        budgets::warn_of_second_ones(&view.client, &rows).await;
+        budgets::warn_about_overlaps(&view.client, &rows).await;
         let mut table = Table::new(self.output == Output::Wide);
         table.timed = self.watch;
         table.live = self.live;
         self.print(&rows, &mut table, !self.no_headers, out)?;
         let unreadable = parts.iter().flat_map(|(part, _)| &part.observed.snapshot.unreadable);
-        let is_shown = |node: &&NodeId| self.selection.has(&node.namespace, &node.name, labelled.as_ref());
+        let is_shown = |node: &&NodeId| self.selection.includes(&node.namespace, &node.name, labelled.as_ref());
         let unreadable: Vec<&NodeId> = unreadable.filter(is_shown).collect();
-        let missing = self.selection.missing(&rows, &unreadable);
+        let missing = self.selection.missing_names(&rows, &unreadable);
         if !missing.is_empty() {
             let names = missing.join(", ");
             return Err(PeersCommandError::NoSuch { names });
@@ -236,9 +239,9 @@ impl PeersArgs {
     /// Prints changes until the output is closed.
     async fn follow(
         &self,
-        view: &View<'_>,
+        view: &ClusterView<'_>,
         mut shown: Vec<Row>,
-        mut labelled: Option<Labelled>,
+        mut labelled: Option<LabelMatches>,
         mut table: Table,
         out: &mut dyn Write,
     ) -> Result<Infallible, PeersCommandError> {
@@ -248,11 +251,11 @@ impl PeersArgs {
                 () = sleep(LOOK_AGAIN) => {}
             }
             // Without an answer the labels stay as they were.
-            if let Ok(found) = self.selection.labelled(&view.client, &view.scope).await {
+            if let Ok(found) = self.selection.list_label_matches(&view.client, &view.scope).await {
                 labelled = found;
             }
-            let present = view.rows(&view.decided().await);
-            let present = self.selection.of(present, labelled.as_ref());
+            let present = view.rows(&view.plans().await);
+            let present = self.selection.filter(present, labelled.as_ref());
             let changed = rows::changes(&shown, &present);
             if !changed.is_empty() {
                 self.print(&changed, &mut table, false, out)?;
@@ -271,7 +274,7 @@ impl PeersArgs {
         match self.output {
             Output::Table | Output::Wide | Output::Dot if rows.is_empty() => {}
             Output::Table | Output::Wide | Output::Dot => {
-                out.write_all(table.text(rows, heading, clock::now()).as_bytes())?;
+                out.write_all(table.render(rows, heading, clock::now()).as_bytes())?;
             }
             Output::Json => {
                 serde_json::to_writer_pretty(&mut *out, rows)?;

@@ -11,14 +11,14 @@ use clap::ValueEnum;
 use serde::Serialize;
 
 use super::PeersCommandError;
-use super::settings::Part;
-use super::table::aligned;
-use super::view::Source;
+use super::settings::OperatorState;
+use super::table::align_columns;
+use super::view::ViewArgs;
 use crate::controller::model::snapshot::Validator;
 use crate::controller::observe::caches::OptionalKind;
 use crate::controller::peering::groups;
-use crate::controller::rollout::quorums::{Quorums, Standing};
-use crate::core_config::quorum::split::split;
+use crate::controller::rollout::quorums::{QuorumHealth, Quorums};
+use crate::core_config::quorum::split::find_disjoint_quorums;
 use crate::crd::Network;
 use crate::util::text::plain;
 
@@ -32,7 +32,7 @@ pub(crate) struct QuorumArgs {
     #[arg(short, long, value_enum, default_value_t)]
     output: Output,
     #[command(flatten)]
-    source: Source,
+    source: ViewArgs,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
@@ -73,7 +73,7 @@ impl QuorumArgs {
     pub(crate) async fn run(&self, out: &mut dyn Write) -> Result<ExitCode, PeersCommandError> {
         let counts = |what| matches!(what, OptionalKind::Slots) && self.source.operator_namespace.is_some();
         let view = self.source.open(counts).await?;
-        let (rows, warnings) = judge(&view.whole());
+        let (rows, warnings) = judge(&view.combined_state());
         for warning in warnings {
             tracing::warn!("{warning}");
         }
@@ -90,14 +90,14 @@ impl QuorumArgs {
 }
 
 /// The rows of all validators, and what to warn of.
-fn judge(part: &Part) -> (Vec<Row>, Vec<String>) {
+fn judge(part: &OperatorState) -> (Vec<Row>, Vec<String>) {
     let (mut rows, mut warnings) = (Vec::new(), Vec::new());
     let groups = groups::form(&part.observed.snapshot, &part.options);
     let networks: BTreeSet<&Network> = groups.iter().map(|group| &group.network).collect();
     for network in networks {
-        let quorums = Quorums::of_specs(&part.observed.snapshot, &part.options, &groups, network, &[]);
-        let standings = quorums.iter().flat_map(Quorums::standings);
-        let standings: BTreeMap<&str, Standing<'_>> = standings
+        let quorums = Quorums::from_specs(&part.observed.snapshot, &part.options, &groups, network, &[]);
+        let standings = quorums.iter().flat_map(Quorums::health_by_validator);
+        let standings: BTreeMap<&str, QuorumHealth<'_>> = standings
             .map(|(owner, standing)| (owner.uid.as_str(), standing))
             .collect();
         let all = groups.iter().filter(|group| group.network == *network);
@@ -119,7 +119,7 @@ fn judge(part: &Part) -> (Vec<Row>, Vec<String>) {
 
 fn row<'a>(
     validator: &Validator,
-    standing: Option<&Standing<'_>>,
+    standing: Option<&QuorumHealth<'_>>,
     stopped: impl Iterator<Item = &'a Validator>,
     names: &BTreeMap<&str, String>,
 ) -> Row {
@@ -131,7 +131,7 @@ fn row<'a>(
         network: plain(validator.network.display_name().trim_matches('"')),
         votes: validator.is_voting(),
         needs: standing.map(|standing| standing.set.threshold),
-        of: standing.map(|standing| standing.set.entries()),
+        of: standing.map(|standing| standing.set.entry_count()),
         goes_on: standing.map(|standing| standing.is_met),
         can_fail: standing.and_then(|standing| standing.spare),
         stopped_without_it: stopped.map(|other| other.id.to_string()).collect(),
@@ -153,7 +153,7 @@ fn split_of(network: &Network, all: &[&Validator], names: &BTreeMap<&str, String
     if !sets.iter().all(|(_, set)| set.keys().iter().all(is_known)) {
         return None;
     }
-    let (one, other) = split(&sets)?;
+    let (one, other) = find_disjoint_quorums(&sets)?;
     let list = |side: BTreeSet<&str>| {
         let names: Vec<&str> = side
             .iter()
@@ -199,7 +199,7 @@ fn table(rows: &[Row]) -> String {
             without(row),
         ]
     }));
-    aligned(&lines, &mut Vec::new())
+    align_columns(&lines, &mut Vec::new())
 }
 
 /// What happens to the others while it is down.
@@ -273,7 +273,7 @@ mod tests {
             pod(&mut validator).voting_since = (!away.contains(name)).then(|| at(10));
             validator
         });
-        let part = Part {
+        let part = OperatorState {
             options: Options::default(),
             observed: snapshot(validators.collect()).into(),
             unread_slots: None,

@@ -8,13 +8,13 @@ use jiff::Timestamp;
 use serde::Serialize;
 
 use super::live::Live;
-use super::settings::Part;
+use super::settings::OperatorState;
 use crate::commands::network;
 use crate::controller::discovery::decide::Plan;
 use crate::controller::model::conditions::{ConditionType, PeersReady};
 use crate::controller::model::severity::{Condition, Severity};
 use crate::controller::model::snapshot::Validator;
-use crate::controller::model::{ledger_note, troubles, votes};
+use crate::controller::model::{ledger_condition, problems, upgrade_votes};
 use crate::controller::rollout::needs::loaded_view;
 use crate::controller::status::report::Report;
 use crate::crd::GuardedNode;
@@ -105,15 +105,15 @@ impl Row {
 }
 
 /// The rows of all validators, sorted by namespace and name, with control characters escaped.
-pub(crate) fn rows(parts: &[(Part, Plan)]) -> Vec<Row> {
+pub(crate) fn rows(parts: &[(OperatorState, Plan)]) -> Vec<Row> {
     let mut rows: Vec<Row> = parts
         .iter()
         .flat_map(|(part, plan)| {
             let validators = part.observed.snapshot.validators.iter();
-            let nodes = validators.filter(|validator| !part.observed.roster.is_guest(validator));
+            let nodes = validators.filter(|validator| !part.observed.roster.is_user_managed(validator));
             let guests = part
                 .observed
-                .guests()
+                .user_managed_nodes()
                 .filter_map(|(validator, ..)| row_of_guest(validator, plan));
             nodes
                 .map(|validator| row(validator, plan, part))
@@ -126,7 +126,7 @@ pub(crate) fn rows(parts: &[(Part, Plan)]) -> Vec<Row> {
 }
 
 /// Says of each validator that waits for its first pod whether an operator has seen it. The decision assumes one.
-pub(crate) fn name_unseen(rows: &mut [Row], nodes: &[Arc<GuardedNode>]) {
+pub(crate) fn mark_unseen(rows: &mut [Row], nodes: &[Arc<GuardedNode>]) {
     let nodes = nodes.iter().filter_map(|node| node.0.as_ref().ok());
     let unseen: BTreeSet<(&str, &str)> = nodes
         .filter(|node| network::is_unseen(node))
@@ -134,14 +134,14 @@ pub(crate) fn name_unseen(rows: &mut [Row], nodes: &[Arc<GuardedNode>]) {
         .collect();
     for row in rows {
         if row.pod.is_none() && row.health == Health::Waits && unseen.contains(&(&*row.namespace, &*row.name)) {
-            (row.status, row.why) = ("NotSeen".to_owned(), network::unseen_in(&row.namespace));
+            (row.status, row.why) = ("NotSeen".to_owned(), network::unseen_message(&row.namespace));
         }
     }
 }
 
-fn row(validator: &Validator, plan: &Plan, part: &Part) -> Row {
+fn row(validator: &Validator, plan: &Plan, part: &OperatorState) -> Row {
     let report = plan.reports.get(&validator.id).cloned();
-    let report = report.map(|base| plan.complete(&validator.id, Some(validator), base, &part.observed));
+    let report = report.map(|base| plan.complete_report(&validator.id, Some(validator), base, &part.observed));
     let report = report.as_ref();
     let conditions = report.map(Report::conditions).unwrap_or_default();
     // Another operator has other rules for its StellarNodes.
@@ -179,7 +179,7 @@ fn row(validator: &Validator, plan: &Plan, part: &Part) -> Row {
 }
 
 fn row_of_guest(validator: &Validator, plan: &Plan) -> Option<Row> {
-    let (condition, peers) = plan.guests.statuses.get(&validator.id)?.clone();
+    let (condition, peers) = plan.user_managed.statuses.get(&validator.id)?.clone();
     Some(Row {
         namespace: validator.id.namespace.clone(),
         name: validator.id.name.clone(),
@@ -197,9 +197,9 @@ fn row_of_guest(validator: &Validator, plan: &Plan) -> Option<Row> {
         up_to_date: None,
         pending_restart: peers.pending_restart,
         health: match condition.severity {
-            Severity::Fine => Health::Well,
+            Severity::Healthy => Health::Well,
             Severity::Waiting => Health::Waits,
-            Severity::NeedsPerson => Health::Wrong,
+            Severity::NeedsUser => Health::Wrong,
         },
         status: condition.reason.to_owned(),
         why: condition.message,
@@ -210,7 +210,7 @@ fn row_of_guest(validator: &Validator, plan: &Plan) -> Option<Row> {
 
 fn health(validator: &Validator, conditions: &[Condition<'_>]) -> Health {
     match conditions.iter().map(|one| one.severity).max() {
-        Some(Severity::NeedsPerson) => Health::Wrong,
+        Some(Severity::NeedsUser) => Health::Wrong,
         _ if validator.deleting => Health::Waits,
         Some(Severity::Waiting) if !validator.suspended => Health::Waits,
         _ => Health::Well,
@@ -221,11 +221,11 @@ fn health(validator: &Validator, conditions: &[Condition<'_>]) -> Health {
 fn status(validator: &Validator, conditions: &[Condition<'_>]) -> (String, String) {
     let order = [
         ConditionType::SeedInUse.as_str(),
-        ledger_note::CONDITION,
+        ledger_condition::CONDITION,
         ConditionType::PodBlocked.as_str(),
-        troubles::PROTOCOL,
-        troubles::STORAGE,
-        votes::CONDITION,
+        problems::PROTOCOL,
+        problems::STORAGE,
+        upgrade_votes::CONDITION,
         ConditionType::RolloutStalled.as_str(),
         ConditionType::Joined.as_str(),
         ConditionType::PeersReady.as_str(),
@@ -234,7 +234,8 @@ fn status(validator: &Validator, conditions: &[Condition<'_>]) -> (String, Strin
     ];
     let rank = |one: &Condition<'_>| order.iter().take_while(|r#type| **r#type != one.r#type).count();
     let telling = conditions.iter().filter(|one| {
-        (one.severity > Severity::Fine || one.is(ConditionType::PeersReady)) && !one.is(ConditionType::Reconciling)
+        (one.severity > Severity::Healthy || one.has_type(ConditionType::PeersReady))
+            && !one.has_type(ConditionType::Reconciling)
     });
     let gravest = telling.min_by_key(|one| (Reverse(one.severity), rank(one)));
     let is_silent = gravest.is_some_and(|one| one.reason == <&str>::from(PeersReady::NotReported));
@@ -242,7 +243,7 @@ fn status(validator: &Validator, conditions: &[Condition<'_>]) -> (String, Strin
         _ if validator.deleting => ("Deleting", "it is being deleted"),
         (_, None) if is_silent => ("Starting", "it has no pod yet"),
         (_, Some(pod)) if is_silent && pod.deleting => ("Stopping", "its pod is stopping, and a new one follows"),
-        (Some(one), _) if one.r#type == votes::CONDITION => ("UpgradeRefused", one.message),
+        (Some(one), _) if one.r#type == upgrade_votes::CONDITION => ("UpgradeRefused", one.message),
         (Some(one), _) => (one.reason, one.message),
         (None, _) => ("", ""),
     };
@@ -273,10 +274,10 @@ mod tests {
 
     use super::*;
     use crate::commands::peers::table::Table;
-    use crate::commands::peers::{next, stored};
+    use crate::commands::peers::{dry_run, stored};
     use crate::controller::Options;
     use crate::controller::discovery::decide::make_plan;
-    use crate::controller::model::ledger_note::{LedgerCondition, LedgerReason};
+    use crate::controller::model::ledger_condition::{LedgerCondition, LedgerReason};
     use crate::controller::observe::observed::Observed;
     use crate::controller::samples::{member, snapshot};
 
@@ -296,10 +297,10 @@ mod tests {
             let (id, options) = (validator.id.clone(), Options::default());
             let mut observed = Observed::from(snapshot(vec![validator]));
             let unread = (!may_read_claims).then(|| id.namespace.clone());
-            observed.roster.of_mut(&id).volume.note = Some(LedgerCondition::new(reason, "the cause"));
+            observed.roster.get_mut(&id).volume.ledger_condition = Some(LedgerCondition::new(reason, "the cause"));
             let mut plan = make_plan(&observed, &options);
             stored::fill_in(&mut plan, &observed, &[], &unread.into_iter().collect());
-            let part = Part {
+            let part = OperatorState {
                 options,
                 observed,
                 unread_slots: None,
@@ -308,7 +309,7 @@ mod tests {
             let row = rows(&parts).remove(0);
             let is_shown = (row.status.as_str(), row.why.as_str()) == (reason.as_str(), "the cause");
             assert_eq!(is_shown.then_some(row.health), expected, "{row:?}");
-            assert_eq!(next::text(&parts).contains("the cause"), is_shown);
+            assert_eq!(dry_run::render(&parts).contains("the cause"), is_shown);
         }
     }
 
@@ -320,7 +321,7 @@ mod tests {
         let (namespace, options) = (validator.id.namespace.clone(), Options::default());
         let observed = Observed::from(snapshot(vec![validator]));
         let plan = make_plan(&observed, &options);
-        let part = Part {
+        let part = OperatorState {
             options,
             observed,
             unread_slots: None,
@@ -334,7 +335,7 @@ mod tests {
                 "spec": { "nodeType": "Validator", "network": "A b", "version": "27" },
             });
             let mut rows = rows(&parts);
-            name_unseen(&mut rows, &[Arc::new(serde_json::from_value(node).unwrap())]);
+            mark_unseen(&mut rows, &[Arc::new(serde_json::from_value(node).unwrap())]);
             let words = format!("an operator must watch the namespace {namespace}");
             assert_eq!(rows[0].why.ends_with(&words), is_named, "{rows:?}");
         }
@@ -364,7 +365,7 @@ mod tests {
         };
         let rows = [row.plain()];
         let shown = [
-            Table::new(true).text(&rows, true, Timestamp::UNIX_EPOCH),
+            Table::new(true).render(&rows, true, Timestamp::UNIX_EPOCH),
             serde_json::to_string_pretty(&rows).unwrap(),
             serde_saphyr::to_string(&rows).unwrap(),
         ];
@@ -374,7 +375,7 @@ mod tests {
         }
         assert_eq!(
             Table::new(true)
-                .text(&rows, false, Timestamp::UNIX_EPOCH)
+                .render(&rows, false, Timestamp::UNIX_EPOCH)
                 .lines()
                 .count(),
             1

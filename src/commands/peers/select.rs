@@ -25,7 +25,7 @@ pub(crate) struct Selection {
 }
 
 /// Namespaces and names.
-pub(crate) type Labelled = BTreeSet<(String, String)>;
+pub(crate) type LabelMatches = BTreeSet<(String, String)>;
 
 impl Selection {
     pub(crate) fn is_all(&self) -> bool {
@@ -33,11 +33,15 @@ impl Selection {
     }
 
     /// The StellarNodes and guests with the given labels; `None` if none are given. The API server judges the selector.
-    pub(crate) async fn labelled(&self, client: &Client, scope: &Scope) -> Result<Option<Labelled>, ApiError> {
+    pub(crate) async fn list_label_matches(
+        &self,
+        client: &Client,
+        scope: &Scope,
+    ) -> Result<Option<LabelMatches>, ApiError> {
         let Some(selector) = &self.selector else {
             return Ok(None);
         };
-        let mut labelled = Labelled::new();
+        let mut labelled = LabelMatches::new();
         for part in scope.parts() {
             let api: Api<StellarNode> = api_of(&part, client);
             let found = deadline(api.list_metadata(&ListParams::default().labels(selector))).await?;
@@ -48,26 +52,26 @@ impl Selection {
             );
             let api: Api<StatefulSet> = api_of(&part, client);
             let found = deadline(api.list(&ListParams::default().labels(selector))).await?;
-            let guests = found.iter().filter(|set| set.joins().is_some());
+            let guests = found.iter().filter(|set| set.joined_peer_list().is_some());
             labelled.extend(guests.map(|set| (set.namespace().unwrap_or_default(), set.name_any())));
         }
         Ok(Some(labelled))
     }
 
     /// Whether a StellarNode is to be shown.
-    pub(crate) fn has(&self, namespace: &str, name: &str, labelled: Option<&Labelled>) -> bool {
+    pub(crate) fn includes(&self, namespace: &str, name: &str, labelled: Option<&LabelMatches>) -> bool {
         let has_labels = labelled.is_none_or(|all| all.contains(&(namespace.to_owned(), name.to_owned())));
         has_labels && (self.names.is_empty() || self.names.iter().any(|one| one == name))
     }
 
     /// The rows to show.
-    pub(crate) fn of(&self, mut rows: Vec<Row>, labelled: Option<&Labelled>) -> Vec<Row> {
-        rows.retain(|row| row.names().any(|name| self.has(&row.namespace, name, labelled)));
+    pub(crate) fn filter(&self, mut rows: Vec<Row>, labelled: Option<&LabelMatches>) -> Vec<Row> {
+        rows.retain(|row| row.names().any(|name| self.includes(&row.namespace, name, labelled)));
         rows
     }
 
     /// The given names that no row and no unreadable StellarNode has.
-    pub(crate) fn missing(&self, rows: &[Row], unreadable: &[&NodeId]) -> Vec<&str> {
+    pub(crate) fn missing_names(&self, rows: &[Row], unreadable: &[&NodeId]) -> Vec<&str> {
         let is_there = |name: &str| {
             rows.iter().flat_map(Row::names).any(|own| own == name) || unreadable.iter().any(|node| node.name == name)
         };

@@ -7,18 +7,18 @@ use clap::parser::ValueSource;
 use clap::{ArgMatches, Args, Command, FromArgMatches};
 
 use crate::controller::Options;
-use crate::controller::model::published_settings::{PublishedSettings, spacing_of};
+use crate::controller::model::published_settings::{PublishedSettings, parse_spacing};
 use crate::controller::observe::observed::Observed;
 
 /// The options, and the flags among them that were given: all others come from the operator.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct GivenOptions {
+pub(crate) struct OptionOverrides {
     options: Options,
     /// Names of the given flags, without their dashes.
     given: BTreeSet<String>,
 }
 
-impl FromArgMatches for GivenOptions {
+impl FromArgMatches for OptionOverrides {
     fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
         Self::from_arg_matches_mut(&mut matches.clone())
     }
@@ -40,7 +40,7 @@ impl FromArgMatches for GivenOptions {
     }
 }
 
-impl Args for GivenOptions {
+impl Args for OptionOverrides {
     fn augment_args(command: Command) -> Command {
         Options::augment_args(command)
     }
@@ -50,7 +50,7 @@ impl Args for GivenOptions {
     }
 }
 
-impl GivenOptions {
+impl OptionOverrides {
     /// These options, with the given flags in place of theirs.
     fn over(&self, published: &Options) -> Options {
         let merge = || {
@@ -69,7 +69,7 @@ impl GivenOptions {
 
 /// What one operator watches, and its settings.
 #[derive(Debug)]
-pub(crate) struct Part {
+pub(crate) struct OperatorState {
     pub(crate) options: Options,
     pub(crate) observed: Observed,
     /// The namespace of its operator, if its slots were not read.
@@ -79,7 +79,11 @@ pub(crate) struct Part {
 /// Divides what was observed by the settings on the lists of each namespace: each operator decides about its own namespaces. A
 /// namespace without a list goes with the others, as a new one does that an operator for the whole cluster watches. The
 /// slots were read in the namespace `slots_in`; `None` where the user knows them to be everybody's.
-pub(crate) fn parts(observed: &Observed, given: &GivenOptions, slots_in: Option<&str>) -> Vec<Part> {
+pub(crate) fn split_by_operator(
+    observed: &Observed,
+    given: &OptionOverrides,
+    slots_in: Option<&str>,
+) -> Vec<OperatorState> {
     let mut of_namespaces: BTreeMap<&str, &str> = BTreeMap::new();
     for (id, list) in observed.snapshot.lists.iter().filter(|(_, list)| list.ours) {
         let settings = list.settings.as_deref();
@@ -99,7 +103,7 @@ pub(crate) fn parts(observed: &Observed, given: &GivenOptions, slots_in: Option<
             .roster
             .unlisted
             .retain(|one| is_here(&one.validator.id.namespace));
-        observed.spacing = spacing_of(settings);
+        observed.spacing = parse_spacing(settings);
         let part = &mut observed.snapshot;
         part.validators.retain(|validator| is_here(&validator.id.namespace));
         part.unreadable.retain(|node| is_here(&node.namespace));
@@ -108,7 +112,7 @@ pub(crate) fn parts(observed: &Observed, given: &GivenOptions, slots_in: Option<
         if unread_slots.is_some() {
             part.slots.clear();
         }
-        Part {
+        OperatorState {
             options: given.over(&published.map(|settings| settings.options).unwrap_or_default()),
             observed,
             unread_slots,
@@ -144,10 +148,10 @@ mod tests {
     #[derive(Debug, Parser)]
     struct Line {
         #[command(flatten)]
-        options: GivenOptions,
+        options: OptionOverrides,
     }
 
-    fn given(flags: &[&str]) -> GivenOptions {
+    fn given(flags: &[&str]) -> OptionOverrides {
         Line::parse_from([&["peers"], flags].concat()).options
     }
 
@@ -187,7 +191,7 @@ mod tests {
             list.settings = Some(settings.clone());
             snapshot.lists.insert(list_id(namespace), list.into());
         }
-        let parts = parts(&snapshot.into(), &given(&[]), Some("stellar"));
+        let parts = split_by_operator(&snapshot.into(), &given(&[]), Some("stellar"));
         let unread = parts
             .iter()
             .map(|part| (part.unread_slots.as_deref(), part.observed.snapshot.slots.len()));
@@ -213,7 +217,7 @@ mod tests {
     fn without_a_list_the_defaults_decide() {
         let mut snapshot = snapshot(vec![member("a", "10.0.0.1")]);
         let options = |snapshot: &Snapshot| {
-            let parts = parts(&snapshot.clone().into(), &given(&[]), Some("stellar"));
+            let parts = split_by_operator(&snapshot.clone().into(), &given(&[]), Some("stellar"));
             assert_eq!(parts.len(), 1);
             parts[0].options.clone()
         };

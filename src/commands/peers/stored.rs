@@ -7,9 +7,9 @@ use kube::ResourceExt as _;
 
 use crate::controller::discovery::decide::Plan;
 use crate::controller::model::conditions::{ConditionType, Finding, PeersReady, Reason};
+use crate::controller::model::problems::Problem;
 use crate::controller::model::severity::{Condition, Severity};
-use crate::controller::model::troubles::Trouble;
-use crate::controller::model::votes::{UpgradeStatus, UpgradedReason};
+use crate::controller::model::upgrade_votes::{UpgradeStatus, UpgradedReason};
 use crate::controller::observe::observed::Observed;
 use crate::controller::rollout::gate::Rule;
 use crate::controller::rollout::plan::Step;
@@ -32,23 +32,23 @@ pub(super) fn fill_in(plan: &mut Plan, observed: &Observed, nodes: &[Arc<Guarded
             continue;
         };
         report.conditions.extend(findings(node, &[ConditionType::Reachable]));
-        plan.troubles.insert(id.clone(), Trouble::of(node));
+        plan.problems.insert(id.clone(), Problem::all_from_node(node));
         let rule = plan.rollout.holds.get(&id).map(|hold| hold.rule);
         if plan.organisations.reporters.contains(&id) && rule == Some(Rule::Organisation) {
             take_restart(plan, &id, node);
         }
     }
     let ids = observed.snapshot.validators.iter().map(|validator| &validator.id);
-    for (node, note) in ids.filter_map(|id| Some((id, observed.roster.of(id).volume.note.as_ref()?))) {
-        let needs_answers = Condition::from(note).severity == Severity::NeedsPerson;
+    for (node, note) in ids.filter_map(|id| Some((id, observed.roster.get(id).volume.ledger_condition.as_ref()?))) {
+        let needs_answers = Condition::from(note).severity == Severity::NeedsUser;
         if needs_answers || unread.contains(&node.namespace) {
-            plan.recovery.notes.insert(node.clone(), note.clone());
+            plan.recovery.conditions.insert(node.clone(), note.clone());
         }
     }
     for (node, status) in &mut plan.upgrades.statuses {
         let generation = |status: &UpgradeStatus| status.condition.as_ref().map(|condition| condition.generation);
         let reason = status.condition.as_ref().map(|condition| condition.reason);
-        let stored = &observed.roster.of(node).upgrades.stored;
+        let stored = &observed.roster.get(node).upgrades.stored_status;
         if reason == Some(UpgradedReason::NotReported) && generation(stored) == generation(status) {
             status.clone_from(stored);
         }
@@ -79,12 +79,12 @@ fn take_restart(plan: &mut Plan, id: &NodeId, node: &StellarNode) {
 /// The stored conditions of these types that are about the present spec.
 fn findings(node: &StellarNode, types: &[ConditionType]) -> Vec<Finding> {
     let current = Condition::stored(node).filter(|(one, stored)| {
-        stored.observed_generation == node.metadata.generation && types.iter().any(|of| one.is(*of))
+        stored.observed_generation == node.metadata.generation && types.iter().any(|of| one.has_type(*of))
     });
     let findings = current.filter_map(|(one, _)| {
         let reason = Reason::all()
             .into_iter()
-            .find(|reason| one.is(reason.into()) && one.reason == reason.as_str())?;
+            .find(|reason| one.has_type(reason.into()) && one.reason == reason.as_str())?;
         Some(Finding::new(reason, one.status == "True", one.message.to_owned()))
     });
     findings.collect()
@@ -96,7 +96,7 @@ mod tests {
 
     use super::*;
     use crate::commands::peers::rows::{Health, rows};
-    use crate::commands::peers::{next, settings::Part};
+    use crate::commands::peers::{dry_run, settings::OperatorState};
     use crate::controller::Options;
     use crate::controller::discovery::decide::make_plan;
     use crate::controller::organisation::tests::Cluster;
@@ -128,14 +128,14 @@ mod tests {
                 &BTreeSet::new(),
             );
             let parts = [(
-                Part {
+                OperatorState {
                     options,
                     observed,
                     unread_slots: None,
                 },
                 plan,
             )];
-            let (row, next) = (rows(&parts).remove(0), next::text(&parts));
+            let (row, next) = (rows(&parts).remove(0), dry_run::render(&parts));
             assert_eq!((row.why == "as stored").then_some(row.health), expected, "{row:?}");
             assert_eq!(
                 next.contains("as stored"),

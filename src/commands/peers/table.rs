@@ -31,11 +31,11 @@ impl Table {
     }
 
     /// The lines of these rows, with or without the heading.
-    pub(crate) fn text(&mut self, rows: &[Row], heading: bool, now: Timestamp) -> String {
+    pub(crate) fn render(&mut self, rows: &[Row], heading: bool, now: Timestamp) -> String {
         let heading = heading.then(|| self.heading());
         let rows = rows.iter().map(|row| self.cells(row, now));
         let lines: Vec<Vec<String>> = heading.into_iter().chain(rows).collect();
-        aligned(&lines, &mut self.widths)
+        align_columns(&lines, &mut self.widths)
     }
 
     fn heading(&self) -> Vec<String> {
@@ -108,7 +108,7 @@ fn width(text: &str) -> usize {
 }
 
 /// The lines with their columns below each other, and below earlier lines with these widths.
-pub(crate) fn aligned(lines: &[Vec<String>], widths: &mut Vec<usize>) -> String {
+pub(crate) fn align_columns(lines: &[Vec<String>], widths: &mut Vec<usize>) -> String {
     for line in lines {
         widths.resize(line.len(), 0);
         for (widest, cell) in widths.iter_mut().zip(line) {
@@ -170,15 +170,15 @@ mod tests {
         let now = Timestamp::from_second(300).unwrap();
         let rows = [row("a", Some(true)), row("validator-2", Some(false)), row("c", None)];
         assert_eq!(
-            Table::new(false).text(&rows, true, now),
+            Table::new(false).render(&rows, true, now),
             "NAMESPACE   NAME          NETWORK   ADDRESS          READY   LOADED   STATUS   AGE   WHY\n\
              stellar     a             testnet   10.0.0.1:11625   yes     3/3      Loaded   5m    its pod loaded all members of its group\n\
              stellar     validator-2   testnet   10.0.0.1:11625   yes     older    Loaded   5m    its pod loaded all members of its group\n\
              stellar     c             testnet   10.0.0.1:11625   yes     -        Loaded   5m    its pod loaded all members of its group\n"
         );
-        let wide = Table::new(true).text(&rows, true, now);
+        let wide = Table::new(true).render(&rows, true, now);
         assert!(wide.contains("CONFIGMAP") && wide.contains("a-0"), "{wide}");
-        assert!(!Table::new(false).text(&rows, false, now).contains("NAME"));
+        assert!(!Table::new(false).render(&rows, false, now).contains("NAME"));
         let mut live = Table::new(false);
         live.live = true;
         let said = Live {
@@ -192,7 +192,7 @@ mod tests {
             live: Some(said),
             ..row("a", Some(true))
         };
-        let text = live.text(&[row], false, now);
+        let text = live.render(&[row], false, now);
         assert!(text.contains("3/3   2/3   -   81 (4s)   Loaded"), "{text}");
     }
 
@@ -200,8 +200,8 @@ mod tests {
     fn later_lines_stand_below_the_earlier_ones_and_have_a_time() {
         let mut table = Table::new(false);
         table.timed = true;
-        let first = table.text(&[row("validator-2", None)], true, Timestamp::from_second(59).unwrap());
-        let later = table.text(&[row("a", None)], false, Timestamp::from_second(3661).unwrap());
+        let first = table.render(&[row("validator-2", None)], true, Timestamp::from_second(59).unwrap());
+        let later = table.render(&[row("a", None)], false, Timestamp::from_second(3661).unwrap());
         assert!(first.starts_with("TIME        NAMESPACE"), "{first}");
         assert!(
             later.starts_with("01:01:01Z   stellar     a             testnet"),

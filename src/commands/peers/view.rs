@@ -8,9 +8,9 @@ use kube::{Api, Client};
 use tokio::time::timeout;
 
 use super::rows::{self, Row};
-use super::settings::{self, GivenOptions, Part};
+use super::settings::{self, OperatorState, OptionOverrides};
 use super::{PeersCommandError, access, stored};
-use crate::controller::discovery::decide::{Plan, claim_namespaces, make_plan};
+use crate::controller::discovery::decide::{Plan, make_plan, pvc_namespaces};
 use crate::controller::model::volumes::{Volume, Volumes};
 use crate::controller::observe::caches::OptionalKind;
 use crate::controller::observe::volumes;
@@ -19,11 +19,11 @@ use crate::run::connection::Connection;
 use crate::util::clock;
 
 /// Time limit for the first read of all objects. It takes several calls in a row, and in a large cluster many pages.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
+pub(crate) const SYNC_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Where to read, and the settings to decide with.
 #[derive(Clone, Debug, clap::Args)]
-pub(crate) struct Source {
+pub(crate) struct ViewArgs {
     /// Show the validators of all namespaces
     #[arg(short = 'A', long)]
     all_namespaces: bool,
@@ -33,38 +33,41 @@ pub(crate) struct Source {
     #[command(flatten)]
     connection: Connection,
     #[command(flatten)]
-    options: GivenOptions,
+    options: OptionOverrides,
 }
 
 /// The caches, and the rights that were missing for them.
-pub(crate) struct View<'a> {
+pub(crate) struct ClusterView<'a> {
     pub(crate) client: Client,
     pub(crate) scope: Scope,
     pub(crate) caches: Caches,
     /// The namespace of the slots.
-    pub(crate) slots_in: String,
+    pub(crate) slots_namespace: String,
     /// Whether the account may list the slots.
-    pub(crate) has_slots: bool,
+    pub(crate) can_list_slots: bool,
     /// Whether the user named that namespace.
     is_named: bool,
-    options: &'a GivenOptions,
+    options: &'a OptionOverrides,
     claims_warning: Once,
 }
 
-impl Source {
+impl ViewArgs {
     /// One namespace, with the settings of its operator.
-    pub(crate) fn of(connection: Connection) -> Self {
+    pub(crate) fn from_connection(connection: Connection) -> Self {
         Self {
             all_namespaces: false,
             operator_namespace: None,
             connection,
-            options: GivenOptions::default(),
+            options: OptionOverrides::default(),
         }
     }
 
     /// Reads all objects once, and watches them from then on. Warns of the kinds that the account may not read and
     /// that count here.
-    pub(crate) async fn open(&self, counts: impl Fn(OptionalKind) -> bool) -> Result<View<'_>, PeersCommandError> {
+    pub(crate) async fn open(
+        &self,
+        counts: impl Fn(OptionalKind) -> bool,
+    ) -> Result<ClusterView<'_>, PeersCommandError> {
         let (client, namespace) = self.connection.open().await?;
         let (scope, without_lists) = if self.all_namespaces {
             (Scope::All, "stellar".to_owned())
@@ -78,23 +81,23 @@ impl Source {
                     .await
                     .unwrap_or(without_lists),
             };
-            let without = access::missing(&client, &scope, &slots_in).await?;
+            let without = access::check_permissions(&client, &scope, &slots_in).await?;
             for what in without.iter().copied().filter(|what| counts(*what)) {
-                tracing::warn!("{}", access::left_out(what, &slots_in));
+                tracing::warn!("{}", access::skipped_kind_warning(what, &slots_in));
             }
             let caches = Caches::start_without(&client, &scope, &slots_in, &without);
             caches.wait_until_complete().await;
             caches.wait_until_explained().await;
             Ok((caches, slots_in, without))
         };
-        let view = timeout(PATIENCE, view).await;
+        let view = timeout(SYNC_TIMEOUT, view).await;
         let (caches, slots_in, without) = view.unwrap_or(Err(PeersCommandError::Incomplete))?;
-        Ok(View {
+        Ok(ClusterView {
             client,
             scope,
             caches,
-            slots_in,
-            has_slots: !without.contains(&OptionalKind::Slots),
+            slots_namespace: slots_in,
+            can_list_slots: !without.contains(&OptionalKind::Slots),
             is_named: self.operator_namespace.is_some(),
             options: &self.options,
             claims_warning: Once::new(),
@@ -102,13 +105,13 @@ impl Source {
     }
 }
 
-impl View<'_> {
+impl ClusterView<'_> {
     /// What each operator decides now.
-    pub(crate) async fn decided(&self) -> Vec<(Part, Plan)> {
+    pub(crate) async fn plans(&self) -> Vec<(OperatorState, Plan)> {
         let mut decided = Vec::new();
         for mut part in self.parts() {
             let (mut read, mut unread) = (BTreeMap::new(), BTreeSet::new());
-            for namespace in claim_namespaces(&part.observed, &part.options) {
+            for namespace in pvc_namespaces(&part.observed, &part.options) {
                 match self.volumes(namespace).await {
                     Some(volumes) => _ = read.insert(namespace.to_owned(), volumes),
                     None => _ = unread.insert(namespace.to_owned()),
@@ -123,25 +126,25 @@ impl View<'_> {
     }
 
     /// The rows of these decisions.
-    pub(crate) fn rows(&self, parts: &[(Part, Plan)]) -> Vec<Row> {
+    pub(crate) fn rows(&self, parts: &[(OperatorState, Plan)]) -> Vec<Row> {
         let mut rows = rows::rows(parts);
-        rows::name_unseen(&mut rows, &self.caches.nodes());
+        rows::mark_unseen(&mut rows, &self.caches.nodes());
         rows
     }
 
     async fn volumes(&self, namespace: &str) -> Option<Vec<Volume>> {
         let claims = Api::namespaced(self.client.clone(), namespace);
         volumes::read(&claims).await.unwrap_or_else(|error| {
-            let warning = access::unread_claims(namespace, &error);
+            let warning = access::unread_pvcs_warning(namespace, &error);
             self.claims_warning.call_once(|| tracing::warn!("{warning}"));
             None
         })
     }
 
     /// All that was read, whatever operator it belongs to, with the settings of the first one.
-    pub(crate) fn whole(&self) -> Part {
+    pub(crate) fn combined_state(&self) -> OperatorState {
         let options = self.parts().into_iter().next().map(|part| part.options);
-        Part {
+        OperatorState {
             options: options.unwrap_or_default(),
             observed: self.caches.observe(clock::now()),
             unread_slots: None,
@@ -149,9 +152,9 @@ impl View<'_> {
     }
 
     /// What each operator watches now.
-    fn parts(&self) -> Vec<Part> {
+    fn parts(&self) -> Vec<OperatorState> {
         let observed = self.caches.observe(clock::now());
-        let slots_in = Some(self.slots_in.as_str()).filter(|_| !self.is_named);
-        settings::parts(&observed, self.options, slots_in)
+        let slots_in = Some(self.slots_namespace.as_str()).filter(|_| !self.is_named);
+        settings::split_by_operator(&observed, self.options, slots_in)
     }
 }

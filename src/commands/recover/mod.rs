@@ -3,8 +3,8 @@
 //! The operator decides and acts. This command sets two annotations on StellarNodes, and shows their
 //! `status.recovery`. So it can be interrupted and repeated at any time.
 
-mod patience;
 mod progress;
+mod timer;
 
 use std::io::{self, Write};
 use std::process::ExitCode;
@@ -17,11 +17,11 @@ use kube::{Api, ResourceExt as _};
 use serde_json::json;
 use tokio::time::Instant;
 
-use super::network::{self, GroupChoice, NoNetwork};
-use super::question::is_confirmed;
+use super::network::{self, GroupSelector, SelectionError};
+use super::prompt::confirm;
 use super::reset::{Reset, ResetError};
 use crate::controller::model::plan_text;
-use crate::controller::model::starts::Request;
+use crate::controller::model::starts::ComparisonRequest;
 use crate::crd::{CompleteNode, Network};
 use crate::kubernetes::api::{ApiError, deadline};
 use crate::labels;
@@ -29,8 +29,8 @@ use crate::run::connection::{Connection, ConnectionError};
 use crate::util::clock;
 use crate::util::durations::duration;
 use crate::util::text::plain;
-use patience::Patience;
-use progress::{Changes, Progress, Row};
+use progress::{ChangePrinter, Progress, Row};
+use timer::RecoveryTimer;
 
 /// Interval between two looks at the StellarNodes.
 const PERIOD: Duration = Duration::from_secs(1);
@@ -41,7 +41,7 @@ const LASTING_HALT: Duration = Duration::from_secs(30);
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct RecoverArgs {
     #[command(flatten)]
-    network: GroupChoice,
+    network: GroupSelector,
     /// Confirm the plan without asking, and reset nothing
     #[arg(long)]
     yes: bool,
@@ -60,7 +60,7 @@ pub(crate) enum RecoverError {
     #[error(transparent)]
     Connection(#[from] ConnectionError),
     #[error(transparent)]
-    Network(#[from] NoNetwork),
+    Network(#[from] SelectionError),
     #[error("your account needs to list and patch stellarnodes, and to get pods")]
     Forbidden(#[source] ApiError),
     #[error("a request failed: repeat the command")]
@@ -94,8 +94,8 @@ impl RecoverArgs {
     pub(crate) async fn run(&self, out: &mut dyn Write) -> Result<ExitCode, RecoverError> {
         let (client, namespace) = self.connection.open().await?;
         let nodes = Api::namespaced(client.clone(), &namespace);
-        let members = network::members(&deadline(nodes.list(&ListParams::default())).await?.items);
-        let name = self.network.among(&members, &namespace)?;
+        let members = network::components(&deadline(nodes.list(&ListParams::default())).await?.items);
+        let name = self.network.select(&members, &namespace)?;
         let group = Group {
             nodes,
             pods: Api::namespaced(client.clone(), &namespace),
@@ -107,9 +107,9 @@ impl RecoverArgs {
             let reset = Reset {
                 client,
                 namespace,
-                networks: Some(network::of_group(&members, &name)),
+                networks: Some(network::networks_in_group(&members, &name)),
                 psql_image: None,
-                timeout: self.timeout.unwrap_or(patience::DEFAULT),
+                timeout: self.timeout.unwrap_or(timer::DEFAULT_TIMEOUT),
             };
             // `--yes` confirms a plan, and never a deletion.
             Box::pin(reset.offer(self.yes.then_some(false), out)).await?;
@@ -119,11 +119,11 @@ impl RecoverArgs {
 
     async fn recover(&self, group: &Group<'_>, out: &mut dyn Write) -> Result<ExitCode, RecoverError> {
         let rows = group.rows().await?;
-        if rows.iter().any(Row::is_untyped) {
+        if rows.iter().any(Row::is_from_old_operator) {
             return Err(RecoverError::OldOperator);
         }
         let is_live = rows.iter().any(Row::may_close_ledgers);
-        if Progress::of(&rows) == Progress::Recovering {
+        if Progress::from_rows(&rows) == Progress::Recovering {
             writeln!(out, "A recovery is under way.")?;
         } else if is_live && !progress::needs_comparison(&rows) {
             progress::show(&rows, out)?;
@@ -132,7 +132,7 @@ impl RecoverArgs {
                 out,
                 "Validators are Ready, so nothing was changed. A halt shows within 45 s."
             )?;
-            let is_done = Progress::of(&rows) == Progress::Done;
+            let is_done = Progress::from_rows(&rows) == Progress::Done;
             return Ok(if is_done { ExitCode::SUCCESS } else { ExitCode::FAILURE });
         } else if is_live && !self.may_stop_voters(&rows, out)? {
             writeln!(
@@ -161,25 +161,27 @@ impl RecoverArgs {
             "These may still close ledgers: {}. A comparison stops all validators until you confirm a plan.",
             names.join(", ")
         )?;
-        Ok(self.stop_voters || (!self.yes && is_confirmed("Stop them?", out)?))
+        Ok(self.stop_voters || (!self.yes && confirm("Stop them?", out)?))
     }
 
     /// Shows what the operator does, and confirms its plans, until the network votes or a person has to act.
     async fn follow(&self, group: &Group<'_>, out: &mut dyn Write) -> Result<ExitCode, RecoverError> {
-        let (mut patience, mut confirmed) = (Patience::new(self.timeout, Instant::now()), None);
-        let (mut changes, mut unhalted) = (Changes::default(), Instant::now());
-        while !patience.is_over(Instant::now()) {
+        let (mut patience, mut confirmed) = (RecoveryTimer::new(self.timeout, Instant::now()), None);
+        let (mut changes, mut unhalted) = (ChangePrinter::default(), Instant::now());
+        while !patience.has_expired(Instant::now()) {
             tokio::time::sleep(PERIOD).await;
             let rows = match group.rows().await {
                 // The operator goes on while the API server is slow or away.
-                Err(RecoverError::Api(_)) if !patience.is_over(Instant::now() + PERIOD) => continue,
+                Err(RecoverError::Api(_)) if !patience.has_expired(Instant::now() + PERIOD) => continue,
                 rows => rows?,
             };
-            if rows.iter().all(|row| row.is_untyped() || row.is_suspended) && rows.iter().any(Row::is_untyped) {
+            if rows.iter().all(|row| row.is_from_old_operator() || row.is_suspended)
+                && rows.iter().any(Row::is_from_old_operator)
+            {
                 return Err(RecoverError::OldOperator);
             }
-            patience.note(&rows, Instant::now());
-            let progress = Progress::of(&rows);
+            patience.record_progress(&rows, Instant::now());
+            let progress = Progress::from_rows(&rows);
             if progress != Progress::Halted {
                 unhalted = Instant::now();
             }
@@ -202,13 +204,16 @@ impl RecoverArgs {
                     progress::show(&rows, out)?;
                     ExitCode::FAILURE
                 }
-                Progress::Asks(plan) if confirmed.as_ref() != Some(&plan.hash) => {
+                Progress::NeedsConfirmation(plan) if confirmed.as_ref() != Some(&plan.hash) => {
                     progress::show_plan(&rows, plan, out)?;
-                    if let Some(lack) = plan_text::lack(plan) {
+                    if let Some(lack) = plan_text::describe_missing_validators(plan) {
                         writeln!(out, "Refused. {} Then run this command again.", plain(&lack))?;
-                    } else if self.yes || is_confirmed("Go on?", out)? {
+                    } else if self.yes || confirm("Go on?", out)? {
                         group.confirm(&rows, &plan.hash).await?;
-                        (patience, confirmed) = (Patience::new(self.timeout, Instant::now()), Some(plan.hash.clone()));
+                        (patience, confirmed) = (
+                            RecoveryTimer::new(self.timeout, Instant::now()),
+                            Some(plan.hash.clone()),
+                        );
                         unhalted = Instant::now();
                         continue;
                     } else {
@@ -219,7 +224,7 @@ impl RecoverArgs {
                     }
                     ExitCode::FAILURE
                 }
-                Progress::Asks(_) | Progress::Recovering | Progress::Halted | Progress::Waiting => {
+                Progress::NeedsConfirmation(_) | Progress::Recovering | Progress::Halted | Progress::Waiting => {
                     changes.show(&rows, out)?;
                     continue;
                 }
@@ -250,7 +255,7 @@ impl Group<'_> {
         };
         let all = deadline(self.nodes.list(&ListParams::default())).await?;
         let parsed = all.iter().filter_map(|node| node.0.as_ref().ok());
-        let mut rows: Vec<Row> = parsed.filter(is_member).map(Row::of).collect();
+        let mut rows: Vec<Row> = parsed.filter(is_member).map(Row::from_node).collect();
         // The status follows a suspension later than the pod does.
         for row in rows
             .iter_mut()
@@ -279,7 +284,7 @@ impl Group<'_> {
             let pod = self.pod_of(row).await?.unwrap_or_else(|| "none".to_owned());
             let mut request = format!("{pod} {}", clock::now());
             if stops_voters {
-                request = format!("{request} {}", Request::STOPS_VOTERS);
+                request = format!("{request} {}", ComparisonRequest::STOPS_VOTERS);
             }
             self.annotate(row, labels::RECOVER, Some(&request)).await?;
         }

@@ -6,10 +6,10 @@ use std::io::{self, Write};
 use kube::ResourceExt as _;
 
 use crate::controller::model::conditions::ConditionType;
-use crate::controller::model::ledger_note::{LedgerCondition, LedgerReason};
+use crate::controller::model::ledger_condition::{LedgerCondition, LedgerReason};
 use crate::controller::model::plan_text;
-use crate::controller::model::starts::Request;
-use crate::controller::model::troubles::{Trouble, TroubleReason};
+use crate::controller::model::problems::{Problem, ProblemReason};
+use crate::controller::model::starts::ComparisonRequest;
 use crate::crd::{CompleteNode, RecoveryPhase, RecoveryPlan, RecoveryStatus, RestoreStatus};
 use crate::labels;
 use crate::util::text::plain;
@@ -22,7 +22,7 @@ const LASTING: u32 = 45;
 pub(super) struct Row {
     pub(super) name: String,
     pub(super) is_suspended: bool,
-    pub(super) request: Option<Request>,
+    pub(super) request: Option<ComparisonRequest>,
     votes: bool,
     waits_for_archive: bool,
     status: RecoveryStatus,
@@ -35,13 +35,13 @@ pub(super) struct Row {
 }
 
 impl Row {
-    pub(super) fn of(CompleteNode { base, added }: &CompleteNode) -> Self {
+    pub(super) fn from_node(CompleteNode { base, added }: &CompleteNode) -> Self {
         let mut conditions = base.status.iter().flat_map(|status| &status.conditions);
-        let note = LedgerCondition::of(base).filter(|note| note.reason != LedgerReason::NewSeed);
+        let note = LedgerCondition::from_node(base).filter(|note| note.reason != LedgerReason::NewSeed);
         let restore = added.status.restore;
-        let damage = Trouble::of(base)
+        let damage = Problem::all_from_node(base)
             .into_iter()
-            .find(|one| one.reason == TroubleReason::BackupDamaged);
+            .find(|one| one.reason == ProblemReason::BackupDamaged);
         Self {
             restored: restore.filter(|restore| damage.is_none() || restore.replayed_ledger.is_some()),
             restore: restore.and_then(|restore| match (restore.replayed_ledger, damage) {
@@ -55,7 +55,10 @@ impl Row {
             }),
             name: base.name_any(),
             is_suspended: base.spec.suspended,
-            request: base.annotations().get(labels::RECOVER).map(|text| Request::parse(text)),
+            request: base
+                .annotations()
+                .get(labels::RECOVER)
+                .map(|text| ComparisonRequest::parse(text)),
             votes: conditions.any(|found| found.r#type == ConditionType::Voting.as_str() && found.status == "True"),
             waits_for_archive: note.as_ref().is_some_and(|note| note.reason.is_about_archive()),
             status: added.status.recovery.clone().unwrap_or_default(),
@@ -64,7 +67,7 @@ impl Row {
     }
 
     /// Whether an operator without `status.recovery` wrote its status.
-    pub(super) fn is_untyped(&self) -> bool {
+    pub(super) fn is_from_old_operator(&self) -> bool {
         self.message.is_some() && self.status.phase.is_none()
     }
 
@@ -112,7 +115,7 @@ impl Row {
 pub(super) enum Progress<'a> {
     Waiting,
     /// All show this plan, and it waits for a person.
-    Asks(&'a RecoveryPlan),
+    NeedsConfirmation(&'a RecoveryPlan),
     /// The operator carries out a plan.
     Recovering,
     /// No quorum votes, and the operator does nothing.
@@ -125,7 +128,7 @@ pub(super) enum Progress<'a> {
 }
 
 impl<'a> Progress<'a> {
-    pub(super) fn of(rows: &'a [Row]) -> Self {
+    pub(super) fn from_rows(rows: &'a [Row]) -> Self {
         let wanted = || rows.iter().filter(|row| !row.is_suspended);
         let any = |phase| wanted().any(|row| row.has(phase));
         let Some(first) = wanted().next().filter(|_| wanted().all(Row::is_current)) else {
@@ -147,7 +150,7 @@ impl<'a> Progress<'a> {
         } else if let Some(plan) = first.status.plan.as_ref().filter(is_agreed)
             && !any(RecoveryPhase::Recovering)
         {
-            Self::Asks(plan)
+            Self::NeedsConfirmation(plan)
         } else if any(RecoveryPhase::Halted) {
             Self::Halted
         } else if any(RecoveryPhase::Recovering) || any(RecoveryPhase::Following) {
@@ -172,7 +175,7 @@ pub(super) fn show(rows: &[Row], out: &mut dyn Write) -> io::Result<()> {
 
 /// Prints the changes of a recovery. A pod that is replaced passes through states whose advice is only right if they last.
 #[derive(Debug, Default)]
-pub(super) struct Changes(BTreeMap<String, Seen>);
+pub(super) struct ChangePrinter(BTreeMap<String, Seen>);
 
 #[derive(Debug, Default)]
 struct Seen {
@@ -181,7 +184,7 @@ struct Seen {
     looks: u32,
 }
 
-impl Changes {
+impl ChangePrinter {
     pub(super) fn show(&mut self, rows: &[Row], out: &mut dyn Write) -> io::Result<()> {
         for row in rows.iter().filter(|row| !row.is_suspended) {
             let (seen, state) = (self.0.entry(row.name.clone()).or_default(), row.state());
@@ -205,14 +208,14 @@ impl Changes {
 pub(super) fn show_plan(rows: &[Row], plan: &RecoveryPlan, out: &mut dyn Write) -> io::Result<()> {
     writeln!(out, "The plan:")?;
     for row in rows {
-        let step = row.status.plan.as_ref().map(plan_text::step);
+        let step = row.status.plan.as_ref().map(plan_text::describe_role);
         let step = step.map(|step| format!("; {}", plain(&step))).unwrap_or_default();
         writeln!(out, "  {}: {}{step}", row.name, row.holds())?;
     }
     if plan.lossless {
         writeln!(out, "No ledger is lost.")?;
     }
-    let mut risks = plan_text::risks(plan).into_iter();
+    let mut risks = plan_text::describe_risks(plan).into_iter();
     risks.try_for_each(|risk| writeln!(out, "{}", plain(&risk)))
 }
 
@@ -260,7 +263,7 @@ mod tests {
             row.message = Some(message.to_owned());
             [row]
         };
-        let (mut changes, mut out) = (Changes::default(), Vec::new());
+        let (mut changes, mut out) = (ChangePrinter::default(), Vec::new());
         for (rows, looks) in [
             (told("Recovering", "it follows"), 2),
             (told("Comparing", "it waits for b"), LASTING - 1),
@@ -285,11 +288,14 @@ mod tests {
             ..Row::default()
         };
         let unseen = Row {
-            request: Some(Request::parse("pod 1")),
+            request: Some(ComparisonRequest::parse("pod 1")),
             ..asking("1")
         };
         for (rows, expected) in [
-            (vec![asking("1"), asking("1"), suspended.clone()], Progress::Asks(&plan)),
+            (
+                vec![asking("1"), asking("1"), suspended.clone()],
+                Progress::NeedsConfirmation(&plan),
+            ),
             (vec![asking("1"), asking("2")], Progress::Waiting),
             (vec![asking("1"), Row::default()], Progress::Waiting),
             (vec![asking("1"), unseen], Progress::Waiting),
@@ -302,7 +308,7 @@ mod tests {
             (vec![voting.clone(), in_phase(false, "Halted")], Progress::Halted),
             (vec![voting, suspended], Progress::Done),
         ] {
-            assert_eq!(Progress::of(&rows), expected, "{rows:?}");
+            assert_eq!(Progress::from_rows(&rows), expected, "{rows:?}");
         }
     }
 
@@ -356,8 +362,8 @@ mod tests {
                 "spec": { "nodeType": "Validator", "network": "A b", "version": "27" },
                 "status": { "conditions": conditions, "restore": restore },
             });
-            let (rows, mut out) = ([Row::of(&serde_json::from_value(node).unwrap())], Vec::new());
-            Changes::default().show(&rows, &mut out).unwrap();
+            let (rows, mut out) = ([Row::from_node(&serde_json::from_value(node).unwrap())], Vec::new());
+            ChangePrinter::default().show(&rows, &mut out).unwrap();
             assert_eq!(
                 (rows[0].restored.is_some(), &*String::from_utf8(out).unwrap()),
                 (counts, said)

@@ -19,7 +19,7 @@ use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 
 use super::init::images::Images;
-use super::question::is_confirmed;
+use super::prompt::confirm;
 use crate::controller::model::conditions::ConditionType;
 use crate::crd::{CompleteNode, Network};
 use crate::kubernetes::api::{ApiError, deadline};
@@ -129,7 +129,7 @@ impl Reset {
             out,
             "They begin again at the last checkpoint, without earlier transactions and events."
         )?;
-        if !answer.map_or_else(|| is_confirmed("Delete that?", out), Ok)? {
+        if !answer.map_or_else(|| confirm("Delete that?", out), Ok)? {
             let namespace = plain(&self.namespace);
             writeln!(
                 out,
@@ -161,7 +161,7 @@ impl Reset {
         }
         for Target { name, data, .. } in targets {
             match data {
-                Data::Claim(claim) => self.delete::<PersistentVolumeClaim>(claim).await?,
+                Data::Pvc(claim) => self.delete::<PersistentVolumeClaim>(claim).await?,
                 Data::Database { .. } => Box::pin(self.empty_database(name, data, out)).await?,
                 Data::Shared(_) | Data::InUse(_) => continue,
             }
@@ -196,12 +196,12 @@ impl Reset {
     async fn empty_database(&self, node: &str, listed: &Data, out: &mut dyn Write) -> Result<(), ResetError> {
         let (pods, name) = (self.api::<Pod>(), labels::reset_pod_name(node));
         let deployment: Value = serde_json::to_value(deadline(self.api::<Deployment>().get(node)).await?)?;
-        if target::database_of(&deployment).as_ref() != Some(listed) {
+        if target::deployed_database(&deployment).as_ref() != Some(listed) {
             return Err(ResetError::OtherDatabase(node.to_owned()));
         }
         let image = Images::read()?.fill("{private.postgres.image}:{private.postgres.tag}");
         let image = self.psql_image.as_ref().unwrap_or(&image);
-        let pod: Box<Pod> = serde_json::from_value(target::emptying_pod(&deployment, &name, image))?;
+        let pod: Box<Pod> = serde_json::from_value(target::psql_pod(&deployment, &name, image))?;
         // The pod of an interrupted run must not empty the database once Horizon has started.
         match deadline(pods.get_metadata_opt(&name)).await? {
             Some(old) if old.owner_references() != pod.owner_references() => return Err(ResetError::NameTaken(name)),

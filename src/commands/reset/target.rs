@@ -23,7 +23,7 @@ pub(super) struct Target {
 
 #[derive(Debug, PartialEq)]
 pub(super) enum Data {
-    Claim(String),
+    Pvc(String),
     Database {
         secret: String,
         key: String,
@@ -37,7 +37,7 @@ pub(super) enum Data {
 impl fmt::Display for Data {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Claim(name) => write!(f, "the PVC {name}"),
+            Self::Pvc(name) => write!(f, "the PVC {name}"),
             Self::Database { secret, .. } => {
                 write!(f, "everything in schema public of the database in Secret {secret}")
             }
@@ -88,7 +88,7 @@ pub(super) fn find(nodes: &[CompleteNode], networks: Option<&[Network]>) -> Vec<
             .max_by_key(|other| is_cleared(other, &plan));
         let data = match (node.base.spec.node_type, other) {
             (NodeType::Validator, _) => return None,
-            (NodeType::SorobanRpc, _) => Data::Claim(labels::claim_name(&name)),
+            (NodeType::SorobanRpc, _) => Data::Pvc(labels::claim_name(&name)),
             (NodeType::Horizon, Some(other)) if is_cleared(other, &plan) => Data::Shared(other.name_any()),
             (NodeType::Horizon, Some(other)) => Data::InUse(other.name_any()),
             (NodeType::Horizon, None) => database(node).map(|(secret, key)| Data::Database {
@@ -103,8 +103,8 @@ pub(super) fn find(nodes: &[CompleteNode], networks: Option<&[Network]>) -> Vec<
     nodes.iter().filter(is_chosen).filter_map(target).collect()
 }
 
-/// The database that the [`emptying_pod`] of a Deployment would empty. A Deployment can lag behind its spec.
-pub(super) fn database_of(deployment: &Value) -> Option<Data> {
+/// The database that the [`psql_pod`] of a Deployment would empty. A Deployment can lag behind its spec.
+pub(super) fn deployed_database(deployment: &Value) -> Option<Data> {
     let env = deployment["spec"]["template"]["spec"]["containers"][0]["env"].as_array()?;
     let source = &env.iter().rfind(|one| one["name"] == "DATABASE_URL")?["valueFrom"]["secretKeyRef"];
     Some(Data::Database {
@@ -114,7 +114,7 @@ pub(super) fn database_of(deployment: &Value) -> Option<Data> {
 }
 
 /// A pod like those of this Deployment of Horizon, with psql in its place. So the credentials stay in the cluster.
-pub(super) fn emptying_pod(deployment: &Value, name: &str, image: &str) -> Value {
+pub(super) fn psql_pod(deployment: &Value, name: &str, image: &str) -> Value {
     let mut spec = deployment["spec"]["template"]["spec"].clone();
     let mut horizon = spec["containers"][0].take();
     for list in [&mut spec["volumes"], &mut horizon["volumeMounts"]] {
@@ -178,7 +178,7 @@ mod tests {
             None,
         );
         let expected = [
-            Data::Claim("rpc-data".into()),
+            Data::Pvc("rpc-data".into()),
             Data::Database {
                 secret: "a".into(),
                 key: labels::DATABASE_URL_KEY.into(),
@@ -209,7 +209,7 @@ mod tests {
             let env =
                 json!([{ "name": "DATABASE_URL", "valueFrom": { "secretKeyRef": { "name": name, "key": key } } }]);
             let deployment = json!({ "spec": { "template": { "spec": { "containers": [{ "env": env }] } } } });
-            assert_eq!(database_of(&deployment) == listed, is_same, "{name} {key}");
+            assert_eq!(deployed_database(&deployment) == listed, is_same, "{name} {key}");
         }
     }
 }

@@ -9,7 +9,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use super::LimitsError;
 use crate::kubernetes::api::deadline;
 use crate::labels;
-use crate::util::text::{cut, plain};
+use crate::util::text::{plain, truncate};
 
 /// Most bytes of a program's output.
 const LARGEST: u64 = 1 << 20;
@@ -43,15 +43,15 @@ impl Container {
         };
         match failure(status) {
             None => Ok(output),
-            Some(reason) => Err(self.failed(command.first().copied().unwrap_or_default(), &reason)),
+            Some(reason) => Err(self.command_error(command.first().copied().unwrap_or_default(), &reason)),
         }
     }
 
-    pub(super) fn failed(&self, program: &str, reason: &str) -> LimitsError {
+    pub(super) fn command_error(&self, program: &str, reason: &str) -> LimitsError {
         LimitsError::Command {
             program: program.to_owned(),
             pod: self.pod.clone(),
-            reason: plain(&cut(reason.trim().to_owned(), 300)),
+            reason: plain(&truncate(reason.trim().to_owned(), 300)),
         }
     }
 
@@ -60,7 +60,7 @@ impl Container {
     }
 
     /// The answer of an HTTP command of stellar-core.
-    pub(super) async fn core(&self, command: &str) -> Result<String, LimitsError> {
+    pub(super) async fn http_command(&self, command: &str) -> Result<String, LimitsError> {
         self.curl(&[&format!("http://127.0.0.1:{}/{command}", labels::HTTP_PORT)])
             .await
     }

@@ -5,9 +5,9 @@
 //! `upgrades`. It keeps no state: after an interruption it proposes what is still too low, and removes the key that
 //! it left.
 
-mod answers;
 mod container;
 mod entries;
+mod responses;
 mod settings;
 mod target;
 
@@ -22,7 +22,7 @@ use kube::core::DeserializeGuard;
 use kube::{Api, ResourceExt as _};
 use serde_json::{Value, json};
 
-use super::network::{self, GroupChoice, NoNetwork};
+use super::network::{self, GroupSelector, SelectionError};
 use crate::controller::model::conditions::ConditionType;
 use crate::controller::resources::horizon_rpc::endpoint;
 use crate::core_config::{ConfigError, Seed};
@@ -31,11 +31,11 @@ use crate::kubernetes::api::{ApiError, deadline};
 use crate::labels;
 use crate::run::connection::{Connection, ConnectionError};
 use crate::util::durations::duration;
-use crate::util::http::client::encoded;
-use crate::util::text::cut;
-use answers::{FIRST_PROTOCOL, Proposal, Submitted};
+use crate::util::http::client::encode_query_value;
+use crate::util::text::truncate;
 use container::Container;
 use entries::TESTNET_DATE;
+use responses::{MIN_PROTOCOL, Proposal, SubmitStatus};
 use settings::Settings;
 use target::{FileError, Target};
 
@@ -47,7 +47,7 @@ const MOST_GUESSES: i64 = 50;
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct SorobanLimitsArgs {
     #[command(flatten)]
-    network: GroupChoice,
+    network: GroupSelector,
     /// A file with the seed of the account that pays, in place of the root account
     #[arg(long)]
     seed_file: Option<PathBuf>,
@@ -66,7 +66,7 @@ pub(crate) enum LimitsError {
     #[error(transparent)]
     Connection(#[from] ConnectionError),
     #[error(transparent)]
-    Network(#[from] NoNetwork),
+    Network(#[from] SelectionError),
     #[error("your account needs to list and patch stellarnodes, and to exec in pods")]
     Forbidden(#[source] ApiError),
     #[error("a request failed: repeat the command")]
@@ -76,7 +76,7 @@ pub(crate) enum LimitsError {
     )]
     NoGroup,
     #[error(
-        "the network is below protocol {FIRST_PROTOCOL}: set validatorConfig.upgrades.protocolVersion, and wait for the condition Upgraded"
+        "the network is below protocol {MIN_PROTOCOL}: set validatorConfig.upgrades.protocolVersion, and wait for the condition Upgraded"
     )]
     Protocol,
     #[error("the command {program} failed in the pod {pod}: {reason}")]
@@ -139,7 +139,7 @@ impl SorobanLimitsArgs {
             writeln!(
                 out,
                 "These entries of the file are not applied: {}.",
-                cut(target.skipped.join(", "), 400)
+                truncate(target.skipped.join(", "), 400)
             )?;
         }
         let group = Group::read(&self.connection, &self.network).await?;
@@ -160,7 +160,7 @@ impl SorobanLimitsArgs {
         }
         let seed = match &self.seed_file {
             Some(file) => Seed::parse(&std::fs::read_to_string(file).map_err(LimitsError::SeedFile)?)?,
-            None => Seed::of_root(&group.network)?,
+            None => Seed::for_root_account(&group.network)?,
         };
         writeln!(
             out,
@@ -218,11 +218,11 @@ struct Group {
 }
 
 impl Group {
-    async fn read(connection: &Connection, choice: &GroupChoice) -> Result<Self, LimitsError> {
+    async fn read(connection: &Connection, choice: &GroupSelector) -> Result<Self, LimitsError> {
         let (client, namespace) = connection.open().await?;
         let nodes: Api<DeserializeGuard<CompleteNode>> = Api::namespaced(client.clone(), &namespace);
         let listed = deadline(nodes.list(&ListParams::default())).await?;
-        let name = choice.among(&network::members(&listed.items), &namespace)?;
+        let name = choice.select(&network::components(&listed.items), &namespace)?;
         let all: Vec<CompleteNode> = listed.into_iter().filter_map(|node| node.0.ok()).collect();
         let network_of = |node: &CompleteNode| Network::parse(&node.base.spec.network);
         let is_member = |node: &CompleteNode| {
@@ -249,20 +249,20 @@ impl Group {
     async fn settings(&self, target: &Target) -> Result<Settings, LimitsError> {
         let unexpected = |answer: &str| {
             self.container
-                .failed("curl", &format!("stellar-core answers {answer:?}"))
+                .command_error("curl", &format!("stellar-core answers {answer:?}"))
         };
-        let info = self.container.core("info").await?;
-        if answers::protocol(&info).ok_or_else(|| unexpected(&info))? < FIRST_PROTOCOL {
+        let info = self.container.http_command("info").await?;
+        if responses::protocol(&info).ok_or_else(|| unexpected(&info))? < MIN_PROTOCOL {
             return Err(LimitsError::Protocol);
         }
-        let answer = self.container.core("sorobaninfo").await?;
+        let answer = self.container.http_command("sorobaninfo").await?;
         Settings::parse(&answer, target).ok_or_else(|| unexpected(&answer))
     }
 
     /// Repeats an HTTP command until its answer passes. A busy stellar-core may miss one.
     async fn poll(&self, command: &str, passes: impl Fn(&str) -> bool) -> Result<(), LimitsError> {
         loop {
-            match self.container.core(command).await {
+            match self.container.http_command(command).await {
                 Ok(answer) if passes(&answer) => return Ok(()),
                 Ok(_) | Err(LimitsError::Command { .. }) => {}
                 Err(error) => return Err(error),
@@ -275,11 +275,11 @@ impl Group {
     async fn propose(&self, seed: &Seed, upgrade: &str) -> Result<String, LimitsError> {
         let Proposal { rest, key, .. } = self.begin(seed, upgrade).await?;
         for transaction in &rest {
-            while self.submit(transaction).await? != Submitted::Accepted {
+            while self.submit(transaction).await? != SubmitStatus::Accepted {
                 tokio::time::sleep(PERIOD).await;
             }
         }
-        let question = format!("dumpproposedsettings?blob={}", encoded(&key));
+        let question = format!("dumpproposedsettings?blob={}", encode_query_value(&key));
         self.poll(&question, |answer| answer.contains("ConfigSettingsEntries"))
             .await?;
         Ok(key)
@@ -301,8 +301,8 @@ impl Group {
             ]
             .concat();
             let output = self.container.run(&command, Some(seed.expose())).await?;
-            let proposal = Proposal::of(&output).ok_or(LimitsError::NoProposal)?;
-            if self.submit(&proposal.first).await? == Submitted::Accepted {
+            let proposal = Proposal::parse(&output).ok_or(LimitsError::NoProposal)?;
+            if self.submit(&proposal.first).await? == SubmitStatus::Accepted {
                 return Ok(proposal);
             }
         }
@@ -310,15 +310,15 @@ impl Group {
     }
 
     /// Waits while the account has another transaction in the next ledger.
-    async fn submit(&self, transaction: &str) -> Result<Submitted, LimitsError> {
+    async fn submit(&self, transaction: &str) -> Result<SubmitStatus, LimitsError> {
         loop {
             let answer = self
                 .container
-                .core(&format!("tx?blob={}", encoded(transaction)))
+                .http_command(&format!("tx?blob={}", encode_query_value(transaction)))
                 .await?;
-            match Submitted::of(&answer) {
-                Submitted::Later => tokio::time::sleep(PERIOD).await,
-                Submitted::Refused => return Err(LimitsError::Refused(cut(answer.trim().to_owned(), 300))),
+            match SubmitStatus::parse(&answer) {
+                SubmitStatus::TryAgainLater => tokio::time::sleep(PERIOD).await,
+                SubmitStatus::Refused => return Err(LimitsError::Refused(truncate(answer.trim().to_owned(), 300))),
                 answer => return Ok(answer),
             }
         }
@@ -329,7 +329,7 @@ impl Group {
         for server in &self.servers {
             let url = endpoint(&server.name_any(), &server.namespace().unwrap_or_default());
             let answer =
-                match answers::account_request(account).filter(|_| server.base.spec.node_type != NodeType::Horizon) {
+                match responses::account_request(account).filter(|_| server.base.spec.node_type != NodeType::Horizon) {
                     Some(request) => {
                         self.container
                             .curl(&["-H", "Content-Type: application/json", "-d", &request, &url])
@@ -338,7 +338,7 @@ impl Group {
                     None => self.container.curl(&[&format!("{url}/accounts/{account}")]).await,
                 };
             // Another server may answer, and without any the number is guessed.
-            if let Some(sequence) = answer.ok().as_deref().and_then(answers::sequence) {
+            if let Some(sequence) = answer.ok().as_deref().and_then(responses::sequence) {
                 return Ok(sequence);
             }
         }

@@ -7,7 +7,7 @@ use serde::Deserialize;
 use serde_json::Value;
 
 use super::entries::{ENTRIES, Name, ORDERED, Source, Width};
-use crate::util::text::{cut, plain};
+use crate::util::text::{plain, truncate};
 
 /// Testnet's file has some 21,000 bytes.
 const LARGEST: u64 = 1 << 20;
@@ -74,7 +74,7 @@ impl Target {
 
     fn add(&mut self, name: &str, entry: &Value) -> Result<(), FileError> {
         let Some(&(_, name, fields)) = ENTRIES.iter().find(|(_, known, _)| *known == name) else {
-            self.skipped.push(cut(plain(name), 64));
+            self.skipped.push(truncate(plain(name), 64));
             return Ok(());
         };
         for &(width, source) in fields {

@@ -2,11 +2,11 @@
 //!
 //! It reads statuses, and asks no pod. So it needs only the role `view`, and knows no more than the operator.
 
-mod guests;
 mod report;
 mod stages;
 #[cfg(test)]
 mod stages_tests;
+mod user_managed;
 
 use std::collections::BTreeSet;
 use std::io::{self, Write};
@@ -19,7 +19,7 @@ use kube::core::DeserializeGuard;
 use kube::{Api, Client, ResourceExt};
 use tokio::time::{Instant, sleep};
 
-use super::network::{Choice, NoNetwork};
+use super::network::{NetworkSelector, SelectionError};
 use super::peers::PeersCommandError;
 use crate::crd::CompleteNode;
 use crate::kubernetes::api::{ApiError, deadline};
@@ -37,7 +37,7 @@ const PERIOD: Duration = Duration::from_secs(1);
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct WaitArgs {
     #[command(flatten)]
-    network: Choice,
+    network: NetworkSelector,
     /// How long to wait; 0s looks once. For StatefulSets with the label stellar.org/join, it counts from the last pod that began or
     /// ended its slot
     #[arg(long, default_value = "15m", value_parser = duration)]
@@ -51,7 +51,7 @@ pub(crate) enum WaitError {
     #[error(transparent)]
     Connection(#[from] ConnectionError),
     #[error(transparent)]
-    Network(#[from] NoNetwork),
+    Network(#[from] SelectionError),
     #[error("your account needs to list stellarnodes, deployments and pods")]
     Forbidden(#[source] ApiError),
     #[error("this cluster does not know {}: install the operator", labels::CRD_NAME)]
@@ -73,11 +73,11 @@ impl WaitArgs {
         let began = Instant::now();
         let (client, namespace) = self.connection.open().await?;
         let mut seen = read(&client, &namespace).await?;
-        let (members, mut lists) = (seen.members(), joined_lists(&client, &namespace, out).await?);
+        let (members, mut lists) = (seen.components(), joined_lists(&client, &namespace, out).await?);
         lists.retain(|list| self.network.includes(list, &members));
-        let network = self.network.among(&members, &namespace, "StellarNode");
+        let network = self.network.select(&members, &namespace, "StellarNode");
         if !lists.is_empty() {
-            Box::pin(guests::wait(&self.connection, &lists, self.timeout, began, out)).await?;
+            Box::pin(user_managed::wait(&self.connection, &lists, self.timeout, began, out)).await?;
             let is_theirs_alone = self.network.group.is_some() && network.is_err();
             if is_theirs_alone || (seen.nodes.is_empty() && seen.unreadable.is_empty()) {
                 return Ok(ExitCode::SUCCESS);
@@ -87,12 +87,12 @@ impl WaitArgs {
         let network = network?;
         let mut report = Report::default();
         loop {
-            let (stages, elapsed) = (stages::of(&seen, &network), began.elapsed());
+            let (stages, elapsed) = (stages::for_network(&seen, &network), began.elapsed());
             let is_late = elapsed >= self.timeout;
-            out.write_all(report.news(&stages, elapsed, is_late).as_bytes())?;
-            match stages.iter().find_map(|stage| stage.waits.as_ref()) {
+            out.write_all(report.update(&stages, elapsed, is_late).as_bytes())?;
+            match stages.iter().find_map(|stage| stage.blocker.as_ref()) {
                 None => return Ok(ExitCode::SUCCESS),
-                Some(wait) if is_late => return Err(WaitError::Late(wait.why.clone())),
+                Some(wait) if is_late => return Err(WaitError::Late(wait.message.clone())),
                 Some(_) => {}
             }
             seen = self.read_again(&client, &namespace, began).await?;
@@ -115,7 +115,7 @@ impl WaitArgs {
 async fn joined_lists(client: &Client, namespace: &str, out: &mut dyn Write) -> Result<BTreeSet<String>, WaitError> {
     let sets: Api<StatefulSet> = Api::namespaced(client.clone(), namespace);
     match deadline(sets.list(&ListParams::default())).await {
-        Ok(sets) => Ok(sets.iter().filter_map(StatefulSet::joins).cloned().collect()),
+        Ok(sets) => Ok(sets.iter().filter_map(StatefulSet::joined_peer_list).cloned().collect()),
         Err(error) if error.code() == Some(403) => {
             writeln!(
                 out,
@@ -153,7 +153,7 @@ async fn read(client: &Client, name: &str) -> Result<Namespace, WaitError> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::kubernetes::played::refusing;
+    use crate::kubernetes::mock::refusing;
 
     #[tokio::test]
     async fn it_says_when_it_may_not_list_stateful_sets() {

@@ -22,10 +22,10 @@ pub(super) struct Report {
 
 impl Report {
     /// The lines to print now. The first stage that waits says why, and a later one only if it has a fault of its own.
-    pub(super) fn news(&mut self, stages: &[Stage], now: Duration, is_last: bool) -> String {
+    pub(super) fn update(&mut self, stages: &[Stage], now: Duration, is_last: bool) -> String {
         let mut lines = Vec::new();
         let mut is_first = true;
-        for Stage { goal, waits } in stages {
+        for Stage { goal, blocker: waits } in stages {
             let (done, awaited) = words(*goal);
             let Some(wait) = waits else {
                 self.silent.remove(goal);
@@ -35,9 +35,9 @@ impl Report {
             self.done.remove(goal);
             if std::mem::take(&mut is_first) || wait.is_fault {
                 let (since, said) = self.silent.entry(*goal).or_insert((now, String::new()));
-                if *said != wait.why && (is_last || now >= *since + QUIET) {
-                    (*since, *said) = (now, wait.why.clone());
-                    lines.push(format!("waiting for {awaited}: {}", plain(&wait.why)));
+                if *said != wait.message && (is_last || now >= *since + QUIET) {
+                    (*since, *said) = (now, wait.message.clone());
+                    lines.push(format!("waiting for {awaited}: {}", plain(&wait.message)));
                 }
                 let logs = wait.logs.as_ref().filter(|_| is_last || now >= *since + LONG);
                 let logs = logs.filter(|logs| self.advised.insert((*logs).clone()));
@@ -65,18 +65,18 @@ fn words(goal: Goal) -> (String, String) {
 mod tests {
     use super::*;
     use crate::commands::network::Role;
-    use crate::commands::wait::stages::Wait;
+    use crate::commands::wait::stages::Blocker;
 
     /// The validators and RPC, each with what it waits for. A fault ends with `!`.
     fn stages(whys: [&str; 2]) -> Vec<Stage> {
         let stage = |(goal, why): (Goal, &str)| {
             let (is_fault, why) = (why.ends_with('!'), why.to_owned());
-            let waits = (!why.is_empty()).then_some(Wait {
+            let waits = (!why.is_empty()).then_some(Blocker {
                 logs: None,
-                why,
+                message: why,
                 is_fault,
             });
-            Stage { goal, waits }
+            Stage { goal, blocker: waits }
         };
         let goals = [Goal::Consensus, Goal::Serves(Role::Rpc)];
         goals.into_iter().zip(whys).map(stage).collect()
@@ -95,35 +95,39 @@ mod tests {
             (41, ["", "x"], "  41 s  the validators vote\n"),
             (42, ["", ""], "  42 s  RPC serves\n  42 s  the network is usable\n"),
         ] {
-            let news = report.news(&stages(whys), Duration::from_secs(second), false);
+            let news = report.update(&stages(whys), Duration::from_secs(second), false);
             assert_eq!(news, expected, "at {second} s");
         }
     }
 
     #[test]
     fn the_last_look_says_why_at_once() {
-        let news = Report::default().news(&stages(["a", "x!"]), Duration::ZERO, true);
+        let news = Report::default().update(&stages(["a", "x!"]), Duration::ZERO, true);
         let expected = "   0 s  waiting for the validators: a\n   0 s  waiting for RPC: x!\n";
         assert_eq!(news, expected);
     }
 
     #[test]
     fn only_a_wait_that_lasts_names_a_log() {
-        let wait = Wait {
-            why: "it starts".to_owned(),
+        let wait = Blocker {
+            message: "it starts".to_owned(),
             is_fault: false,
             logs: Some("kubectl logs".to_owned()),
         };
         let stages = [Stage {
             goal: Goal::Consensus,
-            waits: Some(wait),
+            blocker: Some(wait),
         }];
         let mut report = Report::default();
-        let named = (0..400).filter(|now| report.news(&stages, Duration::from_secs(*now), false).contains("logs"));
+        let named = (0..400).filter(|now| {
+            report
+                .update(&stages, Duration::from_secs(*now), false)
+                .contains("logs")
+        });
         assert_eq!(named.collect::<Vec<_>>(), [130]);
         assert!(
             Report::default()
-                .news(&stages, Duration::ZERO, true)
+                .update(&stages, Duration::ZERO, true)
                 .contains("kubectl logs")
         );
     }

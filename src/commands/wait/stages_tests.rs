@@ -3,8 +3,8 @@
 use serde_json::{Value, json};
 
 use super::stages::{self, Goal, Namespace};
-use crate::commands::network::Chosen;
 use crate::commands::network::Role;
+use crate::commands::network::SelectedNetwork;
 use crate::labels;
 
 const RPC: Goal = Goal::Serves(Role::Rpc);
@@ -76,8 +76,8 @@ fn both(change: &Value) -> Value {
 #[test]
 fn a_network_has_the_stages_of_its_parts() {
     let goals = |change: &Value| -> Vec<Goal> {
-        let stages = stages::of(&namespace(change), &Chosen::named("dev"));
-        assert!(stages.iter().all(|stage| stage.waits.is_none()), "{stages:?}");
+        let stages = stages::for_network(&namespace(change), &SelectedNetwork::named("dev"));
+        assert!(stages.iter().all(|stage| stage.blocker.is_none()), "{stages:?}");
         stages.iter().map(|stage| stage.goal).collect()
     };
     let all = [Goal::Operator, Goal::Consensus, Goal::Protocol, RPC, FRIENDBOT];
@@ -136,9 +136,9 @@ fn the_first_stage_that_waits_says_why() {
             FRIENDBOT, true, "dev-friendbot: exceeded quota"),
     ];
     for (change, goal, is_fault, why) in cases {
-        let mut stages = stages::of(&namespace(&change), &Chosen::named("dev")).into_iter();
-        let (first, wait) = stages.find_map(|stage| Some((stage.goal, stage.waits?))).expect(why);
+        let mut stages = stages::for_network(&namespace(&change), &SelectedNetwork::named("dev")).into_iter();
+        let (first, wait) = stages.find_map(|stage| Some((stage.goal, stage.blocker?))).expect(why);
         assert_eq!((first, wait.is_fault), (goal, is_fault), "{wait:?}");
-        assert!(wait.why.contains(why), "{wait:?}");
+        assert!(wait.message.contains(why), "{wait:?}");
     }
 }

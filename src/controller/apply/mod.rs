@@ -9,7 +9,7 @@ mod status;
 use super::resources::{BuildError, Obstacle};
 use crate::kubernetes::api::ApiError;
 
-pub(super) use objects::{annotate_stateful_set, apply_object, apply_object_with, ensure};
+pub(super) use objects::{annotate_stateful_set, apply_object, apply_object_with, ensure_config_map};
 pub use status::{StatusPatcher, WrittenStatus, recorder};
 
 #[doc(hidden)]

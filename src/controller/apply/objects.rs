@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 
 use super::ApplyError;
 use crate::controller::resources;
-use crate::kubernetes::api::{as_read, deadline, merge, server_side};
+use crate::kubernetes::api::{apply_params, deadline, patch_params, preconditions_for};
 use crate::kubernetes::watched;
 use crate::labels;
 
@@ -30,7 +30,7 @@ pub(crate) async fn apply_object<K>(
 where
     K: Clone + Debug + DeserializeOwned,
 {
-    apply_object_with(api, object, &server_side(manager), read).await
+    apply_object_with(api, object, &apply_params(manager), read).await
 }
 
 /// As [`apply_object`], with these parameters: a dry run asks whether the API server would accept the object.
@@ -68,7 +68,7 @@ pub(crate) async fn annotate_stateful_set(
     patch: &Value,
 ) -> Result<(), ApplyError> {
     let api: Api<watched::StatefulSet> = Api::namespaced(client.clone(), namespace);
-    let (params, patch) = (merge(manager), Patch::Merge(patch));
+    let (params, patch) = (patch_params(manager), Patch::Merge(patch));
     match deadline(api.patch_status(name, &params, &patch)).await.map(drop) {
         Err(error) if error.code() == Some(403) => {
             deadline(api.patch_metadata(name, &params, &patch)).await?;
@@ -80,11 +80,17 @@ pub(crate) async fn annotate_stateful_set(
 
 /// Creates a ConfigMap of ours, or repairs it where it lacks what we set; writes nothing where it lacks nothing. Fails
 /// when a ConfigMap of this name is not ours, or the API server refuses.
-pub(crate) async fn ensure(api: &Api<ConfigMap>, desired: &Value) -> Result<(), ApplyError> {
+pub(crate) async fn ensure_config_map(api: &Api<ConfigMap>, desired: &Value) -> Result<(), ApplyError> {
     let name = desired["metadata"]["name"].as_str().unwrap_or_default();
     let read = deadline(api.get_opt(name)).await?;
     if resources::lacks(read.as_ref(), desired)? {
-        apply_object(api, desired, labels::MANAGER, read.as_ref().map(as_read).as_ref()).await?;
+        apply_object(
+            api,
+            desired,
+            labels::MANAGER,
+            read.as_ref().map(preconditions_for).as_ref(),
+        )
+        .await?;
     }
     Ok(())
 }

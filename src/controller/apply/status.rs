@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 
 use super::ApplyError;
 use crate::crd::{AddedStatus, StellarNode, StellarNodeStatus};
-use crate::kubernetes::api::{deadline, server_side};
+use crate::kubernetes::api::{apply_params, deadline};
 use crate::kubernetes::watched;
 use crate::labels;
 
@@ -75,7 +75,7 @@ impl StatusPatcher {
     }
 
     /// The same, and the answer has every field of the status.
-    pub(crate) async fn complete_part(
+    pub(crate) async fn patch_discovery_status(
         &self,
         node: &ObjectMeta,
         part: &Value,
@@ -88,7 +88,7 @@ impl StatusPatcher {
     }
 
     /// Gives up all fields of a manager. The API server removes those that no other manager has.
-    pub(crate) async fn release(&self, node: &ObjectMeta, manager: &str) -> Result<WrittenStatus, ApplyError> {
+    pub(crate) async fn release_fields(&self, node: &ObjectMeta, manager: &str) -> Result<WrittenStatus, ApplyError> {
         self.patch(node, manager, None, None).await
     }
 
@@ -116,7 +116,7 @@ impl StatusPatcher {
         if let Some(seen) = seen {
             body["metadata"]["resourceVersion"] = json!(seen);
         }
-        let answer = deadline(api.patch_status(name, &server_side(manager), &Patch::Apply(&body))).await?;
+        let answer = deadline(api.patch_status(name, &apply_params(manager), &Patch::Apply(&body))).await?;
         Ok(answer)
     }
 }

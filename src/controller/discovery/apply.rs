@@ -17,8 +17,7 @@ use serde::Serialize;
 use serde_json::{Value, json};
 
 use super::decide::{ListRemoval, ListWrite, Plan, RecordWrite};
-use crate::controller::apply::{ApplyError, annotate_stateful_set, apply_object_with, ensure};
-use crate::controller::guests::{Change, GuestWrite};
+use crate::controller::apply::{ApplyError, annotate_stateful_set, apply_object_with, ensure_config_map};
 use crate::controller::model::node::Node;
 use crate::controller::model::rollout::RolloutRecord;
 use crate::controller::model::snapshot::{
@@ -26,11 +25,12 @@ use crate::controller::model::snapshot::{
 };
 use crate::controller::model::template::{self, wanted};
 use crate::controller::peering::budgets::BudgetStep;
-use crate::controller::recovery::{REMINDER, StartPermit};
+use crate::controller::recovery::{IssuedPermit, REMINDER_INTERVAL};
 use crate::controller::resources::{self, BuildSettings};
 use crate::controller::rollout::plan::PlannedSlots;
+use crate::controller::user_managed::{Change, UserManagedWrite};
 use crate::crd::StellarNode;
-use crate::kubernetes::api::{created_by, deadline, merge, only_uid, server_side};
+use crate::kubernetes::api::{apply_params, create_params, deadline, delete_params_for_uid, patch_params};
 use crate::labels;
 
 /// JSON in an annotation; `null` clears it.
@@ -77,7 +77,7 @@ pub async fn list(
             "metadata": { "name": write.id.name, "labels": labels, "annotations": annotations },
             "data": write.data,
         }))?;
-        deadline(api.create(&created_by(labels::MANAGER), &object)).await?;
+        deadline(api.create(&create_params(labels::MANAGER), &object)).await?;
         return Ok(());
     };
     if seen.list.is_none() && seen.data.is_empty() {
@@ -99,7 +99,7 @@ pub async fn list(
         "binaryData": null,
     });
     // The answer is the metadata alone: the data may be large.
-    deadline(api.patch_metadata(&write.id.name, &merge(labels::MANAGER), &Patch::Merge(&patch))).await?;
+    deadline(api.patch_metadata(&write.id.name, &patch_params(labels::MANAGER), &Patch::Merge(&patch))).await?;
     Ok(())
 }
 
@@ -119,7 +119,7 @@ async fn whole_list(
     ];
     steps.extend(own.as_object().into_iter().flatten().map(label));
     let patch: Patch<()> = Patch::Json(serde_json::from_value(Value::Array(steps))?);
-    deadline(api.patch_metadata(&write.id.name, &merge(labels::MANAGER), &patch)).await?;
+    deadline(api.patch_metadata(&write.id.name, &patch_params(labels::MANAGER), &patch)).await?;
     Ok(())
 }
 
@@ -130,24 +130,24 @@ pub async fn settings(client: &Client, id: &ListId, seen: &PublishedList, settin
         "resourceVersion": seen.resource_version,
         "annotations": { labels::SETTINGS: settings },
     } });
-    deadline(api.patch_metadata(&id.name, &merge(labels::MANAGER), &Patch::Merge(&patch))).await?;
+    deadline(api.patch_metadata(&id.name, &patch_params(labels::MANAGER), &Patch::Merge(&patch))).await?;
     Ok(())
 }
 
 /// Removes the list of a group that is gone.
 pub async fn remove_list(client: &Client, removal: &ListRemoval) -> Result<(), ApplyError> {
     let api: Api<ConfigMap> = Api::namespaced(client.clone(), &removal.id.namespace);
-    deadline(api.delete(&removal.id.name, &only_uid(&removal.uid))).await?;
+    deadline(api.delete(&removal.id.name, &delete_params_for_uid(&removal.uid))).await?;
     Ok(())
 }
 
 /// Writes or removes the PodDisruptionBudget of a group.
 pub async fn budget(client: &Client, step: &BudgetStep) -> Result<(), ApplyError> {
-    budget_of(client, step, resources::disruption_budget).await
+    write_budget_with(client, step, resources::disruption_budget).await
 }
 
 /// The same, with what builds the budget from its name and its evictions.
-pub(super) async fn budget_of(
+pub(super) async fn write_budget_with(
     client: &Client,
     step: &BudgetStep,
     build: impl Fn(&str, u32) -> Value,
@@ -169,15 +169,15 @@ pub(super) async fn budget_of(
                 // The same for the label that guests lack.
                 let selector = &mut body["spec"]["selector"]["matchLabels"];
                 selector[labels::NAME] = selector[labels::NAME].take();
-                deadline(api.patch(&id.name, &merge(labels::MANAGER), &Patch::Merge(&body))).await?;
+                deadline(api.patch(&id.name, &patch_params(labels::MANAGER), &Patch::Merge(&body))).await?;
             } else {
                 let object = serde_json::from_value(body)?;
-                deadline(api.create(&created_by(labels::MANAGER), &object)).await?;
+                deadline(api.create(&create_params(labels::MANAGER), &object)).await?;
             }
         }
         BudgetStep::Remove { id, uid } => {
             let api: Api<PodDisruptionBudget> = Api::namespaced(client.clone(), &id.namespace);
-            deadline(api.delete(&id.name, &only_uid(uid))).await?;
+            deadline(api.delete(&id.name, &delete_params_for_uid(uid))).await?;
         }
     }
     Ok(())
@@ -193,11 +193,11 @@ pub async fn slots(
     seen: Option<&SlotLease>,
     planned: &PlannedSlots,
 ) -> Result<(), ApplyError> {
-    slots_with_record(client, own_namespace, network, seen, planned, None).await
+    write_slots_with_record(client, own_namespace, network, seen, planned, None).await
 }
 
 /// The same, with the record of its rollouts. Without one, the stored record stays.
-pub(super) async fn slots_with_record(
+pub(super) async fn write_slots_with_record(
     client: &Client,
     own_namespace: &str,
     network: &str,
@@ -208,19 +208,19 @@ pub(super) async fn slots_with_record(
     let api: Api<Lease> = Api::namespaced(client.clone(), own_namespace);
     let (name, body) = (
         labels::slots_lease_name(network),
-        lease(network, seen, planned, record)?,
+        lease_body(network, seen, planned, record)?,
     );
     if seen.is_some() {
-        deadline(api.patch(&name, &merge(labels::MANAGER_ROLLOUT), &Patch::Merge(&body))).await?;
+        deadline(api.patch(&name, &patch_params(labels::MANAGER_ROLLOUT), &Patch::Merge(&body))).await?;
     } else {
         let object: Lease = serde_json::from_value(body)?;
-        deadline(api.create(&created_by(labels::MANAGER_ROLLOUT), &object)).await?;
+        deadline(api.create(&create_params(labels::MANAGER_ROLLOUT), &object)).await?;
     }
     Ok(())
 }
 
 /// A new Lease, or the merge patch for the one that was seen.
-pub(crate) fn lease(
+pub(crate) fn lease_body(
     network: &str,
     seen: Option<&SlotLease>,
     planned: &PlannedSlots,
@@ -265,7 +265,7 @@ pub(crate) fn lease(
 pub async fn restart(client: &Client, snapshot: &Snapshot, plan: &Plan, slot: &Slot) -> Result<(), ApplyError> {
     let (name, patch) = (&workload_of(snapshot, slot)?.name, restart_patch(snapshot, plan, slot)?);
     let api: Api<StatefulSet> = Api::namespaced(client.clone(), &slot.node.namespace);
-    deadline(api.patch(name, &merge(labels::MANAGER_ROLLOUT), &Patch::Merge(&patch))).await?;
+    deadline(api.patch(name, &patch_params(labels::MANAGER_ROLLOUT), &Patch::Merge(&patch))).await?;
     Ok(())
 }
 
@@ -279,7 +279,7 @@ pub(crate) fn restart_patch(snapshot: &Snapshot, plan: &Plan, slot: &Slot) -> Re
         pod_uid: slot.pod_uid.clone(),
     };
     let mut annotations = json!({ labels::RESTARTS: slot.since.to_string() });
-    if let Some(volume) = plan.recovery.stragglers.get(&slot.node) {
+    if let Some(volume) = plan.recovery.lagging.get(&slot.node) {
         annotations[labels::VOLUME] = json!(volume);
     }
     Ok(json!({
@@ -292,14 +292,14 @@ pub(crate) fn restart_patch(snapshot: &Snapshot, plan: &Plan, slot: &Slot) -> Re
 }
 
 /// Patches the StatefulSet or the pod of a guest.
-pub(super) async fn guest(client: &Client, write: &GuestWrite) -> Result<(), ApplyError> {
-    let GuestWrite {
+pub(super) async fn patch_user_managed(client: &Client, write: &UserManagedWrite) -> Result<(), ApplyError> {
+    let UserManagedWrite {
         node,
         change,
         object,
         patch,
     } = write;
-    let (namespace, params) = (&node.namespace, merge(labels::MANAGER_ROLLOUT));
+    let (namespace, params) = (&node.namespace, patch_params(labels::MANAGER_ROLLOUT));
     let pods: Api<Pod> = Api::namespaced(client.clone(), namespace);
     match change {
         Change::Records => annotate_stateful_set(client, namespace, object, labels::MANAGER_ROLLOUT, patch).await?,
@@ -368,7 +368,7 @@ pub async fn template(
     node: &StellarNode,
     settings: &BuildSettings,
 ) -> Result<(), ApplyError> {
-    roll_out(client, snapshot, slot, Node::released(node), settings).await
+    roll_out(client, snapshot, slot, Node::from_base(node), settings).await
 }
 
 /// Applies the template of a node's spec, with another name for its volume or the stored one.
@@ -385,7 +385,7 @@ async fn apply_template(
     let mut objects = resources::build_validator(node, settings)?;
     resources::keep_what_never_changes(&mut objects.stateful_set, stored);
     if let Some(volume) = volume {
-        resources::name_volume(&mut objects.stateful_set, volume);
+        resources::set_volume_name(&mut objects.stateful_set, volume);
     }
     // This never stops a validator: one that is suspended restarts here only while its quorum set needs it.
     objects.stateful_set["spec"]["replicas"] = json!(objects.replicas.max(workload.replicas.min(1)));
@@ -396,13 +396,13 @@ async fn apply_template(
     let write = async |dry_run: bool| {
         let params = PatchParams {
             dry_run,
-            ..server_side(labels::MANAGER)
+            ..apply_params(labels::MANAGER)
         };
         apply_object_with(&api, &objects.stateful_set, &params, Some(&seen)).await
     };
     write(true).await?;
     let config_maps = Api::namespaced(client.clone(), namespace);
-    ensure(&config_maps, &objects.config_map).await?;
+    ensure_config_map(&config_maps, &objects.config_map).await?;
     write(false).await
 }
 
@@ -426,7 +426,7 @@ pub(super) async fn stop_for_inspection(
     if !is_unchanged || validator.spec_hash != Some(wanted(node.base, &node.spec_hash(), Some(&stored))) {
         return Err(ApplyError::Outdated);
     }
-    let is_applied = resources::volume_of(&stored).unwrap_or_default() == volume
+    let is_applied = resources::stored_volume_name(&stored).unwrap_or_default() == volume
         && template::of_stored(&stored) == validator.spec_hash;
     if !is_applied {
         apply_template(client, workload, &stored, node, Some(volume), settings).await?;
@@ -440,14 +440,14 @@ pub(super) async fn stop_for_inspection(
 }
 
 /// Changes a pod, so that its kubelet looks at its order again. Within one period that is no further change.
-pub(super) async fn remind(
+pub(super) async fn remind_pod(
     client: &Client,
     namespace: &str,
     pod: &snapshot::Pod,
     now: Timestamp,
 ) -> Result<(), ApplyError> {
-    let period = now.as_second().unsigned_abs() / REMINDER.as_secs();
-    annotate(
+    let period = now.as_second().unsigned_abs() / REMINDER_INTERVAL.as_secs();
+    annotate_pod(
         client,
         namespace,
         pod,
@@ -457,16 +457,20 @@ pub(super) async fn remind(
 }
 
 /// Writes an order on a waiting pod.
-pub(super) async fn order(client: &Client, pod: &snapshot::Pod, permit: &StartPermit) -> Result<(), ApplyError> {
+pub(super) async fn write_start_permit(
+    client: &Client,
+    pod: &snapshot::Pod,
+    permit: &IssuedPermit,
+) -> Result<(), ApplyError> {
     let annotations = json!({
-        labels::START: annotation(Some(&permit.order))?,
+        labels::START: annotation(Some(&permit.permit))?,
         labels::START_PEERS: annotation(permit.peers.as_ref())?,
     });
-    annotate(client, &permit.node.namespace, pod, annotations).await
+    annotate_pod(client, &permit.node.namespace, pod, annotations).await
 }
 
 /// Changes annotations of the pod that was seen.
-pub(super) async fn annotate(
+pub(super) async fn annotate_pod(
     client: &Client,
     namespace: &str,
     pod: &snapshot::Pod,
@@ -475,7 +479,7 @@ pub(super) async fn annotate(
     let api: Api<Pod> = Api::namespaced(client.clone(), namespace);
     let mut patch = json!({ "metadata": { "resourceVersion": pod.resource_version } });
     patch["metadata"]["annotations"] = annotations;
-    deadline(api.patch_metadata(&pod.name, &merge(labels::MANAGER_ROLLOUT), &Patch::Merge(&patch))).await?;
+    deadline(api.patch_metadata(&pod.name, &patch_params(labels::MANAGER_ROLLOUT), &Patch::Merge(&patch))).await?;
     Ok(())
 }
 
@@ -488,7 +492,7 @@ pub async fn delete_pod(
     resource_version: &str,
 ) -> Result<(), ApplyError> {
     let api: Api<Pod> = Api::namespaced(client.clone(), namespace);
-    let mut params = only_uid(uid);
+    let mut params = delete_params_for_uid(uid);
     if let Some(preconditions) = &mut params.preconditions {
         preconditions.resource_version = Some(resource_version.to_owned());
     }

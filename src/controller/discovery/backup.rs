@@ -1,20 +1,20 @@
 //! Decides `status.backup`, `status.restore` and the condition `BackupCurrent`. Pure.
 
+use crate::controller::model::problems::{Problem, ProblemReason};
 use crate::controller::model::snapshot::Validator;
-use crate::controller::model::troubles::{Trouble, TroubleReason};
 use crate::controller::observe::observed::Observed;
 use crate::core_config::pod_paths::{BUCKET_DIR, HISTORY_DIR};
 use crate::crd::{BackupStatus, RestoreStatus};
 use crate::labels;
-use crate::ledger::backup::{Obstacle, Progress, STALE_AFTER};
+use crate::ledger::backup::{Progress, STALE_AFTER, UploadError};
 use crate::peers::NodeId;
 
 const NEW_PATH: &str = "give all validators a new path in validatorConfig.history.backup.url";
 
-pub(super) fn status(validator: &Validator, observed: &Observed) -> Option<BackupStatus> {
-    let Some(answer) = observed.checkups.get(&validator.pod.as_ref()?.uid) else {
+pub(super) fn backup_status(validator: &Validator, observed: &Observed) -> Option<BackupStatus> {
+    let Some(answer) = observed.diagnostics.get(&validator.pod.as_ref()?.uid) else {
         // A new leader has not asked yet.
-        return observed.roster.of(&validator.id).volume.backup;
+        return observed.roster.get(&validator.id).volume.backup_status;
     };
     let Progress {
         ledger,
@@ -29,8 +29,8 @@ pub(super) fn status(validator: &Validator, observed: &Observed) -> Option<Backu
     })
 }
 
-pub(super) fn restore(validator: &Validator, observed: &Observed) -> Option<RestoreStatus> {
-    let answer = observed.checkups.get(&validator.pod.as_ref()?.uid)?.as_ref()?;
+pub(super) fn restore_status(validator: &Validator, observed: &Observed) -> Option<RestoreStatus> {
+    let answer = observed.diagnostics.get(&validator.pod.as_ref()?.uid)?.as_ref()?;
     let Progress { fetched, replayed, .. } = answer.backup?;
     (fetched.is_some() || replayed.is_some()).then_some(RestoreStatus {
         fetched_bytes: fetched.and_then(|bytes| bytes.try_into().ok()),
@@ -38,21 +38,21 @@ pub(super) fn restore(validator: &Validator, observed: &Observed) -> Option<Rest
     })
 }
 
-pub(super) fn trouble(node: &NodeId, progress: Progress) -> Option<Trouble> {
+pub(super) fn find_problem(node: &NodeId, progress: Progress) -> Option<Problem> {
     let culprit = progress.culprit.map(String::from).unwrap_or_default();
     let remedy = match progress.obstacle {
-        Some(Obstacle::Foreign) => {
+        Some(UploadError::Foreign) => {
             let message = format!("the backup holds another history, so nothing is copied: {NEW_PATH}");
-            return Some(Trouble::new(TroubleReason::ForeignBackup, &message));
+            return Some(Problem::new(ProblemReason::ForeignBackup, &message));
         }
-        Some(Obstacle::Misconfigured) => {
+        Some(UploadError::Misconfigured) => {
             let message = format!(
                 "key {culprit} of the backup's Secret is invalid, so nothing is copied: correct it as the log of container \
                  history says, and run `stellar-operator restart --all`"
             );
-            return Some(Trouble::new(TroubleReason::BackupMisconfigured, &message));
+            return Some(Problem::new(ProblemReason::BackupMisconfigured, &message));
         }
-        Some(Obstacle::Damaged) => {
+        Some(UploadError::Damaged) => {
             let (effect, repair) = match progress.fetched {
                 Some(_) => ("the restore goes on once it is repaired", None),
                 None => ("in this validator's archive", packing_command(node, &culprit)),
@@ -64,18 +64,18 @@ pub(super) fn trouble(node: &NodeId, progress: Progress) -> Option<Trouble> {
             let message = format!(
                 "{culprit} is missing or damaged in the backup, and {effect}. {advice}; see docs/backup.md, \"A damaged file\""
             );
-            return Some(Trouble::new(TroubleReason::BackupDamaged, &message));
+            return Some(Problem::new(ProblemReason::BackupDamaged, &message));
         }
         _ if !progress.is_stale => return None,
-        Some(Obstacle::Gap) => &format!("its archive lacks the next checkpoint. If all say so, {NEW_PATH}"),
-        Some(Obstacle::Failure) => "the log of container history says why",
+        Some(UploadError::Gap) => &format!("its archive lacks the next checkpoint. If all say so, {NEW_PATH}"),
+        Some(UploadError::Failure) => "the log of container history says why",
         None => "unless status.backup.ledger rises, check that its stellar-core closes ledgers and publishes them",
     };
     let message = format!(
         "the backup lacks the ledgers of the last {} minutes or more: {remedy}",
         STALE_AFTER.as_secs() / 60
     );
-    Some(Trouble::new(TroubleReason::BackupStale, &message))
+    Some(Problem::new(ProblemReason::BackupStale, &message))
 }
 
 /// stellar-core keeps each current bucket unpacked, and never publishes one again (`StateSnapshot.cpp`).
@@ -104,8 +104,8 @@ mod tests {
     use crate::ledger::from_text;
 
     /// For a node with the longest names.
-    fn trouble(progress: Progress) -> Option<Trouble> {
-        super::trouble(&NodeId::new("n".repeat(63), "a".repeat(63)), progress)
+    fn trouble(progress: Progress) -> Option<Problem> {
+        super::find_problem(&NodeId::new("n".repeat(63), "a".repeat(63)), progress)
     }
 
     #[test]
@@ -138,11 +138,11 @@ mod tests {
             (r#"{"obstacle":"failure"}"#, None),
             (
                 r#"{"obstacle":"ofALaterRelease","isStale":true}"#,
-                Some(TroubleReason::BackupStale),
+                Some(ProblemReason::BackupStale),
             ),
-            (r#"{"isStale":true}"#, Some(TroubleReason::BackupStale)),
-            (r#"{"obstacle":"damaged"}"#, Some(TroubleReason::BackupDamaged)),
-            (r#"{"obstacle":"foreign"}"#, Some(TroubleReason::ForeignBackup)),
+            (r#"{"isStale":true}"#, Some(ProblemReason::BackupStale)),
+            (r#"{"obstacle":"damaged"}"#, Some(ProblemReason::BackupDamaged)),
+            (r#"{"obstacle":"foreign"}"#, Some(ProblemReason::ForeignBackup)),
         ] {
             assert_eq!(
                 trouble(from_text(answer).unwrap()).map(|found| found.reason),
@@ -156,20 +156,26 @@ mod tests {
     fn the_status_outlasts_a_leader_and_claims_no_more_than_the_pod() {
         let validator = member("a", "10.0.0.1");
         let mut observed = Observed::new(snapshot(Vec::new()), Roster::default());
-        observed.roster.of_mut(&validator.id).volume.backup = Some(BackupStatus {
+        observed.roster.get_mut(&validator.id).volume.backup_status = Some(BackupStatus {
             ledger: 63,
             ..BackupStatus::default()
         });
-        assert_eq!(status(&validator, &observed).map(|status| status.ledger), Some(63));
+        assert_eq!(
+            backup_status(&validator, &observed).map(|status| status.ledger),
+            Some(63)
+        );
         for (answer, expected) in [
             (r#"{"backup":{"ledger":127}}"#, Some(127)),
             (r#"{"backup":{}}"#, None),
             ("", None),
         ] {
             observed
-                .checkups
+                .diagnostics
                 .insert(validator.pod.clone().unwrap().uid, from_text(answer));
-            assert_eq!(status(&validator, &observed).map(|status| status.ledger), expected);
+            assert_eq!(
+                backup_status(&validator, &observed).map(|status| status.ledger),
+                expected
+            );
         }
     }
 
@@ -191,10 +197,10 @@ mod tests {
             (r#"{"backup":{"ledger":127}}"#, "null"),
         ] {
             observed
-                .checkups
+                .diagnostics
                 .insert(validator.pod.clone().unwrap().uid, from_text(answer));
             assert_eq!(
-                serde_json::to_string(&restore(&validator, &observed)).unwrap(),
+                serde_json::to_string(&restore_status(&validator, &observed)).unwrap(),
                 expected
             );
         }

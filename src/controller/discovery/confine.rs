@@ -11,11 +11,11 @@ use crate::controller::peering::budgets::BudgetStep;
 use crate::controller::upgrades::UpgradePlan;
 use crate::peers::NodeId;
 
-pub(super) fn leave_out(plan: &mut Plan, snapshot: &Snapshot, awaited: &BTreeSet<String>) {
+pub(super) fn exclude_unsynced_namespaces(plan: &mut Plan, snapshot: &Snapshot, awaited: &BTreeSet<String>) {
     if awaited.is_empty() {
         return;
     }
-    let held = snapshot.joined_with(awaited.clone());
+    let held = snapshot.with_joined_namespaces(awaited.clone());
     let is_free = |node: &NodeId| !held.contains(&node.namespace);
     // Without `..`, so that a new field does not compile until it is confined.
     let Plan {
@@ -26,10 +26,10 @@ pub(super) fn leave_out(plan: &mut Plan, snapshot: &Snapshot, awaited: &BTreeSet
         slots,
         rollout,
         recovery,
-        guests,
+        user_managed: guests,
         upgrades,
         reports,
-        troubles: _,
+        problems: _,
         views: _,
         // The reports and the budgets carry these two.
         organisations: _,
@@ -62,11 +62,11 @@ pub(super) fn leave_out(plan: &mut Plan, snapshot: &Snapshot, awaited: &BTreeSet
     rollout.vetoes.retain(|write| is_free(&write.node));
     guests.writes.retain(|write| is_free(&write.node));
     guests.statuses.retain(|node, _| is_free(node));
-    recovery.orders.retain(|order| is_free(&order.node));
+    recovery.permits.retain(|order| is_free(&order.node));
     recovery.stops.retain(|stop| is_free(&stop.node));
     recovery.reminders.retain(is_free);
     recovery.statuses.retain(|node, _| is_free(node));
-    recovery.notes.retain(|node, _| is_free(node));
+    recovery.conditions.retain(|node, _| is_free(node));
     parameters.retain(|(node, _)| is_free(node));
     statuses.retain(|node, _| is_free(node));
     reminders.retain(is_free);
@@ -97,7 +97,7 @@ mod tests {
         let mut plan = decide(&snapshot, &Options::default());
         assert_eq!((plan.lists.len(), plan.slots.len()), (3, 1));
         snapshot.slots.insert("any".to_owned(), lease);
-        leave_out(&mut plan, &snapshot, &["awaited".to_owned()].into());
+        exclude_unsynced_namespaces(&mut plan, &snapshot, &["awaited".to_owned()].into());
         let lists = plan.lists.iter().map(|write| &write.id.namespace);
         let reports = plan.reports.keys().map(|node| &node.namespace);
         assert_eq!(lists.chain(reports).collect::<Vec<_>>(), ["free", "free"]);

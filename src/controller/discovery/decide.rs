@@ -10,28 +10,27 @@ use std::sync::Arc;
 use ahash::AHashMap;
 use jiff::Timestamp;
 
-use super::rollouts::Rollouts;
+use super::rollouts::RolloutPlanner;
 use super::voting::{self, QuorumHolds};
-use super::{backup, confine, group_metrics, probing, servers, shared_seeds, starting, troubles};
-use crate::controller::guests::{self, Decided, GuestPlan};
-use crate::controller::model::budget::Expected;
+use super::{backup, confine, group_metrics, horizon_rpc, probing, problems, shared_seeds, starting};
+use crate::controller::model::budget::ExpectedPods;
 use crate::controller::model::conditions::{PeersReady, PodBlocked};
-use crate::controller::model::ledger_note::LedgerReason;
+use crate::controller::model::ledger_condition::LedgerReason;
 use crate::controller::model::options::Options;
+use crate::controller::model::problems::Problem;
 use crate::controller::model::published_settings::PublishedSettings;
 use crate::controller::model::roster::Roster;
 use crate::controller::model::snapshot::{AssumedLoad, ListId, MemberRecord, PublishedList, Snapshot, Validator};
 use crate::controller::model::times;
-use crate::controller::model::troubles::Trouble;
 use crate::controller::observe::observed::Observed;
 use crate::controller::organisation::OrganisationPlan;
 use crate::controller::peering::budgets::BudgetStep;
+use crate::controller::peering::departing::{self, DepartingValidators};
 use crate::controller::peering::first_quorum;
 use crate::controller::peering::groups::{self, Group};
-use crate::controller::peering::leavers::{self, Leavers};
 use crate::controller::peering::lists::ListAction;
-use crate::controller::peering::quorum::{Generator, Hold, Made, changes_until};
-use crate::controller::peering::tally::is_in;
+use crate::controller::peering::quorum::{Blocker, GeneratedSet, Generator, change_window_end};
+use crate::controller::peering::tally::is_in_set;
 use crate::controller::recovery::{self, Input, Recovery, restarts};
 use crate::controller::resources;
 use crate::controller::rollout::gate::Gate;
@@ -39,13 +38,14 @@ use crate::controller::rollout::needs::{self, Need};
 use crate::controller::rollout::older_sets;
 use crate::controller::rollout::plan::{RolloutPlan, SlotPlan};
 use crate::controller::status::peers::{self, PeersReport};
-use crate::controller::status::readiness::is_of_its_spec;
+use crate::controller::status::readiness::pod_matches_spec;
 use crate::controller::status::report::Report;
 use crate::controller::upgrades::{self, UpgradePlan};
+use crate::controller::user_managed::{self, GroupDecisions, UserManagedPlan};
 use crate::crd::{AddedStatus, Network};
 use crate::metrics::GroupMetrics;
 use crate::peers::{NodeId, View, Views};
-use crate::util::retry::RETRY;
+use crate::util::retry::INITIAL_RETRY_DELAY;
 
 pub use crate::released::decide;
 
@@ -64,11 +64,11 @@ pub struct Plan {
     /// The views of the members of each list.
     pub(super) views: BTreeMap<ListId, Arc<Views>>,
     pub(crate) recovery: Recovery,
-    pub(crate) guests: GuestPlan,
+    pub(crate) user_managed: UserManagedPlan,
     pub(crate) upgrades: UpgradePlan,
     pub(crate) organisations: OrganisationPlan,
     /// They are written with `reports`.
-    pub(crate) troubles: BTreeMap<NodeId, Vec<Trouble>>,
+    pub(crate) problems: BTreeMap<NodeId, Vec<Problem>>,
     pub reports: BTreeMap<NodeId, PeersReport>,
     pub group_metrics: Vec<GroupMetrics>,
     /// When something may change without an event.
@@ -119,55 +119,59 @@ pub fn make_plan(observed: &Observed, options: &Options) -> Plan {
         volumes: _,
         consumers: _,
         strict_budgets: _,
-        guest_budgets: _,
+        user_managed_budgets: _,
         rollouts: _,
-        hearings: _,
+        quorum_reports: _,
         programs,
         probes,
         shared_keys,
-        servers,
-        examined: _,
-        checkups,
-        awaited,
+        consumer_pods: servers,
+        consumers_to_diagnose: _,
+        diagnostics: checkups,
+        unsynced_namespaces: awaited,
         spacing: _,
     } = observed;
     let (mut plan, decided, quorum_holds) = plan_groups(observed, options);
     plan.upgrades = upgrades::plan(snapshot, roster, programs);
     shared_seeds::report(shared_keys, snapshot, &mut plan.reports, &mut plan.group_metrics);
-    let starts = starting::find(observed.all_examined(), checkups);
+    let starts = starting::find(observed.nodes_to_diagnose(), checkups);
     starting::report(&starts, &mut plan.reports);
     if let Some(probes) = probes {
         probing::report(probes, snapshot, &mut plan);
     }
-    servers::report(servers, &mut plan);
-    plan.troubles = troubles::find(observed.all_examined(), checkups);
+    horizon_rpc::report(servers, &mut plan);
+    plan.problems = problems::find(observed.nodes_to_diagnose(), checkups);
     voting::explain(
-        &plan.troubles,
-        &plan.recovery.notes,
+        &plan.problems,
+        &plan.recovery.conditions,
         &quorum_holds,
         &starts,
         &mut plan.reports,
     );
-    plan.guests = guests::plan(observed, options, decided, &mut plan.reports);
-    plan.wake = plan.wake.into_iter().chain(plan.guests.wake).min();
-    confine::leave_out(&mut plan, snapshot, awaited);
+    plan.user_managed = user_managed::plan(observed, options, decided, &mut plan.reports);
+    plan.wake = plan.wake.into_iter().chain(plan.user_managed.wake).min();
+    confine::exclude_unsynced_namespaces(&mut plan, snapshot, awaited);
     if !plan.upgrades.parameters.is_empty() || !plan.upgrades.reminders.is_empty() {
         // No event tells whether a pod has read its parameters.
-        plan.wake = plan.wake.into_iter().chain([times::later(snapshot.now, RETRY)]).min();
+        plan.wake = plan
+            .wake
+            .into_iter()
+            .chain([times::later(snapshot.now, INITIAL_RETRY_DELAY)])
+            .min();
     }
     plan
 }
 
 /// The namespaces whose volume claims [`make_plan`] needs.
-pub(crate) fn claim_namespaces<'a>(observed: &'a Observed, options: &Options) -> BTreeSet<&'a str> {
-    let mut namespaces = first_quorum::namespaces(&observed.snapshot);
-    namespaces.extend(recovery::namespaces(&observed.snapshot, &observed.roster));
+pub(crate) fn pvc_namespaces<'a>(observed: &'a Observed, options: &Options) -> BTreeSet<&'a str> {
+    let mut namespaces = first_quorum::pvc_namespaces(&observed.snapshot);
+    namespaces.extend(recovery::pvc_namespaces(&observed.snapshot, &observed.roster));
     namespaces.extend(older_sets::namespaces(&observed.snapshot, options));
     namespaces
 }
 
 /// Plans the lists, ledgers, quorum sets and restarts of all groups.
-fn plan_groups(observed: &Observed, options: &Options) -> (Plan, Decided, QuorumHolds) {
+fn plan_groups(observed: &Observed, options: &Options) -> (Plan, GroupDecisions, QuorumHolds) {
     let Observed {
         snapshot,
         roster,
@@ -175,14 +179,14 @@ fn plan_groups(observed: &Observed, options: &Options) -> (Plan, Decided, Quorum
         consumers,
         ..
     } = observed;
-    let leavers = Leavers::of(snapshot, roster);
+    let leavers = DepartingValidators::new(snapshot, roster);
     let snapshot = &*leavers.still_running_in(snapshot);
     let groups = groups::form_with(snapshot, roster, options);
     let mut plan = Plan::default();
     let mut needs: BTreeMap<NodeId, Vec<Need>> = BTreeMap::new();
     for group in &groups {
-        needs.extend(needs::of_nodes(snapshot, roster, options, group));
-        guests::restarts::add(snapshot, roster, options, group, &mut needs);
+        needs.extend(needs::for_stellar_nodes(snapshot, roster, options, group));
+        user_managed::restarts::add_template_needs(snapshot, roster, options, group, &mut needs);
         plan.records.extend(records(snapshot, roster, options, group));
         if let ListAction::Write { data, repair } = &group.action {
             plan.lists.push(ListWrite {
@@ -197,10 +201,14 @@ fn plan_groups(observed: &Observed, options: &Options) -> (Plan, Decided, Quorum
     }
     let of_guests = plan
         .records
-        .extract_if(.., |write| roster.of(&write.node).guest.is_some());
+        .extract_if(.., |write| roster.get(&write.node).user_managed.is_some());
     let members = of_guests.map(|write| (write.node, write.member)).collect();
     let gate = Gate::new(observed, snapshot, options, &groups);
-    needs.extend(guests::restarts::of_pods(snapshot, options, &gate.guests));
+    needs.extend(user_managed::restarts::pod_replacement_needs(
+        snapshot,
+        options,
+        &gate.user_managed,
+    ));
     let input = Input {
         snapshot,
         roster,
@@ -218,7 +226,7 @@ fn plan_groups(observed: &Observed, options: &Options) -> (Plan, Decided, Quorum
             uid: list.uid.clone(),
         })
         .collect();
-    let rollouts = Rollouts {
+    let rollouts = RolloutPlanner {
         gate: &gate,
         observed,
         snapshot,
@@ -230,7 +238,7 @@ fn plan_groups(observed: &Observed, options: &Options) -> (Plan, Decided, Quorum
     let mut reports = Vec::with_capacity(snapshot.validators.len());
     for group in &groups {
         let metrics = group_metrics::of_group(snapshot, group, &needs, &plan.slots, &gate.quorums);
-        reports.extend(peers::with_holds(
+        reports.extend(peers::group_reports(
             snapshot,
             options,
             group,
@@ -248,7 +256,7 @@ fn plan_groups(observed: &Observed, options: &Options) -> (Plan, Decided, Quorum
     for group in &groups {
         report_quorum(
             group,
-            generator.next(group).as_ref(),
+            generator.generate(group).as_ref(),
             &leavers,
             &mut plan.reports,
             &mut quorum_holds,
@@ -257,15 +265,23 @@ fn plan_groups(observed: &Observed, options: &Options) -> (Plan, Decided, Quorum
     report_followers(&recovery, observed, &mut plan.reports);
     plan.recovery = recovery;
     plan.wake = wake(snapshot, options, &groups, &plan);
-    let turns = guests::turns::plan(snapshot, options, &gate.guests, &needs, &plan.rollout);
+    let turns = user_managed::restart_status::plan(snapshot, options, &gate.user_managed, &needs, &plan.rollout);
     plan.organisations = gate.into_organisation_plan();
     plan.views = groups.into_iter().map(|group| (group.id, group.views)).collect();
-    (plan, Decided { members, turns, drains }, quorum_holds)
+    (
+        plan,
+        GroupDecisions {
+            members,
+            restart_statuses: turns,
+            drains,
+        },
+        quorum_holds,
+    )
 }
 
 impl Plan {
     /// Completes one of `reports` with what the plan says about the ledger and the upgrades of that node.
-    pub(crate) fn complete(
+    pub(crate) fn complete_report(
         &self,
         node: &NodeId,
         validator: Option<&Validator>,
@@ -274,21 +290,22 @@ impl Plan {
     ) -> Report {
         let upgrades = self.upgrades.statuses.get(node).cloned().unwrap_or_default();
         Report {
-            is_replaced: validator.is_some_and(|one| !one.is_wanted() || !is_of_its_spec(one, &base.conditions)),
+            is_pod_being_replaced: validator
+                .is_some_and(|one| !one.is_wanted() || !pod_matches_spec(one, &base.conditions)),
             // Another operator answers for the probes of its own pods.
             has_foreign_probe: base.tells_progress && validator.is_some_and(Validator::has_foreign_pod),
             base,
-            ledger: self.recovery.notes.get(node).cloned(),
+            ledger: self.recovery.conditions.get(node).cloned(),
             upgraded: upgrades.condition,
-            troubles: self.troubles.get(node).cloned().unwrap_or_default(),
+            problems: self.problems.get(node).cloned().unwrap_or_default(),
             added: AddedStatus {
                 ledger: upgrades.ledger,
                 recovery: self.recovery.statuses.get(node).cloned(),
                 organisation: self.organisations.statuses.get(node).cloned(),
-                backup: validator.and_then(|validator| backup::status(validator, observed)),
-                restore: validator.and_then(|validator| backup::restore(validator, observed)),
+                backup: validator.and_then(|validator| backup::backup_status(validator, observed)),
+                restore: validator.and_then(|validator| backup::restore_status(validator, observed)),
             },
-            recovery_read: observed.stored_recovery(node).cloned(),
+            observed_recovery: observed.stored_recovery(node).cloned(),
         }
     }
 
@@ -298,21 +315,21 @@ impl Plan {
         let validators = observed.snapshot.validators.iter();
         let validators: AHashMap<&NodeId, &Validator> = validators.map(|one| (&one.id, &**one)).collect();
         let complete = reports.map(|(node, base)| {
-            let report = self.complete(&node, validators.get(&node).copied(), base, observed);
+            let report = self.complete_report(&node, validators.get(&node).copied(), base, observed);
             (node, report)
         });
         complete.collect()
     }
 
     /// The PodDisruptionBudget that one of `budgets` writes.
-    pub(crate) fn budget(&self, snapshot: &Snapshot, list: &ListId, evictions: u32) -> serde_json::Value {
-        let pods = Expected::of(&snapshot.validators).pods(list);
-        match self.guests.drains.budgets.get(list) {
-            Some(budget) => resources::budget_with_guests(&list.name, budget.least()),
+    pub(crate) fn build_budget(&self, snapshot: &Snapshot, list: &ListId, evictions: u32) -> serde_json::Value {
+        let pods = ExpectedPods::new(&snapshot.validators).count(list);
+        match self.user_managed.drains.budgets.get(list) {
+            Some(budget) => resources::user_managed_disruption_budget(&list.name, budget.min_available()),
             None if self.strict_budgets.contains(list) => {
                 resources::strict_disruption_budget(&list.name, evictions, pods)
             }
-            None => resources::disruption_budget_of(&list.name, evictions, pods),
+            None => resources::disruption_budget_for_pods(&list.name, evictions, pods),
         }
     }
 
@@ -325,7 +342,7 @@ impl Plan {
 /// The lists that do not carry these settings of the operator. The next cycle sees those that this plan writes. Where
 /// another operator watches the same namespace, its settings stay until the list changes: otherwise both would write
 /// all the time.
-pub(super) fn unpublished<'a>(
+pub(super) fn lists_with_outdated_settings<'a>(
     snapshot: &'a Snapshot,
     plan: &Plan,
     settings: &str,
@@ -350,8 +367,8 @@ pub(super) fn unpublished<'a>(
 /// Adds the quorum set that the operator makes for a group to the reports of its validators, or why there is none yet.
 fn report_quorum(
     group: &Group<'_>,
-    made: Option<&Result<Made, String>>,
-    leavers: &Leavers,
+    made: Option<&Result<GeneratedSet, String>>,
+    leavers: &DepartingValidators,
     reports: &mut BTreeMap<NodeId, PeersReport>,
     holds: &mut QuorumHolds,
 ) {
@@ -365,14 +382,14 @@ fn report_quorum(
             Some(Ok(made)) => {
                 let is_leaver = leavers.contains(&validator.id);
                 // The others need a leaver as it runs now: a set without it would only restart it.
-                if !is_leaver || is_in(validator, &made.set) {
+                if !is_leaver || is_in_set(validator, &made.set) {
                     report.peers.quorum = Some(made.set.clone());
                 }
                 report.peers.quorum_held = match is_leaver {
-                    true => Some(leavers::why_it_runs(validator)),
-                    false => made.held.as_ref().map(|held| held.reason().to_owned()),
+                    true => Some(departing::status_message(validator)),
+                    false => made.blocker.as_ref().map(|held| held.message().to_owned()),
                 };
-                if let Some(Hold::ForPerson(why)) = &made.held {
+                if let Some(Blocker::NeedsUser(why)) = &made.blocker {
                     holds.insert(validator.id.clone(), why.clone());
                 }
             }
@@ -391,9 +408,9 @@ fn report_quorum(
 
 /// Lets the pending restart of a follower say what its condition `Ledger` says.
 fn report_followers(recovery: &Recovery, observed: &Observed, reports: &mut BTreeMap<NodeId, PeersReport>) {
-    for (node, note) in &recovery.notes {
+    for (node, note) in &recovery.conditions {
         // A restart may wait for the organisation, and that message names a command.
-        if note.reason != LedgerReason::Following || observed.roster.of(node).organisation.is_some() {
+        if note.reason != LedgerReason::Following || observed.roster.get(node).organisation.is_some() {
             continue;
         }
         let conditions = reports
@@ -426,7 +443,7 @@ fn record(
         // A validator of another network is no member of this group, and keeps its record.
         None => groups::membership_with(validator, roster, snapshot.now, options).map(Cow::Owned),
     };
-    let assumed = if workload.reports || roster.is_guest(validator) {
+    let assumed = if workload.reports || roster.is_user_managed(validator) {
         None
     } else {
         assume(snapshot, options, group, validator)
@@ -493,14 +510,14 @@ fn wake(snapshot: &Snapshot, options: &Options, groups: &[Group<'_>], plan: &Pla
         let behind = validator.left_behind_from(snapshot.now, options.catch_up);
         end.into_iter().chain(behind)
     });
-    let first_sets = first_quorum::wake(snapshot, options);
-    let changes_end = |group: &Group<'_>| changes_until(snapshot, options, &group.validators);
+    let first_sets = first_quorum::requeue_at(snapshot, options);
+    let changes_end = |group: &Group<'_>| change_window_end(snapshot, options, &group.validators);
     let all = grace_ends
         .chain(slots)
         .chain(votes_at_last)
         .chain(caught_up)
         .chain(first_sets)
         .chain(groups.iter().filter_map(changes_end))
-        .chain(plan.recovery.wake);
+        .chain(plan.recovery.requeue_at);
     all.filter(|time| *time > snapshot.now).min()
 }

@@ -1,4 +1,4 @@
-use super::decide::{RecordWrite, decide, unpublished};
+use super::decide::{RecordWrite, decide, lists_with_outdated_settings};
 use crate::controller::model::options::Options;
 use crate::controller::model::snapshot::{AssumedLoad, Cause, LastRestart, Slot, SlotLease, Snapshot, Validator};
 use crate::controller::model::template::Drift;
@@ -316,7 +316,7 @@ fn the_settings_are_written_on_each_list_of_ours_that_has_others() {
         let mut snapshot = silent();
         change(&mut snapshot);
         let plan = decide(&snapshot, &Options::default());
-        unpublished(&snapshot, &plan, "now").len()
+        lists_with_outdated_settings(&snapshot, &plan, "now").len()
     };
     let list = |snapshot: &mut Snapshot| snapshot.lists.remove(&list_id("stellar")).unwrap();
     let with = |settings: Option<&str>, ours| {

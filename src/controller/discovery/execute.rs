@@ -3,8 +3,8 @@
 //! `order` has their order, and nothing is decided here. Before a validator goes down, the same function decides a
 //! second time, on pods that were read just before.
 
-mod guests;
 mod pods;
+mod user_managed;
 
 use std::error::Error;
 use std::sync::Arc;
@@ -16,14 +16,13 @@ use kube::Client;
 use kube::runtime::events::EventType;
 use tokio::time::Instant;
 
-use super::decide::{ListRemoval, ListWrite, Plan, RecordWrite, make_plan, unpublished};
-use super::order::{self, Write, all};
-use super::probing::Answers;
-use super::unwritten::{self, Subject, Unwritten, lines};
-use super::{apply, hearings, introductions, maintenance};
+use super::decide::{ListRemoval, ListWrite, Plan, RecordWrite, lists_with_outdated_settings, make_plan};
+use super::order::{self, Write, run_concurrently};
+use super::probing::ProbeResults;
+use super::write_failures::{self, FailureKind, Subject, lines};
+use super::{apply, identity_reports, maintenance, quorum_reports};
 use crate::controller::ControllerConfig;
 use crate::controller::apply::{ApplyError, StatusPatcher, recorder};
-use crate::controller::guests::{GuestWrite, turns};
 use crate::controller::model::options::Spacing;
 use crate::controller::model::published_settings::PublishedSettings;
 use crate::controller::model::snapshot::{Cause, ListId, PublishedList, Slot};
@@ -32,9 +31,10 @@ use crate::controller::observe::caches::Caches;
 use crate::controller::observe::observed::Observed;
 use crate::controller::peering::budgets::BudgetStep;
 use crate::controller::peering::groups;
-use crate::controller::recovery::stragglers;
+use crate::controller::recovery::lagging;
 use crate::controller::rollout::plan::{PlannedSlots, Step, VetoWrite};
 use crate::controller::status::events::{EventReason, Events, Reporting};
+use crate::controller::user_managed::{UserManagedWrite, restart_status};
 use crate::labels;
 use crate::ledger::to_text;
 use crate::util::error_chain;
@@ -49,7 +49,7 @@ pub struct Executor {
     pub(super) caches: Arc<Caches>,
     pub(super) config: ControllerConfig,
     pub(super) spacing: Spacing,
-    pub(super) answers: Arc<Answers>,
+    pub(super) probe_results: Arc<ProbeResults>,
     /// The annotation of each list with the settings in `config`.
     settings: String,
 }
@@ -82,7 +82,7 @@ impl Executor {
             caches,
             config,
             spacing,
-            answers: Arc::default(),
+            probe_results: Arc::default(),
             settings: settings.to_annotation_with(spacing),
         }
     }
@@ -111,12 +111,13 @@ impl Execution<'_> {
         if plan.lists.is_empty() {
             tracing::debug!(lists = self.observed.snapshot.lists.len(), "peers unchanged");
         }
-        let unpublished = unpublished(&self.observed.snapshot, plan, &self.executor.settings).into_iter();
+        let unpublished =
+            lists_with_outdated_settings(&self.observed.snapshot, plan, &self.executor.settings).into_iter();
         let settings = unpublished.map(|(id, list)| self.publish(id, list));
         let (patience, write) = (tokio::time::sleep(RECORDS_FIRST).boxed(), |write| self.write(write));
         tokio::join!(
             order::execute(plan, patience, &write),
-            all(settings.collect()),
+            run_concurrently(settings.collect()),
             Box::pin(self.upgrades())
         );
     }
@@ -139,7 +140,7 @@ impl Execution<'_> {
 
     async fn record(&self, record: &RecordWrite) {
         if let Err(error) = apply::record(&self.executor.client, record).await {
-            unwritten::log(self.failures, &error, Subject::Validator(&record.node), &lines::RECORD);
+            write_failures::log(self.failures, &error, Subject::Validator(&record.node), &lines::RECORD);
         }
     }
 
@@ -151,7 +152,7 @@ impl Execution<'_> {
         let metrics = &self.executor.config.metrics;
         if let Err(error) = result {
             let subject = Subject::ConfigMap(&config_map);
-            if unwritten::log(self.failures, &error, subject, &lines::LIST) != Unwritten::Conflict {
+            if write_failures::log(self.failures, &error, subject, &lines::LIST) != FailureKind::Conflict {
                 metrics.list_written(false);
             }
             return;
@@ -177,7 +178,7 @@ impl Execution<'_> {
     async fn publish(&self, id: &ListId, list: &PublishedList) {
         if let Err(error) = apply::settings(&self.executor.client, id, list, &self.executor.settings).await {
             let config_map = format!("{}/{}", id.namespace, id.name);
-            unwritten::log(self.failures, &error, Subject::ConfigMap(&config_map), &lines::SETTINGS);
+            write_failures::log(self.failures, &error, Subject::ConfigMap(&config_map), &lines::SETTINGS);
         }
     }
 
@@ -188,7 +189,7 @@ impl Execution<'_> {
             // Another ConfigMap of this name, or none.
             Err(error) if error.is_conflict() => {}
             Err(error) => {
-                unwritten::log(self.failures, &error, Subject::ConfigMap(&config_map), &lines::REMOVAL);
+                write_failures::log(self.failures, &error, Subject::ConfigMap(&config_map), &lines::REMOVAL);
             }
         }
     }
@@ -196,8 +197,8 @@ impl Execution<'_> {
     async fn budget(&self, step: &BudgetStep) {
         let (BudgetStep::Write { id, .. } | BudgetStep::Remove { id, .. }) = step;
         let budget = format!("{}/{}", id.namespace, id.name);
-        let build = |_: &str, evictions| self.plan.budget(&self.observed.snapshot, id, evictions);
-        match apply::budget_of(&self.executor.client, step, build).await {
+        let build = |_: &str, evictions| self.plan.build_budget(&self.observed.snapshot, id, evictions);
+        match apply::write_budget_with(&self.executor.client, step, build).await {
             Ok(()) => {
                 if let Some(hold) = self.plan.rollout.drain_holds.get(id) {
                     tracing::info!(
@@ -218,7 +219,7 @@ impl Execution<'_> {
                 );
             }
             Err(error) => {
-                unwritten::log(self.failures, &error, Subject::Budget(&budget), &lines::BUDGET);
+                write_failures::log(self.failures, &error, Subject::Budget(&budget), &lines::BUDGET);
             }
         }
     }
@@ -227,20 +228,20 @@ impl Execution<'_> {
         let seen = self.observed.snapshot.slots.get(network);
         let Executor { client, config, .. } = self.executor;
         let record = self.plan.rollout.records.get(network);
-        match apply::slots_with_record(client, &config.own_namespace, network, seen, write, record).await {
+        match apply::write_slots_with_record(client, &config.own_namespace, network, seen, write, record).await {
             Ok(()) => log_slots(seen.map_or(&[], |lease| &lease.slots), &write.slots),
             Err(error) => {
                 let lease = labels::slots_lease_name(network);
                 let lines = seen.map_or(&lines::FIRST_SLOTS, |_| &lines::SLOTS);
-                unwritten::log(self.failures, &error, Subject::Lease(&lease), lines);
+                write_failures::log(self.failures, &error, Subject::Lease(&lease), lines);
             }
         }
     }
 
     async fn veto(&self, VetoWrite { node, pod, veto }: &VetoWrite) {
         let annotations = serde_json::json!({ labels::VETO: veto.as_ref().map(to_text) });
-        if let Err(error) = apply::annotate(&self.executor.client, &node.namespace, pod, annotations).await {
-            unwritten::log(self.failures, &error, Subject::Validator(node), &lines::VETO);
+        if let Err(error) = apply::annotate_pod(&self.executor.client, &node.namespace, pod, annotations).await {
+            write_failures::log(self.failures, &error, Subject::Validator(node), &lines::VETO);
         }
     }
 
@@ -264,7 +265,9 @@ impl Execution<'_> {
             }
         };
         if let Err(error) = result {
-            if unwritten::log(self.failures, &error, Subject::Validator(node), &lines::STEP) == Unwritten::NewFailure {
+            if write_failures::log(self.failures, &error, Subject::Validator(node), &lines::STEP)
+                == FailureKind::NewFailure
+            {
                 let note = format!(
                     "its restart could not be written and is tried again: {}",
                     error_chain::on_one_line(&error)
@@ -291,7 +294,7 @@ impl Execution<'_> {
         if let Some((reason, action, mut note)) = self.event_of(step) {
             if let Step::Restart(slot) | Step::ApplyTemplate(slot) = step
                 && slot.voting
-                && hearings::are_all_silent(self.observed, self.plan, slot)
+                && quorum_reports::is_group_unresponsive(self.observed, self.plan, slot)
             {
                 note.push_str("; no sidecar tells which votes it hears, so only pods and specs decided");
             }
@@ -317,16 +320,16 @@ impl Execution<'_> {
             .collect();
         let now = self.observed.snapshot.now;
         // Before the pods are read: a blocked port makes this take seconds.
-        let hearings = hearings::ask_again(self.observed, self.plan, slot).await;
-        let seen = caches.observe_now(client, &namespaces, now).await?;
-        let mut seen = self.observed.with_objects_of(seen);
-        seen.hearings = Some(hearings.into());
-        self.executor.answers.mark(&mut seen.snapshot);
-        if !introductions::are_current(&seen, slot, &namespaces).await {
+        let hearings = quorum_reports::refresh_group(self.observed, self.plan, slot).await;
+        let seen = caches.observe_with_fresh_pods(client, &namespaces, now).await?;
+        let mut seen = self.observed.with_objects_from(seen);
+        seen.quorum_reports = Some(hearings.into());
+        self.executor.probe_results.mark_reachable_pods(&mut seen.snapshot);
+        if !identity_reports::confirm_recorded_statuses(&seen, slot, &namespaces).await {
             return Err(ApplyError::Outdated);
         }
         let asked = Instant::now();
-        let has_answered = maintenance::ask_again(&mut seen, &slot.uid).await;
+        let has_answered = maintenance::refresh_report(&mut seen, &slot.uid).await;
         let decided = make_plan(&seen, &config.options);
         if !decided.slots.values().any(|slots| slots.steps.contains(step)) {
             return Err(ApplyError::Outdated);
@@ -338,7 +341,7 @@ impl Execution<'_> {
         if !has_answered || !decided.organisations.reporters.contains(&slot.node) {
             return write.await;
         }
-        maintenance::in_time(asked, write)
+        maintenance::while_report_is_fresh(asked, write)
             .await
             .unwrap_or(Err(ApplyError::Outdated))
     }
@@ -350,15 +353,15 @@ impl Execution<'_> {
         if slot.cause != Cause::SpecChanged {
             return apply::restart(client, &self.observed.snapshot, self.plan, slot).await;
         }
-        if let Some((validator, guest)) = self.observed.guest(&slot.uid) {
-            return apply::guest(
+        if let Some((validator, guest)) = self.observed.find_user_managed(&slot.uid) {
+            return apply::patch_user_managed(
                 client,
-                &GuestWrite::restart(validator, guest).ok_or(ApplyError::Outdated)?,
+                &UserManagedWrite::restart(validator, guest).ok_or(ApplyError::Outdated)?,
             )
             .await;
         }
         let node = caches.cached_node(&slot.node).ok_or(ApplyError::Outdated)?;
-        let node = node.whole().map_err(|_| ApplyError::Outdated)?;
+        let node = node.as_node().map_err(|_| ApplyError::Outdated)?;
         apply::roll_out(client, &self.observed.snapshot, slot, node, &config.settings).await
     }
 
@@ -371,9 +374,12 @@ impl Execution<'_> {
                 let note = format!("pod {name} is not Ready and is replaced for its new template");
                 return Some((EventReason::PodDeleted, "DeletePod", note));
             }
-            Step::Restart(slot) if self.plan.recovery.stragglers.contains_key(&slot.node) => (
+            Step::Restart(slot) if self.plan.recovery.lagging.contains_key(&slot.node) => (
                 "RestartForCheckpoint",
-                format!("{}: restarting it to fetch the last checkpoint", stragglers::WHY),
+                format!(
+                    "{}: restarting it to fetch the last checkpoint",
+                    lagging::RESTART_MESSAGE
+                ),
             ),
             Step::Restart(slot) if slot.cause == Cause::NotLinked => (
                 "RestartForLinks",
@@ -388,8 +394,11 @@ impl Execution<'_> {
                 "the members of its group changed: restarting it to load the list".to_owned(),
             ),
             Step::ApplyTemplate(slot) if slot.deletes_pod() => {
-                let (holder, _) = self.observed.guest(&slot.uid)?;
-                ("RestartForSpec", format!("{}: deleting its pod", turns::cause(holder)))
+                let (holder, _) = self.observed.find_user_managed(&slot.uid)?;
+                (
+                    "RestartForSpec",
+                    format!("{}: deleting its pod", restart_status::describe_cause(holder)),
+                )
             }
             Step::ApplyTemplate(slot) => {
                 let mut validators = self.observed.snapshot.validators.iter();

@@ -59,16 +59,16 @@ mod tests {
     use super::*;
     use crate::controller::model::options::Options;
     use crate::controller::peering::groups::form;
-    use crate::controller::samples::{member, newcomer, pod, published, snapshot};
+    use crate::controller::samples::{member, new_validator, pod, published, snapshot};
     use crate::crd::Network;
 
     #[test]
     fn who_has_not_joined_and_a_list_of_somebody_else_are_seen() {
-        let mut never_ready = newcomer("c", "10.0.0.3");
+        let mut never_ready = new_validator("c", "10.0.0.3");
         pod(&mut never_ready).ready = false;
-        let mut other = newcomer("d", "10.0.0.4");
+        let mut other = new_validator("d", "10.0.0.4");
         other.network = Network::parse("mainnet");
-        let mut suspended = newcomer("e", "10.0.0.5");
+        let mut suspended = new_validator("e", "10.0.0.5");
         suspended.suspended = true;
         let all = vec![
             member("a", "10.0.0.1"),

@@ -8,7 +8,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use super::decide::Plan;
-use super::sidecars::{self, Question, Sidecar};
+use super::sidecars::{self, Poller, SidecarAddress};
 use crate::controller::model::organisation::MaintenanceReports;
 use crate::controller::model::snapshot::Validator;
 use crate::controller::observe::observed::Observed;
@@ -26,13 +26,13 @@ const CALM: u32 = 5;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Target {
     pod: String,
-    server: Sidecar,
+    server: SidecarAddress,
     is_urgent: bool,
 }
 
 fn target(observed: &Observed, validator: &Validator, is_urgent: bool) -> Option<Target> {
     let pod = validator.pod.as_ref()?;
-    let is_there = pod.running && !pod.deleting && observed.roster.of(&validator.id).has_sidecar;
+    let is_there = pod.running && !pod.deleting && observed.roster.get(&validator.id).has_sidecar;
     Some(Target {
         server: (pod.ip.clone().filter(|_| is_there)?, labels::HEALTH_PORT),
         pod: pod.uid.clone(),
@@ -41,8 +41,8 @@ fn target(observed: &Observed, validator: &Validator, is_urgent: bool) -> Option
 }
 
 fn reports_on_colleagues(observed: &Observed, validator: &Validator) -> bool {
-    let affiliation = observed.roster.of(&validator.id).organisation.as_ref();
-    affiliation.is_some_and(|affiliation| affiliation.running.is_some())
+    let affiliation = observed.roster.get(&validator.id).organisation.as_ref();
+    affiliation.is_some_and(|affiliation| affiliation.monitored_keys.is_some())
 }
 
 /// The pods whose answers the next plan needs.
@@ -63,7 +63,7 @@ pub(super) fn targets(observed: &Observed, plan: &Plan) -> Vec<Target> {
 }
 
 /// Replaces the last answer of the validator with this uid by a new one. Returns whether the pod answered.
-pub(super) async fn ask_again(observed: &mut Observed, uid: &str) -> bool {
+pub(super) async fn refresh_report(observed: &mut Observed, uid: &str) -> bool {
     let validator = observed.snapshot.validators.iter().find(|one| one.uid == uid);
     let validator = validator.filter(|one| reports_on_colleagues(observed, one));
     let Some((id, target)) = validator.and_then(|one| Some((one.id.clone(), target(observed, one, true)?))) else {
@@ -71,26 +71,26 @@ pub(super) async fn ask_again(observed: &mut Observed, uid: &str) -> bool {
     };
     let (_, answer) = ask(target).await;
     let has_answered = answer.is_some();
-    observed.roster.of_mut(&id).answers.maintenance = answer.into();
+    observed.roster.get_mut(&id).polled.maintenance = answer.into();
     has_answered
 }
 
 /// Makes a write that rests on an answer to a question at `asked`; `None` if the answer got too old for that.
-pub(super) async fn in_time<T>(asked: Instant, write: impl Future<Output = T>) -> Option<T> {
+pub(super) async fn while_report_is_fresh<T>(asked: Instant, write: impl Future<Output = T>) -> Option<T> {
     tokio::select! {
         // The time comes first, so that a late write does not even begin.
         biased;
-        () = tokio::time::sleep_until(asked + window::FRESH) => None,
+        () = tokio::time::sleep_until(asked + window::MAX_REPORT_AGE) => None,
         written = write => Some(written),
     }
 }
 
 #[derive(Default)]
-pub(super) struct Maintenance {
+pub(super) struct MaintenancePoller {
     round: u32,
 }
 
-impl Question for Maintenance {
+impl Poller for MaintenancePoller {
     type Target = Target;
     type Answers = MaintenanceReports;
 
@@ -115,13 +115,19 @@ async fn answers(targets: &[Target], before: &MaintenanceReports, all: bool) -> 
             None => questions.push(ask(target.clone())),
         }
     }
-    answers.extend(sidecars::answers(questions).await);
+    answers.extend(sidecars::run_concurrently(questions).await);
     answers
 }
 
 /// An answer without what no decision depends on: the ledger counts only where a window opens or closes.
 fn gist(target: &Target, answers: &MaintenanceReports) -> Vec<Option<MaintenanceReport>> {
-    let coarse = |ledger: u32| if target.is_urgent { ledger / window::OPEN } else { 0 };
+    let coarse = |ledger: u32| {
+        if target.is_urgent {
+            ledger / window::OPEN_LEDGERS
+        } else {
+            0
+        }
+    };
     let answer = answers.get(&target.pod).into_iter().cloned().map(|answer| {
         answer.map(|report| MaintenanceReport {
             ledger: report.ledger.map(coarse),
@@ -135,7 +141,7 @@ fn gist(target: &Target, answers: &MaintenanceReports) -> Vec<Option<Maintenance
 }
 
 async fn ask(Target { pod, server, .. }: Target) -> (String, Option<MaintenanceReport>) {
-    (pod, sidecars::ask(&server, PATH).await)
+    (pod, sidecars::fetch(&server, PATH).await)
 }
 
 #[cfg(test)]
@@ -151,7 +157,7 @@ mod tests {
     async fn pod(name: &str, answer: String, is_urgent: bool) -> Target {
         Target {
             pod: name.to_owned(),
-            server: sidecars::serving(PATH, get(async move || answer.clone())).await,
+            server: sidecars::fake_sidecar(PATH, get(async move || answer.clone())).await,
             is_urgent,
         }
     }
@@ -168,7 +174,12 @@ mod tests {
         let answer = r#"{"ledger":9}"#.to_owned();
         let targets = [
             pod("calm", answer.clone(), false).await,
-            pod("talkative", answer.clone() + &" ".repeat(sidecars::LARGEST), true).await,
+            pod(
+                "talkative",
+                answer.clone() + &" ".repeat(sidecars::MAX_RESPONSE_BYTES),
+                true,
+            )
+            .await,
             pod("urgent", answer, true).await,
         ];
         let before: MaintenanceReports = ["calm", "gone", "talkative", "urgent"]
@@ -186,9 +197,12 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn nothing_is_written_on_an_old_answer() {
         let asked = Instant::now();
-        assert_eq!(in_time(asked, async { "at once" }).await, Some("at once"));
-        assert_eq!(in_time(asked, tokio::time::sleep(window::FRESH * 2)).await, None);
-        assert_eq!(in_time(asked, async { "late" }).await, None);
+        assert_eq!(while_report_is_fresh(asked, async { "at once" }).await, Some("at once"));
+        assert_eq!(
+            while_report_is_fresh(asked, tokio::time::sleep(window::MAX_REPORT_AGE * 2)).await,
+            None
+        );
+        assert_eq!(while_report_is_fresh(asked, async { "late" }).await, None);
     }
 
     #[test]
@@ -203,7 +217,7 @@ mod tests {
         let plan = make_plan(&observed, &Options::default());
         assert_eq!(targets(&observed, &plan), []);
         for validator in &observed.snapshot.validators {
-            observed.roster.of_mut(&validator.id).has_sidecar = true;
+            observed.roster.get_mut(&validator.id).has_sidecar = true;
         }
         let asked = targets(&observed, &plan);
         assert_eq!(asked.iter().map(|one| &one.pod).collect::<Vec<_>>(), ["a-pod"]);

@@ -5,30 +5,30 @@
 
 pub mod apply;
 mod backup;
-mod checkups;
 mod confine;
 pub mod decide;
 #[cfg(test)]
 mod decide_tests;
+mod diagnostics;
 mod execute;
 pub mod group_metrics;
-mod hearings;
-mod introductions;
-mod live;
+mod horizon_rpc;
+mod identity_reports;
+mod ledger_progress;
+mod ledger_reports;
 mod maintenance;
 mod node_metrics;
 #[doc(hidden)]
 pub mod order;
-mod pace;
 mod probing;
+mod problems;
+mod quorum_reports;
 mod rollouts;
-mod servers;
 pub(crate) mod shared_seeds;
 mod sidecars;
 mod starting;
-mod troubles;
-mod unwritten;
 mod voting;
+mod write_failures;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::pin::pin;
@@ -41,7 +41,6 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tracing::Instrument as _;
 
-use super::guests::{GuestPlan, condition};
 use super::model::scope::ScopePart;
 use super::model::severity::Severity;
 use super::model::snapshot::Snapshot;
@@ -50,12 +49,13 @@ use super::observe::observed::Observed;
 use super::observe::volumes::VolumeReader;
 use super::status::events::Events;
 use super::status::writer::{CompleteReports, StatusWriter};
+use super::user_managed::{UserManagedPlan, condition};
 use crate::labels;
 use crate::peers::NodeId;
 use crate::util::clock;
-use crate::util::retry::{Failures, RETRY, retry_after};
+use crate::util::retry::{Failures, INITIAL_RETRY_DELAY, retry_after};
 use crate::util::survive::survive;
-use decide::{claim_namespaces, make_plan};
+use decide::{make_plan, pvc_namespaces};
 use execute::Execution;
 pub use execute::Executor;
 use probing::Target;
@@ -79,7 +79,7 @@ pub async fn run(executor: Executor) {
     let changed = move || caches.decide_again();
     if let Some(interval) = executor.config.options.probe_interval() {
         reporters.spawn(probing::run(
-            Arc::clone(&executor.answers),
+            Arc::clone(&executor.probe_results),
             targets,
             interval,
             changed.clone(),
@@ -115,11 +115,11 @@ fn name_of(part: &ScopePart) -> String {
 /// Takes each namespace out of `awaited` once its caches are up to date. It never returns.
 async fn catch_up(executor: &Executor, parts: &[ScopePart], awaited: &watch::Sender<BTreeSet<String>>) {
     let Executor { caches, config, .. } = executor;
-    config.metrics.awaits(&awaited.borrow());
+    config.metrics.set_awaited_namespaces(&awaited.borrow());
     let each = parts.iter().map(async |part| {
         caches.catch_up(part, &executor.client).await;
         awaited.send_modify(|names| _ = names.remove(&name_of(part)));
-        config.metrics.awaits(&awaited.borrow());
+        config.metrics.set_awaited_namespaces(&awaited.borrow());
         caches.decide_again();
     });
     futures::future::join_all(each.collect::<Vec<_>>()).await;
@@ -142,16 +142,16 @@ async fn run_cycles(executor: &Executor, outputs: &Outputs) {
             .instrument(span)
             .await;
         let failures = &logged.failures;
-        let done = cycle.is_some() && !failures.any() && !failures.has_lasting_conflict();
+        let done = cycle.is_some() && !failures.has_failure() && !failures.has_lasting_conflict();
         executor.config.metrics.discovered(begin.elapsed(), done);
-        failed = if cycle.is_none() || failures.any() {
+        failed = if cycle.is_none() || failures.has_failure() {
             failed.saturating_add(1)
         } else {
             0
         };
         let pause = match cycle {
             Some(_) if failed > 0 => retry_after(failed).min(interval),
-            Some(_) if failures.has_conflict() => RETRY.min(interval),
+            Some(_) if failures.has_conflict() => INITIAL_RETRY_DELAY.min(interval),
             Some(Some(time)) => until(now, time).min(interval),
             Some(None) => interval,
             None => {
@@ -183,18 +183,23 @@ async fn run_cycle(
     let observed = observe(executor, now, volumes, outputs);
     log_observed(&observed.snapshot, logged);
     let mut plan = make_plan(&observed, &executor.config.options);
-    outputs.maintenance.ask(maintenance::targets(&observed, &plan));
-    outputs.hearings.ask(hearings::targets(&observed, &plan));
+    outputs.maintenance.set_targets(maintenance::targets(&observed, &plan));
+    outputs.hearings.set_targets(quorum_reports::targets(&observed, &plan));
     let reports = Arc::new(plan.take_reports(&observed));
     let (metrics, nodes) = (&executor.config.metrics, executor.caches.nodes());
     let slots = observed.snapshot.slots.values().map(|lease| lease.slots.len()).sum();
     metrics.groups(std::mem::take(&mut plan.group_metrics), slots);
     let owners = nodes.clone();
-    metrics.claims(move || node_metrics::claims(&owners));
-    let guests = node_metrics::of_guests(&plan.guests);
-    metrics.nodes(move || node_metrics::by_condition(&nodes).into_iter().chain(guests).collect());
-    report_guests(&plan.guests, now, logged, &outputs.events);
-    logged.failures.next();
+    metrics.set_pvcs(move || node_metrics::pvc_names(&owners));
+    let guests = node_metrics::count_user_managed_conditions(&plan.user_managed);
+    metrics.nodes(move || {
+        node_metrics::count_conditions(&nodes)
+            .into_iter()
+            .chain(guests)
+            .collect()
+    });
+    report_guests(&plan.user_managed, now, logged, &outputs.events);
+    logged.failures.start_cycle();
     let execution = Execution {
         executor,
         events: &outputs.events,
@@ -217,24 +222,30 @@ fn observe(executor: &Executor, now: Timestamp, claims: &mut VolumeReader, outpu
     // Before the caches: a namespace that catches up meanwhile may be old in what they say.
     let awaited = outputs.awaited.borrow().clone();
     let mut observed = caches.observe(now);
-    observed.awaited = awaited;
+    observed.unsynced_namespaces = awaited;
     observed.spacing = executor.spacing;
-    observed.hear(
-        &outputs.ledgers.answers(),
-        &outputs.maintenance.answers(),
-        &outputs.introductions.answers(),
+    observed.record_responses(
+        &outputs.ledgers.results(),
+        &outputs.maintenance.results(),
+        &outputs.introductions.results(),
     );
-    outputs.introductions.ask(introductions::targets(&observed));
-    observed.hearings = Some(outputs.hearings.answers());
-    observed.checkups = outputs.checkups.answers();
-    outputs.checkups.ask(checkups::targets(observed.all_examined()));
+    outputs.introductions.set_targets(identity_reports::targets(&observed));
+    observed.quorum_reports = Some(outputs.hearings.results());
+    observed.diagnostics = outputs.checkups.results();
+    outputs
+        .checkups
+        .set_targets(diagnostics::targets(observed.nodes_to_diagnose()));
     if options.probe_interval().is_some() {
-        executor.answers.mark(&mut observed.snapshot);
-        observed.probes = Some(executor.answers.findings(&observed.snapshot, |id| caches.guarded(id)));
+        executor.probe_results.mark_reachable_pods(&mut observed.snapshot);
+        observed.probes = Some(
+            executor
+                .probe_results
+                .findings(&observed.snapshot, |id| caches.guarded(id)),
+        );
         outputs.probed.send_replace(probing::targets(&observed.snapshot));
     }
-    outputs.ledgers.ask(live::targets(&observed));
-    let volumes = claims.follow(&claim_namespaces(&observed, options), &executor.client, caches);
+    outputs.ledgers.set_targets(ledger_reports::targets(&observed));
+    let volumes = claims.follow(&pvc_namespaces(&observed, options), &executor.client, caches);
     Observed { volumes, ..observed }
 }
 
@@ -246,11 +257,11 @@ struct Outputs {
     decided: watch::Sender<CompleteReports>,
     /// The stellar-cores to ask whether they answer.
     probed: watch::Sender<Vec<Target>>,
-    ledgers: Scheduler<live::Ledgers>,
-    maintenance: Scheduler<maintenance::Maintenance>,
-    introductions: Scheduler<introductions::Introductions>,
-    hearings: Scheduler<hearings::Listening>,
-    checkups: Scheduler<checkups::Examination>,
+    ledgers: Scheduler<ledger_reports::LedgerPoller>,
+    maintenance: Scheduler<maintenance::MaintenancePoller>,
+    introductions: Scheduler<identity_reports::IdentityPoller>,
+    hearings: Scheduler<quorum_reports::QuorumReportPoller>,
+    checkups: Scheduler<diagnostics::DiagnosticsPoller>,
 }
 
 fn until(now: Timestamp, time: Timestamp) -> Duration {
@@ -272,19 +283,19 @@ struct Logged {
 const WARN_AGAIN: Duration = Duration::from_secs(1800);
 
 /// Gives a guest an Event when it begins to need a person, and when it is fine.
-fn report_guests(plan: &GuestPlan, now: Timestamp, logged: &mut Logged, events: &Events) {
+fn report_guests(plan: &UserManagedPlan, now: Timestamp, logged: &mut Logged, events: &Events) {
     logged.guests.retain(|id, _| plan.statuses.contains_key(id));
     for (id, (new, _)) in &plan.statuses {
         let told = logged.guests.get(id).filter(|(reason, _)| *reason == new.reason);
         let kind = match new.severity {
-            Severity::Fine if told.is_none() => EventType::Normal,
-            Severity::NeedsPerson if told.is_none_or(|(_, at)| is_past(*at, WARN_AGAIN, now)) => {
+            Severity::Healthy if told.is_none() => EventType::Normal,
+            Severity::NeedsUser if told.is_none_or(|(_, at)| is_past(*at, WARN_AGAIN, now)) => {
                 tracing::warn!(validator = %id, reason = new.reason, "{}", new.message);
                 EventType::Warning
             }
             _ => continue,
         };
-        events.report_on_guest(id, kind, new.reason, condition::CONDITION, &new.message);
+        events.report_on_user_managed(id, kind, new.reason, condition::CONDITION, &new.message);
         logged.guests.insert(id.clone(), (new.reason, now));
     }
 }

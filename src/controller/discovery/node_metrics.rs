@@ -5,13 +5,13 @@ use std::sync::Arc;
 
 use kube::Resource as _;
 
-use crate::controller::guests::{GuestPlan, condition};
 use crate::controller::model::conditions::{ConditionType, ConfigInvalid, Reason};
 use crate::controller::model::severity::Condition;
+use crate::controller::user_managed::{UserManagedPlan, condition};
 use crate::crd::GuardedNode;
 use crate::kubernetes::names::SUBDOMAIN_LIMIT;
 use crate::metrics::NodeCondition;
-use crate::util::text::cut;
+use crate::util::text::truncate;
 
 /// A condition and its reason as a status spells them.
 fn names(reason: Reason) -> (&'static str, &'static str) {
@@ -19,17 +19,17 @@ fn names(reason: Reason) -> (&'static str, &'static str) {
 }
 
 /// Namespace and name of the volume claim of each node that has one. Two nodes must not give one series twice.
-pub(super) fn claims(nodes: &[Arc<GuardedNode>]) -> Vec<(String, String)> {
+pub(super) fn pvc_names(nodes: &[Arc<GuardedNode>]) -> Vec<(String, String)> {
     let claims = nodes.iter().filter_map(|node| {
         let node = node.0.as_ref().ok()?;
         let claim = node.status.as_ref()?.storage.as_ref()?.claim.clone();
-        Some((node.metadata.namespace.clone()?, cut(claim, SUBDOMAIN_LIMIT)))
+        Some((node.metadata.namespace.clone()?, truncate(claim, SUBDOMAIN_LIMIT)))
     });
     claims.collect::<BTreeSet<_>>().into_iter().collect()
 }
 
 /// Counts the guests with each reason.
-pub(super) fn of_guests(plan: &GuestPlan) -> BTreeMap<NodeCondition, usize> {
+pub(super) fn count_user_managed_conditions(plan: &UserManagedPlan) -> BTreeMap<NodeCondition, usize> {
     let mut counts = BTreeMap::new();
     for (id, (one, _)) in &plan.statuses {
         let labels = NodeCondition {
@@ -45,7 +45,7 @@ pub(super) fn of_guests(plan: &GuestPlan) -> BTreeMap<NodeCondition, usize> {
 }
 
 /// Counts the StellarNodes with each condition. Anyone who may write a status can add conditions: only ours count.
-pub(super) fn by_condition(nodes: &[Arc<GuardedNode>]) -> BTreeMap<NodeCondition, usize> {
+pub(super) fn count_conditions(nodes: &[Arc<GuardedNode>]) -> BTreeMap<NodeCondition, usize> {
     let mut counts: HashMap<_, usize> = HashMap::new();
     for guarded in nodes {
         let namespace = guarded.meta().namespace.as_deref().unwrap_or_default();
@@ -100,7 +100,7 @@ mod tests {
 
     #[test]
     fn nodes_of_each_type_are_counted_by_their_conditions() {
-        let counts = by_condition(&[
+        let counts = count_conditions(&[
             node(
                 "Horizon",
                 &[("Degraded", "True", "Refused"), ("Ready", "False", "Degraded")],

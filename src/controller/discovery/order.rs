@@ -11,10 +11,10 @@ use futures::future::{self, BoxFuture, Either};
 use futures::{FutureExt as _, StreamExt as _, stream};
 
 use super::decide::{ListRemoval, ListWrite, Plan, RecordWrite};
-use crate::controller::guests::GuestWrite;
 use crate::controller::peering::budgets::BudgetStep;
-use crate::controller::recovery::{StartPermit, StopForInspection};
+use crate::controller::recovery::{IssuedPermit, StopForInspection};
 use crate::controller::rollout::plan::{PlannedSlots, SlotPlan, Step, VetoWrite};
+use crate::controller::user_managed::UserManagedWrite;
 use crate::peers::NodeId;
 
 /// Concurrent writes of one kind.
@@ -32,10 +32,10 @@ pub enum Write<'a> {
     Step(&'a Step),
     /// The Lease of the network with this short hash.
     Slots(&'a str, &'a PlannedSlots),
-    Order(&'a StartPermit),
+    Order(&'a IssuedPermit),
     Reminder(&'a NodeId),
     Recall(&'a StopForInspection),
-    Guest(&'a GuestWrite),
+    Guest(&'a UserManagedWrite),
     Veto(&'a VetoWrite),
 }
 
@@ -45,24 +45,24 @@ pub type Writer<'a, 'w> = &'w (dyn Fn(Write<'a>) -> BoxFuture<'w, ()> + Sync);
 /// Makes the writes of a plan. The others wait for the records until `patience` ends.
 pub async fn execute<'a, 'w>(plan: &'a Plan, patience: BoxFuture<'w, ()>, write: Writer<'a, 'w>) {
     let mut records = each(&plan.records, Write::Record, write);
-    records.extend(each(&plan.guests.writes, Write::Guest, write));
-    let records = all(records).boxed();
+    records.extend(each(&plan.user_managed.writes, Write::Guest, write));
+    let records = run_concurrently(records).boxed();
     let late = match future::select(records, patience).await {
         Either::Left(_) => ready(()).boxed(),
         Either::Right(((), records)) => records,
     };
     let slots = plan.slots.iter().map(|(network, plan)| slots(network, plan, write));
-    let slots = all(slots.collect());
+    let slots = run_concurrently(slots.collect());
     tokio::join!(
         late,
-        all(each(&plan.lists, Write::List, write)),
-        all(each(&plan.removals, Write::Removal, write)),
-        all(each(&plan.budgets, Write::Budget, write)),
+        run_concurrently(each(&plan.lists, Write::List, write)),
+        run_concurrently(each(&plan.removals, Write::Removal, write)),
+        run_concurrently(each(&plan.budgets, Write::Budget, write)),
         slots,
-        all(each(&plan.rollout.vetoes, Write::Veto, write)),
-        all(each(&plan.recovery.orders, Write::Order, write)),
-        all(each(&plan.recovery.reminders, Write::Reminder, write)),
-        all(each(&plan.recovery.stops, Write::Recall, write)),
+        run_concurrently(each(&plan.rollout.vetoes, Write::Veto, write)),
+        run_concurrently(each(&plan.recovery.permits, Write::Order, write)),
+        run_concurrently(each(&plan.recovery.reminders, Write::Reminder, write)),
+        run_concurrently(each(&plan.recovery.stops, Write::Recall, write)),
     );
 }
 
@@ -81,7 +81,7 @@ fn slots<'a, 'w>(network: &'a str, plan: &'a SlotPlan, write: Writer<'a, 'w>) ->
 }
 
 /// Makes these writes, some at once.
-pub(super) async fn all(writes: Vec<impl Future<Output = ()>>) {
+pub(super) async fn run_concurrently(writes: Vec<impl Future<Output = ()>>) {
     let writes = stream::iter(writes).buffer_unordered(AT_ONCE);
     writes.for_each(|()| ready(())).await;
 }

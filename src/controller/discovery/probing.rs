@@ -16,7 +16,7 @@ use super::decide::Plan;
 use crate::controller::model::conditions::{ConditionType, Finding, Joined, Reachable, Reason};
 use crate::controller::model::snapshot::{Pod, Snapshot, Validator};
 use crate::crd::{GuardedNode, Network};
-use crate::overlay::{GreetError, greet};
+use crate::overlay::{HandshakeError, handshake};
 use crate::peers::NodeId;
 use crate::util::error_chain::on_one_line;
 use crate::util::shared::Shared;
@@ -77,15 +77,15 @@ fn stored(node: &GuardedNode) -> Option<Finding> {
 
 /// The last answer of each stellar-core, by the uid of its pod.
 #[derive(Debug, Default)]
-pub(super) struct Answers(Mutex<HashMap<String, Heard>>);
+pub(super) struct ProbeResults(Mutex<HashMap<String, Heard>>);
 
-impl Answers {
+impl ProbeResults {
     fn all(&self) -> MutexGuard<'_, HashMap<String, Heard>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Sets `answers` of each pod in a snapshot.
-    pub(super) fn mark(&self, snapshot: &mut Snapshot) {
+    pub(super) fn mark_reachable_pods(&self, snapshot: &mut Snapshot) {
         let all = self.all();
         // A change copies the validator, so only pods whose answer differs are changed.
         for validator in &mut snapshot.validators {
@@ -205,7 +205,7 @@ pub(super) fn targets(snapshot: &Snapshot) -> Vec<Target> {
 
 /// Asks the newest targets again and again, and calls `changed` when something follows from an answer.
 pub(super) async fn run(
-    answers: Arc<Answers>,
+    answers: Arc<ProbeResults>,
     mut newest: watch::Receiver<Vec<Target>>,
     interval: Duration,
     changed: impl Fn(),
@@ -238,7 +238,7 @@ async fn ask(target: &Target) -> Result<(), Trouble> {
     let Target {
         address, network, key, ..
     } = target;
-    match greet(address, network).await {
+    match handshake(address, network).await {
         Ok(answer) if key.as_ref().is_none_or(|key| *key == answer.key) => Ok(()),
         Ok(answer) => {
             let message = format!(
@@ -249,8 +249,10 @@ async fn ask(target: &Target) -> Result<(), Trouble> {
         }
         Err(error) => {
             let reason = match error {
-                GreetError::Connect(_) | GreetError::Silent => Reachable::NoAnswer,
-                GreetError::Closed(_) | GreetError::Repeated | GreetError::Hello(_) => Reachable::WrongAnswer,
+                HandshakeError::Connect(_) | HandshakeError::Timeout => Reachable::NoAnswer,
+                HandshakeError::Closed(_) | HandshakeError::Replayed | HandshakeError::Hello(_) => {
+                    Reachable::WrongAnswer
+                }
             };
             let message = format!("its stellar-core does not answer the operator at {address}: ");
             Err((reason, message + &on_one_line(&error)))
@@ -302,22 +304,22 @@ mod tests {
 
     #[test]
     fn one_silence_is_no_condition() {
-        let (answers, now) = (Answers::default(), Instant::now());
+        let (answers, now) = (ProbeResults::default(), Instant::now());
         assert!(answers.note("a-pod", Ok(()), now));
         assert!(!answers.note("a-pod", silence(), now), "it may be about to stop");
         let mut snapshot = snapshot(vec![member("a", "10.0.0.1")]);
-        answers.mark(&mut snapshot);
+        answers.mark_reachable_pods(&mut snapshot);
         assert!(snapshot.validators[0].pod.as_ref().unwrap().answers);
         assert!(answers.note("a-pod", silence(), now));
         assert!(!answers.note("a-pod", silence(), now), "that is known");
-        answers.mark(&mut snapshot);
+        answers.mark_reachable_pods(&mut snapshot);
         assert!(!snapshot.validators[0].pod.as_ref().unwrap().answers);
         assert!(answers.note("a-pod", Ok(()), now));
     }
 
     #[test]
     fn each_is_asked_in_its_time() {
-        let (answers, start) = (Answers::default(), Instant::now());
+        let (answers, start) = (ProbeResults::default(), Instant::now());
         let all = [target("a", "10.0.0.1:1"), target("b", "10.0.0.2:1")];
         let minute = Duration::from_secs(60);
         let due = |after: u64| {
@@ -335,7 +337,7 @@ mod tests {
 
     #[test]
     fn many_silent_ones_do_not_delay_a_newcomer() {
-        let (answers, now) = (Answers::default(), Instant::now());
+        let (answers, now) = (ProbeResults::default(), Instant::now());
         let names: Vec<String> = (0..50).map(|number| format!("p{number}")).collect();
         let mut all: Vec<Target> = names.iter().map(|name| target(name, "10.0.0.1:1")).collect();
         for name in &names {
@@ -349,7 +351,7 @@ mod tests {
     #[test]
     fn a_new_leader_keeps_what_the_last_one_heard() {
         let snapshot = snapshot(vec![member("a", "10.0.0.1")]);
-        let said = |answers: &Answers| {
+        let said = |answers: &ProbeResults| {
             let mut observed = Observed::from(snapshot.clone());
             let stored = json!({
                 "apiVersion": "stellar.org/v1alpha1", "kind": "StellarNode", "metadata": { "name": "a" },
@@ -366,7 +368,7 @@ mod tests {
             let found = report.conditions.into_iter().find(about).unwrap();
             (found.reason.as_str(), plan.group_metrics[0].unreachable)
         };
-        let answers = Answers::default();
+        let answers = ProbeResults::default();
         assert_eq!(said(&answers), ("OtherKey", Some(1)));
         answers.note("a-pod", Ok(()), Instant::now());
         assert_eq!(said(&answers), ("Answers", Some(0)));

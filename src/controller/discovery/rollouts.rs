@@ -4,20 +4,20 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use super::decide::Plan;
-use crate::controller::guests::drains::{self, Drains};
 use crate::controller::model::options::Options;
 use crate::controller::model::snapshot::{ListId, Slot, SlotLease, Snapshot};
 use crate::controller::observe::observed::Observed;
 use crate::controller::peering::budgets;
 use crate::controller::peering::groups::{self, Group};
 use crate::controller::recovery::{Recovery, restarts};
-use crate::controller::rollout::gate::{Gate, WayOut};
+use crate::controller::rollout::gate::{Gate, Remedy};
 use crate::controller::rollout::plan::{PlannedSlots, VetoWrite};
 use crate::controller::rollout::slots;
 use crate::controller::rollout::wait::Need;
+use crate::controller::user_managed::drains::{self, DrainPlan};
 use crate::peers::NodeId;
 
-pub(super) struct Rollouts<'r, 'a> {
+pub(super) struct RolloutPlanner<'r, 'a> {
     pub(super) gate: &'r Gate<'a>,
     pub(super) observed: &'r Observed,
     pub(super) snapshot: &'r Snapshot,
@@ -25,14 +25,14 @@ pub(super) struct Rollouts<'r, 'a> {
     pub(super) groups: &'r [Group<'r>],
 }
 
-impl Rollouts<'_, '_> {
+impl RolloutPlanner<'_, '_> {
     pub(super) fn plan_slots(&self, recovery: &Recovery, needs: &BTreeMap<NodeId, Vec<Need>>, plan: &mut Plan) {
         let unseen = SlotLease {
             readable: true,
             ..SlotLease::default()
         };
         let mut leases = groups::networks(self.snapshot, self.groups);
-        leases.extend(self.gate.guests.lists.values().map(|list| list.lease.as_str()));
+        leases.extend(self.gate.user_managed.lists.values().map(|list| list.lease.as_str()));
         for (key, record) in &self.observed.rollouts {
             let has_entries = record.as_ref().is_some_and(|record| !record.is_empty());
             if has_entries && self.snapshot.slots.contains_key(key) {
@@ -41,7 +41,7 @@ impl Rollouts<'_, '_> {
         }
         for key in leases {
             let lease = self.snapshot.slots.get(key).unwrap_or(&unseen);
-            let lease = restarts::without_void_slots(lease, self.groups, recovery);
+            let lease = restarts::without_stuck_slots(lease, self.groups, recovery);
             let mut slots = slots::plan_with_gate(self.gate, key, &lease, needs, &mut plan.rollout);
             if let Cow::Owned(SlotLease {
                 slots: kept,
@@ -58,8 +58,8 @@ impl Rollouts<'_, '_> {
             }
             plan.slots.insert(key.to_owned(), slots);
         }
-        if self.observed.hearings.is_some() {
-            plan.rollout.asked = self.gate.asked();
+        if self.observed.quorum_reports.is_some() {
+            plan.rollout.poll_targets = self.gate.poll_targets();
             plan.rollout.vetoes = self.vetoes(plan);
         }
     }
@@ -67,7 +67,7 @@ impl Rollouts<'_, '_> {
     /// The pods that have another veto on record than the gate has now.
     fn vetoes(&self, plan: &Plan) -> Vec<VetoWrite> {
         let roster = &self.observed.roster;
-        let listed = self.snapshot.validators.iter().map(|one| (one, roster.of(&one.id)));
+        let listed = self.snapshot.validators.iter().map(|one| (one, roster.get(&one.id)));
         let unlisted = roster
             .unlisted
             .iter()
@@ -75,7 +75,7 @@ impl Rollouts<'_, '_> {
         let writes = listed.chain(unlisted).filter_map(|(validator, details)| {
             let hold = plan.rollout.holds.get(&validator.id);
             let veto = hold.and_then(|hold| hold.veto.as_ref());
-            let is_undecided = hold.is_some_and(|hold| hold.way_out == WayOut::Moment);
+            let is_undecided = hold.is_some_and(|hold| hold.remedy == Remedy::WaitBriefly);
             if is_undecided || veto == details.veto.as_deref() {
                 return None;
             }
@@ -89,7 +89,7 @@ impl Rollouts<'_, '_> {
     }
 
     /// The budgets follow the slots of this plan, so that one cycle writes both.
-    pub(super) fn plan_budgets(&self, plan: &mut Plan) -> Drains {
+    pub(super) fn plan_budgets(&self, plan: &mut Plan) -> DrainPlan {
         let stored = self.snapshot.slots.values().flat_map(|lease| &lease.slots);
         let planned = plan
             .slots
@@ -98,12 +98,12 @@ impl Rollouts<'_, '_> {
             .flat_map(|write| &write.slots);
         let slots: Vec<&Slot> = stored.chain(planned).collect();
         let mut evictions = |list: &ListId, limit: u32| {
-            self.gate.evictions(list, limit, &slots).unwrap_or_else(|hold| {
+            self.gate.allowed_evictions(list, limit, &slots).unwrap_or_else(|hold| {
                 plan.rollout.drain_holds.insert(list.clone(), *hold);
                 0
             })
         };
-        let drains = drains::plan(self.snapshot, self.options, &self.gate.guests, &mut evictions);
+        let drains = drains::plan(self.snapshot, self.options, &self.gate.user_managed, &mut evictions);
         (plan.budgets, plan.strict_budgets) = budgets::plan_with(
             self.snapshot,
             self.options,

@@ -17,7 +17,7 @@ use crate::util::shared::Shared;
 const AT_ONCE: usize = 128;
 
 /// Most bytes of an answer.
-pub(super) const LARGEST: usize = 4096;
+pub(super) const MAX_RESPONSE_BYTES: usize = 4096;
 
 /// Least time between two rounds.
 const PAUSE: Duration = Duration::from_millis(200);
@@ -25,10 +25,10 @@ const PAUSE: Duration = Duration::from_millis(200);
 const IDLE: Duration = Duration::from_secs(10);
 
 /// Host and port of a `health` container.
-pub(super) type Sidecar = (String, u16);
+pub(super) type SidecarAddress = (String, u16);
 
 /// Something that the leader asks of pods in rounds. The value is what one round remembers for the next.
-pub(super) trait Question: Default + Send + 'static {
+pub(super) trait Poller: Default + Send + 'static {
     type Target: Clone + PartialEq + Send + Sync;
     type Answers: Default + Send + Sync;
 
@@ -54,12 +54,12 @@ pub(super) trait Question: Default + Send + 'static {
 }
 
 /// Schedules the rounds of a question. Each has its own task, so that a slow round delays no other.
-pub(super) struct Scheduler<Q: Question> {
+pub(super) struct Scheduler<Q: Poller> {
     targets: watch::Sender<Vec<Q::Target>>,
-    answers: watch::Receiver<Shared<Q::Answers>>,
+    results: watch::Receiver<Shared<Q::Answers>>,
 }
 
-impl<Q: Question> Scheduler<Q> {
+impl<Q: Poller> Scheduler<Q> {
     /// The task calls `changed` when the answers may change a decision.
     pub(super) fn spawn(tasks: &mut JoinSet<()>, changed: impl Fn() + Send + 'static) -> Self {
         let (targets, mut wanted) = watch::channel(Vec::new());
@@ -86,32 +86,39 @@ impl<Q: Question> Scheduler<Q> {
                 }
             }
         });
-        Self { targets, answers }
+        Self {
+            targets,
+            results: answers,
+        }
     }
 
     /// Names the pods of the next rounds.
-    pub(super) fn ask(&self, targets: Vec<Q::Target>) {
+    pub(super) fn set_targets(&self, targets: Vec<Q::Target>) {
         self.targets.send_replace(targets);
     }
 
-    pub(super) fn answers(&self) -> Shared<Q::Answers> {
-        self.answers.borrow().clone()
+    pub(super) fn results(&self) -> Shared<Q::Answers> {
+        self.results.borrow().clone()
     }
 }
 
-pub(super) async fn ask<T: DeserializeOwned>((host, port): &Sidecar, path: &str) -> Option<T> {
-    from_text(&request(Method::GET, (host, *port), path, LARGEST).await.ok()?)
+pub(super) async fn fetch<T: DeserializeOwned>((host, port): &SidecarAddress, path: &str) -> Option<T> {
+    from_text(
+        &request(Method::GET, (host, *port), path, MAX_RESPONSE_BYTES)
+            .await
+            .ok()?,
+    )
 }
 
 /// The answers to these questions, in the order in which they come.
-pub(super) async fn answers<T>(questions: Vec<impl Future<Output = T>>) -> Vec<T> {
+pub(super) async fn run_concurrently<T>(questions: Vec<impl Future<Output = T>>) -> Vec<T> {
     stream::iter(questions).buffer_unordered(AT_ONCE).collect().await
 }
 
 /// A sidecar on loopback that answers at one path.
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
-pub(super) async fn serving(path: &str, answer: axum::routing::MethodRouter) -> Sidecar {
+pub(super) async fn fake_sidecar(path: &str, answer: axum::routing::MethodRouter) -> SidecarAddress {
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let port = listener.local_addr().unwrap().port();
     let routes = axum::Router::new().route(path, answer);
@@ -127,7 +134,7 @@ mod tests {
     #[derive(Default)]
     struct Echo;
 
-    impl Question for Echo {
+    impl Poller for Echo {
         type Target = u64;
         type Answers = Vec<u64>;
 
@@ -157,10 +164,10 @@ mod tests {
             (&[], 1),
         ] {
             let begin = Instant::now();
-            scheduler.ask(targets.to_vec());
+            scheduler.set_targets(targets.to_vec());
             news.changed().await.unwrap();
             assert_eq!(
-                (&scheduler.answers()[..], begin.elapsed().as_secs()),
+                (&scheduler.results()[..], begin.elapsed().as_secs()),
                 (targets, seconds)
             );
         }

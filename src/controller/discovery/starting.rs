@@ -3,18 +3,21 @@
 use std::collections::BTreeMap;
 
 use crate::controller::model::conditions::Joined;
-use crate::controller::model::troubles::{Checkups, Examined};
+use crate::controller::model::problems::{DiagnosticsByPod, DiagnosticsTarget};
 use crate::controller::status::peers::PeersReport;
 use crate::labels;
-use crate::ledger::checkup::{Starting, Step};
+use crate::ledger::diagnostics::{StartupProgress, Step};
 use crate::peers::NodeId;
-use crate::util::text::{cut, plain, without_seeds};
+use crate::util::text::{plain, truncate, without_seeds};
 
 /// A message for each node whose pod is not Ready, and tells its step.
-pub(super) type Starts = BTreeMap<NodeId, String>;
+pub(super) type StartupMessages = BTreeMap<NodeId, String>;
 
-pub(super) fn find<'a>(examined: impl IntoIterator<Item = &'a Examined>, checkups: &Checkups) -> Starts {
-    let told = |one: &Examined| checkups.get(&one.pod)?.as_ref()?.starting.as_ref();
+pub(super) fn find<'a>(
+    examined: impl IntoIterator<Item = &'a DiagnosticsTarget>,
+    checkups: &DiagnosticsByPod,
+) -> StartupMessages {
+    let told = |one: &DiagnosticsTarget| checkups.get(&one.pod_uid)?.as_ref()?.starting.as_ref();
     let unready = examined.into_iter().filter(|one| !one.is_ready);
     unready
         .filter_map(|one| Some((one.node.clone(), message(told(one)?))))
@@ -22,7 +25,7 @@ pub(super) fn find<'a>(examined: impl IntoIterator<Item = &'a Examined>, checkup
 }
 
 /// Lets the condition `Joined` of a newcomer say why its pod has not been Ready.
-pub(super) fn report(starts: &Starts, reports: &mut BTreeMap<NodeId, PeersReport>) {
+pub(super) fn report(starts: &StartupMessages, reports: &mut BTreeMap<NodeId, PeersReport>) {
     for (node, message) in starts {
         let conditions = reports
             .get_mut(node)
@@ -35,15 +38,15 @@ pub(super) fn report(starts: &Starts, reports: &mut BTreeMap<NodeId, PeersReport
 }
 
 fn message(
-    Starting {
+    StartupProgress {
         step,
         failed_downloads,
         note,
-    }: &Starting,
+    }: &StartupProgress,
 ) -> String {
     let mut message = format!("its pod is {step}");
     if !note.is_empty() {
-        let note = cut(without_seeds(plain(note)), Starting::LONGEST_NOTE);
+        let note = truncate(without_seeds(plain(note)), StartupProgress::MAX_NOTE_LENGTH);
         message += &format!(", and stellar-core says \"{note}\"");
     }
     if *failed_downloads > 0 && matches!(step, Step::Restore | Step::CatchUp) {
@@ -63,10 +66,10 @@ mod tests {
     #[test]
     fn a_catch_up_that_retries_says_so_in_bounded_plain_words() {
         assert_eq!(
-            message(&Starting::at(Step::CheckArchives)),
+            message(&StartupProgress::at(Step::CheckArchives)),
             "its pod is checking the archives"
         );
-        let said = message(&Starting {
+        let said = message(&StartupProgress {
             step: Step::CatchUp,
             failed_downloads: 7,
             note: format!("Retrying\u{1b}[2J{}", "x".repeat(4000)),

@@ -2,10 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::starting::Starts;
+use super::starting::StartupMessages;
 use crate::controller::model::conditions::{ConditionType, Voting};
-use crate::controller::model::ledger_note::{LedgerCondition, LedgerReason};
-use crate::controller::model::troubles::Trouble;
+use crate::controller::model::ledger_condition::{LedgerCondition, LedgerReason};
+use crate::controller::model::problems::Problem;
 use crate::controller::status::peers::PeersReport;
 use crate::peers::NodeId;
 
@@ -15,10 +15,10 @@ pub(super) type QuorumHolds = BTreeMap<NodeId, String>;
 /// Names the cause that a person must mend first: the volume or the release, then the ledger, then the quorum set.
 /// Without any, the message describes the pod. The step of a start that still runs stands before all but the first.
 pub(super) fn explain(
-    troubles: &BTreeMap<NodeId, Vec<Trouble>>,
+    troubles: &BTreeMap<NodeId, Vec<Problem>>,
     ledgers: &BTreeMap<NodeId, LedgerCondition>,
     quorums: &QuorumHolds,
-    starts: &Starts,
+    starts: &StartupMessages,
     reports: &mut BTreeMap<NodeId, PeersReport>,
 ) {
     use LedgerReason::{Following, Halted, NewSeed};
@@ -41,7 +41,7 @@ pub(super) fn explain(
             .get(node)
             .into_iter()
             .flatten()
-            .find(|one| one.reason.as_cause().is_some());
+            .find(|one| one.reason.not_ready_cause().is_some());
         let ledger = ledgers
             .get(node)
             .filter(|note| !matches!(note.reason, Following | Halted | NewSeed));

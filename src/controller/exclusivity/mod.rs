@@ -69,7 +69,7 @@ impl fmt::Display for Holder {
 
 /// What a validator was given, as far as it can be told apart without reading a Secret.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(super) enum Given {
+pub(super) enum ExclusiveResource {
     /// The seed, and the network that it signs for.
     Seed {
         namespace: String,
@@ -80,17 +80,17 @@ pub(super) enum Given {
     Database { namespace: String, key: SecretKeyRef },
 }
 
-pub(super) fn given(node: &StellarNode, what: Exclusive) -> Option<Given> {
+pub(super) fn configured_resource(node: &StellarNode, what: Exclusive) -> Option<ExclusiveResource> {
     let config = node.spec.validator_config.as_ref();
     let config = config.filter(|_| node.spec.node_type == NodeType::Validator)?;
     let namespace = node.namespace().unwrap_or_default();
     Some(match what {
-        Exclusive::Seed => Given::Seed {
+        Exclusive::Seed => ExclusiveResource::Seed {
             namespace,
             source: config.seed_source()?,
             network: Network::parse(&node.spec.network),
         },
-        Exclusive::Database => Given::Database {
+        Exclusive::Database => ExclusiveResource::Database {
             namespace,
             key: config.database_key()?.clone(),
         },
@@ -126,12 +126,12 @@ fn was_member(stored: &StatefulSet) -> bool {
 
 /// The other validators that were given the same, suspended ones too.
 pub fn rivals<'a>(node: &StellarNode, what: Exclusive, all: &'a [Arc<GuardedNode>]) -> Vec<&'a StellarNode> {
-    let Some(mine) = given(node, what) else {
+    let Some(mine) = configured_resource(node, what) else {
         return Vec::new();
     };
     let others = all.iter().filter_map(|guarded| guarded.0.as_ref().ok());
     others
-        .filter(|other| other.uid() != node.uid() && given(other, what).as_ref() == Some(&mine))
+        .filter(|other| other.uid() != node.uid() && configured_resource(other, what).as_ref() == Some(&mine))
         .collect()
 }
 
@@ -227,15 +227,15 @@ impl Contest {
 /// StatefulSet, the API server does not show it.
 #[derive(Debug, Default)]
 pub struct Claims {
-    held: Mutex<HashMap<Given, String>>,
-    starting: Mutex<HashSet<Given>>,
+    held: Mutex<HashMap<ExclusiveResource, String>>,
+    starting: Mutex<HashSet<ExclusiveResource>>,
 }
 
 /// The start of a validator: from before its rivals are read until its StatefulSet is written.
 #[derive(Debug)]
 pub struct Start<'a> {
     claims: &'a Claims,
-    given: Vec<(Exclusive, Given)>,
+    given: Vec<(Exclusive, ExclusiveResource)>,
 }
 
 impl Drop for Start<'_> {
@@ -251,9 +251,9 @@ impl Claims {
     /// Begins the start of `node`. `None` while another with one of these is being started: a look at the API server
     /// would not show that one yet.
     pub fn start(&self, node: &StellarNode, kinds: &[Exclusive]) -> Option<Start<'_>> {
-        let given: Vec<(Exclusive, Given)> = kinds
+        let given: Vec<(Exclusive, ExclusiveResource)> = kinds
             .iter()
-            .filter_map(|what| Some((*what, given(node, *what)?)))
+            .filter_map(|what| Some((*what, configured_resource(node, *what)?)))
             .collect();
         let mut starting = self.starting.lock().unwrap_or_else(PoisonError::into_inner);
         if given.iter().any(|(_, given)| starting.contains(given)) {

@@ -11,7 +11,7 @@ use k8s_openapi::api::core::v1::EnvVar;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::ResourceExt;
 
-use super::{Exclusive, Given, Holder, given, secret_of};
+use super::{Exclusive, ExclusiveResource, Holder, configured_resource, secret_of};
 use crate::controller::resources;
 use crate::core_config::pod_paths;
 use crate::crd::{GuardedNode, Network, SecretKeyRef, SeedSource, StellarNode};
@@ -36,7 +36,7 @@ impl Present {
     /// Adds the StatefulSets whose pods use a Secret or a seed from a CSI driver, with only what
     /// [`holder`](Self::holder) reads of them. The owners of all are added.
     pub fn add_stateful_sets(&mut self, found: Vec<StatefulSet>) {
-        Arc::make_mut(&mut self.owners).extend(found.iter().filter_map(owner));
+        Arc::make_mut(&mut self.owners).extend(found.iter().filter_map(uid_and_owner));
         let users = found.into_iter().filter_map(|mut set| {
             let spec = set.spec.as_mut()?;
             let template = PodTemplateSpec {
@@ -77,14 +77,14 @@ impl Present {
         own: Option<&ObjectMeta>,
         nodes: &[Arc<GuardedNode>],
     ) -> Option<Holder> {
-        let given = given(node, what)?;
+        let given = configured_resource(node, what)?;
         let is_here = |metadata: &ObjectMeta| metadata.namespace == node.metadata.namespace;
         let is_for_another_network = |metadata: Option<&ObjectMeta>, set: Option<&str>| {
-            let Given::Seed { network, .. } = &given else {
+            let ExclusiveResource::Seed { network, .. } = &given else {
                 return false;
             };
             let owner = set.and_then(|set| self.owners.get(set));
-            let theirs = metadata.and_then(|metadata| network_of(metadata, owner, nodes));
+            let theirs = metadata.and_then(|metadata| network_hash(metadata, owner, nodes));
             theirs.is_some_and(|theirs| theirs != network.short_hash())
         };
         let is_rival = |set: &&Arc<StatefulSet>| {
@@ -104,7 +104,7 @@ impl Present {
                 && is_here(&pod.metadata)
                 && has_not_ended(pod)
                 && is_used(&given, pod.spec.as_ref())
-                && !is_for_another_network(Some(&pod.metadata), controller(&pod.metadata))
+                && !is_for_another_network(Some(&pod.metadata), controller_uid(&pod.metadata))
         };
         let pod = self.pods.iter().find(still_runs).map(|pod| Holder::Pod {
             validator: pod.labels().get(labels::INSTANCE).cloned().unwrap_or_default(),
@@ -118,7 +118,7 @@ impl Present {
 /// Groups StatefulSets and pods by their namespace and seed.
 pub fn by_seed(stateful_sets: &[Arc<StatefulSet>], pods: &[Arc<Pod>]) -> HashMap<(String, SeedSource), Present> {
     let nothing = Present {
-        owners: Arc::new(stateful_sets.iter().filter_map(|set| owner(set)).collect()),
+        owners: Arc::new(stateful_sets.iter().filter_map(|set| uid_and_owner(set)).collect()),
         ..Present::default()
     };
     let mut found: HashMap<(String, SeedSource), Present> = HashMap::new();
@@ -141,15 +141,19 @@ pub fn by_seed(stateful_sets: &[Arc<StatefulSet>], pods: &[Arc<Pod>]) -> HashMap
 }
 
 /// The StellarNode that controls a StatefulSet, both by uid.
-pub(crate) fn owner(set: &StatefulSet) -> Option<(String, String)> {
-    Some((set.uid()?, controller(&set.metadata)?.to_owned()))
+pub(crate) fn uid_and_owner(set: &StatefulSet) -> Option<(String, String)> {
+    Some((set.uid()?, controller_uid(&set.metadata)?.to_owned()))
 }
 
 /// The network that a pod signs for; `None` if unknown.
 ///
 /// The pod's label names it. Earlier versions set no label: then the spec of its StellarNode counts, if the pod was
 /// created from that spec.
-pub(crate) fn network_of(metadata: &ObjectMeta, owner: Option<&String>, nodes: &[Arc<GuardedNode>]) -> Option<String> {
+pub(crate) fn network_hash(
+    metadata: &ObjectMeta,
+    owner: Option<&String>,
+    nodes: &[Arc<GuardedNode>],
+) -> Option<String> {
     if let Some(network) = metadata.labels.as_ref().and_then(|all| all.get(labels::NETWORK)) {
         return Some(network.clone());
     }
@@ -162,7 +166,7 @@ pub(crate) fn network_of(metadata: &ObjectMeta, owner: Option<&String>, nodes: &
 }
 
 /// The uid of an object's controller.
-pub(crate) fn controller(metadata: &ObjectMeta) -> Option<&str> {
+pub(crate) fn controller_uid(metadata: &ObjectMeta) -> Option<&str> {
     let mut owners = metadata.owner_references.iter().flatten();
     let controller = owners.find(|owner| owner.controller == Some(true))?;
     Some(&controller.uid)
@@ -237,16 +241,16 @@ fn retained<T>(mut all: Vec<T>, keep: impl FnMut(&T) -> bool) -> Vec<T> {
     all
 }
 
-fn is_used(given: &Given, pod: Option<&PodSpec>) -> bool {
+fn is_used(given: &ExclusiveResource, pod: Option<&PodSpec>) -> bool {
     let Some(pod) = pod else { return false };
     match given {
-        Given::Seed { source, .. } => match source {
+        ExclusiveResource::Seed { source, .. } => match source {
             SeedSource::Secret(key) => env_of(pod)
                 .filter_map(secret_of)
                 .any(|found| (&found.name, &found.key) == (&key.name, &key.key)),
             SeedSource::Driver { .. } => file_of_driver(pod).as_ref() == Some(source),
         },
-        Given::Database { key, .. } => env_of(pod).any(|variable| {
+        ExclusiveResource::Database { key, .. } => env_of(pod).any(|variable| {
             let reference = variable
                 .value_from
                 .as_ref()

@@ -19,7 +19,7 @@ use crate::labels;
 use crate::peers::{NodeId, reported_public_key};
 
 /// Most pods that a message names.
-pub(crate) const MAX_NAMED: usize = 3;
+pub(crate) const MAX_NAMED_PODS: usize = 3;
 
 /// A key that a validator's pod and other running pods report.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -49,23 +49,26 @@ pub fn find(
     if by_key.is_empty() {
         return found;
     }
-    let owners: HashMap<String, String> = stateful_sets.iter().filter_map(|set| seeds::owner(set)).collect();
+    let owners: HashMap<String, String> = stateful_sets
+        .iter()
+        .filter_map(|set| seeds::uid_and_owner(set))
+        .collect();
     let readable = nodes.iter().filter_map(|guarded| guarded.0.as_ref().ok());
     let ids: HashMap<String, NodeId> = readable
         .filter_map(|node| Some((node.uid()?, NodeId::new(node.namespace()?, node.name_any()))))
         .collect();
     for (key, mut pods) in by_key {
         pods.sort_by_key(|pod| name_of(pod));
-        let owner = |pod: &Pod| seeds::controller(&pod.metadata).and_then(|set| owners.get(set));
+        let owner = |pod: &Pod| seeds::controller_uid(&pod.metadata).and_then(|set| owners.get(set));
         let networks: Vec<_> = pods
             .iter()
-            .map(|pod| seeds::network_of(&pod.metadata, owner(pod), nodes))
+            .map(|pod| seeds::network_hash(&pod.metadata, owner(pod), nodes))
             .collect();
         // The first few pods of each network suffice for the message.
         let mut first: BTreeMap<&Option<String>, Vec<usize>> = BTreeMap::new();
         for (index, network) in networks.iter().enumerate() {
             let first = first.entry(network).or_default();
-            if first.len() <= MAX_NAMED {
+            if first.len() <= MAX_NAMED_PODS {
                 first.push(index);
             }
         }
@@ -75,7 +78,7 @@ pub fn find(
             };
             // An unknown network may be the same.
             let sharing: Vec<usize> = match &networks[index] {
-                None => first.values().flatten().take(MAX_NAMED + 1).copied().collect(),
+                None => first.values().flatten().take(MAX_NAMED_PODS + 1).copied().collect(),
                 known => [known, &None]
                     .iter()
                     .filter_map(|network| first.get(network))
@@ -84,7 +87,7 @@ pub fn find(
                     .collect(),
             };
             let others = sharing.into_iter().filter(|other| *other != index);
-            let names: Vec<String> = others.take(MAX_NAMED).map(|other| name_of(pods[other])).collect();
+            let names: Vec<String> = others.take(MAX_NAMED_PODS).map(|other| name_of(pods[other])).collect();
             if !names.is_empty() {
                 let shared = SharedKey {
                     key: key.to_owned(),

@@ -9,10 +9,10 @@ use crate::util::shared::Shared;
 
 /// How many validators should have a pod, by namespace and by the label [`PEERS`](labels::PEERS) that budgets select.
 #[derive(Debug)]
-pub(crate) struct Expected<'a>(BTreeMap<(&'a str, Cow<'a, str>), u32>);
+pub(crate) struct ExpectedPods<'a>(BTreeMap<(&'a str, Cow<'a, str>), u32>);
 
-impl<'a> Expected<'a> {
-    pub(crate) fn of(validators: &'a [Shared<Validator>]) -> Self {
+impl<'a> ExpectedPods<'a> {
+    pub(crate) fn new(validators: &'a [Shared<Validator>]) -> Self {
         let mut counts = BTreeMap::new();
         for validator in validators {
             if let Some(label) = label_of(validator) {
@@ -23,7 +23,7 @@ impl<'a> Expected<'a> {
     }
 
     /// The number of pods that the budget of this list should find.
-    pub(crate) fn pods(&self, list: &ListId) -> u32 {
+    pub(crate) fn count(&self, list: &ListId) -> u32 {
         let label = labels::peers_value(&list.name);
         let key = (list.namespace.as_str(), Cow::Borrowed(label.as_str()));
         let counts: &BTreeMap<(&str, Cow<'_, str>), u32> = &self.0;
@@ -32,7 +32,7 @@ impl<'a> Expected<'a> {
 }
 
 /// Whether a budget of the operator counts the pod of this validator.
-pub(crate) fn selects(validator: &Validator) -> bool {
+pub(crate) fn covers(validator: &Validator) -> bool {
     label_of(validator).is_some()
 }
 
@@ -78,9 +78,9 @@ mod tests {
             pod(&mut validator).list = Some(labels::DEFAULT_PEERS_CONFIG_MAP.to_owned());
             change(&mut validator);
             let snapshot = snapshot(vec![validator]);
-            let counted = Expected::of(&snapshot.validators);
-            assert_eq!(counted.pods(&list_id("stellar")), expected, "{what}");
-            assert_eq!(counted.pods(&list_id("tenant")), 0, "{what}");
+            let counted = ExpectedPods::new(&snapshot.validators);
+            assert_eq!(counted.count(&list_id("stellar")), expected, "{what}");
+            assert_eq!(counted.count(&list_id("tenant")), 0, "{what}");
         }
     }
 }

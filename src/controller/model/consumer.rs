@@ -12,26 +12,26 @@ pub(crate) struct Consumer {
     pub(crate) network: String,
     /// The uid of each pod that has not ended, and its address.
     pub(crate) pods: Vec<(String, Option<String>)>,
-    pub(crate) data: Data,
+    pub(crate) data: PersistentData,
     /// The last ledger that one of its pods reported.
-    pub(crate) last: Option<Ledger>,
+    pub(crate) last_ledger: Option<Ledger>,
     /// The ledger that all of them report now.
-    pub(crate) present: Option<Ledger>,
+    pub(crate) current_ledger: Option<Ledger>,
     /// The stored `status.recovery`.
-    pub(crate) stored: Option<RecoveryStatus>,
+    pub(crate) recovery_status: Option<RecoveryStatus>,
     /// The plan for which a person has deleted its data.
-    pub(crate) reset_for: Option<String>,
+    pub(crate) reset_for_plan: Option<String>,
 }
 
 impl Consumer {
     pub(crate) fn hold(&self) -> Option<&ServerHold> {
-        self.stored.as_ref()?.hold.as_ref()
+        self.recovery_status.as_ref()?.hold.as_ref()
     }
 }
 
 /// What outlives its pods.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Data {
+pub(crate) enum PersistentData {
     Nothing,
     /// A volume or database with which this StellarNode has never been Ready.
     Unused,

@@ -15,7 +15,7 @@ pub(crate) struct Node<'a> {
 
 impl<'a> Node<'a> {
     /// A node from a released function, which has no added field.
-    pub(crate) fn released(base: &'a StellarNode) -> Self {
+    pub(crate) fn from_base(base: &'a StellarNode) -> Self {
         static NONE: LazyLock<AddedSpec> = LazyLock::new(AddedSpec::default);
         Self { base, added: &NONE }
     }
@@ -39,7 +39,7 @@ impl<'a> From<&'a CompleteNode> for Node<'a> {
 
 impl AddedSpec {
     /// The fields that determine the pods. A running pod gets `upgrades` as an annotation.
-    pub(crate) fn of_pods(&self) -> Self {
+    pub(crate) fn pod_template_fields(&self) -> Self {
         let mut of_pods = self.clone();
         of_pods.validator_config.upgrades = None;
         of_pods

@@ -170,7 +170,7 @@ pub(crate) struct Spacing {
 
 impl Spacing {
     /// A time in which at least that many ledgers close: stellar-core aims at 5 s for each.
-    pub(crate) fn span(self) -> Duration {
+    pub(crate) fn duration(self) -> Duration {
         Duration::from_secs(6) * self.ledgers.into()
     }
 

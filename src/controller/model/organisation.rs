@@ -12,34 +12,34 @@ pub(crate) type MaintenanceReports = BTreeMap<String, Option<MaintenanceReport>>
 
 /// The organisation of one validator.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Affiliation {
+pub(crate) struct OrgMembership {
     /// As its spec lists it.
-    pub(crate) wanted: Arc<Members>,
+    pub(crate) desired_members: Arc<Members>,
     /// The keys on which its pod reports; `None` for a pod that reports on none, such as one of an earlier release.
-    pub(crate) running: Option<BTreeSet<String>>,
-    pub(crate) stored: OrganisationStatus,
+    pub(crate) monitored_keys: Option<BTreeSet<String>>,
+    pub(crate) stored_status: OrganisationStatus,
 }
 
 /// What the leader has heard from the pod of a validator.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(crate) enum Heard {
+pub(crate) enum MaintenancePoll {
     #[default]
-    NotAsked,
-    Nothing,
+    NotPolled,
+    NoResponse,
     Report(MaintenanceReport),
 }
 
-impl From<Option<MaintenanceReport>> for Heard {
+impl From<Option<MaintenanceReport>> for MaintenancePoll {
     fn from(answer: Option<MaintenanceReport>) -> Self {
-        answer.map_or(Self::Nothing, Self::Report)
+        answer.map_or(Self::NoResponse, Self::Report)
     }
 }
 
-impl Heard {
+impl MaintenancePoll {
     pub(crate) fn report(&self) -> Option<&MaintenanceReport> {
         match self {
             Self::Report(report) => Some(report),
-            Self::NotAsked | Self::Nothing => None,
+            Self::NotPolled | Self::NoResponse => None,
         }
     }
 }

@@ -3,7 +3,7 @@
 use crate::crd::{RecoveryPlan, RecoveryRole};
 
 /// What one validator does.
-pub(crate) fn step(plan: &RecoveryPlan) -> String {
+pub(crate) fn describe_role(plan: &RecoveryPlan) -> String {
     let RecoveryPlan { source, ledger, .. } = plan;
     match plan.role {
         RecoveryRole::Continue if *ledger <= 1 => "it begins a new ledger".to_owned(),
@@ -15,7 +15,7 @@ pub(crate) fn step(plan: &RecoveryPlan) -> String {
 }
 
 /// What a confirmation may cost, a sentence each. It is empty only for a plan that provably loses no ledger.
-pub(crate) fn risks(plan: &RecoveryPlan) -> Vec<String> {
+pub(crate) fn describe_risks(plan: &RecoveryPlan) -> Vec<String> {
     let mut risks = Vec::new();
     let next = plan.ledger.saturating_add(1);
     if plan.ledger <= 1 {
@@ -56,7 +56,7 @@ pub(crate) fn risks(plan: &RecoveryPlan) -> Vec<String> {
 }
 
 /// Why the validators of a plan cannot vote, and what to edit; `None` if they can.
-pub(crate) fn lack(plan: &RecoveryPlan) -> Option<String> {
+pub(crate) fn describe_missing_validators(plan: &RecoveryPlan) -> Option<String> {
     (!plan.lacks.is_empty()).then(|| {
         format!(
             "The quorum sets cannot be met without {}. Resume or create them, or take them out of \

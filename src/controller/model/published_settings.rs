@@ -32,7 +32,7 @@ struct Complete<'a> {
 }
 
 /// The spacing in an annotation. An operator of an earlier release has none.
-pub(crate) fn spacing_of(text: &str) -> Spacing {
+pub(crate) fn parse_spacing(text: &str) -> Spacing {
     serde_json::from_str(text).unwrap_or(Spacing::NONE)
 }
 
@@ -78,8 +78,8 @@ mod tests {
             options,
         };
         let text = settings.to_annotation_with(Spacing { ledgers: u16::MAX });
-        assert_eq!(spacing_of(&text).ledgers, u16::MAX);
-        assert_eq!(spacing_of(&settings.to_annotation()), Spacing::NONE);
+        assert_eq!(parse_spacing(&text).ledgers, u16::MAX);
+        assert_eq!(parse_spacing(&settings.to_annotation()), Spacing::NONE);
         assert!(
             text.contains(r#""restart":"unlinked""#) && text.contains(r#""quiet":"1s 500ms""#),
             "{text}"

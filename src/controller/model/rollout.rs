@@ -11,8 +11,8 @@ use crate::peers::NodeId;
 #[serde(default)]
 pub(crate) struct RolloutRecord {
     /// The oldest first.
-    pub(crate) changed: Vec<Changed>,
-    pub(crate) deleted: Vec<Deleted>,
+    pub(crate) changed: Vec<ChangedValidator>,
+    pub(crate) deleted: Vec<DeletedValidator>,
     /// The beginning of each slot that it covers. Any other slot is from an earlier release, which leaves the record alone.
     pub(crate) slots: Vec<Timestamp>,
 }
@@ -25,7 +25,7 @@ impl RolloutRecord {
 
 /// A voter that got a changed template in the present rollout of its group (rule R18).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Changed {
+pub(crate) struct ChangedValidator {
     pub(crate) group: ListId,
     pub(crate) node: NodeId,
     /// The uid of the slot's holder; `None` if that was gone before it came on record.
@@ -43,14 +43,14 @@ pub(crate) struct Changed {
 
 /// The key of a deleted validator that a quorum set still names. It would otherwise look like one outside the cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Deleted {
+pub(crate) struct DeletedValidator {
     pub(crate) group: ListId,
     pub(crate) key: String,
 }
 
 /// The two specs of a StellarNode whose template waits, as hashes that leave out peers and the quorum set.
 #[derive(Clone, Debug)]
-pub(crate) struct Update {
+pub(crate) struct PendingUpdate {
     /// `None` for a template of an earlier release.
     pub(crate) from: Option<String>,
     pub(crate) to: String,

@@ -8,18 +8,18 @@ use std::sync::LazyLock;
 use strum::VariantArray as _;
 
 use super::conditions::{ConditionType, Degraded, Finding, PeersReady, PodBlocked, Reason, UpdatePending, Voting};
-use super::ledger_note::{self, LedgerCondition, LedgerReason};
-use super::troubles::{Trouble, TroubleReason};
-use super::votes::{self, Upgraded, UpgradedReason};
+use super::ledger_condition::{self, LedgerCondition, LedgerReason};
+use super::problems::{Problem, ProblemReason};
+use super::upgrade_votes::{self, UpgradedCondition, UpgradedReason};
 use crate::crd::{self, StellarNode};
-use Severity::{Fine, NeedsPerson, Waiting};
+use Severity::{Healthy, NeedsUser, Waiting};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Severity {
-    Fine,
+    Healthy,
     /// It passes by itself.
     Waiting,
-    NeedsPerson,
+    NeedsUser,
 }
 
 /// A condition of any type, without time and generation.
@@ -44,13 +44,13 @@ impl<'a> Condition<'a> {
         })
     }
 
-    pub(crate) fn is(&self, r#type: ConditionType) -> bool {
+    pub(crate) fn has_type(&self, r#type: ConditionType) -> bool {
         self.r#type == r#type.as_str()
     }
 
     /// What tells kstatus of this condition: `Stalled` if it needs a person, and else `Reconciling`.
-    pub(crate) fn as_progress(self) -> Self {
-        let r#type = if self.severity == NeedsPerson {
+    pub(crate) fn as_kstatus(self) -> Self {
+        let r#type = if self.severity == NeedsUser {
             ConditionType::Stalled
         } else {
             ConditionType::Reconciling
@@ -65,8 +65,8 @@ impl<'a> Condition<'a> {
     }
 
     /// What is left of `Voting=True` if only a probe of somebody else says so; `None` for any other condition.
-    pub(crate) fn unproven(self) -> Option<Self> {
-        (self.is(ConditionType::Voting) && self.status == "True").then_some(Self {
+    pub(crate) fn as_unverified_voting(self) -> Option<Self> {
+        (self.has_type(ConditionType::Voting) && self.status == "True").then_some(Self {
             status: "Unknown",
             ..self
         })
@@ -84,19 +84,19 @@ static KNOWN: LazyLock<HashMap<[&str; 3], Condition<'static>>> = LazyLock::new(|
         .flat_map(|reason| [true, false].map(|status| of_reason(reason, status)))
         .chain(LedgerReason::VARIANTS.iter().copied().map(of_ledger))
         .chain(UpgradedReason::VARIANTS.iter().copied().map(of_upgrade))
-        .chain(TroubleReason::VARIANTS.iter().copied().map(of_trouble));
+        .chain(ProblemReason::VARIANTS.iter().copied().map(of_trouble));
     let progress = all
         .clone()
-        .filter(|one| one.severity > Fine)
-        .map(Condition::as_progress);
+        .filter(|one| one.severity > Healthy)
+        .map(Condition::as_kstatus);
     all.chain(progress)
-        .chain(of_reason(Voting::PodReady.into(), true).unproven())
+        .chain(of_reason(Voting::PodReady.into(), true).as_unverified_voting())
         .map(|one| ([one.r#type, one.status, one.reason], one))
         .collect()
 });
 
 fn of_reason(reason: Reason, status: bool) -> Condition<'static> {
-    let when = |holds: bool, severity| if holds { severity } else { Fine };
+    let when = |holds: bool, severity| if holds { severity } else { Healthy };
     let severity = match reason {
         // Another condition says why these do not hold.
         Reason::Ready(_)
@@ -114,7 +114,7 @@ fn of_reason(reason: Reason, status: bool) -> Condition<'static> {
         Reason::Reachable(_)
         | Reason::Voting(Voting::LeftBehind)
         | Reason::PeersReady(PeersReady::ListUnreadable | PeersReady::NetworkConflict | PeersReady::NotOurs) => {
-            when(!status, NeedsPerson)
+            when(!status, NeedsUser)
         }
         Reason::Progressing(_)
         | Reason::Reconciling(_)
@@ -129,7 +129,7 @@ fn of_reason(reason: Reason, status: bool) -> Condition<'static> {
         | Reason::RolloutStalled(_)
         | Reason::SeedInUse(_)
         | Reason::Stalled(_)
-        | Reason::UpdatePending(_) => when(status, NeedsPerson),
+        | Reason::UpdatePending(_) => when(status, NeedsUser),
     };
     Condition {
         r#type: ConditionType::from(reason).as_str(),
@@ -144,7 +144,7 @@ fn of_reason(reason: Reason, status: bool) -> Condition<'static> {
 fn of_ledger(reason: LedgerReason) -> Condition<'static> {
     use LedgerReason as R;
     let (severity, warns) = match reason {
-        R::NewSeed => (Fine, true),
+        R::NewSeed => (Healthy, true),
         R::Comparing | R::Following | R::AwaitingCheckpoint => (Waiting, false),
         R::Recovering => (Waiting, true),
         R::NeedsConfirmation
@@ -153,11 +153,11 @@ fn of_ledger(reason: LedgerReason) -> Condition<'static> {
         | R::Forked
         | R::ArchiveAhead
         | R::ArchiveUnreadable
-        | R::ForeignArchive => (NeedsPerson, true),
+        | R::ForeignArchive => (NeedsUser, true),
     };
     Condition {
-        r#type: ledger_note::CONDITION,
-        status: if severity == Fine { "True" } else { "False" },
+        r#type: ledger_condition::CONDITION,
+        status: if severity == Healthy { "True" } else { "False" },
         reason: reason.as_str(),
         message: "",
         severity,
@@ -169,12 +169,12 @@ fn of_ledger(reason: LedgerReason) -> Condition<'static> {
 fn of_upgrade(reason: UpgradedReason) -> Condition<'static> {
     use UpgradedReason as R;
     let (severity, warns) = match reason {
-        R::Applied | R::Armed | R::Waiting | R::NotReported | R::Expired => (Fine, false),
-        R::ProtocolZero => (Fine, true),
-        R::Refused => (NeedsPerson, true),
+        R::Applied | R::Armed | R::Waiting | R::NotReported | R::Expired => (Healthy, false),
+        R::ProtocolZero => (Healthy, true),
+        R::Refused => (NeedsUser, true),
     };
     Condition {
-        r#type: votes::CONDITION,
+        r#type: upgrade_votes::CONDITION,
         status: reason.status(),
         reason: reason.as_str(),
         message: "",
@@ -183,13 +183,13 @@ fn of_upgrade(reason: UpgradedReason) -> Condition<'static> {
     }
 }
 
-fn of_trouble(reason: TroubleReason) -> Condition<'static> {
+fn of_trouble(reason: ProblemReason) -> Condition<'static> {
     Condition {
-        r#type: reason.condition(),
+        r#type: reason.condition_type(),
         status: "False",
         reason: reason.as_str(),
         message: "",
-        severity: NeedsPerson,
+        severity: NeedsUser,
         warns: true,
     }
 }
@@ -199,7 +199,7 @@ impl<'a> From<&'a Finding> for Condition<'a> {
         let mut condition = of_reason(finding.reason, finding.status).saying(&finding.message);
         condition.warns = finding.warns;
         // Such as a pod whose volume is still being made.
-        if condition.is(ConditionType::PodBlocked) && !finding.warns {
+        if condition.has_type(ConditionType::PodBlocked) && !finding.warns {
             condition.severity = Waiting;
         }
         condition
@@ -212,14 +212,14 @@ impl<'a> From<&'a LedgerCondition> for Condition<'a> {
     }
 }
 
-impl<'a> From<&'a Upgraded> for Condition<'a> {
-    fn from(upgraded: &'a Upgraded) -> Self {
+impl<'a> From<&'a UpgradedCondition> for Condition<'a> {
+    fn from(upgraded: &'a UpgradedCondition) -> Self {
         of_upgrade(upgraded.reason).saying(&upgraded.message)
     }
 }
 
-impl<'a> From<&'a Trouble> for Condition<'a> {
-    fn from(trouble: &'a Trouble) -> Self {
+impl<'a> From<&'a Problem> for Condition<'a> {
+    fn from(trouble: &'a Problem) -> Self {
         of_trouble(trouble.reason).saying(&trouble.message)
     }
 }

@@ -50,7 +50,7 @@ impl Snapshot {
     }
 
     /// These namespaces, and those whose lists are joined with theirs.
-    pub(crate) fn joined_with(&self, mut namespaces: BTreeSet<String>) -> BTreeSet<String> {
+    pub(crate) fn with_joined_namespaces(&self, mut namespaces: BTreeSet<String>) -> BTreeSet<String> {
         let pairs = self.slots.values().flat_map(|lease| &lease.joined);
         let pairs = pairs.map(|(one, other)| [&one.namespace, &other.namespace]);
         while let Some(pair) = pairs

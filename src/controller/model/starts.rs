@@ -6,7 +6,7 @@ use jiff::Timestamp;
 
 use crate::ledger::Ledger;
 use crate::ledger::live::Report;
-use crate::ledger::start::{Order, Started, VolumeReport};
+use crate::ledger::start::{StartPermit, Started, VolumeReport};
 use crate::util::digest;
 
 /// Characters of a digest that tell names and requests apart.
@@ -14,45 +14,45 @@ const DIGEST_LENGTH: usize = 16;
 
 /// What the leader has heard from running pods.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(crate) struct Live {
+pub(crate) struct LiveLedgers {
     /// The answers of the last round, by the uid of the pod. No answer means unknown.
     pub(crate) reports: BTreeMap<String, Report>,
     /// By the uid of each pod that was asked.
-    pub(crate) paces: BTreeMap<String, Pace>,
+    pub(crate) progress: BTreeMap<String, LedgerProgress>,
     /// The last ledger that a pod of each StellarNode reported, by the uid of the node. It outlasts the pod.
-    pub(crate) last: BTreeMap<String, Ledger>,
+    pub(crate) last_ledgers: BTreeMap<String, Ledger>,
 }
 
 /// How the ledger number of a pod moves, by the leader's own clock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Pace {
+pub(crate) enum LedgerProgress {
     /// It stands still, or the pod does not answer.
-    Still,
+    Stalled,
     /// It has risen lately, or it has not been watched for long enough to exclude that.
-    Rising,
+    Advancing,
     /// It has risen since the last of the waiting pods of its group began to wait.
-    RisenSinceWait,
+    AdvancedSinceWait,
 }
 
 /// How far the start of a pod is.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(crate) struct Start {
+pub(crate) struct StartState {
     /// The name that its template gives its volume.
-    pub(crate) volume: String,
+    pub(crate) volume_name: String,
     /// What its volume held, and when it said so; `None` before that, and for a volume that needs no order.
     pub(crate) report: Option<(VolumeReport, Timestamp)>,
     /// The order for that report.
-    pub(crate) order: Option<Order>,
+    pub(crate) permit: Option<StartPermit>,
     /// How and when `await-ledger` let it go on.
     pub(crate) started: Option<(Started, Timestamp)>,
     /// Whether it lacks the container `report-ledger`, so that the kubelet can lose its report.
     pub(crate) is_legacy: bool,
 }
 
-impl Start {
+impl StartState {
     /// Whether this pod was made to be compared.
     pub(crate) fn is_for_inspection(&self) -> bool {
-        self.volume.contains('+')
+        self.volume_name.contains('+')
     }
 }
 
@@ -67,22 +67,22 @@ pub(crate) fn inspected_volume_name(pod: &str) -> String {
 }
 
 /// The annotation `stellar.org/recover`: a person asks for a comparison. Its words are the uid of the pod that is to stop
-/// for it, any text that tells this request from earlier ones, and maybe [`Request::STOPS_VOTERS`].
+/// for it, any text that tells this request from earlier ones, and maybe [`ComparisonRequest::STOPS_VOTERS`].
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Request {
-    pub(crate) pod: String,
+pub(crate) struct ComparisonRequest {
+    pub(crate) pod_uid: String,
     /// Whether the person confirmed that validators stop which may close ledgers.
     pub(crate) stops_voters: bool,
     pub(crate) digest: String,
 }
 
-impl Request {
+impl ComparisonRequest {
     pub(crate) const STOPS_VOTERS: &str = "stop-voters";
 
     pub(crate) fn parse(value: &str) -> Self {
         let mut words = value.split(' ');
         Self {
-            pod: words.next().unwrap_or_default().to_owned(),
+            pod_uid: words.next().unwrap_or_default().to_owned(),
             stops_voters: words.next_back() == Some(Self::STOPS_VOTERS),
             digest: digest::short_hex(value.as_bytes(), DIGEST_LENGTH),
         }

@@ -21,7 +21,7 @@ pub(crate) fn identity(spec_hash: &str, restart: Option<&str>) -> String {
 }
 
 /// The hash of the spec in an identity.
-pub(crate) fn spec_of(identity: &str) -> &str {
+pub(crate) fn spec_hash_part(identity: &str) -> &str {
     identity.split_once('.').map_or(identity, |(spec, _)| spec)
 }
 

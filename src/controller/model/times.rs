@@ -10,7 +10,7 @@ const CLOCK_ERROR: Duration = Duration::from_secs(60);
 
 /// How long something may keep a pod from running before a person is needed. Flux gives up at once on what is stalled,
 /// and a Secret that is applied together with its node may come some seconds later.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(120);
+pub(crate) const BLOCKED_POD_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Whether `span` has passed since `start`.
 pub fn is_past(start: Timestamp, span: Duration, now: Timestamp) -> bool {

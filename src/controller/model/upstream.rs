@@ -22,7 +22,7 @@ const MAJORITY: u8 = 51;
 pub(crate) struct Upstream {
     /// They have no addresses: a consumer finds them by name, so a new address changes nothing here.
     pub(crate) members: Vec<PeerRecord>,
-    pub(crate) trusted: Trusted,
+    pub(crate) quorum_set: CaptiveQuorumSet,
     /// The archives that the validators read, if none of them serves its own.
     pub(crate) archives: Vec<String>,
     pub(crate) testing: TestingKeys,
@@ -31,15 +31,15 @@ pub(crate) struct Upstream {
 /// The quorum set of a captive core.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub(crate) struct Trusted {
+pub(crate) struct CaptiveQuorumSet {
     pub(crate) threshold_percent: u8,
     pub(crate) validators: Vec<String>,
 }
 
-impl Trusted {
+impl CaptiveQuorumSet {
     /// Whether this set can stand in for a newer one: it is met whenever that one is, and only with a majority of that
     /// one's validators.
-    pub(crate) fn serves_as(&self, newer: &Self) -> bool {
+    pub(crate) fn can_stand_in_for(&self, newer: &Self) -> bool {
         let (own, new) = (self.keys(), newer.keys());
         let (left, joined) = (own.difference(&new).count(), new.difference(&own).count());
         let is_live = newer.threshold() >= self.threshold() + joined;
@@ -85,7 +85,7 @@ pub(crate) fn is_consumer(spec: &StellarNodeSpec) -> bool {
 
 impl Upstream {
     /// The validators among `nodes` that are in the consumer's namespace and on its network.
-    pub(crate) fn of<'a>(
+    pub(crate) fn for_consumer<'a>(
         consumer: &StellarNode,
         nodes: impl Iterator<Item = &'a StellarNode>,
     ) -> Result<Self, NoUpstream> {
@@ -121,9 +121,9 @@ impl Upstream {
         let core_config = validators.first().and_then(|(_, config)| config.core_config.as_deref());
         Ok(Self {
             members,
-            trusted,
+            quorum_set: trusted,
             archives: archives.into_iter().cloned().collect(),
-            testing: TestingKeys::of(core_config),
+            testing: TestingKeys::from_config(core_config),
         })
     }
 }
@@ -148,19 +148,19 @@ pub(crate) fn public_key(node: &StellarNode) -> Option<&String> {
 }
 
 /// The newest generated quorum set of these validators, or else a majority of them.
-fn quorum(validators: &[(&StellarNode, &ValidatorConfig)]) -> Option<Trusted> {
+fn quorum(validators: &[(&StellarNode, &ValidatorConfig)]) -> Option<CaptiveQuorumSet> {
     if validators.iter().any(|(_, config)| config.quorum.is_some()) {
         let sets = validators
             .iter()
             .filter_map(|(node, _)| node.status.as_ref()?.peers.as_ref()?.quorum.as_ref());
         let newest = sets.max_by_key(|set| set.since.0)?;
-        return Some(Trusted {
+        return Some(CaptiveQuorumSet {
             threshold_percent: newest.threshold_percent,
             validators: newest.validators.clone(),
         });
     }
     let keys: BTreeSet<&String> = validators.iter().filter_map(|(node, _)| public_key(node)).collect();
-    (!keys.is_empty()).then(|| Trusted {
+    (!keys.is_empty()).then(|| CaptiveQuorumSet {
         threshold_percent: MAJORITY,
         validators: keys.into_iter().cloned().collect(),
     })
@@ -173,8 +173,8 @@ mod tests {
 
     use super::*;
 
-    fn set(threshold_percent: u8, names: &str) -> Trusted {
-        Trusted {
+    fn set(threshold_percent: u8, names: &str) -> CaptiveQuorumSet {
+        CaptiveQuorumSet {
             threshold_percent,
             validators: names.chars().map(String::from).collect(),
         }
@@ -191,7 +191,7 @@ mod tests {
             ("a", "abc", false, "one is no majority of three"),
             ("aabc", "abc", false, "stellar-core refuses a key that stands twice"),
         ] {
-            assert_eq!(set(67, old).serves_as(&set(67, new)), expected, "{why}");
+            assert_eq!(set(67, old).can_stand_in_for(&set(67, new)), expected, "{why}");
         }
     }
 
@@ -210,7 +210,7 @@ mod tests {
                 let of_newer = count(agreeing & new);
                 if is_met { 2 * of_newer > count(new) } else { of_newer < newer.threshold() }
             });
-            prop_assert_eq!(older.serves_as(&newer), is_right);
+            prop_assert_eq!(older.can_stand_in_for(&newer), is_right);
         }
     }
 }

@@ -10,7 +10,7 @@ use kube::core::ObjectMeta;
 use serde::{Deserialize, Serialize};
 
 use crate::core_config::QuorumSet;
-use crate::core_config::quorum::made::MOST_VALIDATORS;
+use crate::core_config::quorum::generated::MAX_GENERATED_VALIDATORS;
 use crate::crd::QuorumStatus;
 use crate::kubernetes::stored::is_ours;
 use crate::labels;
@@ -34,26 +34,26 @@ pub(crate) struct LedgerRecord {
     /// The uid of the claim with which it voted. A restore copies this record to another claim. Format 3 lacks it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) claim: Option<String>,
-    /// The [`set_digest`] of the written quorum set with which it voted last. Format 3 lacks it.
+    /// The [`quorum_set_digest`] of the written quorum set with which it voted last. Format 3 lacks it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) written: Option<String>,
 }
 
 /// Tells one sorted quorum set from another. Claims store it, so its input must stay as it is.
-pub(crate) fn set_digest(set: &QuorumSet) -> String {
-    let inner: Vec<String> = set.inner.iter().map(set_digest).collect();
+pub(crate) fn quorum_set_digest(set: &QuorumSet) -> String {
+    let inner: Vec<String> = set.inner.iter().map(quorum_set_digest).collect();
     let text = format!("{} {} {}", set.threshold, set.validators.join(","), inner.join(","));
     digest::short_hex(text.as_bytes(), 16)
 }
 
 impl LedgerRecord {
     /// The record of a claim; `None` without one, and for one that the operator cannot have written.
-    pub(crate) fn of(claim: &ObjectMeta) -> Option<Self> {
+    pub(crate) fn from_pvc(claim: &ObjectMeta) -> Option<Self> {
         let text = claim.annotations.as_ref()?.get(labels::LEDGER)?;
         let record: Self = serde_json::from_str(Some(text).filter(|text| text.len() <= LONGEST_RECORD)?).ok()?;
         let is_key = |key: &String| stellar_strkey::ed25519::PublicKey::from_string(key).is_ok();
         let is_sound = |set: &QuorumStatus| {
-            (1..=MOST_VALIDATORS).contains(&set.validators.len())
+            (1..=MAX_GENERATED_VALIDATORS).contains(&set.validators.len())
                 && set.validators.is_sorted_by(|one, next| one < next)
                 && set.validators.iter().all(is_key)
                 && (51..=100).contains(&set.threshold_percent)
@@ -76,14 +76,14 @@ pub(crate) struct Volume {
 
 impl Volume {
     /// `None` for a claim that no validator would use, and for one that is being deleted.
-    pub(crate) fn of(claim: &ObjectMeta) -> Option<Self> {
-        let node = labels::node_of_pod_claim(claim.name.as_deref()?)?;
+    pub(crate) fn from_pvc(claim: &ObjectMeta) -> Option<Self> {
+        let node = labels::node_name_from_pvc(claim.name.as_deref()?)?;
         claim.deletion_timestamp.is_none().then(|| Self {
             node: node.to_owned(),
             uid: claim.uid.clone().unwrap_or_default(),
             created: claim.creation_timestamp.as_ref().map(|time| time.0).unwrap_or_default(),
             is_labelled: claim.labels.as_ref().is_some_and(is_ours),
-            record: LedgerRecord::of(claim),
+            record: LedgerRecord::from_pvc(claim),
         })
     }
 
@@ -105,7 +105,7 @@ pub(crate) enum Volumes {
 
 impl Volumes {
     /// The volumes of a namespace; `None` while they are not known.
-    pub(crate) fn of(&self, namespace: &str) -> Option<&[Volume]> {
+    pub(crate) fn in_namespace(&self, namespace: &str) -> Option<&[Volume]> {
         match self {
             Self::Ignored => Some(&[]),
             Self::Read(read) => read.get(namespace).map(Vec::as_slice),
@@ -150,7 +150,7 @@ mod tests {
             (json!({ "since": null }), false),
             (json!({ "padding": "x".repeat(LONGEST_RECORD) }), false),
         ] {
-            let volume = Volume::of(&claim(&quorum)).unwrap();
+            let volume = Volume::from_pvc(&claim(&quorum)).unwrap();
             assert_eq!(
                 (volume.node.as_str(), volume.record.is_some()),
                 ("a-1", is_believed),
@@ -166,7 +166,7 @@ mod tests {
             json!({ "name": "data-a-1" }),
             json!({ "name": "data-a-0", "deletionTimestamp": "2026-01-01T00:00:00Z" }),
         ] {
-            assert_eq!(Volume::of(&serde_json::from_value(claim).unwrap()), None);
+            assert_eq!(Volume::from_pvc(&serde_json::from_value(claim).unwrap()), None);
         }
     }
 }

@@ -9,7 +9,7 @@ use super::decide::Answer;
 use super::write::{Change, Write};
 use crate::controller::apply::{ApplyError, annotate_stateful_set, apply_object};
 use crate::controller::status::events::{EventReason, Events};
-use crate::kubernetes::api::{ApiError, deadline, merge, only_uid};
+use crate::kubernetes::api::{ApiError, deadline, delete_params_for_uid, patch_params};
 use crate::peers::NodeId;
 
 pub(crate) struct Writer {
@@ -69,10 +69,10 @@ impl Writer {
                 annotate_stateful_set(&self.client, namespace, &write.name, manager, patch).await?;
             }
             Change::Metadata(patch, manager) => {
-                deadline(api.patch_metadata(&write.name, &merge(manager), &Patch::Merge(patch))).await?;
+                deadline(api.patch_metadata(&write.name, &patch_params(manager), &Patch::Merge(patch))).await?;
             }
             Change::Delete(uid) => {
-                deadline(api.delete(&write.name, &only_uid(uid))).await?;
+                deadline(api.delete(&write.name, &delete_params_for_uid(uid))).await?;
             }
         }
         Ok(())

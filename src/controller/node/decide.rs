@@ -12,8 +12,8 @@ use kube::runtime::controller::Action;
 use serde_json::Value;
 
 use super::stored::{Orphan, Stored};
-use super::volume::{self, Maker, Retention};
-use super::workload::{Part, Wanted, WorkloadStep, second_pods};
+use super::volume::{self, PvcCreator, Retention};
+use super::workload::{DesiredWorkload, Part, WorkloadStep, extra_pods_warning};
 use super::write::{Write, ensure};
 use super::{drift, horizon_rpc, ledger};
 use crate::controller::model::conditions::{ConditionType, Degraded, Finding, Ready, Reason};
@@ -23,7 +23,7 @@ use crate::controller::model::template;
 use crate::controller::model::upstream::Upstream;
 use crate::controller::resources::horizon_rpc::HorizonRpcObjects;
 use crate::controller::resources::{self, BuildError, BuildSettings, Obstacle, ValidatorObjects};
-use crate::controller::status::node::{NodeReport, in_the_way, in_use, invalid, not_ours, refused};
+use crate::controller::status::node::{NodeReport, in_use, invalid, name_conflict, not_ours, refused};
 use crate::controller::status::validator::{Running, endpoint, ready_replicas};
 use crate::crd::{Network, NodeType, StellarNode};
 use crate::kubernetes::stored::{is_ours, runs};
@@ -50,7 +50,7 @@ impl Built {
                 resources::build_validator(node, settings).map(|objects| Self::Validator(Box::new(objects)))
             }
             NodeType::Horizon | NodeType::SorobanRpc => {
-                resources::horizon_rpc::build_server(node, settings.pod_security)
+                resources::horizon_rpc::build_objects(node, settings.pod_security)
                     .map(|objects| Self::Server(Box::new(objects)))
             }
         }
@@ -58,7 +58,7 @@ impl Built {
     }
 
     /// The objects of a Horizon or SorobanRpc that follows these validators.
-    pub(crate) fn following(
+    pub(crate) fn for_consumer(
         node: Node<'_>,
         upstream: &Upstream,
         stored: Option<&Deployment>,
@@ -112,7 +112,7 @@ impl Decision {
     }
 
     /// The same decision, where another object stands in the way of its next write. It starts nothing then.
-    pub(super) fn stopped(self, report: NodeReport, next: Duration) -> Self {
+    pub(super) fn blocked(self, report: NodeReport, next: Duration) -> Self {
         Self {
             starts: false,
             report: Some(report),
@@ -136,7 +136,7 @@ pub fn decide(node: &StellarNode, built: &Built, stored: &Stored, settings: &Set
     let uid = node.uid().unwrap_or_default();
     let spec = serde_json::to_value(&node.spec).unwrap_or_default();
     let foreign = stored.claim.as_ref();
-    let foreign = foreign.and_then(|claim| ledger::of_another_network(node, claim));
+    let foreign = foreign.and_then(|claim| ledger::describe_network_mismatch(node, claim));
     let retention = Retention::asked(&node.name_any(), &spec);
     let retention = retention.map(|asked| if foreign.is_some() { asked.retained() } else { asked });
     let release = retention
@@ -166,7 +166,7 @@ pub fn decide(node: &StellarNode, built: &Built, stored: &Stored, settings: &Set
         if node.spec.node_type == NodeType::Validator {
             report.endpoint = endpoint(node);
         }
-        report.storage = retention.and_then(|asked| asked.in_force(stored.claim.as_ref(), &uid));
+        report.storage = retention.and_then(|asked| asked.effective_status(stored.claim.as_ref(), &uid));
         if let Some((message, is_wrong)) = stored.claim.as_ref().and_then(|claim| volume::unbound(node, claim)) {
             name_claim(report, message, is_wrong);
         }
@@ -190,9 +190,11 @@ pub fn conclude(
             storage: before.storage,
             ..match node.spec.node_type {
                 NodeType::Validator => refused(before.replicas, ready(stored), message),
-                NodeType::Horizon | NodeType::SorobanRpc => {
-                    horizon_rpc::standing_still(refused(before.replicas, horizon_rpc::ready(stored), message))
-                }
+                NodeType::Horizon | NodeType::SorobanRpc => horizon_rpc::with_rollout_stopped(refused(
+                    before.replicas,
+                    horizon_rpc::ready_replicas(stored),
+                    message,
+                )),
             }
         };
         (report.map(stopped), look_again)
@@ -247,7 +249,7 @@ fn validator(node: &StellarNode, objects: &ValidatorObjects, stored: &Stored, se
     let mut decision = Decision::report(running.report());
     match write_validator(node, objects, stored, settings, &mut decision) {
         Ok(()) => decision,
-        Err(obstacle) => decision.stopped(in_the_way(objects.replicas, &obstacle), settings.look_again),
+        Err(obstacle) => decision.blocked(name_conflict(objects.replicas, &obstacle), settings.look_again),
     }
 }
 
@@ -258,7 +260,7 @@ fn without_claim(node: &StellarNode, stored: &Stored, message: String, settings:
     let stop = set.filter(|_| node.spec.suspended).and_then(|set| scale(set, 0));
     decision.writes.extend(stop);
     let replicas = set.and_then(|set| set.spec.as_ref()?.replicas).unwrap_or_default();
-    decision.stopped(not_ours(replicas, message), settings.look_again)
+    decision.blocked(not_ours(replicas, message), settings.look_again)
 }
 
 /// Adds the writes for a validator to a decision, up to the first that another object stands in the way of.
@@ -303,28 +305,28 @@ fn write_validator(
         return create(node, objects, stored, decision);
     };
     resources::check_ours(set)?;
-    let step = WorkloadStep::of(
+    let step = WorkloadStep::new(
         set,
-        Wanted {
+        DesiredWorkload {
             replicas: objects.replicas,
             spec_hash: &objects.spec_hash,
             template: &template::of_node(node, &objects.spec_hash),
-            program: &settings.operator_image,
+            operator_image: &settings.operator_image,
         },
     );
-    if step.base_config {
+    if step.may_update_config {
         let config = ensure(stored.config_map.as_ref(), &objects.config_map)?;
         decision.writes.extend(config);
     }
     let resumes = objects.replicas > 0 && !runs(set) && resources::awaits_ledger(&objects.stateful_set);
-    let volume = resumes.then(|| ledger::volume(node, stored.claim.as_ref(), Some(set)));
-    let renamed = volume.filter(|volume| resources::volume_of(set) != Some(volume));
+    let volume = resumes.then(|| ledger::next_volume_name(node, stored.claim.as_ref(), Some(set)));
+    let renamed = volume.filter(|volume| resources::stored_volume_name(set) != Some(volume));
     match if renamed.is_some() { Part::Whole } else { step.part } {
         Part::Whole => {
             let mut desired = objects.stateful_set.clone();
             resources::keep_what_never_changes(&mut desired, set);
             if let Some(volume) = renamed {
-                resources::name_volume(&mut desired, &volume);
+                resources::set_volume_name(&mut desired, &volume);
             }
             decision.writes.push(Write::apply(desired, labels::MANAGER, Some(set)));
         }
@@ -337,7 +339,7 @@ fn write_validator(
     }
     if let Some(claim) = &objects.claim {
         let owner = node.uid().unwrap_or_default();
-        let write = volume::ensure(stored.claim.as_ref(), claim, &owner, Maker::StatefulSet)?;
+        let write = volume::ensure(stored.claim.as_ref(), claim, &owner, PvcCreator::StatefulSet)?;
         // One write at a time: each names the version of the claim that was read.
         let record = || ledger::record(node, &objects.spec_hash, set, stored.claim.as_ref()?);
         decision.writes.extend(match write {
@@ -361,7 +363,10 @@ fn create(
     if stored.claim.is_none() {
         resources::request_defaults(&mut desired, &Network::parse(&node.spec.network));
     }
-    resources::name_volume(&mut desired, &ledger::volume(node, stored.claim.as_ref(), None));
+    resources::set_volume_name(
+        &mut desired,
+        &ledger::next_volume_name(node, stored.claim.as_ref(), None),
+    );
     let mut log = "StatefulSet created";
     match &stored.orphan {
         Some(Orphan::Template(template)) => {
@@ -381,7 +386,7 @@ fn create(
         decision.writes.extend(config);
     }
     let created = Write::apply::<StatefulSet>(desired, labels::MANAGER, None);
-    decision.writes.push(created.logged(log));
+    decision.writes.push(created.with_log(log));
     Ok(())
 }
 
@@ -411,7 +416,7 @@ fn adoption(node: &StellarNode, set: &StatefulSet) -> Result<Option<Write>, Obst
     })?;
     Ok(metadata.map(|metadata| {
         Write::metadata(metadata, labels::MANAGER_REPLICAS, set)
-            .logged("StatefulSet adopted; its template stays until its slot")
+            .with_log("StatefulSet adopted; its template stays until its slot")
     }))
 }
 
@@ -424,7 +429,7 @@ fn scale(set: &StatefulSet, replicas: i32) -> Option<Write> {
     let object = resources::scale(&set.name_any(), &namespace, replicas);
     let write = Write::apply(object, labels::MANAGER_REPLICAS, Some(set));
     Some(Write {
-        second_pods: second_pods(set, replicas),
-        ..write.logged(format!("StatefulSet scaled to {replicas}"))
+        second_pods: extra_pods_warning(set, replicas),
+        ..write.with_log(format!("StatefulSet scaled to {replicas}"))
     })
 }

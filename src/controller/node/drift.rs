@@ -17,7 +17,7 @@ use crate::controller::model::template::Drift;
 use crate::controller::resources::{built_from, holds};
 use crate::kubernetes::stored::{self, program_of};
 use crate::labels;
-use crate::util::text::cut;
+use crate::util::text::truncate;
 
 /// The field managers of the operator that write StatefulSets.
 const OURS: [&str; 3] = [labels::MANAGER, labels::MANAGER_REPLICAS, labels::MANAGER_ROLLOUT];
@@ -74,7 +74,7 @@ fn drift(read: &StatefulSet, built: &Value, program: &str) -> Option<Drift> {
 
 fn named(found: &[(String, &str)]) -> String {
     let shown = found.iter().take(MOST.0);
-    let shown = shown.map(|(field, by)| cut(format!("{field} by {by}"), MOST.1));
+    let shown = shown.map(|(field, by)| truncate(format!("{field} by {by}"), MOST.1));
     let more = found.len().saturating_sub(MOST.0);
     let more = (more > 0).then(|| format!("{more} more"));
     shown.chain(more).collect::<Vec<_>>().join(", ")

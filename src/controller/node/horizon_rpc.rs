@@ -9,7 +9,7 @@ use serde_json::Value;
 
 use super::decide::{Decision, Settings};
 use super::stored::Stored;
-use super::volume::{self, Maker};
+use super::volume::{self, PvcCreator};
 use super::write::{Write, delete_owned, ensure};
 use crate::controller::model::conditions::{ConditionType, Finding, Progressing, Ready};
 use crate::controller::model::node::Node;
@@ -17,7 +17,7 @@ use crate::controller::model::upstream::NoUpstream;
 use crate::controller::resources::horizon_rpc::{self, HorizonRpcObjects};
 use crate::controller::resources::{self, BuildError, Obstacle};
 use crate::controller::status::horizon_rpc::Serving;
-use crate::controller::status::node::{NodeReport, in_the_way, invalid};
+use crate::controller::status::node::{NodeReport, invalid, name_conflict};
 use crate::crd::StellarNode;
 use crate::kubernetes::stored::{self, is_ours};
 use crate::labels;
@@ -39,9 +39,9 @@ pub(super) fn decide(
     match write(node, objects, stored, &mut decision) {
         Ok(()) => decision,
         Err(obstacle) => {
-            let mut report = standing_still(in_the_way(objects.replicas, &obstacle));
+            let mut report = with_rollout_stopped(name_conflict(objects.replicas, &obstacle));
             report.endpoint = Some(objects.endpoint.clone());
-            decision.stopped(report, settings.look_again)
+            decision.blocked(report, settings.look_again)
         }
     }
 }
@@ -51,7 +51,7 @@ pub(super) fn leave_running(node: &StellarNode, error: &BuildError, stored: &Sto
     let (name, namespace) = (node.name_any(), node.namespace().unwrap_or_default());
     let deployment = stored.deployment.as_ref().filter(|stored| is_ours(stored.labels()));
     let replicas = |deployment: &Deployment| deployment.spec.as_ref().and_then(|spec| spec.replicas).unwrap_or(1);
-    let mut report = standing_still(invalid(error, deployment.map_or(0, replicas), ready(stored)));
+    let mut report = with_rollout_stopped(invalid(error, deployment.map_or(0, replicas), ready_replicas(stored)));
     report.endpoint = Some(horizon_rpc::endpoint(&name, &namespace));
     let mut decision = Decision::report(report);
     if node.spec.suspended
@@ -65,7 +65,7 @@ pub(super) fn leave_running(node: &StellarNode, error: &BuildError, stored: &Sto
 
 /// Corrects the report on a consumer that has no validators to follow. While they are on their way, or all suspended, its
 /// spec is not at fault.
-pub(crate) fn without_upstream(node: Node<'_>, why: &NoUpstream, stored: &Stored, report: &mut NodeReport) {
+pub(crate) fn report_missing_upstream(node: Node<'_>, why: &NoUpstream, stored: &Stored, report: &mut NodeReport) {
     if *why != NoUpstream::NotYet || resources::check_node(node).is_err() {
         let is_about_spec = |one: &&mut Finding| one.condition() != ConditionType::Progressing;
         for finding in report.conditions.iter_mut().filter(is_about_spec) {
@@ -90,7 +90,7 @@ pub(crate) fn without_upstream(node: Node<'_>, why: &NoUpstream, stored: &Stored
 }
 
 /// Corrects the report on a server that a recovery has stopped: its spec asks for pods.
-pub(crate) fn report_hold(report: &mut NodeReport) {
+pub(crate) fn report_recovery_hold(report: &mut NodeReport) {
     for finding in report
         .conditions
         .iter_mut()
@@ -105,14 +105,14 @@ pub(crate) fn report_hold(report: &mut NodeReport) {
 }
 
 /// Number of pods of its Deployment that are Ready, where the Deployment is ours.
-pub(super) fn ready(stored: &Stored) -> i32 {
+pub(super) fn ready_replicas(stored: &Stored) -> i32 {
     let ours = stored.deployment.as_ref().filter(|stored| is_ours(stored.labels()));
     let status = ours.and_then(|deployment| deployment.status.as_ref());
     status.and_then(|status| status.ready_replicas).unwrap_or(0)
 }
 
 /// Adds that no rollout is under way.
-pub(super) fn standing_still(mut report: NodeReport) -> NodeReport {
+pub(super) fn with_rollout_stopped(mut report: NodeReport) -> NodeReport {
     let message = "nothing is rolled out while it is in this state";
     report
         .conditions
@@ -145,7 +145,12 @@ fn write(
         writes.extend(ensure(stored.config_map.as_ref(), config_map)?);
     }
     if let Some(claim) = claim {
-        writes.extend(volume::ensure(stored.claim.as_ref(), claim, &uid, Maker::Operator)?);
+        writes.extend(volume::ensure(
+            stored.claim.as_ref(),
+            claim,
+            &uid,
+            PvcCreator::Operator,
+        )?);
     }
     writes.extend(match disruption_budget {
         Some(budget) => ensure(stored.disruption_budget.as_ref(), budget)?,
@@ -187,18 +192,18 @@ fn migrates_first(node: &StellarNode, stored: &Stored) -> bool {
     let replicas = stored.deployment.as_ref().and_then(|one| one.spec.as_ref()?.replicas);
     config.is_some_and(|config| config.enable_ingest && config.auto_migration)
         && replicas <= Some(1)
-        && ready(stored) == 0
+        && ready_replicas(stored) == 0
 }
 
 /// The whole Deployment, for a new one and where the spec changed.
 fn whole(deployment: &Value, read: Option<&Deployment>, log: &str) -> Write {
-    Write::apply(deployment.clone(), labels::MANAGER, read).logged(log)
+    Write::apply(deployment.clone(), labels::MANAGER, read).with_log(log)
 }
 
 /// Repairs what can be repaired without a change of the pod template.
 fn keep(read: &Deployment, kept: &Value) -> Option<Write> {
     let lacks = !serde_json::to_value(read).is_ok_and(|read| resources::holds(&read, &resources::without_type(kept)));
-    lacks.then(|| Write::apply(kept.clone(), labels::MANAGER_REPLICAS, Some(read)).logged("Deployment repaired"))
+    lacks.then(|| Write::apply(kept.clone(), labels::MANAGER_REPLICAS, Some(read)).with_log("Deployment repaired"))
 }
 
 /// Whether a stored Deployment was built from the same spec and validators as this one.

@@ -8,7 +8,7 @@ use serde_json::json;
 use super::write::Write;
 use crate::controller::model::quorum::MadeQuorum;
 use crate::controller::model::starts::volume_name;
-use crate::controller::model::volumes::{LedgerRecord, set_digest};
+use crate::controller::model::volumes::{LedgerRecord, quorum_set_digest};
 use crate::core_config::QuorumSet;
 use crate::crd::{Network, StellarNode};
 use crate::kubernetes::stored::{built_from, is_ours};
@@ -43,7 +43,7 @@ pub(super) fn record(
         list: node.spec.validator_config.as_ref()?.known_peers_config_map().to_owned(),
         public_key,
         quorum,
-        written: written.as_ref().map(set_digest),
+        written: written.as_ref().map(quorum_set_digest),
         claim: claim.uid(),
     };
     let text = json!(record).to_string();
@@ -55,15 +55,19 @@ pub(super) fn record(
 
 /// The name of the volume for the next pod of a validator that does not run. No marker has it: while the validator was
 /// stopped, a person may have replaced its claim, or rolled its volume back.
-pub(super) fn volume(node: &StellarNode, claim: Option<&PersistentVolumeClaim>, set: Option<&StatefulSet>) -> String {
+pub(super) fn next_volume_name(
+    node: &StellarNode,
+    claim: Option<&PersistentVolumeClaim>,
+    set: Option<&StatefulSet>,
+) -> String {
     let claim = claim.filter(|claim| claim.metadata.deletion_timestamp.is_none());
     let stop = set.map(|set| (set.uid(), set.metadata.generation));
     volume_name(&json!([node.uid(), claim.and_then(PersistentVolumeClaim::uid), stop]).to_string())
 }
 
 /// The message for a claim whose record names another network than that of its validator; `None` for any other.
-pub(super) fn of_another_network(node: &StellarNode, claim: &PersistentVolumeClaim) -> Option<String> {
-    let record = LedgerRecord::of(&claim.metadata)?;
+pub(super) fn describe_network_mismatch(node: &StellarNode, claim: &PersistentVolumeClaim) -> Option<String> {
+    let record = LedgerRecord::from_pvc(&claim.metadata)?;
     (record.network != Network::parse(&node.spec.network).short_hash()).then(|| {
         format!(
             "the claim {} holds the ledger of another network, so it is not used and never deleted: give this \

@@ -31,14 +31,14 @@ impl Memos {
     }
 
     /// Records a failure, and returns the wait before the next attempt.
-    pub(crate) fn failed(&self, node: &CachedNode) -> Duration {
+    pub(crate) fn record_failure(&self, node: &CachedNode) -> Duration {
         self.update(node, |memo| {
             memo.failures = memo.failures.saturating_add(1);
             retry_after(memo.failures)
         })
     }
 
-    pub(crate) fn succeeded(&self, node: &CachedNode) {
+    pub(crate) fn record_success(&self, node: &CachedNode) {
         self.update(node, |memo| memo.failures = 0);
     }
 
@@ -80,10 +80,10 @@ mod tests {
     #[test]
     fn each_node_backs_off_until_it_succeeds() {
         let memos = memos_of(&node(0));
-        let waits = [0, 0, 1, 0, 0, 0].map(|uid| memos.failed(&node(uid)).as_secs());
+        let waits = [0, 0, 1, 0, 0, 0].map(|uid| memos.record_failure(&node(uid)).as_secs());
         assert_eq!(waits, [2, 4, 2, 8, 15, 15]);
-        memos.succeeded(&node(0));
-        assert_eq!(memos.failed(&node(0)).as_secs(), 2);
+        memos.record_success(&node(0));
+        assert_eq!(memos.record_failure(&node(0)).as_secs(), 2);
     }
 
     #[test]
@@ -99,9 +99,9 @@ mod tests {
     fn only_deleted_nodes_are_forgotten() {
         let memos = memos_of(&node(0));
         for uid in 0..20 {
-            memos.failed(&node(uid));
+            memos.record_failure(&node(uid));
         }
         assert!(memos.by_uid.lock().unwrap().len() <= 3);
-        assert_eq!(memos.failed(&node(0)).as_secs(), 4);
+        assert_eq!(memos.record_failure(&node(0)).as_secs(), 4);
     }
 }

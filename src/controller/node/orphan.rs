@@ -15,7 +15,7 @@ use crate::labels;
 
 /// The name of the ControllerRevision of a pod that a new StatefulSet `name` would adopt. A pod that still has an owner
 /// goes with that owner.
-pub(super) fn revision<'a>(pod: &'a Pod, name: &str) -> Option<&'a str> {
+pub(super) fn revision_name<'a>(pod: &'a Pod, name: &str) -> Option<&'a str> {
     let labels = pod.labels();
     let selected = labels.get(labels::NAME).map(String::as_str) == Some(labels::STELLAR_NODE)
         && labels.get(labels::INSTANCE).map(String::as_str) == Some(name);
@@ -28,7 +28,7 @@ pub(super) fn revision<'a>(pod: &'a Pod, name: &str) -> Option<&'a str> {
 }
 
 /// The orphan whose revision this is.
-pub(super) fn of_revision(revision: Option<ControllerRevision>) -> Orphan {
+pub(super) fn from_revision(revision: Option<ControllerRevision>) -> Orphan {
     let template = revision.and_then(|revision| template_of(revision.data?.0));
     template.map_or(Orphan::Unknown, Orphan::Template)
 }
@@ -60,22 +60,22 @@ mod tests {
             "controller-revision-hash": "a-1",
         });
         let orphan = pod(&json!({ "labels": labels }));
-        assert_eq!(revision(&orphan, "a"), Some("a-1"));
-        assert_eq!(revision(&orphan, "b"), None, "another validator's");
+        assert_eq!(revision_name(&orphan, "a"), Some("a-1"));
+        assert_eq!(revision_name(&orphan, "b"), None, "another validator's");
         let owner =
             json!({ "apiVersion": "apps/v1", "kind": "StatefulSet", "name": "a", "uid": "1", "controller": true });
         let owned = pod(&json!({ "labels": labels, "ownerReferences": [owner] }));
-        assert_eq!(revision(&owned, "a"), None, "it goes with its owner");
+        assert_eq!(revision_name(&owned, "a"), None, "it goes with its owner");
         let going = pod(&json!({ "labels": labels, "deletionTimestamp": "2026-01-01T00:00:00Z" }));
-        assert_eq!(revision(&going, "a"), None);
-        assert_eq!(revision(&pod(&json!({})), "a"), None);
+        assert_eq!(revision_name(&going, "a"), None);
+        assert_eq!(revision_name(&pod(&json!({})), "a"), None);
     }
 
     #[test]
     fn the_template_of_a_revision_is_the_one_that_the_pod_was_made_from() {
         let revision = |data: &Value| {
             let revision = json!({ "revision": 1, "data": data });
-            of_revision(Some(serde_json::from_value(revision).unwrap()))
+            from_revision(Some(serde_json::from_value(revision).unwrap()))
         };
         let data = json!({ "spec": { "template": {
             "$patch": "replace",
@@ -88,6 +88,6 @@ mod tests {
         assert_eq!(revision(&data), Orphan::Template(expected));
         assert_eq!(revision(&json!({})), Orphan::Unknown);
         assert_eq!(revision(&json!({ "spec": { "template": {} } })), Orphan::Unknown);
-        assert_eq!(of_revision(None), Orphan::Unknown);
+        assert_eq!(from_revision(None), Orphan::Unknown);
     }
 }

@@ -22,20 +22,20 @@ use super::volume::Retention;
 use crate::controller::exclusivity::seeds::Present;
 use crate::controller::exclusivity::{self, Claims, Contest, Start};
 use crate::controller::model::upstream::{NoUpstream, Upstream, is_consumer};
-use crate::controller::observe::cached_node::{CachedNode, bases};
+use crate::controller::observe::cached_node::{CachedNode, base_nodes};
 use crate::crd::{NodeType, StellarNode};
 use crate::kubernetes::api::{ApiError, deadline};
 use crate::kubernetes::list::list_in_parts;
 use crate::kubernetes::watched;
 use crate::labels;
-use crate::util::together::Together;
+use crate::util::single_flight::SingleFlight;
 
 pub(crate) struct Reader {
     client: Client,
     /// The StellarNodes, as the stream that triggers the reconciles knows them: an older rival is always among them.
     nodes: Store<CachedNode>,
     /// The readings of [`present`](Self::present), by namespace.
-    readings: Mutex<HashMap<String, Arc<Together<Present>>>>,
+    readings: Mutex<HashMap<String, Arc<SingleFlight<Present>>>>,
 }
 
 impl Reader {
@@ -60,7 +60,7 @@ impl Reader {
         let spec = serde_json::to_value(&node.spec).unwrap_or_default();
         let mut stored = Stored::default();
         if let Some(retention) = Retention::asked(&name, &spec) {
-            stored.claim = self.claim(&namespace, &retention).await?;
+            stored.claim = self.pvc(&namespace, &retention).await?;
         }
         if node.metadata.deletion_timestamp.is_some() {
             return Ok((stored, None));
@@ -103,7 +103,7 @@ impl Reader {
     /// The validators that a node follows; `None` if it is no consumer.
     pub(crate) fn upstream(&self, node: &StellarNode) -> Option<Result<Upstream, NoUpstream>> {
         let nodes = is_consumer(&node.spec).then(|| self.nodes.state())?;
-        Some(Upstream::of(
+        Some(Upstream::for_consumer(
             node,
             nodes.iter().filter_map(|node| node.base.0.as_ref().ok()),
         ))
@@ -115,7 +115,7 @@ impl Reader {
     }
 
     /// The volume claim of a node.
-    pub(crate) async fn claim(
+    pub(crate) async fn pvc(
         &self,
         namespace: &str,
         retention: &Retention,
@@ -124,7 +124,7 @@ impl Reader {
     }
 
     /// A StellarNode, whether it can be parsed or not; `None` if it is gone.
-    pub(crate) async fn raw(&self, namespace: &str, name: &str) -> Result<Option<DynamicObject>, ApiError> {
+    pub(crate) async fn untyped_node(&self, namespace: &str, name: &str) -> Result<Option<DynamicObject>, ApiError> {
         let kind = ApiResource::erase::<StellarNode>(&());
         let api: Api<DynamicObject> = Api::namespaced_with(self.client.clone(), namespace, &kind);
         // By a list: the operator has the right to list and watch StellarNodes, and no other to read one.
@@ -142,11 +142,11 @@ impl Reader {
 
     async fn orphan(&self, namespace: &str, name: &str) -> Result<Option<Orphan>, ApiError> {
         let pod: Option<Pod> = self.get(namespace, &labels::pod_name(name)).await?;
-        let Some(revision) = pod.as_ref().and_then(|pod| orphan::revision(pod, name)) else {
+        let Some(revision) = pod.as_ref().and_then(|pod| orphan::revision_name(pod, name)) else {
             return Ok(None);
         };
         let revision: Option<ControllerRevision> = self.get(namespace, revision).await?;
-        Ok(Some(orphan::of_revision(revision)))
+        Ok(Some(orphan::from_revision(revision)))
     }
 
     async fn contest(&self, node: &StellarNode, namespace: &str, start: &Start<'_>) -> Result<Contest, ApiError> {
@@ -154,7 +154,7 @@ impl Reader {
         let present = self.present(namespace).await?;
         self.refuse_if_changed(node, namespace)?;
         let mut contest = Contest {
-            nodes: bases(&self.nodes.state()),
+            nodes: base_nodes(&self.nodes.state()),
             claimed: start.claimed(),
             present,
             ..Contest::default()

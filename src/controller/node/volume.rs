@@ -14,7 +14,7 @@ use crate::labels;
 
 /// What creates a claim that does not exist.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Maker {
+pub(crate) enum PvcCreator {
     Operator,
     /// Kubernetes, from the StatefulSet. A claim without our label was made from another program's StatefulSet and is
     /// left alone.
@@ -56,7 +56,7 @@ impl Retention {
     }
 
     /// What is in force for the claim that was read.
-    pub(crate) fn in_force(&self, claim: Option<&PersistentVolumeClaim>, owner: &str) -> Option<StorageStatus> {
+    pub(crate) fn effective_status(&self, claim: Option<&PersistentVolumeClaim>, owner: &str) -> Option<StorageStatus> {
         let owned = owned_by(claim?, owner);
         Some(StorageStatus {
             claim: self.claim.clone(),
@@ -78,7 +78,7 @@ impl Retention {
             let others: Vec<_> = owners.filter(|reference| reference.uid != owner).collect();
             let metadata = json!({ "ownerReferences": others });
             Write::metadata(metadata, labels::MANAGER, claim)
-                .logged("volume claim retained: its StellarNode does not own it any more")
+                .with_log("volume claim retained: its StellarNode does not own it any more")
         })
     }
 }
@@ -124,23 +124,23 @@ pub(super) fn ensure(
     read: Option<&PersistentVolumeClaim>,
     desired: &Value,
     owner: &str,
-    maker: Maker,
+    maker: PvcCreator,
 ) -> Result<Option<Write>, Obstacle> {
     let name = || desired["metadata"]["name"].as_str().unwrap_or_default();
     let (claim, may_fail) = match (read, maker) {
-        (None, Maker::Operator) => (desired.clone(), false),
-        (Some(stored), Maker::Operator) if !is_ours(stored.labels()) => {
+        (None, PvcCreator::Operator) => (desired.clone(), false),
+        (Some(stored), PvcCreator::Operator) if !is_ours(stored.labels()) => {
             return Err(Obstacle::NotOurs(format!("PersistentVolumeClaim {}", name())));
         }
-        (None, Maker::StatefulSet) => return Ok(None),
-        (Some(stored), Maker::StatefulSet) if !is_ours(stored.labels()) => return Ok(None),
+        (None, PvcCreator::StatefulSet) => return Ok(None),
+        (Some(stored), PvcCreator::StatefulSet) if !is_ours(stored.labels()) => return Ok(None),
         (Some(stored), _) => match ClaimStep::of(stored, desired, owner) {
             ClaimStep::None => return Ok(None),
             ClaimStep::Update(claim) => (claim, false),
             ClaimStep::Grow(claim) => (claim, true),
         },
     };
-    let write = Write::apply(claim, labels::MANAGER, read).logged("volume claim written");
+    let write = Write::apply(claim, labels::MANAGER, read).with_log("volume claim written");
     Ok(Some(Write { may_fail, ..write }))
 }
 
@@ -173,11 +173,11 @@ mod tests {
     #[test]
     fn the_status_says_what_is_in_force_and_not_what_is_asked_for() {
         for (owners, in_force) in [(&["1"][..], Delete), (&[], Retain), (&["2"], Retain)] {
-            let status = retention(Delete).in_force(Some(&claim(owners, true)), "1");
+            let status = retention(Delete).effective_status(Some(&claim(owners, true)), "1");
             let status = status.map(|status| (status.claim, status.retention_policy));
             assert_eq!(status, Some(("c".to_owned(), in_force)), "{owners:?}");
         }
-        assert!(retention(Delete).in_force(None, "1").is_none());
+        assert!(retention(Delete).effective_status(None, "1").is_none());
     }
 
     #[test]

@@ -12,21 +12,21 @@ use crate::labels;
 
 /// What a StatefulSet is compared with.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Wanted<'a> {
+pub(crate) struct DesiredWorkload<'a> {
     pub(crate) replicas: i32,
     /// Hash of the spec that its template is to be built from.
     pub(crate) spec_hash: &'a str,
     /// Identity of the template that is built now.
     pub(crate) template: &'a str,
     /// Image of the program in its pods.
-    pub(crate) program: &'a str,
+    pub(crate) operator_image: &'a str,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct WorkloadStep {
     /// Whether the base config may be that of the present spec. It belongs to the template and changes with it, in the
     /// validator's slot.
-    pub(crate) base_config: bool,
+    pub(crate) may_update_config: bool,
     pub(crate) part: Part,
 }
 
@@ -42,11 +42,11 @@ pub(crate) enum Part {
 
 impl WorkloadStep {
     /// The step for a StatefulSet as it is stored.
-    pub(crate) fn of(stored: &StatefulSet, wanted: Wanted<'_>) -> Self {
+    pub(crate) fn new(stored: &StatefulSet, wanted: DesiredWorkload<'_>) -> Self {
         let stopped = !runs(stored) || only_reports_key(stored);
         let current = built_from(stored) == Some(wanted.spec_hash);
         let is_as_built = template::of_stored(stored).as_deref() == Some(wanted.template);
-        let part = if stopped && !(is_as_built && program_of(stored) == Some(wanted.program)) {
+        let part = if stopped && !(is_as_built && program_of(stored) == Some(wanted.operator_image)) {
             Part::Whole
         } else if wanted.replicas > 0 {
             Part::Replicas(wanted.replicas)
@@ -54,7 +54,7 @@ impl WorkloadStep {
             Part::Nothing
         };
         Self {
-            base_config: current || stopped,
+            may_update_config: current || stopped,
             part,
         }
     }
@@ -71,7 +71,7 @@ fn only_reports_key(stored: &StatefulSet) -> bool {
 /// The warning about a StatefulSet that is scaled from several pods with one seed to `replicas`; `None` for any other.
 ///
 /// It names the volume claims that Kubernetes made for the other pods and never deletes.
-pub(crate) fn second_pods(stored: &StatefulSet, replicas: i32) -> Option<String> {
+pub(crate) fn extra_pods_warning(stored: &StatefulSet, replicas: i32) -> Option<String> {
     let spec = stored.spec.as_ref()?;
     let wanted = spec.replicas.unwrap_or(1);
     let count = wanted.max(stored.status.as_ref().map_or(0, |status| status.replicas));
@@ -122,7 +122,10 @@ mod tests {
 
     #[test]
     fn who_runs_keeps_its_template_and_who_is_stopped_gets_the_present_one() {
-        let step = |base_config, part| WorkloadStep { base_config, part };
+        let step = |base_config, part| WorkloadStep {
+            may_update_config: base_config,
+            part,
+        };
         for (what, stored, replicas, expected) in [
             ("at rest", stored(1, 1, "new", "p:2"), 1, step(true, Part::Replicas(1))),
             (
@@ -180,13 +183,13 @@ mod tests {
                 step(true, Part::Nothing),
             ),
         ] {
-            let wanted = Wanted {
+            let wanted = DesiredWorkload {
                 replicas,
                 spec_hash: "new",
                 template: "new",
-                program: "p:2",
+                operator_image: "p:2",
             };
-            assert_eq!(WorkloadStep::of(&stored, wanted), expected, "{what}");
+            assert_eq!(WorkloadStep::new(&stored, wanted), expected, "{what}");
         }
     }
 
@@ -195,13 +198,13 @@ mod tests {
         let mut waits = stored(1, 1, "old", "p:2");
         let pod = waits.spec.as_mut().unwrap().template.spec.as_mut().unwrap();
         pod.init_containers.as_mut().unwrap()[0].args = Some(vec![ONLY_KEY_FLAG.to_owned()]);
-        let wanted = Wanted {
+        let wanted = DesiredWorkload {
             replicas: 1,
             spec_hash: "new",
             template: "new",
-            program: "p:2",
+            operator_image: "p:2",
         };
-        assert_eq!(WorkloadStep::of(&waits, wanted).part, Part::Whole);
+        assert_eq!(WorkloadStep::new(&waits, wanted).part, Part::Whole);
     }
 
     #[test]
@@ -212,7 +215,7 @@ mod tests {
             let claims = claims.iter().map(|name| json!({ "metadata": { "name": name } }));
             let claims = serde_json::from_value(claims.collect()).unwrap();
             set.spec.as_mut().unwrap().volume_claim_templates = Some(claims);
-            second_pods(&set, 1)
+            extra_pods_warning(&set, 1)
         };
         assert_eq!(set(1, 1, &["data"]), None);
         assert_eq!(set(0, 1, &["data"]), None);

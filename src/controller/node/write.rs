@@ -75,7 +75,7 @@ impl Write {
     }
 
     /// The same, with a line for the log.
-    pub(super) fn logged(self, log: impl Into<String>) -> Self {
+    pub(super) fn with_log(self, log: impl Into<String>) -> Self {
         Self {
             log: log.into(),
             ..self
@@ -99,7 +99,7 @@ pub(super) fn delete_owned<K: Resource<DynamicType = ()>>(read: Option<&K>, owne
     let is_owned = object.owner_references().iter().any(|reference| reference.uid == owner);
     let is_due = is_owned && is_ours(object.labels()) && object.meta().deletion_timestamp.is_none();
     let change = Change::Delete(object.uid().filter(|_| is_due)?);
-    Some(Write::new::<K>(&object.name_any(), change).logged("deleted: its node does not use it any more"))
+    Some(Write::new::<K>(&object.name_any(), change).with_log("deleted: its node does not use it any more"))
 }
 
 #[cfg(test)]

@@ -15,15 +15,15 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 use kube::core::PartialObjectMeta;
 use kube::{Resource as _, ResourceExt};
 
-use super::blocked::{LastEvents, last_events, unmounted};
+use super::blocked::{LastEvents, last_events, mount_failure};
 use super::cached_node::CachedNode;
-use super::conversions::{Conversions, Converted, Known, Sources};
+use super::conversions::{ConversionCache, Conversions, Converted, Sources};
 use super::instances::Instance;
-use super::{convert, guests};
+use super::{convert, user_managed};
 use crate::controller::exclusivity::Exclusive;
 use crate::controller::exclusivity::seeds::{self, Present};
 use crate::controller::exclusivity::shared_keys::reported_key;
-use crate::controller::model::budget::Expected;
+use crate::controller::model::budget::ExpectedPods;
 use crate::controller::model::roster::Roster;
 use crate::controller::model::snapshot::{ListId, PublishedBudget, PublishedList, SharedList, Snapshot, Validator};
 use crate::crd::{GuardedNode, SeedSource};
@@ -56,7 +56,7 @@ pub struct Objects {
 
 impl Objects {
     /// `nodes` are its StellarNodes with every field.
-    pub(crate) fn snapshot_of(&self, nodes: &[Arc<CachedNode>], now: Timestamp) -> (Snapshot, Roster) {
+    pub(crate) fn build_snapshot(&self, nodes: &[Arc<CachedNode>], now: Timestamp) -> (Snapshot, Roster) {
         let by_base = nodes.iter().map(|node| (Arc::as_ptr(&node.base), &**node));
         let whole: LazyCell<AHashMap<_, _>, _> = LazyCell::new(|| by_base.collect());
         let seeds = LazyCell::new(|| seeds::by_seed(&self.stateful_sets, &self.pods));
@@ -75,11 +75,12 @@ impl Objects {
         for (id, instance) in known.instances.iter() {
             match (&instance.derived, &instance.node) {
                 (Some(converted), _) => {
-                    let mut validator = roster.enrol(converted.record.clone());
-                    let Sources { workload, pod, .. } = &converted.from;
-                    explain(&mut validator, workload.as_deref(), pod.as_deref(), &events);
+                    let mut validator = roster.insert(converted.record.clone());
+                    let Sources { workload, pod, .. } = &converted.sources;
+                    add_event_details(&mut validator, workload.as_deref(), pod.as_deref(), &events);
                     let source = converted.awaited_seed.clone();
-                    if let Some(holder) = source.and_then(|source| self.seed_holder(source, &converted.from, &seeds)) {
+                    if let Some(holder) = source.and_then(|source| self.seed_holder(source, &converted.sources, &seeds))
+                    {
                         validator.seed_held_by = Some(holder);
                     }
                     validators.push(validator);
@@ -93,9 +94,14 @@ impl Objects {
         }
         let nodes = validators.len();
         let is_node = |id: &NodeId| known.instances.get(id).is_some_and(|one| one.node.is_some());
-        for record in guests::records(self, &events, |set| claimant(set, known), is_node) {
-            match record.details.guest.as_ref().is_some_and(|guest| guest.is_validator()) {
-                true => validators.push(roster.enrol(record)),
+        for record in user_managed::records(self, &events, |set| claimant(set, known), is_node) {
+            match record
+                .details
+                .user_managed
+                .as_ref()
+                .is_some_and(|guest| guest.is_validator())
+            {
+                true => validators.push(roster.insert(record)),
                 false => roster.unlisted.push(record),
             }
         }
@@ -103,7 +109,7 @@ impl Objects {
             validators.sort_by(|one, other| one.id.cmp(&other.id));
         }
         let lists = self.published(&validators, known);
-        known.retain(&self.lists);
+        known.prune(&self.lists);
         let slots = self
             .leases
             .iter()
@@ -122,10 +128,10 @@ impl Objects {
     }
 
     fn budgets(&self, validators: &[Shared<Validator>]) -> BTreeMap<ListId, PublishedBudget> {
-        let expected = LazyCell::new(|| Expected::of(validators));
+        let expected = LazyCell::new(|| ExpectedPods::new(validators));
         let published = self.budgets.iter().filter_map(|object| {
             let id = list_id(&**object)?;
-            let budget = convert::published_budget_of(object, expected.pods(&id));
+            let budget = convert::published_budget_for_pods(object, expected.count(&id));
             Some((id, budget))
         });
         published.collect()
@@ -153,7 +159,7 @@ impl Objects {
     /// over by the label alone; their data is unknown until we have written them.
     ///
     /// The config ConfigMap of a StellarNode never counts as a list, whatever its labels.
-    fn published(&self, validators: &[Shared<Validator>], known: &mut Known) -> BTreeMap<ListId, SharedList> {
+    fn published(&self, validators: &[Shared<Validator>], known: &mut ConversionCache) -> BTreeMap<ListId, SharedList> {
         let is_config = |id: &ListId| {
             let node = id.name.strip_suffix(labels::CONFIG_SUFFIX);
             node.is_some_and(|node| self.nodes.iter().any(|guarded| is_called(guarded, &id.namespace, node)))
@@ -174,7 +180,7 @@ impl Objects {
         let ours = self
             .lists
             .iter()
-            .filter_map(|object| Some((list_id(&**object)?, known.list(object))));
+            .filter_map(|object| Some((list_id(&**object)?, known.peer_list(object))));
         let is_listed = |list: &PublishedList| list.ours && list.network.is_some();
         let lists = foreign.filter(|(_, list)| !is_listed(list)).chain(ours);
         lists
@@ -189,7 +195,7 @@ impl Objects {
 }
 
 /// Adds what the Events say about the pod of a validator, or why there is none.
-pub(super) fn explain(
+pub(super) fn add_event_details(
     validator: &mut Shared<Validator>,
     set: Option<&StatefulSet>,
     pod: Option<&Pod>,
@@ -204,7 +210,7 @@ pub(super) fn explain(
     {
         workload.refused = Some(refused.clone());
     }
-    if let Some(why) = pod.and_then(|pod| unmounted(pod, events))
+    if let Some(why) = pod.and_then(|pod| mount_failure(pod, events))
         && let Some(pod) = &mut validator.pod
     {
         pod.blocked.get_or_insert(why);
@@ -212,10 +218,10 @@ pub(super) fn explain(
 }
 
 /// The StellarNode that has the name of this StatefulSet, or takes it for its own.
-fn claimant(set: &StatefulSet, known: &Known) -> Option<String> {
+fn claimant(set: &StatefulSet, known: &ConversionCache) -> Option<String> {
     let instance = |name: &String| known.instances.get(&NodeId::new(set.namespace()?, name));
     let takes_it = |name: &&String| {
-        let taken = instance(name).and_then(|instance| instance.derived.as_ref()?.from.workload.as_ref());
+        let taken = instance(name).and_then(|instance| instance.derived.as_ref()?.sources.workload.as_ref());
         taken.is_some_and(|taken| taken.metadata.uid == set.metadata.uid)
     };
     let namesake = set
@@ -232,8 +238,8 @@ fn claimant(set: &StatefulSet, known: &Known) -> Option<String> {
 fn sources<T>(instance: &Instance<T>) -> Option<Sources> {
     let node = instance.node.clone()?;
     let name = node.meta().name.as_deref()?;
-    let workload = best_workload(&instance.stateful_sets, name);
-    let pod = best_pod(&instance.pods, workload.as_deref(), name);
+    let workload = select_stateful_set(&instance.stateful_sets, name);
+    let pod = select_pod(&instance.pods, workload.as_deref(), name);
     Some(Sources { node, workload, pod })
 }
 
@@ -251,7 +257,7 @@ fn list_id<K: ResourceExt>(object: &K) -> Option<ListId> {
 
 /// The StatefulSet with the node's name, else the only one that is labelled as a validator's. Other StatefulSets of the
 /// instance are unrelated workloads.
-fn best_workload(found: &[Arc<StatefulSet>], name: &str) -> Option<Arc<StatefulSet>> {
+fn select_stateful_set(found: &[Arc<StatefulSet>], name: &str) -> Option<Arc<StatefulSet>> {
     let is_labelled = |object: &&Arc<StatefulSet>| {
         let label = |key| object.labels().get(key).map(String::as_str);
         label(labels::NAME) == Some(labels::STELLAR_NODE)
@@ -270,7 +276,7 @@ fn best_workload(found: &[Arc<StatefulSet>], name: &str) -> Option<Arc<StatefulS
 ///
 /// Without a StatefulSet, a pod of the expected name counts if it has no controller (`--cascade=orphan`), or if its
 /// controller was a StatefulSet of that name.
-pub(super) fn best_pod(found: &[Arc<Pod>], workload: Option<&StatefulSet>, name: &str) -> Option<Arc<Pod>> {
+pub(super) fn select_pod(found: &[Arc<Pod>], workload: Option<&StatefulSet>, name: &str) -> Option<Arc<Pod>> {
     let stateful_set = workload.map_or(Some(name), |workload| workload.metadata.name.as_deref())?;
     let uid = workload.and_then(|workload| workload.metadata.uid.as_deref());
     let belongs = |pod: &Arc<Pod>| {

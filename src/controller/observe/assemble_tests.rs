@@ -66,7 +66,7 @@ fn the_stateful_set_of_a_validator() {
         (vec![of("a-horizon", ours, Some("horizon"))], None),
         (vec![of("a-1", ours, validator), of("a-2", ours, validator)], None),
     ] {
-        let best = best_workload(&found, "a").map(|found| found.name_any());
+        let best = select_stateful_set(&found, "a").map(|found| found.name_any());
         assert_eq!(best.as_deref(), expected, "{found:?}");
     }
 }
@@ -98,11 +98,11 @@ fn a_forged_pod_belongs_to_no_validator() {
         (owned_pod("exporter", own), false, false),
     ] {
         let all = [Arc::clone(&pod)];
-        assert_eq!(best_pod(&all, Some(&set), "a").is_some(), with_set, "{pod:?}");
-        assert_eq!(best_pod(&all, None, "a").is_some(), without, "{pod:?}");
+        assert_eq!(select_pod(&all, Some(&set), "a").is_some(), with_set, "{pod:?}");
+        assert_eq!(select_pod(&all, None, "a").is_some(), without, "{pod:?}");
     }
     let both = [owned_pod("a-0", None), owned_pod("a-1", own)];
-    assert_eq!(best_pod(&both, Some(&set), "a").unwrap().name_any(), "a-1");
+    assert_eq!(select_pod(&both, Some(&set), "a").unwrap().name_any(), "a-1");
 }
 
 #[test]

@@ -11,26 +11,26 @@ use std::net::Ipv6Addr;
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{ContainerState, ContainerStateTerminated, Event};
 
-use super::starts::failed_report;
+use super::starts::legacy_volume_report;
 use crate::controller::model::conditions::PodBlocked;
 use crate::controller::model::snapshot::Blocked;
-use crate::core_config::pod_paths::{HELD, KEY_REPORTED};
+use crate::core_config::pod_paths::{BLOCKED_EXIT_CODE, KEY_REPORTED};
 use crate::kubernetes::watched::{ContainerStatus, Pod, PodStatus};
 use crate::labels;
-use crate::ledger::start::fatal_line;
-use crate::util::text::{cut, without_seeds};
+use crate::ledger::start::find_fatal_error;
+use crate::util::text::{truncate, without_seeds};
 
 /// Most characters of the kubelet's words in a message.
-const LONGEST_WORDS: usize = 300;
+const MAX_DETAIL_CHARS: usize = 300;
 /// The same for a container of ours that holds its pod. Its message may end in a command.
-const LONGEST_HOLD: usize = 600;
+const MAX_HOLD_MESSAGE_CHARS: usize = 600;
 /// From this restart on, a container that runs again counts as failing until it is ready. Also the number of attempts
 /// after which a volume counts as one that cannot be mounted.
-const FAILS_AGAIN: i32 = 2;
+const REPEATED_FAILURE_THRESHOLD: i32 = 2;
 /// The exit code that a kubelet reports for a container that it lost, after a power cut for example.
-const LOST: i32 = 255;
+const LOST_CONTAINER_EXIT_CODE: i32 = 255;
 /// Our containers that write to a validator's volume.
-const WRITERS: [&str; 4] = [
+const VOLUME_WRITERS: [&str; 4] = [
     labels::NEW_DB_CONTAINER,
     labels::AWAIT_CONTAINER,
     labels::NEW_HIST_CONTAINER,
@@ -43,7 +43,7 @@ pub(super) fn is_ready(pod: &Pod) -> bool {
 }
 
 /// What keeps a pod from running; `None` for a pod that is Ready, terminates, or only starts.
-pub(crate) fn blocked(pod: &Pod) -> Option<Blocked> {
+pub(crate) fn find_blocker(pod: &Pod) -> Option<Blocked> {
     let status = pod.status.as_ref()?;
     let conditions = status.conditions.as_deref().unwrap_or_default();
     let is = |kind: &str, value: &str| conditions.iter().find(|one| one.type_ == kind && one.status == value);
@@ -64,27 +64,29 @@ pub(crate) fn blocked(pod: &Pod) -> Option<Blocked> {
 }
 
 /// The termination message of a container that writes to a validator's volume, and keeps failing.
-pub(crate) fn last_words_on_the_volume(pod: &Pod) -> Option<String> {
+pub(crate) fn volume_writer_failure(pod: &Pod) -> Option<String> {
     let status = pod.status.as_ref()?;
     let all = [&status.init_container_statuses, &status.container_statuses]
         .into_iter()
         .flatten()
         .flatten();
-    let mut writers = all.filter(|one| !one.ready && WRITERS.contains(&one.name.as_str()));
+    let mut writers = all.filter(|one| !one.ready && VOLUME_WRITERS.contains(&one.name.as_str()));
     writers.find_map(|one| Some(words(said(&one.name, ended(one, one.state.as_ref()?)?))))
 }
 
 /// The line with which stellar-core ended, if a termination message is the end of its log. Else the whole message.
-pub(super) fn gist(ended: &ContainerStateTerminated) -> Option<&str> {
+pub(super) fn relevant_message(ended: &ContainerStateTerminated) -> Option<&str> {
     let message = ended.message.as_deref()?;
-    let fatal = message.lines().rev().find_map(fatal_line);
+    let fatal = message.lines().rev().find_map(find_fatal_error);
     // A hold names its step before it quotes that line.
-    fatal.filter(|_| ended.exit_code != i32::from(HELD)).or(Some(message))
+    fatal
+        .filter(|_| ended.exit_code != i32::from(BLOCKED_EXIT_CODE))
+        .or(Some(message))
 }
 
 /// What a container said of its end. Other lines of stellar-core's log explain nothing, and may quote a command.
 fn said<'a>(name: &str, ended: &'a ContainerStateTerminated) -> &'a str {
-    let said = gist(ended).unwrap_or_default();
+    let said = relevant_message(ended).unwrap_or_default();
     let is_log = name == labels::CORE_CONTAINER && said.trim().contains('\n');
     if is_log { "" } else { said }
 }
@@ -122,7 +124,7 @@ pub(crate) fn last_events(events: &[Arc<Event>]) -> LastEvents<'_> {
 }
 
 /// Why the volumes of a pod cannot be mounted; `None` once a container has started. Only Events show that.
-pub(crate) fn unmounted(pod: &Pod, events: &LastEvents<'_>) -> Option<Blocked> {
+pub(crate) fn mount_failure(pod: &Pod, events: &LastEvents<'_>) -> Option<Blocked> {
     let (_, failure) = events.get(pod.metadata.uid.as_deref()?)?;
     let status = pod.status.as_ref()?;
     let mut containers = [&status.init_container_statuses, &status.container_statuses]
@@ -155,7 +157,7 @@ fn explained(event: &Event) -> Option<(Timestamp, Blocked)> {
     let (reason, message) = if event.involved_object.kind.as_deref() == Some("Pod") {
         let attempts = event.series.as_ref().and_then(|series| series.count).max(event.count);
         // The first attempt often fails, as while the kubelet has not read a new ConfigMap.
-        if attempts.unwrap_or(1) < FAILS_AGAIN {
+        if attempts.unwrap_or(1) < REPEATED_FAILURE_THRESHOLD {
             return None;
         }
         let message = format!("a volume cannot be mounted: {}", words(message));
@@ -176,13 +178,13 @@ fn explained(event: &Event) -> Option<(Timestamp, Blocked)> {
 }
 
 /// Whether something may keep this container from running. The caches keep nothing else of a container's failures.
-pub(super) fn may_block(status: &ContainerStatus) -> bool {
+pub(super) fn is_container_blocked(status: &ContainerStatus) -> bool {
     container(status).is_some()
 }
 
 fn container(status: &ContainerStatus) -> Option<Blocked> {
     // The condition `Ledger` says what such a container waits for.
-    if status.ready || failed_report(status).is_some() {
+    if status.ready || legacy_volume_report(status).is_some() {
         return None;
     }
     let state = status.state.as_ref()?;
@@ -240,8 +242,8 @@ fn ended<'a>(status: &'a ContainerStatus, state: &'a ContainerState) -> Option<&
         (Some(ended), _) => Some(ended),
         _ if reason == Some("CrashLoopBackOff") => before(),
         // `health` is not ready as long as stellar-core does not vote, whatever happened to it before.
-        (_, Some(_)) if status.restart_count >= FAILS_AGAIN && !is_sidecar_of_the_vote => {
-            before().filter(|ended| ended.exit_code != LOST)
+        (_, Some(_)) if status.restart_count >= REPEATED_FAILURE_THRESHOLD && !is_sidecar_of_the_vote => {
+            before().filter(|ended| ended.exit_code != LOST_CONTAINER_EXIT_CODE)
         }
         _ => None,
     };
@@ -249,15 +251,15 @@ fn ended<'a>(status: &'a ContainerStatus, state: &'a ContainerState) -> Option<&
 }
 
 fn failure(name: &str, ended: &ContainerStateTerminated) -> String {
-    let can_hold = WRITERS.contains(&name);
+    let can_hold = VOLUME_WRITERS.contains(&name);
     if let Some(why) = ended
         .message
         .as_ref()
-        .filter(|_| can_hold && ended.exit_code == i32::from(HELD))
+        .filter(|_| can_hold && ended.exit_code == i32::from(BLOCKED_EXIT_CODE))
     {
         return format!(
             "container {name} holds the pod: {}",
-            cut(without_seeds(why.clone()), LONGEST_HOLD)
+            truncate(without_seeds(why.clone()), MAX_HOLD_MESSAGE_CHARS)
         );
     }
     let reason = ended.reason.as_deref().filter(|reason| *reason != "Error");
@@ -281,7 +283,7 @@ fn words(text: &str) -> String {
         .and_then(|text| text.split_once("\": "))
         .map_or(&*text, |(_, words)| words);
     let words = pulled.strip_prefix("ErrImagePull: ").unwrap_or(pulled);
-    cut(words.trim_end_matches('.').to_owned(), LONGEST_WORDS)
+    truncate(words.trim_end_matches('.').to_owned(), MAX_DETAIL_CHARS)
 }
 
 #[cfg(test)]
@@ -293,7 +295,7 @@ mod tests {
     fn of(status: &Value) -> Option<(PodBlocked, String)> {
         let pod = json!({ "metadata": { "name": "validator-1-0" }, "status": status });
         let pod: Pod = serde_json::from_value(pod).unwrap();
-        blocked(&pod).map(|found| (found.reason, found.message))
+        find_blocker(&pod).map(|found| (found.reason, found.message))
     }
 
     fn status(name: &str, state: &Value, last: &Value, restarts: i32) -> Value {
@@ -442,7 +444,11 @@ mod tests {
         let pod = json!({
             "metadata": { "deletionTimestamp": "2026-01-01T00:00:00Z" }, "status": { "conditions": conditions },
         });
-        assert_eq!(blocked(&serde_json::from_value(pod).unwrap()), None, "it goes anyway");
+        assert_eq!(
+            find_blocker(&serde_json::from_value(pod).unwrap()),
+            None,
+            "it goes anyway"
+        );
     }
 
     #[test]
@@ -489,8 +495,13 @@ mod tests {
 
     #[test]
     fn a_hold_keeps_the_command_at_its_end() {
-        let why = format!("{}: Got an exception: kubectl annotate", "x".repeat(LONGEST_WORDS));
-        let all = json!([status("new-db", &ended(HELD.into(), "Error", &why), &json!({}), 0)]);
+        let why = format!("{}: Got an exception: kubectl annotate", "x".repeat(MAX_DETAIL_CHARS));
+        let all = json!([status(
+            "new-db",
+            &ended(BLOCKED_EXIT_CODE.into(), "Error", &why),
+            &json!({}),
+            0
+        )]);
         let (_, message) = of(&json!({ "initContainerStatuses": all })).unwrap();
         assert_eq!(message, format!("container new-db holds the pod: {why}"));
     }
@@ -499,6 +510,6 @@ mod tests {
     fn long_words_are_cut() {
         let all = json!([status("a", &ended(1, "Error", &"x".repeat(4096)), &json!({}), 0)]);
         let (_, message) = of(&json!({ "containerStatuses": all })).unwrap();
-        assert!(message.chars().count() < LONGEST_WORDS + 60, "{message}");
+        assert!(message.chars().count() < MAX_DETAIL_CHARS + 60, "{message}");
     }
 }

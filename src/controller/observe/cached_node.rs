@@ -8,8 +8,8 @@ use serde::{Deserialize, Deserializer};
 
 use crate::controller::model::node::Node;
 use crate::core_config::quorum::organisation::{Members, members};
-use crate::core_config::written_by;
-use crate::crd::complete::{read_both, stellar_node_resource};
+use crate::core_config::writable_archives;
+use crate::crd::complete::{deserialize_with_added_fields, stellar_node_resource};
 use crate::crd::{AddedFields, GuardedNode, NodeType, ValidatorConfig};
 use crate::labels;
 
@@ -27,7 +27,7 @@ pub(crate) struct CachedNode {
 }
 
 impl CachedNode {
-    pub(crate) fn whole(&self) -> Result<Node<'_>, &InvalidObject> {
+    pub(crate) fn as_node(&self) -> Result<Node<'_>, &InvalidObject> {
         let added = &self.added.spec;
         self.base.0.as_ref().map(|base| Node { base, added })
     }
@@ -35,26 +35,27 @@ impl CachedNode {
     /// The first call computes it. It is empty for a node that cannot be parsed.
     pub(super) fn spec_hash(&self) -> &str {
         self.spec_hash
-            .get_or_init(|| self.whole().map(Node::spec_hash).unwrap_or_default())
+            .get_or_init(|| self.as_node().map(Node::spec_hash).unwrap_or_default())
     }
 
     /// The validators of its home domain. The first call parses its quorum set.
     pub(super) fn organisation(&self) -> &Arc<Members> {
         self.organisation
-            .get_or_init(|| Arc::new(self.config().map(members).unwrap_or_default()))
+            .get_or_init(|| Arc::new(self.validator_config().map(members).unwrap_or_default()))
     }
 
     /// Whether it publishes to an archive outside of its volume. The first call parses its config.
     pub(super) fn publishes_elsewhere(&self) -> bool {
-        let has_any =
-            |config: &ValidatorConfig| !written_by(config.history.as_ref(), config.core_config.as_deref()).is_empty();
+        let has_any = |config: &ValidatorConfig| {
+            !writable_archives(config.history.as_ref(), config.core_config.as_deref()).is_empty()
+        };
         *self
             .publishes_elsewhere
-            .get_or_init(|| self.config().is_some_and(has_any))
+            .get_or_init(|| self.validator_config().is_some_and(has_any))
     }
 
     /// Whether a recovery has stopped this Horizon or SorobanRpc.
-    pub(crate) fn is_held(&self) -> bool {
+    pub(crate) fn is_stopped_by_recovery(&self) -> bool {
         let is_server = self
             .base
             .0
@@ -69,7 +70,7 @@ impl CachedNode {
                 .is_some_and(|status| status.hold.is_some())
     }
 
-    pub(super) fn config(&self) -> Option<&ValidatorConfig> {
+    pub(super) fn validator_config(&self) -> Option<&ValidatorConfig> {
         self.base.0.as_ref().ok()?.spec.validator_config.as_ref()
     }
 }
@@ -78,7 +79,7 @@ stellar_node_resource!(CachedNode, Arc::make_mut);
 
 impl<'de> Deserialize<'de> for CachedNode {
     fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
-        let (base, added): (GuardedNode, _) = read_both(from)?;
+        let (base, added): (GuardedNode, _) = deserialize_with_added_fields(from)?;
         let mut former_managers = vec![labels::MANAGER_LEDGER_STATUS, labels::MANAGER_UPGRADES_STATUS];
         former_managers.retain(|former| {
             // Others can put any name on an entry, but the operator can only release what was applied to the status.
@@ -99,6 +100,6 @@ impl<'de> Deserialize<'de> for CachedNode {
 }
 
 /// The bases of these nodes.
-pub(crate) fn bases(nodes: &[Arc<CachedNode>]) -> Vec<Arc<GuardedNode>> {
+pub(crate) fn base_nodes(nodes: &[Arc<CachedNode>]) -> Vec<Arc<GuardedNode>> {
     nodes.iter().map(|node| Arc::clone(&node.base)).collect()
 }

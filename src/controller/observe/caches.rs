@@ -22,23 +22,23 @@ use serde::de::DeserializeOwned;
 
 use super::api_of;
 use super::assemble::Objects;
-use super::cached_node::{CachedNode, bases};
+use super::cached_node::{CachedNode, base_nodes};
 use super::catch_up::{Cache, IfForbidden};
 use super::conversions::Conversions;
 use super::namespaces::Namespaces;
 use super::observed::Observed;
+use super::packed_store::{NameDigest, SplitStore};
 use super::readers::Readers;
-use super::shelf::{Name, Shelved};
 use super::stores::{is_complete, wait_for_stores};
 use super::trim::Cached as _;
+use super::voting_timer::VotingTimer;
 use super::watches::Watches;
-use super::witness::Witness;
 use crate::admission::context::Context;
 use crate::controller::exclusivity::shared_keys::{self, SharedKey};
 use crate::controller::model::scope::{Scope, ScopePart};
 use crate::controller::model::snapshot::Snapshot;
 use crate::crd::{GuardedNode, Network, NodeType, StellarNode, ValidatorConfig};
-use crate::kubernetes::api::{ApiError, watched};
+use crate::kubernetes::api::{ApiError, watch_config};
 use crate::kubernetes::join::split_pod_name;
 use crate::kubernetes::list::list_in_parts;
 use crate::kubernetes::watched::{Pod, StatefulSet};
@@ -74,20 +74,20 @@ pub struct Caches {
     /// The scope of each store of a kind, in this order.
     parts: Vec<ScopePart>,
     nodes: Vec<Store<CachedNode>>,
-    stateful_sets: Vec<Shelved<StatefulSet>>,
+    stateful_sets: Vec<SplitStore<StatefulSet>>,
     /// By the selectors [`labels::PODS`].
-    pods: [Vec<Shelved<Pod>>; 2],
-    lists: Vec<Store<ConfigMap>>,
-    foreign: Vec<Shelved<PartialObjectMeta<ConfigMap>>>,
+    pods: [Vec<SplitStore<Pod>>; 2],
+    peer_lists: Vec<Store<ConfigMap>>,
+    config_map_metadata: Vec<SplitStore<PartialObjectMeta<ConfigMap>>>,
     budgets: Vec<Store<PodDisruptionBudget>>,
     /// They explain and decide nothing: no decision waits for this cache.
-    refusals: Vec<Store<Event>>,
+    pod_events: Vec<Store<Event>>,
     /// The scope of the Leases.
-    slots_in: ScopePart,
+    lease_scope: ScopePart,
     leases: Vec<Store<Lease>>,
     namespaces: Namespaces,
-    known: Arc<Conversions>,
-    witness: Witness,
+    conversions: Arc<Conversions>,
+    voting_timer: VotingTimer,
     // Dropping the caches ends the watches.
     watches: Watches,
 }
@@ -101,7 +101,7 @@ impl Caches {
     /// Like [`start`](Self::start), but skips these kinds; their caches stay empty.
     pub fn start_without(client: &Client, scope: &Scope, own_namespace: &str, without: &[OptionalKind]) -> Self {
         let mut watches = Watches::default();
-        let all = watched();
+        let all = watch_config();
         let ours = all.clone().labels(labels::LISTS_AND_SLOTS).page_size(LISTS_PAGE);
         let of_groups = all.clone().labels(labels::BUDGETS);
         let parts = scope.parts();
@@ -139,22 +139,22 @@ impl Caches {
         let namespaces = match scope {
             _ if without.contains(&OptionalKind::Namespaces) => Namespaces::none(),
             Scope::All => Namespaces::Watched(watches.start(&readers, watcher(Api::all(client.clone()), all)).store),
-            Scope::Namespaces(names) => Namespaces::Followed(watches.follow_namespaces(client, names)),
+            Scope::Namespaces(names) => Namespaces::Polled(watches.follow_namespaces(client, names)),
         };
         Self {
             parts,
             nodes,
             stateful_sets,
             pods,
-            lists: stores(&lists),
-            foreign,
+            peer_lists: stores(&lists),
+            config_map_metadata: foreign,
             budgets: stores(&budgets),
-            refusals: stores(&refusals),
-            slots_in,
+            pod_events: stores(&refusals),
+            lease_scope: slots_in,
             leases: stores(&leases),
             namespaces,
-            known: Arc::default(),
-            witness: Witness::default(),
+            conversions: Arc::default(),
+            voting_timer: VotingTimer::default(),
             watches,
         }
     }
@@ -164,8 +164,8 @@ impl Caches {
         wait_for_stores(&self.nodes).await;
         wait_for_stores(&stores(&self.stateful_sets)).await;
         wait_for_stores(&stores(&self.pods.concat())).await;
-        wait_for_stores(&self.lists).await;
-        wait_for_stores(&stores(&self.foreign)).await;
+        wait_for_stores(&self.peer_lists).await;
+        wait_for_stores(&stores(&self.config_map_metadata)).await;
         wait_for_stores(&self.budgets).await;
         wait_for_stores(&self.leases).await;
         self.namespaces.wait_for(None).await;
@@ -186,22 +186,22 @@ impl Caches {
         for pods in &self.pods {
             wait_for_stores(&stores(at(pods, place))).await;
         }
-        wait_for_stores(at(&self.lists, place)).await;
-        wait_for_stores(&stores(at(&self.foreign, place))).await;
+        wait_for_stores(at(&self.peer_lists, place)).await;
+        wait_for_stores(&stores(at(&self.config_map_metadata, place))).await;
         wait_for_stores(at(&self.budgets, place)).await;
         self.namespaces.wait_for(part.name()).await;
         for nodes in at(&self.nodes, place) {
-            Cache::new(nodes, part).catch_up(client, IfForbidden::GoOn).await;
+            Cache::new(nodes, part).catch_up(client, IfForbidden::Skip).await;
         }
         for sets in at(&self.stateful_sets, place) {
-            Cache::with_shelf(sets.clone(), part)
-                .catch_up(client, IfForbidden::GoOn)
+            Cache::with_packed_store(sets.clone(), part)
+                .catch_up(client, IfForbidden::Skip)
                 .await;
         }
         for (stores, selector) in self.pods.iter().zip(labels::PODS) {
             for pods in at(stores, place) {
-                let pods = Cache::with_shelf(pods.clone(), part).labels(selector);
-                pods.catch_up(client, IfForbidden::GoOn).await;
+                let pods = Cache::with_packed_store(pods.clone(), part).with_label_selector(selector);
+                pods.catch_up(client, IfForbidden::Skip).await;
             }
         }
     }
@@ -209,7 +209,7 @@ impl Caches {
     /// Waits until the cache that only explains is complete as well. The operator does not wait for it: its roles may
     /// be those of an earlier version.
     pub async fn wait_until_explained(&self) {
-        wait_for_stores(&self.refusals).await;
+        wait_for_stores(&self.pod_events).await;
     }
 
     /// The caches that are still incomplete, in readable form: `pods in namespace team-a`.
@@ -230,10 +230,10 @@ impl Caches {
             .flat_map(|pods| of("pods", &stores(pods), parts))
             .collect();
         all.extend(pods);
-        all.extend(of("lists among the configmaps", &self.lists, parts));
-        all.extend(of("names of the configmaps", &stores(&self.foreign), parts));
+        all.extend(of("lists among the configmaps", &self.peer_lists, parts));
+        all.extend(of("names of the configmaps", &stores(&self.config_map_metadata), parts));
         all.extend(of("poddisruptionbudgets", &self.budgets, parts));
-        all.extend(of("leases", &self.leases, std::slice::from_ref(&self.slots_in)));
+        all.extend(of("leases", &self.leases, std::slice::from_ref(&self.lease_scope)));
         all.extend(self.namespaces.incomplete());
         all
     }
@@ -270,7 +270,7 @@ impl Caches {
 
     /// All StellarNodes, parsed or not.
     pub fn nodes(&self) -> Vec<Arc<GuardedNode>> {
-        bases(&self.cached_nodes())
+        base_nodes(&self.cached_nodes())
     }
 
     /// All StellarNodes, with every field.
@@ -285,7 +285,7 @@ impl Caches {
 
     /// The Events about pods that do not run.
     pub fn events(&self) -> Vec<Arc<Event>> {
-        all(&self.refusals)
+        all(&self.pod_events)
     }
 
     /// The pods in a namespace with the instance label of a StellarNode, current or deleted.
@@ -312,11 +312,11 @@ impl Caches {
     }
 
     /// The StatefulSet of the guest of that name.
-    pub(crate) fn guest(&self, id: &NodeId) -> Option<Arc<StatefulSet>> {
+    pub(crate) fn user_managed_stateful_set(&self, id: &NodeId) -> Option<Arc<StatefulSet>> {
         let named = |name: &str| {
             let reference = ObjectRef::new(name).within(&id.namespace);
             let found = self.stateful_sets.iter().find_map(|sets| sets.store.get(&reference));
-            found.filter(|set| set.joins().is_some())
+            found.filter(|set| set.joined_peer_list().is_some())
         };
         named(&id.name).or_else(|| named(split_pod_name(&id.name)?.0).filter(|set| set.has_distinct_seeds()))
     }
@@ -328,7 +328,7 @@ impl Caches {
 
     /// The same, but it lists the pods of these namespaces now: a silent watch does not prove that nothing
     /// changed.
-    pub(crate) async fn observe_now(
+    pub(crate) async fn observe_with_fresh_pods(
         &self,
         client: &Client,
         namespaces: &BTreeSet<&str>,
@@ -358,7 +358,7 @@ impl Caches {
         namespaces: &BTreeSet<&str>,
         now: Timestamp,
     ) -> Result<Snapshot, ApiError> {
-        Ok(self.observe_now(client, namespaces, now).await?.snapshot)
+        Ok(self.observe_with_fresh_pods(client, namespaces, now).await?.snapshot)
     }
 
     /// `listed` replaces the cached pods of these namespaces.
@@ -370,19 +370,22 @@ impl Caches {
         pods.extend(listed);
         let stateful_sets = read(&self.stateful_sets, &names);
         let objects = Objects {
-            nodes: bases(&nodes),
-            lists: all(&self.lists),
-            foreign: read(&self.foreign, &names_of_lists(&nodes, &stateful_sets, &pods)),
+            nodes: base_nodes(&nodes),
+            lists: all(&self.peer_lists),
+            foreign: read(
+                &self.config_map_metadata,
+                &names_of_lists(&nodes, &stateful_sets, &pods),
+            ),
             stateful_sets,
             pods,
             budgets: all(&self.budgets),
             leases: all(&self.leases),
-            refusals: all(&self.refusals),
-            known: Arc::clone(&self.known),
+            refusals: all(&self.pod_events),
+            known: Arc::clone(&self.conversions),
         };
         let mut observed = Observed::from_objects(&objects, &nodes, now);
         observed.snapshot.paused_namespaces = self.namespaces.paused();
-        self.witness.update(&mut observed.snapshot, Instant::now());
+        self.voting_timer.update(&mut observed.snapshot, Instant::now());
         observed
     }
 }
@@ -394,34 +397,36 @@ where
     stores.iter().flat_map(Store::state).collect()
 }
 
-fn stores<K: Resource<DynamicType = ()> + Clone>(caches: &[Shelved<K>]) -> Vec<Store<K>> {
+fn stores<K: Resource<DynamicType = ()> + Clone>(caches: &[SplitStore<K>]) -> Vec<Store<K>> {
     caches.iter().map(|cache| cache.store.clone()).collect()
 }
 
-fn read<K>(caches: &[Shelved<K>], names: &HashSet<Name>) -> Vec<Arc<K>>
+fn read<K>(caches: &[SplitStore<K>], names: &HashSet<NameDigest>) -> Vec<Arc<K>>
 where
     K: Resource<DynamicType = ()> + Clone + DeserializeOwned,
 {
     caches.iter().flat_map(|cache| cache.read(names)).collect()
 }
 
-fn names_of_nodes(nodes: &[Arc<CachedNode>]) -> HashSet<Name> {
+fn names_of_nodes(nodes: &[Arc<CachedNode>]) -> HashSet<NameDigest> {
     nodes
         .iter()
-        .filter_map(|node| Some(Name::beside(&**node, node.meta().name.as_ref()?)))
+        .filter_map(|node| Some(NameDigest::in_namespace_of(&**node, node.meta().name.as_ref()?)))
         .collect()
 }
 
 /// The lists that validators may refer to. The pod of a guest can outlive its StatefulSet.
-fn names_of_lists(nodes: &[Arc<CachedNode>], sets: &[Arc<StatefulSet>], pods: &[Arc<Pod>]) -> HashSet<Name> {
+fn names_of_lists(nodes: &[Arc<CachedNode>], sets: &[Arc<StatefulSet>], pods: &[Arc<Pod>]) -> HashSet<NameDigest> {
     let of_nodes = nodes.iter().map(|node| {
-        let list = node.config().map(ValidatorConfig::known_peers_config_map);
-        Name::beside(&**node, list.unwrap_or(labels::DEFAULT_PEERS_CONFIG_MAP))
+        let list = node.validator_config().map(ValidatorConfig::known_peers_config_map);
+        NameDigest::in_namespace_of(&**node, list.unwrap_or(labels::DEFAULT_PEERS_CONFIG_MAP))
     });
-    let of_sets = sets.iter().filter_map(|set| Some(Name::beside(&**set, set.joins()?)));
+    let of_sets = sets
+        .iter()
+        .filter_map(|set| Some(NameDigest::in_namespace_of(&**set, set.joined_peer_list()?)));
     let of_pods = pods
         .iter()
-        .filter_map(|pod| Some(Name::beside(&**pod, pod.labels().get(labels::JOINED)?)));
+        .filter_map(|pod| Some(NameDigest::in_namespace_of(&**pod, pod.labels().get(labels::JOINED)?)));
     of_nodes.chain(of_sets).chain(of_pods).collect()
 }
 

@@ -13,7 +13,7 @@ use kube::{Client, Resource};
 use tokio::time::{sleep, timeout};
 
 use super::api_of;
-use super::shelf::{Shelved, Versions, id_and_version};
+use super::packed_store::{SplitStore, Versions, id_and_version};
 use super::stores::POLL_INTERVAL;
 use crate::controller::model::scope::ScopePart;
 use crate::kubernetes::api::ApiError;
@@ -25,12 +25,12 @@ use crate::util::retry::retry_after;
 pub(crate) enum IfForbidden {
     Wait,
     /// For work that other namespaces need as well.
-    GoOn,
+    Skip,
 }
 
 /// A cache, and the objects that it watches.
 pub(crate) struct Cache<'a, K: Resource<DynamicType = ()> + 'static> {
-    objects: Shelved<K>,
+    objects: SplitStore<K>,
     part: &'a ScopePart,
     selected: ListParams,
 }
@@ -41,10 +41,10 @@ where
 {
     /// For a kind that has all its objects in the store.
     pub(crate) fn new(store: &Store<K>, part: &'a ScopePart) -> Self {
-        Self::with_shelf(Shelved::new(store.clone()), part)
+        Self::with_packed_store(SplitStore::new(store.clone()), part)
     }
 
-    pub(super) fn with_shelf(objects: Shelved<K>, part: &'a ScopePart) -> Self {
+    pub(super) fn with_packed_store(objects: SplitStore<K>, part: &'a ScopePart) -> Self {
         let selected = ListParams::default();
         Self {
             objects,
@@ -54,7 +54,7 @@ where
     }
 
     /// For a cache that watches only the objects of this label selector.
-    pub(super) fn labels(self, selector: &str) -> Self {
+    pub(super) fn with_label_selector(self, selector: &str) -> Self {
         let selected = self.selected.labels(selector);
         Self { selected, ..self }
     }
@@ -62,19 +62,19 @@ where
     /// Waits until the cache has every change from before this call. Later changes do not prolong the wait.
     pub(crate) async fn catch_up(&self, client: &Client, if_forbidden: IfForbidden) {
         let (kind, part) = (K::plural(&()), self.part);
-        let mut missed: Option<Missed> = None;
+        let mut missed: Option<PendingChanges> = None;
         for attempt in 1.. {
             let cached = self.objects.versions();
             let problem = match self.stored(client).await {
                 Ok(stored) => {
-                    let missed = missed.get_or_insert_with(|| Missed::new(cached, &stored));
+                    let missed = missed.get_or_insert_with(|| PendingChanges::new(cached, &stored));
                     missed.note_deletes(&stored);
                     if timeout(retry_after(attempt), self.wait_for(missed)).await.is_ok() {
                         return;
                     }
                     format!("the watch of {kind} {part} lags")
                 }
-                Err(error) if error.code() == Some(403) && if_forbidden == IfForbidden::GoOn => return,
+                Err(error) if error.code() == Some(403) && if_forbidden == IfForbidden::Skip => return,
                 Err(error) => {
                     sleep(retry_after(attempt)).await;
                     format!("cannot list the {kind} {part}: {error}")
@@ -88,7 +88,7 @@ where
         }
     }
 
-    async fn wait_for(&self, missed: &mut Missed) {
+    async fn wait_for(&self, missed: &mut PendingChanges) {
         loop {
             missed.forget_seen(&self.objects.versions());
             if missed.written.is_empty() && missed.deleted.is_empty() {
@@ -110,14 +110,14 @@ where
 }
 
 /// The changes that a cache has not shown yet.
-struct Missed {
+struct PendingChanges {
     /// The objects that it must have, each in at least this version.
     written: Versions,
     /// The objects that it must lose.
     deleted: Versions,
 }
 
-impl Missed {
+impl PendingChanges {
     /// `cached` must be read before `stored`: otherwise a new object would count as deleted.
     fn new(mut cached: Versions, stored: &Versions) -> Self {
         cached.retain(|uid, _| !stored.contains_key(uid));
@@ -154,7 +154,7 @@ mod tests {
 
     use super::*;
     use crate::crd::GuardedNode;
-    use crate::kubernetes::played::api_server;
+    use crate::kubernetes::mock::api_server;
 
     const LONG: Duration = Duration::from_secs(600);
 

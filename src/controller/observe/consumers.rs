@@ -8,7 +8,7 @@ use kube::ResourceExt as _;
 
 use super::cached_node::CachedNode;
 use crate::controller::model::conditions::ConditionType;
-use crate::controller::model::consumer::{Consumer, Data};
+use crate::controller::model::consumer::{Consumer, PersistentData};
 use crate::crd::{Network, NodeType, StellarNode, StorageConfig, StorageMode};
 use crate::kubernetes::watched::Pod;
 use crate::labels;
@@ -37,10 +37,10 @@ pub(super) fn find(nodes: &[Arc<CachedNode>], pods: &[Arc<Pod>]) -> Vec<Consumer
             uid: node.uid()?,
             network: network.short_hash().to_owned(),
             data: data(node),
-            last: None,
-            present: None,
-            stored: cached.added.status.recovery.clone(),
-            reset_for: node.annotations().get(labels::RESET).cloned(),
+            last_ledger: None,
+            current_ledger: None,
+            recovery_status: cached.added.status.recovery.clone(),
+            reset_for_plan: node.annotations().get(labels::RESET).cloned(),
         })
     });
     let mut consumers: Vec<Consumer> = consumers.collect();
@@ -58,15 +58,15 @@ fn of_a_server(pod: &Pod) -> Option<(NodeId, (String, Option<String>))> {
     ))
 }
 
-fn data(node: &StellarNode) -> Data {
+fn data(node: &StellarNode) -> PersistentData {
     let has_claim = node.spec.storage.as_ref().map(StorageConfig::mode) == Some(StorageMode::PersistentVolume);
     let mut conditions = node.status.iter().flat_map(|status| &status.conditions);
     let unready = conditions.find(|one| one.r#type == ConditionType::Ready.as_str() && one.status == "False");
     let times = unready.and_then(|unready| unready.last_transition_time.as_ref().zip(node.creation_timestamp()));
     match times {
-        _ if node.spec.node_type == NodeType::SorobanRpc && !has_claim => Data::Nothing,
-        Some((since, created)) if since.0.duration_since(created.0).abs() <= FIRST_STATUS => Data::Unused,
-        _ => Data::Used,
+        _ if node.spec.node_type == NodeType::SorobanRpc && !has_claim => PersistentData::Nothing,
+        Some((since, created)) if since.0.duration_since(created.0).abs() <= FIRST_STATUS => PersistentData::Unused,
+        _ => PersistentData::Used,
     }
 }
 
@@ -79,18 +79,18 @@ mod tests {
     #[test]
     fn data_is_unused_only_if_its_node_was_never_ready() {
         for (node_type, storage, ready, since, expected) in [
-            ("SorobanRpc", json!(null), "True", "12:00", Data::Nothing),
+            ("SorobanRpc", json!(null), "True", "12:00", PersistentData::Nothing),
             (
                 "SorobanRpc",
                 json!({ "mode": "EmptyDir" }),
                 "True",
                 "12:00",
-                Data::Nothing,
+                PersistentData::Nothing,
             ),
-            ("SorobanRpc", json!({}), "True", "12:00", Data::Used),
-            ("Horizon", json!(null), "False", "12:00", Data::Unused),
-            ("Horizon", json!(null), "False", "12:05", Data::Used),
-            ("Horizon", json!(null), "False", "11:00", Data::Used),
+            ("SorobanRpc", json!({}), "True", "12:00", PersistentData::Used),
+            ("Horizon", json!(null), "False", "12:00", PersistentData::Unused),
+            ("Horizon", json!(null), "False", "12:05", PersistentData::Used),
+            ("Horizon", json!(null), "False", "11:00", PersistentData::Used),
         ] {
             let ready = json!({
                 "type": "Ready", "status": ready, "reason": "", "message": "",

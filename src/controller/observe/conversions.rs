@@ -21,10 +21,10 @@ use crate::kubernetes::watched::{Pod, StatefulSet};
 
 /// What earlier snapshots converted.
 #[derive(Debug, Default)]
-pub struct Conversions(Mutex<Known>);
+pub struct Conversions(Mutex<ConversionCache>);
 
 #[derive(Debug, Default)]
-pub(super) struct Known {
+pub(super) struct ConversionCache {
     /// Most instances of a cluster are no validators, so the box saves memory.
     pub(super) instances: Instances<Option<Box<Converted>>>,
     pub(super) interned: Interned,
@@ -42,7 +42,7 @@ pub(super) struct Interned {
 /// The objects of one validator, and what they became.
 #[derive(Debug)]
 pub(super) struct Converted {
-    pub(super) from: Sources,
+    pub(super) sources: Sources,
     /// The validator without what other objects than its own say about it.
     pub(super) record: Record,
     /// The seed of its spec, if neither its pod nor its template has that yet.
@@ -70,11 +70,11 @@ fn builds_the_same(before: &StellarNode, node: &StellarNode) -> bool {
 
 impl Conversions {
     /// The conversions, for one snapshot.
-    pub(super) fn lock(&self) -> MutexGuard<'_, Known> {
+    pub(super) fn lock(&self) -> MutexGuard<'_, ConversionCache> {
         self.0.lock().unwrap_or_else(|poisoned| {
             // A panic may have left an update half done.
             let mut known = poisoned.into_inner();
-            *known = Known::default();
+            *known = ConversionCache::default();
             self.0.clear_poison();
             known
         })
@@ -91,8 +91,15 @@ impl Converted {
     ) -> Option<Self> {
         let node = from.node.0.as_ref().ok();
         let node = node.filter(|node| node.spec.node_type == NodeType::Validator)?;
-        let whole = cached.map_or(Ok(Node::released(node)), CachedNode::whole).ok()?;
-        let known = before.filter(|before| before.from.node.0.as_ref().is_ok_and(|old| builds_the_same(old, node)));
+        let whole = cached.map_or(Ok(Node::from_base(node)), CachedNode::as_node).ok()?;
+        let known = before.filter(|before| {
+            before
+                .sources
+                .node
+                .0
+                .as_ref()
+                .is_ok_and(|old| builds_the_same(old, node))
+        });
         // The hash and the quorum set cost more than the rest.
         let hash = known.map_or_else(|| whole.spec_hash(), |known| known.spec_hash.clone());
         let mut validator = convert::to_validator(whole, &hash, from.workload.as_deref(), from.pod.as_deref())?;
@@ -105,17 +112,17 @@ impl Converted {
             let set = key.and_then(|key| QuorumSet::of_validator(&node.spec, key));
             set.map(|set| only_copy(&mut interned.quorum_sets, Arc::new(set)))
         };
-        let mut details = details::of(node, &validator.network, cached, from.pod.as_deref());
-        details.update = from
+        let mut details = details::for_validator(node, &validator.network, cached, from.pod.as_deref());
+        details.pending_update = from
             .workload
             .as_ref()
-            .and_then(|stored| details::update(whole, &hash, stored));
-        votes::outdate_template(&mut validator, &details.upgrades, from.workload.as_deref());
+            .and_then(|stored| details::pending_update(whole, &hash, stored));
+        votes::mark_outdated_if_unable_to_vote(&mut validator, &details.upgrades, from.workload.as_deref());
         Some(Self {
             record: Record::new(validator, details),
             awaited_seed: awaited_seed(node, &from),
             spec_hash: hash,
-            from,
+            sources: from,
         })
     }
 }
@@ -127,9 +134,9 @@ fn only_copy<T: Clone + Eq + Hash>(known: &mut HashSet<T>, value: T) -> T {
     })
 }
 
-impl Known {
+impl ConversionCache {
     /// The published list in a ConfigMap.
-    pub(super) fn list(&mut self, object: &Arc<ConfigMap>) -> SharedList {
+    pub(super) fn peer_list(&mut self, object: &Arc<ConfigMap>) -> SharedList {
         let uid = object.metadata.uid.as_deref().unwrap_or_default();
         if let Some((from, to)) = self.lists.get(uid)
             && Arc::ptr_eq(from, object)
@@ -142,7 +149,7 @@ impl Known {
     }
 
     /// Forgets what no longer exists.
-    pub(super) fn retain(&mut self, lists: &[Arc<ConfigMap>]) {
+    pub(super) fn prune(&mut self, lists: &[Arc<ConfigMap>]) {
         if self.lists.len() > lists.len() {
             let present: HashSet<&str> = lists.iter().filter_map(|list| list.metadata.uid.as_deref()).collect();
             self.lists.retain(|uid, _| present.contains(uid.as_str()));

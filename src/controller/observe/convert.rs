@@ -12,9 +12,9 @@ use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use kube::ResourceExt as _;
 use serde::de::DeserializeOwned;
 
-use super::blocked::blocked;
-use super::namespaces::pauses;
-use super::starts::started;
+use super::blocked::find_blocker;
+use super::namespaces::pauses_restarts;
+use super::starts::start_result;
 use crate::controller::exclusivity::shared_keys::{announced_key, reported_key};
 use crate::controller::model::conditions::ConditionType;
 use crate::controller::model::node::Node;
@@ -76,9 +76,9 @@ pub(crate) fn to_validator(
         spec_port,
         suspended: node.spec.suspended,
         deleting: node.metadata.deletion_timestamp.is_some(),
-        paused: pauses(annotation(labels::PAUSE_RESTARTS).as_ref()),
+        paused: pauses_restarts(annotation(labels::PAUSE_RESTARTS).as_ref()),
         approved: annotation(labels::APPROVE_RESTART),
-        changed: changed(node),
+        changed: last_modified(node),
         spec_hash,
         seed_held_by: None,
         public_key: public_key(node, pod).map(str::to_owned),
@@ -105,7 +105,7 @@ fn has_older_quorum_set(node: &StellarNode, pod: &KubePod) -> bool {
 /// Whether a pod trusts one validator in place of its quorum set.
 fn follows(pod: &KubePod) -> bool {
     let statuses = pod.status.iter().flat_map(|status| &status.init_container_statuses);
-    let mut all = statuses.flatten().filter_map(started);
+    let mut all = statuses.flatten().filter_map(start_result);
     all.any(|(started, _)| started.follows.is_some())
 }
 
@@ -119,7 +119,7 @@ fn public_key<'a>(node: &'a StellarNode, pod: Option<&'a KubePod>) -> Option<&'a
 }
 
 /// When a field manager last changed anything but the status (Kubernetes docs, "Server-Side Apply", managedFields).
-pub(crate) fn changed(node: &StellarNode) -> Option<Timestamp> {
+pub(crate) fn last_modified(node: &StellarNode) -> Option<Timestamp> {
     let managers = node.metadata.managed_fields.iter().flatten();
     managers
         .filter(|entry| entry.subresource.as_deref().unwrap_or_default().is_empty())
@@ -164,18 +164,18 @@ pub fn mirrored(id: &NodeId, peers: &PeersStatus, joined: Timestamp) -> Option<M
 }
 
 /// Longest JSON annotation that the operator writes.
-const LONGEST_RECORD: usize = 1024;
+const MAX_RECORD_BYTES: usize = 1024;
 
 /// Parses a JSON annotation. An annotation that is malformed, or longer than the operator writes, counts as absent.
 pub(super) fn json_annotation<T: DeserializeOwned>(annotations: &BTreeMap<String, String>, name: &str) -> Option<T> {
-    let text = annotations.get(name).filter(|text| text.len() <= LONGEST_RECORD)?;
+    let text = annotations.get(name).filter(|text| text.len() <= MAX_RECORD_BYTES)?;
     serde_json::from_str(text).ok()
 }
 
 /// The membership in a StatefulSet's annotation. Anyone with write access to StatefulSets can forge it, and its address
 /// goes into the lists of other namespaces. So a record with an address that the operator cannot have written is
 /// ignored.
-pub(super) fn member(annotations: &BTreeMap<String, String>, name: &str, id: &NodeId) -> Option<MemberRecord> {
+pub(super) fn member_record(annotations: &BTreeMap<String, String>, name: &str, id: &NodeId) -> Option<MemberRecord> {
     let record: MemberRecord = json_annotation(annotations, name)?;
     (port_of_address(id, &record.address) == Some(record.port)).then_some(record)
 }
@@ -198,7 +198,7 @@ pub(super) fn convert_workload(object: &StatefulSet, id: &NodeId) -> Workload {
         history: pods.and_then(|pods| served_history(pods.spec.as_ref()?)),
         spec_hash: template::of_stored(object),
         drift: Drift::of(&object.metadata),
-        member: member(annotations, labels::MEMBER, id),
+        member: member_record(annotations, labels::MEMBER, id),
         last_restart: json_annotation(annotations, labels::LAST_RESTART),
         given_back: annotations
             .get(labels::SLOT_GIVEN_BACK)
@@ -292,7 +292,7 @@ pub(super) fn convert_pod(object: &KubePod, dialled: u16) -> Pod {
         voted_for: None,
         answers: false,
         report,
-        blocked: blocked(object),
+        blocked: find_blocker(object),
     }
 }
 
@@ -344,7 +344,7 @@ fn loaded(statuses: &[ContainerStatus], core_started: Option<Timestamp>) -> Opti
     if ended.exit_code != 0 || core_started.is_some_and(|started| finished > started) {
         return None;
     }
-    let ordered = statuses.iter().find_map(started).filter(|(_, at)| *at >= finished);
+    let ordered = statuses.iter().find_map(start_result).filter(|(_, at)| *at >= finished);
     if let Some((message, at)) = ordered.and_then(|(started, at)| Some((started.loaded?, at))) {
         return Some((Report::parse(&message), at));
     }
@@ -366,20 +366,20 @@ pub fn published_list(object: &ConfigMap) -> PublishedList {
 
 /// Converts one of our PodDisruptionBudgets and compares it with the one that we would write.
 pub fn published_budget(object: &PodDisruptionBudget) -> PublishedBudget {
-    published_budget_of(object, 0)
+    published_budget_for_pods(object, 0)
 }
 
 /// The same for a group that should have `pods` pods.
-pub(crate) fn published_budget_of(object: &PodDisruptionBudget, pods: u32) -> PublishedBudget {
+pub(crate) fn published_budget_for_pods(object: &PodDisruptionBudget, pods: u32) -> PublishedBudget {
     PublishedBudget {
         uid: object.uid().unwrap_or_default(),
         resource_version: object.resource_version().unwrap_or_default(),
-        max_unavailable: evictions(object, pods, resources::disruption_budget_of),
+        max_unavailable: evictions(object, pods, resources::disruption_budget_for_pods),
     }
 }
 
 /// The evictions that a budget allows, if it is as we write a strict one.
-pub(super) fn strict_budget(object: &PodDisruptionBudget, pods: u32) -> Option<u32> {
+pub(super) fn strict_budget_evictions(object: &PodDisruptionBudget, pods: u32) -> Option<u32> {
     evictions(object, pods, resources::strict_disruption_budget)
 }
 

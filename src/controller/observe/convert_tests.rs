@@ -175,9 +175,9 @@ fn a_record_longer_than_ours_is_ignored() {
         });
         let text = record.to_string() + &" ".repeat(spaces);
         let annotations = BTreeMap::from([(labels::MEMBER.to_owned(), text)]);
-        member(&annotations, labels::MEMBER, &NodeId::new("stellar", "validator-1")).is_some()
+        member_record(&annotations, labels::MEMBER, &NodeId::new("stellar", "validator-1")).is_some()
     };
-    assert!(believed(0) && !believed(LONGEST_RECORD));
+    assert!(believed(0) && !believed(MAX_RECORD_BYTES));
 }
 
 #[test]

@@ -32,11 +32,11 @@ pub(crate) mod blocked;
 pub(crate) mod cached_node;
 pub mod caches;
 pub(crate) mod catch_up;
+pub(crate) mod consumer_pods;
 mod consumers;
 mod conversions;
 pub mod convert;
 mod details;
-mod guests;
 mod instances;
 #[cfg(test)]
 mod memory_tests;
@@ -44,18 +44,18 @@ pub(crate) mod namespaces;
 pub mod observed;
 mod organisations;
 mod packed;
+mod packed_store;
+mod problems;
 mod readers;
-pub(crate) mod server_pods;
-mod shelf;
 pub(crate) mod starts;
 pub(crate) mod stores;
 mod triggers;
 pub(crate) mod trim;
-mod troubles;
+mod user_managed;
 pub(crate) mod volumes;
 pub(crate) mod votes;
+pub(crate) mod voting_timer;
 pub(crate) mod watches;
-pub(crate) mod witness;
 
 #[doc(hidden)]
 pub use crate::aliases::controller_observe::*;

@@ -32,27 +32,27 @@ const SHORTEST_PAUSE: Duration = Duration::from_secs(1);
 pub(crate) enum Namespaces {
     /// All namespaces, from a watch.
     Watched(Store<PartialObjectMeta<Namespace>>),
-    Followed(watch::Receiver<Pauses>),
+    Polled(watch::Receiver<PauseStates>),
 }
 
 /// Whether each namespace was paused when it was last read; `None` until it has answered once.
-pub(crate) type Pauses = BTreeMap<String, Option<bool>>;
+pub(crate) type PauseStates = BTreeMap<String, Option<bool>>;
 
 impl Namespaces {
     /// No namespace is known to be paused.
     pub(crate) fn none() -> Self {
-        Self::Followed(watch::channel(Pauses::new()).1)
+        Self::Polled(watch::channel(PauseStates::new()).1)
     }
 
     /// Waits until the state of this namespace is known, or that of all.
     pub(crate) async fn wait_for(&self, namespace: Option<&str>) {
-        let is_known = |pauses: &Pauses| {
+        let is_known = |pauses: &PauseStates| {
             let mut unknown = pauses.iter().filter(|(_, paused)| paused.is_none());
             !unknown.any(|(name, _)| namespace.is_none_or(|namespace| namespace == name))
         };
         match self {
             Self::Watched(store) => wait_for_stores(std::slice::from_ref(store)).await,
-            Self::Followed(paused) => {
+            Self::Polled(paused) => {
                 // An error means that the polling task has ended: the program shuts down.
                 if paused.clone().wait_for(is_known).await.is_err() {
                     std::future::pending::<()>().await;
@@ -65,7 +65,7 @@ impl Namespaces {
     pub(crate) fn incomplete(&self) -> Option<String> {
         let is_complete = match self {
             Self::Watched(store) => is_complete(store),
-            Self::Followed(paused) => paused.borrow().values().all(Option::is_some),
+            Self::Polled(paused) => paused.borrow().values().all(Option::is_some),
         };
         (!is_complete).then(|| "the namespaces themselves".to_owned())
     }
@@ -78,7 +78,7 @@ impl Namespaces {
                     .map(|namespace| namespace.name_any())
                     .collect()
             }
-            Self::Followed(pauses) => {
+            Self::Polled(pauses) => {
                 let all = pauses.borrow().clone().into_iter();
                 all.filter(|(_, paused)| *paused == Some(true))
                     .map(|(name, _)| name)
@@ -90,11 +90,11 @@ impl Namespaces {
 
 pub(super) fn is_paused(metadata: &ObjectMeta) -> bool {
     let annotations = metadata.annotations.as_ref();
-    pauses(annotations.and_then(|annotations| annotations.get(labels::PAUSE_RESTARTS)))
+    pauses_restarts(annotations.and_then(|annotations| annotations.get(labels::PAUSE_RESTARTS)))
 }
 
 /// Whether the annotation pauses restarts: any value but `false` does, to be on the safe side.
-pub(crate) fn pauses(annotation: Option<&String>) -> bool {
+pub(crate) fn pauses_restarts(annotation: Option<&String>) -> bool {
     annotation.is_some_and(|value| value != "false")
 }
 
@@ -103,7 +103,7 @@ pub(crate) fn pauses(annotation: Option<&String>) -> bool {
 pub(crate) async fn follow_namespaces(
     api: Api<Namespace>,
     names: Vec<String>,
-    sender: watch::Sender<Pauses>,
+    sender: watch::Sender<PauseStates>,
     changed: Arc<Notify>,
 ) {
     let mut known = sender.borrow().clone();

@@ -8,25 +8,25 @@ use kube::ResourceExt as _;
 
 use super::assemble::Objects;
 use super::cached_node::CachedNode;
-use super::server_pods::{self, ServerPods};
-use super::{consumers, convert, guests, organisations, troubles, votes};
+use super::consumer_pods::{self, ConsumerPods};
+use super::{consumers, convert, organisations, problems, user_managed, votes};
 use crate::controller::exclusivity::shared_keys::{self, SharedKey};
 use crate::controller::model::conditions::Finding;
 use crate::controller::model::consumer::Consumer;
-use crate::controller::model::guest::Guest;
-use crate::controller::model::hearing::Hearings;
 use crate::controller::model::options::Spacing;
-use crate::controller::model::organisation::{Heard, MaintenanceReports};
+use crate::controller::model::organisation::{MaintenancePoll, MaintenanceReports};
+use crate::controller::model::problems::{DiagnosticsByPod, DiagnosticsTarget};
+use crate::controller::model::quorum_report::QuorumReports;
 use crate::controller::model::rollout::RolloutRecord;
-use crate::controller::model::roster::{Answers, Details, Roster};
+use crate::controller::model::roster::{Details, PollResults, Roster};
 use crate::controller::model::snapshot::{ListId, Snapshot, Validator};
-use crate::controller::model::starts::{Live, Pace, Start};
-use crate::controller::model::troubles::{Checkups, Examined};
+use crate::controller::model::starts::{LedgerProgress, LiveLedgers, StartState};
+use crate::controller::model::upgrade_votes::NodeVersion;
+use crate::controller::model::user_managed::UserManagedNode;
 use crate::controller::model::volumes::Volumes;
-use crate::controller::model::votes::Program;
 use crate::crd::RecoveryStatus;
 use crate::labels;
-use crate::ledger::introduction::Introduction;
+use crate::ledger::identity_report::IdentityReport;
 use crate::ledger::start::Started;
 use crate::peers::NodeId;
 use crate::util::shared::Shared;
@@ -42,26 +42,26 @@ pub struct Observed {
     pub(crate) volumes: Volumes,
     /// Sorted by name.
     pub(crate) consumers: Vec<Consumer>,
-    pub(crate) programs: Vec<Program>,
+    pub(crate) programs: Vec<NodeVersion>,
     /// The disruption budgets that protect pods that are not Ready, too, with the evictions that each allows.
     pub(crate) strict_budgets: BTreeMap<ListId, u32>,
     /// The disruption budgets that cover guests, with the pods that each keeps.
-    pub(crate) guest_budgets: BTreeMap<ListId, u32>,
+    pub(crate) user_managed_budgets: BTreeMap<ListId, u32>,
     /// The record of each Lease that was read, by the key of its slots. An earlier release wrote none.
     pub(crate) rollouts: BTreeMap<String, Option<RolloutRecord>>,
     /// `None` in a program that asks no pod.
-    pub(crate) hearings: Option<Shared<Hearings>>,
+    pub(crate) quorum_reports: Option<Shared<QuorumReports>>,
     /// The condition `Reachable` of each validator that has one; `None` without `--probe-peers`.
     pub(crate) probes: Option<BTreeMap<NodeId, Finding>>,
     /// The validators whose pod reports the same public key as another pod.
     pub(crate) shared_keys: BTreeMap<NodeId, SharedKey>,
     /// The pods of each Horizon and SorobanRpc.
-    pub(crate) servers: BTreeMap<NodeId, ServerPods>,
+    pub(crate) consumer_pods: BTreeMap<NodeId, ConsumerPods>,
     /// The Horizon and RPC nodes whose volume or release may be in trouble.
-    pub(crate) examined: Vec<Examined>,
-    pub(crate) checkups: Shared<Checkups>,
+    pub(crate) consumers_to_diagnose: Vec<DiagnosticsTarget>,
+    pub(crate) diagnostics: Shared<DiagnosticsByPod>,
     /// The namespaces whose caches may be old or incomplete.
-    pub(crate) awaited: BTreeSet<String>,
+    pub(crate) unsynced_namespaces: BTreeSet<String>,
     /// The one setting that the released options lack.
     pub(crate) spacing: Spacing,
 }
@@ -76,15 +76,15 @@ impl Observed {
             consumers: Vec::new(),
             programs: Vec::new(),
             strict_budgets: BTreeMap::new(),
-            guest_budgets: BTreeMap::new(),
+            user_managed_budgets: BTreeMap::new(),
             rollouts: BTreeMap::new(),
-            hearings: None,
+            quorum_reports: None,
             probes: None,
             shared_keys: BTreeMap::new(),
-            servers: BTreeMap::new(),
-            examined: Vec::new(),
-            checkups: Shared::default(),
-            awaited: BTreeSet::new(),
+            consumer_pods: BTreeMap::new(),
+            consumers_to_diagnose: Vec::new(),
+            diagnostics: Shared::default(),
+            unsynced_namespaces: BTreeSet::new(),
             spacing: Spacing::default(),
         }
     }
@@ -98,25 +98,25 @@ impl Observed {
             let Some((pod, rendered)) = validator.pod.as_ref().and_then(|pod| Some((pod, pod.rendered?))) else {
                 continue;
             };
-            let details = roster.of_mut(&validator.id);
+            let details = roster.get_mut(&validator.id);
             details.has_sidecar = true;
-            details.volume.start = Some(Start {
+            details.volume.start = Some(StartState {
                 started: Some((Started::default(), rendered)),
-                ..Start::default()
+                ..StartState::default()
             });
             let pace = if validator.is_voting() {
-                Pace::Rising
+                LedgerProgress::Advancing
             } else {
-                Pace::Still
+                LedgerProgress::Stalled
             };
-            details.answers.pace = pod.ready.then_some(pace);
+            details.polled.progress = pod.ready.then_some(pace);
         }
         Self::new(snapshot, roster)
     }
 
     /// What these objects say. `nodes` are their StellarNodes with every field. The caller adds claims and answers.
     pub(crate) fn from_objects(objects: &Objects, nodes: &[Arc<CachedNode>], now: Timestamp) -> Self {
-        let (snapshot, roster) = objects.snapshot_of(nodes, now);
+        let (snapshot, roster) = objects.build_snapshot(nodes, now);
         let rollouts = objects.leases.iter().filter_map(|lease| {
             Some((
                 lease.labels().get(labels::NETWORK)?.clone(),
@@ -128,80 +128,88 @@ impl Observed {
             consumers: consumers::find(nodes, &objects.pods),
             programs: votes::programs(nodes, &objects.pods),
             strict_budgets: organisations::strict_budgets(&snapshot, objects),
-            guest_budgets: guests::budgets(objects),
+            user_managed_budgets: user_managed::budgets(objects),
             shared_keys: shared_keys::find(&objects.nodes, &objects.stateful_sets, &objects.pods),
-            servers: server_pods::find(&objects.nodes, &objects.pods, &objects.refusals),
-            examined: troubles::of_servers(&objects.nodes, &objects.pods),
+            consumer_pods: consumer_pods::find(&objects.nodes, &objects.pods, &objects.refusals),
+            consumers_to_diagnose: problems::for_consumers(&objects.nodes, &objects.pods),
             ..Self::new(snapshot, roster)
         };
-        observed.programs.extend(guests::programs(&observed));
-        observed.shared_keys.extend(guests::shared_keys(&observed));
+        observed.programs.extend(user_managed::programs(&observed));
+        observed.shared_keys.extend(user_managed::shared_keys(&observed));
         observed
     }
 
     /// The stored `status.recovery` of a node of any type.
     pub(crate) fn stored_recovery(&self, node: &NodeId) -> Option<&RecoveryStatus> {
         match self.consumers.binary_search_by_key(&node, |consumer| &consumer.node) {
-            Ok(place) => self.consumers[place].stored.as_ref(),
-            Err(_) => self.roster.of(node).volume.stored.as_ref(),
+            Ok(place) => self.consumers[place].recovery_status.as_ref(),
+            Err(_) => self.roster.get(node).volume.recovery_status.as_ref(),
         }
     }
 
     /// The nodes of any type whose volume or release may be in trouble.
-    pub(crate) fn all_examined(&self) -> impl Iterator<Item = &Examined> + Clone {
-        self.roster.examined().chain(&self.examined)
+    pub(crate) fn nodes_to_diagnose(&self) -> impl Iterator<Item = &DiagnosticsTarget> + Clone {
+        self.roster.diagnostics_targets().chain(&self.consumers_to_diagnose)
     }
 
     /// All guests, listed or not.
-    pub(crate) fn guests(&self) -> impl Iterator<Item = (&Validator, &Details, &Guest)> {
-        let listed = self.snapshot.validators.iter().filter(|one| self.roster.is_guest(one));
-        let listed = listed.map(|one| (&**one, self.roster.of(&one.id)));
+    pub(crate) fn user_managed_nodes(&self) -> impl Iterator<Item = (&Validator, &Details, &UserManagedNode)> {
+        let listed = self
+            .snapshot
+            .validators
+            .iter()
+            .filter(|one| self.roster.is_user_managed(one));
+        let listed = listed.map(|one| (&**one, self.roster.get(&one.id)));
         let unlisted = self.roster.unlisted.iter().map(|one| (&*one.validator, &*one.details));
         listed
             .chain(unlisted)
-            .filter_map(|(one, details)| Some((one, details, details.guest.as_deref()?)))
+            .filter_map(|(one, details)| Some((one, details, details.user_managed.as_deref()?)))
     }
 
-    pub(crate) fn guest(&self, uid: &str) -> Option<(&Validator, &Guest)> {
-        self.guests()
+    pub(crate) fn find_user_managed(&self, uid: &str) -> Option<(&Validator, &UserManagedNode)> {
+        self.user_managed_nodes()
             .find_map(|(one, _, guest)| (one.uid == uid).then_some((one, guest)))
     }
 
     /// Puts the answers of pods into the records.
-    pub(crate) fn hear(
+    pub(crate) fn record_responses(
         &mut self,
-        live: &Live,
+        live: &LiveLedgers,
         maintenance: &MaintenanceReports,
-        guests: &BTreeMap<String, Introduction>,
+        guests: &BTreeMap<String, IdentityReport>,
     ) {
         let of = |validator: &Validator| {
             let pod = validator.pod.as_ref().map_or("", |pod| &pod.uid);
-            Answers {
-                ledger: live.reports.get(pod).cloned(),
-                pace: live.paces.get(pod).copied(),
-                last: live.last.get(&validator.uid).copied(),
-                maintenance: maintenance.get(pod).cloned().map(Heard::from).unwrap_or_default(),
-                introduction: guests.get(pod).cloned(),
+            PollResults {
+                ledger_report: live.reports.get(pod).cloned(),
+                progress: live.progress.get(pod).copied(),
+                last_ledger: live.last_ledgers.get(&validator.uid).copied(),
+                maintenance: maintenance
+                    .get(pod)
+                    .cloned()
+                    .map(MaintenancePoll::from)
+                    .unwrap_or_default(),
+                identity_report: guests.get(pod).cloned(),
             }
         };
         for record in &mut self.roster.unlisted {
-            record.details.answers = of(&record.validator);
+            record.details.polled = of(&record.validator);
         }
         for validator in &self.snapshot.validators {
             let answers = of(validator);
-            if answers != Answers::default() {
-                self.roster.of_mut(&validator.id).answers = answers;
+            if answers != PollResults::default() {
+                self.roster.get_mut(&validator.id).polled = answers;
             }
         }
         for consumer in &mut self.consumers {
-            consumer.last = live.last.get(&consumer.uid).copied();
+            consumer.last_ledger = live.last_ledgers.get(&consumer.uid).copied();
             let ledgers = consumer.pods.iter().map(|(pod, _)| Some(live.reports.get(pod)?.ledger));
-            consumer.present = ledgers.reduce(|all, next| all.filter(|_| all == next)).flatten();
+            consumer.current_ledger = ledgers.reduce(|all, next| all.filter(|_| all == next)).flatten();
         }
     }
 
     /// What newer objects say, with the claims that this has, and the answers of the pods that are still there.
-    pub(crate) fn with_objects_of(&self, mut newer: Self) -> Self {
+    pub(crate) fn with_objects_from(&self, mut newer: Self) -> Self {
         let pod = |validator: &Shared<Validator>| validator.pod.as_ref().map(|pod| pod.uid.clone());
         let before: BTreeMap<_, _> = self
             .snapshot
@@ -210,10 +218,13 @@ impl Observed {
             .map(|one| (&one.uid, pod(one)))
             .collect();
         for validator in &newer.snapshot.validators {
-            let answers = &self.roster.of(&validator.id).answers;
-            match before.get(&validator.uid).filter(|_| *answers != Answers::default()) {
-                Some(uid) if *uid == pod(validator) => newer.roster.of_mut(&validator.id).answers = answers.clone(),
-                Some(_) => newer.roster.of_mut(&validator.id).answers.last = answers.last,
+            let answers = &self.roster.get(&validator.id).polled;
+            match before
+                .get(&validator.uid)
+                .filter(|_| *answers != PollResults::default())
+            {
+                Some(uid) if *uid == pod(validator) => newer.roster.get_mut(&validator.id).polled = answers.clone(),
+                Some(_) => newer.roster.get_mut(&validator.id).polled.last_ledger = answers.last_ledger,
                 None => {}
             }
         }
@@ -223,17 +234,17 @@ impl Observed {
             roster: newer.roster,
             programs: newer.programs,
             strict_budgets: newer.strict_budgets,
-            guest_budgets: newer.guest_budgets,
+            user_managed_budgets: newer.user_managed_budgets,
             shared_keys: newer.shared_keys,
-            servers: newer.servers,
-            examined: newer.examined,
+            consumer_pods: newer.consumer_pods,
+            consumers_to_diagnose: newer.consumers_to_diagnose,
             rollouts: newer.rollouts,
-            hearings: self.hearings.clone(),
+            quorum_reports: self.quorum_reports.clone(),
             consumers: self.consumers.clone(),
             volumes: self.volumes.clone(),
             probes: self.probes.clone(),
-            checkups: self.checkups.clone(),
-            awaited: self.awaited.clone(),
+            diagnostics: self.diagnostics.clone(),
+            unsynced_namespaces: self.unsynced_namespaces.clone(),
             spacing: self.spacing,
         }
     }

@@ -14,7 +14,7 @@ const GAP: u8 = 0;
 #[derive(Debug)]
 pub(crate) struct Packed {
     /// The names of the fields, and the punctuation.
-    pub(super) form: Arc<[u8]>,
+    pub(super) skeleton: Arc<[u8]>,
     values: Box<[u8]>,
 }
 
@@ -27,14 +27,14 @@ impl Packed {
         };
         object.serialize(&mut Serializer::with_formatter(&mut form, splitter))?;
         Ok(Self {
-            form: form.into(),
+            skeleton: form.into(),
             values: values.as_slice().into(),
         })
     }
 
     pub(super) fn unpack<K: DeserializeOwned>(&self) -> serde_json::Result<K> {
         let is_gap = |byte: &u8| *byte == GAP;
-        let pairs = self.form.split(is_gap).zip(self.values.split(is_gap));
+        let pairs = self.skeleton.split(is_gap).zip(self.values.split(is_gap));
         let pieces: Vec<&[u8]> = pairs.flat_map(|(form, value)| [form, value]).collect();
         serde_json::from_slice(&pieces.concat())
     }

@@ -5,7 +5,7 @@ use kube::{Resource, ResourceExt as _};
 
 use super::cached_node::CachedNode;
 use super::stores::wait_for_stores;
-use crate::kubernetes::join::MOST_PODS;
+use crate::kubernetes::join::MAX_PODS;
 use crate::kubernetes::watched::StatefulSet;
 
 /// Each has one store for each part of the scope.
@@ -31,23 +31,17 @@ impl Readers {
         wait_for_stores(self.stateful_sets.get(part..=part).unwrap_or_default()).await;
     }
 
-    pub(super) fn count(&self) -> usize {
+    pub(super) fn max_members(&self) -> usize {
         let guests = self
             .stateful_sets
             .iter()
             .flat_map(Store::state)
-            .filter(|set| set.joins().is_some())
-            .map(|set| {
-                if set.has_distinct_seeds() {
-                    MOST_PODS as usize
-                } else {
-                    1
-                }
-            });
+            .filter(|set| set.joined_peer_list().is_some())
+            .map(|set| if set.has_distinct_seeds() { MAX_PODS as usize } else { 1 });
         self.nodes.iter().map(Store::len).sum::<usize>() + guests.sum::<usize>()
     }
 
-    pub(super) fn has(&self, namespace: &str, name: &str) -> bool {
+    pub(super) fn contains(&self, namespace: &str, name: &str) -> bool {
         let (node, set) = (
             ObjectRef::new(name).within(namespace),
             ObjectRef::new(name).within(namespace),
@@ -56,11 +50,11 @@ impl Readers {
             || self
                 .stateful_sets
                 .iter()
-                .any(|store| store.get(&set).is_some_and(|set| set.joins().is_some()))
+                .any(|store| store.get(&set).is_some_and(|set| set.joined_peer_list().is_some()))
     }
 
     /// Whether one of them reads a list of this name.
-    pub(super) fn read(&self, config_map: &impl Resource) -> bool {
+    pub(super) fn uses_peer_list(&self, config_map: &impl Resource) -> bool {
         let (namespace, name) = (&config_map.meta().namespace, config_map.name_any());
         let refers = |node: &CachedNode| {
             let config = node
@@ -71,7 +65,7 @@ impl Readers {
                 .and_then(|node| node.spec.validator_config.as_ref());
             node.meta().namespace == *namespace && config.is_some_and(|config| config.known_peers_config_map() == name)
         };
-        let joins = |set: &StatefulSet| set.metadata.namespace == *namespace && set.joins() == Some(&name);
+        let joins = |set: &StatefulSet| set.metadata.namespace == *namespace && set.joined_peer_list() == Some(&name);
         self.nodes.iter().any(|store| store.find(refers).is_some())
             || self.stateful_sets.iter().any(|store| store.find(joins).is_some())
     }

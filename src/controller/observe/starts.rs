@@ -4,11 +4,11 @@ use jiff::Timestamp;
 use k8s_openapi::api::core::v1::ContainerStateTerminated;
 use kube::ResourceExt as _;
 
-use crate::controller::model::starts::Start;
+use crate::controller::model::starts::StartState;
 use crate::kubernetes::watched::{ContainerStatus, Pod};
 use crate::labels;
 use crate::ledger::from_text;
-use crate::ledger::start::{Order, REPORTED, Started, VolumeReport};
+use crate::ledger::start::{REPORTED_EXIT_CODE, StartPermit, Started, VolumeReport};
 use crate::peers::REPORT_LIMIT;
 
 fn statuses(pod: &Pod) -> impl Iterator<Item = &ContainerStatus> {
@@ -22,7 +22,7 @@ pub(super) fn has_sidecar(pod: &Pod) -> bool {
     statuses(pod).any(|status| status.name == labels::RENDER_CONTAINER && has_ended(status))
 }
 
-pub(super) fn start(pod: &Pod) -> Option<Start> {
+pub(super) fn start_progress(pod: &Pod) -> Option<StartState> {
     let named = |name: &str| statuses(pod).find(|status| status.name == name);
     let (reporter, waiter) = (named(labels::REPORT_CONTAINER), named(labels::AWAIT_CONTAINER));
     let volume = pod.annotations().get(labels::VOLUME);
@@ -31,20 +31,20 @@ pub(super) fn start(pod: &Pod) -> Option<Start> {
     let uid = pod.uid()?;
     let report = match reporter {
         Some(reporter) => succeeded::<VolumeReport>(reporter),
-        None => waiter.and_then(|waiter| failed_report(waiter).or_else(|| lost_report(waiter))),
+        None => waiter.and_then(|waiter| legacy_volume_report(waiter).or_else(|| lost_report(waiter))),
     };
     let order = report.as_ref().and_then(|(report, _)| {
-        let order: Order = from_text(pod.annotations().get(labels::START)?)?;
+        let order: StartPermit = from_text(pod.annotations().get(labels::START)?)?;
         order.is_for(&uid, report.ledger).then_some(order)
     });
     // In a new sandbox the init containers run again, and the status of a later one is old until its turn.
     let is_current = |(_, at): &(Started, Timestamp)| report.as_ref().is_none_or(|(_, reported)| reported <= at);
-    Some(Start {
-        volume: volume.cloned().unwrap_or_default(),
-        started: waiter.and_then(started).filter(is_current),
+    Some(StartState {
+        volume_name: volume.cloned().unwrap_or_default(),
+        started: waiter.and_then(start_result).filter(is_current),
         is_legacy: waiter.is_some() && reporter.is_none(),
         report,
-        order,
+        permit: order,
     })
 }
 
@@ -55,10 +55,10 @@ pub(crate) fn awaits_checkpoint(status: &ContainerStatus) -> bool {
 }
 
 /// The report that `await-ledger` makes by failing once, in a pod of format 3, and its time; `None` for any other status.
-pub(super) fn failed_report(status: &ContainerStatus) -> Option<(VolumeReport, Timestamp)> {
+pub(super) fn legacy_volume_report(status: &ContainerStatus) -> Option<(VolumeReport, Timestamp)> {
     let now = status.state.as_ref()?.terminated.as_ref();
     let ended = now.or_else(|| status.last_state.as_ref()?.terminated.as_ref())?;
-    message(ended, REPORTED).filter(|_| status.name == labels::AWAIT_CONTAINER)
+    message(ended, REPORTED_EXIT_CODE).filter(|_| status.name == labels::AWAIT_CONTAINER)
 }
 
 /// Stands for such a report once the kubelet has collected the failed container: the pod waits on an unknown volume.
@@ -77,7 +77,7 @@ fn lost_report(status: &ContainerStatus) -> Option<(VolumeReport, Timestamp)> {
 }
 
 /// How the container `await-ledger` let its pod go on, and when; `None` for any other status.
-pub(super) fn started(status: &ContainerStatus) -> Option<(Started, Timestamp)> {
+pub(super) fn start_result(status: &ContainerStatus) -> Option<(Started, Timestamp)> {
     Some(status)
         .filter(|status| status.name == labels::AWAIT_CONTAINER)
         .and_then(succeeded)
@@ -98,7 +98,7 @@ mod tests {
     use serde_json::{Value, json};
 
     use super::*;
-    use crate::controller::observe::blocked::blocked;
+    use crate::controller::observe::blocked::find_blocker;
     use crate::controller::observe::trim::Cached as _;
 
     const REPORT: &str = r#"{"ledger":"27:ab","isMarked":true,"claim":null,"earlierKeys":[]}"#;
@@ -112,14 +112,14 @@ mod tests {
     }
 
     /// The start of a cached pod whose init containers have these statuses, and whether the pod counts as blocked.
-    fn seen(statuses: &Value) -> (Start, bool) {
+    fn seen(statuses: &Value) -> (StartState, bool) {
         let pod = json!({ "metadata": { "uid": "pod" }, "status": { "initContainerStatuses": statuses } });
         let mut pod: Pod = serde_json::from_value(pod).unwrap();
         pod.trim();
-        (start(&pod).unwrap(), blocked(&pod).is_some())
+        (start_progress(&pod).unwrap(), find_blocker(&pod).is_some())
     }
 
-    fn number(start: &Start) -> Option<u32> {
+    fn number(start: &StartState) -> Option<u32> {
         Some(start.report.as_ref()?.0.ledger?.number)
     }
 

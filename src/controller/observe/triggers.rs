@@ -15,9 +15,9 @@ use kube::{Resource as _, ResourceExt as _};
 use tokio::sync::broadcast::{self, error::RecvError};
 
 use super::cached_node::CachedNode;
-use super::server_pods::stored_fault;
+use super::consumer_pods::stored_fault;
+use crate::controller::model::problems::ProblemReason;
 use crate::controller::model::quorum::awaits_release;
-use crate::controller::model::troubles::TroubleReason;
 use crate::controller::model::upstream::{is_consumer, public_key};
 use crate::crd::GuardedNode;
 use crate::kubernetes::watched::StatefulSet;
@@ -115,10 +115,10 @@ impl Digests {
 
 /// The digest of a StellarNode. Of its status only quorum set and public key count, the release of a suspended one,
 /// and what stops its pod. Any annotation does: users set one to ask for a reconcile.
-pub(super) fn of_node(node: &GuardedNode) -> u64 {
+pub(super) fn node_digest(node: &GuardedNode) -> u64 {
     let parsed = node.0.as_ref().ok();
     let made = parsed.map(|node| (node.made_quorum(), public_key(node), awaits_release(node)));
-    let trouble = parsed.and_then(TroubleReason::that_stops);
+    let trouble = parsed.and_then(ProblemReason::find_blocking);
     digest_of((
         &node.meta().uid,
         node.meta().generation,
@@ -133,7 +133,7 @@ pub(super) fn of_node(node: &GuardedNode) -> u64 {
 
 /// The digest of a StatefulSet that a StellarNode owns. The content of discovery's member record does not count: it
 /// changes twice with each new address.
-pub(super) fn of_stateful_set(set: &StatefulSet) -> Option<u64> {
+pub(super) fn stateful_set_digest(set: &StatefulSet) -> Option<u64> {
     let owners = set.owner_references().iter();
     owners.clone().find(|owner| owner.kind == labels::KIND)?;
     let owners = owners.map(|owner| (&owner.uid, owner.controller, owner.block_owner_deletion));
@@ -194,8 +194,8 @@ mod tests {
             (json!({ "status": { "updateRevision": "a" } }), true),
         ] {
             let mut digests = Digests::default();
-            digests.update(&Event::Apply(set(&json!({}))), of_stateful_set);
-            let due = digests.update(&Event::Apply(set(&change)), of_stateful_set);
+            digests.update(&Event::Apply(set(&json!({}))), stateful_set_digest);
+            let due = digests.update(&Event::Apply(set(&change)), stateful_set_digest);
             assert_eq!(!due.is_empty(), triggers, "{change}");
         }
     }
@@ -213,7 +213,7 @@ mod tests {
             (Event::Delete(named("kept")), &["kept"]),
             (Event::InitDone, &[]),
         ] {
-            let due = digests.update(&event, of_stateful_set);
+            let due = digests.update(&event, stateful_set_digest);
             assert_eq!(due.iter().map(|id| &id.name).collect::<Vec<_>>(), expected);
         }
     }

@@ -74,7 +74,12 @@ pub(crate) async fn read(api: &Api<PartialObjectMeta<PersistentVolumeClaim>>) ->
     let mut volumes = Vec::new();
     let take = |claims: Vec<PartialObjectMeta<PersistentVolumeClaim>>| {
         let room = (MOST + 1).saturating_sub(volumes.len());
-        volumes.extend(claims.iter().filter_map(|claim| Volume::of(&claim.metadata)).take(room));
+        volumes.extend(
+            claims
+                .iter()
+                .filter_map(|claim| Volume::from_pvc(&claim.metadata))
+                .take(room),
+        );
     };
     list_in_parts(api, ListParams::default(), take).await?;
     Ok((volumes.len() <= MOST).then_some(volumes))

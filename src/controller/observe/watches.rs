@@ -17,9 +17,9 @@ use tokio::sync::{Notify, watch};
 use tokio::task::JoinSet;
 
 use super::api_of;
-use super::namespaces::{Pauses, follow_namespaces};
+use super::namespaces::{PauseStates, follow_namespaces};
+use super::packed_store::SplitStore;
 use super::readers::Readers;
-use super::shelf::Shelved;
 use super::triggers::{Digests, Triggers, digest_of};
 use super::trim::Cached;
 use crate::controller::model::scope::ScopePart;
@@ -37,7 +37,11 @@ pub(crate) struct Watches {
 
 impl Watches {
     /// Starts to follow these namespaces, for the annotation that pauses restarts.
-    pub(crate) fn follow_namespaces(&mut self, client: &Client, names: &BTreeSet<String>) -> watch::Receiver<Pauses> {
+    pub(crate) fn follow_namespaces(
+        &mut self,
+        client: &Client,
+        names: &BTreeSet<String>,
+    ) -> watch::Receiver<PauseStates> {
         let (sender, paused) = watch::channel(names.iter().map(|name| (name.clone(), None)).collect());
         let names = names.iter().cloned().collect();
         let polling = follow_namespaces(Api::all(client.clone()), names, sender, Arc::clone(&self.changed));
@@ -52,7 +56,7 @@ impl Watches {
         parts: &[ScopePart],
         readers: &Readers,
         config: &watcher::Config,
-    ) -> Vec<Shelved<K>>
+    ) -> Vec<SplitStore<K>>
     where
         K: Cached + Resource<Scope = NamespaceResourceScope> + Clone + Debug + DeserializeOwned + Send + Sync + 'static,
     {
@@ -75,15 +79,15 @@ impl Watches {
         &mut self,
         readers: &Readers,
         events: impl Stream<Item = watcher::Result<Event<K>>> + Send + 'static,
-    ) -> Shelved<K>
+    ) -> SplitStore<K>
     where
         K: Cached + Clone + Debug + DeserializeOwned + Send + Sync + 'static,
     {
         let (reader, mut writer) = store::<K>();
-        let reader = Shelved::new(reader);
+        let reader = SplitStore::new(reader);
         let (changed, triggers) = (Arc::clone(&self.changed), self.triggers.clone());
         let (readers, cached) = (readers.clone(), reader.clone());
-        let (mut seen, mut digests, mut outage) = (Seen::default(), Digests::default(), Outage::default());
+        let (mut seen, mut digests, mut outage) = (ChangeFilter::default(), Digests::default(), Outage::default());
         let follow = async move {
             let mut events = pin!(events.default_backoff());
             while let Some(event) = events.next().await {
@@ -98,13 +102,15 @@ impl Watches {
                     _ => None,
                 };
                 let mut shelf = cached.lock();
-                let (Some(event), is_wanted) = shelf.sort(event, K::place) else {
+                let (Some(event), is_wanted) = shelf.route_event(event, K::place) else {
                     continue;
                 };
                 writer.apply_watcher_event(&event);
                 drop(shelf);
                 triggers.send(due);
-                if seen.is_news(&event, &readers) || is_wanted || before.is_some_and(|before| before.concerns(&readers))
+                if seen.is_relevant(&event, &readers)
+                    || is_wanted
+                    || before.is_some_and(|before| before.concerns(&readers))
                 {
                     changed.notify_one();
                 }
@@ -135,11 +141,11 @@ fn trimmed<K: Cached>(mut event: Event<K>, readers: &Readers) -> Event<K> {
 
 /// A digest of what discovery reads of each StellarNode, by uid.
 #[derive(Debug, Default)]
-struct Seen(HashMap<String, u64>);
+struct ChangeFilter(HashMap<String, u64>);
 
-impl Seen {
+impl ChangeFilter {
     /// Whether an event can change a decision. Most of a StellarNode's status cannot.
-    fn is_news<K: Cached>(&mut self, event: &Event<K>, readers: &Readers) -> bool {
+    fn is_relevant<K: Cached>(&mut self, event: &Event<K>, readers: &Readers) -> bool {
         let object = match event {
             Event::Apply(object) => object,
             Event::Delete(object) => {
@@ -176,14 +182,14 @@ impl Outage {
     /// debugging.
     fn log(&mut self, kind: &str, error: &watcher::Error) {
         let expired = matches!(error, watcher::Error::WatchError(status) if status.code == 410);
-        if self.is_news(Instant::now()) && !expired {
+        if self.record_failure(Instant::now()) && !expired {
             tracing::error!(kind, %error, "a watch failed; retrying, and the cache keeps its objects meanwhile");
         } else {
             tracing::debug!(kind, %error, "a watch failed; retrying");
         }
     }
 
-    fn is_news(&mut self, now: Instant) -> bool {
+    fn record_failure(&mut self, now: Instant) -> bool {
         let before = self.0.replace(now);
         before.is_none_or(|before| now.duration_since(before) > Self::LONGEST_PAUSE)
     }
@@ -231,16 +237,20 @@ mod tests {
             (condition("Upgraded"), true),
             (condition("Voting"), false),
         ] {
-            let mut seen = Seen::default();
-            seen.is_news(&node(&json!({})), &Readers::default());
-            assert_eq!(seen.is_news(&node(&status), &Readers::default()), is_news, "{status}");
+            let mut seen = ChangeFilter::default();
+            seen.is_relevant(&node(&json!({})), &Readers::default());
+            assert_eq!(
+                seen.is_relevant(&node(&status), &Readers::default()),
+                is_news,
+                "{status}"
+            );
         }
     }
 
     #[test]
     fn an_outage_is_logged_once() {
         let (mut outage, start) = (Outage::default(), Instant::now());
-        let news = [0, 1, 31, 90, 151].map(|second| outage.is_news(start + Duration::from_secs(second)));
+        let news = [0, 1, 31, 90, 151].map(|second| outage.record_failure(start + Duration::from_secs(second)));
         assert_eq!(news, [true, false, false, false, true]);
     }
 }

@@ -8,20 +8,20 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 
-use super::colleagues::Colleague;
+use super::members::OrgMember;
 use crate::controller::model::options::Spacing;
-use crate::controller::model::organisation::Affiliation;
+use crate::controller::model::organisation::OrgMembership;
 use crate::controller::model::severity::Severity;
 use crate::controller::model::snapshot::Validator;
-use crate::controller::model::template::spec_of;
-use crate::controller::model::times::{PATIENCE, is_past};
+use crate::controller::model::template::spec_hash_part;
+use crate::controller::model::times::{BLOCKED_POD_TIMEOUT, is_past};
 
 /// How long a validator may take to vote again by itself. The alert `StellarValidatorDoesNotVote` waits as long.
-const LONGEST_ABSENCE: Duration = Duration::from_secs(20 * 60);
+const REJOIN_TIMEOUT: Duration = Duration::from_secs(20 * 60);
 
 /// Whether the templates of a validator wait for their turn.
-pub(super) fn takes_turns(validator: &Validator, colleagues: &[Colleague<'_>], spacing: Spacing) -> bool {
-    let is_spaced = |one: &Colleague<'_>| one.is_distant() || !validator.network.is_private();
+pub(super) fn is_rollout_spaced(validator: &Validator, colleagues: &[OrgMember<'_>], spacing: Spacing) -> bool {
+    let is_spaced = |one: &OrgMember<'_>| one.is_remote() || !validator.network.is_private();
     let member = validator
         .workload
         .as_ref()
@@ -30,19 +30,19 @@ pub(super) fn takes_turns(validator: &Validator, colleagues: &[Colleague<'_>], s
 }
 
 /// The hash of its spec, if that is still to be applied and is no repair.
-pub(super) fn waiting_spec<'a>(validator: &'a Validator, affiliation: &'a Affiliation) -> Option<&'a str> {
-    let recorded = affiliation.stored.waiting_spec.as_deref();
-    let Some(wanted) = validator.spec_hash.as_deref().map(spec_of) else {
+pub(super) fn waiting_spec<'a>(validator: &'a Validator, affiliation: &'a OrgMembership) -> Option<&'a str> {
+    let recorded = affiliation.stored_status.waiting_spec.as_deref();
+    let Some(wanted) = validator.spec_hash.as_deref().map(spec_hash_part) else {
         // An invalid spec repairs nothing.
         return recorded;
     };
-    let applied = validator.workload.as_ref()?.spec_hash.as_deref().map(spec_of);
+    let applied = validator.workload.as_ref()?.spec_hash.as_deref().map(spec_hash_part);
     let came_before = validator.is_voting() || recorded == Some(wanted) || is_unwritten_since_stop(validator);
     (applied != Some(wanted) && came_before).then_some(wanted)
 }
 
 /// The wait of a validator that takes turns and does not vote.
-pub(super) fn wait(validator: &Validator, affiliation: &Affiliation, now: Timestamp) -> Option<(Severity, String)> {
+pub(super) fn wait(validator: &Validator, affiliation: &OrgMembership, now: Timestamp) -> Option<(Severity, String)> {
     let is_pending = validator.workload.as_ref()?.spec_hash != validator.spec_hash;
     let came_before = is_unwritten_since_stop(validator) || waiting_spec(validator, affiliation).is_some();
     if !is_pending || !came_before {
@@ -51,14 +51,14 @@ pub(super) fn wait(validator: &Validator, affiliation: &Affiliation, now: Timest
     let why = "it stopped voting before its turn, and keeps its template until it votes again";
     let has_lasted = |span| stopped(validator).map(|since| is_past(since, span, now));
     let is_blocked = validator.blocked().is_some_and(|blocked| !blocked.passes);
-    let trouble = if is_blocked && has_lasted(PATIENCE) != Some(false) {
+    let trouble = if is_blocked && has_lasted(BLOCKED_POD_TIMEOUT) != Some(false) {
         "its pod cannot run: see the condition PodBlocked".to_owned()
-    } else if has_lasted(LONGEST_ABSENCE) == Some(true) {
-        format!("it has not for over {} minutes", LONGEST_ABSENCE.as_secs() / 60)
+    } else if has_lasted(REJOIN_TIMEOUT) == Some(true) {
+        format!("it has not for over {} minutes", REJOIN_TIMEOUT.as_secs() / 60)
     } else {
         return Some((Severity::Waiting, why.to_owned()));
     };
-    Some((Severity::NeedsPerson, format!("{why}, but {trouble}")))
+    Some((Severity::NeedsUser, format!("{why}, but {trouble}")))
 }
 
 /// When it stopped voting; `None` if it votes, or is stopping just now.

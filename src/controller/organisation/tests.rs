@@ -36,18 +36,18 @@ impl Cluster {
             validator
         });
         let mut observed = Observed::from(snapshot(validators.collect()));
-        let affiliation = Affiliation {
-            wanted: Arc::new(
+        let affiliation = OrgMembership {
+            desired_members: Arc::new(
                 members
                     .chars()
                     .map(|name| (key(name), format!("core-{name}")))
                     .collect(),
             ),
-            running: Some(members.chars().map(key).collect()),
-            ..Affiliation::default()
+            monitored_keys: Some(members.chars().map(key).collect()),
+            ..OrgMembership::default()
         };
         for validator in &observed.snapshot.validators {
-            observed.roster.of_mut(&validator.id).organisation = Some(affiliation.clone());
+            observed.roster.get_mut(&validator.id).organisation = Some(affiliation.clone());
         }
         observed.spacing = Spacing::NONE;
         Self(observed)
@@ -56,7 +56,7 @@ impl Cluster {
     /// The pod of the first validator reports this ledger, and that all others are present but `absent`.
     pub(super) fn reports(&mut self, ledger: u32, absent: &[(char, Presence)]) -> &mut Self {
         let own = self.validator(0).public_key.clone();
-        let keys = self.affiliation().running.clone().unwrap();
+        let keys = self.affiliation().monitored_keys.clone().unwrap();
         let others = keys.into_iter().filter(|key| Some(key) != own.as_ref());
         let mut colleagues: BTreeMap<_, _> = others.map(|key| (key, Presence::Present)).collect();
         colleagues.extend(absent.iter().map(|(name, presence)| (key(*name), *presence)));
@@ -68,7 +68,7 @@ impl Cluster {
     }
 
     pub(super) fn answers(&mut self, answer: Option<MaintenanceReport>) -> &mut Self {
-        self.details().answers.maintenance = answer.into();
+        self.details().polled.maintenance = answer.into();
         self
     }
 
@@ -76,12 +76,12 @@ impl Cluster {
         &mut self.0.snapshot.validators[index]
     }
 
-    pub(super) fn affiliation(&mut self) -> &mut Affiliation {
+    pub(super) fn affiliation(&mut self) -> &mut OrgMembership {
         self.details().organisation.as_mut().unwrap()
     }
 
     fn details(&mut self) -> &mut Details {
-        self.0.roster.of_mut(&self.0.snapshot.validators[0].id)
+        self.0.roster.get_mut(&self.0.snapshot.validators[0].id)
     }
 
     /// Why the organisation holds the first validator; empty if it may go.
@@ -92,9 +92,12 @@ impl Cluster {
     fn holds_for(&self, cause: Cause) -> String {
         let guard = OrganisationGuard::new(&self.0.snapshot, &self.0.roster, self.0.spacing);
         let first = &self.0.snapshot.validators[0];
-        match guard.absence(first, cause, &[]).or_else(|| guard.turn(first, cause)) {
-            Some(objection) if objection.may_be_overridden => format!("{} (may be overridden)", objection.why),
-            objection => objection.map(|objection| objection.why).unwrap_or_default(),
+        match guard
+            .check_members(first, cause, &[])
+            .or_else(|| guard.check_timing(first, cause))
+        {
+            Some(objection) if objection.may_be_overridden => format!("{} (may be overridden)", objection.message),
+            objection => objection.map(|objection| objection.message).unwrap_or_default(),
         }
     }
 
@@ -106,8 +109,8 @@ impl Cluster {
     fn store(&mut self) {
         let mut statuses = self.plan().organisations.statuses;
         for id in self.0.snapshot.validators.iter().map(|one| &one.id) {
-            let affiliation = self.0.roster.of_mut(id).organisation.as_mut().unwrap();
-            affiliation.stored = statuses.remove(id).unwrap_or_default();
+            let affiliation = self.0.roster.get_mut(id).organisation.as_mut().unwrap();
+            affiliation.stored_status = statuses.remove(id).unwrap_or_default();
         }
     }
 
@@ -167,12 +170,12 @@ fn alone_in_its_cluster_it_goes_early_in_its_window_while_the_others_take_part()
         ("a blocked port", |it| _ = it.answers(None), "does not answer"),
         (
             "an earlier release",
-            |it| it.affiliation().running = None,
+            |it| it.affiliation().monitored_keys = None,
             "earlier release",
         ),
         (
             "a spec that drops them",
-            |it| it.reports(48, &[]).affiliation().wanted = Arc::default(),
+            |it| it.reports(48, &[]).affiliation().desired_members = Arc::default(),
             "members of its organisation change",
         ),
         ("it does not vote", |it| pod(it.validator(0)).voting_since = None, ""),
@@ -214,7 +217,7 @@ fn across_operators_a_template_waits_for_a_spaced_window_and_for_steady_colleagu
             let mut report = cluster
                 .reports(ledger, &[])
                 .details()
-                .answers
+                .polled
                 .maintenance
                 .report()
                 .unwrap()
@@ -350,7 +353,7 @@ fn a_person_can_give_the_change_to_a_validator_that_stopped_voting() {
         cluster.validator(0).pod.take_if(|_| !has_pod);
         let slots = |cluster: &Cluster| cluster.plan().slots.into_values().next().unwrap();
         let reason = slots(&cluster).waiting.into_values().next().unwrap();
-        cluster.details().anyway = Some(reason.split_once("restart-anyway=").unwrap().1.to_owned());
+        cluster.details().restart_anyway = Some(reason.split_once("restart-anyway=").unwrap().1.to_owned());
         assert_eq!(slots(&cluster).write.unwrap().slots.len(), 1);
     }
 }
@@ -383,13 +386,18 @@ fn validators_of_one_operator_need_no_report_and_no_window() {
         it.store();
     };
     let add_newcomer: Change = |it| {
-        it.affiliation().running.as_mut().unwrap().remove("GC");
+        it.affiliation().monitored_keys.as_mut().unwrap().remove("GC");
         it.validator(2).pod = None;
     };
     let cases: [(&str, Change, &str, &str); 8] = [
         ("all vote", |_| {}, "", ""),
         ("outside of its window", |it| _ = it.reports(47, &[]), "", ""),
-        ("an earlier release", |it| it.affiliation().running = None, "", ""),
+        (
+            "an earlier release",
+            |it| it.affiliation().monitored_keys = None,
+            "",
+            "",
+        ),
         ("one is down", |it| it.validator(2).pod = None, "stellar/c", "stellar/c"),
         (
             "a stale Ready",
@@ -440,7 +448,7 @@ fn the_named_command_restarts_this_pod_for_this_change_alone() {
     let slots = |cluster: &Cluster| cluster.plan().slots.into_values().next().unwrap();
     let reason = slots(&cluster).waiting.into_values().next().unwrap();
     let command = "kubectl annotate stellarnode b --namespace stellar --overwrite stellar.org/restart-anyway=";
-    cluster.details().anyway = Some(reason.split_once(command).unwrap().1.to_owned());
+    cluster.details().restart_anyway = Some(reason.split_once(command).unwrap().1.to_owned());
     assert_eq!(slots(&cluster).write.unwrap().slots.len(), 1);
     cluster.validator(0).spec_hash = Some("newer".to_owned());
     assert_eq!(slots(&cluster).waiting.len(), 1);
@@ -500,7 +508,7 @@ fn no_drain_evicts_a_validator_while_another_is_missing() {
     let stopped: Change = |it| pod(it.answers(Some(MaintenanceReport::default())).validator(0)).voting_since = None;
     let new_leader: Change = |it| {
         it.reports(1, &[('c', Presence::Missing)]).store();
-        it.details().answers.maintenance = Heard::NotAsked;
+        it.details().polled.maintenance = MaintenancePoll::NotPolled;
     };
     let cases: [(&str, &str, Change, (u32, bool)); 10] = [
         ("all take part", "a", |it| _ = it.reports(1, &[]), (1, false)),
@@ -527,7 +535,7 @@ fn no_drain_evicts_a_validator_while_another_is_missing() {
         (
             "an earlier release",
             "a",
-            |it| it.affiliation().running = None,
+            |it| it.affiliation().monitored_keys = None,
             (1, false),
         ),
         (
@@ -573,7 +581,7 @@ fn a_strict_budget_is_written_once_and_taken_back() {
 #[test]
 fn the_name_of_a_colleague_stays_short_text() {
     let mut cluster = Cluster::new("mainnet", "a", "ab");
-    Arc::make_mut(&mut cluster.affiliation().wanted).insert(key('b'), "\u{1b}[2J\n".repeat(999));
+    Arc::make_mut(&mut cluster.affiliation().desired_members).insert(key('b'), "\u{1b}[2J\n".repeat(999));
     let reason = cluster.reports(0, &[('b', Presence::Missing)]).holds();
     assert!(reason.len() < 400 && !reason.contains(char::is_control), "{reason}");
 }
@@ -582,17 +590,21 @@ fn the_name_of_a_colleague_stays_short_text() {
 fn only_a_hold_that_cannot_pass_stalls_and_none_offers_the_override_unheard() {
     let cases: [(Change, &str, bool); 5] = [
         (
-            |it| it.reports(48, &[]).affiliation().wanted = Arc::default(),
+            |it| it.reports(48, &[]).affiliation().desired_members = Arc::default(),
             "Stalled",
             true,
         ),
-        (|it| it.affiliation().running = None, "Stalled", true),
+        (|it| it.affiliation().monitored_keys = None, "Stalled", true),
         (
             |it| _ = it.reports(48, &[('c', Presence::Missing)]),
             "Reconciling",
             true,
         ),
-        (|it| it.affiliation().wanted = Arc::default(), "Reconciling", false),
+        (
+            |it| it.affiliation().desired_members = Arc::default(),
+            "Reconciling",
+            false,
+        ),
         (|_| {}, "Reconciling", false),
     ];
     for (change, expected, offers) in cases {

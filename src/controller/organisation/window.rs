@@ -16,14 +16,14 @@ use crate::controller::model::options::Spacing;
 pub(super) const LENGTH: u32 = 12;
 
 /// The first ledgers of a window, in which a restart may begin.
-pub(crate) const OPEN: u32 = 4;
+pub(crate) const OPEN_LEDGERS: u32 = 4;
 
 /// The longest time from the question for a ledger to the write that rests on the answer.
-pub(crate) const FRESH: Duration = Duration::from_secs(5);
+pub(crate) const MAX_REPORT_AGE: Duration = Duration::from_secs(5);
 
 /// The ledgers in which the validator of this rank among `members` may begin: those around `ledger`, or the next.
 pub(super) fn next(ledger: u32, rank: usize, members: usize, spacing: Spacing) -> RangeInclusive<u64> {
-    let (length, open, members) = (u64::from(LENGTH), u64::from(OPEN), members.max(1) as u64);
+    let (length, open, members) = (u64::from(LENGTH), u64::from(OPEN_LEDGERS), members.max(1) as u64);
     let stride = stride(spacing, members);
     let first_not_over = (u64::from(ledger) + length - open) / length;
     let mut window = first_not_over.next_multiple_of(stride);
@@ -35,7 +35,7 @@ pub(super) fn next(ledger: u32, rank: usize, members: usize, spacing: Spacing) -
 
 /// Only the multiples of this number count as windows. It shares no divisor with `members`, so each gets its turn.
 fn stride(spacing: Spacing, members: u64) -> u64 {
-    let mut stride = u64::from((u32::from(spacing.ledgers) + OPEN).div_ceil(LENGTH));
+    let mut stride = u64::from((u32::from(spacing.ledgers) + OPEN_LEDGERS).div_ceil(LENGTH));
     while (2..=members).any(|divisor| members.is_multiple_of(divisor) && stride.is_multiple_of(divisor)) {
         stride += 1;
     }
@@ -59,7 +59,7 @@ mod tests {
                 }
                 round.sort_unstable();
                 assert!(
-                    round.is_sorted_by(|one, next| one + OPEN + u32::from(ledgers) <= *next),
+                    round.is_sorted_by(|one, next| one + OPEN_LEDGERS + u32::from(ledgers) <= *next),
                     "{round:?}"
                 );
             }

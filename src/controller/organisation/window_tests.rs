@@ -6,14 +6,14 @@ use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
 
 use super::tests::Cluster;
-use super::window::{FRESH, LENGTH, OPEN};
+use super::window::{LENGTH, MAX_REPORT_AGE, OPEN_LEDGERS};
 use crate::controller::model::options::Spacing;
 use crate::ledger::maintenance::Presence;
 
 const LEDGER: u32 = 5;
 
 /// The longest stop that the rest of a window covers, as docs/design.md says.
-const LONGEST_STOP: u32 = (LENGTH - OPEN - 2) * LEDGER - FRESH.as_secs() as u32;
+const LONGEST_STOP: u32 = (LENGTH - OPEN_LEDGERS - 2) * LEDGER - MAX_REPORT_AGE.as_secs() as u32;
 
 /// What chance does to one operator and its validator.
 #[derive(Clone, Debug)]
@@ -33,7 +33,7 @@ struct Fate {
 
 fn fate() -> impl Strategy<Value = Fate> {
     let down = prop::option::weighted(0.9, 1..400_u32);
-    let delays = (0..=FRESH.as_secs() as u32, 0..=LONGEST_STOP);
+    let delays = (0..=MAX_REPORT_AGE.as_secs() as u32, 0..=LONGEST_STOP);
     let lost = prop::collection::vec(prop::bool::weighted(0.6), 0..15);
     (0..200_u32, lost, delays, down, 0..20_u16).prop_map(|(change, mut lost, (write, stop), down, ledgers)| {
         lost.push(false);
@@ -98,13 +98,13 @@ fn the_documented_stop_is_the_limit() {
     let fate = |change, stop| Fate {
         change,
         lost: vec![false],
-        write: FRESH.as_secs() as u32,
+        write: MAX_REPORT_AGE.as_secs() as u32,
         stop,
         down: Some(100),
         spacing: Spacing::NONE,
     };
     // The first begins in the last second of its open ledgers.
-    let most = |stop| run(&[fate(OPEN * LEDGER - 1, stop), fate(0, 0)], 0).0;
+    let most = |stop| run(&[fate(OPEN_LEDGERS * LEDGER - 1, stop), fate(0, 0)], 0).0;
     assert_eq!((LONGEST_STOP, most(LONGEST_STOP), most(LONGEST_STOP + 2)), (25, 1, 2));
 }
 

@@ -6,7 +6,7 @@ use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::groups::Group;
-use crate::controller::model::budget::{Expected, selects};
+use crate::controller::model::budget::{ExpectedPods, covers};
 use crate::controller::model::options::Options;
 use crate::controller::model::snapshot::{ListId, Snapshot};
 
@@ -45,13 +45,13 @@ pub(crate) fn plan_with(
     has_guests: impl Fn(&ListId) -> bool,
     mut evictions: impl FnMut(&ListId, u32) -> u32,
 ) -> (Vec<BudgetStep>, BTreeSet<ListId>) {
-    let expected = LazyCell::new(|| Expected::of(&snapshot.validators));
+    let expected = LazyCell::new(|| ExpectedPods::new(&snapshot.validators));
     let wanted: BTreeMap<&ListId, u32> = groups
         .iter()
         .filter(|group| {
             !options.no_disruption_budgets
                 && !has_guests(&group.id)
-                && (!group.nodes.is_empty() || group.other_network.iter().any(|one| selects(one)))
+                && (!group.nodes.is_empty() || group.other_network.iter().any(|one| covers(one)))
         })
         .map(|group| {
             let limit = if organisations.contains(&group.id) {
@@ -64,7 +64,7 @@ pub(crate) fn plan_with(
         .collect();
     let strictly = wanted
         .iter()
-        .filter(|(id, most)| organisations.contains(**id) && expected.pods(id) > **most);
+        .filter(|(id, most)| organisations.contains(**id) && expected.count(id) > **most);
     let strictly: BTreeSet<ListId> = strictly.map(|(id, _)| (*id).clone()).collect();
     let writes = wanted.iter().filter_map(|(id, most)| {
         let seen = snapshot.budgets.get(*id);

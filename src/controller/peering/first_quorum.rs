@@ -10,35 +10,35 @@ use jiff::Timestamp;
 
 use super::approval;
 use super::groups::Group;
-use super::tally::{set_of, stays};
+use super::tally::{is_staying, recorded_set};
 use crate::controller::model::options::Options;
 use crate::controller::model::snapshot::{ListId, Snapshot, Validator};
 use crate::controller::model::times::{is_credible, later};
 use crate::controller::model::volumes::{Volume, Volumes};
-use crate::core_config::quorum::made::MOST_VALIDATORS;
+use crate::core_config::quorum::generated::MAX_GENERATED_VALIDATORS;
 use crate::crd::Network;
 use crate::labels;
 
 /// The public keys of a set, and its percentage.
-pub(super) type First<'a> = (BTreeSet<&'a str>, u8);
+pub(super) type InitialSet<'a> = (BTreeSet<&'a str>, u8);
 
 /// The namespaces whose volumes a decision needs.
-pub(crate) fn namespaces(snapshot: &Snapshot) -> BTreeSet<&str> {
-    let waiting = snapshot.validators.iter().filter(|one| waits(one) && stays(one));
+pub(crate) fn pvc_namespaces(snapshot: &Snapshot) -> BTreeSet<&str> {
+    let waiting = snapshot.validators.iter().filter(|one| waits(one) && is_staying(one));
     // Each validator must have told its key before the claims count.
     let reported = waiting.filter(|one| one.public_key.is_some());
     reported.map(|one| one.id.namespace.as_str()).collect()
 }
 
 /// When the first set of a group can be made, if it only waits for a time.
-pub(crate) fn wake(snapshot: &Snapshot, options: &Options) -> Option<Timestamp> {
+pub(crate) fn requeue_at(snapshot: &Snapshot, options: &Options) -> Option<Timestamp> {
     let waiting = snapshot.validators.iter().filter(|one| waits(one));
     let new = waiting.filter(|one| is_new(one, snapshot, options));
     new.map(|one| later(one.created, options.quiet)).max()
 }
 
 fn waits(validator: &Validator) -> bool {
-    validator.made_quorum.is_some() && set_of(validator).is_none()
+    validator.made_quorum.is_some() && recorded_set(validator).is_none()
 }
 
 /// Whether a validator was created a short time ago: others may follow.
@@ -48,14 +48,14 @@ fn is_new(validator: &Validator, snapshot: &Snapshot, options: &Options) -> bool
 
 /// The set to begin with, or the reason why there is none yet. `staying` are the validators of the group that should
 /// run, and `percent` is what their specs ask for.
-pub(super) fn of_group<'a>(
+pub(super) fn for_group<'a>(
     snapshot: &Snapshot,
     options: &Options,
     volumes: &'a Volumes,
     group: &Group<'a>,
     staying: &[&'a Validator],
     percent: u8,
-) -> Result<First<'a>, String> {
+) -> Result<InitialSet<'a>, String> {
     let members = members(staying);
     if members.is_empty() {
         return Err("all its validators are suspended".to_owned());
@@ -66,15 +66,15 @@ pub(super) fn of_group<'a>(
     if staying.iter().any(|one| is_new(one, snapshot, options)) {
         return Err("more validators may follow within --quiet".to_owned());
     }
-    if members.len() > MOST_VALIDATORS {
+    if members.len() > MAX_GENERATED_VALIDATORS {
         let count = members.len();
         return Err(format!(
-            "it has {count} validators, and the operator makes sets of {MOST_VALIDATORS}"
+            "it has {count} validators, and the operator makes sets of {MAX_GENERATED_VALIDATORS}"
         ));
     }
-    let volumes = volumes.of(&group.id.namespace);
+    let volumes = volumes.in_namespace(&group.id.namespace);
     let volumes = volumes.ok_or("the volume claims of its namespace are not read yet")?;
-    let kept = kept(snapshot, &group.id, &group.network, &group.nodes, volumes);
+    let kept = volumes_with_history(snapshot, &group.id, &group.network, &group.nodes, volumes);
     // Validators that vote know more than any volume.
     let votes = members.iter().any(|one| one.is_voting());
     let recorded = kept.iter().filter_map(|volume| volume.record.as_ref()?.quorum.as_ref());
@@ -103,7 +103,7 @@ fn members<'a>(staying: &[&'a Validator]) -> Vec<&'a Validator> {
 
 /// The volumes that may hold the ledger of a group with these validators: those whose record names it, and those without
 /// a record that Kubernetes did not make for a present StellarNode. A volume that cannot tell is not an empty one.
-pub(crate) fn kept<'a>(
+pub(crate) fn volumes_with_history<'a>(
     snapshot: &Snapshot,
     list: &ListId,
     network: &Network,

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
-use super::first_quorum::namespaces;
-use super::quorum_samples::{approve, network, newcomers, outcome, set, validator};
+use super::first_quorum::pvc_namespaces;
+use super::quorum_samples::{approve, network, new_validators, outcome, set, validator};
 use crate::controller::model::snapshot::Validator;
 use crate::controller::model::volumes::{LedgerRecord, Volume, Volumes};
 use crate::controller::samples::{at, member, snapshot, workload};
@@ -50,7 +50,7 @@ fn first(validators: Vec<Validator>, volumes: Vec<Volume>) -> String {
 #[test]
 fn the_first_set_waits_for_all_keys() {
     let with = |change: &dyn Fn(&mut Validator)| {
-        let mut all = newcomers("abcd");
+        let mut all = new_validators("abcd");
         change(&mut all[3]);
         first(all, empty("abcd"))
     };
@@ -70,7 +70,7 @@ fn the_first_set_waits_for_all_keys() {
 
 #[test]
 fn the_first_set_of_a_network_that_runs_has_its_validators_alone() {
-    let mut all = [vec![validator('a', None)], newcomers("bcd")].concat();
+    let mut all = [vec![validator('a', None)], new_validators("bcd")].concat();
     let volumes = || [kept("a", None), empty("bcd")].concat();
     assert_eq!(
         first(all.clone(), volumes()),
@@ -84,7 +84,7 @@ fn the_first_set_of_a_network_that_runs_has_its_validators_alone() {
 #[test]
 fn a_member_by_its_name_alone_has_not_run() {
     // With `--address-mode dns` a validator joins when its StatefulSet exists.
-    let mut all = newcomers("abcd");
+    let mut all = new_validators("abcd");
     let mut record = workload(&mut member("a", "10.0.0.1")).member.take().unwrap();
     record.never_voted = true;
     workload(&mut all[0]).member = Some(record);
@@ -93,31 +93,31 @@ fn a_member_by_its_name_alone_has_not_run() {
 
 #[test]
 fn the_volumes_are_read_first_and_only_then() {
-    let waiting = snapshot(newcomers("ab"));
+    let waiting = snapshot(new_validators("ab"));
     let (set, held) = outcome(&waiting, &Volumes::Read(BTreeMap::new()));
     assert_eq!(set + &held, "the volume claims of its namespace are not read yet");
-    assert_eq!(namespaces(&waiting), ["stellar"].into());
-    assert!(namespaces(&snapshot(network("ab"))).is_empty());
+    assert_eq!(pvc_namespaces(&waiting), ["stellar"].into());
+    assert!(pvc_namespaces(&snapshot(network("ab"))).is_empty());
 }
 
 #[test]
 fn the_newest_set_on_the_volumes_goes_on_whoever_comes_first() {
-    assert_eq!(first(newcomers("a"), kept("abcd", Some("abcd"))), "abcd");
+    assert_eq!(first(new_validators("a"), kept("abcd", Some("abcd"))), "abcd");
     let mut volumes = [kept("a", Some("a")), kept("bcd", Some("abcd"))].concat();
     volumes[2].record.as_mut().unwrap().quorum.as_mut().unwrap().since = Time(at(5));
-    assert_eq!(first(newcomers("a"), volumes), "abcd");
+    assert_eq!(first(new_validators("a"), volumes), "abcd");
     let one_lost = [kept("abc", Some("abcd")), empty("d")].concat();
-    assert_eq!(first(newcomers("abcd"), one_lost), "abcd");
+    assert_eq!(first(new_validators("abcd"), one_lost), "abcd");
 }
 
 #[test]
 fn no_first_set_leaves_out_a_volume_or_a_pod_of_unknown_origin() {
-    let mut alone = newcomers("a");
+    let mut alone = new_validators("a");
     let held = first(alone.clone(), kept("abcd", None));
     assert!(held.starts_with("the claim data-b-0 may hold a ledger"), "{held}");
     approve(&mut alone[0], &held);
     assert_eq!(first(alone, kept("abcd", None)), "a");
-    assert_eq!(first(newcomers("abcd"), kept("abcd", None)), "abcd");
+    assert_eq!(first(new_validators("abcd"), kept("abcd", None)), "abcd");
 
     let mut orphans = snapshot(vec![validator('a', None)]);
     orphans.keys_without_node.insert(("stellar".to_owned(), "b".to_owned()));
@@ -139,6 +139,6 @@ fn volumes_of_other_groups_and_programs_hold_nothing() {
     for change in changes {
         let mut volumes = kept("xy", Some("xy"));
         volumes.iter_mut().for_each(change);
-        assert_eq!(first(newcomers("ab"), volumes), "ab");
+        assert_eq!(first(new_validators("ab"), volumes), "ab");
     }
 }

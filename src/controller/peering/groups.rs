@@ -248,10 +248,10 @@ fn form_one<'a>(
         .collect();
     members.sort_by(|a, b| a.validator.id.cmp(&b.validator.id));
     drop_reused_addresses(&mut members);
-    let list = lists::next(snapshot, &local.network, &members, published);
+    let list = lists::desired_list(snapshot, &local.network, &members, published);
     let shared = snapshot.lists.get(local.id);
     let (action, views) = (
-        lists::action(&list, &local.network, shared),
+        lists::required_action(&list, &local.network, shared),
         lists::views(&list, shared),
     );
     let uids = members.iter().map(|member| member.validator.uid.as_str());
@@ -264,7 +264,7 @@ fn form_one<'a>(
             .validators
             .iter()
             .copied()
-            .filter(|one| !roster.is_guest(one))
+            .filter(|one| !roster.is_user_managed(one))
             .collect(),
         joined: joined.iter().map(|other| other.id).collect(),
         remote_members: joined
@@ -378,7 +378,7 @@ pub(crate) fn membership_with(
 
 /// A guest has no Service of the operator, and pods believe no other name.
 pub(crate) fn address_mode(validator: &Validator, roster: &Roster, options: &Options) -> AddressMode {
-    if roster.is_guest(validator) {
+    if roster.is_user_managed(validator) {
         AddressMode::PodIp
     } else {
         options.address_mode

@@ -21,7 +21,7 @@ fn only(snapshot: &Snapshot, check: impl FnOnce(&Group<'_>)) {
 
 #[test]
 fn a_newcomer_may_have_to_answer_before_it_is_listed() {
-    let mut nodes = vec![member("a", "10.0.0.1"), newcomer("b", "10.0.0.2")];
+    let mut nodes = vec![member("a", "10.0.0.1"), new_validator("b", "10.0.0.2")];
     for address_mode in [AddressMode::PodIp, AddressMode::Dns] {
         let options = Options {
             probe_before_listing: true,
@@ -98,7 +98,7 @@ fn the_entries_of_a_list() {
         ),
     ];
     for (what, change, expected) in cases {
-        let mut other = newcomer("b", "10.0.0.2");
+        let mut other = new_validator("b", "10.0.0.2");
         change(&mut other);
         only(&snapshot(vec![member("a", "10.0.0.1"), other]), |group| {
             assert_eq!(addresses(group), *expected, "{what}");
@@ -140,7 +140,7 @@ fn a_reused_address_belongs_to_the_running_pod() {
 
 #[test]
 fn dns_names_are_published_once_the_stateful_set_exists() {
-    let mut young = newcomer("b", "10.0.0.2");
+    let mut young = new_validator("b", "10.0.0.2");
     young.pod = None;
     let options = Options {
         address_mode: AddressMode::Dns,
@@ -265,7 +265,7 @@ fn times_of_an_edited_list_are_ignored() {
 }
 
 fn newcomer_without_pod() -> Validator {
-    let mut young = newcomer("a", "10.0.0.1");
+    let mut young = new_validator("a", "10.0.0.1");
     young.pod = None;
     young
 }

@@ -38,7 +38,7 @@ pub enum ListAction {
 }
 
 /// The list of these members: the published one, or its successor.
-pub(crate) fn next<'a>(
+pub(crate) fn desired_list<'a>(
     snapshot: &Snapshot,
     network: &Network,
     members: &[Member<'_>],
@@ -156,7 +156,7 @@ fn derive(published: &PublishedList) -> FromList {
 }
 
 /// The write that the ConfigMap needs to hold this list.
-pub(crate) fn action(list: &PeerList, network: &Network, published: Option<&SharedList>) -> ListAction {
+pub(crate) fn required_action(list: &PeerList, network: &Network, published: Option<&SharedList>) -> ListAction {
     let Some(published) = published else {
         return match list.members.is_empty() {
             true => ListAction::Keep,

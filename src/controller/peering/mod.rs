@@ -12,15 +12,15 @@ pub mod agreement;
 mod agreement_tests;
 pub(crate) mod approval;
 pub mod budgets;
+pub(crate) mod departing;
+#[cfg(test)]
+mod departing_tests;
 pub(crate) mod first_quorum;
 #[cfg(test)]
 mod first_quorum_tests;
 pub mod groups;
 #[cfg(test)]
 mod groups_tests;
-pub(crate) mod leavers;
-#[cfg(test)]
-mod leavers_tests;
 pub mod links;
 pub mod lists;
 pub mod quorum;

@@ -14,42 +14,42 @@ use std::collections::{BTreeMap, BTreeSet};
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
+use super::departing::DepartingValidators;
 use super::first_quorum;
 use super::groups::Group;
-use super::leavers::Leavers;
-use super::tally::{is_in, is_quorum, newest, runs_with, stays, threshold};
-use crate::controller::model::ledger_note;
+use super::tally::{is_in_set, is_quorum, is_staying, newest_set, runs_with, threshold};
+use crate::controller::model::ledger_condition;
 use crate::controller::model::options::Options;
 use crate::controller::model::snapshot::{ListId, Snapshot, Validator};
 use crate::controller::model::times::{is_credible, later};
 use crate::controller::model::volumes::Volumes;
 use crate::core_config::QuorumSet;
-use crate::core_config::quorum::made::MOST_VALIDATORS;
+use crate::core_config::quorum::generated::MAX_GENERATED_VALIDATORS;
 use crate::crd::QuorumStatus;
 use crate::labels;
 use crate::peers::NodeId;
 
 /// The set that the validators of a group are to have.
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) struct Made {
+pub(crate) struct GeneratedSet {
     pub(crate) set: QuorumStatus,
     /// Why it does not follow the validators of the group yet; `None` if it does.
-    pub(crate) held: Option<Hold>,
+    pub(crate) blocker: Option<Blocker>,
 }
 
 /// Why a set stays as it is.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Hold {
+pub(crate) enum Blocker {
     /// It waits for something that usually happens by itself.
-    For(String),
+    Temporary(String),
     /// The network is halted until a person acts; the reason says how.
-    ForPerson(String),
+    NeedsUser(String),
 }
 
-impl Hold {
-    pub(crate) fn reason(&self) -> &str {
+impl Blocker {
+    pub(crate) fn message(&self) -> &str {
         match self {
-            Self::For(reason) | Self::ForPerson(reason) => reason,
+            Self::Temporary(reason) | Self::NeedsUser(reason) => reason,
         }
     }
 }
@@ -59,7 +59,7 @@ impl Hold {
 pub(crate) struct Generator<'a> {
     snapshot: &'a Snapshot,
     volumes: &'a Volumes,
-    leavers: &'a Leavers,
+    leavers: &'a DepartingValidators,
     options: &'a Options,
     /// The groups whose volumes were compared, and that go on with those that remain.
     compared: &'a BTreeSet<ListId>,
@@ -70,7 +70,7 @@ impl<'a> Generator<'a> {
     pub(crate) fn new(
         snapshot: &'a Snapshot,
         volumes: &'a Volumes,
-        leavers: &'a Leavers,
+        leavers: &'a DepartingValidators,
         compared: &'a BTreeSet<ListId>,
         options: &'a Options,
     ) -> Self {
@@ -86,33 +86,33 @@ impl<'a> Generator<'a> {
 
     /// The set that the validators of a group are to have, or the reason why there is none yet; `None` if none of them
     /// asks for one.
-    pub(crate) fn next(&self, group: &Group<'a>) -> Option<Result<Made, String>> {
+    pub(crate) fn generate(&self, group: &Group<'a>) -> Option<Result<GeneratedSet, String>> {
         let wishes = group.nodes.iter().filter_map(|one| one.made_quorum.as_ref());
         let percent = wishes.map(|wish| wish.percent).max()?;
         let all = group.nodes.iter().copied();
         let staying: Vec<&Validator> = all
-            .filter(|one| stays(one) && !self.leavers.contains(&one.id))
+            .filter(|one| is_staying(one) && !self.leavers.contains(&one.id))
             .collect();
         let doubt = doubt(self.snapshot, group, &staying);
-        let Some(present) = newest(&group.nodes) else {
+        let Some(present) = newest_set(&group.nodes) else {
             let first = match doubt {
                 Some(doubt) => Err(doubt),
-                None => first_quorum::of_group(self.snapshot, self.options, self.volumes, group, &staying, percent),
+                None => first_quorum::for_group(self.snapshot, self.options, self.volumes, group, &staying, percent),
             };
-            return Some(first.map(|(keys, percent)| Made {
+            return Some(first.map(|(keys, percent)| GeneratedSet {
                 set: self.set(percent, &keys),
-                held: None,
+                blocker: None,
             }));
         };
         let doubt = doubt.or_else(|| self.owners.elsewhere(&group.id, present));
         let next = match (self.change(group, &staying, present, percent), doubt) {
             (Ok(None), _) => Ok(None),
-            (_, Some(doubt)) => Err(Hold::For(doubt)),
+            (_, Some(doubt)) => Err(Blocker::Temporary(doubt)),
             (next, None) => next,
         };
         let (next, held) = next.map_or_else(|held| (None, Some(held)), |next| (next, None));
         let set = next.unwrap_or_else(|| present.clone());
-        Some(Ok(Made { set, held }))
+        Some(Ok(GeneratedSet { set, blocker: held }))
     }
 
     /// The set after the present one; `None` if the present one is what the group wants.
@@ -122,17 +122,17 @@ impl<'a> Generator<'a> {
         staying: &[&Validator],
         present: &QuorumStatus,
         percent: u8,
-    ) -> Result<Option<QuorumStatus>, Hold> {
+    ) -> Result<Option<QuorumStatus>, Blocker> {
         let all = &group.nodes;
         if staying.is_empty() {
             return Ok(None);
         }
-        if !is_quorum(all, present, stays) && !is_quorum(all, present, Validator::is_voting) {
+        if !is_quorum(all, present, is_staying) && !is_quorum(all, present, Validator::is_voting) {
             return self.after_lost_quorum(group, staying, present).map(Some);
         }
         let before: BTreeSet<&str> = present.validators.iter().map(String::as_str).collect();
         // One that is away stays in the set. A new one must vote before others count on it.
-        let wanted = keys(staying, |one| is_in(one, present) || one.is_voting());
+        let wanted = keys(staying, |one| is_in_set(one, present) || one.is_voting());
         let voting = keys(all, Validator::is_voting);
         let next = match step(&before, &wanted, &voting, present.threshold_percent) {
             after if after != before => self.set(present.threshold_percent, &after),
@@ -140,11 +140,14 @@ impl<'a> Generator<'a> {
             _ => return Ok(None),
         };
         // One command that suspends all validators reaches them one by one.
-        if next.validators.len() < present.validators.len() && changes_until(self.snapshot, self.options, all).is_some()
+        if next.validators.len() < present.validators.len()
+            && change_window_end(self.snapshot, self.options, all).is_some()
         {
-            return Err(Hold::For("more validators may leave within --change-window".to_owned()));
+            return Err(Blocker::Temporary(
+                "more validators may leave within --change-window".to_owned(),
+            ));
         }
-        obstacle(all, staying, present, &next).map_or(Ok(Some(next)), |reason| Err(Hold::For(reason)))
+        obstacle(all, staying, present, &next).map_or(Ok(Some(next)), |reason| Err(Blocker::Temporary(reason)))
     }
 
     /// The set of those that remain, once their volumes were compared. The missing validators may hold ledgers that these lack.
@@ -153,7 +156,7 @@ impl<'a> Generator<'a> {
         group: &Group<'_>,
         staying: &[&Validator],
         present: &QuorumStatus,
-    ) -> Result<QuorumStatus, Hold> {
+    ) -> Result<QuorumStatus, Blocker> {
         let remaining = keys(staying, |_| true);
         let mut missing = present
             .validators
@@ -169,16 +172,16 @@ impl<'a> Generator<'a> {
             "the network is halted: its quorum set needs {} of its {} validators, and {} remain. To lose nothing, {remedy}",
             threshold(present),
             present.validators.len(),
-            keys(staying, |one| is_in(one, present)).len(),
+            keys(staying, |one| is_in_set(one, present)).len(),
         );
         // Those that still run with the old set could be a quorum of it beside the new one.
-        let still_runs = group.nodes.iter().any(|one| !stays(one) && one.pod.is_some());
+        let still_runs = group.nodes.iter().any(|one| !is_staying(one) && one.pod.is_some());
         if still_runs || staying.iter().any(|one| one.public_key.is_none()) {
-            return Err(Hold::For(halted));
+            return Err(Blocker::Temporary(halted));
         }
         if !self.compared.contains(&group.id) {
-            let command = ledger_note::command(&group.id.namespace, &group.id.name);
-            return Err(Hold::ForPerson(format!(
+            let command = ledger_condition::recover_command(&group.id.namespace, &group.id.name);
+            return Err(Blocker::NeedsUser(format!(
                 "{halted}. To go on with those that remain: {command}"
             )));
         }
@@ -195,7 +198,11 @@ impl<'a> Generator<'a> {
 }
 
 /// Until when further changes of these validators may belong to the last one; `None` once that time is over.
-pub(crate) fn changes_until(snapshot: &Snapshot, options: &Options, validators: &[&Validator]) -> Option<Timestamp> {
+pub(crate) fn change_window_end(
+    snapshot: &Snapshot,
+    options: &Options,
+    validators: &[&Validator],
+) -> Option<Timestamp> {
     let generated = validators.iter().filter(|validator| validator.made_quorum.is_some());
     let changes = generated.filter_map(|validator| validator.changed);
     let last = changes.filter(|time| is_credible(*time, snapshot.now)).max()?;
@@ -206,7 +213,7 @@ pub(crate) fn changes_until(snapshot: &Snapshot, options: &Options, validators: 
 fn keys<'a>(validators: &[&'a Validator], counts: impl Fn(&Validator) -> bool) -> BTreeSet<&'a str> {
     let counted = validators.iter().filter(|one| counts(one));
     let keys = counted.filter_map(|one| one.public_key.as_deref());
-    keys.take(MOST_VALIDATORS).collect()
+    keys.take(MAX_GENERATED_VALIDATORS).collect()
 }
 
 /// What a step from the present set to the next has to wait for.
@@ -219,7 +226,7 @@ fn obstacle(all: &[&Validator], staying: &[&Validator], present: &QuorumStatus, 
     }
     for (set, which) in [(present, "present"), (next, "next")] {
         if !is_quorum(all, set, Validator::is_voting) {
-            let silent = staying.iter().find(|one| is_in(one, set) && !one.is_voting());
+            let silent = staying.iter().find(|one| is_in_set(one, set) && !one.is_voting());
             let silent = silent.map_or_else(String::new, |one| format!(": it waits for {}", one.id));
             return Some(format!("too few validators of the {which} set vote{silent}"));
         }
@@ -227,7 +234,7 @@ fn obstacle(all: &[&Validator], staying: &[&Validator], present: &QuorumStatus, 
     // Its old key would leave the set in one step and its new key join in another, with fewer to spare in between.
     let has_new_seed = |one: &&&Validator| {
         let record = one.workload.as_ref().and_then(|workload| workload.member.as_ref());
-        !is_in(one, present) && !one.is_voting() && record.is_some_and(|record| !record.never_voted)
+        !is_in_set(one, present) && !one.is_voting() && record.is_some_and(|record| !record.never_voted)
     };
     let shrinks = next.validators.len() < present.validators.len();
     let rotated = staying.iter().find(has_new_seed).filter(|_| shrinks)?;
@@ -273,7 +280,7 @@ impl<'a> Owners<'a> {
         for one in &snapshot.validators {
             let Some(key) = &one.public_key else { continue };
             let lists = owners.lists.entry((&one.id.namespace, key)).or_default();
-            if stays(one) && lists.len() < 2 {
+            if is_staying(one) && lists.len() < 2 {
                 lists.insert(&one.list);
             }
         }

@@ -40,7 +40,7 @@ pub(super) fn network(names: &str) -> Vec<Validator> {
 }
 
 /// Validators whose pods have only reported their keys.
-pub(super) fn newcomers(names: &str) -> Vec<Validator> {
+pub(super) fn new_validators(names: &str) -> Vec<Validator> {
     let newcomer = |name| {
         let mut validator = validator(name, None);
         workload(&mut validator).member = None;
@@ -50,7 +50,7 @@ pub(super) fn newcomers(names: &str) -> Vec<Validator> {
     names.chars().map(newcomer).collect()
 }
 
-pub(super) fn silence(validator: &mut Validator) {
+pub(super) fn stop_voting(validator: &mut Validator) {
     pod(validator).voting_since = None;
 }
 

@@ -4,9 +4,9 @@ use proptest::collection::btree_set;
 use proptest::prelude::*;
 
 use super::*;
-use crate::controller::peering::quorum_samples::{network, outcome, plan, silence, stop, validator};
+use crate::controller::peering::quorum_samples::{network, outcome, plan, stop, stop_voting, validator};
 use crate::controller::samples::{pod, snapshot, workload};
-use crate::core_config::quorum::split::split;
+use crate::core_config::quorum::split::find_disjoint_quorums;
 
 const KEYS: [&str; 9] = ["a", "b", "c", "d", "e", "f", "g", "h", "i"];
 
@@ -35,7 +35,7 @@ proptest! {
             let all = present.union(&next).enumerate();
             let sets: Vec<(&str, &QuorumSet)> =
                 all.map(|(index, key)| (*key, if choice >> index & 1 == 1 { &new } else { &old })).collect();
-            prop_assert_eq!(split(&sets), None);
+            prop_assert_eq!(find_disjoint_quorums(&sets), None);
             present = next;
         }
         prop_assert_eq!(present, wanted, "it arrives");
@@ -91,7 +91,7 @@ fn it_follows_who_joins_and_leaves_and_not_who_is_away() {
     assert_eq!(with(&|all| all.push(validator('e', Some("abcd")))), "abcde");
     let silent = |all: &mut Vec<Validator>| {
         all.push(validator('e', Some("abcd")));
-        silence(&mut all[4]);
+        stop_voting(&mut all[4]);
     };
     assert_eq!(with(&silent), "abcd", "it does not vote yet");
     let older = |all: &mut Vec<Validator>| {
@@ -122,13 +122,13 @@ fn it_says_what_holds_it() {
 fn a_set_changes_only_while_it_and_the_next_one_can_close_ledgers() {
     let halted = after("abcd", |all| {
         stop(&mut all[3]);
-        silence(&mut all[2]);
+        stop_voting(&mut all[2]);
     });
     let expected = "too few validators of the present set vote: it waits for stellar/c";
     assert_eq!(halted, ("abcd".to_owned(), expected.to_owned()));
     let would_halt = after("abcd", |all| {
         all[3].suspended = true;
-        silence(&mut all[2]);
+        stop_voting(&mut all[2]);
     });
     let expected = "too few validators of the next set vote: it waits for stellar/c";
     assert_eq!(would_halt, ("abcd".to_owned(), expected.to_owned()));
@@ -138,7 +138,7 @@ fn a_set_changes_only_while_it_and_the_next_one_can_close_ledgers() {
 fn one_that_is_resumed_alone_does_not_become_a_network_of_its_own() {
     let mut all = network("abcd");
     all[1..].iter_mut().for_each(stop);
-    silence(&mut all[0]);
+    stop_voting(&mut all[0]);
     let (set, held) = outcome(&snapshot(all.clone()), &Volumes::Ignored);
     assert_eq!(set, "abcd");
     assert!(
@@ -158,7 +158,7 @@ fn one_that_left_first_and_is_resumed_first_says_whom_it_waits_for() {
     let (set, held) = after("abc", |all| {
         all.iter_mut().for_each(stop);
         all.push(validator('d', Some("abc")));
-        silence(&mut all[3]);
+        stop_voting(&mut all[3]);
     });
     assert_eq!(set, "abc");
     assert!(held.contains("and 0 remain. To lose nothing, resume a."), "{held}");
@@ -180,7 +180,7 @@ fn a_new_seed_replaces_the_old_one_in_one_step() {
     let rotate = |all: &mut Vec<Validator>| all[3].public_key = Some("x".to_owned());
     let starting = after("abcd", |all| {
         rotate(all);
-        silence(&mut all[3]);
+        stop_voting(&mut all[3]);
     });
     let expected = "stellar/d has a new seed, and does not vote with it yet";
     assert_eq!(starting, ("abcd".to_owned(), expected.to_owned()));

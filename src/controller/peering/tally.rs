@@ -5,13 +5,13 @@ use crate::core_config::QuorumSet;
 use crate::crd::QuorumStatus;
 
 /// The newest set that any of these validators has. After a write that failed, some have the set before it.
-pub(crate) fn newest<'a>(validators: &[&'a Validator]) -> Option<&'a QuorumStatus> {
-    let sets = validators.iter().filter_map(|one| set_of(one));
+pub(crate) fn newest_set<'a>(validators: &[&'a Validator]) -> Option<&'a QuorumStatus> {
+    let sets = validators.iter().filter_map(|one| recorded_set(one));
     sets.max_by_key(|set| (set.since.0, &set.validators))
 }
 
 /// The generated set in the status of a validator.
-pub(crate) fn set_of(validator: &Validator) -> Option<&QuorumStatus> {
+pub(crate) fn recorded_set(validator: &Validator) -> Option<&QuorumStatus> {
     validator.made_quorum.as_ref()?.present.as_ref()
 }
 
@@ -20,7 +20,7 @@ pub(crate) fn threshold(set: &QuorumStatus) -> usize {
     QuorumSet::threshold(set.validators.len(), set.threshold_percent.into())
 }
 
-pub(crate) fn is_in(validator: &Validator, set: &QuorumStatus) -> bool {
+pub(crate) fn is_in_set(validator: &Validator, set: &QuorumStatus) -> bool {
     validator
         .public_key
         .as_ref()
@@ -52,10 +52,10 @@ pub(super) fn is_built_with(validator: &Validator, set: &QuorumStatus) -> bool {
     };
     // One without a pod gets the present template before it starts again.
     let is_stopped = !validator.is_wanted() && validator.pod.is_none();
-    validator.made_quorum.is_none() || is_stopped || (set_of(validator) == Some(set) && is_current())
+    validator.made_quorum.is_none() || is_stopped || (recorded_set(validator) == Some(set) && is_current())
 }
 
 /// Whether a validator belongs to its group for good: a suspended one does not come back by itself.
-pub(crate) fn stays(validator: &Validator) -> bool {
+pub(crate) fn is_staying(validator: &Validator) -> bool {
     !validator.suspended && !validator.deleting
 }

@@ -8,8 +8,8 @@ use super::group::RecoveryGroup;
 use super::participant::Participant;
 use super::plan::Plan;
 use super::start_gate::Clause;
-use crate::controller::model::ledger_note::{LedgerCondition, LedgerReason};
-use crate::controller::model::starts::Pace;
+use crate::controller::model::ledger_condition::{LedgerCondition, LedgerReason};
+use crate::controller::model::starts::LedgerProgress;
 use crate::labels;
 use crate::ledger::start::Archives;
 
@@ -18,8 +18,8 @@ const NEW_PATH: &str = "a new path in validatorConfig.history.commands or coreCo
 /// Whether the archives of a validator let its network begin. One that has any must say so first.
 pub(super) fn allow_genesis(member: &Participant<'_>) -> bool {
     let volume = &member.details.volume;
-    let publishes = member.validator.is_wanted() && (volume.publishes_elsewhere || volume.has_backup);
-    let has_reported = member.runs() || (member.report().is_some() && !member.is_outdated());
+    let publishes = member.validator.is_wanted() && (volume.has_external_archive || volume.has_backup);
+    let has_reported = member.is_running() || (member.volume_report().is_some() && !member.is_outdated());
     let are_empty = member.archives() == Archives::default() && (has_reported || !publishes);
     are_empty || !Clause::GenesisOnEmptyArchives.applies()
 }
@@ -29,7 +29,7 @@ pub(super) fn allow_join(group: &RecoveryGroup<'_>, member: &Participant<'_>) ->
     let checkpoint = member.archives().checkpoint;
     let is_reached = || match reached(group) {
         Some(reached) => checkpoint <= reached,
-        None => !group.voting().any(Participant::is_unasked),
+        None => !group.voting().any(Participant::awaits_first_poll),
     };
     checkpoint == 0 || (is_reached() && !is_foreign(group, member)) || !Clause::JoinBeyondArchives.applies()
 }
@@ -43,12 +43,12 @@ pub(super) fn report_foreign(group: &RecoveryGroup<'_>, recovery: &mut Recovery)
             member.archives().checkpoint
         );
         let note = LedgerCondition::new(LedgerReason::ForeignArchive, &message);
-        recovery.notes.insert(member.validator.id.clone(), note);
+        recovery.conditions.insert(member.validator.id.clone(), note);
     }
 }
 
 /// Why the archives of a validator stop a plan, and the way on; `None` if they do not.
-pub(super) fn against_plan(
+pub(super) fn find_blocker(
     group: &RecoveryGroup<'_>,
     member: &Participant<'_>,
     plan: &Plan<'_, '_>,
@@ -56,7 +56,7 @@ pub(super) fn against_plan(
     let Archives { checkpoint, has_unread } = member.archives();
     let id = &member.validator.id;
     if (checkpoint > plan.newest.number || is_foreign(group, member)) && Clause::PlanBeyondArchives.applies() {
-        return Some(unexplained(group, member));
+        return Some(describe_conflict(group, member));
     }
     // After a lossless plan no checkpoint is written twice.
     (has_unread && !plan.is_lossless).then(|| {
@@ -71,13 +71,13 @@ pub(super) fn against_plan(
 }
 
 /// What to say of an archive that no plan can go on from.
-pub(super) fn unexplained(group: &RecoveryGroup<'_>, member: &Participant<'_>) -> (LedgerReason, String) {
+pub(super) fn describe_conflict(group: &RecoveryGroup<'_>, member: &Participant<'_>) -> (LedgerReason, String) {
     let why = format!(
         "the archive of {} goes up to ledger {}, and may hold another history than the volumes or the other archives. \
          Restore a volume with that ledger, or give the archive {NEW_PATH} (docs/existing-data.md). Then run: {}",
         member.validator.id,
         member.archives().checkpoint,
-        group.command()
+        group.recover_command()
     );
     (LedgerReason::ArchiveAhead, why)
 }
@@ -86,10 +86,12 @@ pub(super) fn unexplained(group: &RecoveryGroup<'_>, member: &Participant<'_>) -
 /// the network will pass that number.
 fn is_foreign(group: &RecoveryGroup<'_>, member: &Participant<'_>) -> bool {
     let checkpoint = member.archives().checkpoint;
-    let stored = member.details.volume.note.as_ref();
+    let stored = member.details.volume.ledger_condition.as_ref();
     let is_shown = || {
         reached(group).is_some_and(|reached| reached < checkpoint)
-            && group.voting().any(|voter| voter.pace() == Some(Pace::RisenSinceWait))
+            && group
+                .voting()
+                .any(|voter| voter.progress() == Some(LedgerProgress::AdvancedSinceWait))
     };
     checkpoint > 0 && (stored.is_some_and(|note| note.reason == LedgerReason::ForeignArchive) || is_shown())
 }
@@ -98,6 +100,6 @@ fn is_foreign(group: &RecoveryGroup<'_>, member: &Participant<'_>) -> bool {
 fn reached(group: &RecoveryGroup<'_>) -> Option<u32> {
     group
         .voting()
-        .filter_map(|voter| Some(voter.live()?.ledger.number))
+        .filter_map(|voter| Some(voter.live_report()?.ledger.number))
         .max()
 }

@@ -12,59 +12,61 @@ use super::participant::Participant;
 use super::plan::Plan;
 use super::start_gate::Clause;
 use super::{Recovery, archives};
-use crate::controller::model::ledger_note::LedgerReason;
+use crate::controller::model::ledger_condition::LedgerReason;
 use crate::labels;
 use crate::ledger::Ledger;
-use crate::ledger::backup::{LONGEST_SILENCE, Reading};
+use crate::ledger::backup::{BackupContents, MAX_CHECKPOINT_INTERVAL};
 
 const NEW_PATH: &str = "a new path in validatorConfig.history.backup.url";
 /// Time after which a pod that missed a file of the backup looks for it again.
 const AWAIT_REPAIR: Duration = Duration::from_secs(120);
 
 pub(super) fn allows_genesis(member: &Participant<'_>) -> bool {
-    matches!(member.backup(), None | Some(Reading::Empty)) || !Clause::GenesisOnEmptyBackup.applies()
+    matches!(member.backup(), None | Some(BackupContents::Empty)) || !Clause::GenesisOnEmptyBackup.applies()
 }
 
 /// The ledger that a validator can take from its backup, or is taking.
-pub(super) fn ledger_of(member: &Participant<'_>) -> Option<Ledger> {
-    let (own, held) = member.reported().zip(member.backup()?.ledger())?;
-    (own.number < held.number && (!member.runs() || member.restores() == Some(held))).then_some(held)
+pub(super) fn restorable_ledger(member: &Participant<'_>) -> Option<Ledger> {
+    let (own, held) = member.startup_ledger().zip(member.backup()?.ledger())?;
+    (own.number < held.number && (!member.is_running() || member.restore_target() == Some(held))).then_some(held)
 }
 
 /// The newest such ledger. A backup that disagrees has none to offer.
-pub(super) fn newest(group: &RecoveryGroup<'_>) -> Option<Ledger> {
-    let newest = group.wanted().filter_map(ledger_of).max();
+pub(super) fn restore_point(group: &RecoveryGroup<'_>) -> Option<Ledger> {
+    let newest = group.active().filter_map(restorable_ledger).max();
     let is_agreed = |newest: &Ledger| disagreeing(group).is_none() && continues_the_volumes(group, *newest);
     newest.filter(|newest| is_agreed(newest) && Clause::PlanFromBackup.applies())
 }
 
 /// Only its own pod can read an external archive. So unless all volumes are empty, one must be shown to lead to its end.
 fn continues_the_volumes(group: &RecoveryGroup<'_>, newest: Ledger) -> bool {
-    let offers = |member: &Participant<'_>| ledger_of(member) == Some(newest);
+    let offers = |member: &Participant<'_>| restorable_ledger(member) == Some(newest);
     let used = || {
         group
-            .wanted()
+            .active()
             .filter(|member| member.ledger().is_some_and(|own| !own.is_genesis()))
     };
     group
-        .wanted()
+        .active()
         .any(|member| member.details.volume.has_backup && offers(member))
         || used().next().is_none()
         || used().any(|member| offers(member) || member.ledger() == Some(newest))
 }
 
 fn disagreeing<'a, 'b>(group: &'b RecoveryGroup<'a>) -> Option<&'b Participant<'a>> {
-    let known = group.wanted().flat_map(|member| [member.ledger(), ledger_of(member)]);
-    let newest = group.wanted().filter_map(ledger_of).max();
+    let known = group
+        .active()
+        .flat_map(|member| [member.ledger(), restorable_ledger(member)]);
+    let newest = group.active().filter_map(restorable_ledger).max();
     let disputed = newest.filter(|newest| known.flatten().any(|other| other.conflicts_with(*newest)));
-    group.wanted().find(|member| {
-        (member.backup() == Some(Reading::Foreign) && !member.runs())
-            || (disputed.is_some() && ledger_of(member) == disputed)
+    group.active().find(|member| {
+        (member.backup() == Some(BackupContents::Foreign) && !member.is_running())
+            || (disputed.is_some() && restorable_ledger(member) == disputed)
     })
 }
 
 /// Why the backup stops a plan, and the way on; `None` if it does not.
-pub(super) fn against_plan(
+pub(super) fn find_blocker(
     group: &RecoveryGroup<'_>,
     plan: &Plan<'_, '_>,
     recovery: &mut Recovery,
@@ -74,7 +76,7 @@ pub(super) fn against_plan(
     }
     if let Some(member) = disagreeing(group) {
         if member.archives().checkpoint > 0 && !member.details.volume.has_backup {
-            return Some(archives::unexplained(group, member));
+            return Some(archives::describe_conflict(group, member));
         }
         let why = format!(
             "the backup of {} is of another network, or does not continue the ledger on a volume. To go on from the \
@@ -83,16 +85,21 @@ pub(super) fn against_plan(
         );
         return Some((LedgerReason::ForeignArchive, why));
     }
-    for (member, (report, since)) in group.wanted().filter_map(|member| Some((member, member.waiting()?))) {
-        let misses_file =
-            matches!(report.backup, Some(Reading::Unreadable | Reading::OutOfReach)) && report.culprit.is_some();
-        if misses_file && group.is_over(*since, AWAIT_REPAIR, recovery) {
-            group.ask_again(member, recovery);
+    for (member, (report, since)) in group
+        .active()
+        .filter_map(|member| Some((member, member.waiting_report()?)))
+    {
+        let misses_file = matches!(
+            report.backup,
+            Some(BackupContents::Unreadable | BackupContents::OutOfReach)
+        ) && report.culprit.is_some();
+        if misses_file && group.elapsed_or_requeue(*since, AWAIT_REPAIR, recovery) {
+            group.request_new_report(member, recovery);
         }
     }
-    let waiting = || group.wanted().filter(|member| member.waiting().is_some());
-    if let Some(member) = waiting().find(|member| member.backup() == Some(Reading::OutOfReach)) {
-        let gap = match member.report().and_then(|report| report.culprit.as_ref()) {
+    let waiting = || group.active().filter(|member| member.waiting_report().is_some());
+    if let Some(member) = waiting().find(|member| member.backup() == Some(BackupContents::OutOfReach)) {
+        let gap = match member.volume_report().and_then(|report| report.culprit.as_ref()) {
             Some(file) => format!("{file} between them is missing or damaged. Repair that file, suspend"),
             None => "does not reach back to it, so the two cannot be compared. Suspend".to_owned(),
         };
@@ -125,10 +132,13 @@ pub(super) fn against_plan(
 
 /// What the pod knows of the cause, as the end of a sentence; `None` if it has read its backup.
 fn why_unread(member: &Participant<'_>) -> Option<String> {
-    match (member.backup()?, &member.report()?.culprit) {
-        (Reading::Empty | Reading::Holds { .. } | Reading::Foreign | Reading::OutOfReach, _) => None,
-        (Reading::Misconfigured, Some(key)) => Some(format!(": key {key} of its Secret is invalid")),
-        (Reading::Unreadable, Some(file)) => Some(format!(
+    match (member.backup()?, &member.volume_report()?.culprit) {
+        (
+            BackupContents::Empty | BackupContents::Holds { .. } | BackupContents::Foreign | BackupContents::OutOfReach,
+            _,
+        ) => None,
+        (BackupContents::Misconfigured, Some(key)) => Some(format!(": key {key} of its Secret is invalid")),
+        (BackupContents::Unreadable, Some(file)) => Some(format!(
             ": {file} is missing or damaged, and `stellar-operator backup verify` names a way on"
         )),
         (_, None) => Some(String::new()),
@@ -138,27 +148,27 @@ fn why_unread(member: &Participant<'_>) -> Option<String> {
 /// Has a young backup read again once validators that still run would have added to it.
 fn await_rest(group: &RecoveryGroup<'_>, recovery: &mut Recovery) -> Option<String> {
     let mut newest = None;
-    for member in group.wanted() {
+    for member in group.active() {
         let (
-            Some(Reading::Holds {
+            Some(BackupContents::Holds {
                 ledger,
                 rests_in: left @ 1..,
             }),
             Some((_, since)),
-        ) = (member.backup(), member.waiting())
+        ) = (member.backup(), member.waiting_report())
         else {
             continue;
         };
         newest = newest.max(Some(ledger.number));
-        let left = Duration::from_secs(left).min(LONGEST_SILENCE);
-        if group.is_over(*since, left, recovery) {
-            group.ask_again(member, recovery);
+        let left = Duration::from_secs(left).min(MAX_CHECKPOINT_INTERVAL);
+        if group.elapsed_or_requeue(*since, left, recovery) {
+            group.request_new_report(member, recovery);
         }
     }
     Some(format!(
         "the backup has just got ledger {}, so the old validators may still run: stop them if they write to this prefix. The plan comes once \
          the backup stands still, within {} minutes",
         newest?,
-        LONGEST_SILENCE.as_secs() / 60
+        MAX_CHECKPOINT_INTERVAL.as_secs() / 60
     ))
 }

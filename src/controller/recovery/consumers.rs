@@ -9,13 +9,13 @@ use super::group::RecoveryGroup;
 use super::plan::Plan;
 use super::start_gate::Clause;
 use super::{Input, Recovery};
-use crate::controller::model::consumer::{Consumer, Data};
-use crate::controller::model::ledger_note::{LedgerCondition, LedgerReason};
+use crate::controller::model::consumer::{Consumer, PersistentData};
+use crate::controller::model::ledger_condition::{LedgerCondition, LedgerReason};
 use crate::crd::{RecoveryStatus, ServerHold};
 use crate::ledger::Ledger;
 
 /// Those of this namespace: no other has confirmed the plan (rule R10).
-pub(super) fn of<'a>(group: &RecoveryGroup<'a>) -> impl Iterator<Item = &'a Consumer> {
+pub(super) fn in_group<'a>(group: &RecoveryGroup<'a>) -> impl Iterator<Item = &'a Consumer> {
     group.input.consumers.iter().filter(|consumer| {
         consumer.node.namespace == group.list.namespace && consumer.network == group.network.short_hash()
     })
@@ -25,20 +25,20 @@ pub(super) fn of<'a>(group: &RecoveryGroup<'a>) -> impl Iterator<Item = &'a Cons
 pub(super) fn needs_reset(group: &RecoveryGroup<'_>, consumer: &Consumer, newest: Ledger) -> bool {
     let is_empty = |ledger: Option<Ledger>| ledger.is_none_or(Ledger::is_genesis);
     let is_new_cluster = group
-        .own()
-        .all(|member| is_empty(member.ledger()) && is_empty(member.last_reported()));
+        .local()
+        .all(|member| is_empty(member.ledger()) && is_empty(member.last_live_ledger()));
     // A captive core that starts in a halt stays at a checkpoint, whatever the database beside it holds.
-    let is_level = consumer.present == Some(newest) && newest.number % 8 != 7 && !newest.is_genesis();
+    let is_level = consumer.current_ledger == Some(newest) && newest.number % 8 != 7 && !newest.is_genesis();
     match (consumer.data, consumer.hold()) {
-        (Data::Nothing, _) => false,
+        (PersistentData::Nothing, _) => false,
         (_, Some(hold)) if hold.needs_reset || hold.ledger == newest.into() => awaits_reset(consumer, hold),
-        (Data::Unused, _) if is_new_cluster && is_empty(consumer.last) => false,
-        (Data::Unused | Data::Used, _) => !is_level,
+        (PersistentData::Unused, _) if is_new_cluster && is_empty(consumer.last_ledger) => false,
+        (PersistentData::Unused | PersistentData::Used, _) => !is_level,
     }
 }
 
 fn awaits_reset(consumer: &Consumer, hold: &ServerHold) -> bool {
-    hold.needs_reset && consumer.reset_for.as_ref() != Some(&hold.plan) && Clause::ResetBeforeStart.applies()
+    hold.needs_reset && consumer.reset_for_plan.as_ref() != Some(&hold.plan) && Clause::ResetBeforeStart.applies()
 }
 
 /// Stops them for a confirmed plan. Returns one that may still run.
@@ -51,7 +51,7 @@ pub(super) fn stop<'a>(
         return None;
     }
     let mut late = None;
-    for consumer in of(group) {
+    for consumer in in_group(group) {
         let hold = ServerHold {
             plan: plan.status.hash.clone(),
             ledger: plan.newest.into(),
@@ -100,6 +100,6 @@ fn report(consumer: &Consumer, hold: ServerHold, recovery: &mut Recovery) {
         hold: Some(hold),
         ..RecoveryStatus::default()
     };
-    recovery.notes.insert(consumer.node.clone(), note);
+    recovery.conditions.insert(consumer.node.clone(), note);
     recovery.statuses.insert(consumer.node.clone(), status);
 }

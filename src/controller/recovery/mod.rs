@@ -25,12 +25,12 @@
 mod archives;
 mod backup;
 mod comparison;
+mod conditions;
 mod consumers;
 mod forks;
 mod genesis;
 mod group;
-mod guests;
-mod notes;
+pub(crate) mod lagging;
 mod participant;
 mod plan;
 pub(crate) mod restarts;
@@ -39,7 +39,7 @@ mod simulator;
 mod split;
 mod start_gate;
 mod status;
-pub(crate) mod stragglers;
+mod user_managed;
 mod voters;
 mod waiting;
 
@@ -48,20 +48,20 @@ use std::collections::{BTreeMap, BTreeSet};
 use jiff::Timestamp;
 
 use super::model::consumer::Consumer;
-use super::model::ledger_note::LedgerCondition;
+use super::model::ledger_condition::LedgerCondition;
 use super::model::options::Options;
 use super::model::roster::{Details, Roster};
 use super::model::snapshot::{ListId, Snapshot, Validator};
 use super::model::volumes::Volumes;
 use super::peering::groups::Group;
 use crate::crd::RecoveryStatus;
-use crate::ledger::start::Order;
+use crate::ledger::start::StartPermit;
 use crate::peers::{NodeId, PeerList};
 use group::RecoveryGroup;
 use participant::Participant;
 
 /// Time between two reminders of an order.
-pub(crate) const REMINDER: std::time::Duration = std::time::Duration::from_secs(3);
+pub(crate) const REMINDER_INTERVAL: std::time::Duration = std::time::Duration::from_secs(3);
 
 /// What a decision knows.
 #[derive(Clone, Copy, Debug)]
@@ -76,32 +76,32 @@ pub(crate) struct Input<'a> {
 /// What one cycle does about ledgers.
 #[derive(Debug, Default, PartialEq)]
 pub(crate) struct Recovery {
-    pub(crate) orders: Vec<StartPermit>,
+    pub(crate) permits: Vec<IssuedPermit>,
     /// The validators whose pods have not obeyed their orders yet.
     pub(crate) reminders: Vec<NodeId>,
     pub(crate) stops: Vec<StopForInspection>,
     /// The condition `Ledger` of each validator that is to have one.
-    pub(crate) notes: BTreeMap<NodeId, LedgerCondition>,
+    pub(crate) conditions: BTreeMap<NodeId, LedgerCondition>,
     /// The `status.recovery` of each validator that is to have one.
     pub(crate) statuses: BTreeMap<NodeId, RecoveryStatus>,
     /// The groups whose generated quorum set is to consist of those that remain.
     pub(crate) compared: BTreeSet<ListId>,
     /// The validators that restart to fetch a checkpoint, each with the next name of its volume.
-    pub(crate) stragglers: BTreeMap<NodeId, String>,
+    pub(crate) lagging: BTreeMap<NodeId, String>,
     /// The validators whose pods are replaced here, and so not in a slot.
     without_slot: BTreeSet<NodeId>,
     /// The followers that are not to get their own quorum sets yet, and why.
     keeps_following: BTreeMap<NodeId, String>,
     /// The voters whose new quorum sets need validators that are about to join them.
     keeps_voting: BTreeSet<NodeId>,
-    pub(crate) wake: Option<Timestamp>,
+    pub(crate) requeue_at: Option<Timestamp>,
 }
 
 /// An order for a waiting pod.
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) struct StartPermit {
+pub(crate) struct IssuedPermit {
     pub(crate) node: NodeId,
-    pub(crate) order: Order,
+    pub(crate) permit: StartPermit,
     /// The validators that start together.
     pub(crate) peers: Option<PeerList>,
 }
@@ -128,15 +128,15 @@ pub(crate) fn plan(input: Input<'_>, groups: &[Group<'_>]) -> Recovery {
         for (network, own, remote) in all.filter(|(network, ..)| network.is_private()) {
             if own
                 .iter()
-                .any(|one| !input.roster.is_guest(one) && takes_part(one, input.roster))
+                .any(|one| !input.roster.is_user_managed(one) && takes_part(one, input.roster))
             {
-                let (guests, nodes): (Vec<_>, Vec<_>) = own.iter().partition(|one| input.roster.is_guest(one));
+                let (guests, nodes): (Vec<_>, Vec<_>) = own.iter().partition(|one| input.roster.is_user_managed(one));
                 let group = RecoveryGroup::new(input, &group.id, network, &nodes, &guests, remote);
-                notes::of_running(&group, &mut recovery);
+                conditions::report_running(&group, &mut recovery);
                 waiting::plan(&group, &mut recovery);
                 archives::report_foreign(&group, &mut recovery);
                 restarts::hold_for_quorum(&group, &mut recovery);
-                stragglers::find(&group, &mut recovery);
+                lagging::find(&group, &mut recovery);
                 status::report(&group, &mut recovery);
             }
         }
@@ -145,29 +145,33 @@ pub(crate) fn plan(input: Input<'_>, groups: &[Group<'_>]) -> Recovery {
 }
 
 fn takes_part(validator: &Validator, roster: &Roster) -> bool {
-    let Details { volume, answers, .. } = roster.of(&validator.id);
+    let Details {
+        volume,
+        polled: answers,
+        ..
+    } = roster.get(&validator.id);
     validator.made_quorum.is_some()
         || volume.start.is_some()
-        || volume.request.is_some()
-        || volume.stored.is_some()
+        || volume.comparison_request.is_some()
+        || volume.recovery_status.is_some()
         || (validator.suspended && Participant::new(validator, roster).has_voted())
-        || answers.last.is_some()
+        || answers.last_ledger.is_some()
 }
 
 /// The namespaces whose volume claims a decision needs.
-pub(crate) fn namespaces<'a>(snapshot: &'a Snapshot, roster: &Roster) -> BTreeSet<&'a str> {
+pub(crate) fn pvc_namespaces<'a>(snapshot: &'a Snapshot, roster: &Roster) -> BTreeSet<&'a str> {
     let needs_claims = |participant: &Participant<'_>| {
         let is_silent = !participant.validator.is_voting();
         // A suspended validator waits too, while its generated set cannot spare it.
-        let waits = participant.report().is_some() && !participant.runs();
-        participant.is_asked() || (is_silent && (waits || !participant.earlier_keys().is_empty()))
+        let waits = participant.volume_report().is_some() && !participant.is_running();
+        participant.is_comparison_requested() || (is_silent && (waits || !participant.earlier_keys().is_empty()))
     };
     let validators = snapshot.validators.iter();
-    let needy =
-        validators.filter(|validator| !validator.is_voting() || roster.of(&validator.id).volume.request.is_some());
+    let needy = validators
+        .filter(|validator| !validator.is_voting() || roster.get(&validator.id).volume.comparison_request.is_some());
     let needy = needy.filter(|validator| needs_claims(&Participant::new(validator, roster)));
     let namespaces = needy.map(|validator| validator.id.namespace.clone()).collect();
-    let namespaces = snapshot.joined_with(namespaces);
+    let namespaces = snapshot.with_joined_namespaces(namespaces);
     let all = snapshot.validators.iter().filter(|_| !namespaces.is_empty());
     let all = all.map(|validator| validator.id.namespace.as_str());
     all.filter(|namespace| namespaces.contains(*namespace)).collect()

@@ -5,11 +5,11 @@ use jiff::Timestamp;
 use super::start_gate::Clause;
 use crate::controller::model::roster::{Details, Roster};
 use crate::controller::model::snapshot::{Pod, Validator};
-use crate::controller::model::starts::{Pace, Request, Start};
-use crate::controller::model::volumes::{Volume, set_digest};
+use crate::controller::model::starts::{ComparisonRequest, LedgerProgress, StartState};
+use crate::controller::model::volumes::{Volume, quorum_set_digest};
 use crate::crd::RecoveryStatus;
 use crate::ledger::Ledger;
-use crate::ledger::backup::Reading;
+use crate::ledger::backup::BackupContents;
 use crate::ledger::live::Report;
 use crate::ledger::start::{Archives, Role, Started, VolumeReport};
 
@@ -19,7 +19,7 @@ pub(super) struct Participant<'a> {
     /// Its pod, unless that terminates.
     pub(super) pod: Option<&'a Pod>,
     /// `None` without such a pod, and for a pod without `await-ledger`.
-    pub(super) start: Option<&'a Start>,
+    pub(super) start: Option<&'a StartState>,
     /// Its claim; `None` without one, and where the claims were not read.
     pub(super) volume: Option<&'a Volume>,
     pub(super) details: &'a Details,
@@ -27,10 +27,10 @@ pub(super) struct Participant<'a> {
 
 impl<'a> Participant<'a> {
     pub(super) fn new(validator: &'a Validator, roster: &'a Roster) -> Self {
-        Self::with(validator, roster.of(&validator.id))
+        Self::with_details(validator, roster.get(&validator.id))
     }
 
-    pub(super) fn with(validator: &'a Validator, details: &'a Details) -> Self {
+    pub(super) fn with_details(validator: &'a Validator, details: &'a Details) -> Self {
         let pod = validator.pod.as_ref().filter(|pod| !pod.deleting);
         Self {
             validator,
@@ -49,62 +49,64 @@ impl<'a> Participant<'a> {
         self.details.volume.is_ephemeral
     }
 
-    pub(super) fn stored(&self) -> Option<&'a RecoveryStatus> {
-        self.details.volume.stored.as_ref()
+    pub(super) fn stored_status(&self) -> Option<&'a RecoveryStatus> {
+        self.details.volume.recovery_status.as_ref()
     }
 
-    pub(super) fn live(&self) -> Option<&'a Report> {
-        self.pod.and(self.details.answers.ledger.as_ref())
+    pub(super) fn live_report(&self) -> Option<&'a Report> {
+        self.pod.and(self.details.polled.ledger_report.as_ref())
     }
 
-    pub(super) fn pace(&self) -> Option<Pace> {
-        self.pod.and(self.details.answers.pace)
+    pub(super) fn progress(&self) -> Option<LedgerProgress> {
+        self.pod.and(self.details.polled.progress)
     }
 
     /// Whether its stellar-core serves its peers, and the leader has not asked it yet.
-    pub(super) fn is_unasked(&self) -> bool {
+    pub(super) fn awaits_first_poll(&self) -> bool {
         let can_answer = |pod: &Pod| pod.ready && self.details.has_sidecar;
-        self.start.is_some() && self.pod.is_some_and(can_answer) && self.pace().is_none()
+        self.start.is_some() && self.pod.is_some_and(can_answer) && self.progress().is_none()
     }
 
     /// Whether a stop could halt a network that works. A kubelet can lose Ready while ledgers close.
     pub(super) fn may_close_ledgers(&self) -> bool {
-        self.validator.is_voting() || self.pace().is_some_and(|pace| pace != Pace::Still)
+        self.validator.is_voting() || self.progress().is_some_and(|pace| pace != LedgerProgress::Stalled)
     }
 
     /// What its pod has said of its volume, whether or not it has started since.
-    pub(super) fn report(&self) -> Option<&'a VolumeReport> {
+    pub(super) fn volume_report(&self) -> Option<&'a VolumeReport> {
         self.start?.report.as_ref().map(|(report, _)| report)
     }
 
     /// What its external archives held then.
     pub(super) fn archives(&self) -> Archives {
-        self.report().and_then(|report| report.archives).unwrap_or_default()
+        self.volume_report()
+            .and_then(|report| report.archives)
+            .unwrap_or_default()
     }
 
     /// What its backup held then.
-    pub(super) fn backup(&self) -> Option<Reading> {
-        self.report()?.backup
+    pub(super) fn backup(&self) -> Option<BackupContents> {
+        self.volume_report()?.backup
     }
 
     /// The ledger that its pod was told to take from the backup.
-    pub(super) fn restores(&self) -> Option<Ledger> {
-        match self.start?.order.as_ref()?.role {
+    pub(super) fn restore_target(&self) -> Option<Ledger> {
+        match self.start?.permit.as_ref()?.role {
             Role::Restore(ledger) => Some(ledger),
             Role::Start | Role::Resume | Role::Follow(_) => None,
         }
     }
 
     /// The report of a pod that waits for an order, and its time.
-    pub(super) fn waiting(&self) -> Option<&'a (VolumeReport, Timestamp)> {
+    pub(super) fn waiting_report(&self) -> Option<&'a (VolumeReport, Timestamp)> {
         let report = self.start?.report.as_ref();
-        report.filter(|_| self.validator.is_wanted() && !self.runs())
+        report.filter(|_| self.validator.is_wanted() && !self.is_running())
     }
 
     /// Whether its pod has an order that it has not obeyed yet.
-    pub(super) fn has_order(&self) -> bool {
+    pub(super) fn has_unused_permit(&self) -> bool {
         let start = self.start;
-        start.is_some_and(|start| start.order.is_some() && start.started.is_none())
+        start.is_some_and(|start| start.permit.is_some() && start.started.is_none())
     }
 
     pub(super) fn started(&self) -> Option<&'a (Started, Timestamp)> {
@@ -112,17 +114,17 @@ impl<'a> Participant<'a> {
     }
 
     /// Whether its pod runs stellar-core, or is about to.
-    pub(super) fn runs(&self) -> bool {
+    pub(super) fn is_running(&self) -> bool {
         match self.start {
-            Some(start) => start.started.is_some() || start.order.is_some(),
+            Some(start) => start.started.is_some() || start.permit.is_some(),
             None => self.pod.is_some_and(|pod| pod.rendered.or(pod.started).is_some()),
         }
     }
 
     /// The ledger that its pod reported before its start, as long as the pod has not voted since.
-    pub(super) fn reported(&self) -> Option<Ledger> {
+    pub(super) fn startup_ledger(&self) -> Option<Ledger> {
         let Some((pod, (started, at))) = self.pod.zip(self.started()) else {
-            return self.report()?.ledger;
+            return self.volume_report()?.ledger;
         };
         let has_voted = pod.voting_since.is_some() || pod.silent_since.is_some_and(|since| since > *at);
         started.ledger.filter(|_| !has_voted)
@@ -130,22 +132,22 @@ impl<'a> Participant<'a> {
 
     /// The ledger that counts in a comparison. A restart would delete ephemeral data, so there the running pod tells.
     pub(super) fn ledger(&self) -> Option<Ledger> {
-        let live = self.live().filter(|_| self.is_ephemeral());
-        self.reported().or(live.map(|live| live.ledger))
+        let live = self.live_report().filter(|_| self.is_ephemeral());
+        self.startup_ledger().or(live.map(|live| live.ledger))
     }
 
     /// The highest ledger that a stellar-core of this validator has reported since it last voted, or before it stopped.
-    pub(super) fn last_reported(&self) -> Option<Ledger> {
-        self.stored_last().max(self.details.answers.last)
+    pub(super) fn last_live_ledger(&self) -> Option<Ledger> {
+        self.stored_live_ledger().max(self.details.polled.last_ledger)
     }
 
-    pub(super) fn stored_last(&self) -> Option<Ledger> {
-        Ledger::of_status(self.stored()?.last_reported.as_ref()?)
+    pub(super) fn stored_live_ledger(&self) -> Option<Ledger> {
+        Ledger::from_status(self.stored_status()?.last_reported.as_ref()?)
     }
 
     /// The public key of the only validator that its pod trusts.
-    pub(super) fn follows(&self) -> Option<&'a str> {
-        match (self.started(), &self.start?.order) {
+    pub(super) fn followed_key(&self) -> Option<&'a str> {
+        match (self.started(), &self.start?.permit) {
             (Some((started, _)), _) => started.follows.as_deref(),
             (None, Some(order)) => match &order.role {
                 Role::Follow(source) => Some(&source.key),
@@ -159,7 +161,7 @@ impl<'a> Participant<'a> {
     pub(super) fn follows_a_voter(&self) -> bool {
         let role = self
             .start
-            .and_then(|start| start.order.as_ref())
+            .and_then(|start| start.permit.as_ref())
             .map(|order| &order.role);
         matches!(role, Some(Role::Follow(source)) if source.ledger.is_none())
     }
@@ -167,13 +169,13 @@ impl<'a> Participant<'a> {
     /// The other public keys that ran with its volume.
     pub(super) fn earlier_keys(&self) -> &'a [String] {
         let started = self.started().map(|(started, _)| &started.earlier_keys);
-        let keys = started.or_else(|| Some(&self.report()?.earlier_keys));
+        let keys = started.or_else(|| Some(&self.volume_report()?.earlier_keys));
         keys.map_or(&[], Vec::as_slice)
     }
 
     /// Whether it has the claim with which it last ran with its own quorum set.
-    pub(super) fn has_its_claim(&self) -> bool {
-        let marked = self.report().and_then(|report| report.claim.as_ref());
+    pub(super) fn has_original_pvc(&self) -> bool {
+        let marked = self.volume_report().and_then(|report| report.claim.as_ref());
         marked.is_some() && marked == self.volume.map(|volume| &volume.uid)
     }
 
@@ -182,32 +184,37 @@ impl<'a> Participant<'a> {
     /// rollback, which that ledger may be too old to show.
     pub(super) fn is_intact(&self) -> bool {
         if self.is_ephemeral() {
-            return self.runs() && self.reported().is_none();
+            return self.is_running() && self.startup_ledger().is_none();
         }
         let is_complete = |own: Ledger| {
-            let last = self.last_reported().filter(|_| !self.runs()).or(self.stored_last());
+            let last = self
+                .last_live_ledger()
+                .filter(|_| !self.is_running())
+                .or(self.stored_live_ledger());
             last.is_none_or(|last| last.number < own.number || last == own)
         };
         let was_stopped = self.start.is_some_and(|start| !start.is_for_inspection());
-        if self.is_asked() && was_stopped && Clause::RequestShowsRollback.applies() {
+        if self.is_comparison_requested() && was_stopped && Clause::RequestShowsRollback.applies() {
             return false;
         }
-        self.has_its_claim() && self.volume.is_some_and(Volume::has_voted) && self.reported().is_some_and(is_complete)
+        self.has_original_pvc()
+            && self.volume.is_some_and(Volume::has_voted)
+            && self.startup_ledger().is_some_and(is_complete)
     }
 
-    fn request(&self) -> Option<&'a Request> {
-        self.details.volume.request.as_ref()
+    fn request(&self) -> Option<&'a ComparisonRequest> {
+        self.details.volume.comparison_request.as_ref()
     }
 
     /// The digest of a person's request for a comparison, and whether it is open. An order answers it, and so does a vote.
     /// The removal of its annotation does not.
     pub(super) fn last_request(&self) -> Option<(&'a str, bool)> {
-        let stored = self.stored().and_then(|stored| stored.request.as_ref());
+        let stored = self.stored_status().and_then(|stored| stored.request.as_ref());
         let digest = match self.request() {
             Some(request) => &request.digest,
             None => &stored.filter(|_| Clause::RequestLasts.applies())?.digest,
         };
-        let order = self.start.and_then(|start| start.order.as_ref());
+        let order = self.start.and_then(|start| start.permit.as_ref());
         let is_answered = stored.is_some_and(|stored| stored.digest == *digest && !stored.open)
             || order.is_some_and(|order| order.request.as_ref() == Some(digest))
             || (self.validator.is_wanted() && self.validator.is_voting() && !self.names_voter());
@@ -220,7 +227,7 @@ impl<'a> Participant<'a> {
 
     fn names_its_pod(&self) -> bool {
         let both = self.request().zip(self.pod);
-        both.is_some_and(|(request, pod)| request.pod == pod.uid)
+        both.is_some_and(|(request, pod)| request.pod_uid == pod.uid)
     }
 
     fn names_voter(&self) -> bool {
@@ -228,18 +235,18 @@ impl<'a> Participant<'a> {
     }
 
     /// Whether a person asked to stop exactly this pod.
-    pub(super) fn is_asked_to_stop(&self) -> bool {
-        self.runs() && self.names_its_pod() && self.has_open_request()
+    pub(super) fn is_stop_requested(&self) -> bool {
+        self.is_running() && self.names_its_pod() && self.has_open_request()
     }
 
     /// The same, even if it closes ledgers.
-    pub(super) fn is_told_to_stop(&self) -> bool {
-        self.names_voter() && self.is_asked_to_stop()
+    pub(super) fn is_forced_stop_requested(&self) -> bool {
+        self.names_voter() && self.is_stop_requested()
     }
 
     /// Whether a person waits for a comparison of its volume. A request that comes back from a backup stops no pod.
-    pub(super) fn is_asked(&self) -> bool {
-        self.has_open_request() && (!self.runs() || self.names_its_pod())
+    pub(super) fn is_comparison_requested(&self) -> bool {
+        self.has_open_request() && (!self.is_running() || self.names_its_pod())
     }
 
     /// Whether its StatefulSet records that it has voted. A suspension clears that.
@@ -251,7 +258,7 @@ impl<'a> Participant<'a> {
 
     /// The same, or its status says so.
     pub(super) fn has_ever_voted(&self) -> bool {
-        let is_stored = self.stored().is_some_and(|stored| stored.has_voted);
+        let is_stored = self.stored_status().is_some_and(|stored| stored.has_voted);
         self.has_voted() || (is_stored && Clause::TraceLasts.applies())
     }
 
@@ -259,7 +266,7 @@ impl<'a> Participant<'a> {
     pub(super) fn has_edited_set(&self) -> bool {
         let recorded = self.volume.and_then(|volume| volume.record.as_ref()?.written.as_ref());
         let both = recorded.zip(self.validator.quorum_set.as_deref());
-        both.is_some_and(|(recorded, set)| *recorded != set_digest(set))
+        both.is_some_and(|(recorded, set)| *recorded != quorum_set_digest(set))
     }
 
     /// Whether its pod is not that of its spec, and a new one would be. The kubelet may forget the report of a waiting
@@ -284,7 +291,7 @@ impl<'a> Participant<'a> {
     }
 
     pub(super) fn waits_in_legacy_pod(&self) -> bool {
-        self.waiting().is_some() && self.start.is_some_and(|start| start.is_legacy)
+        self.waiting_report().is_some() && self.start.is_some_and(|start| start.is_legacy)
     }
 
     /// Whether the operator can give it the template of its spec.

@@ -4,15 +4,17 @@
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::group::{RecoveryGroup, is_blocked, is_met};
+use super::group::{RecoveryGroup, is_blocked, is_satisfied};
 use super::participant::Participant;
 use super::voters::Voters;
 use super::waiting::is_starting;
-use super::{Input, Recovery, split, stragglers};
-use crate::controller::model::ledger_note::LedgerReason;
+use super::{Input, Recovery, lagging, split};
+use crate::controller::model::ledger_condition::LedgerReason;
 use crate::controller::model::snapshot::{Cause, Slot, SlotLease, Validator};
 use crate::controller::peering::groups::Group;
-use crate::controller::rollout::wait::{Need, Wait, by_hand, pause, pending_hash, restartable};
+use crate::controller::rollout::wait::{
+    Need, Wait, pending_hash, restartable, wait_if_manual_strategy, wait_if_paused,
+};
 use crate::labels;
 use crate::peers::NodeId;
 
@@ -22,7 +24,7 @@ pub(crate) fn adjust(
     recovery: &Recovery,
     needs: &mut BTreeMap<NodeId, Vec<Need>>,
 ) {
-    let is_quiet = recovery.without_slot.is_empty() && recovery.notes.is_empty();
+    let is_quiet = recovery.without_slot.is_empty() && recovery.conditions.is_empty();
     if is_quiet
         && !input
             .roster
@@ -31,7 +33,7 @@ pub(crate) fn adjust(
         return;
     }
     let is_forked = |validator: &&&Validator| {
-        let note = recovery.notes.get(&validator.id);
+        let note = recovery.conditions.get(&validator.id);
         note.is_some_and(|note| note.reason == LedgerReason::Forked)
     };
     for group in groups {
@@ -40,7 +42,7 @@ pub(crate) fn adjust(
         for validator in own {
             let member = Participant::new(validator, input.roster);
             if let Some(need) =
-                stragglers::need(input, validator, recovery).or_else(|| for_its_own_set(input, &member, recovery))
+                lagging::restart_need(input, validator, recovery).or_else(|| for_its_own_set(input, &member, recovery))
             {
                 let all = needs.entry(validator.id.clone()).or_default();
                 all.retain(|other| other.cause != need.cause);
@@ -62,7 +64,7 @@ pub(crate) fn adjust(
             }
             if let Some(all) = needs.get_mut(&validator.id).filter(|_| member.is_ephemeral())
                 && member.has_voted()
-                && member.runs()
+                && member.is_running()
                 && is_needed(group, validator)
             {
                 all.iter_mut().for_each(|need| hold(need, validator));
@@ -74,19 +76,19 @@ pub(crate) fn adjust(
 
 /// Notes the validators that could not vote after a restart, and will be able to later.
 pub(super) fn hold_for_quorum(group: &RecoveryGroup<'_>, recovery: &mut Recovery) {
-    let voters = std::cell::LazyCell::new(|| Voters::of(group));
-    let joins = |member: &Participant<'_>| member.waiting().is_some() || is_starting(group, member);
-    let has_joiners = std::cell::LazyCell::new(|| group.wanted().any(joins));
-    for member in group.own() {
+    let voters = std::cell::LazyCell::new(|| Voters::new(group));
+    let joins = |member: &Participant<'_>| member.waiting_report().is_some() || is_starting(group, member);
+    let has_joiners = std::cell::LazyCell::new(|| group.active().any(joins));
+    for member in group.local() {
         let Participant { validator, pod, .. } = member;
         let Some(set) = validator.quorum_set.as_deref() else {
             continue;
         };
         let is_other = |key: &str| voters.is_ready(key) && member.key() != Some(key);
-        if member.follows().is_some() {
+        if member.followed_key().is_some() {
             // Where the gate would only let it follow again, the restarts would never end.
             let can_vote = match member.follows_a_voter() {
-                true => is_met(set, is_other),
+                true => is_satisfied(set, is_other),
                 false => set.keys().len() == 1 || is_blocked(set, is_other),
             };
             let alone = || (!can_vote).then(|| "too few validators of its own quorum set vote".to_owned());
@@ -98,7 +100,7 @@ pub(super) fn hold_for_quorum(group: &RecoveryGroup<'_>, recovery: &mut Recovery
             && validator.is_voting()
             && pod.is_some_and(|pod| pod.has_older_quorum_set)
             && *has_joiners
-            && !is_met(set, |key| voters.is_ready(key))
+            && !is_satisfied(set, |key| voters.is_ready(key))
         {
             recovery.keeps_voting.insert(validator.id.clone());
         }
@@ -108,14 +110,14 @@ pub(super) fn hold_for_quorum(group: &RecoveryGroup<'_>, recovery: &mut Recovery
 /// The restart that gives a follower its quorum set back. It has the cause of any restart with the same template.
 fn for_its_own_set(input: Input<'_>, member: &Participant<'_>, recovery: &Recovery) -> Option<Need> {
     let validator = member.validator;
-    let (_, pod) = member.follows().and(restartable(validator))?;
+    let (_, pod) = member.followed_key().and(restartable(validator))?;
     let behind = || Wait::For("it has not caught up with the validator that it follows".into());
     let held = recovery.keeps_following.get(&validator.id);
     Some(Need {
         cause: Cause::PeersChanged,
         hash: pending_hash("follower", &pod.uid),
-        wait: pause(input.snapshot, validator)
-            .or_else(|| by_hand(validator))
+        wait: wait_if_paused(input.snapshot, validator)
+            .or_else(|| wait_if_manual_strategy(validator))
             .or_else(|| (!validator.is_voting()).then(behind))
             .or_else(|| held.map(|why| Wait::For(why.clone().into()))),
     })
@@ -144,7 +146,7 @@ fn hold(need: &mut Need, validator: &Validator) {
 }
 
 /// A Lease without the slots that would wait for a vote that cannot come: the network is halted, and is being compared.
-pub(crate) fn without_void_slots<'a>(
+pub(crate) fn without_stuck_slots<'a>(
     lease: &'a SlotLease,
     groups: &[Group<'_>],
     recovery: &Recovery,

@@ -1,18 +1,18 @@
-//! The one way by which a doubted volume starts. Only [`pass`] gives orders.
+//! The one way by which a doubted volume starts. Only [`issue_permits`] gives orders.
 
-use super::group::{RecoveryGroup, is_blocked, is_met};
+use super::group::{RecoveryGroup, is_blocked, is_satisfied};
 use super::participant::Participant;
 use super::plan::Plan;
 use super::voters::Voters;
-use super::{Recovery, StartPermit, archives, split};
+use super::{IssuedPermit, Recovery, archives, split};
 use crate::crd::RecoveryRole;
 use crate::ledger::Ledger;
-use crate::ledger::backup::Reading;
-use crate::ledger::start::{Order, Role, Source};
+use crate::ledger::backup::BackupContents;
+use crate::ledger::start::{Role, Source, StartPermit};
 
 /// Why waiting validators might start.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Grounds<'a, 'b> {
+pub(super) enum StartBasis<'a, 'b> {
     Voters(&'b Voters<'a>),
     /// Nothing says that the network has closed a ledger.
     Genesis,
@@ -31,35 +31,37 @@ pub(super) enum Grounds<'a, 'b> {
 ///
 /// The exceptions are the genesis of a network that never began, and a plan that provably loses no ledger or that a
 /// person confirmed.
-pub(super) fn pass<'a>(
+pub(super) fn issue_permits<'a>(
     group: &RecoveryGroup<'a>,
     waiting: &[&Participant<'a>],
-    grounds: Grounds<'a, '_>,
+    grounds: StartBasis<'a, '_>,
     recovery: &mut Recovery,
 ) {
-    let peers = std::cell::LazyCell::new(|| group.peers().filter(|_| !group.has_ready_pod()));
+    let peers = std::cell::LazyCell::new(|| group.starting_peers().filter(|_| !group.has_ready_pod()));
     let mut has_unproven = group
-        .all
+        .participants
         .iter()
-        .any(|member| member.runs() && !member.validator.is_voting());
+        .any(|member| member.is_running() && !member.validator.is_voting());
     let voting = group.voting().filter(|member| member.validator.list == *group.list);
-    let reached = voting.filter_map(|member| Some(member.live()?.ledger.number)).min();
+    let reached = voting
+        .filter_map(|member| Some(member.live_report()?.ledger.number))
+        .min();
     for member in waiting {
         let role = match grounds {
-            Grounds::Voters(_) if !archives::allow_join(group, member) => None,
-            Grounds::Voters(_) if is_of_format_2(member) => Some(Role::Start),
-            Grounds::Voters(voters) => beside_voters(group, member, voters, has_unproven),
-            Grounds::Genesis => Some(Role::Start),
-            Grounds::Plan(plan) if plan.is_lossless || plan.is_confirmed => by_plan(group, member, plan),
-            Grounds::Plan(_) => None,
+            StartBasis::Voters(_) if !archives::allow_join(group, member) => None,
+            StartBasis::Voters(_) if is_of_format_2(member) => Some(Role::Start),
+            StartBasis::Voters(voters) => beside_voters(group, member, voters, has_unproven),
+            StartBasis::Genesis => Some(Role::Start),
+            StartBasis::Plan(plan) if plan.is_lossless || plan.is_confirmed => by_plan(group, member, plan),
+            StartBasis::Plan(_) => None,
         };
-        let (Some(role), Some(pod), Some((report, _))) = (role, member.pod, member.waiting()) else {
+        let (Some(role), Some(pod), Some((report, _))) = (role, member.pod, member.waiting_report()) else {
             continue;
         };
         has_unproven = true;
-        recovery.orders.push(StartPermit {
+        recovery.permits.push(IssuedPermit {
             node: member.validator.id.clone(),
-            order: Order {
+            permit: StartPermit {
                 pod: pod.uid.clone(),
                 ledger: report.ledger,
                 claim: member.volume.map(|volume| volume.uid.clone()),
@@ -82,32 +84,36 @@ fn beside_voters<'a>(
     let is_current = member.pod.is_some_and(|pod| !pod.has_older_quorum_set);
     let set = member.validator.quorum_set.as_deref().filter(|_| is_current)?;
     // Outsiders say nothing, so they neither answer a person's request nor tell a copy from its original.
-    if !group.has_ready_pod() && (group.is_asked() || (!is_newcomer(member) && group.original_runs())) {
+    if !group.has_ready_pod()
+        && (group.is_comparison_requested() || (!is_newcomer(member) && group.is_running_elsewhere()))
+    {
         return None;
     }
     // Written sets name a newcomer before it votes. One alone cannot be all that two quorums have in common.
     let completes = is_newcomer(member) && (!has_unproven || !Clause::OneNewcomer.applies());
-    let is_spared = is_met(set, |key| {
+    let is_spared = is_satisfied(set, |key| {
         voters.is_ready(key) || (completes && member.key() == Some(key))
     });
     let votes = |key: &str| voters.is_proven(key) || (is_spared && voters.is_ready(key));
-    let independent = split::independent_of(group, member);
-    if (is_blocked(set, votes) && independent.is_empty()) || (voters.any() && !Clause::VoterInEachSlice.applies()) {
+    let independent = split::independent_quorum(group, member);
+    if (is_blocked(set, votes) && independent.is_empty())
+        || (voters.has_proven_voter() && !Clause::VoterInEachSlice.applies())
+    {
         return Some(Role::Start);
     }
     let named = set.keys();
     let is_source = |key: &str| voters.is_proven(key) && named.contains(&key);
-    let mut sources = (independent.into_iter().chain(group.own())).filter(|other| other.follows().is_none());
+    let mut sources = (independent.into_iter().chain(group.local())).filter(|other| other.followed_key().is_none());
     let source = sources.find(|other| other.key().is_some_and(is_source))?;
     source_of(source, None).map(Role::Follow)
 }
 
 fn by_plan(group: &RecoveryGroup<'_>, member: &Participant<'_>, plan: &Plan<'_, '_>) -> Option<Role> {
-    if group.has_left(member) && member.validator.id != plan.source.validator.id {
+    if group.has_left_generated_set(member) && member.validator.id != plan.source.validator.id {
         return None;
     }
     match plan.role(member) {
-        RecoveryRole::Continue if plan.forgets_votes => Some(Role::Resume),
+        RecoveryRole::Continue if plan.drops_votes => Some(Role::Resume),
         RecoveryRole::Continue => Some(Role::Start),
         RecoveryRole::Restore => Some(Role::Restore(plan.newest)),
         // A follower fetches from the archive of its source at once.
@@ -123,23 +129,26 @@ fn source_of(source: &Participant<'_>, ledger: Option<u32>) -> Option<Source> {
         node: source.validator.id.clone(),
         key: source.key()?.to_owned(),
         ledger,
-        restored: ledger.is_some() && source.backup().and_then(Reading::ledger).map(|held| held.number) == ledger,
+        restored: ledger.is_some()
+            && source.backup().and_then(BackupContents::ledger).map(|held| held.number) == ledger,
         history: source.validator.workload.as_ref().and_then(|workload| workload.history),
     })
 }
 
 /// Whether nothing says that this validator has voted.
 fn is_newcomer(member: &Participant<'_>) -> bool {
-    member.reported().is_some_and(Ledger::is_genesis) && !member.has_ever_voted() && member.stored_last().is_none()
+    member.startup_ledger().is_some_and(Ledger::is_genesis)
+        && !member.has_ever_voted()
+        && member.stored_live_ledger().is_none()
 }
 
 /// Whether its volume is not doubted, and only lacks the marker: a release without markers ran it without a pause.
 fn is_of_format_2(member: &Participant<'_>) -> bool {
     let has_ledger = |ledger: Ledger| !ledger.is_genesis();
-    let report = member.report();
+    let report = member.volume_report();
     report.is_some_and(|report| !report.is_marked && report.ledger.is_some_and(has_ledger))
         && member.has_voted()
-        && !member.is_asked()
+        && !member.is_comparison_requested()
         && member.start.is_some_and(|start| !start.is_for_inspection())
 }
 

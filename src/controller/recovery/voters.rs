@@ -5,11 +5,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::group::{RecoveryGroup, is_met};
-use super::guests;
+use super::group::{RecoveryGroup, is_satisfied};
 use super::participant::Participant;
 use super::start_gate::Clause;
-use crate::controller::model::starts::Pace;
+use super::user_managed;
+use crate::controller::model::starts::LedgerProgress;
 use crate::core_config::QuorumSet;
 
 /// Rounds in which validators may drop out of a quorum. A tenant chooses the sets, and with them the cost.
@@ -27,10 +27,10 @@ pub(super) struct Voters<'a> {
 }
 
 impl<'a> Voters<'a> {
-    pub(super) fn of(group: &RecoveryGroup<'a>) -> Self {
-        let is_ready = |member: &Participant<'_>| member.validator.is_voting() && !member.is_told_to_stop();
-        let mut ready = group.keys(is_ready);
-        ready.extend(guests::voting(group));
+    pub(super) fn new(group: &RecoveryGroup<'a>) -> Self {
+        let is_ready = |member: &Participant<'_>| member.validator.is_voting() && !member.is_forced_stop_requested();
+        let mut ready = group.keys_where(is_ready);
+        ready.extend(user_managed::voting_keys(group));
         let mut voters = Self {
             proven: ready.clone(),
             known: known_keys(group),
@@ -43,20 +43,20 @@ impl<'a> Voters<'a> {
     }
 
     fn keep_proven(&mut self, group: &RecoveryGroup<'a>) {
-        let risen = group.keys(|member| member.pace() == Some(Pace::RisenSinceWait));
+        let risen = group.keys_where(|member| member.progress() == Some(LedgerProgress::AdvancedSinceWait));
         for _ in 0..MAX_ROUNDS {
             let mut judged: BTreeMap<&QuorumSet, bool> = BTreeMap::new();
             let mut has_quorum = |member: &Participant<'a>| {
                 let is_current = member.pod.is_some_and(|pod| !pod.has_older_quorum_set);
-                match (member.follows(), member.validator.quorum_set.as_deref()) {
+                match (member.followed_key(), member.validator.quorum_set.as_deref()) {
                     (Some(source), _) => self.proven.contains(source),
                     (None, Some(set)) if is_current => {
-                        *(judged.entry(set)).or_insert_with(|| is_met(set, |key| self.is_proven(key)))
+                        *(judged.entry(set)).or_insert_with(|| is_satisfied(set, |key| self.is_proven(key)))
                     }
                     (None, _) => false,
                 }
             };
-            let doubted = group.all.iter().filter_map(|member| {
+            let doubted = group.participants.iter().filter_map(|member| {
                 let key = member.key().filter(|key| self.proven.contains(key))?;
                 (!risen.contains(key) && !has_quorum(member)).then_some(key)
             });
@@ -69,34 +69,34 @@ impl<'a> Voters<'a> {
         self.proven.retain(|key| risen.contains(key));
     }
 
-    pub(super) fn is_outsider(&self, key: &str) -> bool {
+    pub(super) fn is_external(&self, key: &str) -> bool {
         self.known.as_ref().is_some_and(|known| !known.contains(key))
     }
 
     pub(super) fn is_ready(&self, key: &str) -> bool {
-        self.ready.contains(key) || self.is_outsider(key)
+        self.ready.contains(key) || self.is_external(key)
     }
 
     pub(super) fn is_proven(&self, key: &str) -> bool {
-        self.proven.contains(key) || self.is_outsider(key)
+        self.proven.contains(key) || self.is_external(key)
     }
 
     /// Whether any member of the group is proven to vote.
-    pub(super) fn any(&self) -> bool {
+    pub(super) fn has_proven_voter(&self) -> bool {
         !self.proven.is_empty()
     }
 }
 
 fn known_keys<'a>(group: &RecoveryGroup<'a>) -> Option<BTreeSet<&'a str>> {
-    if group.generated().is_some() || guests::has_stranger(group) {
+    if group.generated_set().is_some() || user_managed::has_unidentified_node(group) {
         return None;
     }
-    let mut known = group.keys(|_| true);
-    known.extend(group.guests.iter().filter_map(Participant::key));
-    let earlier = group.all.iter().flat_map(Participant::earlier_keys);
+    let mut known = group.keys_where(|_| true);
+    known.extend(group.user_managed.iter().filter_map(Participant::key));
+    let earlier = group.participants.iter().flat_map(Participant::earlier_keys);
     known.extend(earlier.map(String::as_str));
     let records = group
-        .kept()
+        .volumes_with_history()
         .into_iter()
         .flatten()
         .filter_map(|kept| kept.record.as_ref());

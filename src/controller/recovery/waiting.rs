@@ -4,12 +4,12 @@
 
 use std::time::Duration;
 
-use super::group::{RecoveryGroup, is_met};
+use super::group::{RecoveryGroup, is_satisfied};
 use super::participant::Participant;
-use super::start_gate::{self, Grounds};
+use super::start_gate::{self, StartBasis};
 use super::voters::Voters;
-use super::{Recovery, comparison, genesis, guests, notes};
-use crate::controller::model::ledger_note::{LedgerCondition, LedgerReason};
+use super::{Recovery, comparison, conditions, genesis, user_managed};
+use crate::controller::model::ledger_condition::{LedgerCondition, LedgerReason};
 use crate::controller::model::times::is_past;
 
 /// How long a pod waits for others to report or to vote. Validators that can vote by themselves have begun to by then.
@@ -24,12 +24,12 @@ const TO_BE_MADE: Duration = Duration::from_secs(10);
 pub(super) fn plan(group: &RecoveryGroup<'_>, recovery: &mut Recovery) {
     remind(group, recovery);
     let has_ready_pod = group.has_ready_pod();
-    let is_asked = group.is_told_to_stop() || (!has_ready_pod && group.is_asked());
+    let is_asked = group.is_forced_stop_requested() || (!has_ready_pod && group.is_comparison_requested());
     if group.waiting().next().is_none() {
-        if is_asked || (!has_ready_pod && group.is_automatic() && has_new_seed(group)) {
+        if is_asked || (!has_ready_pod && group.may_recover_automatically() && has_new_seed(group)) {
             comparison::plan(group, recovery);
-        } else if notes::is_halted(group, recovery) {
-            notes::of_halt(group, recovery);
+        } else if conditions::is_halted(group, recovery) {
+            conditions::report_halt(group, recovery);
         }
         return;
     }
@@ -47,12 +47,12 @@ pub(super) fn plan(group: &RecoveryGroup<'_>, recovery: &mut Recovery) {
         }
     }
     // Without a Ready pod they start all at once, or the first would lack the addresses of the others.
-    if !has_ready_pod && !is_impatient && group.is_small() {
-        let all = group.own().copied().chain(group.joined());
+    if !has_ready_pod && !is_impatient && group.fits_in_permit() {
+        let all = group.local().copied().chain(group.remote_participants());
         let mut late = all.filter(|member| member.validator.is_wanted() && is_starting(group, member));
         let late = late
             .next()
-            .or_else(|| guests::starting(group).copied())
+            .or_else(|| user_managed::find_starting(group).copied())
             .map(|late| late.validator);
         let replaced = group.waiting().find(|member| member.is_outdated());
         if let Some(late) = late.or(replaced.map(|member| member.validator)) {
@@ -62,22 +62,22 @@ pub(super) fn plan(group: &RecoveryGroup<'_>, recovery: &mut Recovery) {
             return report_if_still_waiting(group, "it waits until its volume claim is read", recovery);
         }
     }
-    if !has_ready_pod && !is_asked && genesis::is_due(group) {
-        return start_gate::pass(group, &waiting, Grounds::Genesis, recovery);
+    if !has_ready_pod && !is_asked && genesis::is_new_network(group) {
+        return start_gate::issue_permits(group, &waiting, StartBasis::Genesis, recovery);
     }
-    let (voters, before) = (Voters::of(group), recovery.orders.len());
-    start_gate::pass(group, &waiting, Grounds::Voters(&voters), recovery);
-    if recovery.orders.len() > before {
+    let (voters, before) = (Voters::new(group), recovery.permits.len());
+    start_gate::issue_permits(group, &waiting, StartBasis::Voters(&voters), recovery);
+    if recovery.permits.len() > before {
         return;
     }
     if is_asked {
         comparison::plan(group, recovery);
     } else if has_ready_pod && is_impatient {
-        notes::of_unrelated_sets(group, &voters, recovery);
+        conditions::report_unrelated_sets(group, &voters, recovery);
         let why = format!(
             "too few of its quorum set are proven to vote, although pods are Ready. To stop all validators and compare \
              their volumes: {}",
-            group.command()
+            group.recover_command()
         );
         report(group, LedgerReason::Halted, &why, recovery);
     } else if has_ready_pod {
@@ -92,15 +92,15 @@ pub(super) fn plan(group: &RecoveryGroup<'_>, recovery: &mut Recovery) {
 /// A kubelet can miss an annotation until its next periodic sync, up to 90 s later. Each change of the pod is another
 /// chance.
 fn remind(group: &RecoveryGroup<'_>, recovery: &mut Recovery) {
-    for member in group.own().filter(|member| member.has_order()) {
+    for member in group.local().filter(|member| member.has_unused_permit()) {
         recovery.reminders.push(member.validator.id.clone());
-        group.is_over(group.input.snapshot.now, super::REMINDER, recovery);
+        group.elapsed_or_requeue(group.input.snapshot.now, super::REMINDER_INTERVAL, recovery);
     }
 }
 
 fn has_waited(group: &RecoveryGroup<'_>, member: &Participant<'_>, span: Duration, recovery: &mut Recovery) -> bool {
-    let waiting = member.waiting();
-    waiting.is_some_and(|(_, since)| group.is_over(*since, span, recovery))
+    let waiting = member.waiting_report();
+    waiting.is_some_and(|(_, since)| group.elapsed_or_requeue(*since, span, recovery))
 }
 
 fn report_if_still_waiting(group: &RecoveryGroup<'_>, why: &str, recovery: &mut Recovery) {
@@ -112,8 +112,8 @@ fn report_if_still_waiting(group: &RecoveryGroup<'_>, why: &str, recovery: &mut 
 
 fn report(group: &RecoveryGroup<'_>, reason: LedgerReason, why: &str, recovery: &mut Recovery) {
     for member in group.waiting() {
-        let note = LedgerCondition::new(reason, &format!("{}; {why}", notes::holds(member)));
-        recovery.notes.entry(member.validator.id.clone()).or_insert(note);
+        let note = LedgerCondition::new(reason, &format!("{}; {why}", conditions::describe_volume(member)));
+        recovery.conditions.entry(member.validator.id.clone()).or_insert(note);
     }
 }
 
@@ -128,23 +128,27 @@ pub(super) fn is_starting(group: &RecoveryGroup<'_>, member: &Participant<'_>) -
             input.snapshot.now,
         ),
     };
-    is_made && member.report().is_none() && !member.runs() && validator.blocked().is_none_or(|blocked| blocked.passes)
+    is_made
+        && member.volume_report().is_none()
+        && !member.is_running()
+        && validator.blocked().is_none_or(|blocked| blocked.passes)
 }
 
 /// Whether the validators that run unaided may be a quorum by themselves, as after a power cut.
 fn may_vote_soon(group: &RecoveryGroup<'_>, voters: &Voters<'_>) -> bool {
-    let mut coming = group.keys(|member| member.validator.is_wanted() && member.runs() && member.reported().is_none());
-    let guests = group.guests.iter().filter(|member| member.validator.is_wanted());
+    let mut coming = group
+        .keys_where(|member| member.validator.is_wanted() && member.is_running() && member.startup_ledger().is_none());
+    let guests = group.user_managed.iter().filter(|member| member.validator.is_wanted());
     coming.extend(guests.filter_map(Participant::key));
-    let counts = |key: &str| coming.contains(key) || voters.is_outsider(key);
-    !coming.is_empty() && group.sets().iter().any(|set| is_met(set, counts))
+    let counts = |key: &str| coming.contains(key) || voters.is_external(key);
+    !coming.is_empty() && group.quorum_sets().iter().any(|set| is_satisfied(set, counts))
 }
 
 /// Whether the generated set still names a key that a validator has replaced.
 fn has_new_seed(group: &RecoveryGroup<'_>) -> bool {
-    let present = group.keys(|_| true);
-    let mut earlier = group.wanted().flat_map(Participant::earlier_keys);
-    let set = group.generated();
+    let present = group.keys_where(|_| true);
+    let mut earlier = group.active().flat_map(Participant::earlier_keys);
+    let set = group.generated_set();
     set.is_some_and(|set| earlier.any(|key| set.validators.contains(key) && !present.contains(key.as_str())))
 }
 

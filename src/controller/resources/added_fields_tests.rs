@@ -29,7 +29,7 @@ fn template(node_type: &str, more: &Value) -> Result<Value, BuildError> {
     };
     let mut workload = match node_type {
         "Validator" => build_validator((&node).into(), &settings)?.stateful_set,
-        _ => horizon_rpc::build_server((&node).into(), pod_security)?.deployment,
+        _ => horizon_rpc::build_objects((&node).into(), pod_security)?.deployment,
     };
     Ok(workload["spec"]["template"].take())
 }
@@ -182,17 +182,17 @@ fn pods_with_stellars_images_prefer_amd64_unless_the_user_has_chosen() {
 
 #[test]
 fn discovery_wants_the_template_that_the_controller_builds() {
-    use crate::controller::observe::{assemble::Objects, cached_node::bases};
+    use crate::controller::observe::{assemble::Objects, cached_node::base_nodes};
     let mut more = with_volume();
     more["validatorConfig"] = json!({ "upgrades": { "protocolVersion": "wrong" } });
     let cached = [std::sync::Arc::new(
         serde_json::from_value(json!(node("Validator", &more))).unwrap(),
     )];
     let objects = Objects {
-        nodes: bases(&cached),
+        nodes: base_nodes(&cached),
         ..Objects::default()
     };
-    let (snapshot, _) = objects.snapshot_of(&cached, jiff::Timestamp::UNIX_EPOCH);
+    let (snapshot, _) = objects.build_snapshot(&cached, jiff::Timestamp::UNIX_EPOCH);
     assert_eq!(
         snapshot.validators[0].spec_hash.as_deref(),
         built_from(&template("Validator", &more).unwrap())

@@ -38,7 +38,7 @@ const OF_CORE: [&str; 3] = [
 ///
 /// The default requests and limits are equal: a quota refuses a pod with a container that lacks one of them, and a
 /// validator with guaranteed resources keeps this class.
-pub(super) fn of_helper(given: Option<&ResourceRequirements>) -> Value {
+pub(super) fn helper_resources(given: Option<&ResourceRequirements>) -> Value {
     let amount = BTreeMap::from([("cpu", "50m"), ("memory", "64Mi")].map(|(name, amount)| {
         let amount = Quantity(amount.to_owned());
         (name.to_owned(), amount)
@@ -61,7 +61,7 @@ pub(super) fn of_helper(given: Option<&ResourceRequirements>) -> Value {
 /// Adds the copy of this program to a small limit of `ephemeral-storage`.
 ///
 /// The kubelet evicts a pod that uses more than the limits of its containers together, even if some of them have none.
-pub(super) fn make_room_for_program(pod: &mut Value) {
+pub(super) fn reserve_storage_for_binary(pod: &mut Value) {
     let mut limits = Vec::new();
     for (list, containers) in pod.as_object_mut().into_iter().flatten() {
         for container in containers.as_array_mut().into_iter().flatten() {
@@ -69,7 +69,7 @@ pub(super) fn make_room_for_program(pod: &mut Value) {
                 && let Some(limit) = container.pointer_mut("/resources/limits/ephemeral-storage")
                 && let Some(amount) = limit.as_str().and_then(quantity::Quantity::parse)
             {
-                limits.push((amount.whole().div_ceil(1 << 20), limit));
+                limits.push((amount.whole_units().div_ceil(1 << 20), limit));
             }
         }
     }
@@ -95,7 +95,7 @@ pub fn request_defaults(stateful_set: &mut Value, network: &Network) {
 
 /// Keeps the default requests of a validator that has them. One from an earlier version has none and gets none: the
 /// machine that it runs on may be too small for them.
-pub(super) fn keep_requests(desired: &mut Value, stored: &StatefulSet) {
+pub(super) fn keep_default_requests(desired: &mut Value, stored: &StatefulSet) {
     let spec = stored.spec.as_ref().and_then(|spec| spec.template.spec.as_ref());
     let mut containers = spec.into_iter().flat_map(|spec| &spec.containers);
     let core = containers.find(|container| container.name == labels::CORE_CONTAINER);
@@ -143,10 +143,10 @@ mod tests {
     fn a_helper_has_each_resource_that_the_spec_names_and_the_defaults_for_the_rest() {
         let of = |given: Value| {
             let given: ResourceRequirements = serde_json::from_value(given).unwrap();
-            of_helper(Some(&given))
+            helper_resources(Some(&given))
         };
         let amount = json!({ "cpu": "50m", "memory": "64Mi" });
-        assert_eq!(of_helper(None), json!({ "requests": amount, "limits": amount }));
+        assert_eq!(helper_resources(None), json!({ "requests": amount, "limits": amount }));
         assert_eq!(
             of(json!({ "requests": { "memory": "128Mi", "ephemeral-storage": "1Mi" } })),
             json!({
@@ -178,7 +178,7 @@ mod tests {
 
         let updated = |wanted: Value, stored: &Value| {
             let (mut desired, stored) = (set(&wanted), serde_json::from_value(stored.clone()).unwrap());
-            keep_requests(&mut desired, &stored);
+            keep_default_requests(&mut desired, &stored);
             of_core(&desired)
         };
         let own = json!({ "requests": { "cpu": "1" } });

@@ -2,10 +2,10 @@
 
 use serde_json::{Value, json};
 
-use super::{BuildError, Subject};
+use super::{BuildError, ValidatorInput};
 use crate::{core_config, labels};
 
-pub(super) fn build(subject: &Subject<'_>) -> Result<Value, BuildError> {
+pub(super) fn build(subject: &ValidatorInput<'_>) -> Result<Value, BuildError> {
     Ok(json!({
         "apiVersion": "v1",
         "kind": "ConfigMap",

@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use super::downward::{annotation, variable};
-use super::{Subject, compute, container_security, pod_settings, without_empty};
+use super::{ValidatorInput, compute, container_security, pod_settings, without_empty};
 use crate::core_config::pod_paths::{self, CONFIG_DIR, CONFIG_FILE, DATA_DIR, PEERS_DIR, PROGRAM_DIR, START_DIR};
 use crate::core_config::{self, GroupArchives};
 use crate::crd::{BackupConfig, KeySource, PeersAs, Publish};
@@ -19,7 +19,7 @@ pub(super) const CORE_IMAGE: &str = "stellar/stellar-core";
 /// The containers that run before stellar-core, in this order, and the native sidecars.
 ///
 /// A backup adds none: the kubelet divides the room for termination messages by their number.
-pub(super) fn before_core(subject: &Subject<'_>) -> Vec<Value> {
+pub(super) fn init_containers(subject: &ValidatorInput<'_>) -> Vec<Value> {
     let is_private = subject.network().is_private();
     let all = [
         Some(render_config(subject)),
@@ -34,19 +34,19 @@ pub(super) fn before_core(subject: &Subject<'_>) -> Vec<Value> {
 }
 
 /// A container that fails could hold the pod too, but a healthy start would then look broken.
-fn awaits_quorum_set(subject: &Subject<'_>) -> bool {
+fn awaits_quorum_set(subject: &ValidatorInput<'_>) -> bool {
     let quorum = subject.config.quorum.as_ref();
     subject.network().is_private() && quorum.is_some_and(|quorum| quorum.made.is_none())
 }
 
-fn render_config(subject: &Subject<'_>) -> Value {
-    let Subject { config, settings, .. } = subject;
+fn render_config(subject: &ValidatorInput<'_>) -> Value {
+    let ValidatorInput { config, settings, .. } = subject;
     let group = (subject.publishes() == Publish::Volume).then_some(GroupArchives {
         dir: pod_paths::HISTORY_DIR,
         cluster_domain: &settings.cluster_domain,
     });
     let mut args = pod_paths::render_config_args(
-        &subject.node(),
+        &subject.node_id(),
         seed_file(subject),
         config.peers_as(),
         &subject.spec.version,
@@ -79,19 +79,19 @@ fn render_config(subject: &Subject<'_>) -> Value {
     }))
 }
 
-fn seed_file<'a>(subject: &'a Subject<'_>) -> Option<&'a str> {
+fn seed_file<'a>(subject: &'a ValidatorInput<'_>) -> Option<&'a str> {
     let config = subject.config.kms_config.as_ref()?;
     (subject.config.key_source == KeySource::Kms).then_some(config.seed_path.as_str())
 }
 
 /// Where a CSI driver provides the seed's file. Without a driver, an agent injects the file into the pod.
-pub(super) fn seed_dir<'a>(subject: &'a Subject<'_>) -> Option<&'a str> {
+pub(super) fn seed_dir<'a>(subject: &'a ValidatorInput<'_>) -> Option<&'a str> {
     subject.config.kms_config.as_ref()?.csi.as_ref()?;
     pod_paths::seed_dir(seed_file(subject)?).ok()
 }
 
 /// It ends before stellar-core starts, so its resources add nothing to those of the pod.
-fn new_db(subject: &Subject<'_>) -> Value {
+fn new_db(subject: &ValidatorInput<'_>) -> Value {
     let uid = subject.owner["uid"]
         .as_str()
         .filter(|_| subject.config.database.is_some());
@@ -100,13 +100,13 @@ fn new_db(subject: &Subject<'_>) -> Value {
         "image": core_image(subject),
         "command": copied_program(&["start", "prepare"]),
         "args": [
-            format!("--node={}", subject.node()),
+            format!("--node={}", subject.node_id()),
             format!("--core-version={}", subject.spec.version),
             format!("--listen={}", health_address()),
             uid.map(|uid| format!("--uid={uid}")),
         ],
         "workingDir": DATA_DIR,
-        "env": core_environment(subject, pod_paths::FOR_CHILDREN),
+        "env": core_environment(subject, pod_paths::CHILD_ENV_PREFIX),
         "envFrom": [archive_credentials(subject)],
         "volumeMounts": core_mounts(subject, Some(read_only(START_VOLUME, START_DIR))),
         "resources": subject.spec.resources,
@@ -114,7 +114,7 @@ fn new_db(subject: &Subject<'_>) -> Value {
     }))
 }
 
-fn await_ledger(subject: &Subject<'_>, name: &str, step: &str) -> Value {
+fn await_ledger(subject: &ValidatorInput<'_>, name: &str, step: &str) -> Value {
     let peers_as = match subject.config.peers_as() {
         PeersAs::Known => "Known",
         PeersAs::Preferred => "Preferred",
@@ -128,7 +128,7 @@ fn await_ledger(subject: &Subject<'_>, name: &str, step: &str) -> Value {
         "args": [
             "await-ledger",
             "--step", step,
-            "--node", subject.node(),
+            "--node", subject.node_id(),
             "--marker", pod_paths::LEDGER_MARKER,
             "--handover", pod_paths::HANDOVER,
             "--order-dir", START_DIR,
@@ -158,9 +158,9 @@ fn await_ledger(subject: &Subject<'_>, name: &str, step: &str) -> Value {
 
 /// A native sidecar. The pod is Ready, which counts as voting, only while this container is ready. It also keeps
 /// stellar-core connected to the members that join or move, and arms its upgrades.
-fn health(subject: &Subject<'_>) -> Value {
+fn health(subject: &ValidatorInput<'_>) -> Value {
     let mut args = pod_paths::health_args(
-        &subject.node(),
+        &subject.node_id(),
         subject.config.peer_port(),
         &subject.settings.cluster_domain,
         core_config::trusts_only_itself(subject.config),
@@ -174,7 +174,7 @@ fn health(subject: &Subject<'_>) -> Value {
         "command": [pod_paths::PROGRAM],
         "args": args,
         "env": [
-            organisation(subject).map(|keys| json!({ "name": maintenance::MEMBERS_ENV, "value": keys })),
+            org_member_keys(subject).map(|keys| json!({ "name": maintenance::MEMBERS_ENV, "value": keys })),
             backup(subject).map(backup_url),
         ],
         "volumeMounts": [
@@ -196,15 +196,15 @@ fn health(subject: &Subject<'_>) -> Value {
 }
 
 /// The public keys of its home domain, on which the `health` container reports.
-pub(super) fn organisation(subject: &Subject<'_>) -> Option<String> {
-    maintenance::members_text(core_config::quorum::organisation::members(subject.config).keys())
+pub(super) fn org_member_keys(subject: &ValidatorInput<'_>) -> Option<String> {
+    maintenance::format_members(core_config::quorum::organisation::members(subject.config).keys())
 }
 
 /// A native sidecar that serves the archive on the validator's volume to the others of its group. It mounts only that
 /// directory of the volume, and may write there only to prune or refill. It has no probe: an unreadable archive says nothing
 /// about the validator's vote.
-fn history(subject: &Subject<'_>) -> Value {
-    let node = subject.node().to_string();
+fn history(subject: &ValidatorInput<'_>) -> Value {
+    let node = subject.node_id().to_string();
     let members = [
         ["--node", &node],
         ["--peers", pod_paths::PEERS_FILE],
@@ -233,9 +233,9 @@ fn history(subject: &Subject<'_>) -> Value {
 }
 
 /// Only a validator of a private network gets orders, so any other runs stellar-core at once.
-pub(super) fn core(subject: &Subject<'_>) -> Value {
+pub(super) fn core(subject: &ValidatorInput<'_>) -> Value {
     let (command, prefix) = match subject.network().is_private() {
-        true => (copied_program(&["start", "exec", "--"]), pod_paths::FOR_CHILDREN),
+        true => (copied_program(&["start", "exec", "--"]), pod_paths::CHILD_ENV_PREFIX),
         false => (json!(["stellar-core"]), ""),
     };
     let [liveness, readiness, startup] = pod_settings::probes(&subject.spec.pod);
@@ -264,7 +264,7 @@ pub(super) fn core(subject: &Subject<'_>) -> Value {
     }))
 }
 
-fn core_image(subject: &Subject<'_>) -> String {
+fn core_image(subject: &ValidatorInput<'_>) -> String {
     let image = subject.spec.image.as_deref().unwrap_or(CORE_IMAGE);
     format!("{image}:{}", subject.spec.version)
 }
@@ -276,7 +276,7 @@ fn copied_program(arguments: &[&str]) -> Value {
 }
 
 /// `spec.env`, with `prefix` before the names of [`pod_paths::LOADER_ENV`].
-fn core_environment(subject: &Subject<'_>, prefix: &str) -> Vec<Value> {
+fn core_environment(subject: &ValidatorInput<'_>, prefix: &str) -> Vec<Value> {
     let mut given = subject.spec.pod.env.clone();
     for variable in given
         .iter_mut()
@@ -292,12 +292,12 @@ fn core_environment(subject: &Subject<'_>, prefix: &str) -> Vec<Value> {
         .collect()
 }
 
-fn archive_credentials(subject: &Subject<'_>) -> Option<Value> {
+fn archive_credentials(subject: &ValidatorInput<'_>) -> Option<Value> {
     let secret = subject.config.history.as_ref()?.credentials_secret_ref.as_ref()?;
     Some(json!({ "secretRef": { "name": secret } }))
 }
 
-fn core_mounts(subject: &Subject<'_>, more: Option<Value>) -> Vec<Value> {
+fn core_mounts(subject: &ValidatorInput<'_>, more: Option<Value>) -> Vec<Value> {
     let own = [
         read_only(CONFIG_VOLUME, CONFIG_DIR),
         mount(DATA_VOLUME, DATA_DIR),
@@ -307,7 +307,7 @@ fn core_mounts(subject: &Subject<'_>, more: Option<Value>) -> Vec<Value> {
     own.into_iter().chain(more).chain(given).collect()
 }
 
-fn backup<'a>(subject: &'a Subject<'_>) -> Option<&'a BackupConfig> {
+fn backup<'a>(subject: &'a ValidatorInput<'_>) -> Option<&'a BackupConfig> {
     let backup = subject.added.validator_config.history.backup.as_ref();
     backup.filter(|_| subject.network().is_private() && subject.publishes() == Publish::Volume)
 }
@@ -330,8 +330,8 @@ fn from_secret(name: &str, key: &impl serde::Serialize) -> Value {
     json!({ "name": name, "valueFrom": { "secretKeyRef": key } })
 }
 
-fn helper_resources(subject: &Subject<'_>) -> Value {
-    compute::of_helper(subject.config.helper_resources.as_ref())
+fn helper_resources(subject: &ValidatorInput<'_>) -> Value {
+    compute::helper_resources(subject.config.helper_resources.as_ref())
 }
 
 fn health_address() -> String {

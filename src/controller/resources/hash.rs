@@ -7,7 +7,7 @@ use serde_json::{Map, Value, json};
 
 use super::{containers, horizon_rpc, pod_settings};
 use crate::controller::model::node::Node;
-use crate::core_config::{parse_given, write};
+use crate::core_config::{parse_untrusted, write};
 use crate::crd::{
     AddedSpec, GroupQuorum, HorizonConfig, KeySource, KnownPeersRef, Network, NodeType, PeersAs, RetentionPolicy,
     SorobanConfig, StellarNodeSpec, StorageConfig, StorageMode, ValidatorConfig,
@@ -20,7 +20,7 @@ const ADDED: &str = "(added fields)";
 
 impl Node<'_> {
     pub(crate) fn spec_hash(self) -> String {
-        hash_of(&self.base.spec, self.added)
+        hash_spec(&self.base.spec, self.added)
     }
 }
 
@@ -28,8 +28,8 @@ impl Node<'_> {
 ///
 /// The hash depends on the spec alone: a new version of the operator restarts no pod. Absent, false and empty fields
 /// are equal, so that a default from the webhook, or a field of a later version, changes no hash.
-pub(crate) fn hash_of(spec: &StellarNodeSpec, added: &AddedSpec) -> String {
-    let (mut spec, added) = (spec.clone(), added.of_pods());
+pub(crate) fn hash_spec(spec: &StellarNodeSpec, added: &AddedSpec) -> String {
+    let (mut spec, added) = (spec.clone(), added.pod_template_fields());
     let annotations = spec.pod.pod_annotations.get_or_insert_default();
     annotations.remove(ADDED);
     if added != AddedSpec::default() {
@@ -97,14 +97,14 @@ pub(crate) fn hash_without_quorum(spec: &StellarNodeSpec, added: &AddedSpec) -> 
         (config.quorum_set, config.quorum) = (None, None);
         config.known_peers.clear();
         if let Some(text) = &config.core_config
-            && let Ok(mut table) = parse_given("coreConfig", text)
+            && let Ok(mut table) = parse_untrusted("coreConfig", text)
         {
             // stellar-core refuses a smaller set without these two.
             table.retain(|key, _| !matches!(key, "UNSAFE_QUORUM" | "FAILURE_SAFETY"));
             config.core_config = (!table.is_empty()).then(|| write(&table));
         }
     }
-    hash_of(&spec, added)
+    hash_spec(&spec, added)
 }
 
 /// Hash of the settings that a validator's quorum set is made from.

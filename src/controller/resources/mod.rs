@@ -6,7 +6,6 @@
 #[cfg(test)]
 mod added_fields_tests;
 mod architecture;
-mod claim;
 mod compute;
 mod config_map;
 mod containers;
@@ -15,19 +14,20 @@ mod hash;
 pub mod horizon_rpc;
 mod ownership;
 mod pod_settings;
+mod pvc;
 mod service;
 mod stateful_set;
 mod volume_name;
 
-pub use claim::ClaimStep;
 pub use compute::request_defaults;
 pub use hash::quorum_hash;
-pub(crate) use hash::{hash_of, hash_without_quorum};
+pub(crate) use hash::{hash_spec, hash_without_quorum};
 use k8s_openapi::api::apps::v1::StatefulSet;
 use kube::{Resource as _, ResourceExt as _};
 pub use ownership::{Obstacle, OtherOwner, belonging, check_ours, check_owner, is_convertible, lacks};
+pub use pvc::ClaimStep;
 use serde_json::{Value, json};
-pub(crate) use volume_name::{awaits_ledger, name_volume, volume_of};
+pub(crate) use volume_name::{awaits_ledger, set_volume_name, stored_volume_name};
 
 use crate::admission::context::{NoContext, OneNode};
 use crate::admission::{mutate, validate};
@@ -95,7 +95,7 @@ pub struct ValidatorObjects {
 }
 
 /// The input of the builders for one validator.
-struct Subject<'a> {
+struct ValidatorInput<'a> {
     /// The restart that a person asked for: a new one changes the pod template.
     restart: Option<String>,
     name: String,
@@ -121,7 +121,7 @@ pub(crate) fn check_node(node: Node<'_>) -> Result<(), BuildError> {
 
 fn check_admission(node: Node<'_>) -> Result<(), BuildError> {
     // The condition `Upgraded` reports wrong upgrades, which keep no pod from being built.
-    let added = &node.added.of_pods();
+    let added = &node.added.pod_template_fields();
     let mut object = Node { added, ..node }.to_json()?;
     mutate::apply(&mut object, &NoContext)?;
     let verdict = validate::validate_stored(&Json::from(&object));
@@ -136,7 +136,7 @@ fn check_admission(node: Node<'_>) -> Result<(), BuildError> {
 pub(crate) fn build_validator(node: Node<'_>, settings: &BuildSettings) -> Result<ValidatorObjects, BuildError> {
     check_node(node)?;
     let Node { base: node, added } = node;
-    let subject = Subject {
+    let subject = ValidatorInput {
         restart: requested_restart(node),
         name: node.name_any(),
         namespace: node.namespace().ok_or(BuildError::NoMetadata("namespace"))?,
@@ -162,7 +162,7 @@ pub(crate) fn build_validator(node: Node<'_>, settings: &BuildSettings) -> Resul
         config_map: config_map::build(&subject)?,
         service: service::build(&subject),
         stateful_set,
-        claim: stateful_set::claim(&subject),
+        claim: stateful_set::desired_pvc(&subject),
         replicas: stateful_set::replicas(subject.spec),
     })
 }
@@ -171,10 +171,10 @@ pub(crate) fn build_validator(node: Node<'_>, settings: &BuildSettings) -> Resul
 /// Its volume claim template stays as
 /// stored, even after its claim has grown (Kubernetes docs, "StatefulSets", and `ValidateStatefulSetUpdate`).
 pub fn keep_what_never_changes(desired: &mut Value, stored: &StatefulSet) {
-    compute::keep_requests(desired, stored);
-    volume_of(stored)
+    compute::keep_default_requests(desired, stored);
+    stored_volume_name(stored)
         .into_iter()
-        .for_each(|name| name_volume(desired, name));
+        .for_each(|name| set_volume_name(desired, name));
     let stored = json!(stored.spec);
     for field in ["selector", "serviceName", "podManagementPolicy", "volumeClaimTemplates"] {
         if stored[field].is_null() {
@@ -204,7 +204,7 @@ pub fn disruption_budget(list: &str, max_unavailable: u32) -> Value {
 
 /// The same for a group that should have `pods` pods. Kubernetes derives `maxUnavailable` from the pods that exist
 /// (`getExpectedScale` of its disruption controller), and so forgets a validator that has none. `minAvailable` does not.
-pub(crate) fn disruption_budget_of(list: &str, max_unavailable: u32, pods: u32) -> Value {
+pub(crate) fn disruption_budget_for_pods(list: &str, max_unavailable: u32, pods: u32) -> Value {
     let mut budget = disruption_budget(list, max_unavailable);
     if let Some(spec) = budget["spec"].as_object_mut().filter(|_| pods > max_unavailable) {
         spec.remove("maxUnavailable");
@@ -215,13 +215,13 @@ pub(crate) fn disruption_budget_of(list: &str, max_unavailable: u32, pods: u32) 
 
 /// The same, but a pod that is not Ready goes only while enough others are: it may still vote.
 pub(crate) fn strict_disruption_budget(list: &str, max_unavailable: u32, pods: u32) -> Value {
-    let mut budget = disruption_budget_of(list, max_unavailable, pods);
+    let mut budget = disruption_budget_for_pods(list, max_unavailable, pods);
     budget["spec"]["unhealthyPodEvictionPolicy"] = json!(labels::STRICT_EVICTION);
     budget
 }
 
 /// The budget of a group with protected guests, whose pods have their user's name. It keeps `least` pods.
-pub(crate) fn budget_with_guests(list: &str, least: u32) -> Value {
+pub(crate) fn user_managed_disruption_budget(list: &str, least: u32) -> Value {
     let mut budget = disruption_budget(list, 0);
     budget["spec"] = json!({
         "minAvailable": least,
@@ -273,8 +273,8 @@ pub fn holds(actual: &Value, desired: &Value) -> bool {
     }
 }
 
-impl Subject<'_> {
-    fn node(&self) -> NodeId {
+impl ValidatorInput<'_> {
+    fn node_id(&self) -> NodeId {
         NodeId::new(&self.namespace, &self.name)
     }
 

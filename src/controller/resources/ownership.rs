@@ -125,7 +125,7 @@ pub fn is_convertible(stored: &StatefulSet, node: &StellarNode) -> bool {
     let mut claims = spec.volume_claim_templates.iter().flatten();
     spec.selector.match_expressions.iter().flatten().next().is_none()
         && spec.selector.match_labels.iter().flatten().all(selects)
-        && (!stateful_set::keeps_data(&node.spec)
+        && (!stateful_set::has_persistent_volume(&node.spec)
             || claims.any(|claim| claim.metadata.name.as_deref() == Some(labels::DATA_VOLUME)))
 }
 

@@ -12,23 +12,23 @@ use crate::controller::model::options::PodSecurity;
 use crate::crd::{AddedSpec, PodSettings, StellarNodeSpec};
 
 /// The operator's parts of a pod. The spec can replace `grace_seconds` and `affinity`.
-pub(super) struct Parts {
+pub(super) struct OperatorParts {
     pub(super) labels: Value,
     pub(super) annotations: BTreeMap<String, String>,
     pub(super) grace_seconds: i64,
     pub(super) security: PodSecurity,
     pub(super) affinity: Value,
     pub(super) init_containers: Vec<Value>,
-    pub(super) main: Value,
+    pub(super) main_container: Value,
     pub(super) volumes: Vec<Value>,
 }
 
-pub(super) fn template(own: Parts, spec: &StellarNodeSpec, added: &AddedSpec) -> Value {
+pub(super) fn template(own: OperatorParts, spec: &StellarNodeSpec, added: &AddedSpec) -> Value {
     let pod = &spec.pod;
     // The operator's own labels win: it selects its pods by them.
     let mut labels = json!(pod.pod_labels);
     json_patch::merge(&mut labels, &own.labels);
-    let containers: Vec<&Value> = std::iter::once(&own.main).chain(&pod.sidecars).collect();
+    let containers: Vec<&Value> = std::iter::once(&own.main_container).chain(&pod.sidecars).collect();
     let volumes: Vec<&Value> = own.volumes.iter().chain(&added.volumes).collect();
     json!({
         "metadata": { "labels": labels, "annotations": own.annotations },

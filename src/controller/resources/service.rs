@@ -2,11 +2,11 @@
 
 use serde_json::{Value, json};
 
-use super::{Subject, selector};
+use super::{ValidatorInput, selector};
 use crate::crd::Publish;
 use crate::labels;
 
-pub(super) fn build(subject: &Subject<'_>) -> Value {
+pub(super) fn build(subject: &ValidatorInput<'_>) -> Value {
     let port = subject.config.peer_port();
     let mut ports = vec![
         json!({ "name": labels::PEER_PORT_NAME, "port": port, "targetPort": labels::PEER_PORT_NAME, "protocol": "TCP" }),

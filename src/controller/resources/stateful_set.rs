@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use serde_json::{Value, json};
 
 use super::downward::{annotation_file, file};
-use super::pod_settings::{self, Parts};
-use super::{Subject, compute, containers, hash_of, hash_without_quorum, quorum_hash, selector};
+use super::pod_settings::{self, OperatorParts};
+use super::{ValidatorInput, compute, containers, hash_spec, hash_without_quorum, quorum_hash, selector};
 use crate::core_config::pod_paths;
 use crate::crd::{StellarNodeSpec, StorageConfig, StorageMode};
 use crate::labels::{self, BASE_VOLUME, CONFIG_VOLUME, DATA_VOLUME, PEERS_VOLUME, SEED_VOLUME, TMP_VOLUME};
@@ -18,7 +18,7 @@ const TERMINATION_GRACE_SECONDS: i64 = 90;
 /// all memory of the machine.
 const CONFIG_LIMIT: &str = "16Mi";
 
-pub(super) fn build(subject: &Subject<'_>) -> Value {
+pub(super) fn build(subject: &ValidatorInput<'_>) -> Value {
     let mut metadata = subject.metadata(&subject.name);
     metadata["annotations"] = json!({ labels::PEER_PORT: subject.config.peer_port().to_string() });
     let mut stateful_set = json!({
@@ -39,14 +39,14 @@ pub(super) fn build(subject: &Subject<'_>) -> Value {
             "template": template(subject),
         },
     });
-    if keeps_data(subject.spec) {
+    if has_persistent_volume(subject.spec) {
         stateful_set["spec"]["volumeClaimTemplates"] = json!([claim_template(subject)]);
     }
     stateful_set
 }
 
 /// Whether the data outlives the pod.
-pub(super) fn keeps_data(spec: &StellarNodeSpec) -> bool {
+pub(super) fn has_persistent_volume(spec: &StellarNodeSpec) -> bool {
     let mode = spec.storage.as_ref().map(StorageConfig::mode);
     mode != Some(StorageMode::EmptyDir)
 }
@@ -56,34 +56,34 @@ pub(super) fn replicas(spec: &StellarNodeSpec) -> i32 {
     i32::from(!spec.suspended)
 }
 
-fn template(subject: &Subject<'_>) -> Value {
-    let own = Parts {
+fn template(subject: &ValidatorInput<'_>) -> Value {
+    let own = OperatorParts {
         labels: pod_labels(subject),
         annotations: pod_annotations(subject),
         grace_seconds: TERMINATION_GRACE_SECONDS,
         security: subject.settings.pod_security,
         affinity: anti_affinity(subject),
-        init_containers: containers::before_core(subject),
-        main: containers::core(subject),
+        init_containers: containers::init_containers(subject),
+        main_container: containers::core(subject),
         volumes: volumes(subject),
     };
     let mut template = pod_settings::template(own, subject.spec, subject.added);
-    compute::make_room_for_program(&mut template["spec"]);
+    compute::reserve_storage_for_binary(&mut template["spec"]);
     template
 }
 
-fn pod_annotations(subject: &Subject<'_>) -> BTreeMap<String, String> {
+fn pod_annotations(subject: &ValidatorInput<'_>) -> BTreeMap<String, String> {
     let mut annotations = subject.spec.pod.pod_annotations.clone().unwrap_or_default();
     // The operator decides by these, and sets them itself.
     annotations.retain(|name, _| !labels::is_annotation(name) && name != labels::START_PEERS);
-    annotations.insert(labels::SPEC_HASH.to_owned(), hash_of(subject.spec, subject.added));
+    annotations.insert(labels::SPEC_HASH.to_owned(), hash_spec(subject.spec, subject.added));
     annotations.insert(
         labels::SPEC_HASH_WITHOUT_QUORUM.to_owned(),
         hash_without_quorum(subject.spec, subject.added),
     );
     annotations.insert(labels::QUORUM_SET.to_owned(), quorum_hash(subject.spec));
     annotations.insert(labels::ARMS_UPGRADES.to_owned(), "true".to_owned());
-    annotations.extend(containers::organisation(subject).map(|keys| (labels::ORGANISATION.to_owned(), keys)));
+    annotations.extend(containers::org_member_keys(subject).map(|keys| (labels::ORGANISATION.to_owned(), keys)));
     annotations.extend(
         subject
             .restart
@@ -100,10 +100,10 @@ fn pod_annotations(subject: &Subject<'_>) -> BTreeMap<String, String> {
     annotations
 }
 
-fn volumes(subject: &Subject<'_>) -> Vec<Value> {
+fn volumes(subject: &ValidatorInput<'_>) -> Vec<Value> {
     let start = [
-        annotation_file(pod_paths::ORDER_FILE, labels::START),
-        annotation_file(pod_paths::ORDER_PEERS_FILE, labels::START_PEERS),
+        annotation_file(pod_paths::PERMIT_FILE, labels::START),
+        annotation_file(pod_paths::PERMIT_PEERS_FILE, labels::START_PEERS),
         annotation_file(pod_paths::VOLUME_FILE, labels::VOLUME),
         annotation_file(pod_paths::EMPTY_DATABASE_FILE, labels::EMPTY_DATABASE),
         file(pod_paths::UID_FILE, "metadata.uid"),
@@ -120,7 +120,7 @@ fn volumes(subject: &Subject<'_>) -> Vec<Value> {
                 "downwardAPI": { "items": [annotation_file(pod_paths::UPGRADES_FILE, labels::UPGRADES)] } }),
         json!({ "name": labels::START_VOLUME, "downwardAPI": { "items": start } }),
     ];
-    if !keeps_data(subject.spec) {
+    if !has_persistent_volume(subject.spec) {
         volumes.push(json!({ "name": DATA_VOLUME, "emptyDir": {} }));
     }
     volumes.extend(seed_volume(subject));
@@ -128,14 +128,14 @@ fn volumes(subject: &Subject<'_>) -> Vec<Value> {
 }
 
 /// The volume of a CSI driver that provides the seed's file.
-fn seed_volume(subject: &Subject<'_>) -> Option<Value> {
+fn seed_volume(subject: &ValidatorInput<'_>) -> Option<Value> {
     let mut csi = subject.config.kms_config.as_ref()?.csi.clone()?;
     // Drivers for secrets require it.
     csi.read_only.get_or_insert(true);
     containers::seed_dir(subject).map(|_| json!({ "name": SEED_VOLUME, "csi": csi }))
 }
 
-fn pod_labels(subject: &Subject<'_>) -> Value {
+fn pod_labels(subject: &ValidatorInput<'_>) -> Value {
     let mut labels = subject.labels();
     labels[labels::PEERS] = json!(labels::peers_value(subject.config.known_peers_config_map()));
     labels[labels::NETWORK] = json!(subject.network().short_hash());
@@ -144,7 +144,7 @@ fn pod_labels(subject: &Subject<'_>) -> Value {
 
 /// Prefers another machine, and another zone, than those of the other validators. The scheduler's own spreading works
 /// only within one StatefulSet, and a zonal volume makes the first placement permanent.
-fn anti_affinity(subject: &Subject<'_>) -> Value {
+fn anti_affinity(subject: &ValidatorInput<'_>) -> Value {
     let terms = ["kubernetes.io/hostname", "topology.kubernetes.io/zone"].map(|topology| {
         json!({
             "weight": 100,
@@ -160,11 +160,11 @@ fn anti_affinity(subject: &Subject<'_>) -> Value {
     json!({ "podAntiAffinity": { "preferredDuringSchedulingIgnoredDuringExecution": terms } })
 }
 
-fn storage(subject: &Subject<'_>) -> StorageConfig {
+fn storage(subject: &ValidatorInput<'_>) -> StorageConfig {
     subject.spec.storage.clone().unwrap_or_default()
 }
 
-fn claim_template(subject: &Subject<'_>) -> Value {
+fn claim_template(subject: &ValidatorInput<'_>) -> Value {
     let storage = storage(subject);
     // Our label identifies a claim created from this template.
     let mut metadata = json!({ "name": DATA_VOLUME, "labels": subject.labels() });
@@ -175,15 +175,15 @@ fn claim_template(subject: &Subject<'_>) -> Value {
         "apiVersion": "v1",
         "kind": "PersistentVolumeClaim",
         "metadata": metadata,
-        "spec": super::claim::spec(&storage),
+        "spec": super::pvc::spec(&storage),
     })
 }
 
 /// The desired state of the claim that Kubernetes creates from the template; `None` where the data is deleted with the
 /// pod.
-pub(super) fn claim(subject: &Subject<'_>) -> Option<Value> {
+pub(super) fn desired_pvc(subject: &ValidatorInput<'_>) -> Option<Value> {
     let name = labels::pod_claim_name(&subject.name);
-    keeps_data(subject.spec).then(|| super::claim::build(subject.metadata(&name), &storage(subject)))
+    has_persistent_volume(subject.spec).then(|| super::pvc::build(subject.metadata(&name), &storage(subject)))
 }
 
 #[cfg(test)]

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use crate::labels;
 
 /// The name of the volume in a stored template.
-pub(crate) fn volume_of(stored: &StatefulSet) -> Option<&str> {
+pub(crate) fn stored_volume_name(stored: &StatefulSet) -> Option<&str> {
     let annotations = stored.spec.as_ref()?.template.metadata.as_ref()?.annotations.as_ref()?;
     annotations.get(labels::VOLUME).map(String::as_str)
 }
@@ -18,7 +18,7 @@ pub(crate) fn awaits_ledger(built: &Value) -> bool {
 }
 
 /// Names the volume in a built StatefulSet, if its pods look at that.
-pub(crate) fn name_volume(built: &mut Value, volume: &str) {
+pub(crate) fn set_volume_name(built: &mut Value, volume: &str) {
     if awaits_ledger(built) {
         built["spec"]["template"]["metadata"]["annotations"][labels::VOLUME] = json!(volume);
     }

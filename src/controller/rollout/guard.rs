@@ -42,9 +42,9 @@ enum Scope<'a> {
 
 /// The answer of the quorum sets of a group.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Answer {
-    Goes,
-    Waits(String),
+pub(crate) enum Verdict {
+    Allow,
+    Wait(String),
     /// Not all of them are known, or they are not to decide: the number of members that vote does.
     Unknown,
 }
@@ -66,29 +66,29 @@ impl<'a> Guard<'a> {
     }
 
     /// Whether a voting validator may go down while the holders of the slots in `others` are down.
-    pub(crate) fn answer(&self, validator: &Validator, cause: Cause, others: &[&Slot]) -> Answer {
+    pub(crate) fn check_restart(&self, validator: &Validator, cause: Cause, others: &[&Slot]) -> Verdict {
         let group = self.groups.iter().find(|group| group.id == validator.list);
         let decides = self.options.quorum_guard == QuorumGuard::Hold && validator.is_voting();
         let Some(group) = group.filter(|_| decides) else {
-            return Answer::Unknown;
+            return Verdict::Unknown;
         };
         let effect = |scope| self.quorums(scope, group, others)?.effect(validator);
         match effect(Scope::Group(&group.id)) {
-            None => return Answer::Unknown,
-            Some(Effect::Waits(reason)) => return Answer::Waits(reason),
+            None => return Verdict::Unknown,
+            Some(Effect::Waits(reason)) => return Verdict::Wait(reason),
             Some(Effect::Spared | Effect::Halts(_)) => {}
         }
         let Some(end) = self.end_of_claims(group, validator, cause) else {
-            return Answer::Goes;
+            return Verdict::Allow;
         };
         match effect(Scope::Network(&group.network)) {
-            Some(Effect::Waits(reason)) => Answer::Waits(format!("{reason}; it waits until {end} at the latest")),
-            _ => Answer::Goes,
+            Some(Effect::Waits(reason)) => Verdict::Wait(format!("{reason}; it waits until {end} at the latest")),
+            _ => Verdict::Allow,
         }
     }
 
     /// The holder of a slot, with the reason why the network halts while it is down; `None` if the network does not.
-    pub(crate) fn warning(&self, slot: &Slot, all: &[Slot]) -> Option<(NodeId, String)> {
+    pub(crate) fn halt_warning(&self, slot: &Slot, all: &[Slot]) -> Option<(NodeId, String)> {
         if self.options.quorum_guard == QuorumGuard::Off || !slot.voting {
             return None;
         }
@@ -99,12 +99,12 @@ impl<'a> Guard<'a> {
         let reason = if group.validators.iter().any(|one| has_older_set(snapshot, options, one)) {
             let stays_up = |one: &&Validator| one.is_voting() && all.iter().all(|slot| slot.uid != one.uid);
             let voting: Vec<&Validator> = group.validators.iter().copied().filter(stays_up).collect();
-            Quorums::of_specs(snapshot, options, std::slice::from_ref(group), &group.network, &others)?
-                .halted_without(holder)
-                .or_else(|| older_sets::halted(&voting, self.volumes.of(&group.id.namespace)?))
+            Quorums::from_specs(snapshot, options, std::slice::from_ref(group), &group.network, &others)?
+                .halt_warning(holder)
+                .or_else(|| older_sets::halt_warning(&voting, self.volumes.in_namespace(&group.id.namespace)?))
         } else {
             self.quorums(Scope::Group(&group.id), group, &others)?
-                .halted_without(holder)
+                .halt_warning(holder)
         }?;
         Some((slot.node.clone(), reason))
     }
@@ -138,8 +138,8 @@ impl<'a> Guard<'a> {
                 ..
             } = self;
             let found = match scope {
-                Scope::Group(_) => Quorums::of_group(snapshot, options, group, others),
-                Scope::Network(network) => Quorums::of_network(snapshot, options, groups, network, others),
+                Scope::Group(_) => Quorums::for_group(snapshot, options, group, others),
+                Scope::Network(network) => Quorums::for_network(snapshot, options, groups, network, others),
             };
             found.map(Rc::new)
         });

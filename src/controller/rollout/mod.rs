@@ -14,13 +14,13 @@
 
 pub(crate) mod gate;
 pub mod guard;
-pub(crate) mod guest_pods;
 pub(crate) mod ledgers;
 #[cfg(test)]
 mod link_needs_tests;
 pub mod needs;
 #[cfg(test)]
 mod needs_tests;
+pub(crate) mod observers;
 pub(crate) mod older_sets;
 pub mod plan;
 pub(crate) mod progress;
@@ -34,8 +34,8 @@ pub mod slots;
 #[cfg(test)]
 mod slots_tests;
 pub(crate) mod unavailable;
+pub(crate) mod user_managed_pods;
 pub(crate) mod wait;
-pub(crate) mod witnesses;
 
 #[doc(hidden)]
 pub use crate::aliases::controller_rollout::*;

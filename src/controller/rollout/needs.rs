@@ -10,7 +10,8 @@ use jiff::Timestamp;
 
 pub use super::wait::{Need, Wait};
 use super::wait::{
-    by_hand, link_hash, not_convertible, not_serving, pause, pending_hash, quorum_not_made, restartable,
+    link_hash, pending_hash, restartable, wait_for_generated_quorum, wait_if_manual_strategy, wait_if_not_convertible,
+    wait_if_not_serving, wait_if_paused,
 };
 use crate::controller::model::options::{AddressMode, Options, RestartMode};
 use crate::controller::model::roster::Roster;
@@ -33,11 +34,11 @@ const CLOCK_GRAIN: Duration = Duration::from_secs(2);
 
 /// The needs of each validator of a group that has any, those of another network included, the most urgent cause first.
 pub fn of_group(snapshot: &Snapshot, options: &Options, group: &Group<'_>) -> BTreeMap<NodeId, Vec<Need>> {
-    of_nodes(snapshot, &Roster::default(), options, group)
+    for_stellar_nodes(snapshot, &Roster::default(), options, group)
 }
 
 /// The same without the guests, which have other reasons.
-pub(crate) fn of_nodes(
+pub(crate) fn for_stellar_nodes(
     snapshot: &Snapshot,
     roster: &Roster,
     options: &Options,
@@ -45,7 +46,7 @@ pub(crate) fn of_nodes(
 ) -> BTreeMap<NodeId, Vec<Need>> {
     let context = Context::new(snapshot, options, group);
     let all = group.validators.iter().chain(&group.other_network).copied();
-    all.filter(|validator| !roster.is_guest(validator))
+    all.filter(|validator| !roster.is_user_managed(validator))
         .map(|validator| (validator, context.needs_of(validator)))
         .filter(|(_, needs)| !needs.is_empty())
         .map(|(validator, needs)| (validator.id.clone(), needs))
@@ -157,7 +158,7 @@ impl<'a> Context<'a> {
             .collect();
         needy.sort_by_cached_key(|validator| {
             let held_back = self.held_back(validator, &link_hash(validator)).is_some();
-            held_back || not_serving(validator).is_some() || self.fuse_for_links(validator).is_some()
+            held_back || wait_if_not_serving(validator).is_some() || self.fuse_for_links(validator).is_some()
         });
         needy
     }
@@ -186,7 +187,7 @@ impl<'a> Context<'a> {
 
     /// A pause, a missing approval, or an update strategy that needs a person holds back every need.
     fn held_back(&self, validator: &Validator, hash: &str) -> Option<Wait> {
-        if let Some(wait) = pause(self.snapshot, validator).or_else(|| by_hand(validator)) {
+        if let Some(wait) = wait_if_paused(self.snapshot, validator).or_else(|| wait_if_manual_strategy(validator)) {
             return Some(wait);
         }
         let approved = self.options.restart != RestartMode::Manual || validator.approved.as_deref() == Some(hash);
@@ -210,7 +211,7 @@ impl<'a> Context<'a> {
         }
         let wait = self
             .not_published()
-            .or_else(|| not_serving(validator))
+            .or_else(|| wait_if_not_serving(validator))
             .or_else(|| self.joining.clone())
             .or_else(|| {
                 let quiet = || self.until(self.last_change, self.options.quiet, "its group is not quiet yet");
@@ -250,7 +251,7 @@ impl<'a> Context<'a> {
                         self.until(self.last_change, span + self.live_wait, dialling)
                     })
             })
-            .or_else(|| not_serving(validator))
+            .or_else(|| wait_if_not_serving(validator))
             .or_else(|| self.fuse_for_links(validator))
             .or_else(|| {
                 let first = self.to_link.first().filter(|_| rank > 0)?;
@@ -285,8 +286,8 @@ impl<'a> Context<'a> {
                 || pending_hash("spec", wanted),
                 |drift| pending_hash("drift", &drift.fields),
             ),
-            wait: not_convertible(workload)
-                .or_else(|| quorum_not_made(validator))
+            wait: wait_if_not_convertible(workload)
+                .or_else(|| wait_for_generated_quorum(validator))
                 .or_else(|| {
                     // A program that sets the field again and again must not restart it again and again.
                     let again = "its StatefulSet was applied a short time ago";

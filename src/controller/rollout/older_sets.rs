@@ -2,12 +2,12 @@
 //!
 //! Only the claim of such a validator names that set. A tenant can write it, so it causes only a warning.
 
-use super::quorums::{HALTS, has_older_set};
+use super::quorums::{HALT_WARNING, has_older_set};
 use crate::controller::model::options::Options;
 use crate::controller::model::snapshot::{Snapshot, Validator};
 use crate::controller::model::volumes::Volume;
-use crate::controller::peering::tally::{is_quorum, set_of, threshold};
-use crate::core_config::quorum::made::MOST_VALIDATORS;
+use crate::controller::peering::tally::{is_quorum, recorded_set, threshold};
+use crate::core_config::quorum::generated::MAX_GENERATED_VALIDATORS;
 use crate::crd::QuorumStatus;
 
 /// The namespaces whose claims name such a set.
@@ -18,9 +18,9 @@ pub(crate) fn namespaces<'a>(snapshot: &'a Snapshot, options: &Options) -> impl 
 }
 
 /// Why these validators, which are all that vote, hold no quorum; `None` if they do, or a set is not known.
-pub(super) fn halted(voting: &[&Validator], volumes: &[Volume]) -> Option<String> {
+pub(super) fn halt_warning(voting: &[&Validator], volumes: &[Volume]) -> Option<String> {
     // The cost grows with the cube of their number, which a tenant chooses. No generated set has more.
-    if voting.len() > MOST_VALIDATORS {
+    if voting.len() > MAX_GENERATED_VALIDATORS {
         return None;
     }
     let sets = voting.iter().map(|one| Some((*one, loaded_set(one, volumes)?)));
@@ -34,7 +34,7 @@ pub(super) fn halted(voting: &[&Validator], volumes: &[Volume]) -> Option<String
     }
     let (owner, set) = first?;
     Some(format!(
-        "{HALTS}: the quorum set of {} needs {} of its {}",
+        "{HALT_WARNING}: the quorum set of {} needs {} of its {}",
         owner.id,
         threshold(set),
         set.validators.len()
@@ -42,7 +42,7 @@ pub(super) fn halted(voting: &[&Validator], volumes: &[Volume]) -> Option<String
 }
 
 fn loaded_set<'a>(validator: &'a Validator, volumes: &'a [Volume]) -> Option<&'a QuorumStatus> {
-    let present = set_of(validator)?;
+    let present = recorded_set(validator)?;
     if !validator.pod.as_ref()?.has_older_quorum_set {
         return Some(present);
     }
@@ -77,8 +77,8 @@ mod tests {
     #[test]
     fn a_group_that_is_larger_than_any_set_is_not_judged() {
         let one = validator('a', Some("abc"));
-        assert!(halted(&[&one; MOST_VALIDATORS], &[]).is_some());
-        assert_eq!(halted(&[&one; MOST_VALIDATORS + 1], &[]), None);
+        assert!(halt_warning(&[&one; MAX_GENERATED_VALIDATORS], &[]).is_some());
+        assert_eq!(halt_warning(&[&one; MAX_GENERATED_VALIDATORS + 1], &[]), None);
     }
 
     #[test]
@@ -100,9 +100,13 @@ mod tests {
             voting.extend(with_new.chars().map(|name| validator(name, Some(new))));
             let voting: Vec<&Validator> = voting.iter().collect();
             let volumes: Vec<Volume> = with_old.chars().map(|name| volume(name, old)).collect();
-            let expected = expected.map(|needs| format!("{HALTS}: the quorum set of {needs}"));
-            assert_eq!(halted(&voting, &volumes), expected, "{old} {new} {with_old}");
-            assert_eq!(halted(&voting, &[]), None, "a set that is not known halts nothing");
+            let expected = expected.map(|needs| format!("{HALT_WARNING}: the quorum set of {needs}"));
+            assert_eq!(halt_warning(&voting, &volumes), expected, "{old} {new} {with_old}");
+            assert_eq!(
+                halt_warning(&voting, &[]),
+                None,
+                "a set that is not known halts nothing"
+            );
         }
     }
 }

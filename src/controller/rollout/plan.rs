@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use jiff::Timestamp;
 
 use super::gate::Hold;
-use super::witnesses::AskedPod;
-use crate::controller::model::hearing::Veto;
+use super::observers::PollTarget;
+use crate::controller::model::quorum_report::Veto;
 use crate::controller::model::rollout::RolloutRecord;
 use crate::controller::model::snapshot::{ListId, Pod, Slot};
 use crate::peers::NodeId;
@@ -48,9 +48,9 @@ pub(crate) struct RolloutPlan {
     /// The lists whose evictions it holds.
     pub(crate) drain_holds: BTreeMap<ListId, Hold>,
     /// The holders of slots that say that they vote, and that the others do not hear.
-    pub(crate) unheard: BTreeSet<NodeId>,
+    pub(crate) missed_holders: BTreeSet<NodeId>,
     /// The pods of each list whose answers the next plan needs.
-    pub(crate) asked: BTreeMap<ListId, Vec<AskedPod>>,
+    pub(crate) poll_targets: BTreeMap<ListId, Vec<PollTarget>>,
     pub(crate) vetoes: Vec<VetoWrite>,
 }
 

@@ -37,7 +37,7 @@ fn objects_of(validator: &Validator) -> Option<(&Workload, &Pod)> {
 
 /// Whether the holder's StatefulSet now leaves updates to a person, and its old pod does again what it did before the
 /// slot. A person then decides when the pod goes down, without a slot.
-pub(crate) fn is_left_to_a_person(slot: &Slot, validator: &Validator, now: Timestamp, options: &Options) -> bool {
+pub(crate) fn awaits_manual_restart(slot: &Slot, validator: &Validator, now: Timestamp, options: &Options) -> bool {
     objects_of(validator).is_some_and(|(workload, pod)| {
         workload.waits_for_person && workload.is_outdated(pod) && works_as_before(slot, pod, now, options)
     })
@@ -82,7 +82,7 @@ pub(crate) fn deadline(slot: &Slot, snapshot: &Snapshot, options: &Options) -> T
 
 /// The slot, marked as voting, of a holder that began to vote after it got the slot, with the pod that the slot
 /// replaces; `None` for all others.
-pub(crate) fn now_votes(slot: &Slot, validator: &Validator, triggered: bool) -> Option<Slot> {
+pub(crate) fn mark_as_voting(slot: &Slot, validator: &Validator, triggered: bool) -> Option<Slot> {
     let (workload, pod) = objects_of(validator)?;
     let goes = !triggered || !is_replaced(slot, workload, pod);
     (!slot.voting && goes && pod.voting_since.is_some()).then(|| Slot {
@@ -107,18 +107,18 @@ fn works_as_before(slot: &Slot, pod: &Pod, now: Timestamp, options: &Options) ->
 }
 
 /// Whether a validator recently returned a slot because its restart could not be written.
-pub(crate) fn failed_lately(validator: &Validator, now: Timestamp) -> bool {
-    given_back_lately(validator, now).is_some()
+pub(crate) fn failed_recently(validator: &Validator, now: Timestamp) -> bool {
+    recently_returned_slot(validator, now).is_some()
 }
 
 /// The start of the slot that the validator gave back unused, if that was recently.
-pub(crate) fn given_back_lately(validator: &Validator, now: Timestamp) -> Option<Timestamp> {
+pub(crate) fn recently_returned_slot(validator: &Validator, now: Timestamp) -> Option<Timestamp> {
     let given_back = validator.workload.as_ref().and_then(|workload| workload.given_back);
     given_back.filter(|since| !is_past(*since, RECENT, now))
 }
 
 /// The namespaces with a recent slot. Old times, and times that are not credible, are dropped.
-pub(crate) fn served_lately(served: &BTreeMap<String, Timestamp>, now: Timestamp) -> BTreeMap<String, Timestamp> {
+pub(crate) fn recently_served(served: &BTreeMap<String, Timestamp>, now: Timestamp) -> BTreeMap<String, Timestamp> {
     let lately = |time: Timestamp| is_credible(time, now) && !is_past(time, RECENT, now);
     let all = served.iter().filter(|(_, time)| lately(**time));
     all.map(|(namespace, time)| (namespace.clone(), *time)).collect()

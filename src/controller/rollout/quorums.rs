@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use ahash::AHashMap;
 
-use super::unavailable::absence;
+use super::unavailable::describe_absence;
 use crate::controller::model::options::Options;
 use crate::controller::model::snapshot::{Slot, Snapshot, Validator};
 use crate::controller::model::times::later;
@@ -20,10 +20,10 @@ use crate::core_config::QuorumSet;
 use crate::crd::Network;
 
 /// Most public keys in the different quorum sets of one judgement. A tenant may write any number of them.
-const MOST_KEYS: usize = 100_000;
+const MAX_KEYS: usize = 100_000;
 
 /// The start of each warning of a halt.
-pub(super) const HALTS: &str = "the network halts until it is back";
+pub(super) const HALT_WARNING: &str = "the network halts until it is back";
 
 /// What the restart of a voting validator does to the others.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -48,12 +48,12 @@ enum Presence {
 /// The quorum sets of some validators of one network, and who votes.
 #[derive(Debug)]
 pub(crate) struct Quorums<'a> {
-    sets: Vec<Judged<'a>>,
+    sets: Vec<AnalysedSet<'a>>,
 }
 
 /// A quorum set that several validators may have.
 #[derive(Debug)]
-struct Judged<'a> {
+struct AnalysedSet<'a> {
     set: &'a QuorumSet,
     /// The validators with this set that are to run.
     owners: Vec<&'a Validator>,
@@ -78,7 +78,7 @@ impl<'a> Outlook<'a> {
     fn new(set: &'a QuorumSet, down: BTreeSet<&'a str>) -> Self {
         Self {
             is_met: !set.is_blocked_by(&down),
-            critical: set.critical(&down),
+            critical: set.critical_validators(&down),
             down,
         }
     }
@@ -87,7 +87,7 @@ impl<'a> Outlook<'a> {
 impl<'a> Quorums<'a> {
     /// The quorum sets of a group. `None` if one of them, or the key of a member, is not known: the members are counted
     /// then. The holders of the slots in `others` count as down.
-    pub(crate) fn of_group(
+    pub(crate) fn for_group(
         snapshot: &Snapshot,
         options: &Options,
         group: &'a Group<'a>,
@@ -107,11 +107,11 @@ impl<'a> Quorums<'a> {
         if all.clone().any(|validator| has_older_set(snapshot, options, validator)) {
             return None;
         }
-        Self::of(snapshot, options, all.map(|validator| (*validator, group)), others)
+        Self::new(snapshot, options, all.map(|validator| (*validator, group)), others)
     }
 
     /// The quorum sets of all validators of a network that are known, in whatever group.
-    pub(crate) fn of_network(
+    pub(crate) fn for_network(
         snapshot: &Snapshot,
         options: &Options,
         groups: &'a [Group<'a>],
@@ -123,11 +123,11 @@ impl<'a> Quorums<'a> {
         if all.any(|validator| has_older_set(snapshot, options, validator)) {
             return None;
         }
-        Self::of_specs(snapshot, options, groups, network, others)
+        Self::from_specs(snapshot, options, groups, network, others)
     }
 
     /// The same, by the quorum sets that each has from its next start on.
-    pub(crate) fn of_specs(
+    pub(crate) fn from_specs(
         snapshot: &Snapshot,
         options: &Options,
         groups: &'a [Group<'a>],
@@ -136,10 +136,10 @@ impl<'a> Quorums<'a> {
     ) -> Option<Self> {
         let all = groups.iter().filter(|group| group.network == *network);
         let all = all.flat_map(|group| group.validators.iter().map(move |validator| (*validator, group)));
-        Self::of(snapshot, options, all, others)
+        Self::new(snapshot, options, all, others)
     }
 
-    fn of(
+    fn new(
         snapshot: &Snapshot,
         options: &Options,
         validators: impl Iterator<Item = (&'a Validator, &'a Group<'a>)>,
@@ -165,7 +165,7 @@ impl<'a> Quorums<'a> {
                 entry.1.push(validator);
             }
         }
-        let mut keys_left = MOST_KEYS;
+        let mut keys_left = MAX_KEYS;
         let mut sets = Vec::new();
         let mut owners: Vec<_> = owners.into_values().collect();
         owners.sort_by_key(|(_, owners)| owners.first().map(|owner| &owner.id));
@@ -187,14 +187,14 @@ impl<'a> Quorums<'a> {
             let awaited = known
                 .find(|found| found.0 == Presence::Returns)
                 .or(without_key.as_ref());
-            sets.push(Judged {
+            sets.push(AnalysedSet {
                 set,
                 owners,
                 is_guessed,
                 now: Outlook::new(set, those(&|presence| is_down(presence, Presence::Returns))),
                 later: Outlook::new(set, those(&|presence| is_down(presence, Presence::Gone))),
                 awaited: awaited.map(|(_, validator, group)| match group.member(validator) {
-                    Some(member) => absence(snapshot, options, member),
+                    Some(member) => describe_absence(snapshot, options, member),
                     None => format!("{}, which has not joined its group yet", validator.id),
                 }),
             });
@@ -205,11 +205,11 @@ impl<'a> Quorums<'a> {
     /// What the restart of a voting validator does to the others; `None` if its key is not known.
     pub(crate) fn effect(&self, validator: &Validator) -> Option<Effect> {
         let key = validator.public_key.as_deref()?;
-        let halted = |judged: &&Judged<'_>| {
+        let halted = |judged: &&AnalysedSet<'_>| {
             judged.now.critical.contains(key) && judged.others(validator).any(Validator::is_voting)
         };
-        let helps = |judged: &&Judged<'_>| {
-            let Judged { now, later, .. } = judged;
+        let helps = |judged: &&AnalysedSet<'_>| {
+            let AnalysedSet { now, later, .. } = judged;
             !later.critical.contains(key) || (later.is_met && !now.is_met)
         };
         let mut halted = self.sets.iter().filter(halted);
@@ -225,9 +225,9 @@ impl<'a> Quorums<'a> {
     }
 
     /// Why the network halts while this validator is down; `None` if it does not. The validator may be down already.
-    pub(crate) fn halted_without(&self, validator: &Validator) -> Option<String> {
+    pub(crate) fn halt_warning(&self, validator: &Validator) -> Option<String> {
         let key = validator.public_key.as_deref()?;
-        let halted = |judged: &&Judged<'_>| {
+        let halted = |judged: &&AnalysedSet<'_>| {
             let is_critical = |outlook: &Outlook<'_>| outlook.critical.contains(key);
             let is_halted = is_critical(&judged.later) || (validator.is_voting() && is_critical(&judged.now));
             is_halted && judged.others(validator).next().is_some()
@@ -238,14 +238,14 @@ impl<'a> Quorums<'a> {
         } else {
             ""
         };
-        Some(format!("{HALTS}{doubt}: {}", judged.needs(validator)))
+        Some(format!("{HALT_WARNING}{doubt}: {}", judged.needs(validator)))
     }
 
     /// The number of validators that can still fail before the first one that votes stops; 0 if none votes. `None`
     /// where it depends on validators outside of the cluster.
     pub(crate) fn tolerated(&self) -> Option<usize> {
-        let votes = |judged: &&Judged<'_>| judged.owners.iter().any(|owner| owner.is_voting());
-        let left = self.sets.iter().filter(votes).map(Judged::spare);
+        let votes = |judged: &&AnalysedSet<'_>| judged.owners.iter().any(|owner| owner.is_voting());
+        let left = self.sets.iter().filter(votes).map(AnalysedSet::spare);
         let left: Option<Vec<usize>> = left.collect();
         Some(left?.into_iter().min().unwrap_or_default())
     }
@@ -253,7 +253,7 @@ impl<'a> Quorums<'a> {
 
 /// How the quorum set of a validator stands now.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Standing<'a> {
+pub(crate) struct QuorumHealth<'a> {
     pub(crate) set: &'a QuorumSet,
     /// Whether it can be met.
     pub(crate) is_met: bool,
@@ -264,9 +264,9 @@ pub(crate) struct Standing<'a> {
 
 impl<'a> Quorums<'a> {
     /// Each validator whose quorum set is known, with how that set stands.
-    pub(crate) fn standings(&self) -> impl Iterator<Item = (&'a Validator, Standing<'a>)> {
+    pub(crate) fn health_by_validator(&self) -> impl Iterator<Item = (&'a Validator, QuorumHealth<'a>)> {
         self.sets.iter().flat_map(|judged| {
-            let standing = Standing {
+            let standing = QuorumHealth {
                 set: judged.set,
                 is_met: judged.now.is_met,
                 spare: judged.spare(),
@@ -289,9 +289,9 @@ impl<'a> Quorums<'a> {
     }
 }
 
-impl<'a> Judged<'a> {
+impl<'a> AnalysedSet<'a> {
     fn spare(&self) -> Option<usize> {
-        let until_halt = self.set.fewest_more_that_block(&self.now.down);
+        let until_halt = self.set.min_further_failures_to_block(&self.now.down);
         (!self.is_guessed).then(|| until_halt.saturating_sub(1))
     }
 
@@ -309,7 +309,7 @@ impl<'a> Judged<'a> {
             "the quorum set of {} needs {} of its {}",
             owner.unwrap_or_default(),
             self.set.threshold,
-            self.set.entries(),
+            self.set.entry_count(),
         )
     }
 }

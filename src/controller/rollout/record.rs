@@ -10,14 +10,14 @@ use std::time::Duration;
 use jiff::Timestamp;
 
 use super::gate::{Change, Gate};
+use super::observers::VoteStatus;
 use super::progress::is_triggered;
 use super::wait::{Need, pending_hash};
-use super::witnesses::Heard;
-use crate::controller::model::guest::Protection;
-use crate::controller::model::rollout::{Changed, Deleted, RolloutRecord};
+use crate::controller::model::rollout::{ChangedValidator, DeletedValidator, RolloutRecord};
 use crate::controller::model::snapshot::{Cause, ListId, Slot, Validator};
-use crate::controller::model::template::spec_of;
+use crate::controller::model::template::spec_hash_part;
 use crate::controller::model::times::{is_credible, later};
+use crate::controller::model::user_managed::Protection;
 use crate::controller::observe::observed::Observed;
 use crate::controller::peering::groups::Group;
 use crate::peers::NodeId;
@@ -34,21 +34,21 @@ const SURELY_MISSED: Duration = Duration::from_secs(120);
 /// How a validator fares with its changed template.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Outcome {
-    Votes,
+    Voting,
     /// It votes, and has done so for `--min-ready` at this time.
     ProvenAt(Timestamp),
-    Silent,
+    NotVoting,
     /// It is suspended, scaled to 0 or deleted.
     Stopped,
 }
 
 /// The changed validators of all Leases: a list of labelled pods can move to another Lease in the middle of a rollout.
-pub(super) fn changed<'a>(gate: &Gate<'a>) -> impl Iterator<Item = Cow<'a, Changed>> {
+pub(super) fn changed_validators<'a>(gate: &Gate<'a>) -> impl Iterator<Item = Cow<'a, ChangedValidator>> {
     gate.observed.rollouts.keys().flat_map(|lease| changed_in(gate, lease))
 }
 
-fn changed_in<'a>(gate: &Gate<'a>, lease: &str) -> Vec<Cow<'a, Changed>> {
-    let (mut changed, known): (Vec<Cow<'a, Changed>>, &[Timestamp]) = match gate.observed.rollouts.get(lease) {
+fn changed_in<'a>(gate: &Gate<'a>, lease: &str) -> Vec<Cow<'a, ChangedValidator>> {
+    let (mut changed, known): (Vec<Cow<'a, ChangedValidator>>, &[Timestamp]) = match gate.observed.rollouts.get(lease) {
         Some(Some(record)) => (record.changed.iter().map(Cow::Borrowed).collect(), &record.slots),
         Some(None) | None => (Vec::new(), &[]),
     };
@@ -64,17 +64,20 @@ fn changed_in<'a>(gate: &Gate<'a>, lease: &str) -> Vec<Cow<'a, Changed>> {
 }
 
 /// The entry for a slot; `None` unless it gives a voter a changed template.
-fn entry(gate: &Gate<'_>, slot: &Slot) -> Option<Changed> {
-    let is_watcher = gate.guests.holder(slot).is_some_and(|pod| !pod.guest.owes_vote());
+fn entry(gate: &Gate<'_>, slot: &Slot) -> Option<ChangedValidator> {
+    let is_watcher = gate
+        .user_managed
+        .holder(slot)
+        .is_some_and(|pod| !pod.node.is_expected_to_vote());
     if !slot.voting || slot.cause != Cause::SpecChanged || is_watcher {
         return None;
     }
     let holder = gate.holder(slot);
-    if holder.is_some_and(|holder| gate.change(holder, slot.cause) == Change::GeneratedQuorumSet) {
+    if holder.is_some_and(|holder| gate.classify_change(holder, slot.cause) == Change::GeneratedQuorumSet) {
         return None;
     }
     let bounded = |text: Option<&str>| text.filter(|text| text.len() <= MAX_TEXT).map(str::to_owned);
-    Some(Changed {
+    Some(ChangedValidator {
         group: slot.group.clone(),
         node: slot.node.clone(),
         uid: holder.map(|holder| holder.uid.clone()),
@@ -87,7 +90,7 @@ fn entry(gate: &Gate<'_>, slot: &Slot) -> Option<Changed> {
 
 /// The new key of a labelled pod counts only once a person has approved it.
 fn owed_key<'a>(gate: &Gate<'a>, validator: &'a Validator) -> Option<&'a str> {
-    match &gate.details(validator).guest {
+    match &gate.details(validator).user_managed {
         Some(guest) if guest.is_protected() => guest.proven_role()?.key.as_deref(),
         _ => validator.public_key.as_deref(),
     }
@@ -95,33 +98,36 @@ fn owed_key<'a>(gate: &Gate<'a>, validator: &'a Validator) -> Option<&'a str> {
 
 fn running_template<'a>(gate: &Gate<'a>, validator: &'a Validator) -> Option<&'a str> {
     let details = gate.details(validator);
-    if details.guest.is_some() {
+    if details.user_managed.is_some() {
         return validator.pod.as_ref()?.revision.as_deref();
     }
-    let without_quorum = details.update.as_ref().and_then(|update| update.from.as_deref());
-    without_quorum.or(validator.workload.as_ref()?.spec_hash.as_deref().map(spec_of))
+    let without_quorum = details
+        .pending_update
+        .as_ref()
+        .and_then(|update| update.from.as_deref());
+    without_quorum.or(validator.workload.as_ref()?.spec_hash.as_deref().map(spec_hash_part))
 }
 
 /// Whether the slot that gave it the change goes on. That slot then holds the others.
-pub(super) fn is_in_slot(changed: &Changed, slots: &[&Slot]) -> bool {
+pub(super) fn is_in_slot(changed: &ChangedValidator, slots: &[&Slot]) -> bool {
     slots
         .iter()
         .any(|slot| slot.node == changed.node && slot.began() == changed.since)
 }
 
 /// The value of `approve-restart` that lets its group go on without it.
-pub(super) fn approval(changed: &Changed) -> String {
+pub(super) fn approval_hash(changed: &ChangedValidator) -> String {
     pending_hash("failed", &format!("{} {}", changed.node, changed.since))
 }
 
-pub(super) fn outcome(gate: &Gate<'_>, changed: &Changed) -> Outcome {
+pub(super) fn outcome(gate: &Gate<'_>, changed: &ChangedValidator) -> Outcome {
     let wanted: Vec<&Validator> = successors(gate, changed)
         .filter(|one| one.is_wanted() && !has_unchecked_key(gate, changed, one))
         .collect();
     if wanted.is_empty() && changed.has_left {
-        return match gate.heard(&changed.group, changed.key.as_deref()) {
-            Heard::No => Outcome::Silent,
-            Heard::Since(_) | Heard::Unknown => Outcome::Votes,
+        return match gate.vote_status(&changed.group, changed.key.as_deref()) {
+            VoteStatus::Missing => Outcome::NotVoting,
+            VoteStatus::ReceivedSince(_) | VoteStatus::Unknown => Outcome::Voting,
         };
     }
     let since = if wanted.is_empty() {
@@ -131,7 +137,7 @@ pub(super) fn outcome(gate: &Gate<'_>, changed: &Changed) -> Outcome {
         since
     } else {
         let Some(since) = wanted.iter().filter_map(|one| votes_since(gate, changed, one)).min() else {
-            return Outcome::Silent;
+            return Outcome::NotVoting;
         };
         since
     };
@@ -139,19 +145,19 @@ pub(super) fn outcome(gate: &Gate<'_>, changed: &Changed) -> Outcome {
     if end > now && is_credible(since, now) {
         Outcome::ProvenAt(end)
     } else {
-        Outcome::Votes
+        Outcome::Voting
     }
 }
 
 /// Whether its StatefulSet was made again before its first key was confirmed. The new one takes any key for the right one.
-fn has_unchecked_key(gate: &Gate<'_>, changed: &Changed, successor: &Validator) -> bool {
-    let guest = gate.details(successor).guest.as_ref();
+fn has_unchecked_key(gate: &Gate<'_>, changed: &ChangedValidator, successor: &Validator) -> bool {
+    let guest = gate.details(successor).user_managed.as_ref();
     let is_new = changed.uid.as_ref().is_some_and(|uid| *uid != successor.uid);
-    changed.key.is_none() && is_new && guest.is_some_and(|guest| !guest.is_bare)
+    changed.key.is_none() && is_new && guest.is_some_and(|guest| !guest.lacks_sidecar)
 }
 
 /// The nodes of its namespace that have its name or its key.
-fn successors<'a>(gate: &Gate<'a>, changed: &Changed) -> impl Iterator<Item = &'a Validator> {
+fn successors<'a>(gate: &Gate<'a>, changed: &ChangedValidator) -> impl Iterator<Item = &'a Validator> {
     all_nodes(gate).filter(|one| {
         let has_key = changed.key.is_some() && one.public_key == changed.key && one.list == changed.group;
         has_key || one.id == changed.node
@@ -163,17 +169,19 @@ fn all_nodes<'a>(gate: &Gate<'a>) -> impl Iterator<Item = &'a Validator> + use<'
     gate.snapshot.validators.iter().chain(unlisted).map(|one| &**one)
 }
 
-fn votes_since(gate: &Gate<'_>, changed: &Changed, validator: &Validator) -> Option<Timestamp> {
-    let since = match &gate.details(validator).guest {
-        Some(guest) if changed.key.is_none() || guest.is_bare => guest.presence(validator.pod.as_ref()).since()?,
+fn votes_since(gate: &Gate<'_>, changed: &ChangedValidator, validator: &Validator) -> Option<Timestamp> {
+    let since = match &gate.details(validator).user_managed {
+        Some(guest) if changed.key.is_none() || guest.lacks_sidecar => {
+            guest.availability(validator.pod.as_ref()).up_since()?
+        }
         // The spec of a StellarNode names its seed, so a new key is wanted. That of a labelled pod may be a slip in its config.
         Some(_) if validator.public_key != changed.key => return None,
         _ => validator.pod.as_ref()?.voting_since?,
     };
-    match gate.heard(&changed.group, validator.public_key.as_deref()) {
-        Heard::Since(heard) => Some(since.max(heard)),
-        Heard::Unknown => Some(since),
-        Heard::No => None,
+    match gate.vote_status(&changed.group, validator.public_key.as_deref()) {
+        VoteStatus::ReceivedSince(heard) => Some(since.max(heard)),
+        VoteStatus::Unknown => Some(since),
+        VoteStatus::Missing => None,
     }
 }
 
@@ -182,7 +190,7 @@ fn heard_elsewhere(gate: &Gate<'_>, list: &ListId, key: Option<&str>) -> Option<
     if !gate.group(list)?.is_published() || gate.unsettled_until(list, SURELY_MISSED).is_some() {
         return None;
     }
-    gate.heeded_witnesses(list)?.heard_by_all(key?)
+    gate.enforced_observers(list)?.received_by_all_since(key?)
 }
 
 /// The keys of this list's deleted validators: those on record, and those whose pods are ending.
@@ -201,7 +209,7 @@ pub(super) fn deleted_keys<'a>(observed: &'a Observed, list: &ListId) -> Vec<&'a
 
 /// The record to store with these slots.
 pub(super) fn next(gate: &Gate<'_>, lease: &str, slots: &[Slot], needs: &BTreeMap<NodeId, Vec<Need>>) -> RolloutRecord {
-    let mut changed: Vec<Changed> = changed_in(gate, lease).into_iter().map(Cow::into_owned).collect();
+    let mut changed: Vec<ChangedValidator> = changed_in(gate, lease).into_iter().map(Cow::into_owned).collect();
     let stored = gate
         .snapshot
         .slots
@@ -230,7 +238,7 @@ pub(super) fn next(gate: &Gate<'_>, lease: &str, slots: &[Slot], needs: &BTreeMa
             .iter()
             .enumerate()
             .filter(|(_, one)| one.group.namespace == full);
-        let Some((place, _)) = own.min_by_key(|(_, one)| outcome(gate, one) != Outcome::Votes) else {
+        let Some((place, _)) = own.min_by_key(|(_, one)| outcome(gate, one) != Outcome::Voting) else {
             break;
         };
         changed.remove(place);
@@ -243,13 +251,13 @@ pub(super) fn next(gate: &Gate<'_>, lease: &str, slots: &[Slot], needs: &BTreeMa
 }
 
 /// Once its key votes out of sight, that is remembered: each later restart changes the list, and would raise the doubt again.
-fn has_left(gate: &Gate<'_>, entry: &Changed) -> bool {
-    let stays = |one: &Validator| match gate.guests.get(one) {
-        Some(pod) => !matches!(pod.guest.set.protection, Some(Protection::Ends(_))),
-        None if gate.details(one).guest.is_some() => one.is_wanted() && !entry.has_left,
+fn has_left(gate: &Gate<'_>, entry: &ChangedValidator) -> bool {
+    let stays = |one: &Validator| match gate.user_managed.get(one) {
+        Some(pod) => !matches!(pod.node.stateful_set.protection, Some(Protection::Ending(_))),
+        None if gate.details(one).user_managed.is_some() => one.is_wanted() && !entry.has_left,
         None => one.is_wanted(),
     };
-    !successors(gate, entry).any(stays) && (entry.has_left || outcome(gate, entry) == Outcome::Votes)
+    !successors(gate, entry).any(stays) && (entry.has_left || outcome(gate, entry) == Outcome::Voting)
 }
 
 fn ended_unused(gate: &Gate<'_>, slot: &Slot) -> bool {
@@ -259,7 +267,7 @@ fn ended_unused(gate: &Gate<'_>, slot: &Slot) -> bool {
     slot.began.is_none() && given_back == Some(slot.since)
 }
 
-fn note_slot(gate: &Gate<'_>, slot: &Slot, changed: &mut Vec<Changed>) {
+fn note_slot(gate: &Gate<'_>, slot: &Slot, changed: &mut Vec<ChangedValidator>) {
     let Some(holder) = gate.holder(slot) else { return };
     let known = changed.iter().position(|one| one.node == slot.node);
     match (known, entry(gate, slot)) {
@@ -273,7 +281,7 @@ fn note_slot(gate: &Gate<'_>, slot: &Slot, changed: &mut Vec<Changed>) {
 
 /// Whether the validators of a list may be missing from the snapshot (rule R5).
 fn is_unknown(gate: &Gate<'_>, list: &ListId) -> bool {
-    gate.observed.awaited.contains(&list.namespace)
+    gate.observed.unsynced_namespaces.contains(&list.namespace)
         || gate
             .snapshot
             .unreadable
@@ -281,11 +289,11 @@ fn is_unknown(gate: &Gate<'_>, list: &ListId) -> bool {
             .any(|node| node.namespace == list.namespace)
 }
 
-fn is_over(gate: &Gate<'_>, entry: &Changed, needs: &BTreeMap<NodeId, Vec<Need>>) -> bool {
+fn is_over(gate: &Gate<'_>, entry: &ChangedValidator, needs: &BTreeMap<NodeId, Vec<Need>>) -> bool {
     let group = gate.group(&entry.group);
     let is_of_group = |list: &ListId| *list == entry.group || group.is_some_and(|group| group.includes(list));
     let members: Vec<&Validator> = all_nodes(gate).filter(|one| is_of_group(&one.list)).collect();
-    if outcome(gate, entry) == Outcome::Votes {
+    if outcome(gate, entry) == Outcome::Voting {
         let awaits_template = |one: &&Validator| {
             let mut needs = needs.get(&one.id).into_iter().flatten();
             needs.any(|need| need.cause == Cause::SpecChanged)
@@ -293,13 +301,13 @@ fn is_over(gate: &Gate<'_>, entry: &Changed, needs: &BTreeMap<NodeId, Vec<Need>>
         return !members.iter().any(awaits_template);
     }
     // One approval covers all of the group that do not vote.
-    let mut hashes = changed(gate)
+    let mut hashes = changed_validators(gate)
         .filter(|other| is_of_group(&other.group))
-        .map(|other| approval(&other));
+        .map(|other| approval_hash(&other));
     members.is_empty() || hashes.any(|hash| members.iter().any(|one| one.approved.as_ref() == Some(&hash)))
 }
 
-fn next_deleted(gate: &Gate<'_>, lease: &str) -> Vec<Deleted> {
+fn next_deleted(gate: &Gate<'_>, lease: &str) -> Vec<DeletedValidator> {
     let stored = gate
         .observed
         .rollouts
@@ -307,7 +315,7 @@ fn next_deleted(gate: &Gate<'_>, lease: &str) -> Vec<Deleted> {
         .into_iter()
         .flatten()
         .flat_map(|record| &record.deleted);
-    let mut deleted: Vec<Deleted> = stored.filter(|one| is_unknown(gate, &one.group)).cloned().collect();
+    let mut deleted: Vec<DeletedValidator> = stored.filter(|one| is_unknown(gate, &one.group)).cloned().collect();
     for group in gate.groups {
         if group.network.short_hash() != lease || is_unknown(gate, &group.id) {
             continue;
@@ -330,7 +338,7 @@ fn next_deleted(gate: &Gate<'_>, lease: &str) -> Vec<Deleted> {
             .into_iter()
             .filter(|key| is_still_missed(gate, group, key))
             .take(MAX_ENTRIES.saturating_sub(taken));
-        deleted.extend(missed.map(|key| Deleted {
+        deleted.extend(missed.map(|key| DeletedValidator {
             group: group.id.clone(),
             key: key.to_owned(),
         }));

@@ -10,21 +10,21 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 
-use super::gate::{Gate, Hold, WayOut};
+use super::gate::{Gate, Hold, Remedy};
 use super::guard::Guard;
-use super::guest_pods::GuestPod;
 use super::needs::{Need, Wait};
+use super::observers::VoteStatus;
 use super::plan::{PlannedSlots, RolloutPlan, SlotPlan, Step};
 use super::progress::{
-    deadline, given_back_lately, is_done, is_left_to_a_person, is_triggered, now_votes, served_lately,
+    awaits_manual_restart, deadline, is_done, is_triggered, mark_as_voting, recently_returned_slot, recently_served,
     serves_without_voting,
 };
 use super::record;
-use super::witnesses::Heard;
-use crate::controller::model::guest::Presence;
+use super::user_managed_pods::UserManagedPod;
 use crate::controller::model::options::Options;
 use crate::controller::model::snapshot::{Cause, ListId, Slot, SlotLease, Snapshot, Validator, Workload};
 use crate::controller::model::times::{is_credible, is_past, later};
+use crate::controller::model::user_managed::Availability;
 use crate::controller::observe::observed::Observed;
 use crate::controller::peering::groups::Group;
 use crate::peers::NodeId;
@@ -73,7 +73,7 @@ pub(crate) fn plan_with_gate(
         network,
         groups,
         needs,
-        served: served_lately(&lease.served, snapshot.now),
+        served: recently_served(&lease.served, snapshot.now),
         plan: SlotPlan::default(),
         rollout,
     };
@@ -81,7 +81,7 @@ pub(crate) fn plan_with_gate(
     for slot in &lease.slots {
         match planner.judge(slot, &lease.slots) {
             Some(slot) => {
-                if let Some(why) = gate.warning(&slot, &lease.slots) {
+                if let Some(why) = gate.halt_warning(&slot, &lease.slots) {
                     planner.plan.halting.insert(slot.node.clone(), why);
                 }
                 kept.push(slot);
@@ -174,15 +174,15 @@ impl<'a> Planner<'a, '_> {
         let triggered = is_triggered(slot, validator);
         // The holder began to vote after it got its slot. The others depend on it from now on, so the slot must record
         // that before the pod goes down.
-        if let Some(slot) = now_votes(slot, validator, triggered) {
+        if let Some(slot) = mark_as_voting(slot, validator, triggered) {
             self.watch_deadline(&slot);
             return Some(slot);
         }
         if !triggered {
             return self.judge_unused(slot, validator, workload, all);
         }
-        match self.gate.guests.holder(slot) {
-            Some(guest) => self.judge_deleted(slot, guest),
+        match self.gate.user_managed.holder(slot) {
+            Some(guest) => self.advance_after_deletion(slot, guest),
             None => self.judge_used(slot, validator, workload),
         }
     }
@@ -210,7 +210,7 @@ impl<'a> Planner<'a, '_> {
         // A StatefulSet that is no longer ours is no concern of the slot.
         if !workload.ours
             || is_back
-            || is_left_to_a_person(slot, validator, self.snapshot.now, self.options)
+            || awaits_manual_restart(slot, validator, self.snapshot.now, self.options)
             || self.waits_for_links(slot, validator)
             || self.waits_for_templates(slot, validator)
         {
@@ -257,18 +257,18 @@ impl<'a> Planner<'a, '_> {
                 return false;
             }
         }
-        !self.gate.follows_failed_change(holder, need, self.network)
+        !self.gate.is_blocked_by_failed_change(holder, need, self.network)
     }
 
     /// Whether the holder still owes its archive a checkpoint. A changed spec may be what repairs its uploads, and needs
     /// a new slot.
     fn waits_for_uploads(&self, holder: &Validator) -> bool {
-        self.gate.organisations.uploads(holder) && self.ready_need(holder, Cause::SpecChanged).is_none()
+        self.gate.organisations.has_pending_uploads(holder) && self.ready_need(holder, Cause::SpecChanged).is_none()
     }
 
     /// Whether the others miss the votes of a validator that says that it votes. A slow one does so for a while.
     fn is_unheard(&self, holder: &Validator) -> bool {
-        holder.is_voting() && self.gate.heard(&holder.list, holder.public_key.as_deref()) == Heard::No
+        holder.is_voting() && self.gate.vote_status(&holder.list, holder.public_key.as_deref()) == VoteStatus::Missing
     }
 
     /// Whether the others have heard the holder throughout `--min-ready`, as far as they tell.
@@ -277,13 +277,13 @@ impl<'a> Planner<'a, '_> {
             return true;
         }
         let (now, min_ready) = (self.snapshot.now, self.options.min_ready);
-        match self.gate.heard(&holder.list, holder.public_key.as_deref()) {
-            Heard::Unknown => true,
-            Heard::No => {
-                self.rollout.unheard.insert(holder.id.clone());
+        match self.gate.vote_status(&holder.list, holder.public_key.as_deref()) {
+            VoteStatus::Unknown => true,
+            VoteStatus::Missing => {
+                self.rollout.missed_holders.insert(holder.id.clone());
                 false
             }
-            Heard::Since(since) => {
+            VoteStatus::ReceivedSince(since) => {
                 self.wake_at(later(since, min_ready));
                 is_past(since, min_ready, now) || !is_credible(since, now)
             }
@@ -310,13 +310,13 @@ impl<'a> Planner<'a, '_> {
         let mut all = group
             .iter()
             .flat_map(|group| group.validators.iter().chain(&group.remote_members));
-        let tries_a_change =
-            slot.began.is_none() && record::changed(self.gate).any(|changed| record::is_in_slot(&changed, &[slot]));
+        let tries_a_change = slot.began.is_none()
+            && record::changed_validators(self.gate).any(|changed| record::is_in_slot(&changed, &[slot]));
         // A validator that got its template while it was suspended is not on record.
         let is_overdue = deadline(slot, self.snapshot, self.options) <= self.snapshot.now;
         let awaits_its_template = |other: &&Validator| {
             let is_older = other.pod.as_ref().is_some_and(|pod| pod.has_older_quorum_set);
-            let is_on_record = record::changed(self.gate).any(|changed| changed.node == other.id);
+            let is_on_record = record::changed_validators(self.gate).any(|changed| changed.node == other.id);
             let may_have_failed = !tries_a_change && (is_on_record || is_overdue);
             (is_older || may_have_failed)
                 && other.uid != validator.uid
@@ -351,10 +351,10 @@ impl<'a> Planner<'a, '_> {
         }
         let others: Vec<&Slot> = all.iter().filter(|other| other.uid != slot.uid).collect();
         // The holder stopped earlier in this slot, and the others may be down because of it.
-        let is_down = |pod: GuestPod<'_>| !pod.presence.is_up() && !pod.may_vote_as_before();
-        let has_stopped = slot.began.is_some() && self.guest(validator).is_some_and(is_down);
-        if !has_stopped && let Some(hold) = self.gate.restart(validator, need, self.network, &others) {
-            let keeps_slot = hold.way_out == WayOut::Moment;
+        let is_down = |pod: UserManagedPod<'_>| !pod.presence.is_up() && !pod.may_vote_as_before();
+        let has_stopped = slot.began.is_some() && self.user_managed_pod(validator).is_some_and(is_down);
+        if !has_stopped && let Some(hold) = self.gate.check_restart(validator, need, self.network, &others) {
+            let keeps_slot = hold.remedy == Remedy::WaitBriefly;
             self.hold(validator, hold);
             return keeps_slot;
         }
@@ -386,7 +386,7 @@ impl<'a> Planner<'a, '_> {
             if let Some(wait) = &need.wait {
                 self.wake_for(wait);
                 own_wait.get_or_insert(wait);
-            } else if let Some(held) = self.gate.restart(validator, need, self.network, others) {
+            } else if let Some(held) = self.gate.check_restart(validator, need, self.network, others) {
                 self.wake_for(&held.wait);
                 // A program that asks no pod would let this need pass without its veto.
                 let veto = held.veto.clone();
@@ -412,16 +412,16 @@ impl<'a> Planner<'a, '_> {
     /// slot. Then the namespace whose last slot is the longest ago, so that no tenant takes every slot by asking again.
     /// Within it, validators that do not vote come first: they cost no quorum.
     fn candidates(&self) -> Vec<&'a Validator> {
-        let mut candidates = self.needy_guests();
+        let mut candidates = self.user_managed_candidates();
         for group in self.groups {
             let all = group.validators.iter().chain(&group.other_network).copied();
             let own = all.filter(|validator| {
                 validator.network.short_hash() == self.network && self.needs.contains_key(&validator.id)
             });
-            candidates.extend(own.filter(|validator| self.guest(validator).is_none()));
+            candidates.extend(own.filter(|validator| self.user_managed_pod(validator).is_none()));
         }
         candidates.sort_by_cached_key(|validator| {
-            let given_back = given_back_lately(validator, self.snapshot.now);
+            let given_back = recently_returned_slot(validator, self.snapshot.now);
             let served = self.served.get(&validator.id.namespace);
             (given_back, served, validator.is_voting(), &validator.id)
         });
@@ -454,8 +454,8 @@ impl<'a> Planner<'a, '_> {
             },
             pod_uid: validator.pod.as_ref().map(|pod| pod.uid.clone()),
             voting: self
-                .guest(validator)
-                .map_or(validator.is_voting(), |guest| guest.presence != Presence::Down),
+                .user_managed_pod(validator)
+                .map_or(validator.is_voting(), |guest| guest.presence != Availability::Down),
         }
     }
 

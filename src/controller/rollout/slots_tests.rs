@@ -4,7 +4,7 @@ use super::quorums_tests::without_override;
 use crate::controller::discovery::decide::{Plan, decide};
 use crate::controller::model::options::Options;
 use crate::controller::model::snapshot::{Cause, MemberRecord, Slot, SlotLease, Snapshot, Validator};
-use crate::controller::samples::{at, member, newcomer, pod, published, snapshot, with_list, workload};
+use crate::controller::samples::{at, member, new_validator, pod, published, snapshot, with_list, workload};
 use crate::peers::NodeId;
 
 const FIVE: [(&str, &str); 5] = [
@@ -160,7 +160,7 @@ fn never_voted_is_recorded_at_the_join_and_cleared_at_the_first_vote() {
         let records = plan(&seen(vec![validator], Vec::new())).records;
         records.first().map(|write| write.member.clone().unwrap().never_voted)
     };
-    let joins = newcomer("a", "10.0.0.1");
+    let joins = new_validator("a", "10.0.0.1");
     assert_eq!(written(joins.clone()), Some(true));
     let mut votes = joins;
     pod(&mut votes).voting_since = Some(at(10));

@@ -24,7 +24,7 @@ pub(crate) fn members_not_voting(
         if !counts || member.validator.is_voting() || member.is_given_up(options.join_wait, snapshot.now) {
             return None;
         }
-        Some(absence(snapshot, options, member))
+        Some(describe_absence(snapshot, options, member))
     });
     // A member whose StellarNode cannot be parsed counts as not voting.
     let listed = group.list.members.iter().map(|record| &record.node);
@@ -35,7 +35,7 @@ pub(crate) fn members_not_voting(
 }
 
 /// Describes a member that the others wait for.
-pub(crate) fn absence(snapshot: &Snapshot, options: &Options, member: &Member<'_>) -> String {
+pub(crate) fn describe_absence(snapshot: &Snapshot, options: &Options, member: &Member<'_>) -> String {
     let id = &member.validator.id;
     if member.validator.is_voting() {
         return format!("{id}, which is about to restart");

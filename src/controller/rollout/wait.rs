@@ -58,14 +58,14 @@ pub(crate) fn link_hash(validator: &Validator) -> String {
 }
 
 /// The pause of a validator's restarts, by the annotation of its StellarNode or of its namespace.
-pub(crate) fn pause(snapshot: &Snapshot, validator: &Validator) -> Option<Wait> {
+pub(crate) fn wait_if_paused(snapshot: &Snapshot, validator: &Validator) -> Option<Wait> {
     let is_paused = validator.paused || snapshot.paused_namespaces.contains(&validator.id.namespace);
     is_paused
         .then(|| Wait::ForPerson(format!("restarts are paused by the annotation {}", labels::PAUSE_RESTARTS).into()))
 }
 
 /// Holds back a validator whose pod Kubernetes would not replace.
-pub(crate) fn by_hand(validator: &Validator) -> Option<Wait> {
+pub(crate) fn wait_if_manual_strategy(validator: &Validator) -> Option<Wait> {
     let waits = validator.workload.as_ref()?.waits_for_person;
     waits.then(|| Wait::ForPerson("the StatefulSet's updateStrategy leaves restarts to a person".into()))
 }
@@ -79,21 +79,21 @@ pub(crate) fn restartable(validator: &Validator) -> Option<(&Workload, &Pod)> {
 
 /// Holds back a validator whose pod does not serve its peer port: a restart would load no peers, and its slot would not
 /// end.
-pub(crate) fn not_serving(validator: &Validator) -> Option<Wait> {
+pub(crate) fn wait_if_not_serving(validator: &Validator) -> Option<Wait> {
     let serves = validator.pod.as_ref().is_some_and(|pod| pod.ready);
     (!serves).then(|| Wait::For("its pod does not serve its peer port".into()))
 }
 
 /// Holds back a validator that runs and whose spec now asks for a quorum set that is not made yet: its new pod would
 /// only report its public key.
-pub(crate) fn quorum_not_made(validator: &Validator) -> Option<Wait> {
+pub(crate) fn wait_for_generated_quorum(validator: &Validator) -> Option<Wait> {
     let made = validator.made_quorum.as_ref()?;
     let is_missing = made.present.is_none();
     is_missing.then(|| Wait::For("the quorum set of its group is not made yet".into()))
 }
 
 /// Holds back a validator whose StatefulSet cannot become the one that we build: its slot would never end.
-pub(crate) fn not_convertible(workload: &Workload) -> Option<Wait> {
+pub(crate) fn wait_if_not_convertible(workload: &Workload) -> Option<Wait> {
     (!workload.convertible).then(|| {
         let reason = "the StatefulSet's selector does not select the pods that we build, or its volumeClaimTemplates have no volume \
          named data, and Kubernetes never changes these; or it has stellar-core in a container of another name, or another \
@@ -103,7 +103,7 @@ pub(crate) fn not_convertible(workload: &Workload) -> Option<Wait> {
 }
 
 /// A wait that a person ends with this annotation on the StatefulSet of a guest.
-pub(crate) fn annotation(why: &str, validator: &Validator, annotation: &str, value: &str) -> Wait {
+pub(crate) fn wait_for_annotation(why: &str, validator: &Validator, annotation: &str, value: &str) -> Wait {
     let (namespace, name) = (&validator.id.namespace, validator.stateful_set());
     Wait::ForPerson(
         format!("{why}: kubectl annotate statefulset {name} --namespace {namespace} --overwrite {annotation}={value}")

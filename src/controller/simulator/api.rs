@@ -14,7 +14,7 @@ use serde::de::value::MapDeserializer;
 use serde_json::{Value, json};
 
 use crate::controller::observe::assemble::Objects;
-use crate::controller::observe::cached_node::{CachedNode, bases};
+use crate::controller::observe::cached_node::{CachedNode, base_nodes};
 use crate::controller::observe::observed::Observed;
 use crate::controller::observe::trim::Cached;
 use crate::kubernetes::watched::{Pod, StatefulSet};
@@ -224,7 +224,7 @@ impl Api {
             .values()
             .filter(|pod| pod.label(labels::JOINED).or(pod.label(labels::INSTANCE)).is_some());
         let objects = Objects {
-            nodes: bases(&nodes),
+            nodes: base_nodes(&nodes),
             stateful_sets: self.sets.cached(),
             pods: watched.map(|pod| pod.cached()).collect(),
             lists: self.lists.cached(),

@@ -31,7 +31,7 @@ fn a_clock_jump_causes_no_write_at_rest_and_no_second_restart_in_a_rollout() {
         let mut world = network_of(4, RestartMode::Changed);
         world.join(|_| {});
         world.run_with_clock(400, there_and_back(jump));
-        assert_eq!(world.tally.most_down, 1, "{jump} ms");
+        assert_eq!(world.tally.max_down, 1, "{jump} ms");
         world.run(minutes(60));
         assert_converged(&world);
     }
@@ -54,7 +54,7 @@ fn a_split_group_is_linked_soon_although_its_list_was_written_with_a_wrong_clock
             world.restarts() - before
         );
         assert_converged(&world);
-        assert_eq!(world.tally.most_down, 1);
+        assert_eq!(world.tally.max_down, 1);
     }
 }
 

@@ -4,14 +4,14 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, LazyLock};
 
 use super::kubelet::Process;
-use super::person::HOME_DOMAIN;
+use super::user::HOME_DOMAIN;
 use super::world::{Millis, Version, World};
 use crate::controller::samples;
-use crate::core_config::parse_given;
+use crate::core_config::parse_untrusted;
 use crate::crd::Network;
-use crate::ledger::hearing::{Entry, HearingReport, Set};
-use crate::ledger::introduction::{Identity, Introduction, State};
+use crate::ledger::identity_report::{Identity, IdentityReport, State};
 use crate::ledger::maintenance::{MaintenanceReport, Presence};
+use crate::ledger::quorum_report::{Entry, QuorumReport, Set};
 
 /// How long stellar-core takes to miss a validator, with ledgers of 5 s.
 pub(super) const MISSED_AFTER: Millis = 9_000;
@@ -37,19 +37,19 @@ impl Keys {
         (0..count).map(|index| 8 * index + 7).collect()
     }
 
-    pub(super) fn other_than(key: Key) -> Key {
+    pub(super) fn replacement_for(key: Key) -> Key {
         key + 64
     }
 
-    pub(super) fn one(key: Key) -> Self {
+    pub(super) fn single(key: Key) -> Self {
         Self(1 << key)
     }
 
-    pub(super) fn has(self, key: Key) -> bool {
+    pub(super) fn contains(self, key: Key) -> bool {
         self.0 & (1 << key) != 0
     }
 
-    pub(super) fn and(self, others: Self) -> Self {
+    pub(super) fn union(self, others: Self) -> Self {
         Self(self.0 | others.0)
     }
 
@@ -57,7 +57,7 @@ impl Keys {
         Self(self.0 & !others.0)
     }
 
-    pub(super) fn among(self, others: Self) -> Self {
+    pub(super) fn intersection(self, others: Self) -> Self {
         Self(self.0 & others.0)
     }
 
@@ -70,7 +70,7 @@ impl Keys {
             let first = Key::try_from(self.0.trailing_zeros())
                 .ok()
                 .filter(|first| *first < 128)?;
-            self = self.without(Self::one(first));
+            self = self.without(Self::single(first));
             Some(first)
         })
     }
@@ -78,23 +78,23 @@ impl Keys {
 
 impl FromIterator<Key> for Keys {
     fn from_iter<I: IntoIterator<Item = Key>>(keys: I) -> Self {
-        keys.into_iter().map(Self::one).fold(Self::default(), Self::and)
+        keys.into_iter().map(Self::single).fold(Self::default(), Self::union)
     }
 }
 
 /// A quorum set: `threshold` of its entries must agree, each by a majority of its keys.
 #[derive(Clone, Debug, PartialEq)]
-pub(super) struct Trust {
+pub(super) struct QuorumModel {
     threshold: usize,
     entries: Vec<Keys>,
     /// The keys of its home domain.
     pub(super) organisation: Keys,
 }
 
-impl Trust {
+impl QuorumModel {
     /// As stellar-core's `Config::loadQset` and `generateQuorumSet` do for flat sets and for one quality.
     pub(super) fn from_config(config: &str, own: Key) -> Arc<Self> {
-        let config = parse_given("config", config).unwrap();
+        let config = parse_untrusted("config", config).unwrap();
         let key = |text: &toml::Value| {
             (0..128)
                 .find(|key| text.as_str().unwrap().starts_with(public_key(*key)))
@@ -106,7 +106,7 @@ impl Trust {
                 .unwrap()
                 .iter()
                 .map(key)
-                .map(Keys::one)
+                .map(Keys::single)
                 .collect();
             let percent = usize::try_from(set["THRESHOLD_PERCENT"].as_integer().unwrap()).unwrap();
             return Arc::new(Self {
@@ -115,10 +115,10 @@ impl Trust {
                 organisation: Keys::default(),
             });
         }
-        let mut domains = BTreeMap::from([(HOME_DOMAIN, Keys::one(own))]);
+        let mut domains = BTreeMap::from([(HOME_DOMAIN, Keys::single(own))]);
         for entry in config["VALIDATORS"].as_array().unwrap() {
             let keys = domains.entry(entry["HOME_DOMAIN"].as_str().unwrap()).or_default();
-            *keys = keys.and(Keys::one(key(&entry["PUBLIC_KEY"])));
+            *keys = keys.union(Keys::single(key(&entry["PUBLIC_KEY"])));
         }
         Arc::new(Self {
             threshold: domains.len() - (domains.len() - 1) / 3,
@@ -128,13 +128,13 @@ impl Trust {
     }
 
     pub(super) fn keys(&self) -> Keys {
-        self.entries.iter().copied().fold(Keys::default(), Keys::and)
+        self.entries.iter().copied().fold(Keys::default(), Keys::union)
     }
 
     pub(super) fn is_met_by(&self, voters: Keys) -> bool {
         self.entries
             .iter()
-            .filter(|keys| 2 * keys.among(voters).count() > keys.count())
+            .filter(|keys| 2 * keys.intersection(voters).count() > keys.count())
             .count()
             >= self.threshold
     }
@@ -184,18 +184,18 @@ impl World {
             let indices = || (0..all.len()).filter(|index| parts[*index] == part);
             let linked: Vec<&Process> = indices().map(|index| all[index]).collect();
             let voters = self.voters(&linked);
-            for index in indices().filter(|index| all[*index].is_able) {
+            for index in indices().filter(|index| all[*index].is_healthy) {
                 follows[index] = match self.consensus.needs_majority {
                     true => self.has_majority(all[index], &linked),
-                    false => all[index].trust.as_ref().unwrap().is_met_by(voters),
+                    false => all[index].quorum_set.as_ref().unwrap().is_met_by(voters),
                 };
             }
         }
         for ((name, process), follows) in self.processes.iter_mut().zip(follows) {
             process.follows = follows;
             if follows {
-                process.in_sync_until = Some(self.now + self.timing.patience);
-                self.places.get_mut(name).unwrap().has_voted = true;
+                process.in_sync_until = Some(self.now + self.timing.sync_timeout);
+                self.hosts.get_mut(name).unwrap().has_voted = true;
             } else if !process.serves {
                 process.in_sync_until = None;
             }
@@ -213,10 +213,10 @@ impl World {
         let mut pods: Vec<&&Process> = pods.iter().filter(|pod| pod.can_vote()).collect();
         loop {
             let (voters, before) = (
-                self.consensus.outside.and(pods.iter().map(|pod| pod.key).collect()),
+                self.consensus.outside.union(pods.iter().map(|pod| pod.key).collect()),
                 pods.len(),
             );
-            pods.retain(|pod| pod.trust.as_ref().unwrap().is_met_by(voters));
+            pods.retain(|pod| pod.quorum_set.as_ref().unwrap().is_met_by(voters));
             if pods.len() == before {
                 return voters;
             }
@@ -235,7 +235,7 @@ impl World {
                 && other.list == own.program.list
         });
         let mut group: Vec<_> = group.map(|other| (&other.id, other.pod(0))).collect();
-        let has_voted = |pod: &_| self.places.get(pod).is_some_and(|place| place.has_voted);
+        let has_voted = |pod: &_| self.hosts.get(pod).is_some_and(|place| place.has_voted);
         match group.iter().any(|(_, pod)| has_voted(pod)) {
             true => group.retain(|(_, pod)| has_voted(pod)),
             false => group.retain(|(_, pod)| self.processes.get(pod).is_some_and(|other| other.serves)),
@@ -263,7 +263,7 @@ impl World {
                     .flat_map(|list| &list.members)
                     .any(|member| member.node == to.set)
             };
-            !all[from].1.is_node || all[from].1.dials.contains(&to.address) || is_listed()
+            !all[from].1.is_stellar_node || all[from].1.dials.contains(&to.address) || is_listed()
         };
         let mut parts: Vec<usize> = (0..all.len()).collect();
         for (one, &(a_name, a)) in all.iter().enumerate() {
@@ -277,7 +277,7 @@ impl World {
                 }
                 if self.consensus.sidecars_do_not_dial {
                     for (own, name, peer) in [(a_name, b_name, b), (b_name, a_name, a)] {
-                        self.places
+                        self.hosts
                             .get_mut(own)
                             .unwrap()
                             .database
@@ -295,7 +295,7 @@ impl World {
     }
 
     /// The keys that stellar-cores count as present.
-    pub(super) fn heard(&self) -> Keys {
+    pub(super) fn recent_voters(&self) -> Keys {
         let recent = self
             .consensus
             .last_votes
@@ -308,36 +308,36 @@ impl World {
         process.has_sidecar
             && !self.consensus.is_port_blocked
             && process.program.version != Version::Silent
-            && process.ends.is_none()
+            && process.ends_at.is_none()
     }
 
-    pub(super) fn tells_what_it_hears(&self, process: &Process) -> bool {
-        self.answers(process) && !process.has_old_sidecar && process.says_in_sync(self.now)
+    pub(super) fn serves_quorum_report(&self, process: &Process) -> bool {
+        self.answers(process) && !process.has_old_sidecar && process.reports_in_sync(self.now)
     }
 
     /// The keys that a pod reports as missing; `None` without a report.
     pub(super) fn missed_by(&self, process: &Process) -> Option<Keys> {
-        if !self.tells_what_it_hears(process) {
+        if !self.serves_quorum_report(process) {
             return None;
         }
         if self.consensus.liar == Some(process.key) {
             return Some(Keys::default());
         }
         let heard = match process.program.version {
-            Version::Watcher(_) => self.heard().without(Keys::one(process.key)),
-            _ => self.heard().and(Keys::one(process.key)),
+            Version::Watcher(_) => self.recent_voters().without(Keys::single(process.key)),
+            _ => self.recent_voters().union(Keys::single(process.key)),
         };
-        Some(process.trust.as_ref()?.keys().without(heard))
+        Some(process.quorum_set.as_ref()?.keys().without(heard))
     }
 
-    pub(super) fn hearing(&self, process: &Process) -> Option<HearingReport> {
+    pub(super) fn quorum_report(&self, process: &Process) -> Option<QuorumReport> {
         let missing = self
             .missed_by(process)?
             .iter()
             .map(|key| public_key(key).to_owned())
             .collect();
-        Some(HearingReport {
-            set: process.trust.as_ref()?.to_report(),
+        Some(QuorumReport {
+            set: process.quorum_set.as_ref()?.to_report(),
             missing,
         })
     }
@@ -346,21 +346,25 @@ impl World {
         (self.now / 5_000).try_into().unwrap()
     }
 
-    pub(super) fn maintenance(&self, process: &Process) -> Option<MaintenanceReport> {
+    pub(super) fn maintenance_report(&self, process: &Process) -> Option<MaintenanceReport> {
         if !self.answers(process) {
             return None;
         }
-        if !process.says_in_sync(self.now) {
+        if !process.reports_in_sync(self.now) {
             return Some(MaintenanceReport::default());
         }
         let presence = |key| {
-            if self.heard().has(key) {
+            if self.recent_voters().contains(key) {
                 Presence::Present
             } else {
                 Presence::Missing
             }
         };
-        let others = process.trust.as_ref()?.organisation.without(Keys::one(process.key));
+        let others = process
+            .quorum_set
+            .as_ref()?
+            .organisation
+            .without(Keys::single(process.key));
         let colleagues = others
             .iter()
             .map(|key| (public_key(key).to_owned(), presence(key)))
@@ -372,20 +376,20 @@ impl World {
         })
     }
 
-    pub(super) fn state(&self, process: &Process) -> State {
+    pub(super) fn sidecar_state(&self, process: &Process) -> State {
         if !self.answers(process) {
             State::Unanswered
         } else if !process.serves {
             State::Starting
-        } else if process.says_in_sync(self.now) {
+        } else if process.reports_in_sync(self.now) {
             State::InSync
         } else {
             State::Behind
         }
     }
 
-    pub(super) fn introduction(&self, process: &Process) -> Introduction {
-        let (state, version) = (self.state(process), process.program.version);
+    pub(super) fn identity_report(&self, process: &Process) -> IdentityReport {
+        let (state, version) = (self.sidecar_state(process), process.program.version);
         let network = if version == Version::OtherNetwork {
             "Another"
         } else {
@@ -399,9 +403,9 @@ impl World {
             has_ledgers: true,
         };
         let delivered = self.mounted_list(process, self.now).map(|list| list.version);
-        Introduction {
+        IdentityReport {
             state,
-            core: state.serves().then_some(core),
+            core: state.is_serving().then_some(core),
             delivered,
             has_peer: true,
         }

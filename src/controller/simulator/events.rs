@@ -4,7 +4,7 @@ use serde_json::json;
 use strum::VariantArray;
 
 use super::consensus::Keys;
-use super::person::{Kind, Quorum, Values};
+use super::user::{Kind, Quorum, Values};
 use super::world::{Version, World};
 use crate::labels;
 
@@ -46,14 +46,14 @@ impl Layout {
             Self::Generated => World::new(&[], 4, 0, |values| values.quorum = Quorum::Generated),
             Self::Releases => World::new(&[1; 3], 0, 1, |_| {}),
             Self::Mixed => World::new(&[2], 2, 0, |_| {}),
-            Self::Organisation => World::new(&[], 2, 4, public(releases(2).and(Keys::outside(1)))),
+            Self::Organisation => World::new(&[], 2, 4, public(releases(2).union(Keys::outside(1)))),
             Self::Three => World::new(&[], 3, 0, |_| {}),
             Self::PublicReleases => World::new(&[1; 3], 0, 4, public(releases(3))),
             Self::Unlabelled => World::new(&[1; 4], 0, 0, |values| values.joins = false),
-            Self::WithoutClaim => World::new(&[1], 0, 0, |values| (values.joins, values.has_claim) = (false, false)),
+            Self::WithoutClaim => World::new(&[1], 0, 0, |values| (values.joins, values.has_pvc) = (false, false)),
         };
         assert!(world.is_done(), "{self:?} does not start\n{}", world.describe());
-        world.timing.patience = 33_000;
+        world.timing.sync_timeout = 33_000;
         world
     }
 }
@@ -117,16 +117,16 @@ impl Event {
     pub(super) fn applies_to(self, world: &World) -> bool {
         let (first, last) = (&world.releases[0], world.releases.last().unwrap());
         let runs = |values: &Values| values.exists && values.replicas > 0;
-        let is_labelled = first.kind == Kind::Labelled;
+        let is_labelled = first.kind == Kind::UserManaged;
         let last_is_sound = runs(last)
             && world
-                .places
+                .hosts
                 .get(&last.pod(0))
                 .is_some_and(|place| !place.broken && !place.no_machine && place.lags_since.is_none());
         match self {
             // Without the label, Kubernetes rolls a version out.
             Self::Upgrade(version) if version == first.version || !first.joins => false,
-            Self::Upgrade(Version::Watcher(_)) => last.kind == Kind::Labelled,
+            Self::Upgrade(Version::Watcher(_)) => last.kind == Kind::UserManaged,
             // A new seed in a generated set doubts the volume: the search for forks has that.
             Self::Upgrade(Version::OtherKey) => first.quorum != Quorum::Generated,
             Self::Upgrade(_) | Self::NewLeader => true,
@@ -138,7 +138,7 @@ impl Event {
             Self::RemoveLabel => is_labelled && first.joins,
             Self::AddLabel => is_labelled && !first.joins,
             Self::Evict | Self::LoseLastMachine | Self::LastHangs | Self::LastLags => last_is_sound,
-            Self::OutsiderStops => world.consensus.outside.among(Keys::outside(1)).count() > 0,
+            Self::OutsiderStops => world.consensus.outside.intersection(Keys::outside(1)).count() > 0,
             Self::EarlierRelease => {
                 world.processes.values().all(|process| !process.has_old_sidecar) && world.releases.iter().all(runs)
             }
@@ -148,7 +148,7 @@ impl Event {
 }
 
 impl World {
-    pub(super) fn happen(&mut self, event: Event) {
+    pub(super) fn apply_event(&mut self, event: Event) {
         let last = self.releases.len() - 1;
         match event {
             Event::Upgrade(version) => self.set_version(version),
@@ -159,18 +159,18 @@ impl World {
             Event::AddValidator => self.add(|_| {}),
             Event::Recreate => {
                 self.orphan(0);
-                self.upgrade(0, |values| (values.has_claim, values.joins) = (true, true));
+                self.upgrade(0, |values| (values.has_pvc, values.joins) = (true, true));
             }
             Event::RemoveLabel => self.upgrade_all(|values| values.joins = false),
             Event::AddLabel => self.upgrade_all(|values| values.joins = true),
             Event::Evict if self.evict(&self.pod(last)) => {}
-            Event::Evict => self.operator.races_with = Some(self.pod(last)),
+            Event::Evict => self.operator.racing_eviction = Some(self.pod(last)),
             Event::LoseLastMachine => {
-                self.place(last).no_machine = true;
+                self.host(last).no_machine = true;
                 self.delete(&self.pod(last));
             }
-            Event::LastHangs => self.place(last).broken = true,
-            Event::LastLags => self.place(last).lags_since = Some(self.now),
+            Event::LastHangs => self.host(last).broken = true,
+            Event::LastLags => self.host(last).lags_since = Some(self.now),
             Event::OutsiderStops => self.consensus.outside = self.consensus.outside.without(Keys::outside(1)),
             Event::NewLeader => self.lose_leader(15),
             Event::EarlierRelease => self.come_from_earlier_release(),
@@ -213,9 +213,9 @@ impl World {
         (
             self.consensus.outside,
             self.consensus.is_port_blocked,
-            self.operator.races_with,
+            self.operator.racing_eviction,
         ) = (outside, false, None);
-        for place in self.places.values_mut() {
+        for place in self.hosts.values_mut() {
             (place.broken, place.no_machine, place.lags_since) = (false, false, None);
         }
         self.upgrade_all(|values| {
@@ -228,5 +228,5 @@ impl World {
 }
 
 fn bring_back(values: &mut Values) {
-    (values.exists, values.replicas) = (true, values.replicas.max(1 + u8::from(values.has_several)));
+    (values.exists, values.replicas) = (true, values.replicas.max(1 + u8::from(values.has_distinct_seeds)));
 }

@@ -4,7 +4,7 @@ use serde_json::json;
 
 use super::consensus::Keys;
 use super::events::{Event, Layout};
-use super::person::Quorum;
+use super::user::Quorum;
 use super::world::Version::{self, *};
 use super::world::{World, time};
 use crate::controller::discovery::decide::make_plan;
@@ -27,7 +27,7 @@ impl World {
         let (node, hold) = hold.unwrap_or_else(|| panic!("{check} holds nothing\n{}", self.describe()));
         let said = self
             .operator
-            .said()
+            .notices()
             .into_iter()
             .find(|said| said.node == *node && said.message.contains(hold.wait.reason()));
         said.unwrap_or_else(|| panic!("no status says it\n{}", self.describe()))
@@ -70,7 +70,7 @@ fn stopping_or_deleting_the_broken_validator_releases_no_bad_version() {
             &[Event::EarlierRelease, Event::Delete],
         ] {
             let mut world = stalled.clone();
-            events.iter().for_each(|event| world.happen(*event));
+            events.iter().for_each(|event| world.apply_event(*event));
             assert!(world.held_by("failed change").contains("approve-restart="));
             assert_eq!(
                 (world.count(Crashing), world.voting()),
@@ -79,7 +79,7 @@ fn stopping_or_deleting_the_broken_validator_releases_no_bad_version() {
             );
             world.set_version(Good(1));
             world.held_by("failed change");
-            world.happen(Event::BringBack);
+            world.apply_event(Event::BringBack);
             world.assert_finishes();
         }
     }
@@ -90,9 +90,9 @@ fn a_program_that_asks_no_pod_also_knows_the_veto_of_a_second_need() {
     let mut world = World::new(&[], 5, 2, |_| {});
     world.set_version(Crashing);
     world.settle();
-    world.happen(Event::OutsiderStops);
+    world.apply_event(Event::OutsiderStops);
     world.run(20);
-    world.happen(Event::Delete);
+    world.apply_event(Event::Delete);
     world.held_by("failed change");
     assert_eq!(world.restarts(), 1, "the witnesses hold the restarts for peers");
     let unasked = make_plan(&world.api.observe(time(world.now)), &world.operator.options);
@@ -106,12 +106,12 @@ fn a_revert_ends_no_hold_and_one_approval_does() {
     let mut world = World::new(&[], 7, 0, |_| {});
     world.set_version(Mute);
     world.settle();
-    world.happen(Event::Delete);
+    world.apply_event(Event::Delete);
     world.set_version(Good(0));
     world.assert_finishes();
     world.set_version(Good(1));
     let message = world.held_by("failed change");
-    assert!(world.obey(&message));
+    assert!(world.run_command_in(&message));
     world.assert_finishes();
 }
 
@@ -120,12 +120,12 @@ fn a_removed_validator_votes_elsewhere_only_if_all_witnesses_hear_it() {
     let mut world = World::new(&[], 7, 0, |_| {});
     world.set_version(Mute);
     world.settle();
-    world.happen(Event::Delete);
+    world.apply_event(Event::Delete);
     world.set_version(Good(1));
     world.consensus.liar = Some(Keys::first_of_release(1));
     world.run(600);
     world.held_by("failed change");
-    world.consensus.outside = Keys::one(Keys::first_of_release(0));
+    world.consensus.outside = Keys::single(Keys::first_of_release(0));
     world.assert_finishes();
 }
 
@@ -134,12 +134,12 @@ fn an_approval_leaves_the_quorum_to_restart_anyway_which_counts_for_one_pod() {
     let mut world = Layout::Releases.world();
     world.set_version(Mute);
     world.settle();
-    world.happen(Event::Stop);
+    world.apply_event(Event::Stop);
     world.set_version(Good(1));
     for (check, upgraded) in [("failed change", 0), ("witnesses", 0), ("witnesses", 1)] {
         let message = world.held_by(check);
         assert_eq!(world.count(Good(1)), upgraded);
-        assert!(world.obey(&message));
+        assert!(world.run_command_in(&message));
     }
     world.assert_finishes();
 }
@@ -149,7 +149,7 @@ fn a_version_that_fails_after_its_slot_holds_the_others_and_their_drains() {
     let mut world = Layout::PublicReleases.world();
     world.set_version(FailsLate);
     world.held_by("failed change");
-    world.happen(Event::Stop);
+    world.apply_event(Event::Stop);
     world.held_by("failed change");
     assert_eq!(world.restarts(), 1);
     assert!(!world.evict(&world.pod(1)), "it would return with that version");
@@ -191,7 +191,7 @@ fn a_revert_passes_a_failed_change() {
 #[test]
 fn a_dead_validator_outside_holds_restarts_and_drains_until_it_is_back() {
     let mut world = Layout::Releases.world();
-    world.happen(Event::OutsiderStops);
+    world.apply_event(Event::OutsiderStops);
     world.run(20);
     assert!(!world.evict(&world.pod(0)));
     world.set_version(Good(1));
@@ -199,14 +199,14 @@ fn a_dead_validator_outside_holds_restarts_and_drains_until_it_is_back() {
     let unasked = make_plan(&world.api.observe(time(world.now)), &world.operator.options);
     assert!(
         unasked
-            .guests
+            .user_managed
             .statuses
             .values()
             .any(|(condition, _)| condition.message == message),
         "`peers` shows it"
     );
     let budgets = world.api.budgets.version;
-    world.happen(Event::NewLeader);
+    world.apply_event(Event::NewLeader);
     world.held_by("witnesses");
     assert_eq!((world.restarts(), world.api.budgets.version), (0, budgets));
     world.consensus.outside = Keys::outside(1);
@@ -217,9 +217,9 @@ fn a_dead_validator_outside_holds_restarts_and_drains_until_it_is_back() {
 #[test]
 fn a_witness_takes_no_veto_back_by_its_silence_and_the_guard_can_only_warn() {
     let mut world = World::new(&[], 3, 1, |_| {});
-    world.happen(Event::OutsiderStops);
+    world.apply_event(Event::OutsiderStops);
     world.run(20);
-    world.happen(Event::BlockSidecars);
+    world.apply_event(Event::BlockSidecars);
     world.set_version(Good(1));
     world.held_by("witnesses");
     world.operator.options.quorum_guard = QuorumGuard::Warn;
@@ -238,7 +238,7 @@ fn a_witness_takes_no_veto_back_by_its_silence_and_the_guard_can_only_warn() {
 fn a_slow_version_keeps_its_slot_and_a_revert_reaches_it_while_it_looks_healthy() {
     for mut world in [World::new(&[], 7, 0, |_| {}), Layout::Releases.world()] {
         world.set_version(Slow);
-        assert!(world.run_until(|world| !world.operator.plan.rollout.unheard.is_empty()));
+        assert!(world.run_until(|world| !world.operator.plan.rollout.missed_holders.is_empty()));
         world.set_version(Good(0));
         world.run(25);
         assert_eq!(world.count(Slow), 0, "{}", world.describe());
@@ -256,7 +256,7 @@ fn a_suspended_or_deleted_validator_is_excused_for_peers_and_not_for_a_version()
         &[Event::BlockSidecars, Event::Delete],
     ] {
         let mut world = four_nodes();
-        events.iter().for_each(|event| world.happen(*event));
+        events.iter().for_each(|event| world.apply_event(*event));
         world.assert_finishes();
         assert_eq!(world.restarts(), 3, "{events:?}");
         world.set_version(Good(1));
@@ -269,14 +269,14 @@ fn a_suspended_or_deleted_validator_is_excused_for_peers_and_not_for_a_version()
 #[test]
 fn a_fifth_joins_three_are_upgraded_and_a_dead_key_leaves_without_a_person() {
     let mut world = Layout::Generated.world();
-    world.happen(Event::AddValidator);
+    world.apply_event(Event::AddValidator);
     world.assert_finishes();
     assert_eq!(world.voting(), 5);
     let mut world = Layout::Three.world();
     world.set_version(Good(1));
     world.assert_finishes();
     let mut world = World::new(&[], 3, 1, |_| {});
-    world.happen(Event::OutsiderStops);
+    world.apply_event(Event::OutsiderStops);
     world.run(20);
     world.upgrade_all(|values| values.quorum = Quorum::Written((0..3).map(Keys::first_of_release).collect(), 67));
     world.assert_finishes();
@@ -286,12 +286,12 @@ fn a_fifth_joins_three_are_upgraded_and_a_dead_key_leaves_without_a_person() {
 #[test]
 fn no_restart_waits_for_the_key_of_a_replaced_seed_unless_the_sets_keep_it() {
     let mut world = Layout::Generated.world();
-    world.place(0).has_new_seed = true;
+    world.host(0).has_new_seed = true;
     world.set_version(Good(1));
     world.assert_finishes();
 
     let mut world = four_nodes();
-    world.place(0).has_new_seed = true;
+    world.host(0).has_new_seed = true;
     world.set_version(Good(1));
     world.held_by("witnesses");
     let keys = world.processes.values().map(|process| process.key).collect();
@@ -312,7 +312,7 @@ fn pods_that_stop_while_they_wait_get_a_version_that_another_has_proved() {
 fn a_slot_is_used_only_once_the_budget_allows_no_eviction() {
     for mut world in [four_nodes(), Layout::Releases.world()] {
         world.operator.faults.budgets_fail = true;
-        world.operator.races_with = Some(world.pod(2));
+        world.operator.racing_eviction = Some(world.pod(2));
         world.set_version(Good(1));
         world.run(40);
         assert_eq!((world.operator.slots.len(), world.restarts()), (1, 0));
@@ -345,11 +345,11 @@ fn labelled_pods_go_one_at_a_time_with_any_number_of_slots_and_wait_for_one_with
     world.operator.options.max_unavailable = 2;
     world.set_version(Good(1));
     world.assert_finishes();
-    assert_eq!((world.tally.most_down, world.tally.most_slots), (1, 1));
+    assert_eq!((world.tally.max_down, world.tally.max_slots), (1, 1));
 
     let mut world = Layout::Unlabelled.world();
-    world.happen(Event::LoseLastMachine);
-    world.happen(Event::AddLabel);
+    world.apply_event(Event::LoseLastMachine);
+    world.apply_event(Event::AddLabel);
     world.held_by("labelled pods");
     assert_eq!(world.restarts(), 0);
 }
@@ -362,7 +362,7 @@ fn a_person_confirms_each_pod_that_gets_the_label_together_with_another_change()
         world.upgrade_all(|values| (values.joins, values.version) = (true, version));
         world.settle();
         assert_eq!(
-            (world.count(version), world.operator.said()[0].reason),
+            (world.count(version), world.operator.notices()[0].reason),
             (1, "IdentityChanged"),
             "{}",
             world.describe()
@@ -370,8 +370,8 @@ fn a_person_confirms_each_pod_that_gets_the_label_together_with_another_change()
         let mut reverted = world.clone();
         reverted.upgrade_all(|values| (values.joins, values.version) = (false, Good(0)));
         reverted.assert_finishes();
-        let message = world.operator.said().remove(0).message;
-        assert!(world.obey(&message));
+        let message = world.operator.notices().remove(0).message;
+        assert!(world.run_command_in(&message));
         world.settle();
         assert_eq!(world.count(version), 2, "{}", world.describe());
     }
@@ -381,7 +381,7 @@ fn a_person_confirms_each_pod_that_gets_the_label_together_with_another_change()
 fn a_halted_group_gets_no_restart_for_a_new_member() {
     let mut world = four_nodes();
     world.consensus.hung = Some(Good(0));
-    world.happen(Event::AddValidator);
+    world.apply_event(Event::AddValidator);
     assert!(world.is_ever_held_by("another voter"));
 }
 
@@ -398,7 +398,7 @@ fn a_record_from_before_a_rollback_hides_no_failed_change() {
         &lease,
         &json!({ "metadata": { "annotations": { labels::ROLLOUT: record } } }),
     );
-    world.happen(Event::Delete);
+    world.apply_event(Event::Delete);
     world.held_by("failed change");
     assert_eq!(world.count(Mute), 0);
 }
@@ -461,7 +461,7 @@ fn a_pod_with_an_unconfirmed_key_stays_while_the_others_need_it() {
         (Event::StopLast, "witnesses"),
     ] {
         let mut world = labelled_with(Good(1));
-        world.happen(event);
+        world.apply_event(event);
         world.settle();
         world.set_version(Good(2));
         world.held_by(check);
@@ -477,7 +477,7 @@ fn a_stateful_set_that_is_made_again_confirms_no_key() {
     for events in [&[Event::Recreate][..], &[Event::Delete, Event::BringBack]] {
         let mut world = labelled_with(OtherKey);
         for event in events {
-            world.happen(*event);
+            world.apply_event(*event);
             world.settle();
         }
         world.held_by("failed change");
@@ -492,7 +492,7 @@ fn a_restart_for_peers_yields_to_the_revert_that_it_needs() {
     world.run_until(|world| world.restarts() > 0);
     for event in [Event::Upgrade(Mute), Event::Stop, Event::BringBack] {
         world.run(15);
-        world.happen(event);
+        world.apply_event(event);
     }
     world.settle();
     assert_eq!((world.count(Mute), world.voting()), (1, 0), "{}", world.describe());
@@ -503,8 +503,8 @@ fn a_restart_for_peers_yields_to_the_revert_that_it_needs() {
 #[test]
 fn a_stellar_node_stays_for_labelled_pods_that_may_vote_unseen() {
     let mut world = Layout::Mixed.world();
-    world.happen(Event::BlockSidecars);
-    world.happen(Event::LastHangs);
+    world.apply_event(Event::BlockSidecars);
+    world.apply_event(Event::LastHangs);
     world.settle();
     world.upgrade(1, |values| values.version = Good(1));
     world.held_by("quorum sets");

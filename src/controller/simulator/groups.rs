@@ -8,7 +8,7 @@ use serde_json::json;
 use super::api::Api;
 use super::consensus::Keys;
 use super::kubelet::{Crash, Program};
-use super::person::{Kind, Quorum, Values};
+use super::user::{Kind, Quorum, Values};
 use super::world::{Millis, Timing, Version, World};
 use crate::controller::model::options::{Options, QuorumGuard, RestartMode};
 use crate::controller::model::snapshot::Snapshot;
@@ -51,7 +51,7 @@ impl World {
         let timing = Timing {
             step: 500,
             boot: 4_000,
-            patience: 0,
+            sync_timeout: 0,
             kubelet_lag: 0,
             controller_lag: 0,
         };
@@ -66,7 +66,7 @@ impl World {
         let index = self.releases.len();
         self.releases.push(Values {
             quorum: Quorum::Written(Keys::outside(1), 100),
-            ..Values::new(Kind::Node, index)
+            ..Values::new(Kind::StellarNode, index)
         });
         self.upgrade(index, edit);
     }
@@ -91,7 +91,7 @@ impl World {
     /// The core container of a validator crashes for `span`, and runs for `runs` each time.
     pub(super) fn crash(&mut self, index: usize, span: Millis, runs: Millis) {
         let from = self.now;
-        self.place(index).crash = Some(Crash {
+        self.host(index).crash = Some(Crash {
             from,
             until: from.saturating_add(span),
             runs,
@@ -142,7 +142,7 @@ impl World {
     pub(super) fn run_with_clock(&mut self, cycles: i64, ahead: impl Fn(i64) -> Millis) {
         for cycle in 0..cycles {
             self.operator.skew = ahead(cycle);
-            self.pass(500);
+            self.advance(500);
             self.cycle(&self.api.clone());
         }
         self.operator.skew = 0;
@@ -150,7 +150,7 @@ impl World {
 
     /// Runs one cycle of an operator that sees the objects of the cycle before.
     pub(super) fn cycle_late(&mut self, seen: &mut Api, millis: Millis) {
-        self.pass(millis);
+        self.advance(millis);
         let late = std::mem::replace(seen, self.api.clone());
         self.cycle(&late);
     }
@@ -160,7 +160,7 @@ impl World {
     }
 
     pub(super) fn restarts_of_each(&self) -> Vec<usize> {
-        let places = self.releases.iter().map(|values| self.places.get(&values.pod(0)));
+        let places = self.releases.iter().map(|values| self.hosts.get(&values.pod(0)));
         places
             .map(|place| place.map_or(0, |place| place.restarts.len()))
             .collect()

@@ -5,9 +5,9 @@ use proptest::prelude::*;
 
 use super::api::Api;
 use super::groups::{minutes, options};
-use super::happenings::{Cast, Happening, SecondNetwork, happening};
 use super::operator::Faults;
 use super::plan_checks::{assert_converged, check_determinism};
+use super::random_events::{Population, RandomEvent, SecondNetwork, random_event};
 use super::world::{Millis, World, histories};
 use crate::controller::model::options::{Options, RestartMode};
 
@@ -16,7 +16,7 @@ const TROUBLED: usize = 8;
 
 #[derive(Clone, Debug)]
 struct Moment {
-    happening: Option<Happening>,
+    happening: Option<RandomEvent>,
     /// Cycles until the next moment.
     cycles: usize,
     fault: Faults,
@@ -72,7 +72,7 @@ fn ages(most: usize) -> impl Strategy<Value = Ages> {
 
 fn moment() -> impl Strategy<Value = Moment> {
     (
-        proptest::option::weighted(0.8, happening()),
+        proptest::option::weighted(0.8, random_event()),
         1..120usize,
         proptest::option::weighted(0.3, 0..5usize),
         proptest::option::weighted(0.2, 1..4u64),
@@ -98,7 +98,7 @@ fn moment() -> impl Strategy<Value = Moment> {
 #[derive(Clone, Debug)]
 struct Setting {
     first: usize,
-    cast: Cast,
+    cast: Population,
     late: Millis,
     reuse_addresses: bool,
     keeps_unready: bool,
@@ -119,9 +119,9 @@ fn setting() -> impl Strategy<Value = Setting> {
             1 => Just(SecondNetwork::OwnList),
         ],
     );
-    let cast = cast.prop_map(|(silent, foreign, two_namespaces, second_network)| Cast {
-        silent,
-        foreign,
+    let cast = cast.prop_map(|(silent, foreign, two_namespaces, second_network)| Population {
+        has_unreporting_pod: silent,
+        has_foreign_set: foreign,
         two_namespaces,
         second_network,
     });
@@ -175,12 +175,12 @@ impl Setting {
 }
 
 /// Runs one moment, cycle by cycle.
-fn live(world: &mut World, past: &mut Vec<Api>, moment: &Moment, cast: Cast) {
+fn live(world: &mut World, past: &mut Vec<Api>, moment: &Moment, cast: Population) {
     if let Some(happening) = &moment.happening {
-        world.undergo(happening, cast);
+        world.apply_random_event(happening, cast);
     }
     for cycle in 0..moment.cycles {
-        world.pass(500);
+        world.advance(500);
         past.push(world.api.clone());
         past.drain(..past.len().saturating_sub(TROUBLED));
         world.operator.faults = if cycle == 0 { moment.fault } else { Faults::default() };
@@ -197,14 +197,14 @@ fn live(world: &mut World, past: &mut Vec<Api>, moment: &Moment, cast: Cast) {
         }
         let limit = world.operator.options.max_unavailable as usize;
         assert!(
-            world.tally.most_down <= limit,
+            world.tally.max_down <= limit,
             "the operator had {} down at once",
-            world.tally.most_down
+            world.tally.max_down
         );
         assert!(
-            world.tally.most_slots <= limit,
+            world.tally.max_slots <= limit,
             "{} slots at once",
-            world.tally.most_slots
+            world.tally.max_slots
         );
     }
 }
@@ -232,8 +232,8 @@ proptest! {
         }
         // Wait longer than all waits, fuses, deadlines and grace periods.
         world.run(minutes(40));
-        while setting.heals && let Some(said) = world.operator.said().iter().find(|said| said.message.contains("approve-restart=")) {
-            prop_assert!(world.obey(&said.message) && world.now < 10_000_000, "{}", world.describe());
+        while setting.heals && let Some(said) = world.operator.notices().iter().find(|said| said.message.contains("approve-restart=")) {
+            prop_assert!(world.run_command_in(&said.message) && world.now < 10_000_000, "{}", world.describe());
             world.run(minutes(20));
         }
         // Without restarts for links, a pod that knows no peer's address cannot vote, and keeps its slot.
@@ -246,7 +246,7 @@ proptest! {
         let for_peers = world.api.sets.all.values().any(|set| set["metadata"]["annotations"][crate::labels::LAST_RESTART].is_string());
         prop_assert!(setting.restart != RestartMode::Never || !for_peers);
         // A validator that crashes forever is Ready now and then, so the operator may act at any time.
-        if world.places.values().all(|place| place.crash.is_none_or(|crash| crash.until <= world.now)) {
+        if world.hosts.values().all(|place| place.crash.is_none_or(|crash| crash.until <= world.now)) {
             let writes = world.lists.len();
             world.run(minutes(20));
             prop_assert_eq!((world.restarts_of_each(), world.lists.len()), (restarts, writes), "it never comes to rest");

@@ -7,8 +7,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::api::Object;
-use super::consensus::{Key, Keys, Trust, public_key};
-use super::world::{Millis, Place, Version, World, whole_second};
+use super::consensus::{Key, Keys, QuorumModel, public_key};
+use super::world::{Host, Millis, Version, World, whole_second};
 use crate::kubernetes::watched::{Pod, StatefulSet};
 use crate::labels;
 use crate::peers::{NodeId, PeerList, Report};
@@ -19,13 +19,13 @@ pub(super) const PROGRAM: &str = "program";
 pub(super) const CONFIG: &str = "config";
 
 /// The times from the creation of a pod until it has read its list, until stellar-core starts, and until that serves.
-const RENDERS: Millis = 400;
-const STARTS: Millis = 2_000;
-const SERVES: Millis = 2_500;
+const RENDER_DELAY: Millis = 400;
+const START_DELAY: Millis = 2_000;
+const SERVE_DELAY: Millis = 2_500;
 /// The delay before a crashed container starts again.
 const BACK_OFF: Millis = 5_000;
 /// The time until a slow stellar-core is so far behind that its sidecar says so.
-const NOTICES_LAG: Millis = 60_000;
+const LAG_DETECTION_DELAY: Millis = 60_000;
 
 /// What runs in the pods of one template.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -44,7 +44,7 @@ impl Program {
 
     pub(super) fn key(&self, ordinal: u8) -> Key {
         match self.version {
-            Version::OtherKey | Version::Watcher(1..) => Keys::other_than(self.seed + ordinal),
+            Version::OtherKey | Version::Watcher(1..) => Keys::replacement_for(self.seed + ordinal),
             _ => self.seed + ordinal,
         }
     }
@@ -69,17 +69,17 @@ pub(super) struct Process {
     pub(super) key: Key,
     /// The key with which its volume ran before.
     pub(super) earlier_key: Option<Key>,
-    pub(super) is_node: bool,
+    pub(super) is_stellar_node: bool,
     pub(super) has_sidecar: bool,
     /// Whether its sidecar is of a release that does not tell what it hears.
     pub(super) has_old_sidecar: bool,
-    pub(super) has_claim: bool,
+    pub(super) has_pvc: bool,
     pub(super) ip: String,
     pub(super) address: String,
-    pub(super) born: Millis,
-    pub(super) ends: Option<Millis>,
+    pub(super) created_at: Millis,
+    pub(super) ends_at: Option<Millis>,
     /// `None` until it has read its config.
-    pub(super) trust: Option<Arc<Trust>>,
+    pub(super) quorum_set: Option<Arc<QuorumModel>>,
     /// The termination message of `render-config`.
     pub(super) report: Option<String>,
     /// The addresses that its stellar-core dials.
@@ -88,7 +88,7 @@ pub(super) struct Process {
     started: Option<Millis>,
     pub(super) serves: bool,
     /// Whether it closes ledgers if it has a quorum.
-    pub(super) is_able: bool,
+    pub(super) is_healthy: bool,
     /// Whether its votes come too late for the others.
     is_late: bool,
     /// Whether it closes ledgers.
@@ -113,24 +113,24 @@ impl Process {
             ordinal,
             key: program.key(ordinal),
             earlier_key: None,
-            is_node: pod.label(labels::INSTANCE).is_some(),
+            is_stellar_node: pod.label(labels::INSTANCE).is_some(),
             has_sidecar: annotations[labels::ADDED].is_string()
                 || pod["spec"]["initContainers"][0]["name"] == labels::RENDER_CONTAINER,
             has_old_sidecar: false,
-            has_claim: set["spec"]["volumeClaimTemplates"][0].is_object(),
+            has_pvc: set["spec"]["volumeClaimTemplates"][0].is_object(),
             address: format!("{ip}:{}", program.port),
             ip,
-            born: now,
-            ends: None,
-            trust: annotations[CONFIG]
+            created_at: now,
+            ends_at: None,
+            quorum_set: annotations[CONFIG]
                 .as_str()
-                .map(|config| Trust::from_config(config, program.key(ordinal))),
+                .map(|config| QuorumModel::from_config(config, program.key(ordinal))),
             program,
             report: None,
             dials: BTreeSet::new(),
             started: None,
             serves: false,
-            is_able: false,
+            is_healthy: false,
             is_late: false,
             follows: false,
             in_sync_until: None,
@@ -141,21 +141,24 @@ impl Process {
 
     /// Whether the others can count on it.
     pub(super) fn can_vote(&self) -> bool {
-        self.is_able && self.ends.is_none() && !self.is_late && !matches!(self.program.version, Version::Watcher(_))
+        self.is_healthy
+            && self.ends_at.is_none()
+            && !self.is_late
+            && !matches!(self.program.version, Version::Watcher(_))
     }
 
     pub(super) fn votes(&self) -> bool {
         self.follows && self.can_vote()
     }
 
-    pub(super) fn says_in_sync(&self, now: Millis) -> bool {
+    pub(super) fn reports_in_sync(&self, now: Millis) -> bool {
         self.in_sync_until >= Some(now)
     }
 
     /// The start of the core container; `None` while it does not run.
-    fn last_start(&self, place: &Place, now: Millis) -> Option<Millis> {
-        let first = self.born + STARTS;
-        if now < first || self.program.version == Version::Crashing || self.trust.is_none() {
+    fn last_start(&self, place: &Host, now: Millis) -> Option<Millis> {
+        let first = self.created_at + START_DELAY;
+        if now < first || self.program.version == Version::Crashing || self.quorum_set.is_none() {
             return None;
         }
         let Some(crash) = place.crash.filter(|crash| crash.until > first && crash.from <= now) else {
@@ -168,8 +171,8 @@ impl Process {
     }
 
     fn is_ready(&self, now: Millis) -> bool {
-        match (self.has_sidecar, self.is_node) {
-            (true, true) => self.says_in_sync(now),
+        match (self.has_sidecar, self.is_stellar_node) {
+            (true, true) => self.reports_in_sync(now),
             // The probe of SDF's chart passes without a ledger.
             (true, false) => self.serves,
             // The operator must believe this probe.
@@ -180,15 +183,20 @@ impl Process {
     fn status(&self, is_ready: bool, now: Millis) -> Value {
         let running = |since: Option<Millis>| json!({ "running": since.map(|since| json!({ "startedAt": whole_second(since) })) });
         let ended = |name: &str, message: &str| {
-            let terminated =
-                json!({ "exitCode": 0, "finishedAt": whole_second(self.born + RENDERS), "message": message });
+            let terminated = json!({ "exitCode": 0, "finishedAt": whole_second(self.created_at + RENDER_DELAY), "message": message });
             json!({ "name": name, "state": { "terminated": terminated } })
         };
-        let core = if self.is_node { labels::CORE_CONTAINER } else { "core" };
+        let core = if self.is_stellar_node {
+            labels::CORE_CONTAINER
+        } else {
+            "core"
+        };
         let mut containers = vec![json!({ "name": core, "ready": self.serves, "state": running(self.started) })];
         let mut init = Vec::new();
-        if self.has_sidecar && !self.is_node && now >= self.born + STARTS {
-            containers.push(json!({ "name": labels::HEALTH_CONTAINER, "state": running(Some(self.born + STARTS)) }));
+        if self.has_sidecar && !self.is_stellar_node && now >= self.created_at + START_DELAY {
+            containers.push(
+                json!({ "name": labels::HEALTH_CONTAINER, "state": running(Some(self.created_at + START_DELAY)) }),
+            );
         } else if self.has_sidecar
             && let Some(report) = &self.report
         {
@@ -200,7 +208,7 @@ impl Process {
         }
         let ready = if is_ready { "True" } else { "False" };
         json!({
-            "phase": if now >= self.born + STARTS { "Running" } else { "Pending" }, "podIP": self.ip,
+            "phase": if now >= self.created_at + START_DELAY { "Running" } else { "Pending" }, "podIP": self.ip,
             "containerStatuses": containers, "initContainerStatuses": init,
             "conditions": [{ "type": "Ready", "status": ready, "lastTransitionTime": whole_second(self.readiness_changed) }],
         })
@@ -213,25 +221,25 @@ impl World {
         let due = self
             .processes
             .iter()
-            .filter(|(_, process)| process.trust.is_none() && now >= process.born + RENDERS);
+            .filter(|(_, process)| process.quorum_set.is_none() && now >= process.created_at + RENDER_DELAY);
         for name in due.map(|(name, _)| name.clone()).collect::<Vec<_>>() {
             self.render_config(&name);
         }
         for (name, process) in &mut self.processes {
-            let place = &self.places[name];
+            let place = &self.hosts[name];
             process.started = process.last_start(place, now);
-            let age = process.started.map_or(0, |started| now - started + STARTS);
+            let age = process.started.map_or(0, |started| now - started + START_DELAY);
             let works = match process.program.version {
                 Version::Mute | Version::Crashing | Version::Silent | Version::OtherNetwork => false,
-                Version::Slow => age < NOTICES_LAG,
+                Version::Slow => age < LAG_DETECTION_DELAY,
                 Version::FailsLate => age < 35_000,
                 Version::Good(_) | Version::OtherKey | Version::Watcher(_) => {
                     self.consensus.hung != Some(process.program.version)
                 }
             };
-            process.serves = age >= SERVES && process.ends.is_none() && now >= place.unready_until;
-            let is_behind = place.lags_since.is_some_and(|since| now - since >= NOTICES_LAG);
-            process.is_able = process.serves && age >= self.timing.boot && works && !place.broken && !is_behind;
+            process.serves = age >= SERVE_DELAY && process.ends_at.is_none() && now >= place.unready_until;
+            let is_behind = place.lags_since.is_some_and(|since| now - since >= LAG_DETECTION_DELAY);
+            process.is_healthy = process.serves && age >= self.timing.boot && works && !place.broken && !is_behind;
             process.is_late = process.program.version == Version::Slow || place.lags_since.is_some();
         }
     }
@@ -251,17 +259,17 @@ impl World {
             return;
         };
         let config = config["data"][labels::BASE_CONFIG_KEY].as_str().unwrap();
-        let list = self.mounted_list(process, process.born + RENDERS);
+        let list = self.mounted_list(process, process.created_at + RENDER_DELAY);
         let report = list
             .as_ref()
             .map_or_else(Report::of_nothing, |list| Report::of_list(list, &process.set));
         let process = self.processes.get_mut(name).unwrap();
-        process.trust = Some(Trust::from_config(config, process.key));
+        process.quorum_set = Some(QuorumModel::from_config(config, process.key));
         process.report = Some(report.to_message(public_key(process.key)));
         process
             .dials
             .extend(list.iter().flat_map(|list| list.addresses()).map(str::to_owned));
-        process.dials.extend(self.places[name].database.values().cloned());
+        process.dials.extend(self.hosts[name].database.values().cloned());
     }
 
     pub(super) fn report_pods(&mut self) {
@@ -269,10 +277,15 @@ impl World {
         for (name, process) in self
             .processes
             .iter_mut()
-            .filter(|(_, process)| process.ends.is_none() && now >= process.born + RENDERS)
+            .filter(|(_, process)| process.ends_at.is_none() && now >= process.created_at + RENDER_DELAY)
         {
             let is_ready = process.is_ready(now);
-            let shown = (now >= process.born + STARTS, process.started, process.serves, is_ready);
+            let shown = (
+                now >= process.created_at + START_DELAY,
+                process.started,
+                process.serves,
+                is_ready,
+            );
             if process.shown == Some(shown) {
                 continue;
             }

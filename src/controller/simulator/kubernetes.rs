@@ -59,7 +59,7 @@ impl World {
         let ended = self
             .processes
             .iter()
-            .filter(|(_, process)| process.ends.is_some_and(|end| end <= self.now));
+            .filter(|(_, process)| process.ends_at.is_some_and(|end| end <= self.now));
         for id in ended.map(|(id, _)| id.clone()).collect::<Vec<_>>() {
             let address = self.processes.remove(&id).unwrap().ip;
             self.controllers
@@ -103,7 +103,7 @@ impl World {
         for ordinal in 0..replicas(set) {
             let name = NodeId::new(&id.namespace, format!("{}-{ordinal}", id.name));
             match self.api.pods.get(&name) {
-                None if self.places.entry(name.clone()).or_default().no_machine => self.controllers.idle_at = None,
+                None if self.hosts.entry(name.clone()).or_default().no_machine => self.controllers.idle_at = None,
                 None => self.create_pod(
                     &name,
                     ordinal,
@@ -141,7 +141,7 @@ impl World {
                 self.delete(name);
             } else if !is_updated && rolls {
                 assert!(
-                    self.processes[name].is_node || pod.label(labels::JOINED).is_none(),
+                    self.processes[name].is_stellar_node || pod.label(labels::JOINED).is_none(),
                     "R3: Kubernetes replaces {name} without a slot"
                 );
                 self.delete(name);
@@ -196,15 +196,15 @@ impl World {
         };
         self.api.pods.create(name, pod, whole_second(self.now));
         let mut process = Process::new(&self.api.pods.all[name], set, ordinal, ip, self.now);
-        if self.places[name].has_new_seed {
-            (process.earlier_key, process.key) = (Some(process.key), Keys::other_than(process.key));
+        if self.hosts[name].has_new_seed {
+            (process.earlier_key, process.key) = (Some(process.key), Keys::replacement_for(process.key));
         }
         self.processes.insert(name.clone(), process);
     }
 
     pub(super) fn delete(&mut self, name: &NodeId) {
-        if let Some(process) = self.processes.get_mut(name).filter(|process| process.ends.is_none()) {
-            process.ends = Some(self.now + ENDS);
+        if let Some(process) = self.processes.get_mut(name).filter(|process| process.ends_at.is_none()) {
+            process.ends_at = Some(self.now + ENDS);
             self.api.pods.patch(
                 name,
                 &json!({ "metadata": { "deletionTimestamp": whole_second(self.now) } }),

@@ -4,8 +4,8 @@ use proptest::prelude::*;
 use proptest::sample::select;
 use serde_json::json;
 
-use super::person::{Kind, Values};
 use super::search::finish;
+use super::user::{Kind, Values};
 use super::world::Version::{self, *};
 use super::world::{PRIVATE, World, histories};
 use crate::kubernetes::join::record_name;
@@ -40,13 +40,13 @@ fn happen(world: &mut World, happening: Happening, choice: usize) {
         }
     };
     match happening {
-        Happening::Upgrade(version) => world.upgrade(set, upgrade(Kind::Labelled, version)),
-        Happening::UpgradeAll(version) => world.upgrade_all(upgrade(Kind::Labelled, version)),
-        Happening::UpgradeNodes => world.upgrade_all(upgrade(Kind::Node, Good(choice.try_into().unwrap()))),
+        Happening::Upgrade(version) => world.upgrade(set, upgrade(Kind::UserManaged, version)),
+        Happening::UpgradeAll(version) => world.upgrade_all(upgrade(Kind::UserManaged, version)),
+        Happening::UpgradeNodes => world.upgrade_all(upgrade(Kind::StellarNode, Good(choice.try_into().unwrap()))),
         Happening::Leave => world.upgrade_all(|values| values.joins = false),
         Happening::Join => world.upgrade_all(|values| values.joins = true),
         Happening::Grow => world.upgrade(set, |values| {
-            values.replicas += u8::from(values.has_several && values.replicas < 5);
+            values.replicas += u8::from(values.has_distinct_seeds && values.replicas < 5);
         }),
         Happening::Restart => {
             world.annotate(set, &record_name(labels::REPLACE, pod.ordinal.into()), &json!(pod.uid));

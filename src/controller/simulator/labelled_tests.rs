@@ -3,7 +3,7 @@
 use serde_json::json;
 
 use super::consensus::Keys;
-use super::person::{Quorum, Values};
+use super::user::{Quorum, Values};
 use super::world::Version::*;
 use super::world::{PRIVATE, World};
 use crate::controller::model::options::RestartMode;
@@ -23,7 +23,7 @@ impl World {
     /// The message of the first status with this reason.
     #[track_caller]
     fn with_reason(&self, reason: &str) -> String {
-        let found = self.operator.said().into_iter().find(|said| said.reason == reason);
+        let found = self.operator.notices().into_iter().find(|said| said.reason == reason);
         found.unwrap_or_else(|| panic!("{reason}: {}", self.describe())).message
     }
 }
@@ -115,7 +115,9 @@ fn scaling_and_a_new_name_are_no_restart_of_the_others() {
         (3, "s0-0 s0-1 s0-2 s1 s2 s3"),
         (1, "s0-0 s1 s2 s3"),
     ] {
-        world.upgrade(0, |values| (values.has_several, values.replicas) = (true, replicas));
+        world.upgrade(0, |values| {
+            (values.has_distinct_seeds, values.replicas) = (true, replicas)
+        });
         world.ends_with(1);
         let members = world.lists.last().unwrap().2.members.iter();
         assert_eq!(
@@ -140,13 +142,13 @@ fn each_wait_for_a_person_ends_by_the_command_that_it_names() {
     ] {
         // The quorum sets keep the old keys, and seven can spare two.
         let mut world = World::new(&[if version == OtherKey { 7 } else { 4 }], 0, 0, |values| {
-            values.has_claim = has_claim;
+            values.has_pvc = has_claim;
         });
         world.operator.options.restart = restart;
         world.set_version(version);
         world.run(100);
         let before = world.restarts();
-        assert!(world.obey(&world.with_reason(reason)));
+        assert!(world.run_command_in(&world.with_reason(reason)));
         world.run(200);
         assert_eq!([before, world.restarts()], deletions, "{reason}");
     }
@@ -167,7 +169,7 @@ fn a_pause_holds_a_change_and_a_request_restarts_each_pod_once() {
 #[test]
 fn a_public_network_keeps_the_spacing_and_watchers_go_one_at_a_time() {
     let gaps = |world: &World| {
-        let mut times: Vec<i64> = world.places.values().flat_map(|place| place.restarts.clone()).collect();
+        let mut times: Vec<i64> = world.hosts.values().flat_map(|place| place.restarts.clone()).collect();
         times.sort_unstable();
         times.windows(2).map(|two| (two[1] - two[0]) / 1000).min().unwrap()
     };
@@ -208,7 +210,7 @@ fn a_drain_waits_for_a_vote_also_without_the_operator() {
             !world.evict(&names[3]) && world.evict(&names[0]),
             "only the one that does not vote may go"
         );
-        let (last, _) = world.operator.plan.guests.statuses.values().last().unwrap();
+        let (last, _) = world.operator.plan.user_managed.statuses.values().last().unwrap();
         assert!(last.message.contains("kubectl delete pod"));
     }
 }
@@ -242,14 +244,14 @@ fn a_pod_of_another_owner_is_never_deleted() {
 
 #[test]
 fn a_claim_that_comes_with_the_template_does_not_hold_the_ledger_of_the_running_pod() {
-    let mut world = World::new(&[4], 0, 0, |values| values.has_claim = false);
-    world.upgrade_all(|values| (values.has_claim, values.version) = (true, Good(1)));
+    let mut world = World::new(&[4], 0, 0, |values| values.has_pvc = false);
+    world.upgrade_all(|values| (values.has_pvc, values.version) = (true, Good(1)));
     world.annotate(0, labels::LEDGER_VOLUME, &json!("ledger"));
     world.run(60);
     assert_eq!(world.restarts(), 0);
     let message = world.with_reason("WaitsForPerson");
     assert!(!world.evict(&world.pod(0)), "a drain would lose the ledger too");
-    assert!(world.obey(&message));
+    assert!(world.run_command_in(&message));
     world.assert_finishes();
     assert!(world.evict(&world.pod(0)));
 }

@@ -13,7 +13,7 @@ fn a_fresh_network_restarts_each_validator_once() {
     let (restarts, writes) = (world.restarts(), world.lists.len());
     world.run(minutes(60));
     assert_eq!((world.restarts(), world.lists.len()), (restarts, writes));
-    assert_eq!(world.tally.most_down, 1);
+    assert_eq!(world.tally.max_down, 1);
 }
 
 #[test]
@@ -25,7 +25,7 @@ fn a_new_member_restarts_the_others_one_by_one_and_not_itself() {
     assert_converged(&world);
     let after = world.restarts_of_each();
     assert_eq!(after, [before[0] + 1, before[1] + 1, before[2] + 1, 0]);
-    assert_eq!(world.tally.most_down, 1);
+    assert_eq!(world.tally.max_down, 1);
 }
 
 #[test]
@@ -68,7 +68,7 @@ fn new_members_that_join_one_by_one_cost_one_restart_each() {
     let before = world.restarts_of_each();
     world.join(|_| {});
     world.join(|_| {});
-    world.place(4).unready_until = world.now + 90_000;
+    world.host(4).unready_until = world.now + 90_000;
     world.run(minutes(12));
     assert_converged(&world);
     let after = world.restarts_of_each();
@@ -108,7 +108,7 @@ fn a_group_of_two_namespaces_splits_when_one_withdraws_its_request() {
         assert_eq!(list.members.len(), 3);
     }
     assert_eq!(world.restarts() - before, 6, "each restarted once");
-    assert_eq!((world.tally.most_down, world.tally.most_slots), (1, 1));
+    assert_eq!((world.tally.max_down, world.tally.max_slots), (1, 1));
 }
 
 #[test]
@@ -117,7 +117,7 @@ fn an_unscheduled_member_stays_a_member_after_its_stateful_set_was_deleted() {
     for minutes_without in [1, 20] {
         let mut world = at_rest.clone();
         let before = world.restarts();
-        world.place(3).no_machine = true;
+        world.host(3).no_machine = true;
         world.kill_pod(3);
         world.run(minutes(minutes_without));
         world.delete_set(3);
@@ -127,7 +127,7 @@ fn an_unscheduled_member_stays_a_member_after_its_stateful_set_was_deleted() {
             (3, before),
             "{minutes_without} minutes without a machine"
         );
-        world.place(3).no_machine = false;
+        world.host(3).no_machine = false;
         world.run(minutes(30));
         assert_eq!(world.restarts(), before, "{minutes_without} minutes without a machine");
         assert_converged(&world);

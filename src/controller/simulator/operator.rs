@@ -10,30 +10,30 @@ use serde_json::{Value, json};
 
 use super::api::Api;
 use super::consensus::Keys;
+use super::disabled_checks::OWN_VOLUMES;
 use super::kubelet::Program;
 use super::plan_checks;
-use super::taken_out::OWN_VOLUMES;
 use super::world::{Millis, World, time, whole_second};
 use crate::admission::join::tests::with;
 use crate::controller::discovery::apply;
 use crate::controller::discovery::decide::{ListWrite, Plan, make_plan};
 use crate::controller::discovery::order::{self, Write};
-use crate::controller::guests::{Change, GuestWrite};
 use crate::controller::model::conditions::ConditionType;
-use crate::controller::model::guest::LedgerFate;
-use crate::controller::model::hearing::{Hearing, Hearings};
 use crate::controller::model::options::Options;
+use crate::controller::model::quorum_report::{QuorumReports, TrackedQuorumReport};
 use crate::controller::model::snapshot::{ListId, Slot, Validator};
-use crate::controller::model::starts::{Live, Pace};
+use crate::controller::model::starts::{LedgerProgress, LiveLedgers};
+use crate::controller::model::user_managed::LedgerRetention;
 use crate::controller::observe::observed::Observed;
 use crate::controller::organisation::window;
 use crate::controller::peering::budgets::BudgetStep;
-use crate::controller::rollout::gate::taken_out::is_taken_out;
+use crate::controller::rollout::gate::disabled_checks::is_disabled;
 use crate::controller::rollout::plan::Step;
 use crate::controller::rollout::progress::deadline;
 use crate::controller::rollout::wait::Wait;
+use crate::controller::user_managed::{Change, UserManagedWrite};
 use crate::labels;
-use crate::ledger::introduction::State;
+use crate::ledger::identity_report::State;
 use crate::ledger::to_text;
 use crate::peers::{NodeId, PeerList};
 use crate::util::shared::Shared;
@@ -50,7 +50,7 @@ pub(super) struct Faults {
 
 /// A condition that is not fine.
 #[derive(Clone, Debug)]
-pub(super) struct Said {
+pub(super) struct Notice {
     pub(super) node: NodeId,
     pub(super) reason: &'static str,
     pub(super) message: String,
@@ -68,7 +68,7 @@ pub(super) struct Operator {
     /// Until then no leader runs.
     pub(super) away_until: Millis,
     /// A drain asks for this pod between the last read and the write of the next stop.
-    pub(super) races_with: Option<NodeId>,
+    pub(super) racing_eviction: Option<NodeId>,
     pub(super) writes: u64,
     pub(super) plan: Arc<Plan>,
     pub(super) slots: Vec<Slot>,
@@ -76,7 +76,7 @@ pub(super) struct Operator {
     pub(super) waits_for_time: bool,
     /// A new leader has no answers in its first cycle.
     is_new: bool,
-    hearings: Shared<Hearings>,
+    quorum_reports: Shared<QuorumReports>,
     /// The last answer of each pod in `hearings`.
     missed: BTreeMap<String, Option<Keys>>,
     seen: Option<Triggers>,
@@ -90,13 +90,13 @@ impl Operator {
             faults: Faults::default(),
             skew: 0,
             away_until: 0,
-            races_with: None,
+            racing_eviction: None,
             writes: 0,
             plan: Arc::default(),
             slots: Vec::new(),
             waits_for_time: false,
             is_new: true,
-            hearings: Shared::default(),
+            quorum_reports: Shared::default(),
             missed: BTreeMap::new(),
             seen: None,
             wake: Timestamp::MIN,
@@ -113,16 +113,16 @@ impl Operator {
     }
 
     /// What the statuses say of restarts and faults.
-    pub(super) fn said(&self) -> Vec<Said> {
+    pub(super) fn notices(&self) -> Vec<Notice> {
         let mut all = Vec::new();
         for (node, (condition, _)) in self
             .plan
-            .guests
+            .user_managed
             .statuses
             .iter()
             .filter(|(_, (condition, _))| condition.status() != "True")
         {
-            all.push(Said {
+            all.push(Notice {
                 node: node.clone(),
                 reason: condition.reason,
                 message: condition.message.clone(),
@@ -133,7 +133,7 @@ impl Operator {
                 ConditionType::UpdatePending | ConditionType::RolloutStalled => one.status,
                 _ => one.reason.as_str() == "RestartPending",
             });
-            all.extend(pending.map(|one| Said {
+            all.extend(pending.map(|one| Notice {
                 node: node.clone(),
                 reason: one.reason.as_str(),
                 message: one.message.to_string(),
@@ -143,7 +143,7 @@ impl Operator {
     }
 
     pub(super) fn is_idle(&self) -> bool {
-        self.slots.is_empty() && self.said().is_empty()
+        self.slots.is_empty() && self.notices().is_empty()
     }
 }
 
@@ -156,7 +156,7 @@ impl World {
     pub(super) fn lose_leader(&mut self, seconds: i64) {
         let operator = &mut self.operator;
         (operator.away_until, operator.is_new, operator.seen) = (self.now + 1000 * seconds, true, None);
-        (operator.hearings, operator.missed) = Default::default();
+        (operator.quorum_reports, operator.missed) = Default::default();
     }
 
     /// Decides after each change, at the times that the last plan asked for, and ever more rarely in between.
@@ -167,7 +167,7 @@ impl World {
         let answers = self
             .processes
             .values()
-            .map(|process| (self.state(process), self.missed_by(process)))
+            .map(|process| (self.sidecar_state(process), self.missed_by(process)))
             .collect();
         let awaits_window = self
             .operator
@@ -179,7 +179,7 @@ impl World {
         let triggers = Some((
             self.api.version(),
             answers,
-            awaits_window.then(|| self.ledger() / window::OPEN),
+            awaits_window.then(|| self.ledger() / window::OPEN_LEDGERS),
         ));
         if self.operator.seen != triggers {
             (self.operator.seen, self.changed) = (triggers, self.now);
@@ -194,39 +194,45 @@ impl World {
         let mut observed = caches.observe(time(self.now + self.operator.skew));
         observed.snapshot.paused_namespaces.clone_from(&self.paused_namespaces);
         observed.spacing.ledgers = 10;
-        if is_taken_out(OWN_VOLUMES) {
+        if is_disabled(OWN_VOLUMES) {
             let guests = observed
                 .roster
                 .unlisted
                 .iter_mut()
-                .filter_map(|record| record.details.guest.as_mut());
+                .filter_map(|record| record.details.user_managed.as_mut());
             guests
-                .filter(|guest| guest.is_bare)
-                .for_each(|guest| guest.ledger = LedgerFate::Kept);
+                .filter(|guest| guest.lacks_sidecar)
+                .for_each(|guest| guest.ledger_retention = LedgerRetention::Kept);
         }
-        observed.hearings = Some(self.operator.hearings.clone());
+        observed.quorum_reports = Some(self.operator.quorum_reports.clone());
         if self.operator.is_new {
             return observed;
         }
-        let (mut live, mut maintenance, mut introductions) = (Live::default(), BTreeMap::new(), BTreeMap::new());
+        let (mut live, mut maintenance, mut introductions) = (LiveLedgers::default(), BTreeMap::new(), BTreeMap::new());
         for process in self.processes.values().filter(|process| process.has_sidecar) {
             let uid = || process.uid.clone();
-            if !process.is_node {
-                introductions.insert(uid(), self.introduction(process));
+            if !process.is_stellar_node {
+                introductions.insert(uid(), self.identity_report(process));
             } else if process.serves {
-                live.paces
-                    .insert(uid(), if process.follows { Pace::Rising } else { Pace::Still });
-                maintenance.insert(uid(), self.maintenance(process));
+                live.progress.insert(
+                    uid(),
+                    if process.follows {
+                        LedgerProgress::Advancing
+                    } else {
+                        LedgerProgress::Stalled
+                    },
+                );
+                maintenance.insert(uid(), self.maintenance_report(process));
             }
         }
-        observed.hear(&live, &maintenance, &introductions);
+        observed.record_responses(&live, &maintenance, &introductions);
         observed
     }
 
     /// Asks the pods that the last plan named which votes they hear.
     fn ask_witnesses(&mut self) {
         let plan = Arc::clone(&self.operator.plan);
-        let is_asked = |uid: &String| plan.rollout.asked.values().flatten().any(|pod| pod.uid == *uid);
+        let is_asked = |uid: &String| plan.rollout.poll_targets.values().flatten().any(|pod| pod.uid == *uid);
         let asked = || self.processes.values().filter(|process| is_asked(&process.uid));
         let missed: BTreeMap<_, _> = asked()
             .map(|process| (process.uid.clone(), self.missed_by(process)))
@@ -235,14 +241,18 @@ impl World {
             return;
         }
         let hearings = asked().map(|process| {
-            let before = self.operator.hearings.get(&process.uid).and_then(Option::as_ref);
+            let before = self.operator.quorum_reports.get(&process.uid).and_then(Option::as_ref);
             (
                 process.uid.clone(),
-                Hearing::after(before, self.hearing(process), time(self.now + self.operator.skew)),
+                TrackedQuorumReport::after_poll(
+                    before,
+                    self.quorum_report(process),
+                    time(self.now + self.operator.skew),
+                ),
             )
         });
-        let hearings: Hearings = hearings.collect();
-        (self.operator.hearings, self.operator.missed) = (hearings.into(), missed);
+        let hearings: QuorumReports = hearings.collect();
+        (self.operator.quorum_reports, self.operator.missed) = (hearings.into(), missed);
     }
 
     /// One cycle of a leader whose caches hold this.
@@ -268,7 +278,7 @@ impl World {
         let (operator, now) = (&mut self.operator, observed.snapshot.now);
         let has_questions = plan
             .rollout
-            .asked
+            .poll_targets
             .values()
             .flatten()
             .any(|pod| !operator.missed.contains_key(&pod.uid));
@@ -314,7 +324,7 @@ impl World {
                 max_unavailable,
                 seen,
             }) => {
-                let (mut budget, id) = (plan.budget(snapshot, id, *max_unavailable), id_of(id));
+                let (mut budget, id) = (plan.build_budget(snapshot, id, *max_unavailable), id_of(id));
                 if seen.is_none() {
                     self.api.budgets.create(&id, budget, now);
                 } else if self
@@ -330,7 +340,7 @@ impl World {
                     NodeId::new("operator", labels::slots_lease_name(network)),
                     snapshot.slots.get(network),
                 );
-                let lease = apply::lease(network, seen, planned, plan.rollout.records.get(network)).unwrap();
+                let lease = apply::lease_body(network, seen, planned, plan.rollout.records.get(network)).unwrap();
                 _ = match seen {
                     Some(_) => self.api.leases.patch(&id, &lease),
                     None => self.api.leases.create(&id, lease, now),
@@ -370,12 +380,12 @@ impl World {
 
     fn write_guest(
         &mut self,
-        GuestWrite {
+        UserManagedWrite {
             node,
             change,
             object,
             patch,
-        }: &GuestWrite,
+        }: &UserManagedWrite,
     ) {
         let id = NodeId::new(&node.namespace, object);
         match change {
@@ -463,12 +473,12 @@ impl World {
         let Some(stored) = self.api.sets.get(&set) else { return };
         let is_conflict = !slot.deletes_pod() && stored["metadata"]["resourceVersion"] != *version;
         if is_conflict
-            || self.places.get(&pod).is_some_and(|place| place.refused)
+            || self.hosts.get(&pod).is_some_and(|place| place.refused)
             || !self.decides_again(step, slot, caches)
         {
             return;
         }
-        if let Some(other) = self.operator.races_with.take_if(|other| *other != pod) {
+        if let Some(other) = self.operator.racing_eviction.take_if(|other| *other != pod) {
             self.evict(&other);
         }
         match step {
@@ -497,14 +507,14 @@ impl World {
             pods: self.api.pods.clone(),
             ..caches.clone()
         });
-        let are_current = seen.guests().all(|(validator, _, guest)| {
+        let are_current = seen.user_managed_nodes().all(|(validator, _, guest)| {
             let pod = validator.pod.as_ref();
-            let Some(standing) = guest.standing_of(pod) else {
+            let Some(standing) = guest.recorded_status_for(pod) else {
                 return true;
             };
             let process = &self.processes[&NodeId::new(&validator.id.namespace, &pod.unwrap().name)];
-            (validator.uid != slot.uid && !guest.presence(pod).is_up())
-                || standing.agrees_with(&self.introduction(process))
+            (validator.uid != slot.uid && !guest.availability(pod).is_up())
+                || standing.agrees_with(&self.identity_report(process))
         });
         are_current
             && make_plan(&seen, &self.operator.options)
@@ -515,7 +525,7 @@ impl World {
 }
 
 fn holder<'a>(observed: &'a Observed, slot: &Slot) -> &'a Validator {
-    match observed.guest(&slot.uid) {
+    match observed.find_user_managed(&slot.uid) {
         Some((validator, _)) => validator,
         None => observed
             .snapshot

@@ -28,7 +28,7 @@ fn losing_all_six_pods_costs_at_most_three_restarts_with_slow_kubelets() {
         assert!((1..=3).contains(&cost), "read {late} ms late: {cost} restarts");
         assert_eq!(world.voting(), 6, "read {late} ms late");
         assert_converged(&world);
-        assert_eq!(world.tally.most_down, 1);
+        assert_eq!(world.tally.max_down, 1);
     }
 }
 
@@ -76,7 +76,7 @@ fn only_the_unconnected_member_restarts_and_no_voting_one() {
     let mut world = network_of(6, RestartMode::Unlinked);
     let before = world.restarts_of_each();
     // The validator reads an old list and has an empty peer database; the others know only its old address.
-    world.place(5).database.clear();
+    world.host(5).database.clear();
     world.timing.kubelet_lag = 60 * 60_000;
     world.kill_pod(5);
     world.run(20);
@@ -105,7 +105,7 @@ fn a_fresh_network_in_unlinked_mode_votes_after_one_restart() {
 #[test]
 fn a_validator_that_waits_for_a_person_does_not_block_linking_the_others() {
     let mut world = network_of(6, RestartMode::Changed);
-    let before = world.place(0).restarts.len();
+    let before = world.host(0).restarts.len();
     world.patch_set(
         0,
         &serde_json::json!({ "spec": { "updateStrategy": { "type": "OnDelete" } } }),
@@ -113,8 +113,8 @@ fn a_validator_that_waits_for_a_person_does_not_block_linking_the_others() {
     world.cut_the_power();
     world.run(minutes(30));
     assert_converged(&world);
-    assert_eq!(world.place(0).restarts.len(), before);
-    assert_eq!(world.tally.most_down, 1);
+    assert_eq!(world.host(0).restarts.len(), before);
+    assert_eq!(world.tally.max_down, 1);
 }
 
 #[test]
@@ -148,12 +148,12 @@ fn a_crashing_container_does_not_block_linking_the_others() {
             assert!(world.restarts() - before <= 3, "{} restarts", world.restarts() - before);
             if runs == 300 {
                 assert_eq!(
-                    (world.operator.slots.len(), world.tally.most_slots),
+                    (world.operator.slots.len(), world.tally.max_slots),
                     (0, 1),
                     "the crashing validator holds no slot"
                 );
             }
-            world.place(crashing).crash = None;
+            world.host(crashing).crash = None;
             world.run(minutes(20));
             assert_converged(&world);
         }
@@ -175,7 +175,7 @@ fn a_slot_in_use_does_not_block_linking() {
             world.run(minutes(40));
             assert_eq!(world.voting(), 6, "cut after {seconds} s, lists read {late} ms late");
             assert_converged(&world);
-            assert_eq!(world.tally.most_slots, 1);
+            assert_eq!(world.tally.max_slots, 1);
         }
     }
 }
@@ -188,14 +188,14 @@ fn a_slot_that_never_ends_does_not_block_linking() {
         let mut world = at_rest.clone();
         world.upgrade(0, |values| values.version = Mute);
         if !comes_up {
-            world.place(0).unready_until = i64::MAX;
+            world.host(0).unready_until = i64::MAX;
         }
         world.run(minutes(60));
         assert_eq!((world.voting(), world.operator.slots.len()), (5, 1));
         world.cut_the_power();
         world.run(minutes(40));
         assert_eq!(world.voting(), 5, "comes up: {comes_up}");
-        world.place(0).unready_until = 0;
+        world.host(0).unready_until = 0;
         world.upgrade(0, |values| values.version = Good(0));
         world.run(minutes(40));
         assert_eq!(world.voting(), 6, "comes up: {comes_up}");

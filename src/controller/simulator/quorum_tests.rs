@@ -7,8 +7,8 @@ use proptest::prelude::*;
 use super::consensus::Keys;
 use super::groups::minutes;
 use super::kubelet::Process;
-use super::person::Quorum;
 use super::plan_checks::assert_converged;
+use super::user::Quorum;
 use super::world::Version::Good;
 use super::world::{Millis, World, histories};
 use crate::controller::model::options::Options;
@@ -51,18 +51,18 @@ impl World {
 #[test]
 fn a_validator_in_no_quorum_set_delays_nobody() {
     let mut world = network(5, 4, 67);
-    world.place(4).broken = true;
+    world.host(4).broken = true;
     world.run(minutes(1));
     world.set_version(Good(1));
     assert_eq!(world.fewest_voting(minutes(6)), 3);
     assert_eq!((world.versions(), world.voting()), (vec![Good(1); 5], 4));
-    assert_eq!(world.tally.most_down, 1);
+    assert_eq!(world.tally.max_down, 1);
 }
 
 #[test]
 fn four_with_one_broken_wait_for_it_and_seven_do_not() {
     let mut four = network(4, 4, 67);
-    four.place(3).broken = true;
+    four.host(3).broken = true;
     four.run(minutes(1));
     four.set_version(Good(1));
     assert_eq!(four.fewest_voting(minutes(20)), 3);
@@ -72,16 +72,16 @@ fn four_with_one_broken_wait_for_it_and_seven_do_not() {
     assert_eq!(waiting.len(), 3);
     let says = |wait: &&String| wait.starts_with(waits) && wait.contains(" needs 3 of its 4; ");
     assert!(waiting.iter().all(says), "{waiting:?}");
-    four.place(3).broken = false;
+    four.host(3).broken = false;
     four.run(minutes(10));
     assert_converged(&four);
 
     let mut seven = network(7, 7, 67);
-    seven.place(6).broken = true;
+    seven.host(6).broken = true;
     seven.run(minutes(1));
     seven.set_version(Good(1));
     assert_eq!(seven.fewest_voting(minutes(10)), 5);
-    assert_eq!((seven.versions(), seven.tally.most_down), (vec![Good(1); 7], 1));
+    assert_eq!((seven.versions(), seven.tally.max_down), (vec![Good(1); 7], 1));
 }
 
 #[test]
@@ -124,7 +124,7 @@ fn a_deleted_validator_does_not_count_as_voting() {
     let mut world = network(7, 7, 67);
     world.upgrade(6, |values| values.exists = false);
     world.run(minutes(12));
-    world.place(5).broken = true;
+    world.host(5).broken = true;
     world.run(minutes(1));
     world.set_version(Good(1));
     world.run(minutes(20));
@@ -173,8 +173,8 @@ proptest! {
         let mut version = 1;
         for (event, seconds) in &events {
             match event {
-                Event::Break(index) => world.place(index % count).broken = true,
-                Event::Repair(index) => world.place(index % count).broken = false,
+                Event::Break(index) => world.host(index % count).broken = true,
+                Event::Repair(index) => world.host(index % count).broken = false,
                 Event::Suspend(index) => world.suspend(index % count),
                 Event::Resume(index) => world.upgrade(index % count, |values| values.replicas = 1),
                 Event::LosePod(index) => world.kill_pod(index % count),
@@ -196,6 +196,6 @@ proptest! {
         world.repair(Keys::default());
         world.run(minutes(60));
         assert_converged(&world);
-        prop_assert!(world.tally.most_down <= 1);
+        prop_assert!(world.tally.max_down <= 1);
     }
 }

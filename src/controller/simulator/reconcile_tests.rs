@@ -8,9 +8,9 @@ use super::consensus::Keys;
 use super::groups::options;
 use super::kubelet::Process;
 use super::kubernetes::replicas;
-use super::person::Quorum;
-use super::person::{Kind, Values};
 use super::reconciler::Fault;
+use super::user::Quorum;
+use super::user::{Kind, Values};
 use super::world::Version::Good;
 use super::world::{World, histories};
 use crate::controller::model::options::RestartMode;
@@ -61,7 +61,7 @@ impl Cluster {
                 seed,
                 exists: false,
                 quorum,
-                ..Values::new(Kind::Node, index)
+                ..Values::new(Kind::StellarNode, index)
             });
         }
         Self {
@@ -116,7 +116,7 @@ impl Cluster {
 
     /// Lets Kubernetes act. Two pods never run with one seed, except those of a StatefulSet that a user scaled up (rule R11).
     fn kubernetes(&mut self) {
-        self.world.pass(3_000);
+        self.world.advance(3_000);
         for one in self.world.processes.values() {
             let mut others = self.world.processes.values().filter(|other| other.set != one.set);
             assert!(

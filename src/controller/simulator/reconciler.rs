@@ -16,7 +16,7 @@ use crate::controller::model::options::PodSecurity;
 use crate::controller::node::decide::{Built, Settings, decide};
 use crate::controller::node::stored::{Orphan, Stored};
 use crate::controller::node::write::{Change, Write};
-use crate::controller::observe::cached_node::{CachedNode, bases};
+use crate::controller::observe::cached_node::{CachedNode, base_nodes};
 use crate::controller::resources::{self, BuildSettings};
 use crate::crd::StellarNode;
 use crate::labels;
@@ -62,7 +62,7 @@ fn built(node: &Object<CachedNode>) -> Rc<Built> {
             cluster_domain: "cluster.local".to_owned(),
             pod_security: PodSecurity::default(),
         };
-        match Built::new(node.cached().whole().unwrap(), &settings) {
+        match Built::new(node.cached().as_node().unwrap(), &settings) {
             Built::Invalid(error) => panic!("{error:?}"),
             built => Rc::new(built),
         }
@@ -156,7 +156,7 @@ impl World {
         }
         let kinds = exclusivity::taken_into_use(!node.spec.suspended, stored.stateful_set.as_ref());
         if !kinds.is_empty() {
-            let nodes = bases(&self.api.nodes.cached());
+            let nodes = base_nodes(&self.api.nodes.cached());
             let rivals = exclusivity::all_rivals(node, &nodes).into_iter();
             let stateful_sets = rivals
                 .filter_map(|rival| Some((rival.clone(), self.api.sets.get(&named(rival))?.parse())))

@@ -17,7 +17,7 @@ fn a_new_version_and_a_new_member_cost_one_restart_together() {
     assert_converged(&world);
     let after = world.restarts_of_each();
     assert_eq!(after, [before[0] + 1, before[1] + 1, before[2] + 1, before[3] + 1, 0]);
-    assert_eq!(world.tally.most_down, 1);
+    assert_eq!(world.tally.max_down, 1);
     assert!(world.versions()[..4] == [Good(1); 4]);
 }
 
@@ -45,7 +45,7 @@ fn a_member_joining_during_a_version_rollout_costs_no_extra_restart() {
 fn a_member_that_is_never_ready_delays_a_new_version_only_for_the_join_wait() {
     let mut world = network_of(4, RestartMode::Changed);
     world.join(|_| {});
-    world.place(4).unready_until = i64::MAX;
+    world.host(4).unready_until = i64::MAX;
     world.upgrade_first(4, Good(1));
     world.run(minutes(9));
     assert!(world.versions()[..4] == [Good(0); 4]);
@@ -67,25 +67,25 @@ fn a_bad_version_stops_at_the_first_validator_and_reverting_it_recovers() {
         world.run(minutes(20));
         assert_eq!(world.voting(), 4);
         assert_converged(&world);
-        assert_eq!(world.tally.most_down, 1);
+        assert_eq!(world.tally.max_down, 1);
     }
 }
 
 #[test]
 fn a_refused_template_does_not_delay_the_others() {
     let mut world = network_of(4, RestartMode::Changed);
-    world.place(0).refused = true;
+    world.host(0).refused = true;
     world.set_version(Good(1));
     world.run(minutes(10));
     let versions = world.versions();
     assert_eq!((versions, world.voting()), ([0, 1, 1, 1].map(Good).to_vec(), 4));
     world.run(minutes(50));
     assert!(!world.is_stalled());
-    world.place(0).refused = false;
+    world.host(0).refused = false;
     world.run(minutes(10));
     assert_converged(&world);
     assert_eq!(world.versions()[0], Good(1));
-    assert_eq!(world.tally.most_down, 1);
+    assert_eq!(world.tally.max_down, 1);
 }
 
 #[test]
@@ -93,20 +93,20 @@ fn a_refused_template_takes_no_slot_from_voting_members() {
     let mut world = network_of(4, RestartMode::Changed);
     // A validator that was never ready costs no vote, so its change comes first.
     world.join(|_| {});
-    world.place(4).unready_until = i64::MAX;
-    world.place(4).refused = true;
+    world.host(4).unready_until = i64::MAX;
+    world.host(4).refused = true;
     world.run(minutes(11));
     world.set_version(Good(1));
     world.run(minutes(10));
     let versions = world.versions();
     assert_eq!((versions, world.voting()), ([1, 1, 1, 1, 0].map(Good).to_vec(), 4));
-    assert_eq!(world.tally.most_down, 1);
+    assert_eq!(world.tally.max_down, 1);
 }
 
 #[test]
 fn no_restart_for_peers_while_a_member_is_permanently_down() {
     let mut world = network_of(4, RestartMode::Changed);
-    world.place(0).broken = true;
+    world.host(0).broken = true;
     let before = world.restarts_of_each();
     world.join(|_| {});
     world.run(minutes(20));
@@ -127,7 +127,7 @@ fn a_member_that_never_votes_delays_the_others_only_for_the_join_wait_and_is_nam
     let mut world = network_of(4, RestartMode::Changed);
     let before = world.restarts_of_each();
     world.join(|_| {});
-    world.place(4).broken = true;
+    world.host(4).broken = true;
     world.run(minutes(2));
     world.upgrade_first(4, Good(1));
     let versions = |world: &World| world.versions()[..4].to_vec();
@@ -144,13 +144,13 @@ fn a_member_that_never_votes_delays_the_others_only_for_the_join_wait_and_is_nam
     let after = world.restarts_of_each();
     let once: Vec<usize> = before.iter().map(|count| count + 1).collect();
     assert_eq!(after[..4], once, "one restart each, for the new member and the version");
-    assert_eq!(world.tally.most_down, 1);
+    assert_eq!(world.tally.max_down, 1);
     // After its first vote, the others wait for it whenever it is down.
-    world.place(4).broken = false;
+    world.host(4).broken = false;
     world.run(minutes(5));
     assert_eq!(world.voting(), 5);
     assert_converged(&world);
-    world.place(4).broken = true;
+    world.host(4).broken = true;
     world.upgrade_first(4, Good(2));
     world.run(minutes(60));
     assert_eq!(versions(&world), [Good(1); 4]);
@@ -159,14 +159,14 @@ fn a_member_that_never_votes_delays_the_others_only_for_the_join_wait_and_is_nam
 #[test]
 fn members_that_are_not_voting_also_restart_one_at_a_time() {
     let mut world = network_of(4, RestartMode::Changed);
-    world.places.values_mut().for_each(|place| place.broken = true);
+    world.hosts.values_mut().for_each(|place| place.broken = true);
     world.set_version(Good(1));
     world.run(minutes(20));
     assert!(
         world.versions()[..4] == [Good(1); 4],
         "each got its slot although no member votes"
     );
-    assert_eq!(world.tally.most_slots, 1);
+    assert_eq!(world.tally.max_slots, 1);
 }
 
 #[test]
@@ -197,9 +197,9 @@ fn a_slot_whose_cause_disappears_and_returns_is_not_used_together_with_the_next(
             }
             world.cycle_late(&mut seen, 500);
             assert!(
-                world.tally.most_down <= 1,
+                world.tally.max_down <= 1,
                 "the operator had {} down at once",
-                world.tally.most_down
+                world.tally.max_down
             );
         }
         world.run(minutes(4));
@@ -221,15 +221,15 @@ fn a_holder_that_starts_voting_before_its_restart_is_waited_for() {
     assert_eq!(quiet.published().len(), 2);
     for healed in (1..12).step_by(2) {
         let mut world = quiet.clone();
-        world.place(0).broken = true;
-        world.tally.most_down = 0;
+        world.host(0).broken = true;
+        world.tally.max_down = 0;
         world.set_version(Good(1));
         // The operator sees everything a tenth of a second late.
         let mut seen = world.api.clone();
         for cycle in 0..200 {
-            world.place(0).broken = cycle < healed;
+            world.host(0).broken = cycle < healed;
             world.cycle_late(&mut seen, 100);
-            let most = world.tally.most_down;
+            let most = world.tally.max_down;
             assert!(
                 most <= 1,
                 "the operator had {most} down at once; the first votes after {healed}"
@@ -244,10 +244,10 @@ fn a_holder_that_starts_voting_before_its_restart_is_waited_for() {
 fn a_pod_that_died_while_the_pod_watch_was_silent_does_not_count_as_voting() {
     let mut world = network_of(4, RestartMode::Changed);
     let pods = world.api.pods.clone();
-    world.place(3).broken = true;
+    world.host(3).broken = true;
     world.set_version(Good(1));
     for _ in 0..200 {
-        world.pass(3_000);
+        world.advance(3_000);
         world.cycle(&Api {
             pods: pods.clone(),
             ..world.api.clone()
@@ -256,7 +256,7 @@ fn a_pod_that_died_while_the_pod_watch_was_silent_does_not_count_as_voting() {
     assert_eq!(world.voting(), 3);
     assert_eq!(world.versions()[..3], [Good(0); 3]);
     // The watch works again.
-    world.place(3).broken = false;
+    world.host(3).broken = false;
     world.run(minutes(20));
     assert_converged(&world);
 }

@@ -6,11 +6,11 @@ use jiff::Timestamp;
 use strum::{IntoStaticStr, VariantArray};
 
 use super::api::Object;
-use super::consensus::{Key, Keys, MISSED_AFTER, Trust};
+use super::consensus::{Key, Keys, MISSED_AFTER, QuorumModel};
 use super::kubelet::{Process, Program};
 use super::kubernetes::replicas;
-use super::person::{Kind, Values};
 use super::plan_checks::assert_that_the_others_vote;
+use super::user::{Kind, Values};
 use super::world::{Millis, PRIVATE, Version, World};
 use crate::controller::model::options::QuorumGuard;
 use crate::controller::model::snapshot::{Cause, Slot};
@@ -61,8 +61,8 @@ pub(super) struct Tally {
     /// The voters that the operator has stopped and that are not back, each with its old pod.
     pub(super) down: BTreeMap<NodeId, Process>,
     /// The most of those that one network had at once.
-    pub(super) most_down: usize,
-    pub(super) most_slots: usize,
+    pub(super) max_down: usize,
+    pub(super) max_slots: usize,
     /// The holder and the beginning of each slot that was ever past its deadline.
     overdue: BTreeSet<(String, Timestamp)>,
     trials: BTreeMap<NodeId, Trial>,
@@ -72,7 +72,7 @@ pub(super) struct Tally {
 }
 
 impl Tally {
-    pub(super) fn note_approval(&mut self, release: &NodeId, annotation: &str) {
+    pub(super) fn record_approval(&mut self, release: &NodeId, annotation: &str) {
         match annotation {
             labels::RESTART_ANYWAY => _ = self.overridden.insert(release.clone()),
             labels::ACCEPT_DATA_LOSS => _ = self.accepts_loss.insert(release.clone()),
@@ -107,13 +107,13 @@ impl World {
         }
     }
 
-    pub(super) fn note_returns(&mut self) {
+    pub(super) fn record_returns(&mut self) {
         let mut down = std::mem::take(&mut self.tally.down);
         down.retain(|pod, old| {
             let is_back = self
                 .processes
                 .get(pod)
-                .is_some_and(|new| new.uid != old.uid && new.is_able);
+                .is_some_and(|new| new.uid != old.uid && new.is_healthy);
             !is_back && !self.is_removed(old.key)
         });
         self.tally.down = down;
@@ -126,7 +126,7 @@ impl World {
                 .all(|slots| slots.waiting.is_empty() && slots.steps.is_empty())
         {
             for (pod, trial) in &mut self.tally.trials {
-                let says_so = |new: &Process| new.program.version != trial.earlier && new.says_in_sync(self.now);
+                let says_so = |new: &Process| new.program.version != trial.earlier && new.reports_in_sync(self.now);
                 let is_pending = |values: &Values| {
                     self.processes
                         .values()
@@ -158,7 +158,7 @@ impl World {
                 "R3: too many slots\n{}",
                 self.describe()
             );
-            self.tally.most_slots = self.tally.most_slots.max(lease.slots.len());
+            self.tally.max_slots = self.tally.max_slots.max(lease.slots.len());
         }
     }
 
@@ -181,12 +181,12 @@ impl World {
 
     /// The operator stops a pod, and its successor will run `next`.
     pub(super) fn check_restart(&mut self, pod: &NodeId, slot: &Slot, next: &Program) {
-        self.places.entry(pod.clone()).or_default().restarts.push(self.now);
+        self.hosts.entry(pod.clone()).or_default().restarts.push(self.now);
         let Some(process) = self.processes.get(pod).cloned() else {
             return;
         };
         self.require(
-            process.has_claim || self.tally.accepts_loss.contains(&process.set),
+            process.has_pvc || self.tally.accepts_loss.contains(&process.set),
             "R12: a ledger is lost",
             pod,
         );
@@ -215,12 +215,12 @@ impl World {
             .down
             .values()
             .filter(|other| other.program.network == process.program.network);
-        self.tally.most_down = self.tally.most_down.max(down.count());
+        self.tally.max_down = self.tally.max_down.max(down.count());
         if is_overridden {
             self.tally.excused.insert(Excuse::Approved);
             return;
         }
-        let excused = if process.is_node && process.program == *next {
+        let excused = if process.is_stellar_node && process.program == *next {
             self.excused_keys(&process, slot.cause)
         } else {
             Keys::default()
@@ -243,9 +243,9 @@ impl World {
         let named = self
             .processes
             .values()
-            .filter_map(|other| other.trust.as_deref())
-            .map(Trust::keys)
-            .fold(Keys::default(), Keys::and);
+            .filter_map(|other| other.quorum_set.as_deref())
+            .map(QuorumModel::keys)
+            .fold(Keys::default(), Keys::union);
         let config =
             &self.api.configs.all[&NodeId::new(&process.set.namespace, labels::config_map_name(&process.set.name))];
         let is_dropped = |key: Key| {
@@ -268,7 +268,7 @@ impl World {
         if self.consensus.needs_majority || self.operator.options.quorum_guard != QuorumGuard::Hold {
             return;
         }
-        let own = Keys::one(process.key);
+        let own = Keys::single(process.key);
         let all: Vec<&Process> = self
             .processes
             .values()
@@ -276,12 +276,12 @@ impl World {
             .collect();
         let others: Vec<&Process> = all.iter().copied().filter(|other| other.uid != process.uid).collect();
         let (before, after) = (self.voters(&all), self.voters(&others));
-        if !before.has(process.key) {
+        if !before.contains(process.key) {
             return;
         }
         let mut excuses = Vec::new();
-        if process.is_node && process.program.network != PRIVATE {
-            for key in process.trust.as_ref().unwrap().organisation.without(before).iter() {
+        if process.is_stellar_node && process.program.network != PRIVATE {
+            for key in process.quorum_set.as_ref().unwrap().organisation.without(before).iter() {
                 let excuse = self.why_unknown(key, lag);
                 self.require(excuse.is_some(), "R15: its organisation loses a second vote", pod);
                 excuses.extend(excuse);
@@ -289,17 +289,17 @@ impl World {
         }
         let halted = others
             .iter()
-            .filter(|other| before.has(other.key) && !after.has(other.key));
+            .filter(|other| before.contains(other.key) && !after.contains(other.key));
         let replaced: Keys = all.iter().filter_map(|other| other.earlier_key).collect();
         // The others stop only because these do.
         for trust in halted
-            .filter_map(|other| other.trust.as_deref())
+            .filter_map(|other| other.quorum_set.as_deref())
             .filter(|trust| !trust.is_met_by(before.without(own)))
         {
             let (possible, absent) = (trust.keys().without(own), trust.keys().without(before));
             let excuse = if !trust.is_met_by(possible.without(replaced)) {
                 Some(Excuse::WaitingCannotHelp)
-            } else if !trust.is_met_by(possible.without(absent.among(excused))) {
+            } else if !trust.is_met_by(possible.without(absent.intersection(excused))) {
                 Some(Excuse::OnlyPeers)
             } else {
                 absent.iter().find_map(|key| self.why_unknown(key, lag))
@@ -314,9 +314,9 @@ impl World {
     fn why_unknown(&self, key: Key, lag: Millis) -> Option<Excuse> {
         let release = self
             .release_of(key)
-            .filter(|values| values.kind == Kind::Node || (values.joins && !self.is_removed(key)));
+            .filter(|values| values.kind == Kind::StellarNode || (values.joins && !self.is_removed(key)));
         let pod = self.processes.values().find(|process| process.key % 64 == key % 64);
-        let looks_fine = pod.is_some_and(|pod| pod.ends.is_none() && pod.says_in_sync(self.now - lag));
+        let looks_fine = pod.is_some_and(|pod| pod.ends_at.is_none() && pod.reports_in_sync(self.now - lag));
         let is_sudden = |since: Millis| {
             self.consensus
                 .last_votes
@@ -324,7 +324,8 @@ impl World {
                 .is_some_and(|voted| self.now - voted < since)
         };
         // Only StellarNodes have quorum sets that the operator can read.
-        let has_specs = self.releases.iter().all(|values| values.kind == Kind::Node) && self.operator.away_until == 0;
+        let has_specs =
+            self.releases.iter().all(|values| values.kind == Kind::StellarNode) && self.operator.away_until == 0;
         if release.is_some() && !looks_fine && (!self.is_removed(key) || has_specs) && !is_sudden(2 * lag) {
             return None;
         }
@@ -334,7 +335,7 @@ impl World {
         let has_witness = self
             .processes
             .values()
-            .any(|other| other.key != key && self.missed_by(other).is_some_and(|missed| missed.has(key)));
+            .any(|other| other.key != key && self.missed_by(other).is_some_and(|missed| missed.contains(key)));
         (!has_witness).then_some(Excuse::NoWitness)
     }
 
@@ -349,12 +350,12 @@ impl World {
             && !self.consensus.needs_majority;
         let mut excuses = Vec::new();
         for (other, trial) in self.tally.trials.iter().filter(|(other, _)| is_judged && *other != pod) {
-            if self.consensus.outside.has(trial.key) {
+            if self.consensus.outside.contains(trial.key) {
                 continue;
             }
             // The spec of a StellarNode names its key.
             let owed_key = match self.processes.get(other) {
-                Some(new) if new.is_node => new.key,
+                Some(new) if new.is_stellar_node => new.key,
                 _ => trial.key,
             };
             if self
@@ -364,7 +365,10 @@ impl World {
             {
                 continue;
             }
-            let says_so = self.processes.get(other).is_some_and(|new| new.says_in_sync(self.now));
+            let says_so = self
+                .processes
+                .get(other)
+                .is_some_and(|new| new.reports_in_sync(self.now));
             let has_left = self
                 .api
                 .pods

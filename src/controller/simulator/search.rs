@@ -7,7 +7,7 @@ use super::consensus::Keys;
 use super::events::{Event, Layout};
 use super::rules::Excuse;
 use super::world::{Version, World};
-use crate::controller::rollout::gate::taken_out::TAKEN_OUT;
+use crate::controller::rollout::gate::disabled_checks::TAKEN_OUT;
 
 /// When an event follows the one before.
 #[derive(Clone, Copy, Debug)]
@@ -48,11 +48,11 @@ struct Search<'a> {
 }
 
 pub(super) fn run(bounds: &Bounds<'_>) -> Findings {
-    without(&[], bounds)
+    run_without_checks(&[], bounds)
 }
 
 /// The same with a gate that lacks these checks once the network is at rest.
-pub(super) fn without(checks: &'static [&'static str], bounds: &Bounds<'_>) -> Findings {
+pub(super) fn run_without_checks(checks: &'static [&'static str], bounds: &Bounds<'_>) -> Findings {
     let mut findings = Findings::default();
     for &(layout, version) in bounds.rollouts {
         let world = layout.world();
@@ -112,7 +112,7 @@ impl Search<'_> {
         let Some(next) = next else { return };
         for &event in self.bounds.events.iter().filter(|event| event.applies_to(&next)) {
             self.path.push(event);
-            if let Some(after) = self.attempt(&next, |world| world.happen(event)) {
+            if let Some(after) = self.attempt(&next, |world| world.apply_event(event)) {
                 self.explore(&after);
             }
             self.path.pop();
@@ -134,7 +134,7 @@ impl Search<'_> {
         let mut kinds = BTreeSet::new();
         for said in world
             .operator
-            .said()
+            .notices()
             .into_iter()
             .filter(|said| said.message.contains("kubectl annotate"))
         {
@@ -156,12 +156,12 @@ impl Search<'_> {
 fn come_to_rest(world: &mut World, needs_nobody: bool, most_restarts: usize) {
     world.settle();
     assert!(
-        world.tally.most_down <= 1,
+        world.tally.max_down <= 1,
         "R3: two were down for restarts\n{}",
         world.describe()
     );
     assert!(
-        world.places.values().all(|place| place.restarts.len() <= most_restarts),
+        world.hosts.values().all(|place| place.restarts.len() <= most_restarts),
         "R2: too many restarts\n{}",
         world.describe()
     );
@@ -174,12 +174,12 @@ fn come_to_rest(world: &mut World, needs_nobody: bool, most_restarts: usize) {
 
 /// Types the command in a message, after which no status may name it.
 fn obey(world: &mut World, message: &str) {
-    assert!(world.obey(message), "R14: no command in: {message}");
+    assert!(world.run_command_in(message), "R14: no command in: {message}");
     let command = message.rsplit_once("kubectl ").unwrap().1;
     let is_heeded = world.run_until(|world| {
         world
             .operator
-            .said()
+            .notices()
             .iter()
             .all(|said| !said.message.ends_with(command))
     });
@@ -194,11 +194,11 @@ pub(super) fn finish(world: &mut World) {
         if world.is_done() {
             return;
         }
-        let said = world.operator.said();
+        let said = world.operator.notices();
         let named = ["approve-restart=", "kubectl annotate", "replace it anyway"]
             .iter()
             .find_map(|words| said.iter().find(|one| one.message.contains(words)));
-        if !named.is_some_and(|said| world.obey(&said.message)) {
+        if !named.is_some_and(|said| world.run_command_in(&said.message)) {
             break;
         }
     }
@@ -222,7 +222,7 @@ fn gist(world: &World) -> String {
             &id.name,
             is_current,
             version.is_good(),
-            pod.is_able,
+            pod.is_healthy,
             pod.can_vote(),
             pod.key,
             pod.has_sidecar,

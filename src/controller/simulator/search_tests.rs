@@ -2,11 +2,11 @@
 
 use strum::VariantArray as _;
 
+use super::disabled_checks::OWN_VOLUMES;
 use super::events::{Event, Layout};
 use super::rules::Excuse;
 use super::search::Pause::{Long, Short};
 use super::search::{self, Bounds, Pause};
-use super::taken_out::OWN_VOLUMES;
 use super::world::Version::{self, *};
 
 fn assert_sound(rollouts: &[(Layout, Version)], events: &[Event], pauses: &[Pause]) {
@@ -178,7 +178,7 @@ fn the_search_finds_a_fault_without_the_check_that_prevents_it() {
         (&["free slot"], (Layout::Three, Good(1)), Event::NewLeader, "R2"),
     ];
     for (checks, rollout, event, rule) in cases {
-        let faults = search::without(
+        let faults = search::run_without_checks(
             checks,
             &Bounds {
                 rollouts: &[rollout],

@@ -14,9 +14,9 @@ use super::consensus::{Consensus, Keys};
 use super::kubelet::{Crash, Process};
 use super::kubernetes::Controllers;
 use super::operator::Operator;
-use super::person::{Kind, Quorum, Values};
 use super::reconciler::Reconciler;
 use super::rules::Tally;
+use super::user::{Kind, Quorum, Values};
 use crate::controller::model::options::Options;
 use crate::controller::samples::at;
 use crate::peers::{NodeId, PeerList};
@@ -73,7 +73,7 @@ impl Version {
 
 /// What the successive pods of one name share: their machine, their volume, and what the operator did to them.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Place {
+pub(super) struct Host {
     /// Whether it never votes, whatever its template is.
     pub(super) broken: bool,
     /// Since when its machine is too slow for its network, as with [`Version::Slow`].
@@ -101,7 +101,7 @@ pub(super) struct Timing {
     /// The time from the creation of a pod until it can vote.
     pub(super) boot: Millis,
     /// How long a sidecar still says that its stellar-core votes after the last ledger.
-    pub(super) patience: Millis,
+    pub(super) sync_timeout: Millis,
     /// How late kubelets read a ConfigMap.
     pub(super) kubelet_lag: Millis,
     /// How late the StatefulSet controller sees a new spec.
@@ -117,7 +117,7 @@ pub(super) struct World {
     pub(super) releases: Vec<Values>,
     /// By the name of the pod.
     pub(super) processes: BTreeMap<NodeId, Process>,
-    pub(super) places: BTreeMap<NodeId, Place>,
+    pub(super) hosts: BTreeMap<NodeId, Host>,
     /// Each list that was ever written, for kubelets that read late.
     pub(super) lists: Vec<(Millis, NodeId, Arc<PeerList>)>,
     pub(super) paused_namespaces: BTreeSet<String>,
@@ -138,7 +138,7 @@ impl World {
             api: Api::default(),
             releases: Vec::new(),
             processes: BTreeMap::new(),
-            places: BTreeMap::new(),
+            hosts: BTreeMap::new(),
             lists: Vec::new(),
             paused_namespaces: BTreeSet::new(),
             controllers: Controllers::default(),
@@ -166,17 +166,17 @@ impl World {
         let timing = Timing {
             step: 5_000,
             boot: 10_000,
-            patience: 0,
+            sync_timeout: 0,
             kubelet_lag: 0,
             controller_lag: 0,
         };
         let mut world = Self::empty(options, timing);
         world.consensus.outside = Keys::outside(outside);
-        let labelled = sizes.iter().map(|size| (Kind::Labelled, *size));
-        for (kind, replicas) in labelled.chain((0..nodes).map(|_| (Kind::Node, 1))) {
+        let labelled = sizes.iter().map(|size| (Kind::UserManaged, *size));
+        for (kind, replicas) in labelled.chain((0..nodes).map(|_| (Kind::StellarNode, 1))) {
             let values = Values {
                 replicas,
-                has_several: replicas > 1,
+                has_distinct_seeds: replicas > 1,
                 ..Values::new(kind, world.releases.len())
             };
             world.releases.push(values);
@@ -197,19 +197,19 @@ impl World {
     }
 
     pub(super) fn forget_restarts(&mut self) {
-        self.places.values_mut().for_each(|place| place.restarts.clear());
+        self.hosts.values_mut().for_each(|place| place.restarts.clear());
         self.tally = Tally::default();
     }
 
     /// Lets time pass for all but discovery.
-    pub(super) fn pass(&mut self, millis: Millis) {
+    pub(super) fn advance(&mut self, millis: Millis) {
         self.now += millis;
         self.reconcile_changed();
         self.run_controllers();
         self.start_containers();
         self.close_ledgers();
         self.report_pods();
-        self.note_returns();
+        self.record_returns();
     }
 
     /// Lets time pass for everything. While nothing changes, the steps get longer.
@@ -227,7 +227,7 @@ impl World {
             10_000..60_000 => 5_000,
             _ => 15_000,
         };
-        self.pass(step.min(longest));
+        self.advance(step.min(longest));
         self.cycle_if_due();
     }
 
@@ -264,9 +264,9 @@ impl World {
         self.processes.keys().cloned().collect()
     }
 
-    pub(super) fn place(&mut self, release: usize) -> &mut Place {
+    pub(super) fn host(&mut self, release: usize) -> &mut Host {
         let pod = self.pod(release);
-        self.places.entry(pod).or_default()
+        self.hosts.entry(pod).or_default()
     }
 
     pub(super) fn count(&self, version: Version) -> usize {
@@ -282,7 +282,7 @@ impl World {
     }
 
     pub(super) fn restarts(&self) -> usize {
-        self.places.values().map(|place| place.restarts.len()).sum()
+        self.hosts.values().map(|place| place.restarts.len()).sum()
     }
 
     /// Whether each pod that should run follows the ledger with its newest version, and the operator has nothing left to do.
@@ -295,7 +295,7 @@ impl World {
                 .get(&values.id)
                 .is_some_and(|set| set["spec"]["updateStrategy"]["type"] == "OnDelete");
             (0..values.replicas).all(|ordinal| self.processes.get(&values.pod(ordinal)).is_some_and(is_current))
-                && is_held == (values.kind == Kind::Labelled && values.joins && values.is_protected)
+                && is_held == (values.kind == Kind::UserManaged && values.joins && values.is_protected)
         };
         self.releases.iter().filter(|values| values.exists).all(runs) && self.operator.is_idle()
     }
@@ -305,16 +305,19 @@ impl World {
         let mut lines = vec![format!("at {} ms:", self.now)];
         for (id, process) in &self.processes {
             let Process {
-                program, born, follows, ..
+                program,
+                created_at: born,
+                follows,
+                ..
             } = process;
             lines.push(format!(
                 "  {id} {:?}, born {born}, follows: {follows}, restarts {:?}",
-                program.version, self.places[id].restarts
+                program.version, self.hosts[id].restarts
             ));
         }
         lines.extend(
             self.operator
-                .said()
+                .notices()
                 .iter()
                 .map(|said| format!("  {} {}: {}", said.node, said.reason, said.message)),
         );

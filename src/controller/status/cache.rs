@@ -39,7 +39,7 @@ impl StatusCache {
     }
 
     /// A cache in front of the operator's own watch caches.
-    pub(crate) fn in_front_of(nodes: Vec<Store<CachedNode>>) -> Self {
+    pub(crate) fn from_cached_nodes(nodes: Vec<Store<CachedNode>>) -> Self {
         let (nodes, written) = (Stores::Complete(nodes), Mutex::default());
         Self { nodes, written }
     }
@@ -135,7 +135,7 @@ mod tests {
     #[test]
     fn our_last_write_counts_until_the_cache_has_it() {
         let (nodes, mut watch) = store();
-        let cache = StatusCache::in_front_of(vec![nodes]);
+        let cache = StatusCache::from_cached_nodes(vec![nodes]);
         let ready = || cache.freshest(&node(1, 9, 1)).status.clone().unwrap().ready_replicas;
         let write_deleted_nodes = || (100..200).for_each(|uid| cache.wrote(node(uid, 20, 0)));
         watch.apply_watcher_event(&Event::Apply(node(1, 9, 1)));

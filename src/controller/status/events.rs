@@ -11,7 +11,7 @@ use strum::{IntoStaticStr, VariantArray};
 use tokio::sync::mpsc;
 
 use crate::controller::model::conditions::Finding;
-use crate::controller::model::ledger_note::LedgerCondition;
+use crate::controller::model::ledger_condition::LedgerCondition;
 use crate::controller::model::severity::Condition;
 use crate::controller::observe::caches::Caches;
 use crate::crd::StellarNode;
@@ -97,7 +97,7 @@ impl Events {
     /// Queues an Event without waiting.
     pub fn report(&self, id: &NodeId, kind: EventType, reason: &str, action: &str, note: impl Into<String>) {
         let Some(guarded) = self.caches.guarded(id) else {
-            return self.report_on_guest(id, kind, reason, action, &note.into());
+            return self.report_on_user_managed(id, kind, reason, action, &note.into());
         };
         if let Ok(node) = &guarded.0 {
             self.queue(node.object_ref(&()), kind, reason, action, &note.into());
@@ -105,8 +105,10 @@ impl Events {
     }
 
     /// The same on the StatefulSet of a guest.
-    pub(crate) fn report_on_guest(&self, id: &NodeId, kind: EventType, reason: &str, action: &str, note: &str) {
-        let Some(set) = self.caches.guest(id) else { return };
+    pub(crate) fn report_on_user_managed(&self, id: &NodeId, kind: EventType, reason: &str, action: &str, note: &str) {
+        let Some(set) = self.caches.user_managed_stateful_set(id) else {
+            return;
+        };
         // Events with the same action show only the first note.
         let (action, note) = match split_pod_name(&id.name).filter(|_| set.name_any() != id.name) {
             Some((name, ordinal)) => (format!("{action}{ordinal}"), format!("pod {name}-{ordinal}: {note}")),
@@ -119,7 +121,7 @@ impl Events {
         let event = Event {
             type_: kind,
             reason: reason.to_owned(),
-            note: Some(fitting(plain(note))),
+            note: Some(truncate_note(plain(note))),
             action: action.to_owned(),
             secondary: None,
         };
@@ -130,7 +132,7 @@ impl Events {
 }
 
 /// Cuts a note to the 1 kB that the API server accepts.
-fn fitting(mut note: String) -> String {
+fn truncate_note(mut note: String) -> String {
     const MOST_BYTES: usize = 1024;
     let ends = (0..=MOST_BYTES.min(note.len())).rev();
     note.truncate(
@@ -172,7 +174,7 @@ impl Reporting {
 mod tests {
     #[test]
     fn a_note_has_at_most_a_kilobyte() {
-        assert_eq!(super::fitting("short".to_owned()), "short");
-        assert_eq!(super::fitting("€".repeat(400)).len(), 1023);
+        assert_eq!(super::truncate_note("short".to_owned()), "short");
+        assert_eq!(super::truncate_note("€".repeat(400)).len(), 1023);
     }
 }

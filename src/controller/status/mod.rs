@@ -39,10 +39,10 @@ pub fn node_part(node: &StellarNode, report: &NodeReport, now: Timestamp) -> Opt
     // Whether a validator is done, discovery says: it knows of the restarts that are still to come.
     let says_whether_done = node.spec.node_type != NodeType::Validator;
     let mut desired: Vec<Condition<'_>> = report.conditions.iter().map(Condition::from).collect();
-    let found = readiness::of_server(&report.conditions);
-    let stall = readiness::stall_of_server(node)
+    let found = readiness::consumer_condition(&report.conditions);
+    let stall = readiness::consumer_stall(node)
         .filter(|(_, from)| *from <= now)
-        .map(|(cause, _)| cause.as_progress());
+        .map(|(cause, _)| cause.as_kstatus());
     let progress = stall.into_iter().chain(found.as_ref().map(Condition::from));
     desired.extend(progress.max_by_key(|one| one.severity).filter(|_| says_whether_done));
     let selector = labels::pod_selector(&node.name_any());

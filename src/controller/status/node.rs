@@ -53,7 +53,7 @@ pub(crate) fn in_use(found: &InUse) -> NodeReport {
 }
 
 /// An object of another owner has the name of one of its objects.
-pub(crate) fn in_the_way(replicas: i32, obstacle: &Obstacle) -> NodeReport {
+pub(crate) fn name_conflict(replicas: i32, obstacle: &Obstacle) -> NodeReport {
     let operator = labels::OPERATOR;
     let message = match obstacle {
         Obstacle::NotOurs(object) => format!(

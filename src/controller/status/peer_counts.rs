@@ -8,9 +8,9 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 /// How many such statuses are written in a second.
-pub(super) const COUNTS_A_SECOND: usize = 8;
+pub(super) const COUNT_WRITES_PER_SECOND: usize = 8;
 /// The time between two rounds that write nothing else: each of them looks at the whole group.
-pub(super) const COUNTS_PAUSE: Duration = Duration::from_secs(5);
+pub(super) const COUNT_WRITE_INTERVAL: Duration = Duration::from_secs(5);
 /// The seconds in which all are written once the numbers are steady: a very large group needs more writes a second.
 const ALL_WITHIN: usize = 128;
 /// The numbers are steady after this time without a change. While a group grows, each written number is soon old again.
@@ -42,10 +42,10 @@ impl Quota {
             self.changed = now;
         }
         let a_second = match now - self.changed < STEADY_AFTER {
-            true => COUNTS_A_SECOND,
-            false => COUNTS_A_SECOND.max(validators / ALL_WITHIN),
+            true => COUNT_WRITES_PER_SECOND,
+            false => COUNT_WRITES_PER_SECOND.max(validators / ALL_WITHIN),
         };
-        let waited = (now - std::mem::replace(&mut self.last_round, now)).min(COUNTS_PAUSE);
+        let waited = (now - std::mem::replace(&mut self.last_round, now)).min(COUNT_WRITE_INTERVAL);
         a_second * usize::try_from(waited.as_secs()).unwrap_or_default().max(1)
     }
 }

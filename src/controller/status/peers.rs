@@ -18,7 +18,7 @@ use crate::controller::rollout::gate::Hold;
 use crate::controller::rollout::needs::{Need, Wait, loaded_view};
 use crate::controller::rollout::plan::SlotPlan;
 use crate::controller::rollout::progress;
-use crate::controller::rollout::wait::pause;
+use crate::controller::rollout::wait::wait_if_paused;
 use crate::crd::{LostAddress, PeersStatus};
 use crate::labels;
 use crate::peers::{NodeId, Report};
@@ -52,11 +52,11 @@ pub fn of_group(
     connected: bool,
 ) -> impl Iterator<Item = (NodeId, PeersReport)> {
     static NONE: BTreeMap<NodeId, Hold> = BTreeMap::new();
-    with_holds(snapshot, options, group, needs, plans, &NONE, connected)
+    group_reports(snapshot, options, group, needs, plans, &NONE, connected)
 }
 
 /// The same, with the answers of the gate. They tell whether a restart waits for a person.
-pub(crate) fn with_holds(
+pub(crate) fn group_reports(
     snapshot: &Snapshot,
     options: &Options,
     group: &Group<'_>,
@@ -90,15 +90,15 @@ pub(crate) fn with_holds(
                 .is_some_and(|from| from <= snapshot.now),
             validator,
             needs: &needs,
-            slot: update_pending::Slot {
+            slot: update_pending::SlotState {
                 is_held: slot.is_some(),
                 is_for_peers: slot.is_some_and(|slot| slot.cause != Cause::SpecChanged),
-                fails: slot.is_some_and(|slot| {
-                    progress::failed_lately(validator, snapshot.now) && !progress::is_triggered(slot, validator)
+                is_retrying_write: slot.is_some_and(|slot| {
+                    progress::failed_recently(validator, snapshot.now) && !progress::is_triggered(slot, validator)
                 }),
                 waiting: waiting.map(String::as_str),
             },
-            pause: pause(snapshot, validator),
+            pause: wait_if_paused(snapshot, validator),
             halts: slot_plan
                 .and_then(|plan| plan.halting.get(&validator.id))
                 .map(String::as_str),
@@ -109,7 +109,7 @@ pub(crate) fn with_holds(
         };
         let mut report = subject.report();
         if !options.no_node_controller {
-            let progress = readiness::of_validator(
+            let progress = readiness::validator_condition(
                 snapshot.now,
                 validator,
                 &report.conditions,
@@ -135,7 +135,7 @@ struct Subject<'a> {
     left_behind: bool,
     validator: &'a Validator,
     needs: &'a [Need],
-    slot: update_pending::Slot<'a>,
+    slot: update_pending::SlotState<'a>,
     /// What pauses its restarts.
     pause: Option<Wait>,
     /// Why the network halts during its restart; `None` if it does not.

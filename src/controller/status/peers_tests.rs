@@ -376,7 +376,7 @@ fn a_validator_that_is_listed_by_name_joins_in_its_status_only_after_its_record(
         address_mode: AddressMode::Dns,
         ..Options::default()
     };
-    let mut validator = samples::newcomer("a", "10.0.0.1");
+    let mut validator = samples::new_validator("a", "10.0.0.1");
     validator.pod = None;
     for is_recorded in [false, true] {
         let mut plan = decide(&samples::snapshot(vec![validator.clone()]), &options);

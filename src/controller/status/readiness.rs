@@ -9,30 +9,33 @@ use jiff::Timestamp;
 use crate::controller::model::conditions::{ConditionType, Finding, PeersReady, Reconciling, Stalled};
 use crate::controller::model::severity::Condition;
 use crate::controller::model::snapshot::{Pod, Validator};
-use crate::controller::model::times::{PATIENCE, is_past, later};
+use crate::controller::model::times::{BLOCKED_POD_TIMEOUT, is_past, later};
 use crate::controller::model::verdict::Progress;
-use crate::controller::observe::convert::changed;
-use crate::controller::observe::server_pods::stored_fault;
+use crate::controller::observe::consumer_pods::stored_fault;
+use crate::controller::observe::convert::last_modified;
 use crate::controller::rollout::needs::{Need, Wait};
 use crate::crd::StellarNode;
 
 /// The condition of a Horizon or SorobanRpc, from what the controller found.
-pub(super) fn of_server(findings: &[Finding]) -> Option<Finding> {
+pub(super) fn consumer_condition(findings: &[Finding]) -> Option<Finding> {
     of_progress(Progress::found(findings))
 }
 
 /// What discovery has found wrong with the pods of a Horizon or SorobanRpc, and from when that stalls it. A change of the
 /// node may be the correction, so the time begins again.
-pub(crate) fn stall_of_server(node: &StellarNode) -> Option<(Condition<'_>, Timestamp)> {
+pub(crate) fn consumer_stall(node: &StellarNode) -> Option<(Condition<'_>, Timestamp)> {
     let (fault, since) = stored_fault(node)?;
     Some((
         fault,
-        later(changed(node).map_or(since, |changed| changed.max(since)), PATIENCE),
+        later(
+            last_modified(node).map_or(since, |changed| changed.max(since)),
+            BLOCKED_POD_TIMEOUT,
+        ),
     ))
 }
 
 /// Whether the pod of a validator is of its present spec. What is wrong with an older pod may be what the new one corrects.
-pub(crate) fn is_of_its_spec(validator: &Validator, findings: &[Finding]) -> bool {
+pub(crate) fn pod_matches_spec(validator: &Validator, findings: &[Finding]) -> bool {
     let is_outdated = |pod: &Pod| {
         let workload = validator.workload.as_ref();
         workload.is_none_or(|workload| !workload.observed || workload.is_outdated(pod))
@@ -50,7 +53,7 @@ fn of_progress(progress: Progress) -> Option<Finding> {
 }
 
 /// The condition of a validator, from what discovery found of it, and what the controller said before.
-pub(super) fn of_validator(
+pub(super) fn validator_condition(
     now: Timestamp,
     validator: &Validator,
     findings: &[Finding],
@@ -67,11 +70,11 @@ pub(super) fn of_validator(
     let moving = |reason: Reconciling, why: &Finding| Some(Finding::new(reason, true, why.message.clone()));
     let update = find(ConditionType::UpdatePending).filter(|update| update.status);
     let restart = find(ConditionType::PeersReady).filter(|peers| peers.reason == PeersReady::RestartPending.into());
-    let is_of_its_spec = is_of_its_spec(validator, findings);
+    let is_of_its_spec = pod_matches_spec(validator, findings);
     let blocked = find(ConditionType::PodBlocked).filter(|blocked| blocked.warns && is_of_its_spec);
     if let Some(blocked) = blocked {
         let silent_since = validator.pod.as_ref().and_then(|pod| pod.silent_since);
-        return match silent_since.is_none_or(|since| is_past(since, PATIENCE, now)) {
+        return match silent_since.is_none_or(|since| is_past(since, BLOCKED_POD_TIMEOUT, now)) {
             true => stalled(Stalled::PodBlocked, blocked),
             false => moving(Reconciling::Progressing, blocked),
         };

@@ -9,10 +9,10 @@ use super::conditions::{are_stored, to_json};
 use super::peers::PeersReport;
 use super::stored_status;
 use crate::controller::model::conditions::{ConditionType, Owner};
-use crate::controller::model::ledger_note::{self, LedgerCondition};
+use crate::controller::model::ledger_condition::{self, LedgerCondition};
+use crate::controller::model::problems::{self, Problem};
 use crate::controller::model::severity::{Condition, Severity};
-use crate::controller::model::troubles::{self, Trouble};
-use crate::controller::model::votes::{self, Upgraded};
+use crate::controller::model::upgrade_votes::{self, UpgradedCondition};
 use crate::crd::{AddedStatus, NodeType, PeersStatus, RecoveryStatus, StellarNode};
 
 /// The types that tell kstatus whether a node is done. Each reason is the condition that says more.
@@ -25,15 +25,15 @@ const TIMED: [ConditionType; 2] = [ConditionType::PodBlocked, ConditionType::Rol
 pub(crate) struct Report {
     pub(crate) base: PeersReport,
     pub(crate) ledger: Option<LedgerCondition>,
-    pub(crate) upgraded: Option<Upgraded>,
-    pub(crate) troubles: Vec<Trouble>,
+    pub(crate) upgraded: Option<UpgradedCondition>,
+    pub(crate) problems: Vec<Problem>,
     /// Whether its pod is about to go, which may end what is wrong with it.
-    pub(crate) is_replaced: bool,
+    pub(crate) is_pod_being_replaced: bool,
     /// Whether Ready is all that is known of its vote.
     pub(crate) has_foreign_probe: bool,
     pub(crate) added: AddedStatus,
     /// The `status.recovery` that the decision read.
-    pub(crate) recovery_read: Option<RecoveryStatus>,
+    pub(crate) observed_recovery: Option<RecoveryStatus>,
 }
 
 impl From<PeersReport> for Report {
@@ -42,11 +42,11 @@ impl From<PeersReport> for Report {
             base,
             ledger: None,
             upgraded: None,
-            troubles: Vec::new(),
-            is_replaced: false,
+            problems: Vec::new(),
+            is_pod_being_replaced: false,
             has_foreign_probe: false,
             added: AddedStatus::default(),
-            recovery_read: None,
+            observed_recovery: None,
         }
     }
 }
@@ -55,8 +55,12 @@ impl Report {
     /// All conditions.
     pub(crate) fn conditions(&self) -> Vec<Condition<'_>> {
         let findings = self.base.conditions.iter().map(Condition::from);
-        let findings = findings.map(|one| one.unproven().filter(|_| self.has_foreign_probe).unwrap_or(one));
-        let (found, mut all): (Vec<_>, Vec<_>) = findings.partition(|one| PROGRESS.iter().any(|of| one.is(*of)));
+        let findings = findings.map(|one| {
+            one.as_unverified_voting()
+                .filter(|_| self.has_foreign_probe)
+                .unwrap_or(one)
+        });
+        let (found, mut all): (Vec<_>, Vec<_>) = findings.partition(|one| PROGRESS.iter().any(|of| one.has_type(*of)));
         let found = found.first().copied();
         // The reason of a pending restart does not tell whether it waits for a person.
         for (cause, progress) in all.iter_mut().filter_map(|one| Some((one, found?))) {
@@ -66,7 +70,7 @@ impl Report {
         }
         all.extend(self.ledger.iter().map(Condition::from));
         all.extend(self.upgraded.iter().map(Condition::from));
-        all.extend(self.troubles.iter().map(Condition::from));
+        all.extend(self.problems.iter().map(Condition::from));
         all.extend(self.progress(&all, found).filter(|_| self.base.tells_progress));
         all
     }
@@ -77,14 +81,16 @@ impl Report {
             .ledger
             .iter()
             .map(Condition::from)
-            .filter(|one| one.severity > Severity::Fine);
+            .filter(|one| one.severity > Severity::Healthy);
         let faults = all.iter().copied().filter(|one| {
-            one.severity == Severity::NeedsPerson && !self.is_replaced && !TIMED.iter().any(|of| one.is(*of))
+            one.severity == Severity::NeedsUser
+                && !self.is_pod_being_replaced
+                && !TIMED.iter().any(|of| one.has_type(*of))
         });
         let candidates = ledger
-            .map(Condition::as_progress)
+            .map(Condition::as_kstatus)
             .chain(found)
-            .chain(faults.map(Condition::as_progress));
+            .chain(faults.map(Condition::as_kstatus));
         candidates.min_by_key(|one| Reverse(one.severity))
     }
 
@@ -98,8 +104,8 @@ impl Report {
         let stored = stored_status(node);
         let owns = |name: &str| {
             let is_left = !self.base.tells_progress && PROGRESS.map(ConditionType::as_str).contains(&name);
-            [ledger_note::CONDITION, votes::CONDITION].contains(&name)
-                || troubles::CONDITIONS.contains(&name)
+            [ledger_condition::CONDITION, upgrade_votes::CONDITION].contains(&name)
+                || problems::CONDITIONS.contains(&name)
                 || (!is_left && ConditionType::owner_of(name, node.spec.node_type) == Some(Owner::Discovery))
         };
         *added == self.added
@@ -110,7 +116,7 @@ impl Report {
 
     /// Whether the status only has an old number of known peers. That changes for a whole group with each validator
     /// that joins.
-    pub(crate) fn is_stored_but_for_the_count(&self, node: &StellarNode, added: &AddedStatus) -> bool {
+    pub(crate) fn is_stored_except_peer_count(&self, node: &StellarNode, added: &AddedStatus) -> bool {
         let stored = node.status.as_ref().and_then(|status| status.peers.as_ref());
         stored.is_some_and(|stored| {
             let mut without = self.clone();
@@ -120,7 +126,7 @@ impl Report {
     }
 
     /// The status to apply.
-    pub(crate) fn part(&self, node: &StellarNode, now: Timestamp) -> Value {
+    pub(crate) fn to_patch(&self, node: &StellarNode, now: Timestamp) -> Value {
         let mut part = json!(self.added);
         let stored = stored_status(node);
         part["conditions"] = to_json(&self.conditions(), &stored.conditions, self.base.generation, now);
@@ -138,8 +144,8 @@ impl Report {
 mod tests {
     use super::*;
     use crate::controller::model::conditions::{Finding, Reason, Reconciling, Stalled};
-    use crate::controller::model::ledger_note::LedgerReason;
-    use crate::controller::model::votes::UpgradedReason;
+    use crate::controller::model::ledger_condition::LedgerReason;
+    use crate::controller::model::upgrade_votes::UpgradedReason;
     use crate::controller::samples::at;
     use crate::crd::CompleteNode;
 
@@ -153,7 +159,7 @@ mod tests {
         };
         Report {
             ledger: ledger.map(|reason| LedgerCondition::new(reason, "ledger")),
-            upgraded: upgraded.map(|reason| Upgraded::new(reason, "upgraded", Some(1))),
+            upgraded: upgraded.map(|reason| UpgradedCondition::new(reason, "upgraded", Some(1))),
             ..base.into()
         }
     }
@@ -193,14 +199,14 @@ mod tests {
 
     #[test]
     fn each_trouble_stalls_a_validator_unless_its_pod_is_being_replaced() {
-        for reason in <troubles::TroubleReason as strum::VariantArray>::VARIANTS {
+        for reason in <problems::ProblemReason as strum::VariantArray>::VARIANTS {
             for (is_replaced, expected) in [
-                (false, ("Stalled", reason.condition())),
+                (false, ("Stalled", reason.condition_type())),
                 (true, ("Reconciling", "Progressing")),
             ] {
                 let report = Report {
-                    troubles: vec![Trouble::new(*reason, "")],
-                    is_replaced,
+                    problems: vec![Problem::new(*reason, "")],
+                    is_pod_being_replaced: is_replaced,
                     ..report(None, None, Some(Reconciling::Progressing.into()))
                 };
                 let progress = report.conditions().pop().unwrap();
@@ -224,14 +230,14 @@ mod tests {
             report(Some(LedgerReason::NewSeed), None, None),
             report(None, Some(UpgradedReason::NotReported), None),
             Report {
-                troubles: vec![Trouble::new(troubles::TroubleReason::BytesLow, "")],
+                problems: vec![Problem::new(problems::ProblemReason::BytesLow, "")],
                 ..report(None, None, None)
             },
             with(json!({ "ledger": { "protocolVersion": 27 } })),
             with(json!({ "recovery": { "phase": "Halted" } })),
         ];
         for written in &reports {
-            let stored = node(written.part(&node(Value::Null).base, at(0)));
+            let stored = node(written.to_patch(&node(Value::Null).base, at(0)));
             for next in &reports {
                 assert_eq!(next.is_stored(&stored.base, &stored.added.status), next == written);
             }

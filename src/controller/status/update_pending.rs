@@ -6,12 +6,12 @@ use crate::controller::model::template;
 use crate::controller::rollout::needs::{Need, Wait};
 
 /// What is known of the slot of a validator.
-pub(super) struct Slot<'a> {
+pub(super) struct SlotState<'a> {
     pub(super) is_held: bool,
     /// Whether its restart keeps the running template.
     pub(super) is_for_peers: bool,
     /// Whether nothing is written in it yet, and the validator returned its last slot unused.
-    pub(super) fails: bool,
+    pub(super) is_retrying_write: bool,
     /// Why the validator has none.
     pub(super) waiting: Option<&'a str>,
 }
@@ -20,7 +20,7 @@ pub(super) struct Slot<'a> {
 pub(super) fn condition(
     validator: &Validator,
     needs: &[Need],
-    slot: &Slot<'_>,
+    slot: &SlotState<'_>,
     pause: Option<&Wait>,
     halt: &str,
 ) -> Finding {
@@ -35,7 +35,7 @@ pub(super) fn condition(
             None => Finding::new(UpdatePending::UpToDate, false, "its pod template is that of its spec"),
         };
     };
-    if slot.fails {
+    if slot.is_retrying_write {
         let message = "its last slot ended with nothing written, and it is tried again; what the API server refused is in its Events";
         return Finding::new(UpdatePending::NotWritten, true, message);
     }

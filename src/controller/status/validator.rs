@@ -8,8 +8,8 @@ use kube::ResourceExt as _;
 
 use super::node::NodeReport;
 use crate::controller::model::conditions::{Degraded, Finding, Progressing, Ready};
+use crate::controller::model::problems::ProblemReason;
 use crate::controller::model::quorum::awaits_release;
-use crate::controller::model::troubles::TroubleReason;
 use crate::controller::observe::convert;
 use crate::crd::{Network, Publish, StellarNode};
 use crate::kubernetes::stored::{built_from, runs};
@@ -90,8 +90,8 @@ impl Running<'_> {
     }
 
     fn why_not_ready(&self) -> String {
-        let trouble = TroubleReason::that_stops(self.node);
-        match trouble.and_then(|reason| Some((reason.as_cause()?, reason.condition()))) {
+        let trouble = ProblemReason::find_blocking(self.node);
+        match trouble.and_then(|reason| Some((reason.not_ready_cause()?, reason.condition_type()))) {
             Some((cause, condition)) => format!("{cause}: the condition {condition} has the way out"),
             None => "its pod is not Ready".to_owned(),
         }

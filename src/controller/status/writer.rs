@@ -17,11 +17,11 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::cache::StatusCache;
 use super::events::Events;
-use super::peer_counts::{COUNTS_PAUSE, Quota};
+use super::peer_counts::{COUNT_WRITE_INTERVAL, Quota};
 use super::peers::PeersReport;
 use super::report::Report;
 use crate::controller::apply::{ApplyError, StatusPatcher};
-use crate::controller::model::ledger_note::LedgerCondition;
+use crate::controller::model::ledger_condition::LedgerCondition;
 use crate::controller::observe::cached_node::CachedNode;
 use crate::controller::observe::caches::Caches;
 use crate::crd::{AddedStatus, StellarNode};
@@ -33,15 +33,15 @@ use crate::util::survive::survive;
 const CONCURRENCY: usize = 8;
 /// Shortest time between two rounds of writes. While a validator restarts, its conditions change several times a
 /// second; only the last ones of a second are written.
-const PACE: Duration = Duration::from_secs(1);
+const MIN_ROUND_INTERVAL: Duration = Duration::from_secs(1);
 
 /// What became of one report, or the most of several.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Outcome {
     /// The status says so already.
-    Kept,
+    Unchanged,
     /// A newer report replaces this one.
-    Overtaken,
+    Superseded,
     Written,
     /// It is left to the next round.
     Postponed,
@@ -87,7 +87,7 @@ impl StatusWriter {
     pub fn new(patcher: StatusPatcher, caches: Arc<Caches>, events: Events) -> Self {
         Self {
             patcher,
-            writes: StatusCache::in_front_of(caches.node_stores().to_vec()),
+            writes: StatusCache::from_cached_nodes(caches.node_stores().to_vec()),
             caches,
             events,
         }
@@ -110,12 +110,12 @@ impl StatusWriter {
                 0
             };
             if matches!(outcome, Outcome::Written | Outcome::Postponed) {
-                sleep(PACE.saturating_sub(begin.elapsed())).await;
+                sleep(MIN_ROUND_INTERVAL.saturating_sub(begin.elapsed())).await;
             }
             // What failed or was left out is written even without a new decision.
             let again = match outcome {
-                Outcome::Kept | Outcome::Overtaken | Outcome::Written => None,
-                Outcome::Postponed => Some(COUNTS_PAUSE),
+                Outcome::Unchanged | Outcome::Superseded | Outcome::Written => None,
+                Outcome::Postponed => Some(COUNT_WRITE_INTERVAL),
                 Outcome::Failed => Some(retry_after(failed)),
             };
             let newer = match again {
@@ -153,7 +153,7 @@ impl StatusWriter {
             }
             writes.push(async move {
                 if newest.has_changed().unwrap_or(true) {
-                    return (node, Outcome::Overtaken);
+                    return (node, Outcome::Superseded);
                 }
                 // A panic in one report must not keep the others from being written. The box keeps this future small: all
                 // of a group exist from the start.
@@ -167,9 +167,9 @@ impl StatusWriter {
             });
         }
         drop(before);
-        let (mut outcomes, mut most) = (stream::iter(writes).buffer_unordered(CONCURRENCY), Outcome::Kept);
+        let (mut outcomes, mut most) = (stream::iter(writes).buffer_unordered(CONCURRENCY), Outcome::Unchanged);
         while let Some((node, outcome)) = outcomes.next().await {
-            if outcome == Outcome::Kept {
+            if outcome == Outcome::Unchanged {
                 settled.add(node);
             }
             most = most.max(outcome);
@@ -180,16 +180,18 @@ impl StatusWriter {
     /// Writes one report. `counts` is how many may still be written only for their number of known peers.
     async fn write(&self, id: &NodeId, report: &Report, counts: &AtomicUsize) -> Outcome {
         let Some(cached) = self.caches.cached_node(id) else {
-            return Outcome::Kept;
+            return Outcome::Unchanged;
         };
-        let Ok(node) = &cached.base.0 else { return Outcome::Kept };
+        let Ok(node) = &cached.base.0 else {
+            return Outcome::Unchanged;
+        };
         let (node, added) = (&*self.writes.freshest(node), self.writes.freshest_added(&cached));
         let report = with_newest_state(node, &added, report);
         let is_ours_alone = cached.former_managers.is_empty();
         if is_ours_alone && report.is_stored(node, &added) {
-            return Outcome::Kept;
+            return Outcome::Unchanged;
         }
-        if is_ours_alone && report.is_stored_but_for_the_count(node, &added) {
+        if is_ours_alone && report.is_stored_except_peer_count(node, &added) {
             let one_less = |left: usize| left.checked_sub(1);
             if counts
                 .fetch_update(Ordering::Relaxed, Ordering::Relaxed, one_less)
@@ -204,10 +206,10 @@ impl StatusWriter {
             || report.added.recovery.is_some()
             || added.recovery.is_some();
         let seen = node.metadata.resource_version.as_deref().filter(|_| has_state);
-        let part = report.part(node, clock::now());
+        let part = report.to_patch(node, clock::now());
         let written = self
             .patcher
-            .complete_part(&node.metadata, &part, seen)
+            .patch_discovery_status(&node.metadata, &part, seen)
             .await
             .map(|(answer, added)| {
                 self.writes.record(answer, added);
@@ -234,7 +236,7 @@ impl StatusWriter {
         let is_invalid = matches!(&written, Err(ApplyError::Api(error)) if error.code() == Some(422));
         if written.is_ok() || is_invalid {
             for manager in managers {
-                self.patcher.release(&node.metadata, manager).await?;
+                self.patcher.release_fields(&node.metadata, manager).await?;
             }
         }
         written
@@ -245,10 +247,10 @@ impl StatusWriter {
 /// cache may lag behind what was written. Its next change starts another decision.
 fn with_newest_state<'a>(node: &StellarNode, added: &AddedStatus, report: &'a Report) -> Cow<'a, Report> {
     let mut report = Cow::Borrowed(report);
-    if added.recovery != report.recovery_read && added.recovery != report.added.recovery {
+    if added.recovery != report.observed_recovery && added.recovery != report.added.recovery {
         let report = report.to_mut();
         // The condition says the same as the phase.
-        (report.added.recovery, report.ledger) = (added.recovery.clone(), LedgerCondition::of(node));
+        (report.added.recovery, report.ledger) = (added.recovery.clone(), LedgerCondition::from_node(node));
     }
     let config = node.spec.validator_config.as_ref();
     let peers = node.status.as_ref().and_then(|status| status.peers.as_ref());
@@ -285,9 +287,9 @@ mod tests {
     use super::*;
     use crate::controller::apply::recorder;
     use crate::controller::model::scope::Scope;
-    use crate::controller::status::peer_counts::COUNTS_A_SECOND;
+    use crate::controller::status::peer_counts::COUNT_WRITES_PER_SECOND;
     use crate::crd::{CompleteNode, PeersStatus};
-    use crate::kubernetes::played::{Call, Calls, api_server};
+    use crate::kubernetes::mock::{Call, Calls, api_server};
     use crate::labels;
 
     const GROUP: i32 = 30;
@@ -307,7 +309,7 @@ mod tests {
         });
         let kept = with_newest_state(&base, &added.status, &report).into_owned();
         assert!(kept.added == added.status && kept.ledger.is_some(), "{kept:?}");
-        report.recovery_read.clone_from(&added.status.recovery);
+        report.observed_recovery.clone_from(&added.status.recovery);
         assert_eq!(*with_newest_state(&base, &added.status, &report), report);
     }
 
@@ -356,7 +358,7 @@ mod tests {
         for (read, written) in [(stored.recovery.clone(), "Halted"), (None, "Forked")] {
             let report = Report {
                 added: phase("Halted"),
-                recovery_read: read,
+                observed_recovery: read,
                 ..report().into()
             };
             assert_eq!(with_newest_state(&node, &stored, &report).added, phase(written));
@@ -419,8 +421,8 @@ mod tests {
         let writer = StatusWriter::new(StatusPatcher::new(client), caches, events);
         let writing = tokio::spawn(writer.run(newest));
 
-        sleep(PACE / 2).await;
-        assert_eq!(written(&calls).len(), COUNTS_A_SECOND);
+        sleep(MIN_ROUND_INTERVAL / 2).await;
+        assert_eq!(written(&calls).len(), COUNT_WRITES_PER_SECOND);
         sleep(Duration::from_secs(60)).await;
         let all = written(&calls);
         let different: BTreeSet<&String> = all.iter().collect();

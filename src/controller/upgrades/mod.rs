@@ -17,13 +17,13 @@ use jiff::Timestamp;
 
 use super::model::roster::{Details, Roster};
 use super::model::snapshot::{Snapshot, Validator};
-use super::model::votes::{Program, UpgradeStatus, Upgraded, UpgradedReason};
+use super::model::upgrade_votes::{NodeVersion, UpgradeStatus, UpgradedCondition, UpgradedReason};
 use crate::crd::upgrades::{LedgerStatus, Protocol, Upgrades};
 use crate::ledger::live::Report;
 use crate::ledger::to_text;
-use crate::ledger::upgrade::{EXPIRED, Parameters, Progress};
+use crate::ledger::upgrade::{EXPIRED_MESSAGE, Parameters, Progress};
 use crate::peers::NodeId;
-use crate::util::text::{cut, plain};
+use crate::util::text::{plain, truncate};
 use support::Support;
 
 /// Most characters of a pod's words in a status.
@@ -42,14 +42,18 @@ pub(crate) struct UpgradePlan {
     pub(crate) statuses: BTreeMap<NodeId, UpgradeStatus>,
 }
 
-pub(crate) fn plan(snapshot: &Snapshot, roster: &Roster, programs: &[Program]) -> UpgradePlan {
+pub(crate) fn plan(snapshot: &Snapshot, roster: &Roster, programs: &[NodeVersion]) -> UpgradePlan {
     let mut plan = UpgradePlan::default();
     let mut networks = BTreeMap::new();
     for validator in &snapshot.validators {
         let (id, pod) = (&validator.id, validator.pod.as_ref().filter(|pod| !pod.deleting));
-        let Details { upgrades, answers, .. } = roster.of(id);
-        let (wish, report) = (upgrades.wish.as_ref(), pod.and(answers.ledger.as_ref()));
-        let stored = Some(&upgrades.stored).filter(|stored| **stored != UpgradeStatus::default());
+        let Details {
+            upgrades,
+            polled: answers,
+            ..
+        } = roster.get(id);
+        let (wish, report) = (upgrades.desired.as_ref(), pod.and(answers.ledger_report.as_ref()));
+        let stored = Some(&upgrades.stored_status).filter(|stored| **stored != UpgradeStatus::default());
         let annotation = (pod.is_some() && upgrades.can_arm).then_some(&upgrades.parameters);
         if wish.is_none() && stored.is_none() && report.is_none() && annotation.is_none_or(Option::is_none) {
             continue;
@@ -128,7 +132,11 @@ impl Voter<'_> {
     fn status(&self, wish: Option<&Result<Upgrades, String>>) -> UpgradeStatus {
         let reported = self.report.map(|report| LedgerStatus {
             protocol_version: report.protocol,
-            armed: report.upgrades.armed.as_ref().map(|armed| cut(plain(armed), LONGEST)),
+            armed: report
+                .upgrades
+                .armed
+                .as_ref()
+                .map(|armed| truncate(plain(armed), LONGEST)),
         });
         // Nobody asks the validator of a public network that has no upgrades.
         let is_asked = wish.is_some() || self.validator.network.is_private();
@@ -145,7 +153,7 @@ impl Voter<'_> {
             None => None,
         };
         let generation = self.validator.verdict.generation;
-        let condition = finding.map(|(reason, message)| Upgraded::new(reason, &message, generation));
+        let condition = finding.map(|(reason, message)| UpgradedCondition::new(reason, &message, generation));
         UpgradeStatus { ledger, condition }
     }
 
@@ -167,7 +175,10 @@ impl Voter<'_> {
         {
             return (
                 UpgradedReason::Refused,
-                format!("upgrades.protocolVersion: {}", Upgrades::downgrade(wanted, protocol)),
+                format!(
+                    "upgrades.protocolVersion: {}",
+                    Upgrades::downgrade_message(wanted, protocol)
+                ),
             );
         }
         if !self.sidecar_supports_upgrades {
@@ -187,7 +198,7 @@ impl Voter<'_> {
             return self.after_expiry(wish, protocol);
         }
         match vote.map(|vote| &vote.progress) {
-            Some(Progress::Refused(why)) => (UpgradedReason::Refused, cut(why.clone(), LONGEST)),
+            Some(Progress::Refused(why)) => (UpgradedReason::Refused, truncate(why.clone(), LONGEST)),
             Some(Progress::Armed) => {
                 let message =
                     "it votes for the upgrades in status.ledger.armed: they apply once a quorum votes for the same";
@@ -211,7 +222,7 @@ impl Voter<'_> {
         match self.applied_before() {
             Some(applied) => applied,
             None if has_protocol && others.is_empty() => (UpgradedReason::Applied, APPLIED.to_owned()),
-            None => (UpgradedReason::Expired, EXPIRED.to_owned()),
+            None => (UpgradedReason::Expired, EXPIRED_MESSAGE.to_owned()),
         }
     }
 

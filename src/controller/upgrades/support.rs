@@ -7,11 +7,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::controller::model::roster::Roster;
 use crate::controller::model::snapshot::{Snapshot, Validator};
-use crate::controller::model::votes::Program;
+use crate::controller::model::upgrade_votes::NodeVersion;
 use crate::core_config;
 use crate::crd::upgrades::Protocol;
 use crate::peers::NodeId;
-use crate::util::text::cut;
+use crate::util::text::truncate;
 
 /// Most nodes that a message names.
 const MOST_NAMED: usize = 5;
@@ -27,16 +27,15 @@ pub(super) struct Support {
 impl Support {
     /// Of the nodes on a validator's network, those count that are in its namespace or in a joined one: no other tenant
     /// can hold up a vote.
-    pub(super) fn of(own: &Validator, snapshot: &Snapshot, roster: &Roster, programs: &[Program]) -> Self {
-        let namespaces = snapshot.joined_with(BTreeSet::from([own.id.namespace.clone()]));
-        let counts = |one: &&Program| one.network == own.network && namespaces.contains(&one.node.namespace);
-        let reported = |node: &NodeId| roster.of(node).answers.ledger.as_ref()?.upgrades.supported;
+    pub(super) fn of(own: &Validator, snapshot: &Snapshot, roster: &Roster, programs: &[NodeVersion]) -> Self {
+        let namespaces = snapshot.with_joined_namespaces(BTreeSet::from([own.id.namespace.clone()]));
+        let counts = |one: &&NodeVersion| one.network == own.network && namespaces.contains(&one.node.namespace);
+        let reported = |node: &NodeId| roster.get(node).polled.ledger_report.as_ref()?.upgrades.supported;
         let programs = programs.iter().filter(counts);
         let nodes: BTreeMap<_, _> = programs
             .map(|one| (one.node.clone(), supported(one, reported(&one.node))))
             .collect();
-        let wants =
-            |node: &NodeId| matches!(&roster.of(node).upgrades.wish, Some(Ok(wish)) if wish.protocol_version.is_some());
+        let wants = |node: &NodeId| matches!(&roster.get(node).upgrades.desired, Some(Ok(wish)) if wish.protocol_version.is_some());
         let is_wanted = nodes.keys().any(wants);
         Self { nodes, is_wanted }
     }
@@ -76,12 +75,12 @@ impl Support {
     }
 }
 
-fn supported(program: &Program, reported: Option<u32>) -> Result<u32, String> {
-    match (core_config::protocol_of(&program.version), reported) {
+fn supported(program: &NodeVersion, reported: Option<u32>) -> Result<u32, String> {
+    match (core_config::supported_protocol(&program.version), reported) {
         (Some(tagged), Some(reported)) => Ok(tagged.min(reported)),
-        _ if program.is_replaced => Err("whose pods are being replaced".to_owned()),
+        _ if program.has_outdated_pod => Err("whose pods are being replaced".to_owned()),
         (tagged, reported) => tagged.or(reported).ok_or_else(|| {
-            let version = cut(program.version.clone(), 40);
+            let version = truncate(program.version.clone(), 40);
             format!("whose version {version:?} names no release: write a tag that begins with it")
         }),
     }

@@ -5,14 +5,14 @@ use super::*;
 use crate::controller::samples::{member, snapshot};
 use crate::crd::Network;
 use crate::ledger::from_text;
-use crate::ledger::live::Upgrading;
+use crate::ledger::live::UpgradeReport;
 use crate::ledger::upgrade::Vote;
 
 /// One validator of release 27, whose pod can vote.
 struct World {
     snapshot: Snapshot,
     details: Details,
-    programs: Vec<Program>,
+    programs: Vec<NodeVersion>,
 }
 
 impl World {
@@ -23,7 +23,7 @@ impl World {
         details.upgrades.can_arm = true;
         if !wish.is_null() {
             let wish = serde_json::from_value(wish.clone()).map_err(|error| error.to_string());
-            details.upgrades.wish = Some(wish);
+            details.upgrades.desired = Some(wish);
         }
         let world = Self {
             snapshot: snapshot(vec![validator]),
@@ -39,11 +39,11 @@ impl World {
 
     fn with(mut self, name: &str, version: &str) -> Self {
         let own = &self.snapshot.validators[0];
-        self.programs.push(Program {
+        self.programs.push(NodeVersion {
             node: NodeId::new(&own.id.namespace, name),
             network: own.network.clone(),
             version: version.to_owned(),
-            is_replaced: false,
+            has_outdated_pod: false,
         });
         self
     }
@@ -62,17 +62,17 @@ impl World {
             protocol,
             earlier: Vec::new(),
             heard: None,
-            upgrades: Upgrading {
+            upgrades: UpgradeReport {
                 vote,
-                ..Upgrading::default()
+                ..UpgradeReport::default()
             },
         };
-        self.details.answers.ledger = Some(report);
+        self.details.polled.ledger_report = Some(report);
     }
 
     fn plan(&self) -> UpgradePlan {
         let mut roster = Roster::default();
-        *roster.of_mut(&self.snapshot.validators[0].id) = self.details.clone();
+        *roster.get_mut(&self.snapshot.validators[0].id) = self.details.clone();
         plan(&self.snapshot, &roster, &self.programs)
     }
 
@@ -82,13 +82,13 @@ impl World {
         for (_, text) in first.parameters {
             self.details.upgrades.parameters = text;
         }
-        self.details.upgrades.stored = first.statuses.values().next().cloned().unwrap_or_default();
+        self.details.upgrades.stored_status = first.statuses.values().next().cloned().unwrap_or_default();
         let second = self.plan();
         assert!(
             second.parameters.is_empty() && second.statuses == first.statuses,
             "{second:?}"
         );
-        let condition = self.details.upgrades.stored.condition.clone()?;
+        let condition = self.details.upgrades.stored_status.condition.clone()?;
         Some((condition.reason, condition.message))
     }
 
@@ -128,7 +128,7 @@ fn a_protocol_waits_for_each_node_that_is_too_old_and_names_it() {
 #[test]
 fn a_new_version_counts_once_its_old_pods_are_gone_and_only_in_the_own_namespace() {
     let mut world = World::new(PRIVATE, &json!({ "protocolVersion": 27 })).with("rpc", "27.0.0");
-    world.programs[1].is_replaced = true;
+    world.programs[1].has_outdated_pod = true;
     assert_eq!(world.protocol(), None);
     world.programs[1].node.namespace = "of-a-stranger".to_owned();
     assert_eq!(world.protocol(), Some(27));
@@ -149,11 +149,11 @@ fn the_condition_follows_the_reports_and_outlives_a_restart() {
         assert_eq!(world.settle().unwrap().0, reason);
     }
     assert_eq!(world.plan().reminders, []);
-    world.details.answers.ledger = None;
+    world.details.polled.ledger_report = None;
     assert_eq!(world.settle().unwrap().0, UpgradedReason::Applied);
     world.snapshot.validators[0].verdict.generation = Some(99);
     assert_eq!(world.settle().unwrap().0, UpgradedReason::NotReported);
-    world.details.upgrades.wish = None;
+    world.details.upgrades.desired = None;
     assert_eq!((world.settle(), world.parameters()), (None, None));
 }
 
@@ -223,11 +223,11 @@ fn an_expired_vote_is_taken_off_the_pod_and_an_applied_one_stays_applied() {
 #[test]
 fn a_pod_whose_clock_is_ahead_reports_the_expiry_first() {
     let mut world = World::new("mainnet", &json!({ "baseFee": 200, "time": "2999-01-20T17:00:00Z" }));
-    world.reports(27, Some(Progress::Refused(EXPIRED.to_owned())));
+    world.reports(27, Some(Progress::Refused(EXPIRED_MESSAGE.to_owned())));
     world
         .details
-        .answers
-        .ledger
+        .polled
+        .ledger_report
         .as_mut()
         .unwrap()
         .upgrades

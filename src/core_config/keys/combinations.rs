@@ -84,12 +84,12 @@ pub(in super::super) fn problems(table: &Table, keys: Keys) -> Vec<String> {
     let streams = settings.on("RUN_STANDALONE") && !settings.text("METADATA_OUTPUT_STREAM").is_empty();
     refuse(
         !(streams && events && backfill)
-            && invariants::enable(&settings.texts("INVARIANT_CHECKS"), invariants::EVENTS, keys),
+            && invariants::enables(&settings.texts("INVARIANT_CHECKS"), invariants::EVENTS, keys),
         "INVARIANT_CHECKS: the invariant EventsAreConsistentWithEntryDiffs needs METADATA_OUTPUT_STREAM, which no \
          validator can have: leave it out, as in \"(?!BucketList|Events).*\"",
     );
     // Without a DATABASE, stellar-core uses SQLite in memory. Only some releases read this key; others ignore it.
-    let is_read = matches!(keys, Keys::Of { .. }) && keys.are_before(Release::new(25, 1, 0));
+    let is_read = matches!(keys, Keys::Of { .. }) && keys.is_before(Release::new(25, 1, 0));
     let database = table.get("DATABASE").and_then(Value::as_str);
     let is_sqlite = database.is_none_or(|database| database.starts_with("sqlite3:"));
     refuse(
@@ -117,7 +117,7 @@ fn capacities(settings: &Settings<'_>, keys: Keys, problems: &mut Vec<String>) {
     );
     let reading = settings.int("PEER_READING_CAPACITY", 201);
     refuse(
-        reading <= flood && !keys.are_before(Release::new(22, 3, 0)),
+        reading <= flood && !keys.is_before(Release::new(22, 3, 0)),
         format!(
             "PEER_READING_CAPACITY is {reading} and PEER_FLOOD_READING_CAPACITY is {flood}: make the former greater \
              than the latter"

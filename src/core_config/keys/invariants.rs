@@ -129,7 +129,7 @@ fn regex_of(pattern: &str) -> Result<Regex, regex::Error> {
 
 /// The invariants of a version.
 fn known(keys: Keys) -> impl Iterator<Item = &'static str> {
-    let known = INVARIANTS.iter().filter(move |(_, since)| !keys.are_before(*since));
+    let known = INVARIANTS.iter().filter(move |(_, since)| !keys.is_before(*since));
     known.map(|(name, _)| *name)
 }
 
@@ -159,7 +159,7 @@ pub(super) fn problems(texts: &[&str], keys: Keys) -> Vec<String> {
             continue;
         }
         let matched: Vec<&str> = known(keys).filter(|name| pattern.matches(name) == Some(true)).collect();
-        if matched.is_empty() && keys.are_listed() {
+        if matched.is_empty() && keys.is_fully_known() {
             let names: Vec<&str> = known(keys).collect();
             problems.push(format!(
                 "{text:?} matches none of the invariants of {keys}: write {}",
@@ -177,7 +177,7 @@ pub(super) fn problems(texts: &[&str], keys: Keys) -> Vec<String> {
 }
 
 /// Whether an entry certainly enables this invariant in this version.
-pub(super) fn enable(texts: &[&str], name: &str, keys: Keys) -> bool {
+pub(super) fn enables(texts: &[&str], name: &str, keys: Keys) -> bool {
     let exists = keys != Keys::Listed && known(keys).any(|known| known == name);
     exists && read_all(texts).any(|(_, pattern)| pattern.matches(name) == Some(true))
 }
@@ -241,8 +241,12 @@ mod tests {
             ("eventsareconsistentwithentrydiffs", "23.0.0", true),
             ("\\w+", "23.0.0", false),
         ] {
-            assert_eq!(enable(&[text], EVENTS, Keys::of(version)), expected, "{text} {version}");
+            assert_eq!(
+                enables(&[text], EVENTS, Keys::of(version)),
+                expected,
+                "{text} {version}"
+            );
         }
-        assert!(!enable(&[".*"], EVENTS, Keys::Listed));
+        assert!(!enables(&[".*"], EVENTS, Keys::Listed));
     }
 }

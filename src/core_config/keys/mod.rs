@@ -23,7 +23,7 @@ use super::Keys;
 use table::Row;
 
 pub(super) use combinations::problems as problems_together;
-pub(super) use table::{Judgement, judge, releases};
+pub(super) use table::{KeySupport, key_support, releases};
 
 /// Keys that `coreConfig` may not contain, each with the place to set it instead.
 #[rustfmt::skip]
@@ -49,7 +49,7 @@ const OWNED: &[(&str, &str)] = &[
 const LONGEST: usize = 128;
 
 /// Keys that `quorumSet` may contain.
-pub(crate) const OF_QUORUM: [&str; 6] = [
+pub(crate) const QUORUM_KEYS: [&str; 6] = [
     "QUORUM_SET",
     "VALIDATORS",
     "HOME_DOMAINS",
@@ -59,7 +59,7 @@ pub(crate) const OF_QUORUM: [&str; 6] = [
 ];
 
 /// The place to set an owned key, or `None` if the operator does not own it.
-pub(crate) fn owner(key: &str) -> Option<&'static str> {
+pub(crate) fn reserved_key_advice(key: &str) -> Option<&'static str> {
     OWNED.iter().find(|(owned, _)| *owned == key).map(|(_, place)| *place)
 }
 
@@ -70,7 +70,7 @@ pub(super) fn is_known(key: &str) -> bool {
 
 /// Whether an unlisted key may belong to a newer stellar-core: it has the form of a key and resembles no listed one.
 fn may_be_new(key: &str) -> bool {
-    !is_known(key) && reads_like_a_name(key) && key.len() <= LONGEST && table::similar(key).next().is_none()
+    !is_known(key) && reads_like_a_name(key) && key.len() <= LONGEST && table::similar_keys(key).next().is_none()
 }
 
 /// Whether a text has the form of stellar-core's keys and of XDR enumerators.
@@ -81,19 +81,19 @@ fn reads_like_a_name(text: &str) -> bool {
 
 /// The problems of a single top-level key and its value.
 pub(super) fn problems(key: &str, value: &Value, keys: Keys) -> Vec<String> {
-    let problem = match judge(key, keys) {
-        Judgement::Known(rows) => return values::problems(rows, value, keys),
-        Judgement::Unknown if !keys.are_listed() && may_be_new(key) => return Vec::new(),
-        Judgement::TestsOnly | Judgement::Later(_) if !keys.are_listed() => return Vec::new(),
-        Judgement::Unknown => unknown(key, keys),
-        Judgement::TestsOnly => {
+    let problem = match key_support(key, keys) {
+        KeySupport::Known(rows) => return values::problems(rows, value, keys),
+        KeySupport::Unknown if !keys.is_fully_known() && may_be_new(key) => return Vec::new(),
+        KeySupport::TestsOnly | KeySupport::AddedIn(_) if !keys.is_fully_known() => return Vec::new(),
+        KeySupport::Unknown => unknown(key, keys),
+        KeySupport::TestsOnly => {
             format!("{keys} knows {key} only in test builds, and would not start: remove it")
         }
-        Judgement::Later(since) => format!(
+        KeySupport::AddedIn(since) => format!(
             "{keys} does not know {key}, added in {since}, and would not start: {}",
             other_name(key, keys)
         ),
-        Judgement::Gone(gone) => format!(
+        KeySupport::RemovedIn(gone) => format!(
             "{keys} does not know {key}, removed in {gone}, and would not start: {}",
             other_name(key, keys)
         ),
@@ -108,7 +108,7 @@ fn other_name(key: &str, keys: Keys) -> String {
         .strip_prefix(PREFIX)
         .map_or_else(|| format!("{PREFIX}{key}"), str::to_owned);
     let has_effect = |rows: &[Row]| rows.last().is_some_and(|row| !row.is_ignored());
-    if matches!(judge(&other, keys), Judgement::Known(rows) if has_effect(rows)) {
+    if matches!(key_support(&other, keys), KeySupport::Known(rows) if has_effect(rows)) {
         format!("write {other}")
     } else {
         "remove it".to_owned()
@@ -118,20 +118,20 @@ fn other_name(key: &str, keys: Keys) -> String {
 /// The warning about an accepted key; `None` if this version is known to read it.
 pub(super) fn warning(key: &str, value: &Value, keys: Keys) -> Option<String> {
     let look_it_up = "check it, since stellar-core does not start with an unknown key";
-    match judge(key, keys) {
-        Judgement::Unknown if !keys.are_listed() && may_be_new(key) => {
+    match key_support(key, keys) {
+        KeySupport::Unknown if !keys.is_fully_known() && may_be_new(key) => {
             let newest = releases().last().map(ToString::to_string).unwrap_or_default();
             Some(format!(
                 "{key} is not a key of stellar-core {newest} or older, and a newer one may know it: {look_it_up}"
             ))
         }
-        Judgement::Later(since) if !keys.are_listed() => Some(format!(
+        KeySupport::AddedIn(since) if !keys.is_fully_known() => Some(format!(
             "{key} was added in stellar-core {since}, and this version may not know it: {look_it_up}"
         )),
-        Judgement::TestsOnly if !keys.are_listed() => Some(format!(
+        KeySupport::TestsOnly if !keys.is_fully_known() => Some(format!(
             "{key} is known only to builds of stellar-core for tests: {look_it_up}"
         )),
-        Judgement::Known(rows) => match (rows.last(), values::file_of(key, value)) {
+        KeySupport::Known(rows) => match (rows.last(), values::required_file(key, value)) {
             (Some(row), _) if keys == Keys::PerhapsMore && row.gone().is_some() => row.gone().map(|gone| {
                 format!(
                     "{key} was removed in stellar-core {gone}: {}, unless this version is older",
@@ -145,13 +145,13 @@ pub(super) fn warning(key: &str, value: &Value, keys: Keys) -> Option<String> {
             )),
             (_, None) => None,
         },
-        Judgement::Unknown | Judgement::TestsOnly | Judgement::Later(_) | Judgement::Gone(_) => None,
+        KeySupport::Unknown | KeySupport::TestsOnly | KeySupport::AddedIn(_) | KeySupport::RemovedIn(_) => None,
     }
 }
 
 fn unknown(key: &str, keys: Keys) -> String {
-    let known = |name: &&str| matches!(judge(name, keys), Judgement::Known(_));
-    let near = table::similar(key).find(known);
+    let known = |name: &&str| matches!(key_support(name, keys), KeySupport::Known(_));
+    let near = table::similar_keys(key).find(known);
     let advice = match near {
         Some(name) => format!("did you mean {name}?"),
         None => "remove it (stellar-core's example config lists the known keys)".to_owned(),
@@ -164,7 +164,7 @@ fn unknown(key: &str, keys: Keys) -> String {
 }
 
 /// A value as quoted in messages: scalars literally, strings not at all (one may be a password).
-pub(super) fn found(value: &Value) -> String {
+pub(super) fn describe_value(value: &Value) -> String {
     match value {
         Value::Integer(_) | Value::Float(_) | Value::Boolean(_) | Value::Datetime(_) => value.to_string(),
         Value::String(_) => "a string".to_owned(),
@@ -186,7 +186,7 @@ mod tests {
         for (key, _) in OWNED {
             assert!(is_known(key), "{key}");
         }
-        for key in OF_QUORUM {
+        for key in QUORUM_KEYS {
             assert!(is_known(key), "{key}");
         }
     }

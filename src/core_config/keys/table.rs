@@ -4,7 +4,7 @@ use std::sync::LazyLock;
 
 use crate::core_config::Keys;
 use crate::core_config::version::Release;
-use crate::kubernetes::names::distance;
+use crate::kubernetes::names::edit_distance;
 
 static TABLE: LazyLock<Table> = LazyLock::new(|| Table::parse(TEXT));
 const TEXT: &str = include_str!("keys.tsv");
@@ -73,10 +73,10 @@ impl Row {
             },
             min: optional(min)?,
             max: optional(max)?,
-            since: Release::of(since)?,
+            since: Release::from_tag(since)?,
             gone: match gone {
                 "-" => None,
-                gone => Some(Release::of(gone)?),
+                gone => Some(Release::from_tag(gone)?),
             },
             tests: match tests {
                 "tests" => true,
@@ -117,7 +117,7 @@ impl Table {
             releases: releases
                 .unwrap_or_default()
                 .split(' ')
-                .filter_map(Release::of)
+                .filter_map(Release::from_tag)
                 .collect(),
         }
     }
@@ -134,9 +134,10 @@ pub(in super::super) fn releases() -> &'static [Release] {
 
 /// Keys that a misspelt key may stand for: equal except for case and separators, or within two edits. Keys that differ
 /// only in trailing digits, as in `_V2`, are not misspellings of each other. A key with several rows is repeated.
-pub(super) fn similar(key: &str) -> impl Iterator<Item = &'static str> {
+pub(super) fn similar_keys(key: &str) -> impl Iterator<Item = &'static str> {
     let key = plain(key);
-    let is_meant = move |name: &str| name == key || (distance(name, &key, 2).is_some() && family(name) != family(&key));
+    let is_meant =
+        move |name: &str| name == key || (edit_distance(name, &key, 2).is_some() && family(name) != family(&key));
     let rows = TABLE.rows.iter().filter(move |row| is_meant(&row.plain));
     rows.map(|row| row.name)
 }
@@ -160,38 +161,38 @@ pub(super) fn rows(key: &str) -> &'static [Row] {
 
 /// What a version knows about a key.
 #[derive(Clone, Copy, Debug)]
-pub(in super::super) enum Judgement {
+pub(in super::super) enum KeySupport {
     /// The version reads the key as one of these rows.
     Known(&'static [Row]),
     /// Only test builds know the key.
     TestsOnly,
     /// The key appeared in this later release.
-    Later(Release),
+    AddedIn(Release),
     /// The key disappeared in this release.
-    Gone(Release),
+    RemovedIn(Release),
     /// No release knows the key.
     Unknown,
 }
 
 /// Looks up what a version knows about a key.
-pub(in super::super) fn judge(key: &str, keys: Keys) -> Judgement {
+pub(in super::super) fn key_support(key: &str, keys: Keys) -> KeySupport {
     let rows = rows(key);
     let Some(first) = rows.first() else {
-        return Judgement::Unknown;
+        return KeySupport::Unknown;
     };
     let Keys::Of { release, tests } = keys else {
         return if rows.iter().all(|row| row.tests) {
-            Judgement::TestsOnly
+            KeySupport::TestsOnly
         } else {
-            Judgement::Known(rows)
+            KeySupport::Known(rows)
         };
     };
     match rows.iter().find(|row| row.is_of(release)) {
-        Some(row) if row.tests && !tests => Judgement::TestsOnly,
-        Some(row) => Judgement::Known(std::slice::from_ref(row)),
+        Some(row) if row.tests && !tests => KeySupport::TestsOnly,
+        Some(row) => KeySupport::Known(std::slice::from_ref(row)),
         None => {
             let went = rows.iter().filter_map(|row| row.gone).rfind(|gone| *gone <= release);
-            went.map_or(Judgement::Later(first.since), Judgement::Gone)
+            went.map_or(KeySupport::AddedIn(first.since), KeySupport::RemovedIn)
         }
     }
 }

@@ -4,11 +4,11 @@ use stellar_strkey::ed25519::PublicKey;
 use toml::Value;
 
 use super::table::{Kind, Row};
-use super::{found, invariants, reads_like_a_name};
+use super::{describe_value, invariants, reads_like_a_name};
 use crate::core_config::problems::Problems;
 use crate::core_config::version::Release;
 use crate::core_config::{Keys, address};
-use crate::kubernetes::names::distance;
+use crate::kubernetes::names::edit_distance;
 
 /// `OperationType` of the network's XDR, and the protocol that added the last three.
 const OPERATIONS: [&str; 27] = [
@@ -83,7 +83,7 @@ fn problems_of(row: &Row, value: &Value, keys: Keys) -> Vec<String> {
         (Kind::Texts | Kind::Operations, _) => "an array of strings, as [\"…\", \"…\"]".to_owned(),
         (Kind::Ints, _) => format!("an array of whole numbers from {min} to {max}"),
     };
-    vec![format!("{key} is {}: write {wanted}", found(value))]
+    vec![format!("{key} is {}: write {wanted}", describe_value(value))]
 }
 
 /// Whether cpptoml can read it: `std::stod` throws for numbers that are too large, and for subnormal ones.
@@ -150,13 +150,15 @@ fn of_strings(row: &Row, items: &[Value], keys: Keys) -> Vec<String> {
 
 /// `readXdrEnumArray`.
 fn operation_problem(name: &str, keys: Keys) -> Option<String> {
-    let too_new = keys.are_before(SOROBAN) && SOROBAN_OPERATIONS.contains(&name);
+    let too_new = keys.is_before(SOROBAN) && SOROBAN_OPERATIONS.contains(&name);
     let is_known = OPERATIONS.contains(&name) && !too_new;
-    if is_known || (!keys.are_listed() && reads_like_a_name(name)) {
+    if is_known || (!keys.is_fully_known() && reads_like_a_name(name)) {
         return None;
     }
     let upper = name.to_ascii_uppercase();
-    let near = OPERATIONS.iter().find(|known| distance(known, &upper, 2).is_some());
+    let near = OPERATIONS
+        .iter()
+        .find(|known| edit_distance(known, &upper, 2).is_some());
     let advice = match near {
         Some(near) if !too_new => format!("did you mean {near}?"),
         _ => "write one of its OperationType, such as PAYMENT".to_owned(),
@@ -175,7 +177,7 @@ fn account_problem(text: &str) -> Option<String> {
 }
 
 /// The file that this key makes stellar-core read at start (`ApplicationImpl::initialize`).
-pub(super) fn file_of<'a>(key: &str, value: &'a Value) -> Option<&'a str> {
+pub(super) fn required_file<'a>(key: &str, value: &'a Value) -> Option<&'a str> {
     let path = value.as_str().filter(|path| !path.is_empty())?;
     (key == "PATH_TO_PROTOCOL_23_CORRUPTION_FILE").then_some(path)
 }

@@ -3,7 +3,7 @@
 //! Parsing continues after an error where possible, so a user sees all errors at once; stellar-core stops at the first.
 //! This file has the parts that both forms share; each form has a file of its own.
 
-pub(crate) mod made;
+pub(crate) mod generated;
 pub(crate) mod organisation;
 #[cfg(test)]
 pub(super) mod quorum_tests;
@@ -19,18 +19,18 @@ use stellar_strkey::ed25519::PublicKey;
 use toml::{Table, Value};
 
 use super::document::substitute;
-use super::keys::found;
+use super::keys::describe_value;
 use super::problems::Problems;
 use super::{base, document};
 use crate::crd::StellarNodeSpec;
-use table::{Level, Quality, QuorumSet};
+use table::{Quality, QuorumSet, ThresholdLevel};
 
 /// Placeholder for the public key of a validator whose seed is not known here.
 const SELF: &str = "$self";
 
 /// The quorum set of a config, and its problems.
 #[derive(Debug)]
-pub(crate) struct Consensus {
+pub(crate) struct ParsedQuorum {
     pub(crate) set: Option<QuorumSet>,
     pub(crate) problems: Problems,
     /// Whether every entry was parsed. Problems are then about the set as a whole.
@@ -38,7 +38,7 @@ pub(crate) struct Consensus {
 }
 
 /// Parses a document as the config of the validator with this public key, or of a validator with an unknown key.
-pub(crate) fn examine(document: &Table, own: Option<&str>) -> Consensus {
+pub(crate) fn parse_quorum(document: &Table, own: Option<&str>) -> ParsedQuorum {
     let first = Reader::new(document, own.unwrap_or(SELF)).read();
     if own.is_some() || first.problems.is_empty() || !first.legible {
         return first;
@@ -48,10 +48,10 @@ pub(crate) fn examine(document: &Table, own: Option<&str>) -> Consensus {
 
 /// The problems of a document as the config of a node that does not vote, such as a captive core. It may lack a quorum set.
 pub(crate) fn watcher_problems(document: &Table) -> Problems {
-    examine_watcher(document).problems
+    parse_watcher_quorum(document).problems
 }
 
-pub(super) fn examine_watcher(document: &Table) -> Consensus {
+pub(super) fn parse_watcher_quorum(document: &Table) -> ParsedQuorum {
     let mut reader = Reader::new(document, SELF);
     reader.is_validator = false;
     reader.read()
@@ -71,32 +71,32 @@ impl QuorumSet {
     /// config.
     pub fn of_validator(spec: &StellarNodeSpec, own: &str) -> Option<Self> {
         let base = document::parse("the base config", &base::base_config(spec).ok()?).ok()?;
-        let Consensus { set, problems, .. } = examine(&for_member(&base, own), Some(own));
+        let ParsedQuorum { set, problems, .. } = parse_quorum(&config_for_member(&base, own), Some(own));
         let mut set = set.filter(|_| problems.is_empty())?;
         set.sort();
         Some(set)
     }
 }
 
-/// Like [`examine`], for a validator with an unknown key that is probably among the listed ones, because one text
+/// Like [`parse_quorum`], for a validator with an unknown key that is probably among the listed ones, because one text
 /// serves its whole group. Of several kinds of members it is the one that tolerates the fewest failures.
-pub(crate) fn examine_member(document: &Table) -> Consensus {
-    let tolerated = |consensus: &Consensus| consensus.set.as_ref().map(QuorumSet::fewest_that_block);
+pub(crate) fn parse_member_quorum(document: &Table) -> ParsedQuorum {
+    let tolerated = |consensus: &ParsedQuorum| consensus.set.as_ref().map(QuorumSet::min_failures_to_block);
     let member = as_members(document).min_by_key(tolerated);
-    member.unwrap_or_else(|| examine(document, None))
+    member.unwrap_or_else(|| parse_quorum(document, None))
 }
 
 /// The document as each kind of listed validator reads it, where stellar-core accepts that.
-fn as_members(document: &Table) -> impl Iterator<Item = Consensus> {
-    let as_member = move |key| Reader::new(&for_member(document, key), key).read();
-    let members = listed_members(document, None).map(as_member);
+fn as_members(document: &Table) -> impl Iterator<Item = ParsedQuorum> {
+    let as_member = move |key| Reader::new(&config_for_member(document, key), key).read();
+    let members = representative_members(document, None).map(as_member);
     members.filter(|consensus| consensus.problems.is_empty())
 }
 
 /// One representative of each kind of listed validators in the validator's home domain; with `name`, of those with this
 /// NAME. Two validators are of one kind if only their key differs: both with or without an archive, both with or
 /// without a reference to their name.
-pub(crate) fn listed_members<'a>(document: &'a Table, name: Option<&'a str>) -> impl Iterator<Item = &'a str> {
+pub(crate) fn representative_members<'a>(document: &'a Table, name: Option<&'a str>) -> impl Iterator<Item = &'a str> {
     let home = document.get("NODE_HOME_DOMAIN");
     let mut named = BTreeSet::new();
     for value in document.values() {
@@ -117,7 +117,7 @@ pub(crate) fn listed_members<'a>(document: &'a Table, name: Option<&'a str>) -> 
 
 /// One representative of each kind of listed home domains. The kind is the quality and the number of validators, up to
 /// the three that a high quality needs.
-pub(crate) fn kinds_of_domains(document: &Table) -> impl Iterator<Item = &str> {
+pub(crate) fn representative_domains(document: &Table) -> impl Iterator<Item = &str> {
     let mut sizes: BTreeMap<&str, usize> = BTreeMap::new();
     for entry in tables(document, "VALIDATORS") {
         if let Some(home) = entry.get("HOME_DOMAIN").and_then(Value::as_str) {
@@ -146,7 +146,7 @@ fn names_in<'a>(value: &'a Value, names: &mut BTreeSet<&'a str>) {
 /// The document in the pod of the validator with this key: without its own `[[VALIDATORS]]` entry, which stellar-core
 /// adds itself and refuses as a duplicate (stellar-core issue 5176), and with the key in place of the name in that
 /// entry.
-pub(crate) fn for_member(document: &Table, own: &str) -> Table {
+pub(crate) fn config_for_member(document: &Table, own: &str) -> Table {
     let mut document = document.clone();
     let mut name = None;
     if let Some(Value::Array(entries)) = document.get_mut("VALIDATORS") {
@@ -168,12 +168,12 @@ pub(crate) fn for_member(document: &Table, own: &str) -> Table {
 }
 
 /// Whether any string of the document equals `text`.
-pub(crate) fn mentions(document: &Table, text: &str) -> bool {
+pub(crate) fn contains_string(document: &Table, text: &str) -> bool {
     fn inside(value: &Value, text: &str) -> bool {
         match value {
             Value::String(string) => string == text,
             Value::Array(items) => items.iter().any(|item| inside(item, text)),
-            Value::Table(table) => mentions(table, text),
+            Value::Table(table) => contains_string(table, text),
             Value::Integer(_) | Value::Float(_) | Value::Boolean(_) | Value::Datetime(_) => false,
         }
     }
@@ -245,11 +245,11 @@ impl<'a> Reader<'a> {
         }
     }
 
-    fn read(mut self) -> Consensus {
+    fn read(mut self) -> ParsedQuorum {
         for text in self.strings("NODE_NAMES") {
             self.node_id("NODE_NAMES", text);
         }
-        if mentions(self.document, "$self") && !self.names.by_key.contains_key(self.own) {
+        if contains_string(self.document, "$self") && !self.names.by_key.contains_key(self.own) {
             // The alias that `render` adds after the seed.
             let named = self.names.add(self.own, "self");
             self.note(named);
@@ -268,7 +268,7 @@ impl<'a> Reader<'a> {
         let legible = self.problems.is_empty();
         let listed = !entries.is_empty();
         if !self.is_validator && (!legible || !(listed || has_set)) {
-            return Consensus {
+            return ParsedQuorum {
                 set: None,
                 problems: self.problems,
                 legible,
@@ -290,15 +290,15 @@ impl<'a> Reader<'a> {
                             .to_owned(),
                     );
                 }
-                (set, Level::Byzantine)
+                (set, ThresholdLevel::Byzantine)
             }
             None => {
                 self.check_generated(&entries, generated.as_ref());
                 let homes: BTreeSet<&str> = entries.iter().map(|entry| entry.home_domain.as_str()).collect();
                 let level = if homes.len() > 1 {
-                    Level::Byzantine
+                    ThresholdLevel::Byzantine
                 } else {
-                    Level::SimpleMajority
+                    ThresholdLevel::SimpleMajority
                 };
                 (generated, level)
             }
@@ -308,7 +308,7 @@ impl<'a> Reader<'a> {
         {
             self.validate(set, level);
         }
-        Consensus {
+        ParsedQuorum {
             set,
             problems: self.problems,
             legible,
@@ -365,7 +365,7 @@ impl<'a> Reader<'a> {
     fn wrong_type(&mut self, place: &str, key: &str, value: &Value) {
         self.problems.push(format!(
             "{place}: {key} is {}: write a string in double quotes",
-            found(value)
+            describe_value(value)
         ));
     }
 
@@ -387,7 +387,7 @@ impl<'a> Reader<'a> {
             Some(other) => {
                 self.problems.push(format!(
                     "{key} is {}: write each entry as a table below [[{key}]]",
-                    found(other)
+                    describe_value(other)
                 ));
                 Vec::new()
             }

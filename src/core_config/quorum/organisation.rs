@@ -16,7 +16,7 @@ pub(crate) fn members(config: &ValidatorConfig) -> Members {
     let (Some(home), Some(text)) = (&config.home_domain, &config.quorum_set) else {
         return Members::new();
     };
-    let document = document::parse_given("quorumSet", text).unwrap_or_default();
+    let document = document::parse_untrusted("quorumSet", text).unwrap_or_default();
     let entries = tables(&document, "VALIDATORS").into_iter().filter_map(|entry| {
         let text = |field: &str| entry.get(field).and_then(Value::as_str);
         let key = text("PUBLIC_KEY").filter(|key| text("HOME_DOMAIN") == Some(home) && key_problem(key).is_none())?;

@@ -9,7 +9,7 @@ use crate::crd::ValidatorConfig;
 
 /// The problems of `quorumSet` alone.
 pub(in crate::core_config) fn check_quorum_set(text: &str) -> Vec<String> {
-    match document::parse_given("quorumSet", text) {
+    match document::parse_untrusted("quorumSet", text) {
         Ok(quorum) => check::quorum_problems(quorum, &toml::Table::new(), None).into_vec(),
         Err(error) => vec![error.to_string()],
     }

@@ -3,20 +3,23 @@
 use toml::Value;
 
 use super::Reader;
-use super::table::{DEEPEST, Level, QuorumSet};
-use crate::core_config::keys::found;
+use super::table::{MAX_NESTING_DEPTH, QuorumSet, ThresholdLevel};
+use crate::core_config::keys::describe_value;
 
 impl Reader<'_> {
     /// `loadQset`.
     pub(crate) fn quorum_set(&mut self, place: &str, value: &Value, level: usize) -> Option<QuorumSet> {
         let Some(table) = value.as_table() else {
-            self.problems
-                .push(format!("{place} is {}: write a table below [{place}]", found(value)));
+            self.problems.push(format!(
+                "{place} is {}: write a table below [{place}]",
+                describe_value(value)
+            ));
             return None;
         };
-        if level > DEEPEST {
-            self.problems
-                .push(format!("{place} is nested more than {DEEPEST} levels deep: flatten it"));
+        if level > MAX_NESTING_DEPTH {
+            self.problems.push(format!(
+                "{place} is nested more than {MAX_NESTING_DEPTH} levels deep: flatten it"
+            ));
             return None;
         }
         let mut percent = 67;
@@ -29,7 +32,7 @@ impl Reader<'_> {
                 }
                 ("THRESHOLD_PERCENT", other) => self.problems.push(format!(
                     "{place}: THRESHOLD_PERCENT is {}: write a whole number from 1 to 100",
-                    found(other)
+                    describe_value(other)
                 )),
                 ("VALIDATORS", Value::Array(items)) => {
                     // Names that inner tables define may be unknown yet: cpptoml has no order of tables.
@@ -38,7 +41,7 @@ impl Reader<'_> {
                         let Some(text) = item.as_str() else {
                             self.problems.push(format!(
                                 "{place}: VALIDATORS holds {}: write public keys as strings",
-                                found(item)
+                                describe_value(item)
                             ));
                             continue;
                         };
@@ -51,7 +54,7 @@ impl Reader<'_> {
                 }
                 ("VALIDATORS", other) => self.problems.push(format!(
                     "{place}: VALIDATORS is {}: write an array of public keys, as [\"G…\", \"G…\"]",
-                    found(other)
+                    describe_value(other)
                 )),
                 (_, Value::Table(_)) => match self.quorum_set(&format!("{place}.{key}"), value, level + 1) {
                     Some(inner) => set.inner.push(inner),
@@ -64,22 +67,22 @@ impl Reader<'_> {
                 ),
             }
         }
-        if set.entries() == 0 {
+        if set.entry_count() == 0 {
             if complete {
                 self.problems
                     .push(format!("{place} is empty: add VALIDATORS or inner tables"));
             }
             return None;
         }
-        set.threshold = QuorumSet::threshold(set.entries(), percent);
+        set.threshold = QuorumSet::threshold(set.entry_count(), percent);
         complete.then_some(set)
     }
 
     /// `validateConfig`.
-    pub(crate) fn validate(&mut self, set: &QuorumSet, level: Level) {
-        let entries = set.entries();
+    pub(crate) fn validate(&mut self, set: &QuorumSet, level: ThresholdLevel) {
+        let entries = set.entry_count();
         let least = set.safe_threshold(level);
-        let blocking = set.fewest_that_block();
+        let blocking = set.min_failures_to_block();
         let wanted = match self.document.get("FAILURE_SAFETY").and_then(Value::as_integer) {
             None | Some(-1) => entries - least,
             Some(number) => usize::try_from(number).unwrap_or(0),
@@ -113,7 +116,7 @@ impl Reader<'_> {
                 ));
             }
         }
-        if let Some(insanity) = set.insanity(!self.is_unsafe()) {
+        if let Some(insanity) = set.sanity_problem(!self.is_unsafe()) {
             self.problems.push(insanity);
         }
     }

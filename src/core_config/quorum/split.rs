@@ -11,7 +11,9 @@ const MOST: usize = 12;
 /// Two quorums without a common validator, by public key; `None` if there are none, or too many validators to judge.
 ///
 /// A quorum satisfies the quorum set of each of its members. A validator without an entry in `sets` is in none.
-pub(crate) fn split<'a>(sets: &[(&'a str, &QuorumSet)]) -> Option<(BTreeSet<&'a str>, BTreeSet<&'a str>)> {
+pub(crate) fn find_disjoint_quorums<'a>(
+    sets: &[(&'a str, &QuorumSet)],
+) -> Option<(BTreeSet<&'a str>, BTreeSet<&'a str>)> {
     if sets.len() > MOST {
         return None;
     }
@@ -58,7 +60,7 @@ mod tests {
 
     fn of<'a>(keys: &'a [&'a str], sets: &'a [QuorumSet]) -> Option<(String, String)> {
         let sets: Vec<_> = keys.iter().copied().zip(sets).collect();
-        let (one, other) = split(&sets)?;
+        let (one, other) = find_disjoint_quorums(&sets)?;
         let text = |side: BTreeSet<&str>| side.into_iter().collect::<String>();
         Some((text(one), text(other)))
     }

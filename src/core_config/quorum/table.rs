@@ -5,7 +5,7 @@
 use std::collections::BTreeSet;
 
 /// Deepest nesting; 0 is a flat set (`QuorumSetUtils.cpp`, `MAXIMUM_QUORUM_NESTING_LEVEL`).
-pub(crate) const DEEPEST: usize = 4;
+pub(crate) const MAX_NESTING_DEPTH: usize = 4;
 /// Most validators in one quorum set (`QuorumSetSanityChecker`).
 const MOST: usize = 1000;
 
@@ -21,7 +21,7 @@ pub struct QuorumSet {
 
 /// The failures that a set must tolerate (`ValidationThresholdLevels`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Level {
+pub(crate) enum ThresholdLevel {
     /// More than half, for a set without inner sets.
     SimpleMajority,
     /// n − ⌊(n − 1) / 3⌋.
@@ -62,7 +62,7 @@ impl Quality {
 
 /// One validator of the list that a set is generated from.
 #[derive(Clone, Debug)]
-pub(crate) struct Entry {
+pub(crate) struct ValidatorEntry {
     pub(crate) name: String,
     pub(crate) key: String,
     pub(crate) home_domain: String,
@@ -72,7 +72,7 @@ pub(crate) struct Entry {
 
 impl QuorumSet {
     /// Number of validators and inner sets of the top level.
-    pub(crate) fn entries(&self) -> usize {
+    pub(crate) fn entry_count(&self) -> usize {
         self.validators.len() + self.inner.len()
     }
 
@@ -82,30 +82,30 @@ impl QuorumSet {
     }
 
     /// Whether so many entries are a quorum without one of them.
-    pub(crate) fn spares_one(entries: usize, percent: u8) -> bool {
+    pub(crate) fn can_spare_one(entries: usize, percent: u8) -> bool {
         Self::threshold(entries, percent.into()) < entries
     }
 
     /// The smallest safe threshold (`computeDefaultThreshold`).
-    pub(crate) fn safe_threshold(&self, level: Level) -> usize {
-        let entries = self.entries();
+    pub(crate) fn safe_threshold(&self, level: ThresholdLevel) -> usize {
+        let entries = self.entry_count();
         match level {
             _ if entries == 0 => 0,
-            Level::SimpleMajority if self.inner.is_empty() => entries - (entries - 1) / 2,
-            Level::All => entries,
-            Level::SimpleMajority | Level::Byzantine => entries - (entries - 1) / 3,
+            ThresholdLevel::SimpleMajority if self.inner.is_empty() => entries - (entries - 1) / 2,
+            ThresholdLevel::All => entries,
+            ThresholdLevel::SimpleMajority | ThresholdLevel::Byzantine => entries - (entries - 1) / 3,
         }
     }
 
     /// The smallest number of validators whose failure stops this set (`LocalNode::findClosestVBlocking`).
-    pub(crate) fn fewest_that_block(&self) -> usize {
-        self.fewest_more_that_block(&BTreeSet::new())
+    pub(crate) fn min_failures_to_block(&self) -> usize {
+        self.min_further_failures_to_block(&BTreeSet::new())
     }
 
     /// The smallest number of further failures that stops this set, after these; 0 if it has stopped.
-    pub(crate) fn fewest_more_that_block(&self, failed: &BTreeSet<&str>) -> usize {
-        let needed = (self.entries() + 1).saturating_sub(self.threshold);
-        let inner = self.inner.iter().map(|set| set.fewest_more_that_block(failed));
+    pub(crate) fn min_further_failures_to_block(&self, failed: &BTreeSet<&str>) -> usize {
+        let needed = (self.entry_count() + 1).saturating_sub(self.threshold);
+        let inner = self.inner.iter().map(|set| set.min_further_failures_to_block(failed));
         let mut costs: Vec<usize> = inner.collect();
         costs.extend(
             self.validators
@@ -117,7 +117,7 @@ impl QuorumSet {
     }
 
     /// The number of entries of the top level that can still agree after these failures.
-    pub(crate) fn remaining(&self, failed: &BTreeSet<&str>) -> usize {
+    pub(crate) fn remaining_entries(&self, failed: &BTreeSet<&str>) -> usize {
         let validators = self.validators.iter().filter(|key| !failed.contains(key.as_str()));
         validators.count() + self.inner.iter().filter(|set| !set.is_blocked_by(failed)).count()
     }
@@ -127,7 +127,7 @@ impl QuorumSet {
         if self.threshold == 0 {
             return false;
         }
-        let needed = (self.entries() + 1).saturating_sub(self.threshold);
+        let needed = (self.entry_count() + 1).saturating_sub(self.threshold);
         let blocked = self.validators.iter().filter(|key| keys.contains(key.as_str())).count()
             + self.inner.iter().filter(|set| set.is_blocked_by(keys)).count();
         blocked >= needed
@@ -135,7 +135,7 @@ impl QuorumSet {
 
     /// The validators that this set cannot lose after these failures: without any one of them it stops. All that are
     /// left, if it has stopped.
-    pub(crate) fn critical(&self, failed: &BTreeSet<&str>) -> BTreeSet<&str> {
+    pub(crate) fn critical_validators(&self, failed: &BTreeSet<&str>) -> BTreeSet<&str> {
         let mut found = BTreeSet::new();
         self.add_critical(failed, self.is_blocked_by(failed), &mut found);
         found
@@ -175,7 +175,7 @@ impl QuorumSet {
     }
 
     /// The reason why the set is not sane (`QuorumSetSanityChecker::checkSanity`), or `None`.
-    pub(crate) fn insanity(&self, safe: bool) -> Option<String> {
+    pub(crate) fn sanity_problem(&self, safe: bool) -> Option<String> {
         let mut seen = BTreeSet::new();
         if let Some(twice) = self.keys().into_iter().find(|key| !seen.insert(*key)) {
             return Some(format!("{twice} is in the quorum set twice: name each validator once"));
@@ -190,9 +190,11 @@ impl QuorumSet {
     }
 
     fn insane_level(&self, safe: bool, depth: usize) -> Option<String> {
-        let entries = self.entries();
-        if depth > DEEPEST {
-            return Some(format!("the quorum set is nested more than {DEEPEST} levels deep"));
+        let entries = self.entry_count();
+        if depth > MAX_NESTING_DEPTH {
+            return Some(format!(
+                "the quorum set is nested more than {MAX_NESTING_DEPTH} levels deep"
+            ));
         }
         if self.threshold < 1 || self.threshold > entries {
             return Some(format!("a threshold is {} of {entries}", self.threshold));
@@ -209,8 +211,8 @@ impl QuorumSet {
     }
 
     /// The set that stellar-core generates from a list of validators (`generateQuorumSet`), or the problem of the list.
-    pub(crate) fn generate(entries: &[Entry]) -> Result<Self, String> {
-        let mut sorted: Vec<&Entry> = entries.iter().collect();
+    pub(crate) fn generate(entries: &[ValidatorEntry]) -> Result<Self, String> {
+        let mut sorted: Vec<&ValidatorEntry> = entries.iter().collect();
         sorted.sort_by(|a, b| {
             b.quality
                 .cmp(&a.quality)
@@ -223,7 +225,7 @@ impl QuorumSet {
 
     /// `generateQuorumSetHelper`: the home domains of one quality as entries, and all lower ones together as one more
     /// entry.
-    fn generate_level(mut entries: &[&Entry], quality: Quality) -> Result<Self, String> {
+    fn generate_level(mut entries: &[&ValidatorEntry], quality: Quality) -> Result<Self, String> {
         let mut set = Self::default();
         while let Some(first) = entries.first().filter(|entry| entry.quality == quality) {
             let count = entries
@@ -248,7 +250,7 @@ impl QuorumSet {
                 validators: domain.iter().map(|entry| entry.key.clone()).collect(),
                 ..Self::default()
             };
-            inner.threshold = inner.safe_threshold(Level::SimpleMajority);
+            inner.threshold = inner.safe_threshold(ThresholdLevel::SimpleMajority);
             set.inner.push(inner);
             entries = rest;
         }
@@ -256,9 +258,9 @@ impl QuorumSet {
             set.inner.push(Self::generate_level(entries, next.quality)?);
         }
         let level = if quality == Quality::Critical {
-            Level::All
+            ThresholdLevel::All
         } else {
-            Level::Byzantine
+            ThresholdLevel::Byzantine
         };
         set.threshold = set.safe_threshold(level);
         Ok(set)
@@ -310,36 +312,40 @@ mod tests {
             (10, 7, 6),
         ] {
             let set = flat(0, entries);
-            assert_eq!(set.safe_threshold(Level::Byzantine), byzantine, "{entries}");
-            assert_eq!(set.safe_threshold(Level::SimpleMajority), majority, "{entries}");
-            assert_eq!(set.safe_threshold(Level::All), entries);
+            assert_eq!(set.safe_threshold(ThresholdLevel::Byzantine), byzantine, "{entries}");
+            assert_eq!(
+                set.safe_threshold(ThresholdLevel::SimpleMajority),
+                majority,
+                "{entries}"
+            );
+            assert_eq!(set.safe_threshold(ThresholdLevel::All), entries);
         }
     }
 
     #[test]
     fn what_blocks_a_set_is_counted_in_validators() {
-        assert_eq!(flat(3, 4).fewest_that_block(), 2);
-        assert_eq!(flat(3, 3).fewest_that_block(), 1);
+        assert_eq!(flat(3, 4).min_failures_to_block(), 2);
+        assert_eq!(flat(3, 3).min_failures_to_block(), 1);
         let nested = QuorumSet {
             threshold: 2,
             validators: Vec::new(),
             inner: vec![flat(2, 3), flat(3, 5), flat(1, 4)],
         };
-        assert_eq!(nested.fewest_that_block(), 5);
+        assert_eq!(nested.min_failures_to_block(), 5);
         assert!(flat(3, 4).is_blocked_by(&BTreeSet::from(["V0", "V3"])));
         assert!(!flat(3, 4).is_blocked_by(&BTreeSet::from(["V0"])));
     }
 
     #[test]
     fn a_generated_set_has_a_majority_inside_a_home_domain() {
-        let entry = |name: &str, domain: &str, quality| Entry {
+        let entry = |name: &str, domain: &str, quality| ValidatorEntry {
             name: name.to_owned(),
             key: name.to_owned(),
             home_domain: domain.to_owned(),
             quality,
             has_history: true,
         };
-        let mut entries: Vec<Entry> = ["a", "b", "c"]
+        let mut entries: Vec<ValidatorEntry> = ["a", "b", "c"]
             .iter()
             .map(|name| entry(name, "x.org", Quality::High))
             .collect();

@@ -6,7 +6,7 @@ use std::fmt;
 use serde::Serialize;
 
 use super::table::QuorumSet;
-use super::{SELF, examine_member};
+use super::{SELF, parse_member_quorum};
 use crate::core_config::{base, document};
 use crate::crd::StellarNodeSpec;
 
@@ -29,22 +29,22 @@ impl Tolerance {
     /// A validator whose key is not known appears as `$self`.
     pub fn of(spec: &StellarNodeSpec) -> Option<Self> {
         let base = document::parse("the base config", &base::base_config(spec).ok()?).ok()?;
-        let set = examine_member(&base).set.filter(|set| !set.keys().is_empty());
-        set.map(|set| Self::of_set(&set))
+        let set = parse_member_quorum(&base).set.filter(|set| !set.keys().is_empty());
+        set.map(|set| Self::for_set(&set))
     }
 
     /// The tolerance of a generated set of these validators.
-    pub(crate) fn of_equals(validators: Vec<String>, percent: u8) -> Self {
-        Self::of_set(&QuorumSet {
+    pub(crate) fn for_flat_set(validators: Vec<String>, percent: u8) -> Self {
+        Self::for_set(&QuorumSet {
             threshold: QuorumSet::threshold(validators.len(), percent.into()),
             validators,
             inner: Vec::new(),
         })
     }
 
-    pub(crate) fn of_set(set: &QuorumSet) -> Self {
+    pub(crate) fn for_set(set: &QuorumSet) -> Self {
         let keys = set.keys();
-        let more = |down: &BTreeSet<&str>| set.fewest_more_that_block(down).checked_sub(1);
+        let more = |down: &BTreeSet<&str>| set.min_further_failures_to_block(down).checked_sub(1);
         Self {
             validators: keys.len(),
             failures: more(&BTreeSet::new()).unwrap_or_default(),
@@ -147,7 +147,7 @@ mod tests {
                 "the quorum set of 13 tolerates no failure, and halts while self restarts",
             ),
         ] {
-            assert_eq!(Tolerance::of_set(&set).to_string(), said);
+            assert_eq!(Tolerance::for_set(&set).to_string(), said);
         }
     }
 

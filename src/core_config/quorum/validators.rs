@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use toml::Value;
 
-use super::table::{Entry, Quality, QuorumSet};
+use super::table::{Quality, QuorumSet, ValidatorEntry};
 use super::{Reader, key_problem};
 use crate::core_config::address;
 
@@ -50,7 +50,7 @@ impl Reader<'_> {
     }
 
     /// `parseValidators`.
-    pub(crate) fn validators(&mut self, domains: &BTreeMap<String, Quality>) -> Vec<Entry> {
+    pub(crate) fn validators(&mut self, domains: &BTreeMap<String, Quality>) -> Vec<ValidatorEntry> {
         let mut entries = Vec::new();
         for table in self.table_array("VALIDATORS") {
             let before = self.problems.len();
@@ -118,7 +118,7 @@ impl Reader<'_> {
                 self.problems.push(format!("{place}: ADDRESS: {problem}"));
             }
             if let (Some(quality), true) = (quality, self.problems.len() == before) {
-                entries.push(Entry {
+                entries.push(ValidatorEntry {
                     name: name.to_owned(),
                     key: key.to_owned(),
                     home_domain: home_domain.to_owned(),
@@ -131,7 +131,7 @@ impl Reader<'_> {
     }
 
     /// `addSelfToValidators`.
-    pub(crate) fn add_self(&mut self, entries: &mut Vec<Entry>, domains: &BTreeMap<String, Quality>) {
+    pub(crate) fn add_self(&mut self, entries: &mut Vec<ValidatorEntry>, domains: &BTreeMap<String, Quality>) {
         let home = self
             .document
             .get("NODE_HOME_DOMAIN")
@@ -148,7 +148,7 @@ impl Reader<'_> {
             return;
         }
         match domains.get(home) {
-            Some(quality) => entries.push(Entry {
+            Some(quality) => entries.push(ValidatorEntry {
                 name: "self".to_owned(),
                 key: self.own.to_owned(),
                 home_domain: home.to_owned(),
@@ -163,7 +163,7 @@ impl Reader<'_> {
     }
 
     /// `verifyHistoryValidatorsBlocking` and `setValidatorWeightConfig`.
-    pub(crate) fn check_generated(&mut self, entries: &[Entry], set: Option<&QuorumSet>) {
+    pub(crate) fn check_generated(&mut self, entries: &[ValidatorEntry], set: Option<&QuorumSet>) {
         let mut seen = BTreeSet::new();
         if let Some(twice) = entries.iter().find(|entry| !seen.insert(&entry.key)) {
             self.problems

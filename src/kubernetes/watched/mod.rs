@@ -4,7 +4,7 @@
 //! label by which the operator watches, so it reads the pods of the whole cluster. A reconcile reads its StatefulSets
 //! whole.
 
-pub(crate) mod notes;
+pub(crate) mod extra_fields;
 
 use std::collections::BTreeMap;
 
@@ -17,7 +17,7 @@ use serde::{Deserialize, Deserializer, Serialize};
 /// A pod.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, Resource)]
 #[resource(inherit = "k8s_openapi::api::core::v1::Pod")]
-#[serde(from = "notes::WidePod")]
+#[serde(from = "extra_fields::WidePod")]
 pub struct Pod {
     /// Without `managedFields`, which are most of it, and some others.
     pub metadata: ObjectMeta,
@@ -94,7 +94,7 @@ pub struct ContainerStatus {
 /// A StatefulSet.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, Resource)]
 #[resource(inherit = "k8s_openapi::api::apps::v1::StatefulSet")]
-#[serde(from = "notes::WideSet")]
+#[serde(from = "extra_fields::WideSet")]
 pub struct StatefulSet {
     /// Without `managedFields`, which are most of it, and some others.
     pub metadata: ObjectMeta,

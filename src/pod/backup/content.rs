@@ -6,20 +6,20 @@ use flate2::write::MultiGzDecoder;
 use ring::digest::{Context, SHA256};
 
 use super::sets::SetCheck;
-use crate::pod::history::layout::{Hash, hash_of_bucket};
+use crate::pod::history::layout::{Hash, parse_bucket_path};
 
 /// A packed file of an archive, and what it must hold.
 #[derive(Clone)]
-pub(super) struct Packed {
+pub(super) struct GzipFile {
     pub(super) path: String,
     /// For transactions and results.
-    pub(super) sets: Option<SetCheck>,
+    pub(super) set_check: Option<SetCheck>,
 }
 
-impl Packed {
+impl GzipFile {
     /// A file that is checked without headers.
     pub(super) fn new(path: String) -> Self {
-        Self { path, sets: None }
+        Self { path, set_check: None }
     }
 }
 
@@ -28,25 +28,25 @@ impl Packed {
 pub(super) struct Content {
     pub(super) hash: Hash,
     /// Whether its name or the headers confirm it. Otherwise it is only not known to be wrong.
-    pub(super) is_proved: bool,
+    pub(super) is_verified: bool,
 }
 
 /// gzip's length and checksum cover any file. The name of a bucket file is also the SHA-256 of its content.
-pub(super) struct Check {
+pub(super) struct ContentCheck {
     /// `None` after an error.
     unpacker: Option<Box<MultiGzDecoder<Hasher>>>,
     expected: Option<Hash>,
 }
 
-impl Check {
-    pub(super) fn new(file: &Packed) -> Self {
+impl ContentCheck {
+    pub(super) fn new(file: &GzipFile) -> Self {
         let hasher = Hasher {
             whole: Context::new(&SHA256),
-            sets: file.sets.clone(),
+            sets: file.set_check.clone(),
         };
         Self {
             unpacker: Some(Box::new(MultiGzDecoder::new(hasher))),
-            expected: hash_of_bucket(&file.path),
+            expected: parse_bucket_path(&file.path),
         }
     }
 
@@ -65,7 +65,10 @@ impl Check {
             (_, Some(sets)) => sets.finish()?,
             (expected, None) => expected.is_some(),
         };
-        Some(Content { hash, is_proved })
+        Some(Content {
+            hash,
+            is_verified: is_proved,
+        })
     }
 }
 

@@ -10,13 +10,13 @@ use object_store::ObjectMeta;
 use object_store::path::Path;
 
 use super::BackupError;
-use super::archive::{Archive, Found};
+use super::archive::{Archive, FileStatus};
 use crate::pod::history::layout::{checkpoint_path, state_path};
 
 /// The directory of the states.
-pub(super) const STATES: &str = "history";
+pub(super) const STATES_DIR: &str = "history";
 /// The directory of the ledger headers.
-pub(super) const HEADERS: &str = "ledger";
+pub(super) const HEADERS_DIR: &str = "ledger";
 
 #[derive(Clone, Copy, PartialEq)]
 enum End {
@@ -26,16 +26,16 @@ enum End {
 
 impl Archive {
     /// The last checkpoint that was whole. The root state alone does not tell, because a slow writer can set it back.
-    pub(super) async fn newest(&self) -> Result<Option<u32>, BackupError> {
+    pub(super) async fn newest_checkpoint(&self) -> Result<Option<u32>, BackupError> {
         let listed = self.newest_state(u32::MAX).await?;
-        let has_published = match self.root().await? {
-            Found::Sound(root) => return Ok(listed.max(Some(root.content.ledger)).filter(|number| *number > 0)),
-            Found::Damaged => true,
-            Found::Missing => listed.is_some(),
+        let has_published = match self.root_state().await? {
+            FileStatus::Valid(root) => return Ok(listed.max(Some(root.content.ledger)).filter(|number| *number > 0)),
+            FileStatus::Damaged => true,
+            FileStatus::Missing => listed.is_some(),
         };
         // Without the root state, any headers may be of a whole checkpoint. Only a first upload leaves them isolated.
-        match self.search(HEADERS, u32::MAX, End::Newest).await? {
-            Some(number) if has_published || Box::pin(self.continues_headers(number)).await? => {
+        match self.search(HEADERS_DIR, u32::MAX, End::Newest).await? {
+            Some(number) if has_published || Box::pin(self.links_to_previous_headers(number)).await? => {
                 Ok(listed.max(Some(number)))
             }
             _ => Ok(listed),
@@ -43,20 +43,25 @@ impl Archive {
     }
 
     /// Whether the headers of this checkpoint and of the one before it form a chain.
-    pub(super) async fn continues_headers(&self, number: u32) -> Result<bool, BackupError> {
-        let Some(before) = self.headers(number).await?.sound().map(|file| file.content.before()) else {
+    pub(super) async fn links_to_previous_headers(&self, number: u32) -> Result<bool, BackupError> {
+        let Some(before) = self
+            .headers(number)
+            .await?
+            .valid()
+            .map(|file| file.content.previous_ledger())
+        else {
             return Ok(false);
         };
-        let previous = self.headers(before.number).await?.sound();
+        let previous = self.headers(before.number).await?.valid();
         Ok(previous.is_some_and(|file| file.content.last == before))
     }
 
     pub(super) async fn newest_state(&self, limit: u32) -> Result<Option<u32>, BackupError> {
-        self.search(STATES, limit, End::Newest).await
+        self.search(STATES_DIR, limit, End::Newest).await
     }
 
-    pub(super) async fn oldest(&self) -> Result<Option<u32>, BackupError> {
-        self.search(STATES, u32::MAX, End::Oldest).await
+    pub(super) async fn oldest_state(&self) -> Result<Option<u32>, BackupError> {
+        self.search(STATES_DIR, u32::MAX, End::Oldest).await
     }
 
     async fn search(&self, category: &str, limit: u32, end: End) -> Result<Option<u32>, BackupError> {
@@ -84,7 +89,7 @@ impl Archive {
     }
 
     /// The checkpoints with a file of this category whose numbers have these upper 16 bits. A request lists a thousand.
-    pub(super) async fn checkpoints_of_block(&self, category: &str, block: u32) -> Result<BTreeSet<u32>, BackupError> {
+    pub(super) async fn list_block(&self, category: &str, block: u32) -> Result<BTreeSet<u32>, BackupError> {
         let directory = Path::from(format!("{category}/{:02x}/{:02x}", block >> 8, block & 0xff));
         let (mut files, mut numbers) = (self.store.list(Some(&directory)), BTreeSet::new());
         while let Some(file) = files.try_next().await? {
@@ -96,7 +101,7 @@ impl Archive {
 
 fn path_of(category: &str, checkpoint: u32) -> String {
     match category {
-        STATES => state_path(checkpoint),
+        STATES_DIR => state_path(checkpoint),
         _ => checkpoint_path(category, checkpoint),
     }
 }

@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use object_store::PutMode;
 
-use super::archive::{Archive, Checkpoint, Found, headers_path, votes};
-use super::{BackupError, unless_damaged};
+use super::archive::{Archive, Checkpoint, FileStatus, headers_path, scp_file};
+use super::{BackupError, none_if_damaged};
 use crate::ledger::Ledger;
 use crate::pod::history::layout::state_path;
 
@@ -17,48 +17,48 @@ pub(crate) struct Extract {
     pub(crate) ledger: Ledger,
     pub(crate) passphrase: Option<String>,
     /// Time for which the new prefix looks as if validators still wrote to it.
-    pub(crate) silence: Duration,
+    pub(crate) idle_delay: Duration,
     /// Why it lacks the checkpoint before, in which Stellar RPC begins.
-    pub(crate) left_out: Option<BackupError>,
+    pub(crate) previous_checkpoint_error: Option<BackupError>,
 }
 
 impl Archive {
     /// Takes the newest checkpoint up to `limit`. A second call goes on where the first ended.
     pub(crate) async fn extract(&self, from: &Self, limit: Option<u32>) -> Result<Extract, BackupError> {
-        let begun = self.newest().await?;
+        let begun = self.newest_checkpoint().await?;
         let number = match (begun, limit) {
             // The source may have grown since the interruption.
-            (Some(begun), None) if matches!(self.headers(begun).await?, Found::Missing) => begun,
-            (_, None) => from.newest().await?.ok_or(BackupError::Empty)?,
+            (Some(begun), None) if matches!(self.headers(begun).await?, FileStatus::Missing) => begun,
+            (_, None) => from.newest_checkpoint().await?.ok_or(BackupError::Empty)?,
             (_, Some(limit)) => from.newest_up_to(limit).await?,
         };
         if begun.is_some_and(|begun| begun != number) {
             return Err(BackupError::Occupied);
         }
         let checkpoint = from.checkpoint(number).await?;
-        from.look_over(&checkpoint).await?;
+        from.check_files_exist(&checkpoint).await?;
         self.reserve(&checkpoint, begun.is_some()).await?;
-        self.take_all(from, checkpoint.files()).await?;
-        unless_damaged(self.take(from, &votes(number)).await)?;
+        self.ensure_files(from, checkpoint.required_files()).await?;
+        none_if_damaged(self.ensure_file(from, &scp_file(number)).await)?;
         let headers = &checkpoint.headers.content;
         Box::pin(self.add_replayed(from, headers, None)).await?;
         let left_out = match Box::pin(self.add_previous(from, headers)).await {
             Err(error @ BackupError::Damaged(_)) => Some(error),
             added => added.map(|()| None)?,
         };
-        self.publish(&checkpoint).await?;
+        self.advance_root_state(&checkpoint).await?;
         self.add_headers(from, &checkpoint.headers).await?;
         Ok(Extract {
             ledger: headers.last,
-            silence: headers.longest_silence(),
+            idle_delay: headers.max_publish_interval(),
             passphrase: checkpoint.state.content.passphrase,
-            left_out,
+            previous_checkpoint_error: left_out,
         })
     }
 
     /// The last checkpoint that ends at or before this ledger, even if its state is lost.
     async fn newest_up_to(&self, limit: u32) -> Result<u32, BackupError> {
-        let end = self.newest().await?.ok_or(BackupError::Empty)?;
+        let end = self.newest_checkpoint().await?.ok_or(BackupError::Empty)?;
         if end <= limit {
             return Ok(end);
         }
@@ -74,10 +74,10 @@ impl Archive {
 
     /// Writes the state and the origin. It fails if the prefix holds anything other than an attempt at this checkpoint.
     async fn reserve(&self, checkpoint: &Checkpoint, is_begun: bool) -> Result<(), BackupError> {
-        let (last, state) = (checkpoint.last(), &checkpoint.state.bytes);
+        let (last, state) = (checkpoint.last_ledger(), &checkpoint.state.bytes);
         let is_claimed = self.has_origin(last).await?;
-        let is_free = matches!(self.origin().await?, Found::Missing)
-            && matches!(self.headers(last.number).await?, Found::Missing);
+        let is_free = matches!(self.origin().await?, FileStatus::Missing)
+            && matches!(self.headers(last.number).await?, FileStatus::Missing);
         if !is_claimed && !is_free {
             return Err(BackupError::Occupied);
         }
@@ -88,7 +88,7 @@ impl Archive {
         let is_own = self
             .state(last.number)
             .await?
-            .sound()
+            .valid()
             .is_some_and(|found| found.bytes == *state)
             && (is_claimed || self.set_origin(last, PutMode::Create).await?);
         is_own.then_some(()).ok_or(BackupError::Occupied)

@@ -9,17 +9,17 @@ use std::time::{Duration, SystemTime};
 
 use flate2::read::GzDecoder;
 
-use super::content::Packed;
-use super::sets::{Expected, Kind, SetCheck};
+use super::content::GzipFile;
+use super::sets::{ExpectedSet, SetCheck, SetKind};
 use crate::ledger::Ledger;
-use crate::ledger::backup::{LONGEST_SILENCE, STALE_AFTER};
+use crate::ledger::backup::{MAX_CHECKPOINT_INTERVAL, STALE_AFTER};
 use crate::pod::history::layout::{Hash, State, checkpoint_path};
 use crate::util::digest::sha256;
 
 /// The ledgers of a checkpoint with accelerated time, and of any other.
-pub(super) const LENGTHS: [u32; 2] = [8, 64];
+pub(super) const CHECKPOINT_LENGTHS: [u32; 2] = [8, 64];
 /// Most bytes of the file, packed or not. A record has some 430.
-pub(super) const LARGEST: usize = 256 * 1024;
+pub(super) const MAX_FILE_BYTES: usize = 256 * 1024;
 /// Below this ledger a restore replays from genesis, and takes no buckets (`target_at` in `core_config::recovery`).
 const REPLAYED_BELOW: u32 = 64;
 
@@ -27,10 +27,10 @@ const REPLAYED_BELOW: u32 = 64;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Headers {
     pub(super) last: Ledger,
-    pub(super) closed: Option<SystemTime>,
+    pub(super) closed_at: Option<SystemTime>,
     /// The hashes of the ledgers before the last, from the end of the previous checkpoint on.
     earlier: Vec<u64>,
-    /// One of [`LENGTHS`].
+    /// One of [`CHECKPOINT_LENGTHS`].
     pub(super) length: u32,
     /// One for each ledger; `None` for an unknown layout.
     decoded: Vec<Option<Header>>,
@@ -49,7 +49,7 @@ impl Headers {
     /// `None` unless the file has all ledgers of this checkpoint.
     pub(super) fn parse(checkpoint: u32, packed: &[u8]) -> Option<Self> {
         let mut bytes = Vec::new();
-        let mut unpacked = GzDecoder::new(packed).take(LARGEST as u64);
+        let mut unpacked = GzDecoder::new(packed).take(MAX_FILE_BYTES as u64);
         unpacked.read_to_end(&mut bytes).ok()?;
         let (mut rest, mut earlier, mut last, mut closed) = (&bytes[..], Vec::new(), None, None);
         let mut decoded = Vec::new();
@@ -72,26 +72,26 @@ impl Headers {
         let fits =
             |length: &u32| checkpoint % length == length - 1 && earlier.len() == checkpoint.min(*length) as usize;
         Some(Self {
-            length: LENGTHS.into_iter().find(fits)?,
+            length: CHECKPOINT_LENGTHS.into_iter().find(fits)?,
             last: Ledger {
                 number: checkpoint,
                 hash: last?,
             },
             earlier,
             decoded,
-            closed: closed.and_then(|seconds| SystemTime::UNIX_EPOCH.checked_add(Duration::from_secs(seconds))),
+            closed_at: closed.and_then(|seconds| SystemTime::UNIX_EPOCH.checked_add(Duration::from_secs(seconds))),
         })
     }
 
     /// Whether a ledger belongs to this history; `None` for one that is neither in the checkpoint nor just before it.
-    pub(super) fn has(&self, ledger: Ledger) -> Option<bool> {
+    pub(super) fn contains_ledger(&self, ledger: Ledger) -> Option<bool> {
         let mut hashes = self.earlier.iter().chain([&self.last.hash]);
         let hash = hashes.nth_back(self.last.number.checked_sub(ledger.number)? as usize)?;
         Some(*hash == ledger.hash)
     }
 
     /// The end of the previous checkpoint; ledger 0 for the first.
-    pub(super) fn before(&self) -> Ledger {
+    pub(super) fn previous_ledger(&self) -> Ledger {
         Ledger {
             number: self.last.number.saturating_sub(self.length),
             hash: self.earlier.first().copied().unwrap_or_default(),
@@ -104,25 +104,25 @@ impl Headers {
     }
 
     /// The files with the transactions and the results of these ledgers.
-    pub(super) fn set_files(&self) -> [Packed; 2] {
-        [Kind::Transactions, Kind::Results].map(|kind| self.set_file(kind))
+    pub(super) fn set_files(&self) -> [GzipFile; 2] {
+        [SetKind::Transactions, SetKind::Results].map(|kind| self.set_file(kind))
     }
 
-    pub(super) fn set_file(&self, kind: Kind) -> Packed {
+    pub(super) fn set_file(&self, kind: SetKind) -> GzipFile {
         // Those of genesis, and of an empty list.
         let idle_results = [Hash::default(), sha256(&[0; 4])];
-        let expected = |header: Header| Expected {
+        let expected = |header: Header| ExpectedSet {
             hash: match kind {
-                Kind::Transactions => header.transactions,
-                Kind::Results => header.results,
+                SetKind::Transactions => header.transactions,
+                SetKind::Results => header.results,
             },
-            is_due: !idle_results.contains(&header.results),
+            needs_record: !idle_results.contains(&header.results),
         };
-        let ledgers = self.before().number + 1..=self.last.number;
+        let ledgers = self.previous_ledger().number + 1..=self.last.number;
         let sets = ledgers.zip(self.decoded.iter().map(|header| header.map(expected)));
-        Packed {
+        GzipFile {
             path: checkpoint_path(kind.category(), self.last.number),
-            sets: Some(SetCheck::new(kind, sets.collect())),
+            set_check: Some(SetCheck::new(kind, sets.collect())),
         }
     }
 
@@ -131,19 +131,19 @@ impl Headers {
     }
 
     /// False if the state names other buckets than the last ledger has.
-    pub(super) fn allow(&self, state: &State) -> bool {
+    pub(super) fn allow_state(&self, state: &State) -> bool {
         self.bucket_list()
             .zip(state.bucket_list)
             .is_none_or(|(own, named)| own == named)
     }
 
     /// The same, and false if either has an unknown layout.
-    pub(super) fn prove(&self, state: &State) -> bool {
+    pub(super) fn prove_state(&self, state: &State) -> bool {
         state.bucket_list.is_some() && self.bucket_list() == state.bucket_list
     }
 
     /// The oldest checkpoint that an empty validator needs to go on from this one.
-    pub(super) fn first_needed(&self) -> u32 {
+    pub(super) fn first_needed_checkpoint(&self) -> u32 {
         match self.last.number {
             ..REPLAYED_BELOW => self.length - 1,
             number => number,
@@ -151,8 +151,8 @@ impl Headers {
     }
 
     /// Most time until a running network has published the next checkpoint.
-    pub(super) fn longest_silence(&self) -> Duration {
-        LONGEST_SILENCE * self.length / 64
+    pub(super) fn max_publish_interval(&self) -> Duration {
+        MAX_CHECKPOINT_INTERVAL * self.length / 64
     }
 
     /// Whether a network takes longer than [`STALE_AFTER`] from here to this ledger.

@@ -19,11 +19,11 @@
 //! | `settings`, `listing` | | the variables of the Secret, and the client of the store |
 
 mod archive;
+mod backfill;
 mod content;
 mod extent;
 pub(super) mod external;
 pub(crate) mod extract;
-mod fill;
 mod headers;
 mod lineage;
 mod listing;
@@ -42,7 +42,7 @@ use std::time::Duration;
 use tokio::sync::OnceCell;
 
 use crate::crd::BackupUrl;
-use crate::ledger::backup::{Name, Obstacle, Progress};
+use crate::ledger::backup::{Name, Progress, UploadError};
 pub(crate) use archive::Archive;
 use settings::{SettingError, Settings};
 
@@ -58,7 +58,7 @@ pub(crate) enum BackupError {
     #[error(transparent)]
     Setting(#[from] SettingError),
     #[error("the store does not answer")]
-    Late,
+    Timeout,
     #[error("{0} is missing or damaged")]
     Damaged(String),
     #[error("{0} is missing or damaged, and this volume must replay it")]
@@ -78,7 +78,7 @@ pub(crate) enum BackupError {
 }
 
 /// `None` in place of the error for a missing or damaged file.
-fn unless_damaged<T>(result: Result<T, BackupError>) -> Result<Option<T>, BackupError> {
+fn none_if_damaged<T>(result: Result<T, BackupError>) -> Result<Option<T>, BackupError> {
     match result {
         Err(BackupError::Damaged(_)) => Ok(None),
         other => other.map(Some),
@@ -86,7 +86,7 @@ fn unless_damaged<T>(result: Result<T, BackupError>) -> Result<Option<T>, Backup
 }
 
 /// Time after an attempt that read so many bytes and failed. The next one may read the same large file, at a price.
-fn pause_after(bytes: u64) -> Duration {
+fn retry_delay(bytes: u64) -> Duration {
     Duration::from_secs((bytes / 4_000_000).clamp(20, 300))
 }
 
@@ -100,14 +100,14 @@ fn with_innermost_cause(error: &object_store::Error) -> String {
 }
 
 impl BackupError {
-    fn explain(&self, progress: &mut Progress) {
+    fn record_in(&self, progress: &mut Progress) {
         progress.culprit = self.culprit();
         progress.obstacle = Some(match self {
-            Self::Foreign => Obstacle::Foreign,
-            Self::Gap => Obstacle::Gap,
-            Self::Setting(_) => Obstacle::Misconfigured,
-            Self::Damaged(_) => Obstacle::Damaged,
-            _ => Obstacle::Failure,
+            Self::Foreign => UploadError::Foreign,
+            Self::Gap => UploadError::Gap,
+            Self::Setting(_) => UploadError::Misconfigured,
+            Self::Damaged(_) => UploadError::Damaged,
+            _ => UploadError::Failure,
         });
     }
 
@@ -144,20 +144,20 @@ fn is_unknown_authority(error: &(dyn std::error::Error + 'static)) -> bool {
 #[derive(Debug)]
 pub(super) struct Backup {
     volume: Archive,
-    copy: Archive,
+    remote: Archive,
 }
 
 impl Backup {
     /// Sends no request. The variables `AWS_…` give credentials, region and endpoint.
     pub(super) fn open(url: &BackupUrl, directory: &Path) -> Result<Self, BackupError> {
         Ok(Self {
-            copy: Archive::in_store(url, &Settings::from_env())?,
+            remote: Archive::in_store(url, &Settings::from_env())?,
             volume: Archive::on_volume(directory)?,
         })
     }
 
     fn bytes_read(&self) -> u64 {
-        self.volume.bytes_read() + self.copy.bytes_read()
+        self.volume.bytes_read() + self.remote.bytes_read()
     }
 }
 

@@ -21,12 +21,12 @@ const WORD: usize = 4;
 const HEAD: usize = 44;
 
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Kind {
+pub(super) enum SetKind {
     Transactions,
     Results,
 }
 
-impl Kind {
+impl SetKind {
     pub(super) fn category(self) -> &'static str {
         match self {
             Self::Transactions => "transactions",
@@ -37,17 +37,17 @@ impl Kind {
 
 /// What a header says of the set of its ledger.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Expected {
+pub(super) struct ExpectedSet {
     pub(super) hash: Hash,
     /// stellar-core writes no record for an idle ledger (`CheckpointBuilder::appendTransactionSet`).
-    pub(super) is_due: bool,
+    pub(super) needs_record: bool,
 }
 
 #[derive(Clone)]
 pub(super) struct SetCheck {
-    kind: Kind,
+    kind: SetKind,
     /// By ledger; `None` for a header with an unknown layout.
-    expected: BTreeMap<u32, Option<Expected>>,
+    expected: BTreeMap<u32, Option<ExpectedSet>>,
     last_ledger: u32,
     is_proved: bool,
     /// The length and the head of the next record, as far as they have arrived.
@@ -56,7 +56,7 @@ pub(super) struct SetCheck {
 }
 
 impl SetCheck {
-    pub(super) fn new(kind: Kind, expected: BTreeMap<u32, Option<Expected>>) -> Self {
+    pub(super) fn new(kind: SetKind, expected: BTreeMap<u32, Option<ExpectedSet>>) -> Self {
         Self {
             kind,
             is_proved: expected.values().all(Option::is_some),
@@ -95,7 +95,7 @@ impl SetCheck {
         }
         self.last_ledger = record.ledger;
         if let Some(expected) = self.expected.get_mut(&record.ledger)? {
-            expected.is_due = false;
+            expected.needs_record = false;
             match record.hash.map(Context::finish) {
                 Some(hash) if hash.as_ref() != expected.hash => return None,
                 Some(_) => {}
@@ -107,7 +107,7 @@ impl SetCheck {
 
     /// Whether the headers prove each set; `None` if the file is damaged.
     pub(super) fn finish(self) -> Option<bool> {
-        let lacks_record = self.expected.values().flatten().any(|expected| expected.is_due);
+        let lacks_record = self.expected.values().flatten().any(|expected| expected.needs_record);
         (self.start.is_empty() && self.record.is_none() && !lacks_record).then_some(self.is_proved)
     }
 }
@@ -124,12 +124,12 @@ struct Record {
 }
 
 impl Record {
-    fn new(kind: Kind, length: usize, head: &[u8]) -> Option<Self> {
+    fn new(kind: SetKind, length: usize, head: &[u8]) -> Option<Self> {
         let (ledger, mut hash) = (number_at(head, 0)?, Context::new(&SHA256));
         let (hash, offset, trailer) = match kind {
-            Kind::Results => (Some(hash), WORD, WORD),
+            SetKind::Results => (Some(hash), WORD, WORD),
             // After an empty set of the old form comes the version of the extension.
-            Kind::Transactions => match (number_at(head, 36)?, number_at(head, 40)?) {
+            SetKind::Transactions => match (number_at(head, 36)?, number_at(head, 40)?) {
                 (0, 1) => (Some(hash), HEAD, 0),
                 (0, 2..) => (None, HEAD, 0),
                 _ => {

@@ -67,7 +67,7 @@ impl Settings {
     }
 
     /// Takes the certificate authorities of `other` unless it has its own. A PEM does not fit into an env file.
-    pub(crate) fn or_authorities_of(mut self, mut other: Self) -> Self {
+    pub(crate) fn with_fallback_certificates(mut self, mut other: Self) -> Self {
         if let Some((key, pem)) = other.0.remove_entry(CERTIFICATES) {
             self.0.entry(key).or_insert(pem);
         }
@@ -75,7 +75,7 @@ impl Settings {
     }
 
     /// The names of the variables that have no effect.
-    pub(crate) fn unread(&self) -> impl Iterator<Item = &str> {
+    pub(crate) fn unused_variables(&self) -> impl Iterator<Item = &str> {
         let is_read = |name: &str| {
             name == CERTIFICATES || key_of_store(name).is_some() || OF_LIBRARIES.contains(&&*name.to_ascii_uppercase())
         };

@@ -12,7 +12,7 @@ use serde_json::Value;
 use crate::crd::Network;
 use crate::crd::upgrades::expiry;
 use crate::ledger::upgrade::{Parameters, Progress};
-use crate::util::http::client::encoded;
+use crate::util::http::client::encode_query_value;
 
 /// The first protocol with Soroban. Before it, a settings key fails the whole command.
 const SOROBAN: u32 = 20;
@@ -38,7 +38,7 @@ const DELTAS: [[&str; 3]; 2] = [
 
 /// The values in `/info` that upgrades change.
 #[derive(Clone, Debug)]
-pub(super) struct Header {
+pub(super) struct LedgerInfo {
     /// With the time at which the ledger closed: stellar-core compares with that, and not with its clock.
     values: Parameters,
     supported: u32,
@@ -47,9 +47,9 @@ pub(super) struct Header {
     age: i64,
 }
 
-impl Header {
+impl LedgerInfo {
     /// `None` for the genesis ledger, whose time is 1970.
-    pub(super) fn of(info: &Value) -> Option<Self> {
+    pub(super) fn from_info(info: &Value) -> Option<Self> {
         let ledger = &info["ledger"];
         Some(Self {
             values: Parameters {
@@ -95,7 +95,7 @@ fn number(value: &Value) -> Option<u32> {
 
 /// The state of the Soroban settings that a key names.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Settings {
+pub(super) enum SorobanSettings {
     /// No key is given, or the ledger has these settings.
     InForce,
     Proposed,
@@ -103,9 +103,9 @@ pub(super) enum Settings {
     Missing,
 }
 
-impl Settings {
+impl SorobanSettings {
     /// Compares the answers of `dumpproposedsettings` and `sorobaninfo?format=detailed`.
-    pub(super) fn of(proposed: &str, present: &str) -> Self {
+    pub(super) fn compare(proposed: &str, present: &str) -> Self {
         let entries = |text: &str| match serde_json::from_str::<Value>(text)
             .ok()?
             .get_mut("ConfigSettingsEntries")?
@@ -137,8 +137,12 @@ fn is_in_force(entry: &Value, present: &[Value]) -> bool {
 }
 
 /// The parameters that stellar-core is to have now. They never hold a downgrade.
-pub(super) fn due(wanted: &Parameters, header: &Header, settings: Settings) -> (Parameters, Progress) {
-    let Header { values, supported, .. } = header;
+pub(super) fn due_parameters(
+    wanted: &Parameters,
+    header: &LedgerInfo,
+    settings: SorobanSettings,
+) -> (Parameters, Progress) {
+    let LedgerInfo { values, supported, .. } = header;
     let newer = wanted
         .protocol_version
         .filter(|_| wanted.protocol_version > values.protocol_version);
@@ -151,14 +155,14 @@ pub(super) fn due(wanted: &Parameters, header: &Header, settings: Settings) -> (
         soroban_settings_key: wanted
             .soroban_settings_key
             .clone()
-            .filter(|_| settings == Settings::Proposed),
+            .filter(|_| settings == SorobanSettings::Proposed),
         time: header.time_of(wanted),
     };
     let progress = if let Some(protocol) = newer.filter(|protocol| protocol > supported) {
         Progress::Refused(format!(
             "this stellar-core supports protocol {supported}: raise spec.version to a release with protocol {protocol}"
         ))
-    } else if settings == Settings::Missing && due.protocol_version.is_none() {
+    } else if settings == SorobanSettings::Missing && due.protocol_version.is_none() {
         let why = "the ledger has no valid settings with upgrades.sorobanSettingsKey: submit their transactions, or remove \
                    a key that has expired";
         Progress::Refused(why.to_owned())
@@ -171,7 +175,7 @@ pub(super) fn due(wanted: &Parameters, header: &Header, settings: Settings) -> (
 }
 
 /// The parameters in the answer of `upgrades?mode=get`, which has other names than `mode=set`.
-pub(super) fn armed(answer: &str) -> Option<Parameters> {
+pub(super) fn parse_armed(answer: &str) -> Option<Parameters> {
     let answer: Value = serde_json::from_str(answer).ok()?;
     let key = [&answer["configupgradeinfo"], &answer].map(|parent| parent["configupgradesetkey"]["data"].as_str());
     Some(Parameters {
@@ -185,15 +189,15 @@ pub(super) fn armed(answer: &str) -> Option<Parameters> {
 }
 
 /// The command that withdraws all votes.
-pub(super) const CLEAR: &str = "/upgrades?mode=clear";
+pub(super) const CLEAR_COMMAND: &str = "/upgrades?mode=clear";
 
 /// The command that replaces `armed` by `due`; `None` if stellar-core votes the same with both, or the vote ends.
-pub(super) fn command(due: &Parameters, armed: &Parameters, header: &Header) -> Option<String> {
+pub(super) fn update_command(due: &Parameters, armed: &Parameters, header: &LedgerInfo) -> Option<String> {
     if header.seconds_left(due).is_some_and(|left| left <= LAST_SECONDS) {
         return None;
     }
     if due.is_empty() {
-        return (!armed.is_empty()).then(|| CLEAR.to_owned());
+        return (!armed.is_empty()).then(|| CLEAR_COMMAND.to_owned());
     }
     if due.has_values_of(armed) && header.time_of(armed) == due.time {
         return None;
@@ -205,7 +209,10 @@ pub(super) fn command(due: &Parameters, armed: &Parameters, header: &Header) -> 
         ("basefee", text(due.base_fee)),
         ("basereserve", text(due.base_reserve)),
         ("maxtxsetsize", text(due.max_tx_set_size)),
-        ("configupgradesetkey", due.soroban_settings_key.as_deref().map(encoded)),
+        (
+            "configupgradesetkey",
+            due.soroban_settings_key.as_deref().map(encode_query_value),
+        ),
     ];
     let values = values
         .into_iter()
@@ -238,7 +245,7 @@ pub(super) mod tests {
 
     #[test]
     fn only_what_the_ledger_lacks_is_armed() {
-        let header = Header::of(&info("core-info-armed.json")).unwrap();
+        let header = LedgerInfo::from_info(&info("core-info-armed.json")).unwrap();
         let later = "/upgrades?mode=set&upgradetime=2026-12-25T08:12:59Z&basefee=200";
         for (wanted, armed, expected) in [
             (json!({}), json!({}), None),
@@ -275,12 +282,16 @@ pub(super) mod tests {
                 None,
             ),
             // It is withdrawn.
-            (json!({}), json!({ "protocolVersion": 27 }), Some(CLEAR.to_owned())),
+            (
+                json!({}),
+                json!({ "protocolVersion": 27 }),
+                Some(CLEAR_COMMAND.to_owned()),
+            ),
             (json!({ "protocolVersion": 28 }), json!({}), None),
         ] {
-            let (due, _) = due(&parameters(&wanted), &header, Settings::InForce);
+            let (due, _) = due_parameters(&parameters(&wanted), &header, SorobanSettings::InForce);
             assert_eq!(
-                command(&due, &parameters(&armed), &header),
+                update_command(&due, &parameters(&armed), &header),
                 expected,
                 "{wanted} {armed}"
             );
@@ -311,12 +322,12 @@ pub(super) mod tests {
             ),
             // The validator catches up, and its ledger is from before the vote.
             (vote(CLOSED + 60), by_hand.clone(), 3600, None, true),
-            (json!({}), by_hand.clone(), 1, Some(CLEAR), false),
+            (json!({}), by_hand.clone(), 1, Some(CLEAR_COMMAND), false),
         ] {
             info["ledger"]["age"] = json!(age);
-            let (header, wanted) = (Header::of(&info).unwrap(), parameters(&wanted));
-            let (due, _) = due(&wanted, &header, Settings::InForce);
-            let command = command(&due, &parameters(&armed), &header);
+            let (header, wanted) = (LedgerInfo::from_info(&info).unwrap(), parameters(&wanted));
+            let (due, _) = due_parameters(&wanted, &header, SorobanSettings::InForce);
+            let command = update_command(&due, &parameters(&armed), &header);
             assert_eq!(
                 (command.as_deref(), header.has_expired(&wanted)),
                 (expected, has_expired),
@@ -331,20 +342,20 @@ pub(super) mod tests {
         let frozen = entries(json!({ "frozenLedgerKeys": { "keys": ["0a", "0b"] } }));
         let bypass = entries(json!({ "freezeBypassTxs": { "txHashes": ["0a", "0b"] } }));
         for (added, removed, expected) in [
-            (&["0a"][..], &["0c"][..], Settings::InForce),
-            (&["0c"], &["0c"], Settings::InForce),
-            (&["0a", "0c"], &[], Settings::Proposed),
-            (&[], &["0b"], Settings::Proposed),
+            (&["0a"][..], &["0c"][..], SorobanSettings::InForce),
+            (&["0c"], &["0c"], SorobanSettings::InForce),
+            (&["0a", "0c"], &[], SorobanSettings::Proposed),
+            (&[], &["0b"], SorobanSettings::Proposed),
         ] {
             let delta = json!({ "frozenLedgerKeysDelta": { "keysToFreeze": added, "keysToUnfreeze": removed } });
             assert_eq!(
-                Settings::of(&entries(delta), &frozen),
+                SorobanSettings::compare(&entries(delta), &frozen),
                 expected,
                 "{added:?} {removed:?}"
             );
             let delta = json!({ "freezeBypassTxsDelta": { "addTxs": added, "removeTxs": removed } });
             assert_eq!(
-                Settings::of(&entries(delta), &bypass),
+                SorobanSettings::compare(&entries(delta), &bypass),
                 expected,
                 "{added:?} {removed:?}"
             );
@@ -354,17 +365,20 @@ pub(super) mod tests {
     #[test]
     fn a_settings_key_waits_for_its_protocol_and_its_entry() {
         let wanted = parameters(&json!({ "protocolVersion": 27, "sorobanSettingsKey": "a+/=&mode=clear" }));
-        let before = Header::of(&info("core-info-armed.json")).unwrap();
-        let (first, progress) = due(&wanted, &before, Settings::Missing);
+        let before = LedgerInfo::from_info(&info("core-info-armed.json")).unwrap();
+        let (first, progress) = due_parameters(&wanted, &before, SorobanSettings::Missing);
         assert_eq!((first.soroban_settings_key, progress), (None, Progress::Armed));
-        let after = Header::of(&info("core-info-protocol27.json")).unwrap();
+        let after = LedgerInfo::from_info(&info("core-info-protocol27.json")).unwrap();
         assert!(matches!(
-            due(&wanted, &after, Settings::Missing).1,
+            due_parameters(&wanted, &after, SorobanSettings::Missing).1,
             Progress::Refused(_)
         ));
-        assert_eq!(due(&wanted, &after, Settings::InForce).1, Progress::Applied);
-        let (second, _) = due(&wanted, &after, Settings::Proposed);
-        let command = command(&second, &Parameters::default(), &after).unwrap();
+        assert_eq!(
+            due_parameters(&wanted, &after, SorobanSettings::InForce).1,
+            Progress::Applied
+        );
+        let (second, _) = due_parameters(&wanted, &after, SorobanSettings::Proposed);
+        let command = update_command(&second, &Parameters::default(), &after).unwrap();
         assert!(
             command.ends_with("Z&configupgradesetkey=a%2B%2F%3D%26mode%3Dclear"),
             "{command}"
@@ -374,24 +388,30 @@ pub(super) mod tests {
     #[test]
     fn settings_are_in_force_once_the_ledger_has_each_entry() {
         let entries = |sizes: &[u32]| json!({ "ConfigSettingsEntries": sizes }).to_string();
-        assert_eq!(Settings::of(&entries(&[1]), &entries(&[1, 2])), Settings::InForce);
-        assert_eq!(Settings::of(&entries(&[1, 3]), &entries(&[1, 2])), Settings::Proposed);
         assert_eq!(
-            Settings::of("configUpgradeSet is missing or invalid", &entries(&[1])),
-            Settings::Missing
+            SorobanSettings::compare(&entries(&[1]), &entries(&[1, 2])),
+            SorobanSettings::InForce
+        );
+        assert_eq!(
+            SorobanSettings::compare(&entries(&[1, 3]), &entries(&[1, 2])),
+            SorobanSettings::Proposed
+        );
+        assert_eq!(
+            SorobanSettings::compare("configUpgradeSet is missing or invalid", &entries(&[1])),
+            SorobanSettings::Missing
         );
     }
 
     #[test]
     fn recorded_answers_are_read_back() {
         let exchanges: Vec<Value> = serde_json::from_str(&recorded("core-upgrades-exchanges.json")).unwrap();
-        let read = |place: usize| armed(exchanges[place]["body"].as_str().unwrap());
+        let read = |place: usize| parse_armed(exchanges[place]["body"].as_str().unwrap());
         assert_eq!(read(0), Some(Parameters::default()));
         let both = json!({ "protocolVersion": 27, "baseReserve": 5_000_000, "time": 1_798_186_380 });
         assert_eq!(read(2), Some(parameters(&both)));
         assert_eq!(read(4).unwrap().base_fee, Some(200));
         assert!((7..exchanges.len()).all(|place| read(place).is_none()));
-        let key = armed(&recorded("core-upgrades-get-config-armed.json")).unwrap();
+        let key = parse_armed(&recorded("core-upgrades-get-config-armed.json")).unwrap();
         assert!(key.soroban_settings_key.unwrap().starts_with("45NamETDG+/J"));
     }
 
@@ -402,7 +422,7 @@ pub(super) mod tests {
         ) {
             let info = json!({ "protocol_version": supported, "ledger": { "version": ledger, "closeTime": closed } });
             let wanted = parameters(&json!({ "protocolVersion": wanted, "time": time }));
-            let (due, _) = due(&wanted, &Header::of(&info).unwrap(), Settings::InForce);
+            let (due, _) = due_parameters(&wanted, &LedgerInfo::from_info(&info).unwrap(), SorobanSettings::InForce);
             prop_assert!(due.protocol_version.is_none_or(|protocol| ledger < protocol && protocol <= supported));
             prop_assert!(due.time >= time);
         }

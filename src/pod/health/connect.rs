@@ -2,7 +2,7 @@
 //!
 //! stellar-core reads its peers once, at its start. Its command `connect` makes it dial one more. So this loop reads
 //! the mounted list of peers again and again, and names the members to which stellar-core has no connection
-//! ([`Dialling`]). It sends requests to that stellar-core alone, and has no rights at the API server.
+//! ([`DialPlanner`]). It sends requests to that stellar-core alone, and has no rights at the API server.
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
@@ -14,15 +14,15 @@ use tokio::sync::watch;
 use tokio::time::{Instant, MissedTickBehavior};
 use tracing::{debug, info, warn};
 
-use super::Latest;
-use super::dialling::{Dialling, Open};
+use super::LatestPoll;
+use super::dialling::{DialPlanner, OpenConnections};
 use super::stellar_core::StellarCore;
 use crate::labels;
 use crate::peers::{NodeId, PeerList, PeerRecord};
-use crate::pod::own_group::OwnGroup;
+use crate::pod::group_args::GroupArgs;
 use crate::util::error_chain::on_one_line;
 use crate::util::survive::survive;
-use crate::util::text::cut;
+use crate::util::text::truncate;
 
 /// Interval between two looks at the list.
 const PERIOD: Duration = Duration::from_secs(1);
@@ -52,7 +52,7 @@ pub(super) struct Connector {
     core: StellarCore,
     peers: PathBuf,
     cluster_domain: String,
-    dialling: Dialling,
+    dialling: DialPlanner,
     /// The text that was read last, and the list in it, if it has one.
     read: (String, Option<Arc<PeerList>>),
     /// When no connection was missing, with which list, and how many peers stellar-core had then.
@@ -62,12 +62,12 @@ pub(super) struct Connector {
 
 impl Connector {
     /// `None` without a list of peers.
-    pub(super) fn new(core: StellarCore, group: OwnGroup) -> Option<Self> {
+    pub(super) fn new(core: StellarCore, group: GroupArgs) -> Option<Self> {
         Some(Self {
             core,
             peers: group.peers?,
             cluster_domain: group.cluster_domain?,
-            dialling: Dialling::new(group.node?),
+            dialling: DialPlanner::new(group.node?),
             read: (String::new(), None),
             at_rest: None,
             state: Connections::default(),
@@ -78,7 +78,7 @@ impl Connector {
     pub(super) async fn run(
         mut self,
         begin: Instant,
-        latest: watch::Receiver<Latest>,
+        latest: watch::Receiver<LatestPoll>,
         state: watch::Sender<Connections>,
     ) {
         let mut ticks = tokio::time::interval(PERIOD);
@@ -108,13 +108,13 @@ impl Connector {
             return;
         }
         let open = match self.core.command("/peers").await {
-            Ok(answer) => Open::of(&serde_json::from_str(&answer).unwrap_or_default()),
+            Ok(answer) => OpenConnections::from_response(&serde_json::from_str(&answer).unwrap_or_default()),
             Err(error) => {
                 debug!("stellar-core's /peers cannot be read: {}", on_one_line(&error));
                 return;
             }
         };
-        let round = self.dialling.round(now, &list, &open);
+        let round = self.dialling.plan(now, &list, &open);
         (self.state.listed, self.state.connected) = (round.listed, round.connected);
         self.at_rest = round.is_done.then(|| (now, Arc::clone(&list), peers));
         for peer in round.due {
@@ -126,14 +126,14 @@ impl Connector {
         }
     }
 
-    async fn dial(&mut self, now: Duration, peer: &PeerRecord, open: &Open) {
+    async fn dial(&mut self, now: Duration, peer: &PeerRecord, open: &OpenConnections) {
         let attempts = self.dialling.attempts(&peer.node);
         let address = self.address(peer, attempts).await;
         // A peer that dialled in from a newer address than the listed one is connected already.
-        if let Some(address) = address.as_ref().filter(|address| !open.has(address)) {
+        if let Some(address) = address.as_ref().filter(|address| !open.contains(address)) {
             self.state.dialled += usize::from(self.tell(&peer.node, address, attempts).await);
         }
-        self.dialling.dialled(now, peer, address);
+        self.dialling.record_attempt(now, peer, address);
     }
 
     /// Tells stellar-core to dial an address, and returns whether it does. It answers at once, and connects later.
@@ -147,7 +147,7 @@ impl Connector {
                 return false;
             }
             Ok(answer) if answer.contains("exception") => {
-                let answer = cut(answer, LONGEST_ANSWER);
+                let answer = truncate(answer, LONGEST_ANSWER);
                 warn!(peer = %node, address, answer, "stellar-core refuses to dial a peer, which is tried again later");
                 return false;
             }

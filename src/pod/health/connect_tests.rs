@@ -81,7 +81,7 @@ async fn stellar_core_dials_the_members_that_join_and_no_other() {
     let directory = tempfile::tempdir().unwrap();
     let file = directory.path().join("peers.json");
     let core = Core::default();
-    let group = OwnGroup {
+    let group = GroupArgs {
         peers: Some(file.clone()),
         node: Some(NodeId::new("stellar", "validator-1")),
         // No DNS server knows a name below it (RFC 6761).

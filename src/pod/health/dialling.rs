@@ -21,7 +21,7 @@ const LONGEST: Duration = Duration::from_secs(20);
 
 /// The dialled peers that have not connected yet.
 #[derive(Debug)]
-pub(super) struct Dialling {
+pub(super) struct DialPlanner {
     node: NodeId,
     attempts: BTreeMap<NodeId, Attempt>,
 }
@@ -39,7 +39,7 @@ struct Attempt {
 
 /// What is to be done for one list.
 #[derive(Debug, PartialEq)]
-pub(super) struct Round<'a> {
+pub(super) struct DialPlan<'a> {
     /// Number of the other members.
     pub(super) listed: usize,
     /// Number of those with a connection.
@@ -50,7 +50,7 @@ pub(super) struct Round<'a> {
     pub(super) due: Vec<&'a PeerRecord>,
 }
 
-impl Dialling {
+impl DialPlanner {
     /// `node` is the validator in this pod.
     pub(super) fn new(node: NodeId) -> Self {
         Self {
@@ -60,7 +60,7 @@ impl Dialling {
     }
 
     /// Compares the members of a list with stellar-core's connections.
-    pub(super) fn round<'a>(&mut self, now: Duration, list: &'a PeerList, open: &Open) -> Round<'a> {
+    pub(super) fn plan<'a>(&mut self, now: Duration, list: &'a PeerList, open: &OpenConnections) -> DialPlan<'a> {
         let find = |node: &NodeId| {
             let place = list.members.binary_search_by(|member| member.node.cmp(node)).ok()?;
             list.members.get(place)
@@ -103,7 +103,7 @@ impl Dialling {
         // did not answer come last.
         missing.sort_by_cached_key(|member| (self.attempts(&member.node), self.hash(&member.node, 0)));
         missing.truncate(wanted.min(AT_ONCE));
-        Round {
+        DialPlan {
             listed,
             connected: connected.len(),
             is_done,
@@ -117,7 +117,7 @@ impl Dialling {
     }
 
     /// Records that stellar-core was told to dial this address of a peer, or that none was known.
-    pub(super) fn dialled(&mut self, now: Duration, peer: &PeerRecord, address: Option<String>) {
+    pub(super) fn record_attempt(&mut self, now: Duration, peer: &PeerRecord, address: Option<String>) {
         let node = &peer.node;
         let count = self.attempts(node) + 1;
         let pause = SHORTEST.saturating_mul(2_u32.saturating_pow(count - 1)).min(LONGEST);
@@ -141,15 +141,15 @@ impl Dialling {
 
 /// The addresses of stellar-core's connections.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub(super) struct Open {
+pub(super) struct OpenConnections {
     pub(super) established: BTreeSet<String>,
     /// Those that are being opened. Many never are.
     pub(super) pending: BTreeSet<String>,
 }
 
-impl Open {
+impl OpenConnections {
     /// The connections in an answer of `/peers`.
-    pub(super) fn of(answer: &Value) -> Self {
+    pub(super) fn from_response(answer: &Value) -> Self {
         let addresses = |state: &str| {
             let lists = ["inbound", "outbound"].map(|direction| &answer[state][direction]);
             let peers = lists.into_iter().filter_map(Value::as_array).flatten();
@@ -163,7 +163,7 @@ impl Open {
         }
     }
 
-    pub(super) fn has(&self, address: &str) -> bool {
+    pub(super) fn contains(&self, address: &str) -> bool {
         self.established.contains(address) || self.pending.contains(address)
     }
 }
@@ -195,19 +195,19 @@ mod tests {
     }
 
     /// Connections to these members.
-    fn open(members: &[usize]) -> Open {
-        Open {
+    fn open(members: &[usize]) -> OpenConnections {
+        OpenConnections {
             established: members.iter().copied().map(address).collect(),
             pending: BTreeSet::new(),
         }
     }
 
-    fn dials(dialling: &mut Dialling, now: Duration, list: &PeerList, member: usize, at: usize) {
+    fn dials(dialling: &mut DialPlanner, now: Duration, list: &PeerList, member: usize, at: usize) {
         let peer = list.members.iter().find(|peer| peer.node == node(member)).unwrap();
-        dialling.dialled(now, peer, Some(address(at)));
+        dialling.record_attempt(now, peer, Some(address(at)));
     }
 
-    fn names(round: &Round<'_>) -> BTreeSet<String> {
+    fn names(round: &DialPlan<'_>) -> BTreeSet<String> {
         round.due.iter().map(|member| member.node.name.clone()).collect()
     }
 
@@ -215,9 +215,9 @@ mod tests {
 
     #[test]
     fn members_without_a_connection_are_dialled_and_later_again() {
-        let (mut dialling, list) = (Dialling::new(node(1)), list(1..5));
+        let (mut dialling, list) = (DialPlanner::new(node(1)), list(1..5));
         let two = open(&[2]);
-        let round = dialling.round(SECOND, &list, &two);
+        let round = dialling.plan(SECOND, &list, &two);
         assert_eq!((round.connected, round.is_done), (1, false));
         assert_eq!(
             names(&round),
@@ -225,52 +225,48 @@ mod tests {
         );
         dials(&mut dialling, SECOND, &list, 3, 3);
         assert_eq!(
-            names(&dialling.round(2 * SECOND, &list, &two)),
+            names(&dialling.plan(2 * SECOND, &list, &two)),
             BTreeSet::from(["validator-4".to_owned()])
         );
         let mut now = SECOND;
         for least in [3, 6, 12, 20, 20] {
-            let due = |dialling: &mut Dialling, now| names(&dialling.round(now, &list, &two)).contains("validator-3");
+            let due = |dialling: &mut DialPlanner, now| names(&dialling.plan(now, &list, &two)).contains("validator-3");
             assert!(!due(&mut dialling, now + Duration::from_secs(least) - SECOND / 2));
             now += Duration::from_secs(least).mul_f64(1.5);
             assert!(due(&mut dialling, now), "{least}");
             dials(&mut dialling, now, &list, 3, 3);
         }
         // One that connected and left is dialled at once.
-        assert!(dialling.round(now, &list, &open(&[2, 3, 4])).is_done);
-        assert!(names(&dialling.round(now, &list, &two)).contains("validator-3"));
+        assert!(dialling.plan(now, &list, &open(&[2, 3, 4])).is_done);
+        assert!(names(&dialling.plan(now, &list, &two)).contains("validator-3"));
     }
 
     #[test]
     fn a_peer_is_connected_at_its_listed_or_its_dialled_address() {
-        let (mut dialling, list) = (Dialling::new(node(1)), list(1..3));
+        let (mut dialling, list) = (DialPlanner::new(node(1)), list(1..3));
         dials(&mut dialling, SECOND, &list, 2, 9);
         for (at, is_connected) in [(2, true), (9, true), (8, false)] {
-            assert_eq!(
-                dialling.round(SECOND, &list, &open(&[at])).is_done,
-                is_connected,
-                "{at}"
-            );
+            assert_eq!(dialling.plan(SECOND, &list, &open(&[at])).is_done, is_connected, "{at}");
         }
     }
 
     #[test]
     fn an_address_that_somebody_else_has_now_counts_for_its_new_owner() {
-        let (mut dialling, before) = (Dialling::new(node(1)), list(1..3));
+        let (mut dialling, before) = (DialPlanner::new(node(1)), list(1..3));
         dials(&mut dialling, SECOND, &before, 2, 3);
         let after = list(1..4);
-        let round = dialling.round(2 * SECOND, &after, &open(&[3]));
+        let round = dialling.plan(2 * SECOND, &after, &open(&[3]));
         assert_eq!((round.connected, round.is_done), (1, false));
     }
 
     #[test]
     fn a_connection_that_is_being_opened_is_none_yet() {
-        let (mut dialling, list) = (Dialling::new(node(1)), list(1..3));
-        let pending = Open {
+        let (mut dialling, list) = (DialPlanner::new(node(1)), list(1..3));
+        let pending = OpenConnections {
             pending: BTreeSet::from([address(2)]),
-            ..Open::default()
+            ..OpenConnections::default()
         };
-        let round = dialling.round(SECOND, &list, &pending);
+        let round = dialling.plan(SECOND, &list, &pending);
         assert_eq!((round.connected, round.is_done, round.due.len()), (0, false, 0));
     }
 
@@ -279,13 +275,13 @@ mod tests {
         let list = list(0..200);
         let mut first = BTreeSet::new();
         for index in 0..200 {
-            let mut dialling = Dialling::new(node(index));
-            let round = dialling.round(SECOND, &list, &Open::default());
+            let mut dialling = DialPlanner::new(node(index));
+            let round = dialling.plan(SECOND, &list, &OpenConnections::default());
             assert_eq!(round.due.len(), AT_ONCE);
             first.extend(names(&round));
             let others = (0..200).filter(|other| *other != index).take(ENOUGH);
             let enough = open(&others.collect::<Vec<_>>());
-            assert_eq!(dialling.round(SECOND, &list, &enough).due, Vec::<&PeerRecord>::new());
+            assert_eq!(dialling.plan(SECOND, &list, &enough).due, Vec::<&PeerRecord>::new());
         }
         assert!(first.len() > 150, "{}", first.len());
     }
@@ -297,12 +293,12 @@ mod tests {
             "authenticated_peers": { "inbound": [peer("10.0.0.2:11625")], "outbound": [peer("10.0.0.3:11625")] },
             "pending_peers": { "inbound": null, "outbound": ["10.0.0.4:11625"] },
         });
-        let read = Open::of(&answer);
+        let read = OpenConnections::from_response(&answer);
         assert_eq!(read.established, open(&[2, 3]).established);
         assert_eq!(read.pending, BTreeSet::from([address(4)]));
-        assert!(read.has(&address(2)) && read.has(&address(4)) && !read.has(&address(5)));
+        assert!(read.contains(&address(2)) && read.contains(&address(4)) && !read.contains(&address(5)));
         for other in [json!(null), json!("Missing"), json!({ "authenticated_peers": [] })] {
-            assert_eq!(Open::of(&other), Open::default());
+            assert_eq!(OpenConnections::from_response(&other), OpenConnections::default());
         }
     }
 }

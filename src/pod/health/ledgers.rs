@@ -7,20 +7,20 @@ use axum::response::{IntoResponse as _, Response};
 use serde_json::Value;
 use tokio::sync::watch;
 
-use super::Latest;
+use super::LatestPoll;
 use super::stellar_core::StellarCore;
-use super::upgrades::LONGEST_ANSWER;
-use crate::ledger::live::{Report, Seen, Upgrading};
+use super::upgrades::MAX_QUOTE_LENGTH;
+use crate::ledger::live::{Report, SeenLedgers, UpgradeReport};
 use crate::ledger::upgrade::Vote;
 use crate::ledger::{Ledger, to_text};
-use crate::util::text::cut;
+use crate::util::text::truncate;
 
 #[derive(Debug, Default)]
-pub(super) struct Ledgers(Mutex<Known>);
+pub(super) struct LedgerReporter(Mutex<Known>);
 
 #[derive(Debug, Default)]
 struct Known {
-    seen: Seen,
+    seen: SeenLedgers,
     /// The slot that stellar-core tracks, or one next to it.
     slot: Option<u32>,
 }
@@ -35,9 +35,9 @@ async fn slot(core: &StellarCore, info: &Value) -> Option<u32> {
     }
 }
 
-impl Ledgers {
+impl LedgerReporter {
     /// Remembers the ledger of each answer of `/info`, until the sender is dropped.
-    pub(super) async fn follow(&self, core: &StellarCore, mut latest: watch::Receiver<Latest>) {
+    pub(super) async fn monitor(&self, core: &StellarCore, mut latest: watch::Receiver<LatestPoll>) {
         while latest.changed().await.is_ok() {
             let info = latest.borrow_and_update().info();
             if let Some(info) = info {
@@ -47,8 +47,8 @@ impl Ledgers {
     }
 
     async fn note(&self, core: &StellarCore, info: &Value) {
-        if let Some(ledger) = Ledger::of_info(info) {
-            self.known().seen.note(ledger);
+        if let Some(ledger) = Ledger::from_info(info) {
+            self.known().seen.record(ledger);
         }
         let slot = slot(core, info).await;
         self.known().slot = slot;
@@ -58,7 +58,7 @@ impl Ledgers {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub(super) fn answer(&self, info: Option<&Value>, vote: Option<Vote>, query: &str) -> Response {
+    pub(super) fn respond(&self, info: Option<&Value>, vote: Option<Vote>, query: &str) -> Response {
         match info.and_then(|info| self.report(info, vote, query)) {
             Some(report) => ([(header::CONTENT_TYPE, "application/json")], to_text(&report)).into_response(),
             None => (StatusCode::SERVICE_UNAVAILABLE, "stellar-core does not answer\n").into_response(),
@@ -72,18 +72,18 @@ impl Ledgers {
             .flatten()
             .filter_map(Value::as_str);
         let armed = notes.find_map(|note| note.strip_prefix("Armed with network upgrades: "));
-        let ledger = Ledger::of_info(info)?;
+        let ledger = Ledger::from_info(info)?;
         let known = self.known();
         Some(Report {
             ledger,
             heard: known.slot.filter(|heard| heard.saturating_sub(ledger.number) > 1),
             protocol: u32::try_from(info["ledger"]["version"].as_u64()?).ok()?,
-            earlier: known.seen.asked(query),
-            upgrades: Upgrading {
+            earlier: known.seen.query(query),
+            upgrades: UpgradeReport {
                 supported: info["protocol_version"]
                     .as_u64()
                     .and_then(|number| number.try_into().ok()),
-                armed: armed.map(|armed| cut(armed.to_owned(), LONGEST_ANSWER)),
+                armed: armed.map(|armed| truncate(armed.to_owned(), MAX_QUOTE_LENGTH)),
                 vote,
             },
         })
@@ -108,7 +108,7 @@ mod tests {
 
     #[tokio::test]
     async fn it_reports_a_slot_beyond_a_gap_from_the_first_one_on() {
-        let (ledgers, core) = (Ledgers::default(), core_at_slot_70().await);
+        let (ledgers, core) = (LedgerReporter::default(), core_at_slot_70().await);
         for (state, slot, heard) in [
             ("Synced!", Some(35), None),
             ("Synced!", Some(37), None),
@@ -126,8 +126,8 @@ mod tests {
     #[tokio::test]
     async fn it_reports_the_last_ledger_and_those_that_it_saw() {
         let core = core_at_slot_70().await;
-        let (ledgers, (sender, latest)) = (Ledgers::default(), watch::channel(Latest::default()));
-        let mut following = Box::pin(ledgers.follow(&core, latest));
+        let (ledgers, (sender, latest)) = (LedgerReporter::default(), watch::channel(LatestPoll::default()));
+        let mut following = Box::pin(ledgers.monitor(&core, latest));
         for number in [5, 6] {
             sender.send_modify(|latest| latest.info = Some(info(number).into()));
             assert_eq!((&mut following).now_or_never(), None);
@@ -136,9 +136,12 @@ mod tests {
             to_text(&ledgers.report(&info(6), None, "at=4,5").unwrap()),
             r#"{"ledger":"6:0000000000000006","protocol":27,"earlier":["5:0000000000000005"]}"#
         );
-        assert_eq!(ledgers.answer(None, None, "").status(), StatusCode::SERVICE_UNAVAILABLE);
+        assert_eq!(
+            ledgers.respond(None, None, "").status(),
+            StatusCode::SERVICE_UNAVAILABLE
+        );
         let recorded = super::super::arming::tests::info("core-info-armed.json");
-        let Upgrading { supported, armed, .. } = ledgers.report(&recorded, None, "").unwrap().upgrades;
+        let UpgradeReport { supported, armed, .. } = ledgers.report(&recorded, None, "").unwrap().upgrades;
         assert_eq!(supported, Some(27));
         assert!(armed.unwrap().ends_with("protocolversion=27, basereserve=5000000"));
     }

@@ -116,7 +116,7 @@ pub(crate) const STATES: [(&str, &str); 6] = [
 type Labels = Vec<(&'static str, String)>;
 
 /// All metrics. `info` is the last answer of stellar-core; without one, only the program's own are known.
-pub(super) fn text(
+pub(super) fn render(
     info: Option<&Value>,
     is_voting: bool,
     connections: Connections,
@@ -286,7 +286,7 @@ mod tests {
     #[test]
     fn an_answer_becomes_the_metrics_of_the_exporter() {
         let answer = answer();
-        let text = text(Some(&answer["info"]), true, CONNECTIONS, damaged(), Format::Prometheus);
+        let text = render(Some(&answer["info"]), true, CONNECTIONS, damaged(), Format::Prometheus);
         let labels =
             r#"{ver_major="26",ver_minor="1",ver_patch="0",build="v26.1.0-private",network="Private core rig ; 2026"}"#;
         for line in [
@@ -320,7 +320,7 @@ mod tests {
     #[test]
     fn alerts_and_dashboard_name_only_what_is_exported() {
         let answer = answer();
-        let text = text(Some(&answer["info"]), true, CONNECTIONS, damaged(), Format::Prometheus);
+        let text = render(Some(&answer["info"]), true, CONNECTIONS, damaged(), Format::Prometheus);
         let samples: BTreeSet<&str> = text.lines().filter_map(|line| line.split(['{', ' ']).next()).collect();
         for content in [
             include_str!("../../../manifests/monitoring/rules.yaml"),
@@ -337,7 +337,7 @@ mod tests {
 
     #[test]
     fn without_an_answer_only_its_own_metrics_are_known() {
-        let text = text(None, false, Connections::default(), None, Format::OpenMetrics);
+        let text = render(None, false, Connections::default(), None, Format::OpenMetrics);
         assert!(
             text.contains("stellar_health_voting 0\n") && !text.contains("stellar_core_"),
             "{text}"
@@ -346,7 +346,7 @@ mod tests {
         let labels: Vec<String> = labels(&odd).into_iter().map(|(_, value)| value).collect();
         assert_eq!(labels, ["11", "1", "unknown", "stellar-core_11.1_324c", "unknown"]);
         assert!(
-            !super::text(Some(&odd), false, Connections::default(), None, Format::OpenMetrics).contains("ledger_num")
+            !super::render(Some(&odd), false, Connections::default(), None, Format::OpenMetrics).contains("ledger_num")
         );
     }
 }

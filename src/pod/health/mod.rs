@@ -8,12 +8,12 @@ mod arming;
 mod backup;
 mod connect;
 mod dialling;
-mod hearing;
-mod introduction;
+mod identity_report;
 mod ledgers;
 pub(crate) mod metrics;
 mod organisation;
 mod protocols;
+mod quorum_report;
 mod scp_queue;
 mod starting;
 mod stellar_core;
@@ -36,27 +36,27 @@ use tokio::net::TcpStream;
 use tokio::sync::{Mutex, watch};
 use tokio::time::{Instant, MissedTickBehavior};
 
-use super::own_group::OwnGroup;
+use super::group_args::GroupArgs;
 use crate::core_config::pod_paths::{DATA_DIR, LISTENING_PATH, VOTING_PATH};
 use crate::crd::default_peer_port;
 use crate::ledger::backup::{Name, Progress};
-use crate::ledger::checkup::{self, Checkup};
+use crate::ledger::diagnostics::{self, Diagnostics};
 use crate::ledger::{live, maintenance, to_text};
 use crate::metrics::Format;
 use crate::util::http::{PlainLimits, limit_socket_buffers, listen, serve_within};
 use crate::util::telemetry::LogFormat;
 use connect::{Connections, Connector};
-use hearing::Hearing;
-use introduction::Introducer;
-use ledgers::Ledgers;
-use organisation::Organisation;
+use identity_report::IdentityReporter;
+use ledgers::LedgerReporter;
+use organisation::OrganisationReporter;
+use quorum_report::QuorumReporter;
 use stellar_core::StellarCore;
-use upgrades::Voter;
+use upgrades::UpgradeVoter;
 
 pub use voting::{Silence, Verdict, VotingJudge};
 
 /// Interval between requests to stellar-core.
-const PERIOD: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Interval between questions for what stellar-core published: a checkpoint takes minutes.
 const HISTORY_PERIOD: Duration = Duration::from_secs(15);
 /// Longest time until stellar-core accepts a connection; a kubelet waits a second for the answer.
@@ -95,7 +95,7 @@ pub struct Health {
     #[arg(long, env = crate::ledger::backup::URL_ENV)]
     backup: Option<String>,
     #[command(flatten)]
-    group: OwnGroup,
+    group: GroupArgs,
     /// Format of the log. RUST_LOG sets the levels
     #[arg(long, env = "LOG_FORMAT", value_enum, default_value_t)]
     pub log_format: LogFormat,
@@ -134,33 +134,36 @@ impl Health {
         let begin = Instant::now();
         let core = StellarCore::new(self.info_url);
         let peer_port = Arc::new(PeerPort::new(self.peer_port));
-        let (sender, latest) = watch::channel(Latest::default());
+        let (sender, latest) = watch::channel(LatestPoll::default());
         let (published, history) = watch::channel(Value::Null);
         let (connected, connections) = watch::channel(Connections::default());
         let connector = Connector::new(core.clone(), self.group);
         let (probed, scraped) = (latest.clone(), latest.clone());
-        let ledgers = Arc::new(Ledgers::default());
+        let ledgers = Arc::new(LedgerReporter::default());
         let (seen, asked, followed) = (Arc::clone(&ledgers), latest.clone(), latest.clone());
-        let members = maintenance::members_of(self.organisation.as_deref().unwrap_or_default());
-        let (organisation, judged) = (Arc::new(Organisation::new(core.clone(), members)), latest.clone());
-        let (hearing, following) = (Arc::new(Hearing::new(core.clone())), latest.clone());
-        let (examined, checked) = watch::channel(Checkup::default());
-        let following_protocols = protocols::follow(&core, latest.clone(), &examined);
-        let following_start = starting::follow(latest.clone(), history.clone(), &examined);
-        let following_backup = backup::follow(backup::ask, latest.clone(), &examined);
+        let members = maintenance::parse_members(self.organisation.as_deref().unwrap_or_default());
+        let (organisation, judged) = (
+            Arc::new(OrganisationReporter::new(core.clone(), members)),
+            latest.clone(),
+        );
+        let (hearing, following) = (Arc::new(QuorumReporter::new(core.clone())), latest.clone());
+        let (examined, checked) = watch::channel(Diagnostics::default());
+        let following_protocols = protocols::monitor(&core, latest.clone(), &examined);
+        let following_start = starting::monitor(latest.clone(), history.clone(), &examined);
+        let following_backup = backup::monitor(backup::fetch_progress, latest.clone(), &examined);
         let backed_up = checked.clone();
-        let introducer = Arc::new(Introducer {
+        let introducer = Arc::new(IdentityReporter {
             core: core.clone(),
             peer_port: Arc::clone(&peer_port),
             latest: latest.clone(),
             connections: connections.clone(),
-            begin,
+            started_at: begin,
             process: Mutex::default(),
         });
         let (voted, vote) = watch::channel(None);
         let voter = self
             .upgrades
-            .map(|file| Voter::new(core.clone(), file).run(latest.clone(), voted));
+            .map(|file| UpgradeVoter::new(core.clone(), file).run(latest.clone(), voted));
         let arming = async {
             match voter {
                 Some(voter) => Box::pin(voter).await,
@@ -184,7 +187,7 @@ impl Health {
                 live::PATH,
                 get(move |uri: Uri| {
                     let info = asked.borrow().info();
-                    std::future::ready(seen.answer(
+                    std::future::ready(seen.respond(
                         info.as_deref(),
                         vote.borrow().clone(),
                         uri.query().unwrap_or_default(),
@@ -195,27 +198,27 @@ impl Health {
                 maintenance::PATH,
                 get(move || {
                     let (voting, uploads) = judged.borrow().duties(begin.elapsed());
-                    async move { organisation.answer(voting, uploads).await }
+                    async move { organisation.respond(voting, uploads).await }
                 }),
             )
             .route(
-                crate::ledger::introduction::PATH,
+                crate::ledger::identity_report::PATH,
                 get(move || async move {
                     (
                         [(header::CONTENT_TYPE, "application/json")],
-                        to_text(&introducer.answer().await),
+                        to_text(&introducer.report().await),
                     )
                 }),
             )
             .route(
-                crate::ledger::hearing::PATH,
+                crate::ledger::quorum_report::PATH,
                 get(move || {
                     let follows_ledger = following.borrow().verdict.at(begin.elapsed()).is_ok();
-                    async move { hearing.answer(follows_ledger).await }
+                    async move { hearing.respond(follows_ledger).await }
                 }),
             )
             .route(
-                checkup::PATH,
+                diagnostics::PATH,
                 get(move || {
                     std::future::ready((
                         [(header::CONTENT_TYPE, "application/json")],
@@ -243,10 +246,10 @@ impl Health {
             () = poll(&core, VotingJudge::new(self.alone), begin, sender) => handle.graceful_shutdown(Some(DRAIN)),
             () = connecting => {}
             () = arming => {}
-            () = ledgers.follow(&core, followed) => {}
+            () = ledgers.monitor(&core, followed) => {}
             () = following_protocols => {}
             () = following_start => {}
-            () = volume::follow(self.data_dir, &examined) => {}
+            () = volume::monitor(self.data_dir, &examined) => {}
             () = following_backup, if self.backup.is_some() => {}
             () = follow_history(&core, published) => {}
         }
@@ -256,7 +259,7 @@ impl Health {
 
 /// What the last request to `/info` gave.
 #[derive(Debug)]
-struct Latest {
+struct LatestPoll {
     verdict: Verdict,
     /// The object `info` of the answer; `None` while stellar-core boots or does not answer.
     info: Option<Arc<Value>>,
@@ -267,13 +270,13 @@ struct Latest {
     prometheus: OnceLock<Bytes>,
 }
 
-impl Default for Latest {
+impl Default for LatestPoll {
     fn default() -> Self {
         Self::new(Verdict::NotVoting("stellar-core was not asked yet".to_owned()), None)
     }
 }
 
-impl Latest {
+impl LatestPoll {
     fn new(verdict: Verdict, answer: Option<&str>) -> Self {
         let answer = answer.and_then(|answer| serde_json::from_str::<Value>(answer).ok());
         let info = answer.and_then(|mut answer| answer.get_mut("info").map(Value::take));
@@ -308,7 +311,7 @@ impl Latest {
             if let Some(Value::Object(info)) = &mut info {
                 info.insert("history".to_owned(), history.clone());
             }
-            metrics::text(
+            metrics::render(
                 info.as_ref(),
                 self.verdict.at(now).is_ok(),
                 connections,
@@ -337,7 +340,7 @@ fn voting(verdict: &Verdict, now: Duration) -> (StatusCode, String) {
 
 fn scrape(
     headers: &HeaderMap,
-    latest: &Latest,
+    latest: &LatestPoll,
     history: &Value,
     connections: Connections,
     damaged: Option<Name>,
@@ -371,7 +374,7 @@ impl PeerPort {
     async fn is_open(&self) -> bool {
         let mut last = self.last.lock().await;
         if let Some((found, is_open)) = *last
-            && found.elapsed() < PERIOD
+            && found.elapsed() < POLL_INTERVAL
         {
             return is_open;
         }
@@ -404,8 +407,8 @@ async fn follow_history(core: &StellarCore, published: watch::Sender<Value>) {
 }
 
 /// Polls until the receiver is dropped. Times count from `begin`.
-async fn poll(core: &StellarCore, mut judge: VotingJudge, begin: Instant, latest: watch::Sender<Latest>) {
-    let mut ticks = tokio::time::interval(PERIOD);
+async fn poll(core: &StellarCore, mut judge: VotingJudge, begin: Instant, latest: watch::Sender<LatestPoll>) {
+    let mut ticks = tokio::time::interval(POLL_INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         ticks.tick().await;
@@ -416,11 +419,11 @@ async fn poll(core: &StellarCore, mut judge: VotingJudge, begin: Instant, latest
                 if judge.needs_queue() {
                     verdict = judge.answer_with_queue(now, &answer, core.scp_queue().await);
                 }
-                Latest::new(verdict, Some(&answer))
+                LatestPoll::new(verdict, Some(&answer))
             }
-            Err(silence) => Latest {
+            Err(silence) => LatestPoll {
                 is_gone: matches!(silence, Silence::Gone(_)),
-                ..Latest::new(judge.silence(begin.elapsed(), silence), None)
+                ..LatestPoll::new(judge.silence(begin.elapsed(), silence), None)
             },
         };
         if latest.send(heard).is_err() {
@@ -448,7 +451,7 @@ mod tests {
 
     #[test]
     fn all_requests_between_two_polls_share_one_parse_and_one_rendering() {
-        let latest = Latest::new(Verdict::NotVoting(String::new()), Some(&info("Synced!", 100, 1, 2)));
+        let latest = LatestPoll::new(Verdict::NotVoting(String::new()), Some(&info("Synced!", 100, 1, 2)));
         assert!(Arc::ptr_eq(&latest.info().unwrap(), &latest.info().unwrap()));
         let ask = |format| latest.metrics(format, &Value::Null, Connections::default(), None, Duration::ZERO);
         let formats = [Format::OpenMetrics, Format::Prometheus];
@@ -502,7 +505,7 @@ mod tests {
         assert!(ask("/metrics").await.unwrap().contains("stellar_health_voting 1"));
         *answer.lock().unwrap() = ok("garbage");
         tokio::time::timeout(wait, until("503")).await.unwrap();
-        let checkup: Checkup = crate::ledger::from_text(&ask(checkup::PATH).await.unwrap()).unwrap();
+        let checkup: Diagnostics = crate::ledger::from_text(&ask(diagnostics::PATH).await.unwrap()).unwrap();
         assert!(
             checkup.bytes.is_some() && checkup.protocols.is_some(),
             "it outlasts stellar-core: {checkup:?}"

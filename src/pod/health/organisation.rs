@@ -23,7 +23,7 @@ const SHARED_FOR: Duration = Duration::from_millis(500);
 const SAME_FOR: Duration = Duration::from_secs(10);
 
 #[derive(Debug)]
-pub(super) struct Organisation {
+pub(super) struct OrganisationReporter {
     core: StellarCore,
     /// The public keys of its home domain; they may lack the validator's own.
     members: BTreeSet<String>,
@@ -40,7 +40,7 @@ struct Memory {
     missed: BTreeMap<String, u32>,
 }
 
-impl Organisation {
+impl OrganisationReporter {
     pub(super) fn new(core: StellarCore, members: BTreeSet<String>) -> Self {
         Self {
             core,
@@ -50,7 +50,7 @@ impl Organisation {
     }
 
     /// `voting` is the last closed ledger of a validator that votes.
-    pub(super) async fn answer(&self, voting: Option<u32>, uploads: bool) -> Response {
+    pub(super) async fn respond(&self, voting: Option<u32>, uploads: bool) -> Response {
         match self.report(voting).await {
             Some(report) => {
                 let text = to_text(&MaintenanceReport { uploads, ..report });
@@ -166,7 +166,7 @@ mod tests {
         serde_json::from_str(&recorded(name)).unwrap()
     }
 
-    async fn organisation(answers: Answers, requests: Arc<AtomicUsize>) -> Organisation {
+    async fn organisation(answers: Answers, requests: Arc<AtomicUsize>) -> OrganisationReporter {
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let url = format!("http://{}/info", listener.local_addr().unwrap());
         let answer = move |uri: Uri| {
@@ -177,7 +177,7 @@ mod tests {
         };
         tokio::spawn(async move { axum::serve(listener, Router::new().route("/quorum", get(answer))).await });
         let members = [FIRST, SECOND].map(str::to_owned).into();
-        Organisation::new(StellarCore::new(url.parse().unwrap()), members)
+        OrganisationReporter::new(StellarCore::new(url.parse().unwrap()), members)
     }
 
     #[tokio::test]

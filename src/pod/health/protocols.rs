@@ -14,10 +14,10 @@ use serde_json::Value;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use super::Latest;
+use super::LatestPoll;
 use super::stellar_core::StellarCore;
-use crate::core_config::protocol_of;
-use crate::ledger::checkup::{Checkup, Protocols};
+use crate::core_config::supported_protocol;
+use crate::ledger::diagnostics::{Diagnostics, Protocols};
 
 /// How long it must seem to have given up, and the time between two questions for its peers from then on.
 const PATIENCE: Duration = Duration::from_secs(15);
@@ -29,7 +29,11 @@ const PATIENCE_TO_JOIN: Duration = Duration::from_secs(300);
 const OTHER_NOTES: [&str; 2] = ["Publishing ", "Armed with "];
 
 /// Follows the answers of `/info`, until their sender is dropped.
-pub(super) async fn follow(core: &StellarCore, mut latest: watch::Receiver<Latest>, checkup: &watch::Sender<Checkup>) {
+pub(super) async fn monitor(
+    core: &StellarCore,
+    mut latest: watch::Receiver<LatestPoll>,
+    checkup: &watch::Sender<Diagnostics>,
+) {
     let mut standstill = Standstill::default();
     while latest.changed().await.is_ok() {
         let Some(info) = latest.borrow_and_update().info() else {
@@ -103,7 +107,7 @@ fn of_most_peers(answer: &Value) -> Option<u32> {
     let directions = ["inbound", "outbound"].map(|direction| answer["authenticated_peers"][direction].as_array());
     let protocol = |peer: &Value| {
         let build = peer["ver"].as_str()?.trim_start_matches("stellar-core ");
-        protocol_of(build.split(' ').next()?)
+        supported_protocol(build.split(' ').next()?)
     };
     let mut protocols: Vec<Option<u32>> = directions.into_iter().flatten().flatten().map(protocol).collect();
     protocols.sort_unstable();

@@ -11,7 +11,7 @@ use serde::Deserialize;
 /// Two ledgers, because the newest may have only its leader's nomination yet.
 pub(super) const COMMAND: &str = "/scp?limit=2";
 /// Largest accepted answer in bytes. It has each statement of the transitive quorum for up to four ledgers.
-pub(super) const LARGEST: usize = 4 << 20;
+pub(super) const MAX_RESPONSE_BYTES: usize = 4 << 20;
 /// The age of the own ledger from which one validator's claim counts: four ledgers at the usual pace.
 const OVERDUE: Duration = Duration::from_secs(20);
 

@@ -3,18 +3,18 @@
 use serde_json::Value;
 use tokio::sync::watch;
 
-use super::Latest;
+use super::LatestPoll;
 use crate::core_config::pod_paths::HANDOVER;
-use crate::ledger::checkup::{Checkup, Starting, Step};
+use crate::ledger::diagnostics::{Diagnostics, StartupProgress, Step};
 use crate::ledger::from_text;
 use crate::pod::start::handover::Handover;
-use crate::util::text::cut;
+use crate::util::text::truncate;
 
 /// Follows the answers of `/info`, until their sender is dropped.
-pub(super) async fn follow(
-    mut latest: watch::Receiver<Latest>,
+pub(super) async fn monitor(
+    mut latest: watch::Receiver<LatestPoll>,
     history: watch::Receiver<Value>,
-    checkup: &watch::Sender<Checkup>,
+    checkup: &watch::Sender<Diagnostics>,
 ) {
     while latest.changed().await.is_ok() {
         let info = latest.borrow_and_update().info().unwrap_or_default();
@@ -26,7 +26,7 @@ pub(super) async fn follow(
     }
 }
 
-fn starting(step: Option<Step>, info: &Value, history: &Value) -> Option<Starting> {
+fn starting(step: Option<Step>, info: &Value, history: &Value) -> Option<StartupProgress> {
     let step = step.or((info["state"] == "Catching up").then_some(Step::CatchUp))?;
     let notes: Vec<&str> = info["status"]
         .as_array()
@@ -34,10 +34,10 @@ fn starting(step: Option<Step>, info: &Value, history: &Value) -> Option<Startin
         .flatten()
         .filter_map(Value::as_str)
         .collect();
-    Some(Starting {
+    Some(StartupProgress {
         step,
         failed_downloads: history["history.get.failure"]["count"].as_u64().unwrap_or(0),
-        note: cut(notes.join("; "), Starting::LONGEST_NOTE),
+        note: truncate(notes.join("; "), StartupProgress::MAX_NOTE_LENGTH),
     })
 }
 
@@ -60,7 +60,7 @@ mod tests {
         assert_eq!(starting(None, &json!({ "state": "Synced!" }), &failures), None);
         assert_eq!(
             starting(Some(Step::ForgetVote), &Value::Null, &Value::Null),
-            Some(Starting::at(Step::ForgetVote))
+            Some(StartupProgress::at(Step::ForgetVote))
         );
     }
 }

@@ -43,7 +43,7 @@ impl StellarCore {
 
     /// `None` without a usable answer; with `RUN_STANDALONE`, stellar-core lacks the command.
     pub(super) async fn scp_queue(&self) -> Option<ScpQueue> {
-        ScpQueue::parse(&self.get(scp_queue::COMMAND, scp_queue::LARGEST).await.ok()?)
+        ScpQueue::parse(&self.get(scp_queue::COMMAND, scp_queue::MAX_RESPONSE_BYTES).await.ok()?)
     }
 
     async fn get(&self, path: &str, largest: usize) -> Result<String, CommandError> {
@@ -62,7 +62,7 @@ impl CommandError {
             Self::Request(RequestError::Connect(error)) if error.kind() == std::io::ErrorKind::ConnectionRefused => {
                 Silence::Gone(reason)
             }
-            Self::Request(RequestError::Connect(_) | RequestError::Http(_) | RequestError::Late) => {
+            Self::Request(RequestError::Connect(_) | RequestError::Http(_) | RequestError::Timeout) => {
                 Silence::Unanswered(reason)
             }
             _ => Silence::Gone(reason),

@@ -9,34 +9,34 @@ use serde_json::Value;
 use tokio::sync::watch;
 use tracing::{debug, info};
 
-use super::Latest;
-use super::arming::{self, CLEAR, Header, Settings};
+use super::LatestPoll;
+use super::arming::{self, CLEAR_COMMAND, LedgerInfo, SorobanSettings};
 use super::stellar_core::{CommandError, StellarCore};
 use crate::ledger::from_text;
-use crate::ledger::upgrade::{EXPIRED, Parameters, Progress, Vote};
+use crate::ledger::upgrade::{EXPIRED_MESSAGE, Parameters, Progress, Vote};
 use crate::util::error_chain::on_one_line;
-use crate::util::http::client::encoded;
-use crate::util::text::{cut, plain};
+use crate::util::http::client::encode_query_value;
+use crate::util::text::{plain, truncate};
 
 const PERIOD: Duration = Duration::from_secs(1);
 /// Longest part of an answer in a report.
-pub(super) const LONGEST_ANSWER: usize = 250;
+pub(super) const MAX_QUOTE_LENGTH: usize = 250;
 
 #[derive(Debug)]
-pub(super) struct Voter {
+pub(super) struct UpgradeVoter {
     core: StellarCore,
     file: PathBuf,
     /// The last parameters that were due.
     own: Option<Parameters>,
 }
 
-impl Voter {
+impl UpgradeVoter {
     pub(super) fn new(core: StellarCore, file: PathBuf) -> Self {
         Self { core, file, own: None }
     }
 
     /// Works until it is dropped.
-    pub(super) async fn run(mut self, latest: watch::Receiver<Latest>, vote: watch::Sender<Option<Vote>>) {
+    pub(super) async fn run(mut self, latest: watch::Receiver<LatestPoll>, vote: watch::Sender<Option<Vote>>) {
         loop {
             tokio::time::sleep(PERIOD).await;
             let Some(info) = latest.borrow().info() else { continue };
@@ -54,17 +54,17 @@ impl Voter {
             self.withdraw(Parameters::has_values_of).await?;
         }
         let wanted: Option<Parameters> = text.ok().and_then(|text| from_text(&text));
-        let Some((wanted, header)) = wanted.zip(Header::of(info)) else {
+        let Some((wanted, header)) = wanted.zip(LedgerInfo::from_info(info)) else {
             return Ok(None);
         };
-        let (due, progress) = arming::due(&wanted, &header, self.settings(&wanted, &header).await?);
+        let (due, progress) = arming::due_parameters(&wanted, &header, self.settings(&wanted, &header).await?);
         let has_expired = header.has_expired(&wanted);
         let progress = if has_expired {
             // The file may have had a later time before. A person may try the same values again at another time.
             self.withdraw(Parameters::eq).await?;
             match progress {
                 Progress::Applied => progress,
-                Progress::Armed | Progress::Refused(_) => Progress::Refused(EXPIRED.to_owned()),
+                Progress::Armed | Progress::Refused(_) => Progress::Refused(EXPIRED_MESSAGE.to_owned()),
             }
         } else {
             self.own = Some(due.clone());
@@ -78,18 +78,18 @@ impl Voter {
     }
 
     /// Returns why stellar-core does not have these parameters afterwards. It answers each command with 200.
-    async fn arm(&self, due: &Parameters, header: &Header) -> Result<Option<String>, CommandError> {
+    async fn arm(&self, due: &Parameters, header: &LedgerInfo) -> Result<Option<String>, CommandError> {
         let Some(armed) = self.armed().await? else {
             return Ok(Some("stellar-core does not say what it votes for".to_owned()));
         };
-        let Some(command) = arming::command(due, &armed, header) else {
+        let Some(command) = arming::update_command(due, &armed, header) else {
             return Ok(None);
         };
         let answer = self.core.command(&command).await?;
         if !answer.is_empty() {
             return Ok(Some(format!(
                 "stellar-core answers: {}",
-                cut(plain(&answer), LONGEST_ANSWER)
+                truncate(plain(&answer), MAX_QUOTE_LENGTH)
             )));
         }
         // Only the time is compared: a ledger may have applied the values meanwhile.
@@ -108,7 +108,7 @@ impl Voter {
         if let Some(own) = self.own.as_ref().filter(|own| !own.is_empty())
             && self.armed().await?.is_some_and(|armed| is_same(&armed, own))
         {
-            self.core.command(CLEAR).await?;
+            self.core.command(CLEAR_COMMAND).await?;
             info!("the upgrades are withdrawn");
         }
         self.own = None;
@@ -116,18 +116,18 @@ impl Voter {
     }
 
     async fn armed(&self) -> Result<Option<Parameters>, CommandError> {
-        Ok(arming::armed(&self.core.command("/upgrades?mode=get").await?))
+        Ok(arming::parse_armed(&self.core.command("/upgrades?mode=get").await?))
     }
 
-    async fn settings(&self, wanted: &Parameters, header: &Header) -> Result<Settings, CommandError> {
+    async fn settings(&self, wanted: &Parameters, header: &LedgerInfo) -> Result<SorobanSettings, CommandError> {
         match &wanted.soroban_settings_key {
-            None => Ok(Settings::InForce),
-            Some(_) if !header.has_soroban() => Ok(Settings::Missing),
+            None => Ok(SorobanSettings::InForce),
+            Some(_) if !header.has_soroban() => Ok(SorobanSettings::Missing),
             Some(key) => {
-                let proposed = format!("/dumpproposedsettings?blob={}", encoded(key));
+                let proposed = format!("/dumpproposedsettings?blob={}", encode_query_value(key));
                 let proposed = self.core.command(&proposed).await?;
                 let present = self.core.command("/sorobaninfo?format=detailed").await?;
-                Ok(Settings::of(&proposed, &present))
+                Ok(SorobanSettings::compare(&proposed, &present))
             }
         }
     }
@@ -146,7 +146,7 @@ mod tests {
 
     /// A stellar-core that gives recorded answers, and a pod with this file.
     struct Replay {
-        voter: Voter,
+        voter: UpgradeVoter,
         answers: Arc<Mutex<VecDeque<String>>>,
         requests: Arc<Mutex<Vec<String>>>,
         file: tempfile::NamedTempFile,
@@ -178,7 +178,7 @@ mod tests {
                 axum_server::Handle::new(),
             ));
             let file = tempfile::NamedTempFile::new().unwrap();
-            let voter = Voter::new(StellarCore::new(url.parse().unwrap()), file.path().to_owned());
+            let voter = UpgradeVoter::new(StellarCore::new(url.parse().unwrap()), file.path().to_owned());
             Self {
                 voter,
                 answers,
@@ -231,7 +231,7 @@ mod tests {
         let mut pod = Replay::start().await;
         pod.info["network"] = crate::crd::Network::parse("testnet").passphrase().into();
         assert_eq!(pod.round(WANTED, &[ARMED]).await.0, Some(Progress::Armed));
-        let expired = Some(Progress::Refused(EXPIRED.to_owned()));
+        let expired = Some(Progress::Refused(EXPIRED_MESSAGE.to_owned()));
         let moved_back = WANTED.replace("1798186380", "1000");
         let (progress, requests) = pod.round(&moved_back, &[ARMED, ACCEPTED]).await;
         assert_eq!(progress, expired);

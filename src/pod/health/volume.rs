@@ -5,12 +5,12 @@ use std::time::Duration;
 
 use tokio::sync::watch;
 
-use crate::ledger::checkup::{Checkup, Room};
+use crate::ledger::diagnostics::{Capacity, Diagnostics};
 
 const PERIOD: Duration = Duration::from_secs(5);
 
 /// Measures until it is dropped. Nothing is known in a pod that does not mount the directory.
-pub(super) async fn follow(directory: PathBuf, checkup: &watch::Sender<Checkup>) {
+pub(super) async fn monitor(directory: PathBuf, checkup: &watch::Sender<Diagnostics>) {
     loop {
         let directory = directory.clone();
         // A volume over the network can hang, and probes must go on.
@@ -22,7 +22,7 @@ pub(super) async fn follow(directory: PathBuf, checkup: &watch::Sender<Checkup>)
 }
 
 /// Bytes and inodes.
-fn measure(directory: &Path) -> Option<(Room, Room)> {
+fn measure(directory: &Path) -> Option<(Capacity, Capacity)> {
     let found = rustix::fs::statvfs(directory).ok()?;
     Some((
         room(found.f_blocks, found.f_bfree, found.f_bavail, found.f_frsize),
@@ -31,9 +31,9 @@ fn measure(directory: &Path) -> Option<(Room, Room)> {
 }
 
 /// Counts as `df` does: what is reserved for root is neither free nor part of the total.
-fn room(all: u64, unused: u64, available: u64, unit: u64) -> Room {
+fn room(all: u64, unused: u64, available: u64, unit: u64) -> Capacity {
     let total = all.saturating_sub(unused).saturating_add(available);
-    Room {
+    Capacity {
         free: available.saturating_mul(unit),
         total: total.saturating_mul(unit),
     }

@@ -5,7 +5,7 @@
 //! send. Nor does a high `ledger.age` disprove it: that is the node's wall clock minus the start of the nomination.
 //!
 //! So a validator starts to vote when it is connected and has closed two ledgers in sync, the second in real time. It
-//! stops when it loses sync or its peers, falls behind its network, or has closed no ledger for [`STILL_AFTER`].
+//! stops when it loses sync or its peers, falls behind its network, or has closed no ledger for [`STALL_TIMEOUT`].
 //!
 //! A main thread that resolves names answers no request for seconds. So a missing answer alone changes nothing; the
 //! last ledger just gets older.
@@ -17,7 +17,7 @@ use std::time::Duration;
 use serde_json::Value;
 
 use super::scp_queue::ScpQueue;
-use crate::ledger::live::STILL_AFTER;
+use crate::ledger::live::STALL_TIMEOUT;
 
 /// By how much close times may outrun our clock in real time: they are whole seconds, and a poll takes another.
 const ROUNDING: Duration = Duration::from_secs(2);
@@ -52,7 +52,7 @@ impl Verdict {
             Self::Voting { ledger, until } if now < *until => Ok(*ledger),
             Self::Voting { ledger, .. } => Err(format!(
                 "stellar-core does not answer, and ledger {ledger} is {} s old by now",
-                STILL_AFTER.as_secs()
+                STALL_TIMEOUT.as_secs()
             )),
             Self::NotVoting(reason) => Err(reason.clone()),
         }
@@ -236,7 +236,7 @@ impl Process {
         if info.lacks_peers && !alone {
             return Some("no peer is connected".to_owned());
         }
-        if age >= STILL_AFTER {
+        if age >= STALL_TIMEOUT {
             return Some(format!(
                 "no ledger has closed for {} s, since ledger {number}",
                 age.as_secs()
@@ -247,7 +247,7 @@ impl Process {
 
     /// Stops voting if the last ledger has become too old.
     fn lapse(&mut self, now: Duration) {
-        if self.last.age(now) >= STILL_AFTER {
+        if self.last.age(now) >= STALL_TIMEOUT {
             (self.voting, self.last.in_sync) = (false, false);
         }
     }
@@ -267,7 +267,7 @@ impl Process {
     fn verdict(&self) -> Verdict {
         Verdict::Voting {
             ledger: self.last.number,
-            until: self.last.seen + STILL_AFTER,
+            until: self.last.seen + STALL_TIMEOUT,
         }
     }
 }

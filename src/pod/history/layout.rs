@@ -7,11 +7,11 @@ use serde_json::Value;
 use crate::util::digest::sha256;
 
 /// The file that says how far an archive goes (stellar-core, `HistoryArchiveState::wellKnownRemoteName`).
-pub(crate) const STATE: &str = "/.well-known/stellar-history.json";
+pub(crate) const ROOT_STATE_URL_PATH: &str = "/.well-known/stellar-history.json";
 /// The same as a relative path. This root state is a copy of the newest one, and `new-hist` overwrites it.
-pub(crate) const ROOT: &str = STATE.split_at(1).1;
+pub(crate) const ROOT_STATE: &str = ROOT_STATE_URL_PATH.split_at(1).1;
 /// Most bytes of such a state, which has some 6,000.
-pub(crate) const LARGEST_STATE: usize = 64 * 1024;
+pub(crate) const MAX_STATE_BYTES: usize = 64 * 1024;
 
 /// A SHA-256.
 pub(crate) type Hash = [u8; 32];
@@ -29,7 +29,7 @@ pub(crate) struct State {
 
 impl State {
     /// For a caller that copies or deletes by the buckets: a state that names none is damaged.
-    pub(crate) fn with_buckets(text: &[u8]) -> Option<Self> {
+    pub(crate) fn parse_with_buckets(text: &[u8]) -> Option<Self> {
         Self::parse(text).filter(|state| !state.buckets.is_empty())
     }
 
@@ -39,7 +39,7 @@ impl State {
         // It is taken out, because it may look like a hash.
         let passphrase: Option<String> = serde_json::from_value(state["networkPassphrase"].take()).ok()?;
         let mut buckets = Vec::new();
-        add_hashes(&state, &mut buckets);
+        collect_hashes(&state, &mut buckets);
         Some(Self {
             ledger,
             passphrase: passphrase.filter(|passphrase| !passphrase.is_empty()),
@@ -49,7 +49,7 @@ impl State {
     }
 
     /// stellar-core publishes without a look at the passphrase (`PutSnapshotFilesWork`).
-    pub(crate) fn is_of_another_network(&self, passphrase: Option<&str>) -> bool {
+    pub(crate) fn belongs_to_other_network(&self, passphrase: Option<&str>) -> bool {
         self.passphrase
             .as_deref()
             .zip(passphrase)
@@ -83,42 +83,42 @@ fn parse_hash(hex: &str) -> Option<Hash> {
 }
 
 /// Any hash counts as a bucket, wherever it stands: protocol 23 added a second list, and a later one may add a third.
-pub(crate) fn add_hashes(value: &Value, hashes: &mut Vec<String>) {
+pub(crate) fn collect_hashes(value: &Value, hashes: &mut Vec<String>) {
     match value {
         Value::String(text) if text.len() == 64 && text.bytes().all(|byte| byte.is_ascii_hexdigit()) => {
             hashes.push(text.clone());
         }
-        Value::Array(items) => items.iter().for_each(|item| add_hashes(item, hashes)),
-        Value::Object(fields) => fields.values().for_each(|field| add_hashes(field, hashes)),
+        Value::Array(items) => items.iter().for_each(|item| collect_hashes(item, hashes)),
+        Value::Object(fields) => fields.values().for_each(|field| collect_hashes(field, hashes)),
         _ => {}
     }
 }
 
 /// The place of a file, by its number or hash in at least six hexadecimal digits.
-pub(super) fn path_of(category: &str, hex: &str, suffix: &str) -> String {
+pub(super) fn file_path(category: &str, hex: &str, suffix: &str) -> String {
     let (first, second, third) = (&hex[..2], &hex[2..4], &hex[4..6]);
     format!("{category}/{first}/{second}/{third}/{category}-{hex}.{suffix}")
 }
 
 pub(crate) fn bucket_path(hash: &str) -> String {
-    path_of("bucket", hash, "xdr.gz")
+    file_path("bucket", hash, "xdr.gz")
 }
 
 /// The hash in the path of a bucket file; `None` for any other file.
-pub(crate) fn hash_of_bucket(path: &str) -> Option<Hash> {
+pub(crate) fn parse_bucket_path(path: &str) -> Option<Hash> {
     parse_hash(path.strip_suffix(".xdr.gz")?.rsplit_once("/bucket-")?.1)
 }
 
 pub(crate) fn checkpoint_path(category: &str, ledger: u32) -> String {
-    path_of(category, &format!("{ledger:08x}"), "xdr.gz")
+    file_path(category, &format!("{ledger:08x}"), "xdr.gz")
 }
 
 pub(crate) fn state_path(ledger: u32) -> String {
-    path_of("history", &format!("{ledger:08x}"), "json")
+    file_path("history", &format!("{ledger:08x}"), "json")
 }
 
 /// The ledger whose state has exactly this path.
-pub(crate) fn checkpoint_of(path: &Path) -> Option<u32> {
+pub(crate) fn parse_state_path(path: &Path) -> Option<u32> {
     let hex = path.file_stem()?.to_str()?.strip_prefix("history-")?;
     let ledger = u32::from_str_radix(hex, 16).ok()?;
     (path == Path::new(&state_path(ledger))).then_some(ledger)

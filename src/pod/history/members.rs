@@ -16,11 +16,11 @@ use tokio::sync::Mutex;
 use tokio::time::Instant;
 
 use super::layout::State;
-use super::{LARGEST_STATE, STATE, relay};
+use super::{MAX_STATE_BYTES, ROOT_STATE_URL_PATH, relay};
 use crate::core_config::archive_host;
 use crate::core_config::pod_paths::{CHECKPOINT_PATH, PEERS_ARCHIVE_PATH};
 use crate::peers::{NodeId, PeerList};
-use crate::pod::own_group::OwnGroup;
+use crate::pod::group_args::GroupArgs;
 use crate::util::http::Permit;
 use crate::util::http::client::request;
 
@@ -35,7 +35,7 @@ const CHECKPOINT_TTL: Duration = Duration::from_millis(900);
 type Server = (String, u16);
 
 /// The routes that ask other members. A client outside the pod must not multiply its requests through them.
-pub(super) fn router(group: OwnGroup) -> Router {
+pub(super) fn router(group: GroupArgs) -> Router {
     let (asked, published) = (group.clone(), Published::default());
     let checkpoint = get(move || async move {
         match published.get(has_checkpoint(asked)).await {
@@ -62,13 +62,13 @@ pub(super) fn router(group: OwnGroup) -> Router {
 /// The answer for a file of an archive, by its path with a leading slash.
 async fn answer(servers: Vec<Server>, method: Method, path: &str) -> Response {
     match find(servers, path).await {
-        Some((host, port)) => relay::file(method, (&host, port), path).await,
+        Some((host, port)) => relay::stream_file(method, (&host, port), path).await,
         None => StatusCode::NOT_FOUND.into_response(),
     }
 }
 
 /// Whether a member has published a checkpoint. Horizon and Stellar RPC begin with one.
-async fn has_checkpoint(group: OwnGroup) -> bool {
+async fn has_checkpoint(group: GroupArgs) -> bool {
     let servers = listed(&group).await.unwrap_or_default();
     matches!(furthest(servers).await, Some((Some(1..), _)))
 }
@@ -96,7 +96,7 @@ impl Published {
     }
 }
 
-async fn listed(group: &OwnGroup) -> Option<Vec<Server>> {
+async fn listed(group: &GroupArgs) -> Option<Vec<Server>> {
     let text = tokio::fs::read_to_string(group.peers.as_ref()?).await.ok()?;
     let (node, domain) = group.node.as_ref().zip(group.cluster_domain.as_ref())?;
     Some(servers(&PeerList::parse(&text).ok()?, node, domain))
@@ -113,7 +113,7 @@ fn servers(list: &PeerList, node: &NodeId, domain: &str) -> Vec<Server> {
 /// The server that has a file. For the state of an archive, the one that goes furthest.
 async fn find(servers: Vec<Server>, path: &str) -> Option<Server> {
     match path {
-        STATE => furthest(servers).await.map(|(_, server)| server),
+        ROOT_STATE_URL_PATH => furthest(servers).await.map(|(_, server)| server),
         _ if is_file_of_archive(path) => Some(answers(servers, Method::HEAD, path).next().await?.0),
         _ => None,
     }
@@ -122,7 +122,7 @@ async fn find(servers: Vec<Server>, path: &str) -> Option<Server> {
 /// The archive that goes furthest, and its last ledger.
 async fn furthest(servers: Vec<Server>) -> Option<(Option<u32>, Server)> {
     let newest = |body: &str| State::parse(body.as_bytes()).map(|state| state.ledger);
-    let all = answers(servers, Method::GET, STATE).map(|(server, body)| (newest(&body), server));
+    let all = answers(servers, Method::GET, ROOT_STATE_URL_PATH).map(|(server, body)| (newest(&body), server));
     all.collect::<Vec<_>>().await.into_iter().max()
 }
 
@@ -132,7 +132,7 @@ fn answers(servers: Vec<Server>, method: Method, path: &str) -> BoxStream<'stati
     let ask = move |server: Server| {
         let (method, path) = (method.clone(), path.clone());
         async move {
-            let answer = request(method, (&server.0, server.1), &path, LARGEST_STATE).await;
+            let answer = request(method, (&server.0, server.1), &path, MAX_STATE_BYTES).await;
             answer.ok().map(|body| (server, body))
         }
     };
@@ -167,7 +167,9 @@ mod tests {
     /// An archive on loopback that goes up to a ledger, and has `FILE` or not.
     async fn archive(newest: u32, has_file: bool) -> Server {
         let state = get(move || async move { format!("{{\"currentLedger\": {newest}}}") });
-        let mut app = Router::new().route(STATE, state).route("/alive", get(|| async {}));
+        let mut app = Router::new()
+            .route(ROOT_STATE_URL_PATH, state)
+            .route("/alive", get(|| async {}));
         if has_file {
             app = app.route(FILE, get(|| async { "content" }));
         }
@@ -190,7 +192,7 @@ mod tests {
         );
         let all = || vec![empty.clone(), new.clone(), old.clone()];
         assert_eq!(find(all(), FILE).await, Some(old.clone()));
-        assert_eq!(find(all(), STATE).await, Some(new.clone()));
+        assert_eq!(find(all(), ROOT_STATE_URL_PATH).await, Some(new.clone()));
         for other in ["/ledger/none", "/alive", "/ledger/../alive", "/peers/ledger/x", ""] {
             assert_eq!(find(all(), other).await, None, "{other}");
         }
@@ -248,7 +250,7 @@ mod tests {
 
     #[tokio::test]
     async fn only_the_own_pod_is_sent_to_members() {
-        let group = OwnGroup {
+        let group = GroupArgs {
             node: None,
             peers: None,
             cluster_domain: None,

@@ -4,7 +4,7 @@
 //! The directory may appear later; until then every file is 404. The sidecar has no rights at the API server.
 //! It changes the directory only with `--keep-ledgers` (`prune`), and with `--backup` after a restore.
 
-mod beneath;
+mod confined_dir;
 pub(super) mod layout;
 mod members;
 mod prune;
@@ -26,13 +26,13 @@ use tower_http::services::ServeDir;
 use tracing::{debug, info};
 
 use super::backup::{LazyBackup, upload};
-use super::own_group::OwnGroup;
-use crate::crd::{BackupUrl, LEAST_KEPT_LEDGERS};
+use super::group_args::GroupArgs;
+use crate::crd::{BackupUrl, MIN_KEPT_LEDGERS};
 use crate::ledger::{backup, to_text};
 use crate::util::http::{self, PlainLimits, serve_within};
 use crate::util::telemetry::LogFormat;
-use beneath::Beneath;
-use layout::{LARGEST_STATE, STATE};
+use confined_dir::ConfinedDir;
+use layout::{MAX_STATE_BYTES, ROOT_STATE_URL_PATH};
 
 /// Limits for the members of a group, each with a few `curl`s at once. If all are slow, their buffers in this process
 /// and in the kernel must fit into the container's 64Mi.
@@ -47,9 +47,9 @@ const LIMITS: PlainLimits = PlainLimits {
     lifetime: None,
 };
 /// Bytes of one read.
-const CHUNK: usize = 32 * 1024;
+const READ_CHUNK_BYTES: usize = 32 * 1024;
 /// A download moves about this many bytes in each round trip.
-const SOCKET_BUFFER: usize = 48 * 1024;
+const SOCKET_BUFFER_BYTES: usize = 48 * 1024;
 /// Time for open connections at shutdown.
 const DRAIN: Duration = Duration::from_secs(5);
 
@@ -63,13 +63,13 @@ pub struct History {
     #[arg(long, env = "HISTORY_DIR", default_value = "/data/history")]
     dir: PathBuf,
     /// Keep this many of the newest ledgers, and delete older checkpoints every hour. Without it, nothing is deleted.
-    #[arg(long, env = "HISTORY_KEEP_LEDGERS", value_parser = clap::value_parser!(u32).range(i64::from(LEAST_KEPT_LEDGERS)..))]
+    #[arg(long, env = "HISTORY_KEEP_LEDGERS", value_parser = clap::value_parser!(u32).range(i64::from(MIN_KEPT_LEDGERS)..))]
     keep_ledgers: Option<u32>,
     /// Copy each checkpoint to this place, s3://BUCKET/PREFIX. The variables of the AWS CLI give the credentials.
     #[arg(long, env = backup::URL_ENV)]
     backup: Option<BackupUrl>,
     #[command(flatten)]
-    group: OwnGroup,
+    group: GroupArgs,
     /// Format of the log. RUST_LOG sets the levels; stellar_k8s=debug logs each request
     #[arg(long, env = "LOG_FORMAT", value_enum, default_value_t)]
     pub log_format: LogFormat,
@@ -100,7 +100,7 @@ impl History {
         let mut terminate = tokio::signal::unix::signal(tokio::signal::unix::SignalKind::terminate())?;
         info!(%address, dir = %dir.display(), "serving the history archive");
         let handle = axum_server::Handle::new();
-        http::limit_socket_buffers(&listener, SOCKET_BUFFER)?;
+        http::limit_socket_buffers(&listener, SOCKET_BUFFER_BYTES)?;
         let mut app = router(dir.clone()).merge(members::router(group));
         let copy = self.backup.map(|url| Arc::new(LazyBackup::new(url, dir.clone())));
         if let Some(copy) = copy.clone() {
@@ -108,8 +108,8 @@ impl History {
             let failures = sender.clone();
             tokio::spawn(task::supervise(
                 "backup",
-                move || upload::follow(Arc::clone(&copy), self.keep_ledgers, sender.clone()),
-                move || failures.send_modify(|progress| progress.obstacle = Some(backup::Obstacle::Failure)),
+                move || upload::run(Arc::clone(&copy), self.keep_ledgers, sender.clone()),
+                move || failures.send_modify(|progress| progress.obstacle = Some(backup::UploadError::Failure)),
             ));
             app = app.route(
                 backup::PATH,
@@ -133,10 +133,10 @@ impl History {
 
 /// The archive, and `/alive`, which is not the name of any file in an archive.
 fn router(dir: PathBuf) -> Router {
-    let files: ServeDir<_, _> = ServeDir::with_backend("", Beneath::new(dir))
+    let files: ServeDir<_, _> = ServeDir::with_backend("", ConfinedDir::new(dir))
         .append_index_html_on_directories(false)
         .ignore_multi_range_requests(true)
-        .with_buf_chunk_size(CHUNK);
+        .with_buf_chunk_size(READ_CHUNK_BYTES);
     Router::new()
         .route("/alive", get(|| async { "alive\n" }))
         .fallback_service(files)

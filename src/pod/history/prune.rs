@@ -15,7 +15,9 @@ use cap_std::fs::Dir;
 use tokio::runtime::Handle;
 use tracing::{error, info, warn};
 
-use super::layout::{LARGEST_STATE, STATE, State, bucket_path, checkpoint_of, checkpoint_path, state_path};
+use super::layout::{
+    MAX_STATE_BYTES, ROOT_STATE_URL_PATH, State, bucket_path, checkpoint_path, parse_state_path, state_path,
+};
 use crate::pod::backup::LazyBackup;
 
 /// Time between two passes. Each reads the states of all checkpoints that stay.
@@ -52,7 +54,7 @@ pub(super) fn start(dir: PathBuf, kept_ledgers: u32, backup: Option<Arc<LazyBack
             let mut waits = false;
             let may_delete = |ledger| {
                 let Some(backup) = &backup else { return Ok(true) };
-                let is_held = runtime.block_on(async { Box::pin(backup.get().await?.holds(ledger)).await });
+                let is_held = runtime.block_on(async { Box::pin(backup.get().await?.is_backed_up(ledger)).await });
                 waits |= !matches!(is_held, Ok(true));
                 is_held.map_err(io::Error::other)
             };
@@ -78,7 +80,7 @@ fn prune(
 ) -> Result<usize, PruneError> {
     let archive = Archive(Dir::open_ambient_dir(dir, ambient_authority()).map_err(cannot("open", dir))?);
     let first_kept = archive
-        .state(STATE.trim_start_matches('/'))?
+        .state(ROOT_STATE_URL_PATH.trim_start_matches('/'))?
         .ledger
         .saturating_sub(kept_ledgers);
     let mut expired = Vec::new();
@@ -109,7 +111,7 @@ struct Archive(Dir);
 
 impl Archive {
     fn delete_checkpoints(&self, old: &BTreeSet<u32>, first_kept: u32) -> Result<(), PruneError> {
-        let root = STATE.trim_start_matches('/');
+        let root = ROOT_STATE_URL_PATH.trim_start_matches('/');
         let modified = |path: &str| self.0.metadata(path)?.modified();
         let published = modified(root).map_err(cannot("read", root))?;
         let newest = self.state(root)?;
@@ -155,7 +157,7 @@ impl Archive {
             let path = dir.join(entry.file_name());
             if entry.file_type().map_err(cannot("list", dir))?.is_dir() {
                 self.each_checkpoint(&path, visit)?;
-            } else if let Some(ledger) = checkpoint_of(&path) {
+            } else if let Some(ledger) = parse_state_path(&path) {
                 visit(ledger)?;
             }
         }
@@ -165,8 +167,8 @@ impl Archive {
     fn state(&self, path: &str) -> Result<State, PruneError> {
         let read = || {
             let mut text = Vec::new();
-            self.0.open(path)?.take(LARGEST_STATE as u64).read_to_end(&mut text)?;
-            State::with_buckets(&text).ok_or_else(|| io::Error::other("it is no state of an archive"))
+            self.0.open(path)?.take(MAX_STATE_BYTES as u64).read_to_end(&mut text)?;
+            State::parse_with_buckets(&text).ok_or_else(|| io::Error::other("it is no state of an archive"))
         };
         read().map_err(cannot("read", path))
     }

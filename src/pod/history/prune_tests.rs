@@ -7,7 +7,7 @@ use serde_json::json;
 use tempfile::TempDir;
 
 use super::*;
-use crate::pod::history::layout::path_of;
+use crate::pod::history::layout::file_path;
 
 const ROOT: &str = ".well-known/stellar-history.json";
 
@@ -16,7 +16,7 @@ fn hash(bucket: u8) -> String {
 }
 
 fn bucket_path(bucket: u8) -> String {
-    path_of("bucket", &hash(bucket), "xdr.gz")
+    file_path("bucket", &hash(bucket), "xdr.gz")
 }
 
 /// Writes a file at the time of a ledger.
@@ -39,7 +39,7 @@ fn archive(checkpoints: &[(u32, [u8; 3])]) -> TempDir {
             "currentBuckets": [{ "curr": live, "next": { "state": 1, "output": merged }, "snap": hash(0) }],
             "hotArchiveBuckets": [{ "curr": hot }],
         });
-        let files = CATEGORIES.map(|category| path_of(category, &format!("{ledger:08x}"), "xdr.gz"));
+        let files = CATEGORIES.map(|category| file_path(category, &format!("{ledger:08x}"), "xdr.gz"));
         for path in files.into_iter().chain(buckets.map(bucket_path)) {
             write(dir.path(), &path, "", ledger - 1);
         }

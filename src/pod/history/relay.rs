@@ -14,16 +14,16 @@ use socket2::SockRef;
 use tokio::net::TcpStream;
 use tracing::warn;
 
-use super::{CHUNK, SOCKET_BUFFER};
+use super::{READ_CHUNK_BYTES, SOCKET_BUFFER_BYTES};
 use crate::util::http::client::RequestError;
 
 /// Longest time until the headers of the answer. The member has just said that it has the file.
 const PATIENCE: Duration = Duration::from_secs(2);
 
 /// The member's file and its length, and nothing else of its answer.
-pub(super) async fn file(method: Method, server: (&str, u16), path: &str) -> Response {
+pub(super) async fn stream_file(method: Method, server: (&str, u16), path: &str) -> Response {
     let opened = tokio::time::timeout(PATIENCE, open(method, server, path)).await;
-    match opened.unwrap_or(Err(RequestError::Late)) {
+    match opened.unwrap_or(Err(RequestError::Timeout)) {
         Ok(answer) => {
             let length = answer.headers().get(header::CONTENT_LENGTH).cloned();
             let mut response = Response::new(Body::new(answer.into_body()));
@@ -42,9 +42,12 @@ pub(super) async fn file(method: Method, server: (&str, u16), path: &str) -> Res
 async fn open(method: Method, server: (&str, u16), path: &str) -> Result<Response<Incoming>, RequestError> {
     let stream = TcpStream::connect(server).await?;
     // Both buffers fill while the program reads slowly, and count against the container's memory.
-    SockRef::from(&stream).set_recv_buffer_size(SOCKET_BUFFER)?;
+    SockRef::from(&stream).set_recv_buffer_size(SOCKET_BUFFER_BYTES)?;
     let mut builder = hyper::client::conn::http1::Builder::new();
-    let (mut sender, connection) = builder.max_buf_size(CHUNK).handshake(TokioIo::new(stream)).await?;
+    let (mut sender, connection) = builder
+        .max_buf_size(READ_CHUNK_BYTES)
+        .handshake(TokioIo::new(stream))
+        .await?;
     // It ends once the answer is read or dropped.
     tokio::spawn(connection);
     let request = Request::builder().method(method).uri(path);

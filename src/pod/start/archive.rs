@@ -4,29 +4,31 @@ use std::io;
 use std::path::Path;
 use std::time::Duration;
 
-use super::host::{Call, Host};
+use super::host::{Host, Operation};
+use super::observation::Observation;
 use super::process::{self, Until};
-use super::seen::Seen;
 use crate::core_config::pod_paths::{DATA_DIR, PROGRAM_DIR};
-use crate::core_config::recovery::Rendered;
-use crate::core_config::{COMMANDS_ARCHIVE, with_files};
+use crate::core_config::recovery::RenderedConfig;
+use crate::core_config::{COMMANDS_ARCHIVE, substitute_files};
 use crate::crd::HistoryCommands;
-use crate::pod::history::layout::{ROOT, State};
+use crate::pod::history::layout::{ROOT_STATE, State};
 use crate::util::digest;
 use crate::util::text::bare_value;
 
 /// The state of ledger 0, which only `new-hist` writes.
-pub(super) const FIRST_STATE: &str = "history/00/00/00/history-00000000.json";
+pub(super) const INITIAL_STATE: &str = "history/00/00/00/history-00000000.json";
 /// Time for one command. Its files are small, and a store that hangs must not keep a validator from its network.
 const PATIENCE: Duration = Duration::from_secs(30);
 
 /// Absent for a text that never was a state, such as a server's page for a missing file.
-pub(super) fn state_in(bytes: &[u8]) -> Seen<State> {
+pub(super) fn parse_state(bytes: &[u8]) -> Observation<State> {
     let text = String::from_utf8_lossy(bytes);
     match State::parse(bare_value(&text).as_bytes()) {
-        Some(state) => Seen::Present(state),
-        None if text.contains("currentLedger") => Seen::Unknown(format!("{ROOT} is damaged: restore that file")),
-        None => Seen::Absent,
+        Some(state) => Observation::Present(state),
+        None if text.contains("currentLedger") => {
+            Observation::Unknown(format!("{ROOT_STATE} is damaged: restore that file"))
+        }
+        None => Observation::Absent,
     }
 }
 
@@ -37,14 +39,14 @@ pub(super) struct Archive {
 }
 
 impl Archive {
-    pub(super) fn all_of(config: &Rendered) -> impl Iterator<Item = Self> {
+    pub(super) fn all_from_config(config: &RenderedConfig) -> impl Iterator<Item = Self> {
         config
             .external_archives()
             .map(|(name, commands)| Self { name, commands })
     }
 
     /// The field of the spec with its commands.
-    pub(super) fn field(&self) -> &'static str {
+    pub(super) fn spec_field(&self) -> &'static str {
         match self.name == COMMANDS_ARCHIVE {
             true => "validatorConfig.history.commands",
             false => "validatorConfig.coreConfig",
@@ -72,32 +74,32 @@ impl Archive {
     }
 
     /// Absent if the command fails. Its exit code does not tell a missing file from a store that is down.
-    pub(super) fn get(&self, host: &Host, file: &str) -> Seen<Vec<u8>> {
+    pub(super) fn get(&self, host: &Host, file: &str) -> Observation<Vec<u8>> {
         let copy = format!("{PROGRAM_DIR}/received");
         if let Err(hold) = host.remove(&copy) {
-            return Seen::Unknown(hold.to_string());
+            return Observation::Unknown(hold.to_string());
         }
         match run(
             host,
-            Call::Look,
+            Operation::Read,
             &self.commands.get,
             [file, &host.path(&copy).to_string_lossy()],
         ) {
-            Ok(true) => host.bytes(copy),
-            Ok(false) => Seen::Absent,
-            Err(error) => Seen::Unknown(format!("get gives no answer: {error}")),
+            Ok(true) => host.read_bytes(copy),
+            Ok(false) => Observation::Absent,
+            Err(error) => Observation::Unknown(format!("get gives no answer: {error}")),
         }
     }
 
-    pub(super) fn state(&self, host: &Host, file: &str) -> Seen<State> {
-        self.get(host, file).and_then(|bytes| state_in(&bytes))
+    pub(super) fn state(&self, host: &Host, file: &str) -> Observation<State> {
+        self.get(host, file).and_then(|bytes| parse_state(&bytes))
     }
 
     /// Returns whether the commands succeed.
     pub(super) fn put(&self, host: &Host, file: &str, text: &str) -> bool {
         let original = format!("{PROGRAM_DIR}/sent");
         let directory = Path::new(file).parent().and_then(Path::to_str).unwrap_or_default();
-        let succeeds = |command: &str, files: [&str; 2]| run(host, Call::Change, command, files).unwrap_or(false);
+        let succeeds = |command: &str, files: [&str; 2]| run(host, Operation::Write, command, files).unwrap_or(false);
         host.write(&original, text).is_ok()
             && succeeds(self.commands.mkdir.as_deref().unwrap_or_default(), [directory, ""])
             && succeeds(&self.commands.put, [&host.path(original).to_string_lossy(), file])
@@ -105,8 +107,10 @@ impl Archive {
 }
 
 /// stellar-core splits a command at blanks, and knows no quotes (`ProcessManagerImpl.cpp`, `split`).
-fn run(host: &Host, call: Call, command: &str, files: [&str; 2]) -> io::Result<bool> {
-    let mut words = command.split_ascii_whitespace().map(|word| with_files(word, files));
+fn run(host: &Host, call: Operation, command: &str, files: [&str; 2]) -> io::Result<bool> {
+    let mut words = command
+        .split_ascii_whitespace()
+        .map(|word| substitute_files(word, files));
     let Some(program) = words.next() else { return Ok(true) };
     let ended = process::run(
         host,

@@ -1,15 +1,15 @@
 //! Initialises an external archive, and keeps the validator from one that another ledger has written (rule R16).
 
-use super::archive::{Archive, FIRST_STATE};
-use super::handover::{Handover, Longest};
-use super::hold::Hold;
+use super::archive::{Archive, INITIAL_STATE};
+use super::error::StartError;
+use super::handover::{Handover, LongestArchive};
 use super::host::Host;
-use super::seen::Seen;
+use super::observation::Observation;
 use super::stellar_core;
 use crate::crd::Network;
 use crate::ledger::Ledger;
 use crate::pod::backup::external;
-use crate::pod::history::layout::{ROOT, State, checkpoint_path};
+use crate::pod::history::layout::{ROOT_STATE, State, checkpoint_path};
 use crate::util::clock;
 
 /// How often `get` must fail for a state that counts as missing.
@@ -20,9 +20,9 @@ struct Facts {
     is_known: bool,
     /// Whether the operator compares the archive with the network.
     is_doubted: bool,
-    state: Seen<State>,
+    state: Observation<State>,
     /// The ledger on the volume; `None` before [`Action::ReadLedger`].
-    own: Option<Seen<Ledger>>,
+    own: Option<Observation<Ledger>>,
 }
 
 enum Action {
@@ -40,7 +40,12 @@ enum Action {
 }
 
 /// A volume that is not doubted reads only an archive that is new to it.
-pub(super) fn prepare(host: &Host, archive: &Archive, network: &Network, handover: &mut Handover) -> Result<(), Hold> {
+pub(super) fn prepare(
+    host: &Host,
+    archive: &Archive,
+    network: &Network,
+    handover: &mut Handover,
+) -> Result<(), StartError> {
     let (is_known, is_doubted) = (host.entry(archive.marker()).exists()?, handover.is_doubted);
     if is_known && !is_doubted {
         return Ok(());
@@ -54,7 +59,7 @@ pub(super) fn prepare(host: &Host, archive: &Archive, network: &Network, handove
     let checkpoint = loop {
         match decide(&facts, archive, network)? {
             Action::Initialise => facts.state = initialise(host, archive),
-            Action::ReadLedger => facts.own = Some(stellar_core::ledger(host)),
+            Action::ReadLedger => facts.own = Some(stellar_core::last_ledger(host)),
             Action::Accept { checkpoint } => {
                 offer(host, archive, checkpoint, handover);
                 host.write(archive.marker(), "")?;
@@ -74,23 +79,27 @@ pub(super) fn prepare(host: &Host, archive: &Archive, network: &Network, handove
 /// stellar-core takes one failed download for an empty archive, and resets it to ledger 0 (`initializeHistoryArchive`). So
 /// the state counts as absent only if `get` keeps failing for it and for that of ledger 0, while it returns a file that
 /// `put` has just written. That file has a new name each time, which no cache can hold.
-fn observe(host: &Host, archive: &Archive) -> Seen<State> {
-    if let state @ Seen::Present(_) = archive.state(host, ROOT) {
+fn observe(host: &Host, archive: &Archive) -> Observation<State> {
+    if let state @ Observation::Present(_) = archive.state(host, ROOT_STATE) {
         return state;
     }
     let probe = format!(".well-known/write-test-{}", clock::now().as_nanosecond());
     if !archive.put(host, &probe, &probe) {
-        return Seen::Unknown("mkdir or put fails: check them, and the credentials".to_owned());
+        return Observation::Unknown("mkdir or put fails: check them, and the credentials".to_owned());
     }
-    let is_ours = host.entry(archive.begun_marker()) == Seen::Present(());
+    let is_ours = host.entry(archive.begun_marker()) == Observation::Present(());
     for attempt in 1..=ATTEMPTS {
-        std::thread::sleep(host.pause * attempt);
-        let mut state = archive.state(host, ROOT);
-        if state == Seen::Absent && !is_ours {
-            let lost = |_| Seen::Unknown(format!("it has history, and get fails for {ROOT}: restore that file"));
-            state = archive.state(host, FIRST_STATE).and_then(lost);
+        std::thread::sleep(host.retry_delay * attempt);
+        let mut state = archive.state(host, ROOT_STATE);
+        if state == Observation::Absent && !is_ours {
+            let lost = |_| {
+                Observation::Unknown(format!(
+                    "it has history, and get fails for {ROOT_STATE}: restore that file"
+                ))
+            };
+            state = archive.state(host, INITIAL_STATE).and_then(lost);
         }
-        if state != Seen::Absent {
+        if state != Observation::Absent {
             return state;
         }
         // A server's page for a missing file may quote its name.
@@ -99,32 +108,32 @@ fn observe(host: &Host, archive: &Archive) -> Seen<State> {
             .present()
             .is_none_or(|got| got.trim_ascii() != probe.as_bytes())
         {
-            return Seen::Unknown("get does not return what put wrote: both must reach one place".to_owned());
+            return Observation::Unknown("get does not return what put wrote: both must reach one place".to_owned());
         }
     }
-    Seen::Absent
+    Observation::Absent
 }
 
 /// Pure.
-fn decide(facts: &Facts, archive: &Archive, network: &Network) -> Result<Action, Hold> {
-    let (name, field) = (archive.name.clone(), archive.field());
+fn decide(facts: &Facts, archive: &Archive, network: &Network) -> Result<Action, StartError> {
+    let (name, field) = (archive.name.clone(), archive.spec_field());
     let checkpoint = match facts.state.as_ref() {
-        Seen::Absent => return Ok(Action::Initialise),
-        Seen::Unknown(cause) if facts.is_known => return Ok(Action::Skip { cause }),
-        Seen::Unknown(cause) => return Err(Hold::ArchiveUnread { name, cause }),
-        Seen::Present(state) if state.is_of_another_network(Some(network.passphrase())) => {
-            return Err(Hold::ForeignArchive { name, field });
+        Observation::Absent => return Ok(Action::Initialise),
+        Observation::Unknown(cause) if facts.is_known => return Ok(Action::Skip { cause }),
+        Observation::Unknown(cause) => return Err(StartError::ArchiveUnreadable { name, cause }),
+        Observation::Present(state) if state.belongs_to_other_network(Some(network.passphrase())) => {
+            return Err(StartError::ForeignArchive { name, field });
         }
-        Seen::Present(state) => state.ledger,
+        Observation::Present(state) => state.ledger,
     };
     // This validator starts without an order, and nothing that it has published is ahead of its volume.
     if network.is_private() && !facts.is_doubted && checkpoint > 0 {
         let Some(own) = facts.own.clone() else {
             return Ok(Action::ReadLedger);
         };
-        let own = own.known()?.ok_or(Hold::VolumeUnread)?.number;
+        let own = own.known()?.ok_or(StartError::VolumeUnreadable)?.number;
         if checkpoint > own {
-            return Err(Hold::ArchiveAhead {
+            return Err(StartError::ArchiveAhead {
                 name,
                 field,
                 checkpoint,
@@ -135,11 +144,11 @@ fn decide(facts: &Facts, archive: &Archive, network: &Network) -> Result<Action,
     Ok(Action::Accept { checkpoint })
 }
 
-fn initialise(host: &Host, archive: &Archive) -> Seen<State> {
+fn initialise(host: &Host, archive: &Archive) -> Observation<State> {
     let begun = host.write(archive.begun_marker(), "");
     match begun.and_then(|()| stellar_core::run(host, &["new-hist", &archive.name])) {
-        Ok(()) => Seen::Present(State::default()),
-        Err(hold) => Seen::Unknown(hold.to_string()),
+        Ok(()) => Observation::Present(State::default()),
+        Err(hold) => Observation::Unknown(hold.to_string()),
     }
 }
 
@@ -150,9 +159,9 @@ fn offer(host: &Host, archive: &Archive, checkpoint: u32, handover: &mut Handove
         && others.all(|other| *other < checkpoint)
     {
         let headers = |ledger| archive.get(host, &checkpoint_path("ledger", ledger)).present();
-        handover.longest = Some(Longest {
+        handover.longest = Some(LongestArchive {
             archive: archive.name.clone(),
-            reading: external::read(checkpoint, own, clock::now().into(), headers),
+            reading: external::compare_with_volume(checkpoint, own, clock::now().into(), headers),
         });
     }
 }

@@ -7,11 +7,11 @@ use std::collections::{BTreeMap, VecDeque};
 
 use serde::{Deserialize, Serialize};
 
-use super::hold::Hold;
+use super::error::StartError;
 use super::host::Host;
 use crate::core_config::pod_paths::HANDOVER;
-use crate::ledger::backup::Reading;
-use crate::ledger::checkup::Step;
+use crate::ledger::backup::BackupContents;
+use crate::ledger::diagnostics::Step;
 use crate::ledger::start::Archives;
 use crate::ledger::{Ledger, from_text, to_text};
 
@@ -24,7 +24,7 @@ pub(crate) struct Handover {
     pub(crate) ledger: Option<Ledger>,
     /// The last checkpoint of each external archive that was asked; `None` for one that did not answer.
     pub(crate) checkpoints: BTreeMap<String, Option<u32>>,
-    pub(crate) longest: Option<Longest>,
+    pub(crate) longest: Option<LongestArchive>,
     /// What is left to do before stellar-core runs.
     pub(crate) tasks: VecDeque<Task>,
     /// What the core container does now.
@@ -35,10 +35,10 @@ pub(crate) struct Handover {
 
 /// The longest external archive, if that is ahead of the volume.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Longest {
+pub(crate) struct LongestArchive {
     pub(crate) archive: String,
     /// `None` if its headers do not tell whether it continues the volume.
-    pub(crate) reading: Option<Reading>,
+    pub(crate) reading: Option<BackupContents>,
 }
 
 /// A `target` is the argument of `stellar-core catchup`. The config of a task has the seed, and lies beside the main one.
@@ -64,11 +64,11 @@ impl Handover {
         })
     }
 
-    pub(super) fn load(host: &Host) -> Result<Option<Self>, Hold> {
-        Ok(host.text(HANDOVER).known()?.as_deref().and_then(from_text))
+    pub(super) fn load(host: &Host) -> Result<Option<Self>, StartError> {
+        Ok(host.read_text(HANDOVER).known()?.as_deref().and_then(from_text))
     }
 
-    pub(super) fn store(&self, host: &Host) -> Result<(), Hold> {
+    pub(super) fn store(&self, host: &Host) -> Result<(), StartError> {
         host.write(HANDOVER, &to_text(self))
     }
 }

@@ -10,11 +10,11 @@ use std::time::Duration;
 use tokio::sync::watch;
 use walkdir::{DirEntry, WalkDir};
 
-use super::hold::Hold;
-use super::seen::Seen;
-use crate::core_config::pod_paths::{DATA_DIR, FOR_CHILDREN, LOADER_ENV, START_DIR};
-use crate::ledger::checkup::Step;
-use crate::pod::render_config::write_whole;
+use super::error::StartError;
+use super::observation::Observation;
+use crate::core_config::pod_paths::{CHILD_ENV_PREFIX, DATA_DIR, LOADER_ENV, START_DIR};
+use crate::ledger::diagnostics::Step;
+use crate::pod::render_config::write_atomically;
 
 /// Most bytes of a file that is read whole. The config's volume has this size.
 const LARGEST: u64 = 16 << 20;
@@ -23,9 +23,9 @@ const SET_ASIDE: &str = ".set-aside";
 
 /// What passes the gate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Call {
-    Look,
-    Change,
+pub(super) enum Operation {
+    Read,
+    Write,
     /// A child still runs.
     Wait,
 }
@@ -33,22 +33,22 @@ pub(super) enum Call {
 pub(super) struct Host {
     root: PathBuf,
     step: watch::Sender<Step>,
-    gate: Box<dyn Fn(Step, Call) -> bool + Send + Sync>,
+    gate: Box<dyn Fn(Step, Operation) -> bool + Send + Sync>,
     /// What the children get beside the environment of this process.
     pub(super) environment: Vec<(OsString, OsString)>,
     /// The first pause between two attempts.
-    pub(super) pause: Duration,
+    pub(super) retry_delay: Duration,
 }
 
 impl Host {
-    pub(super) fn new(root: PathBuf, gate: impl Fn(Step, Call) -> bool + Send + Sync + 'static) -> Self {
-        let restored = |name: &str| Some((name.into(), std::env::var_os(format!("{FOR_CHILDREN}{name}"))?));
+    pub(super) fn new(root: PathBuf, gate: impl Fn(Step, Operation) -> bool + Send + Sync + 'static) -> Self {
+        let restored = |name: &str| Some((name.into(), std::env::var_os(format!("{CHILD_ENV_PREFIX}{name}"))?));
         Self {
             root,
             step: watch::Sender::new(Step::ReadConfig),
             gate: Box::new(gate),
             environment: LOADER_ENV.into_iter().filter_map(restored).collect(),
-            pause: Duration::from_secs(1),
+            retry_delay: Duration::from_secs(1),
         }
     }
 
@@ -60,7 +60,7 @@ impl Host {
         self.step.send_replace(step);
     }
 
-    pub(super) fn pass(&self, call: Call) -> io::Result<()> {
+    pub(super) fn check_cancelled(&self, call: Operation) -> io::Result<()> {
         let is_open = (self.gate)(self.step(), call);
         is_open.then_some(()).ok_or_else(|| io::ErrorKind::Interrupted.into())
     }
@@ -79,48 +79,51 @@ impl Host {
         command
     }
 
-    fn look<T>(&self, path: &Path, look: impl FnOnce(PathBuf) -> io::Result<T>) -> Seen<T> {
-        match self.pass(Call::Look).and_then(|()| look(self.path(path))) {
-            Ok(found) => Seen::Present(found),
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Seen::Absent,
-            Err(error) => Seen::Unknown(format!(
+    fn look<T>(&self, path: &Path, look: impl FnOnce(PathBuf) -> io::Result<T>) -> Observation<T> {
+        match self
+            .check_cancelled(Operation::Read)
+            .and_then(|()| look(self.path(path)))
+        {
+            Ok(found) => Observation::Present(found),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Observation::Absent,
+            Err(error) => Observation::Unknown(format!(
                 "{} cannot be read, so check the volume and its permissions: {error}",
                 path.display()
             )),
         }
     }
 
-    pub(super) fn entry(&self, path: impl AsRef<Path>) -> Seen {
+    pub(super) fn entry(&self, path: impl AsRef<Path>) -> Observation {
         self.look(path.as_ref(), fs::metadata).map(drop)
     }
 
     /// An empty file counts as absent.
-    pub(super) fn size(&self, path: impl AsRef<Path>) -> Seen<u64> {
+    pub(super) fn size(&self, path: impl AsRef<Path>) -> Observation<u64> {
         self.look(path.as_ref(), fs::metadata)
             .map(|file| file.len())
             .filter(|size| *size > 0)
     }
 
-    pub(super) fn bytes(&self, path: impl AsRef<Path>) -> Seen<Vec<u8>> {
+    pub(super) fn read_bytes(&self, path: impl AsRef<Path>) -> Observation<Vec<u8>> {
         self.look(path.as_ref(), |path| match fs::metadata(&path)?.len() {
             ..=LARGEST => fs::read(path),
             _ => Err(io::ErrorKind::FileTooLarge.into()),
         })
     }
 
-    pub(super) fn text(&self, path: impl AsRef<Path>) -> Seen<String> {
-        self.bytes(path)
+    pub(super) fn read_text(&self, path: impl AsRef<Path>) -> Observation<String> {
+        self.read_bytes(path)
             .map(|bytes| String::from_utf8_lossy(&bytes).into_owned())
     }
 
     /// A field of the pod. The kubelet writes an empty file for an annotation that is absent.
-    pub(super) fn field(&self, file: &str) -> Seen<String> {
-        self.text(Path::new(START_DIR).join(file))
+    pub(super) fn pod_field(&self, file: &str) -> Observation<String> {
+        self.read_text(Path::new(START_DIR).join(file))
             .filter(|text| !text.is_empty())
     }
 
     /// An entry of a directory with such a name.
-    pub(super) fn entry_in(&self, directory: impl AsRef<Path>, is_wanted: fn(&Path) -> bool) -> Seen {
+    pub(super) fn entry_in(&self, directory: impl AsRef<Path>, is_wanted: fn(&Path) -> bool) -> Observation {
         let list = |path| fs::read_dir(path)?.collect::<io::Result<Vec<_>>>();
         let entries = self.look(directory.as_ref(), list);
         entries
@@ -129,7 +132,7 @@ impl Host {
     }
 
     /// Present if both files have the same bytes.
-    pub(super) fn copy_of(&self, original: &Path, copy: &Path) -> Seen {
+    pub(super) fn identical_copy(&self, original: &Path, copy: &Path) -> Observation {
         let compare = |copy| {
             let (mut original, copy) = (File::open(self.path(original))?, File::open(copy)?);
             if original.metadata()?.len() != copy.metadata()?.len() {
@@ -150,7 +153,7 @@ impl Host {
     }
 
     /// The wanted files of the volume that are not empty. Some storage keeps its snapshots in hidden directories.
-    pub(super) fn search(&self, is_wanted: fn(&Path) -> bool) -> Seen<Vec<PathBuf>> {
+    pub(super) fn search(&self, is_wanted: fn(&Path) -> bool) -> Observation<Vec<PathBuf>> {
         let is_searched = |entry: &DirEntry| {
             let name = entry.file_name().to_string_lossy();
             entry.depth() == 0 || name == ".well-known" || !(name.starts_with('.') || name == "lost+found")
@@ -175,29 +178,31 @@ impl Host {
         found.filter(|files| !files.is_empty())
     }
 
-    fn change(&self, path: &Path, change: impl FnOnce(&Path) -> io::Result<()>) -> Result<(), Hold> {
-        let changed = self.pass(Call::Change).and_then(|()| change(&self.path(path)));
-        changed.map_err(|error| Hold::Write(path.to_owned(), error))
+    fn change(&self, path: &Path, change: impl FnOnce(&Path) -> io::Result<()>) -> Result<(), StartError> {
+        let changed = self
+            .check_cancelled(Operation::Write)
+            .and_then(|()| change(&self.path(path)));
+        changed.map_err(|error| StartError::Write(path.to_owned(), error))
     }
 
     /// Writes all of a file or nothing.
-    pub(super) fn write(&self, path: impl AsRef<Path>, text: &str) -> Result<(), Hold> {
-        self.change(path.as_ref(), |path| write_whole(path, text, 0o666))
+    pub(super) fn write(&self, path: impl AsRef<Path>, text: &str) -> Result<(), StartError> {
+        self.change(path.as_ref(), |path| write_atomically(path, text, 0o666))
     }
 
-    pub(super) fn remove(&self, path: impl AsRef<Path>) -> Result<(), Hold> {
+    pub(super) fn remove(&self, path: impl AsRef<Path>) -> Result<(), StartError> {
         self.change(path.as_ref(), |path| match fs::remove_file(path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
             removed => removed,
         })
     }
 
-    pub(super) fn make_directory(&self, path: impl AsRef<Path>) -> Result<(), Hold> {
+    pub(super) fn make_directory(&self, path: impl AsRef<Path>) -> Result<(), StartError> {
         self.change(path.as_ref(), |path| fs::create_dir_all(path))
     }
 
     /// Moves each file into a new hidden directory beside it, so that nothing leaves its mount.
-    pub(super) fn set_aside(&self, files: &[PathBuf]) -> Result<(), Hold> {
+    pub(super) fn set_aside(&self, files: &[PathBuf]) -> Result<(), StartError> {
         let aside = |file: &Path, round: u32| file.with_file_name(SET_ASIDE).join(round.to_string());
         let (mut present, mut round) = (Vec::new(), 1);
         for file in files {
@@ -208,7 +213,7 @@ impl Host {
         let is_taken = |round| {
             let mut places = present.iter().map(|file| self.entry(aside(file, round)));
             places
-                .find(|place| *place != Seen::Absent)
+                .find(|place| *place != Observation::Absent)
                 .map_or(Ok(false), |place| place.exists())
         };
         while is_taken(round)? {

@@ -1,7 +1,7 @@
 //! The subcommand `start`: all that happens in stellar-core's image before stellar-core runs.
 //!
 //! Each step observes through the [`Host`], decides in a pure function, and acts. An observation is present, absent or
-//! unknown ([`seen::Seen`]). docs/architecture.md has the whole start in a table.
+//! unknown ([`observation::Seen`]). docs/architecture.md has the whole start in a table.
 //!
 //! | module | does |
 //! |---|---|
@@ -17,15 +17,15 @@
 
 mod archive;
 mod database;
+mod error;
 mod external_archive;
 pub(super) mod handover;
-mod hold;
 mod host;
 mod launch;
+mod observation;
 mod postgres;
 mod process;
 pub(crate) mod program;
-mod seen;
 pub(super) mod stellar_core;
 #[cfg(test)]
 mod tests;
@@ -42,19 +42,19 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use tokio::signal::unix::{SignalKind, signal};
 
-use super::interim;
-use crate::core_config::pod_paths::{CONFIG_FILE, HELD, LEDGER_MARKER, REPORT_FILE, VOLUME_FILE};
-use crate::core_config::recovery::Rendered;
+use super::init_diagnostics;
+use crate::core_config::pod_paths::{BLOCKED_EXIT_CODE, CONFIG_FILE, LEDGER_MARKER, REPORT_FILE, VOLUME_FILE};
+use crate::core_config::recovery::RenderedConfig;
 use crate::crd::Network;
 use crate::labels;
-use crate::ledger::checkup::{Checkup, Starting, Step};
+use crate::ledger::diagnostics::{Diagnostics, StartupProgress, Step};
 use crate::ledger::from_text;
 use crate::ledger::marker::Marker;
 use crate::peers::NodeId;
 use crate::util::error_chain::on_one_line;
 use crate::util::text::{plain, without_seeds};
+use error::StartError;
 use handover::Handover;
-use hold::Hold;
 use host::Host;
 
 /// The exit code of a process that SIGTERM has ended.
@@ -112,9 +112,9 @@ impl Start {
             && let Some(address) = prepare.listen
         {
             let host = Arc::clone(&host);
-            tokio::spawn(interim::serve(address, move || Checkup {
-                starting: Some(Starting::at(host.step())),
-                ..Checkup::default()
+            tokio::spawn(init_diagnostics::serve(address, move || Diagnostics {
+                starting: Some(StartupProgress::at(host.step())),
+                ..Diagnostics::default()
             }));
         }
         let (container, worker) = (self.container.clone(), Arc::clone(&host));
@@ -131,19 +131,22 @@ impl Start {
         let hold = match (outcome, self.container) {
             (Ok(()), Container::Prepare(_)) => return Ok(ExitCode::SUCCESS),
             (Ok(()), Container::Exec { arguments, .. }) => {
-                Hold::NotRun(host.command(stellar_core::PROGRAM).args(arguments).exec())
+                StartError::CannotRun(host.command(stellar_core::PROGRAM).args(arguments).exec())
             }
             (Err(hold), _) => hold,
         };
         report(&host, &hold);
-        Ok(ExitCode::from(HELD))
+        Ok(ExitCode::from(BLOCKED_EXIT_CODE))
     }
 }
 
 impl Container {
-    fn run(&self, host: &Host) -> Result<(), Hold> {
-        let config = host.text(CONFIG_FILE).known()?.ok_or(Hold::Missing(CONFIG_FILE))?;
-        let config = Rendered::parse(&config)?;
+    fn run(&self, host: &Host) -> Result<(), StartError> {
+        let config = host
+            .read_text(CONFIG_FILE)
+            .known()?
+            .ok_or(StartError::Missing(CONFIG_FILE))?;
+        let config = RenderedConfig::parse(&config)?;
         match self {
             Self::Prepare(prepare) => prepare.run(host, &config),
             Self::Exec { http_port, .. } => launch::run(host, &config, *http_port),
@@ -153,7 +156,7 @@ impl Container {
 
 impl Prepare {
     /// stellar-core publishes nothing to an archive without a first state, and `new-hist` needs the database.
-    fn run(&self, host: &Host, config: &Rendered) -> Result<(), Hold> {
+    fn run(&self, host: &Host, config: &RenderedConfig) -> Result<(), StartError> {
         database::prepare(host, self, config)?;
 
         host.enter(Step::ReadLedger);
@@ -162,7 +165,7 @@ impl Prepare {
         let mut handover = Handover {
             is_doubted,
             // Reading takes time, so it is left out where the marker alone admits the volume.
-            ledger: is_doubted.then(|| stellar_core::ledger(host).present()).flatten(),
+            ledger: is_doubted.then(|| stellar_core::last_ledger(host).present()).flatten(),
             ..Handover::default()
         };
 
@@ -179,31 +182,31 @@ impl Prepare {
         if config.publishes_to_volume() {
             volume_archive::prepare(host, &network)?;
         }
-        for archive in archive::Archive::all_of(config) {
+        for archive in archive::Archive::all_from_config(config) {
             external_archive::prepare(host, &archive, &network, &mut handover)?;
         }
         handover.store(host)
     }
 }
 
-fn marker(host: &Host) -> Result<Option<Marker>, Hold> {
-    Ok(host.text(LEDGER_MARKER).known()?.as_deref().and_then(from_text))
+fn read_marker(host: &Host) -> Result<Option<Marker>, StartError> {
+    Ok(host.read_text(LEDGER_MARKER).known()?.as_deref().and_then(from_text))
 }
 
-fn is_admitted(host: &Host) -> Result<bool, Hold> {
-    let volume = host.field(VOLUME_FILE).known()?.unwrap_or_default();
-    Ok(marker(host)?.is_some_and(|marker| marker.admitting(&volume, None).is_some()))
+fn is_admitted(host: &Host) -> Result<bool, StartError> {
+    let volume = host.pod_field(VOLUME_FILE).known()?.unwrap_or_default();
+    Ok(read_marker(host)?.is_some_and(|marker| marker.admit(&volume, None).is_some()))
 }
 
 /// The message becomes the condition `PodBlocked`. The kubelet runs the container again, so the pod starts by itself once
 /// the cause is gone.
-fn report(host: &Host, hold: &Hold) {
+fn report(host: &Host, hold: &StartError) {
     let message = format!("{}: {}", host.step(), on_one_line(hold));
     eprintln!("{}", plain(&message));
-    leave_message(host, &message);
+    write_termination_message(host, &message);
 }
 
 /// The kubelet mounts this file alone, so it cannot be replaced.
-fn leave_message(host: &Host, message: &str) {
+fn write_termination_message(host: &Host, message: &str) {
     let _ = std::fs::write(host.path(REPORT_FILE), without_seeds(plain(message)));
 }

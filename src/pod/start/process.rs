@@ -8,8 +8,8 @@ use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal, WaitOptions, getpid, kill_process, kill_process_group};
 
-use super::host::{Call, Host};
-use crate::ledger::start::fatal_line;
+use super::host::{Host, Operation};
+use crate::ledger::start::find_fatal_error;
 
 /// Interval between two looks at a child.
 const PERIOD: Duration = Duration::from_millis(5);
@@ -29,16 +29,16 @@ pub(super) enum Until<'a> {
 
 /// A child that has ended by itself. One that was killed has answered nothing, and is an error.
 #[derive(Debug)]
-pub(super) struct Ended {
+pub(super) struct Output {
     pub(super) is_success: bool,
     /// Its standard output, if that was piped.
-    pub(super) answer: String,
+    pub(super) stdout: String,
     /// The line with which stellar-core ended, if its log was piped.
-    pub(super) fatal: Option<String>,
+    pub(super) fatal_error: Option<String>,
 }
 
-pub(super) fn run(host: &Host, call: Call, command: &mut Command, until: &Until<'_>) -> io::Result<Ended> {
-    host.pass(call)?;
+pub(super) fn run(host: &Host, call: Operation, command: &mut Command, until: &Until<'_>) -> io::Result<Output> {
+    host.check_cancelled(call)?;
     let mut child = command.stdin(Stdio::null()).process_group(0).spawn()?;
     let (stdout, stderr) = (child.stdout.take(), child.stderr.take());
     let has_pipes = stdout.is_some() || stderr.is_some();
@@ -56,10 +56,10 @@ pub(super) fn run(host: &Host, call: Call, command: &mut Command, until: &Until<
         match status.code() {
             None => Err(io::Error::other(fatal.unwrap_or_else(|| status.to_string()))),
             Some(NOT_FOUND) => Err(io::ErrorKind::NotFound.into()),
-            Some(code) => Ok(Ended {
+            Some(code) => Ok(Output {
                 is_success: code == 0,
-                answer: answer.transpose()?.unwrap_or_default(),
-                fatal,
+                stdout: answer.transpose()?.unwrap_or_default(),
+                fatal_error: fatal,
             }),
         }
     })
@@ -69,14 +69,14 @@ fn wait(host: &Host, child: &mut Child, until: &Until<'_>) -> io::Result<ExitSta
     let (begin, mut is_told) = (Instant::now(), false);
     loop {
         if let Some(status) = child.try_wait()? {
-            return host.pass(Call::Wait).map(|()| status);
+            return host.check_cancelled(Operation::Wait).map(|()| status);
         }
         let is_over = match until {
             Until::Timeout(limit) if begin.elapsed() > *limit => return Err(io::ErrorKind::TimedOut.into()),
             Until::Condition(holds) => !is_told && holds(),
             Until::Exit | Until::Timeout(_) => false,
         };
-        if !is_told && (is_over || host.pass(Call::Wait).is_err()) {
+        if !is_told && (is_over || host.check_cancelled(Operation::Wait).is_err()) {
             kill_process(Pid::from_child(child), Signal::TERM)?;
             is_told = true;
         }
@@ -97,7 +97,7 @@ fn relay(pipe: impl Read) -> Option<String> {
     for line in BufReader::new(pipe).split(b'\n').map_while(Result::ok) {
         let line = String::from_utf8_lossy(&line);
         eprintln!("{line}");
-        fatal = fatal_line(&line).map(str::to_owned).or(fatal);
+        fatal = find_fatal_error(&line).map(str::to_owned).or(fatal);
     }
     fatal
 }

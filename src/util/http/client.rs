@@ -27,11 +27,11 @@ pub(crate) enum RequestError {
     #[error("its answer is not UTF-8")]
     Text(#[from] std::string::FromUtf8Error),
     #[error("it did not answer within {} s", PATIENCE.as_secs())]
-    Late,
+    Timeout,
 }
 
 /// A text as the value of a parameter in a query.
-pub(crate) fn encoded(text: &str) -> String {
+pub(crate) fn encode_query_value(text: &str) -> String {
     percent_encoding::utf8_percent_encode(text, percent_encoding::NON_ALPHANUMERIC).to_string()
 }
 
@@ -43,7 +43,7 @@ pub(crate) async fn request(
     largest: usize,
 ) -> Result<String, RequestError> {
     let answer = tokio::time::timeout(PATIENCE, exchange(method, server, path, largest)).await;
-    answer.unwrap_or(Err(RequestError::Late))
+    answer.unwrap_or(Err(RequestError::Timeout))
 }
 
 async fn exchange(method: Method, server: (&str, u16), path: &str, largest: usize) -> Result<String, RequestError> {

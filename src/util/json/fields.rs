@@ -21,7 +21,7 @@ impl<'a> Fields<'a> {
     /// Takes these fields. The error is a name that occurs twice.
     #[inline]
     pub fn new(fields: Vec<Field<'a>>) -> Result<Self, String> {
-        let Self(fields) = Self::of_distinct(fields);
+        let Self(fields) = Self::from_distinct(fields);
         // In a sorted list, equal names are neighbours.
         let reach = if fields.len() > FEW { 1 } else { FEW };
         for (index, (name, _)) in fields.iter().enumerate().skip(1) {
@@ -35,7 +35,7 @@ impl<'a> Fields<'a> {
 
     /// Takes fields whose names are known to differ.
     #[inline]
-    pub(super) fn of_distinct(mut fields: Vec<Field<'a>>) -> Self {
+    pub(super) fn from_distinct(mut fields: Vec<Field<'a>>) -> Self {
         if fields.len() > FEW {
             fields.sort_by(|a, b| a.0.cmp(&b.0));
         }
@@ -64,7 +64,7 @@ impl<'a> Fields<'a> {
     pub fn insert_if_absent(&mut self, name: &'a str, value: Json<'a>) {
         if self.position(name).is_none() {
             self.0.push((name.into(), value));
-            *self = Self::of_distinct(std::mem::take(&mut self.0));
+            *self = Self::from_distinct(std::mem::take(&mut self.0));
         }
     }
 

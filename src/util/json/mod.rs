@@ -133,7 +133,7 @@ impl<'a> From<&'a Value> for Json<'a> {
             Value::Array(items) => Self::Array(items.iter().map(Self::from).collect()),
             Value::Object(fields) => {
                 let fields = fields.iter().map(|(name, value)| (name.into(), value.into()));
-                Self::Object(Fields::of_distinct(fields.collect()))
+                Self::Object(Fields::from_distinct(fields.collect()))
             }
         }
     }

@@ -7,15 +7,15 @@ use serde::Serialize;
 use serde_json::value::RawValue;
 
 use super::review::{API_VERSION, KIND, Request};
-use crate::kubernetes::field_error::{FieldError, LONGEST};
+use crate::kubernetes::field_error::{FieldError, MAX_MESSAGE_CHARS};
 use crate::kubernetes::names::SUBDOMAIN_LIMIT;
-use crate::util::text::{cut, plain};
+use crate::util::text::{plain, truncate};
 
 const SPEAKER: &str = "(refused by the admission webhook of stellar-operator)";
 /// Status code of a denial, the API server's own for an invalid object.
 pub const UNPROCESSABLE: u16 = 422;
 /// Most problems, and most warnings, of an answer. The API server shows some twenty warnings.
-pub(crate) const MOST: usize = 50;
+pub(crate) const MAX_MESSAGES: usize = 50;
 /// Approximate bytes of an answer without patch and warnings; the buffer then rarely grows.
 const ENVELOPE: usize = 256;
 /// Bytes of most patches.
@@ -88,7 +88,7 @@ impl Response {
     /// webhook itself.
     pub fn deny(request: &Request<'_>, name: &str, errors: Vec<FieldError>, warnings: Vec<String>) -> Self {
         let errors = bounded_errors(errors);
-        let name = cut(plain(name), SUBDOMAIN_LIMIT);
+        let name = truncate(plain(name), SUBDOMAIN_LIMIT);
         let problems: Vec<String> = errors.iter().map(ToString::to_string).collect();
         let kind = &request.kind;
         let subject = if kind.group.is_empty() {
@@ -151,9 +151,9 @@ impl Response {
 
 /// The first errors, and the number of the others.
 pub(crate) fn bounded_errors(mut errors: Vec<FieldError>) -> Vec<FieldError> {
-    let more = errors.len().saturating_sub(MOST);
+    let more = errors.len().saturating_sub(MAX_MESSAGES);
     if more > 0 {
-        errors.truncate(MOST);
+        errors.truncate(MAX_MESSAGES);
         let message = format!("there are {more} more problems: fix these first");
         errors.push(FieldError::invalid("spec", message));
     }
@@ -162,12 +162,17 @@ pub(crate) fn bounded_errors(mut errors: Vec<FieldError>) -> Vec<FieldError> {
 
 /// The first warnings, one line each, and the number of the others.
 pub(crate) fn bounded_warnings(mut warnings: Vec<String>) -> Vec<String> {
-    let more = warnings.len().saturating_sub(MOST);
+    let more = warnings.len().saturating_sub(MAX_MESSAGES);
     if more > 0 {
-        warnings.truncate(MOST);
+        warnings.truncate(MAX_MESSAGES);
         warnings.push(format!("there are {more} more warnings"));
     }
-    let shown = |warning| cut(plain(&one_line(cut(warning, LONGEST))), LONGEST);
+    let shown = |warning| {
+        truncate(
+            plain(&one_line(truncate(warning, MAX_MESSAGE_CHARS))),
+            MAX_MESSAGE_CHARS,
+        )
+    };
     warnings.into_iter().map(shown).collect()
 }
 

@@ -176,14 +176,14 @@ impl<'de: 'a, 'a> Deserialize<'de> for AtOnce<'a> {
 /// Parses the envelope of a review.
 pub fn parse(body: &[u8]) -> Result<Review<'_>, BadReview> {
     let text = std::str::from_utf8(body)?;
-    match parse_at_once(text) {
+    match parse_in_one_pass(text) {
         Some(review) => Ok(review),
         None => parse_in_steps(text),
     }
 }
 
 /// Parses a valid review in one pass, the fast path; `None` if anything is wrong with it.
-pub(crate) fn parse_at_once(text: &str) -> Option<Review<'_>> {
+pub(crate) fn parse_in_one_pass(text: &str) -> Option<Review<'_>> {
     let envelope: Envelope<'_, AtOnce<'_>> = serde_json::from_str(text).ok()?;
     let sound = text.trim_start().starts_with('{') && envelope.kind == KIND && envelope.api_version == API_VERSION;
     let AtOnce(request) = envelope.request.filter(|_| sound)?;

@@ -14,7 +14,7 @@ use crate::util::json::{Field, Fields, Json};
 
 /// Most values of one object: list elements and map fields. Real objects have a few hundred. Each value takes at most
 /// some 200 bytes beside its texts.
-pub(crate) const MOST_VALUES: usize = 20_000;
+pub(crate) const MAX_VALUES: usize = 20_000;
 /// Room for the fields of all unfinished maps in most objects.
 const USUALLY_OPEN: usize = 32;
 
@@ -45,7 +45,7 @@ pub(super) struct Text<'a>(#[serde(borrow)] pub(super) Cow<'a, str>);
 
 fn read<'de, D: Deserializer<'de>>(what: What, deserializer: D) -> Result<Json<'de>, D::Error> {
     let reader = &mut Reader {
-        left: MOST_VALUES,
+        left: MAX_VALUES,
         open: Vec::with_capacity(USUALLY_OPEN),
     };
     Place { what, reader }.deserialize(deserializer)
@@ -77,7 +77,7 @@ impl<'de> Place<'_, 'de> {
     /// The seed of a nested value.
     fn inside<E: Error>(&mut self, what: What) -> Result<Place<'_, 'de>, E> {
         let reader = &mut *self.reader;
-        let too_many = || E::custom(format_args!("it holds more than {MOST_VALUES} values"));
+        let too_many = || E::custom(format_args!("it holds more than {MAX_VALUES} values"));
         reader.left = reader.left.checked_sub(1).ok_or_else(too_many)?;
         Ok(Place { what, reader })
     }
@@ -218,11 +218,11 @@ mod tests {
     fn what_holds_too_many_values_is_an_error() {
         let list = |length: usize| format!("[{}]", vec![r#"{"":0}"#; length].join(","));
         // Each is an element and holds a field; one more place is asked for where a list ends.
-        assert!(read(&list(MOST_VALUES / 2 - 1)).is_ok());
-        for text in [list(MOST_VALUES / 2 + 1), list(600_000)] {
+        assert!(read(&list(MAX_VALUES / 2 - 1)).is_ok());
+        for text in [list(MAX_VALUES / 2 + 1), list(600_000)] {
             assert!(read(&text).unwrap_err().contains("more than 20000 values"));
         }
-        let managed = format!(r#"{{"metadata":{{"managedFields":{}}}}}"#, list(MOST_VALUES));
+        let managed = format!(r#"{{"metadata":{{"managedFields":{}}}}}"#, list(MAX_VALUES));
         assert!(read_object(&managed).is_ok(), "they are left out");
     }
 

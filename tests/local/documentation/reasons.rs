@@ -54,12 +54,12 @@ fn documented_reasons_of_troubles_equal_those_of_the_code() {
     let text = read("docs/status.md");
     let table = rows(section(&text, "## Volumes and releases")).into_iter().skip(1);
     let explained: BTreeSet<String> = table.flat_map(|row| code(&row[1])).collect();
-    assert_eq!(explained, variants("src/controller/model/troubles.rs", "TroubleReason"));
+    assert_eq!(explained, variants("src/controller/model/problems.rs", "TroubleReason"));
 }
 
 #[test]
 fn documented_reasons_of_upgraded_equal_those_of_the_code() {
-    let given = variants("src/controller/model/votes.rs", "UpgradedReason");
+    let given = variants("src/controller/model/upgrade_votes.rs", "UpgradedReason");
     let text = read("docs/network-upgrades.md");
     let table = rows(section(&text, "## Follow a vote")).into_iter().skip(1);
     let explained: BTreeSet<String> = table.flat_map(|row| code(&row[0])).collect();
@@ -68,7 +68,7 @@ fn documented_reasons_of_upgraded_equal_those_of_the_code() {
 
 #[test]
 fn documented_reasons_of_ledger_equal_those_of_the_code() {
-    let given = variants("src/controller/model/ledger_note.rs", "LedgerReason");
+    let given = variants("src/controller/model/ledger_condition.rs", "LedgerReason");
     let text = read("docs/recovery.md");
     let table = rows(section(&text, "## The status")).into_iter().skip(1);
     let explained: BTreeSet<String> = table.flat_map(|row| code(&row[0])).collect();
@@ -77,7 +77,8 @@ fn documented_reasons_of_ledger_equal_those_of_the_code() {
 
 #[test]
 fn documented_reasons_of_labelled_pods_are_in_the_code() {
-    let source = read("src/controller/guests/condition.rs") + &read("src/controller/guests/turns.rs");
+    let source =
+        read("src/controller/user_managed/condition.rs") + &read("src/controller/user_managed/restart_status.rs");
     let text = read("docs/own-statefulsets.md");
     let table = rows(section(&text, "## Status")).into_iter().skip(1);
     let explained: Vec<String> = table.flat_map(|row| code(&row[0])).collect();

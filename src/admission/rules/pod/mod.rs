@@ -128,7 +128,7 @@ fn check_names(spec: &Json<'_>, verdict: &mut Verdict) {
             "Secret",
         );
     }
-    if let Some(name) = repeated(secrets, |secret| secret["name"].as_str()) {
+    if let Some(name) = first_duplicate(secrets, |secret| secret["name"].as_str()) {
         verdict.error(FieldError::duplicate(
             "spec.imagePullSecrets",
             format!("{name:?} is given twice: keep one"),
@@ -176,7 +176,7 @@ fn check_environment(spec: &Json<'_>, verdict: &mut Verdict) {
             ));
         }
     }
-    if let Some(name) = repeated(env, |variable| variable["name"].as_str()) {
+    if let Some(name) = first_duplicate(env, |variable| variable["name"].as_str()) {
         verdict.error(FieldError::duplicate(
             "spec.env",
             format!("{name} is given twice: keep one"),
@@ -233,7 +233,7 @@ fn check_probe(spec: &Json<'_>, name: &str, verdict: &mut Verdict) {
 }
 
 /// The first key that two entries of a list share.
-pub(crate) fn repeated<'a, K: Clone + Eq + Hash>(
+pub(crate) fn first_duplicate<'a, K: Clone + Eq + Hash>(
     list: &'a Json<'a>,
     key: impl Fn(&'a Json<'a>) -> Option<K>,
 ) -> Option<K> {

@@ -4,7 +4,7 @@
 
 use k8s_openapi::api::core::v1::Affinity;
 
-use super::{check_labels, check_shape, repeated};
+use super::{check_labels, check_shape, first_duplicate};
 use crate::admission::verdict::Verdict;
 use crate::kubernetes::field_error::FieldError;
 use crate::kubernetes::names::{is_label_value, is_qualified, not_qualified};
@@ -31,7 +31,7 @@ fn check_spread(constraints: &Json<'_>, verdict: &mut Verdict) {
         let (key, when) = (&constraint["topologyKey"], &constraint["whenUnsatisfiable"]);
         Some(format!("{} with {}", key.as_str()?, when.as_str()?))
     };
-    if let Some(both) = repeated(constraints, key) {
+    if let Some(both) = first_duplicate(constraints, key) {
         verdict.error(FieldError::duplicate(
             "spec.topologySpreadConstraints",
             format!("there are two for {both}: keep one"),

@@ -4,13 +4,13 @@ use std::collections::HashMap;
 
 use k8s_openapi::api::core::v1::Container;
 
-use super::{check_shape, repeated, volumes};
+use super::{check_shape, first_duplicate, volumes};
 use crate::admission::verdict::Verdict;
 use crate::kubernetes::field_error::FieldError;
 use crate::kubernetes::names::is_dns_label;
 use crate::labels::{self, LABEL_LIMIT};
 use crate::util::json::Json;
-use crate::util::text::cut;
+use crate::util::text::truncate;
 
 /// Volumes of a validator's pod that contain its seed: the rendered config, and the volume of a CSI driver.
 const SEED_VOLUMES: [&str; 2] = [labels::CONFIG_VOLUME, labels::SEED_VOLUME];
@@ -31,7 +31,7 @@ pub(crate) fn check(spec: &Json<'_>, verdict: &mut Verdict) {
                 "absent: write the image of the container, with its tag",
             ));
         }
-        if let Some(name) = repeated(&sidecar["env"], |variable| variable["name"].as_str()) {
+        if let Some(name) = first_duplicate(&sidecar["env"], |variable| variable["name"].as_str()) {
             verdict.error(FieldError::duplicate(
                 format!("{field}.env"),
                 format!("{name} is given twice: keep one"),
@@ -159,7 +159,7 @@ fn check_ports(sidecar: &Json<'_>, field: &str, ports: &mut HashMap<i64, String>
             ));
         } else {
             let name = sidecar["name"].as_str().unwrap_or_default();
-            let name = cut(name.to_owned(), LABEL_LIMIT);
+            let name = truncate(name.to_owned(), LABEL_LIMIT);
             ports.insert(number, format!("the port of container {name:?}"));
         }
     }

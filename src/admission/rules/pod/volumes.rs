@@ -8,24 +8,24 @@ use std::path::Path;
 
 use k8s_openapi::api::core::v1::Volume;
 
-use super::{check_shape, repeated};
+use super::{check_shape, first_duplicate};
 use crate::admission::rules::readable;
 use crate::admission::verdict::Verdict;
 use crate::core_config::pod_paths;
-use crate::crd::{MOST_VOLUMES, Mount};
+use crate::crd::{MAX_VOLUMES, Mount};
 use crate::kubernetes::field_error::FieldError;
 use crate::kubernetes::names::{is_dns_label, is_key, is_subdomain, not_a_key, not_a_name};
 use crate::labels::{self, LABEL_LIMIT};
 use crate::util::json::Json;
 
-pub(crate) const SOURCES: [&str; 6] = ["secret", "configMap", "projected", "downwardAPI", "emptyDir", "csi"];
+pub(crate) const ALLOWED_SOURCES: [&str; 6] = ["secret", "configMap", "projected", "downwardAPI", "emptyDir", "csi"];
 const PROJECTIONS: [&str; 5] = ["secret", "configMap", "downwardAPI", "clusterTrustBundle", TOKEN];
 const TOKEN: &str = "serviceAccountToken";
 /// The audience of a token for a role of AWS. The audiences of the API server are unknown here, so no other is allowed:
 /// `serviceAccountName` can name any account of the namespace, the operator's too.
 const AUDIENCE: &str = "sts.amazonaws.com";
 /// The volumes of the operator, in a pod of any type.
-pub(crate) const OWN_NAMES: [&str; 8] = [
+pub(crate) const RESERVED_NAMES: [&str; 8] = [
     labels::DATA_VOLUME,
     labels::TMP_VOLUME,
     labels::CONFIG_VOLUME,
@@ -42,7 +42,7 @@ pub(super) fn check(spec: &Json<'_>, verdict: &mut Verdict) {
     for (field, volume) in entries(spec, "volumes", "name", verdict) {
         check_shape::<Volume>(volume, &field, "volume", verdict);
         check_name(volume["name"].as_str().unwrap_or_default(), &field, verdict);
-        check_source(volume, &SOURCES, &field, verdict);
+        check_source(volume, &ALLOWED_SOURCES, &field, verdict);
         let projections = volume["projected"]["sources"].as_array().into_iter().flatten();
         for (place, projection) in projections.enumerate() {
             let field = format!("{field}.projected.sources[{place}]");
@@ -50,7 +50,7 @@ pub(super) fn check(spec: &Json<'_>, verdict: &mut Verdict) {
         }
     }
     for (field, mount) in entries(spec, "volumeMounts", "mountPath", verdict) {
-        match readable::problem::<Mount>(mount) {
+        match readable::parse_error::<Mount>(mount) {
             Some((_, reason)) => verdict.error(FieldError::invalid(field, reason)),
             None => check_mount(spec, mount, &field, verdict),
         }
@@ -59,13 +59,13 @@ pub(super) fn check(spec: &Json<'_>, verdict: &mut Verdict) {
 
 /// The valid names in `spec.volumes`.
 pub(super) fn names<'a>(spec: &'a Json<'a>) -> impl Iterator<Item = &'a str> {
-    let volumes = spec["volumes"].as_array().into_iter().flatten().take(MOST_VOLUMES);
+    let volumes = spec["volumes"].as_array().into_iter().flatten().take(MAX_VOLUMES);
     volumes.filter_map(|volume| volume["name"].as_str().filter(|name| is_dns_label(name)))
 }
 
 /// The paths of the mounts that keep what a validator writes.
-pub(crate) fn lasting_mounts<'a>(spec: &'a Json<'a>) -> Vec<&'a str> {
-    let all = |list: &str| spec[list].as_array().into_iter().flatten().take(MOST_VOLUMES);
+pub(crate) fn persistent_mounts<'a>(spec: &'a Json<'a>) -> Vec<&'a str> {
+    let all = |list: &str| spec[list].as_array().into_iter().flatten().take(MAX_VOLUMES);
     let lasts = |name: &Json<'_>| {
         all("volumes").any(|volume| {
             volume["name"].as_str() == name.as_str() && volume["csi"].is_object() && volume["csi"]["readOnly"] != true
@@ -82,12 +82,12 @@ fn entries<'a>(spec: &'a Json<'a>, list: &str, key: &str, verdict: &mut Verdict)
         return Vec::new();
     }
     let field = format!("spec.{list}");
-    let Some(all) = given.as_array().filter(|all| all.len() <= MOST_VOLUMES) else {
-        let message = format!("write a list of at most {MOST_VOLUMES} entries");
+    let Some(all) = given.as_array().filter(|all| all.len() <= MAX_VOLUMES) else {
+        let message = format!("write a list of at most {MAX_VOLUMES} entries");
         verdict.error(FieldError::invalid(field, message));
         return Vec::new();
     };
-    if let Some(twice) = repeated(given, |entry| entry[key].as_str()) {
+    if let Some(twice) = first_duplicate(given, |entry| entry[key].as_str()) {
         let message = format!("the {key} {twice:?} is given twice: keep one");
         verdict.error(FieldError::duplicate(field.clone(), message));
     }
@@ -102,7 +102,7 @@ fn check_name(name: &str, field: &str, verdict: &mut Verdict) {
             "{name:?} cannot be the name of a volume: write at most {LABEL_LIMIT} of a-z, 0-9 and -, first and last no -"
         );
         verdict.error(FieldError::invalid(field, message));
-    } else if OWN_NAMES.contains(&name) {
+    } else if RESERVED_NAMES.contains(&name) {
         let message = format!("{name:?} is the name of a volume of the operator: write another");
         verdict.error(FieldError::duplicate(field, message));
     }
@@ -129,7 +129,7 @@ fn check_source(parent: &Json<'_>, allowed: &[&str], field: &str, verdict: &mut 
         }
     };
     match kind {
-        "secret" if allowed == SOURCES => check_reference("secretName", "Secret"),
+        "secret" if allowed == ALLOWED_SOURCES => check_reference("secretName", "Secret"),
         "secret" => check_reference("name", "Secret"),
         "configMap" => check_reference("name", "ConfigMap"),
         "csi" => check_reference("driver", "CSI driver"),
@@ -177,12 +177,12 @@ fn path_problem(path: &str) -> Option<String> {
     if !inner.is_some_and(is_plain) || path.contains(':') {
         return Some(format!("{path:?} is no absolute path below / without :, . and .."));
     }
-    let own = own_mount_at(path)?;
+    let own = overlapping_operator_mount(path)?;
     Some(format!("{path:?} overlaps {own}, which the operator mounts"))
 }
 
 /// The operator's mount that this path overlaps.
-pub(crate) fn own_mount_at(path: &str) -> Option<&'static str> {
+pub(crate) fn overlapping_operator_mount(path: &str) -> Option<&'static str> {
     let overlaps = |own: &&str| Path::new(path).starts_with(own) || Path::new(own).starts_with(path);
     OWN_PATHS.into_iter().find(overlaps)
 }

@@ -5,7 +5,7 @@ pub(crate) mod suspension;
 use super::group;
 use crate::admission::context::Context;
 use crate::admission::verdict::Verdict;
-use crate::core_config::quorum::made::MOST_VALIDATORS;
+use crate::core_config::quorum::generated::MAX_GENERATED_VALIDATORS;
 use crate::crd::Network;
 use crate::kubernetes::field_error::FieldError;
 use crate::util::json::Json;
@@ -56,9 +56,9 @@ pub(super) fn check_size(node: &Json<'_>, context: &dyn Context, verdict: &mut V
     }
     let mut count = 1;
     group::each_in_private_group(node, context, |other, _| count += usize::from(!other.spec.suspended));
-    if count > MOST_VALIDATORS {
+    if count > MAX_GENERATED_VALIDATORS {
         let message = format!(
-            "its group has more than {MOST_VALIDATORS} validators, and the operator generates no larger set: run fewer, or \
+            "its group has more than {MAX_GENERATED_VALIDATORS} validators, and the operator generates no larger set: run fewer, or \
              write quorumSet"
         );
         verdict.error(FieldError::invalid("spec.validatorConfig.quorum", message));

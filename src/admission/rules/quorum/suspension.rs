@@ -33,7 +33,7 @@ pub(crate) fn check(node: &Json<'_>, old: &Json<'_>, context: &dyn Context, verd
 }
 
 /// The warning for the deletion of a StellarNode; `None` if the others can spare it.
-pub(crate) fn of_deletion(old: &Json<'_>, context: &dyn Context) -> Option<String> {
+pub(crate) fn deletion_warning(old: &Json<'_>, context: &dyn Context) -> Option<String> {
     let name = old["metadata"]["name"].as_str().unwrap_or_default();
     Some(format!(
         "{name} is being deleted: {}",
@@ -86,17 +86,21 @@ fn harm(old: &Json<'_>, end: End, context: &dyn Context) -> Option<String> {
         let before: BTreeSet<&str> = set.keys().into_iter().filter(is_away).collect();
         let mut after = before.clone();
         after.insert(&own);
-        let left = set.fewest_more_that_block(&after);
+        let left = set.min_further_failures_to_block(&after);
         // If the next generated set can spare one, a suspended validator runs until all have restarted with it.
         let heals = |quorum: &GroupQuorum| {
-            end == End::Suspension && QuorumSet::spares_one(set.remaining(&after), quorum.percent())
+            end == End::Suspension && QuorumSet::can_spare_one(set.remaining_entries(&after), quorum.percent())
         };
         let is_spared = left == 1 && config.quorum.as_ref().is_some_and(heals);
-        let is_harmed = left < 2 && left < set.fewest_more_that_block(&before) && !is_spared;
+        let is_harmed = left < 2 && left < set.min_further_failures_to_block(&before) && !is_spared;
         if is_harmed && worst.as_ref().is_none_or(|(least, _)| left < *least) {
             let name = other.metadata.name.as_deref().unwrap_or_default();
             let is_exact = is_made || set.keys().into_iter().all(|key| known.contains_key(key));
-            let remaining = format!("{}{}", if is_exact { "" } else { "at most " }, set.remaining(&after));
+            let remaining = format!(
+                "{}{}",
+                if is_exact { "" } else { "at most " },
+                set.remaining_entries(&after)
+            );
             worst = Some((left, warning(name, &set, &remaining, left, is_made.then_some(end))));
         }
     });
@@ -122,7 +126,7 @@ fn warning(name: &str, set: &QuorumSet, remaining: &str, left: usize, generated:
     format!(
         "the quorum set of {name} needs {} of its {}, and {remaining} remain: {effect}; {advice}",
         set.threshold,
-        set.entries(),
+        set.entry_count(),
     )
 }
 

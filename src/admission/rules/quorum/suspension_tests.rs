@@ -1,7 +1,7 @@
 use serde_json::{Value, json};
 use stellar_strkey::ed25519::PublicKey;
 
-use super::of_deletion;
+use super::deletion_warning;
 use crate::admission::fixtures::{Known, validate, validator, with};
 use crate::util::json::Json;
 
@@ -46,7 +46,7 @@ fn a_suspension_that_leaves_no_validator_to_spare_is_warned_of() {
 fn a_deletion_is_warned_of_in_the_same_cases() {
     let warning = |all: Vec<Value>| {
         let last = all.last().unwrap().clone();
-        of_deletion(&Json::from(&last), &Known(all))
+        deletion_warning(&Json::from(&last), &Known(all))
     };
     let expected =
         "v4 is being deleted: the quorum set of v1 needs 3 of its 4, and 3 remain: none of these can be spared";
@@ -97,7 +97,7 @@ fn generated(count: u8) -> Vec<Value> {
 #[test]
 fn a_generated_set_of_five_shrinks_without_a_halt_only_by_a_suspension() {
     let all = generated(5);
-    assert!(of_deletion(&Json::from(&all[4]), &Known(all.clone())).is_some());
+    assert!(deletion_warning(&Json::from(&all[4]), &Known(all.clone())).is_some());
     assert_eq!(warned(all), [] as [&str; 0]);
     assert_eq!(warned(generated(4)).len(), 1);
 }
@@ -105,7 +105,7 @@ fn a_generated_set_of_five_shrinks_without_a_halt_only_by_a_suspension() {
 #[test]
 fn a_generated_set_outlives_a_suspension_that_it_cannot_spare_and_not_a_deletion() {
     let all = generated(3);
-    let deleted = of_deletion(&Json::from(&all[2]), &Known(all.clone())).unwrap();
+    let deleted = deletion_warning(&Json::from(&all[2]), &Known(all.clone())).unwrap();
     assert!(
         deleted.ends_with("is back; create it again, and suspend it before you delete it"),
         "{deleted}"
@@ -120,7 +120,7 @@ fn a_generated_set_outlives_a_suspension_that_it_cannot_spare_and_not_a_deletion
 #[test]
 fn a_deleted_validator_does_not_remain() {
     let in_turn = |all: Vec<Value>| -> Vec<String> {
-        let warnings = (0..all.len()).filter_map(|n| of_deletion(&Json::from(&all[n]), &Known(all[n..].to_vec())));
+        let warnings = (0..all.len()).filter_map(|n| deletion_warning(&Json::from(&all[n]), &Known(all[n..].to_vec())));
         let count = |warning: String| warning.split([',', ':']).nth(2).unwrap().to_owned();
         warnings.map(count).collect()
     };

@@ -2,13 +2,13 @@
 
 use serde_json::json;
 
-use super::{Execution, all};
+use super::{Execution, run_concurrently};
 use crate::controller::apply::ApplyError;
 use crate::controller::discovery::apply;
-use crate::controller::discovery::unwritten::{self, Lines, Subject, lines};
-use crate::controller::model::ledger_note::LedgerReason;
+use crate::controller::discovery::write_failures::{self, LogLines, Subject, lines};
+use crate::controller::model::ledger_condition::LedgerReason;
 use crate::controller::model::snapshot::Validator;
-use crate::controller::recovery::{StartPermit, StopForInspection};
+use crate::controller::recovery::{IssuedPermit, StopForInspection};
 use crate::labels;
 use crate::peers::NodeId;
 
@@ -20,7 +20,10 @@ impl Execution<'_> {
             .iter()
             .map(|(node, text)| self.parameters(node, text.as_deref()));
         let reminders = plan.reminders.iter().map(|node| self.remind(node));
-        tokio::join!(all(parameters.collect()), all(reminders.collect()));
+        tokio::join!(
+            run_concurrently(parameters.collect()),
+            run_concurrently(reminders.collect())
+        );
     }
 
     async fn parameters(&self, node: &NodeId, text: Option<&str>) {
@@ -28,24 +31,24 @@ impl Execution<'_> {
             return;
         };
         let annotations = json!({ labels::UPGRADES: text });
-        let result = apply::annotate(&self.executor.client, &node.namespace, pod, annotations).await;
+        let result = apply::annotate_pod(&self.executor.client, &node.namespace, pod, annotations).await;
         if self.succeeded(result, node, &lines::UPGRADES).is_some() {
             tracing::info!(validator = %node, upgrades = text, "its pod has new upgrades to vote for");
         }
     }
 
     pub(super) fn is_following(&self, node: &NodeId) -> bool {
-        let note = self.plan.recovery.notes.get(node);
+        let note = self.plan.recovery.conditions.get(node);
         note.is_some_and(|note| note.reason == LedgerReason::Following)
     }
 
-    pub(super) async fn permit(&self, permit: &StartPermit) {
+    pub(super) async fn permit(&self, permit: &IssuedPermit) {
         let Some(pod) = self.validator(&permit.node).and_then(|one| one.pod.as_ref()) else {
             return;
         };
-        let result = apply::order(&self.executor.client, pod, permit).await;
+        let result = apply::write_start_permit(&self.executor.client, pod, permit).await;
         if self.succeeded(result, &permit.node, &lines::ORDER).is_some() {
-            let (ledger, role) = (permit.order.ledger.map(|one| one.number), &permit.order.role);
+            let (ledger, role) = (permit.permit.ledger.map(|one| one.number), &permit.permit.role);
             tracing::info!(validator = %permit.node, ledger, ?role, "its pod may start");
             self.tell_of_plan(&permit.node);
         }
@@ -53,7 +56,7 @@ impl Execution<'_> {
 
     /// `Recovering` ends when the pods obey their orders, which can be before the next write of a status.
     fn tell_of_plan(&self, id: &NodeId) {
-        let note = self.plan.recovery.notes.get(id);
+        let note = self.plan.recovery.conditions.get(id);
         let note = note.filter(|note| note.reason == LedgerReason::Recovering);
         if let Some((note, node)) = note.zip(self.executor.caches.node(id)) {
             self.events.warn_of_ledger(&node, note);
@@ -62,7 +65,8 @@ impl Execution<'_> {
 
     pub(super) async fn remind(&self, node: &NodeId) {
         if let Some(pod) = self.validator(node).and_then(|one| one.pod.as_ref()) {
-            let result = apply::remind(&self.executor.client, &node.namespace, pod, self.observed.snapshot.now).await;
+            let result =
+                apply::remind_pod(&self.executor.client, &node.namespace, pod, self.observed.snapshot.now).await;
             self.succeeded(result, node, &lines::ORDER);
         }
     }
@@ -70,7 +74,7 @@ impl Execution<'_> {
     pub(super) async fn stop_for_inspection(&self, stop: &StopForInspection) {
         let executor = self.executor;
         let cached = executor.caches.cached_node(&stop.node);
-        let node = cached.as_ref().and_then(|node| node.whole().ok());
+        let node = cached.as_ref().and_then(|node| node.as_node().ok());
         let Some((validator, node)) = self.validator(&stop.node).zip(node) else {
             return;
         };
@@ -94,8 +98,8 @@ impl Execution<'_> {
     }
 
     /// The result of a write; a failure is logged, and tried again.
-    pub(super) fn succeeded<T>(&self, result: Result<T, ApplyError>, node: &NodeId, lines: &Lines) -> Option<T> {
-        let log = |error: &ApplyError| _ = unwritten::log(self.failures, error, Subject::Validator(node), lines);
+    pub(super) fn succeeded<T>(&self, result: Result<T, ApplyError>, node: &NodeId, lines: &LogLines) -> Option<T> {
+        let log = |error: &ApplyError| _ = write_failures::log(self.failures, error, Subject::Validator(node), lines);
         result.inspect_err(log).ok()
     }
 }

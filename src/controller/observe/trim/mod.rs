@@ -21,34 +21,35 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::{
 use kube::core::PartialObjectMeta;
 use kube::{Resource, ResourceExt as _};
 
-use super::blocked::may_block;
+use super::blocked::is_container_blocked;
 use super::cached_node::CachedNode;
 use super::namespaces::is_paused;
+use super::packed_store::Placement;
 use super::readers::Readers;
-use super::shelf::Place;
 use super::starts::awaits_checkpoint;
 use super::triggers;
 use crate::controller::exclusivity::seeds::seeds_of;
 use crate::controller::model::verdict::Verdict;
-use crate::controller::model::{ledger_note, votes};
+use crate::controller::model::{ledger_condition, upgrade_votes};
 use crate::crd::GuardedNode;
 use crate::kubernetes::join::ordinal_of_record;
 use crate::kubernetes::stored::is_ours;
-use crate::kubernetes::watched::{ClaimTemplate, Pod, PodSpec, PodStatus, StatefulSet, StatefulSetSpec, notes};
+use crate::kubernetes::watched::{ClaimTemplate, Pod, PodSpec, PodStatus, StatefulSet, StatefulSetSpec, extra_fields};
 use crate::labels;
 use crate::util::text::plain;
 use template::{
-    keep_bounded, only_containers, reports, shortened, trimmed_conditions, trimmed_status, trimmed_template,
+    is_reporting_container, keep_bounded, trimmed_conditions, trimmed_pod_spec, trimmed_status, trimmed_template,
+    truncate_message,
 };
 
 /// Longest annotation to keep: the longest that we write on a StatefulSet is a third of it.
-pub(crate) const LONGEST_ANNOTATION: usize = 1024;
+pub(crate) const MAX_ANNOTATION_LEN: usize = 1024;
 /// Most containers to keep of a pod, apart from those of well-known names; also most ports and seeds of a container.
 pub(crate) const MAX_ENTRIES: usize = 64;
 
 /// The labels to keep.
 #[rustfmt::skip]
-const LABELS: [&str; 9] = [
+const KEPT_LABELS: [&str; 9] = [
     labels::INSTANCE, labels::NAME, labels::COMPONENT, labels::MANAGED_BY, labels::NETWORK, labels::PEERS, labels::REVISION,
     labels::JOIN, labels::JOINED,
 ];
@@ -56,7 +57,7 @@ const LABELS: [&str; 9] = [
 /// three times an address of 260.
 const LIST_BYTES: (usize, usize) = (64 << 10, 2 << 10);
 /// Longest parse error of a StellarNode to keep: it quotes the node.
-const LONGEST_REASON: usize = 1024;
+const MAX_PARSE_ERROR_CHARS: usize = 1024;
 
 /// A kind that has a cache.
 pub(crate) trait Cached: Resource<DynamicType = ()> {
@@ -74,8 +75,8 @@ pub(crate) trait Cached: Resource<DynamicType = ()> {
     }
 
     /// Where the cache keeps the trimmed object.
-    fn place(&self) -> Place {
-        Place::Store
+    fn place(&self) -> Placement {
+        Placement::Store
     }
 
     /// A digest of what discovery reads of the status of a node.
@@ -99,7 +100,7 @@ fn trim_metadata(metadata: &mut ObjectMeta) {
     trim_annotations(metadata);
     shorten_annotations(metadata);
     if let Some(all) = &mut metadata.labels {
-        all.retain(|name, _| LABELS.contains(&name.as_str()));
+        all.retain(|name, _| KEPT_LABELS.contains(&name.as_str()));
     }
     if let Some(owners) = &mut metadata.owner_references {
         owners.retain(|owner| owner.controller == Some(true));
@@ -110,7 +111,7 @@ fn trim_annotations(metadata: &mut ObjectMeta) {
     metadata.managed_fields = None;
     metadata.finalizers = None;
     if let Some(all) = &mut metadata.annotations {
-        all.retain(|name, _| labels::is_annotation(name) || notes::is_note(name));
+        all.retain(|name, _| labels::is_annotation(name) || extra_fields::is_synthetic_annotation(name));
     }
 }
 
@@ -118,8 +119,8 @@ fn trim_annotations(metadata: &mut ObjectMeta) {
 /// value.
 fn shorten_annotations(metadata: &mut ObjectMeta) {
     for value in metadata.annotations.iter_mut().flat_map(BTreeMap::values_mut) {
-        if value.len() > LONGEST_ANNOTATION {
-            *value = value.chars().take(LONGEST_ANNOTATION).collect();
+        if value.len() > MAX_ANNOTATION_LEN {
+            *value = value.chars().take(MAX_ANNOTATION_LEN).collect();
         }
     }
 }
@@ -131,7 +132,7 @@ fn is_of_a_node(object: &impl Resource, readers: &Readers) -> bool {
     let Some((instance, namespace)) = instance.zip(object.namespace()) else {
         return false;
     };
-    readers.has(&namespace, instance)
+    readers.contains(&namespace, instance)
 }
 
 /// Whether a pod or a StatefulSet counts under any name: it is labelled as a node's, or it has a seed (rule R11).
@@ -149,7 +150,7 @@ impl Cached for GuardedNode {
     fn trim(&mut self) {
         match &mut self.0 {
             Ok(node) => node.fill_made_quorum(),
-            Err(invalid) => invalid.error = plain(&invalid.error).chars().take(LONGEST_REASON).collect(),
+            Err(invalid) => invalid.error = plain(&invalid.error).chars().take(MAX_PARSE_ERROR_CHARS).collect(),
         }
         let metadata = self.meta_mut();
         let managers = metadata.managed_fields.take();
@@ -179,14 +180,17 @@ impl Cached for CachedNode {
     fn status_digest(&self) -> Option<u64> {
         let node = self.base.0.as_ref().ok()?;
         let conditions = node.status.iter().flat_map(|status| &status.conditions);
-        let read_back =
-            conditions.filter(|stored| [ledger_note::CONDITION, votes::CONDITION].contains(&&*stored.r#type));
+        let read_back = conditions
+            .filter(|stored| [ledger_condition::CONDITION, upgrade_votes::CONDITION].contains(&&*stored.r#type));
         let read_back = serde_json::to_vec(&(read_back.collect::<Vec<_>>(), &self.added.status)).ok();
         Some(triggers::digest_of((Verdict::of(node), node.made_quorum(), read_back)))
     }
 
     fn trigger(&self) -> Option<u64> {
-        Some(triggers::digest_of((triggers::of_node(&self.base), self.is_held())))
+        Some(triggers::digest_of((
+            triggers::node_digest(&self.base),
+            self.is_stopped_by_recovery(),
+        )))
     }
 }
 
@@ -194,8 +198,12 @@ impl Cached for StatefulSet {
     const CAN_LEAVE: bool = true;
 
     fn trim(&mut self) {
-        let all = self.joins().map(|_| self.annotations()).into_iter().flatten();
-        let records = all.filter(|(name, text)| ordinal_of_record(name) > Some(0) && text.len() <= LONGEST_ANNOTATION);
+        let all = self
+            .joined_peer_list()
+            .map(|_| self.annotations())
+            .into_iter()
+            .flatten();
+        let records = all.filter(|(name, text)| ordinal_of_record(name) > Some(0) && text.len() <= MAX_ANNOTATION_LEN);
         let records: Vec<_> = records.map(|(name, text)| (name.clone(), text.clone())).collect();
         trim_metadata(&mut self.metadata);
         if let Some(all) = &mut self.metadata.annotations {
@@ -214,27 +222,27 @@ impl Cached for StatefulSet {
 
     /// No selector finds a label of a pod template, so all StatefulSets are watched. Of most, only the name stays.
     fn trim_for_nodes(&mut self, _readers: &Readers) {
-        if self.joins().is_none() && !self.labels().contains_key(labels::INSTANCE) {
+        if self.joined_peer_list().is_none() && !self.labels().contains_key(labels::INSTANCE) {
             (self.spec, self.status, self.metadata.annotations, self.metadata.labels) = (None, None, None, None);
         }
         self.trim();
     }
 
-    fn place(&self) -> Place {
+    fn place(&self) -> Placement {
         let pod = self.spec.as_ref().and_then(|spec| spec.template.spec.as_ref());
         let is_owned = self.owner_references().iter().any(|owner| owner.kind == labels::KIND);
-        if is_owned || self.joins().is_some() || is_stellar(self, pod) {
-            return Place::Store;
+        if is_owned || self.joined_peer_list().is_some() || is_stellar(self, pod) {
+            return Placement::Store;
         }
-        Place::under(self.labels().get(labels::INSTANCE), self)
+        Placement::packed_under(self.labels().get(labels::INSTANCE), self)
     }
 
     fn trigger(&self) -> Option<u64> {
-        triggers::of_stateful_set(self)
+        triggers::stateful_set_digest(self)
     }
 
     fn concerns(&self, readers: &Readers) -> bool {
-        self.joins().is_some() || is_of_a_node(self, readers)
+        self.joined_peer_list().is_some() || is_of_a_node(self, readers)
     }
 }
 
@@ -249,7 +257,7 @@ fn trimmed_selector(mut selector: LabelSelector) -> LabelSelector {
     if let Some(all) = &mut selector.match_labels {
         let others: Vec<String> = all
             .keys()
-            .filter(|name| !LABELS.contains(&name.as_str()))
+            .filter(|name| !KEPT_LABELS.contains(&name.as_str()))
             .skip(1)
             .cloned()
             .collect();
@@ -269,7 +277,7 @@ impl Cached for Pod {
 
     fn trim(&mut self) {
         trim_metadata(&mut self.metadata);
-        self.spec = self.spec.take().map(only_containers);
+        self.spec = self.spec.take().map(trimmed_pod_spec);
         self.status = self.status.take().map(|status| PodStatus {
             phase: status.phase,
             pod_ip: status.pod_ip,
@@ -280,23 +288,27 @@ impl Cached for Pod {
                 .map(|all| keep_bounded(all, |one| labels::CORE_CONTAINERS.contains(&one.name.as_str())))
                 .map(|all| all.into_iter().map(trimmed_status).collect()),
             init_container_statuses: status.init_container_statuses.map(|all| {
-                let all = keep_bounded(all, reports).into_iter();
-                let kept = all.filter(|one| reports(one) || may_block(one) || awaits_checkpoint(one));
+                let all = keep_bounded(all, is_reporting_container).into_iter();
+                let kept = all
+                    .filter(|one| is_reporting_container(one) || is_container_blocked(one) || awaits_checkpoint(one));
                 kept.map(trimmed_status).collect()
             }),
         });
     }
 
-    fn place(&self) -> Place {
+    fn place(&self) -> Placement {
         let mut statuses = self
             .status
             .iter()
             .flat_map(|status| &status.init_container_statuses)
             .flatten();
-        if self.labels().contains_key(labels::JOINED) || statuses.any(reports) || is_stellar(self, self.spec.as_ref()) {
-            return Place::Store;
+        if self.labels().contains_key(labels::JOINED)
+            || statuses.any(is_reporting_container)
+            || is_stellar(self, self.spec.as_ref())
+        {
+            return Placement::Store;
         }
-        Place::under(self.labels().get(labels::INSTANCE), self)
+        Placement::packed_under(self.labels().get(labels::INSTANCE), self)
     }
 
     fn concerns(&self, readers: &Readers) -> bool {
@@ -319,9 +331,9 @@ impl Cached for ConfigMap {
         self.trim();
         let size =
             |data: &BTreeMap<String, String>| data.iter().map(|(key, text)| key.len() + text.len()).sum::<usize>();
-        let largest = LIST_BYTES.0 + readers.count() * LIST_BYTES.1;
+        let largest = LIST_BYTES.0 + readers.max_members() * LIST_BYTES.1;
         let fits = self.data.as_ref().is_some_and(|data| size(data) <= largest);
-        if !fits || !readers.read(self) {
+        if !fits || !readers.uses_peer_list(self) {
             self.data = None;
         }
     }
@@ -336,8 +348,8 @@ impl Cached for PartialObjectMeta<ConfigMap> {
         self.metadata.owner_references = None;
     }
 
-    fn place(&self) -> Place {
-        Place::under(self.metadata.name.as_ref(), self)
+    fn place(&self) -> Placement {
+        Placement::packed_under(self.metadata.name.as_ref(), self)
     }
 
     /// The shelf knows the names of the lists.
@@ -354,11 +366,11 @@ impl Cached for PartialObjectMeta<Namespace> {
         self.metadata.labels = None;
     }
 
-    fn place(&self) -> Place {
+    fn place(&self) -> Placement {
         if is_paused(&self.metadata) {
-            Place::Store
+            Placement::Store
         } else {
-            Place::Nowhere
+            Placement::VersionOnly
         }
     }
 
@@ -391,12 +403,12 @@ impl Cached for Event {
                 ..ObjectMeta::default()
             },
             involved_object: ObjectReference {
-                kind: all.involved_object.kind.as_deref().map(shortened),
-                name: all.involved_object.name.as_deref().map(shortened),
-                uid: all.involved_object.uid.as_deref().map(shortened),
+                kind: all.involved_object.kind.as_deref().map(truncate_message),
+                name: all.involved_object.name.as_deref().map(truncate_message),
+                uid: all.involved_object.uid.as_deref().map(truncate_message),
                 ..ObjectReference::default()
             },
-            message: all.message.as_deref().map(shortened),
+            message: all.message.as_deref().map(truncate_message),
             count: all.count,
             last_timestamp: all.last_timestamp,
             event_time: all.event_time,
@@ -421,13 +433,13 @@ impl Cached for Event {
             return false;
         };
         if self.involved_object.kind.as_deref() != Some("Pod") {
-            return readers.has(namespace, name);
+            return readers.contains(namespace, name);
         }
         // A StatefulSet adds one part to its name, a Deployment and its ReplicaSet two.
         let parts = name.rmatch_indices('-').take(2);
         parts
             .map(|(end, _)| &name[..end])
-            .any(|name| readers.has(namespace, name))
+            .any(|name| readers.contains(namespace, name))
     }
 }
 

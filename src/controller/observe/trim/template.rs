@@ -6,21 +6,21 @@ use std::collections::BTreeMap;
 use k8s_openapi::api::core::v1::{ContainerState, PodCondition};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 
-use super::{LONGEST_ANNOTATION, MAX_ENTRIES};
+use super::{MAX_ANNOTATION_LEN, MAX_ENTRIES};
 use crate::controller::exclusivity::{self, seeds};
-use crate::controller::observe::blocked::{gist, may_block};
-use crate::controller::observe::starts::failed_report;
+use crate::controller::observe::blocked::{is_container_blocked, relevant_message};
+use crate::controller::observe::starts::legacy_volume_report;
 use crate::kubernetes::watched::{Container, ContainerStatus, PodSpec, PodTemplateSpec};
 use crate::labels;
 
 /// Longest message of the API server, the scheduler, a kubelet or a container to keep.
-const LONGEST_MESSAGE: usize = 1024;
+const MAX_MESSAGE_CHARS: usize = 1024;
 
 pub(crate) fn trimmed_template(template: PodTemplateSpec) -> PodTemplateSpec {
     let metadata = template.metadata.unwrap_or_default();
     let only = |all: Option<BTreeMap<String, String>>, names: &[&str]| {
         let mut all = all.unwrap_or_default();
-        all.retain(|name, text| names.contains(&name.as_str()) && text.len() <= LONGEST_ANNOTATION);
+        all.retain(|name, text| names.contains(&name.as_str()) && text.len() <= MAX_ANNOTATION_LEN);
         Some(all)
     };
     PodTemplateSpec {
@@ -42,7 +42,7 @@ pub(crate) fn trimmed_template(template: PodTemplateSpec) -> PodTemplateSpec {
             labels: only(metadata.labels, &[labels::NETWORK, labels::JOIN]),
             ..ObjectMeta::default()
         }),
-        spec: template.spec.map(only_containers),
+        spec: template.spec.map(trimmed_pod_spec),
     }
 }
 
@@ -50,7 +50,7 @@ pub(crate) fn trimmed_template(template: PodTemplateSpec) -> PodTemplateSpec {
 /// keeps the ports, and the environment, arguments and CSI volumes that name the seed.
 ///
 /// Of the init containers, only those stay that are read: a validator has up to five.
-pub(crate) fn only_containers(spec: PodSpec) -> PodSpec {
+pub(crate) fn trimmed_pod_spec(spec: PodSpec) -> PodSpec {
     let trimmed = |all: Vec<Container>| all.into_iter().map(trimmed_container).collect();
     PodSpec {
         init_containers: spec.init_containers.map(|mut all| {
@@ -120,14 +120,18 @@ pub(crate) fn trimmed_conditions(all: Vec<PodCondition>) -> Vec<PodCondition> {
     let is_read = |one: &PodCondition| one.type_ == "Ready" || one.type_ == "PodScheduled" && one.status == "False";
     let kept = all.into_iter().filter(is_read);
     kept.map(|mut one| {
-        one.message = one.message.filter(|_| one.type_ != "Ready").as_deref().map(shortened);
+        one.message = one
+            .message
+            .filter(|_| one.type_ != "Ready")
+            .as_deref()
+            .map(truncate_message);
         one
     })
     .collect()
 }
 
 /// Whether a container tells the operator something by its termination message.
-pub(crate) fn reports(status: &ContainerStatus) -> bool {
+pub(crate) fn is_reporting_container(status: &ContainerStatus) -> bool {
     [
         labels::RENDER_CONTAINER,
         labels::REPORT_CONTAINER,
@@ -138,9 +142,9 @@ pub(crate) fn reports(status: &ContainerStatus) -> bool {
 
 /// Keeps the start time, the reports of a container, and why it does not run.
 pub(crate) fn trimmed_status(status: ContainerStatus) -> ContainerStatus {
-    let blocks = may_block(&status);
-    let is_report = reports(&status) && !blocks;
-    let is_waiting = failed_report(&status).is_some();
+    let blocks = is_container_blocked(&status);
+    let is_report = is_reporting_container(&status) && !blocks;
+    let is_waiting = legacy_volume_report(&status).is_some();
     let mut state = status.state.unwrap_or_default();
     if !blocks {
         state.waiting = None;
@@ -160,15 +164,15 @@ pub(crate) fn trimmed_status(status: ContainerStatus) -> ContainerStatus {
 
 fn with_short_messages(mut state: ContainerState) -> ContainerState {
     if let Some(waiting) = &mut state.waiting {
-        waiting.message = waiting.message.as_deref().map(shortened);
+        waiting.message = waiting.message.as_deref().map(truncate_message);
     }
     if let Some(ended) = &mut state.terminated {
-        ended.message = gist(ended).map(shortened);
+        ended.message = relevant_message(ended).map(truncate_message);
         ended.container_id = None;
     }
     state
 }
 
-pub(crate) fn shortened(message: &str) -> String {
-    message.chars().take(LONGEST_MESSAGE).collect()
+pub(crate) fn truncate_message(message: &str) -> String {
+    message.chars().take(MAX_MESSAGE_CHARS).collect()
 }

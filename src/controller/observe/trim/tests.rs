@@ -318,7 +318,7 @@ fn the_error_of_an_unreadable_node_is_shortened() {
     node["spec"]["nodeType"] = json!("x".repeat(100 << 10));
     let guarded: GuardedNode = serde_json::from_value(node).unwrap();
     let invalid = trimmed(guarded).0.unwrap_err();
-    assert!(invalid.error.len() <= LONGEST_REASON, "{}", invalid.error.len());
+    assert!(invalid.error.len() <= MAX_PARSE_ERROR_CHARS, "{}", invalid.error.len());
 }
 
 #[test]

@@ -2,13 +2,13 @@
 
 use super::oracle::{Fork, GENESIS, LedgerId};
 use super::world::{TICK, World};
-use crate::ledger::backup::Reading;
+use crate::ledger::backup::BackupContents;
 
 /// Seconds without a checkpoint after which the backup stands still.
 const SILENCE: i64 = 3 * TICK;
 
 /// Ledgers that a lost cluster closes before it ends.
-pub(super) const AFTERLIFE: usize = 12;
+pub(super) const LOST_CLUSTER_LEDGERS: usize = 12;
 
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Backup {
@@ -17,13 +17,13 @@ pub(super) struct Backup {
     pub(super) first: u32,
     written: i64,
     /// Ledgers that a lost cluster will still close.
-    pub(super) to_come: usize,
+    pub(super) remaining_uploads: usize,
 }
 
 impl World {
     /// Gives the last members the backup.
     pub(super) fn with_backup(mut self, count: usize) -> Self {
-        self.places
+        self.instances
             .iter_mut()
             .rev()
             .take(count)
@@ -42,35 +42,35 @@ impl World {
     }
 
     pub(super) fn run_lost_cluster(&mut self) {
-        if let Some(left) = self.backup.to_come.checked_sub(1) {
-            self.backup.to_come = left;
+        if let Some(left) = self.backup.remaining_uploads.checked_sub(1) {
+            self.backup.remaining_uploads = left;
             let closed = self.oracle.close(self.oracle.head, Fork::Violation);
             self.back_up(closed);
         }
     }
 
     /// What the excerpt of an external archive says. `read_backup` stands for the wait until one is at rest.
-    pub(super) fn read_archive(&self, index: usize) -> Option<Reading> {
-        let (own, newest) = (self.places[index].tip(), self.places[index].archive?);
+    pub(super) fn read_archive(&self, index: usize) -> Option<BackupContents> {
+        let (own, newest) = (self.instances[index].tip(), self.instances[index].archive?);
         let is_ahead = self.oracle.number(newest) > self.oracle.number(own);
         let reading = match self.oracle.leads_to(own, newest) {
-            true => Reading::Holds {
+            true => BackupContents::Holds {
                 ledger: self.oracle.ledger(newest),
                 rests_in: 0,
             },
-            false => Reading::Foreign,
+            false => BackupContents::Foreign,
         };
         (is_ahead && !self.faults.is_store_down && !self.faults.lacks_headers).then_some(reading)
     }
 
-    pub(super) fn read_backup(&self, own: LedgerId) -> Reading {
+    pub(super) fn read_backup(&self, own: LedgerId) -> BackupContents {
         let Backup { newest, written, .. } = self.backup;
         match newest {
-            _ if self.faults.is_store_down => Reading::Unreadable,
-            GENESIS => Reading::Empty,
-            _ if own != GENESIS && self.oracle.number(own) + 1 < self.backup.first => Reading::OutOfReach,
-            _ if !self.oracle.leads_to(own, newest) && !self.oracle.leads_to(newest, own) => Reading::Foreign,
-            _ => Reading::Holds {
+            _ if self.faults.is_store_down => BackupContents::Unreadable,
+            GENESIS => BackupContents::Empty,
+            _ if own != GENESIS && self.oracle.number(own) + 1 < self.backup.first => BackupContents::OutOfReach,
+            _ if !self.oracle.leads_to(own, newest) && !self.oracle.leads_to(newest, own) => BackupContents::Foreign,
+            _ => BackupContents::Holds {
                 ledger: self.oracle.ledger(newest),
                 rests_in: (written + SILENCE - self.now).try_into().unwrap_or(0),
             },

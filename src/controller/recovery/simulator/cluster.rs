@@ -3,9 +3,9 @@
 use super::keys::{Key, Keys};
 use super::operator::network;
 use super::oracle::{GENESIS, LedgerId};
-use super::world::{Claim, Core, Data, Kind, Place, Pod, Template, World};
-use crate::controller::model::starts::{Start, volume_name};
-use crate::controller::model::volumes::{LedgerRecord, set_digest};
+use super::world::{Core, Data, Instance, Kind, Pod, Pvc, Template, World};
+use crate::controller::model::starts::{StartState, volume_name};
+use crate::controller::model::volumes::{LedgerRecord, quorum_set_digest};
 use crate::controller::samples::at;
 use crate::labels;
 use crate::ledger::marker::Marker;
@@ -17,19 +17,19 @@ const STALE: i64 = 45;
 /// The number with which a tenant's own history begins. It claims to be far ahead.
 const TENANT_AHEAD: u32 = 100_000;
 
-impl Place {
+impl Instance {
     /// The quorum set of its spec.
-    pub(super) fn set(&self) -> Option<Keys> {
+    pub(super) fn desired_set(&self) -> Option<Keys> {
         let generated = || Some(Keys::parse(&self.node.as_ref()?.quorum.as_ref()?.validators));
-        self.written.or_else(generated)
+        self.written_set.or_else(generated)
     }
 
     /// The template of its spec.
-    pub(super) fn template(&self) -> Template {
+    pub(super) fn desired_template(&self) -> Template {
         let node = self.node.as_ref().unwrap();
         let stored = node.template.as_ref();
         Template {
-            set: self.set(),
+            set: self.desired_set(),
             version: node.version,
             volume: stored.map(|stored| stored.volume.clone()).unwrap_or_default(),
             restarts: stored.map_or(0, |stored| stored.restarts),
@@ -40,11 +40,11 @@ impl Place {
 impl World {
     pub(super) fn reconcile(&mut self, index: usize) {
         let occasion = self.next_serial();
-        let place = &mut self.places[index];
+        let place = &mut self.instances[index];
         if place.node.is_none() {
             return;
         }
-        let (mut wanted, is_stopped) = (place.template(), place.is_stopped());
+        let (mut wanted, is_stopped) = (place.desired_template(), place.is_stopped());
         let node = place.node.as_mut().unwrap();
         if node.replicas == 0 && !node.suspended {
             wanted.volume = volume_name(&occasion.to_string());
@@ -56,7 +56,7 @@ impl World {
         let awaits_release = node.quorum.is_some() && node.is_joined && node.replicas > 0;
         node.replicas = i32::from(!node.suspended || awaits_release);
         let pod = node.pod.as_ref();
-        if let (Some(claim), Some(key)) = (&mut place.claim, node.public_key)
+        if let (Some(claim), Some(key)) = (&mut place.pvc, node.public_key)
             && pod.is_some_and(|pod| pod.voting_since.is_some() && pod.template == wanted)
         {
             claim.record = Some(LedgerRecord {
@@ -65,14 +65,16 @@ impl World {
                 public_key: key.to_string(),
                 quorum: node.quorum.clone(),
                 claim: Some(claim.uid.clone()),
-                written: place.written.map(|set| set_digest(&set.quorum_set())),
+                written: place.written_set.map(|set| quorum_set_digest(&set.quorum_set())),
             });
         }
     }
 
     /// Takes one step in the life of a pod.
     pub(super) fn run_pod(&mut self, index: usize) {
-        let Some(node) = &self.places[index].node else { return };
+        let Some(node) = &self.instances[index].node else {
+            return;
+        };
         let template = node.template.as_ref().filter(|_| node.replicas > 0);
         match &node.pod {
             Some(pod) if pod.is_frozen || self.faults.is_controller_late => {}
@@ -86,32 +88,32 @@ impl World {
     fn replace_pod(&mut self, index: usize, template: Option<Template>) {
         let pod = template.map(|template| Pod {
             uid: self.uid("pod"),
-            start: Start {
-                volume: template.volume.clone(),
-                ..Start::default()
+            start: StartState {
+                volume_name: template.volume.clone(),
+                ..StartState::default()
             },
             template,
             rendered: None,
             core: None,
             voting_since: None,
-            silent_since: self.now,
+            not_voting_since: self.now,
             is_frozen: false,
-            watch: None,
+            tracker: None,
         });
         self.pods_created += usize::from(pod.is_some());
-        let place = &mut self.places[index];
-        place.claim.take_if(|_| self.is_ephemeral);
+        let place = &mut self.instances[index];
+        place.pvc.take_if(|_| self.is_ephemeral);
         place.node.as_mut().unwrap().pod = pod;
     }
 
     fn provision(&mut self, index: usize) {
-        let is_tenant = self.places[index].kind == Kind::Tenant;
+        let is_tenant = self.instances[index].kind == Kind::Tenant;
         let tip = if is_tenant {
             self.oracle.add(GENESIS, TENANT_AHEAD)
         } else {
             GENESIS
         };
-        self.places[index].claim = Some(Claim {
+        self.instances[index].pvc = Some(Pvc {
             uid: self.uid("claim"),
             created: self.now,
             record: None,
@@ -121,29 +123,29 @@ impl World {
 
     /// The init containers, up to the start of stellar-core or the wait for an order.
     fn initialise(&mut self, index: usize) {
-        if self.places[index].claim.is_none() {
+        if self.instances[index].pvc.is_none() {
             self.provision(index);
         }
-        let backup = self.places[index]
+        let backup = self.instances[index]
             .has_backup
-            .then(|| self.read_backup(self.places[index].tip()))
+            .then(|| self.read_backup(self.instances[index].tip()))
             .or_else(|| self.read_archive(index));
-        let (now, place) = (self.now, &mut self.places[index]);
+        let (now, place) = (self.now, &mut self.instances[index]);
         let pod = place.node.as_mut().unwrap().pod.as_mut().unwrap();
         let (key, _) = *pod.rendered.get_or_insert((place.key, now));
         let Some(mut set) = pod.template.set else { return };
-        let (data, volume) = (&mut place.claim.as_mut().unwrap().data, &pod.template.volume);
+        let (data, volume) = (&mut place.pvc.as_mut().unwrap().data, &pod.template.volume);
         let (ledger, name) = (self.oracle.ledger(data.tip), key.to_string());
         let admitted = match place.kind {
             Kind::Tenant => Some(Marker::default()),
-            _ => (data.marker.as_ref()).and_then(|marker| marker.admitting(volume, Some(ledger))),
+            _ => (data.marker.as_ref()).and_then(|marker| marker.admit(volume, Some(ledger))),
         };
         let mut started = Started::default();
-        let mut marker = match (admitted, &pod.start.order) {
+        let mut marker = match (admitted, &pod.start.permit) {
             (Some(marker), _) => marker,
             (None, Some(order)) => {
                 started.ledger = order.ledger;
-                place.crawls &= order.reached.is_none() || self.faults.has_gaps;
+                place.is_lagging &= order.reached.is_none() || self.faults.has_gaps;
                 match &order.role {
                     Role::Start => {}
                     Role::Resume => data.vote = None,
@@ -154,7 +156,7 @@ impl World {
                         started.follows = Some(source.key.clone());
                     }
                 }
-                Marker::ordered(data.marker.clone(), volume, order)
+                Marker::from_permit(data.marker.clone(), volume, order)
             }
             (None, None) => {
                 let mut report = Marker::report(data.marker.as_ref(), Some(ledger), &name);
@@ -175,7 +177,7 @@ impl World {
                 return;
             }
         };
-        started.has_new_seed = marker.runs_with(&name);
+        started.has_new_seed = marker.record_key(&name);
         started.earlier_keys = marker.earlier_keys(&name);
         data.marker = Some(marker);
         data.vote.take_if(|vote| vote.key != key);
@@ -188,22 +190,22 @@ impl World {
         });
     }
 
-    pub(super) fn probe(&mut self) {
+    pub(super) fn update_readiness(&mut self) {
         let now = self.now;
-        let pods = self.places.iter_mut().filter_map(Place::pod_mut);
+        let pods = self.instances.iter_mut().filter_map(Instance::pod_mut);
         for pod in pods.filter(|pod| !pod.is_frozen) {
             let closed = pod.core.and_then(|core| core.closed);
             if closed.is_some_and(|closed| now - closed < STALE) {
                 pod.voting_since.get_or_insert(now);
             } else if pod.voting_since.take().is_some() {
-                pod.silent_since = now;
+                pod.not_voting_since = now;
             }
         }
     }
 
     /// When each pod that is Ready without closing ledgers ceases to be.
-    pub(super) fn ready_ends(&self) -> impl Iterator<Item = i64> {
-        let pods = self.places.iter().filter_map(Place::pod);
+    pub(super) fn readiness_deadlines(&self) -> impl Iterator<Item = i64> {
+        let pods = self.instances.iter().filter_map(Instance::pod);
         let ready = pods.filter(|pod| pod.voting_since.is_some() && !pod.is_frozen);
         let closed = ready.filter_map(|pod| pod.core?.closed);
         closed.filter(|closed| *closed < self.now).map(|closed| closed + STALE)

@@ -2,7 +2,7 @@
 
 use super::keys::{Bits, Key, Keys};
 use super::oracle::{Fork, LedgerId, Unseen};
-use super::world::{Data, Kind, Place, Vote, World};
+use super::world::{Data, Instance, Kind, Vote, World};
 
 /// A stellar-core that runs.
 #[derive(Clone, Copy, Debug)]
@@ -43,12 +43,12 @@ fn disjoint_quorums(voters: &[Voter]) -> Option<[Vec<Voter>; 2]> {
 
 impl World {
     fn data(&mut self, index: usize) -> &mut Data {
-        &mut self.places[index].claim.as_mut().unwrap().data
+        &mut self.instances[index].pvc.as_mut().unwrap().data
     }
 
     fn voters(&self) -> Vec<Voter> {
-        let voter = |(index, place): (usize, &Place)| {
-            let pod = place.pod().filter(|pod| !pod.is_frozen && !place.crawls)?;
+        let voter = |(index, place): (usize, &Instance)| {
+            let pod = place.pod().filter(|pod| !pod.is_frozen && !place.is_lagging)?;
             Some(Voter {
                 index,
                 key: pod.rendered?.0,
@@ -57,7 +57,7 @@ impl World {
                 tip: place.tip(),
             })
         };
-        self.places.iter().enumerate().filter_map(voter).collect()
+        self.instances.iter().enumerate().filter_map(voter).collect()
     }
 
     /// The quorums that can close a ledger now. A vote names the set that its validator had when it first voted on that
@@ -120,7 +120,11 @@ impl World {
         if let Some(decided) = quorum.iter().find_map(|voter| self.data(voter.index).vote?.decided) {
             return decided;
         }
-        if quorum.iter().any(|voter| self.places[voter.index].kind == Kind::Tenant) && !self.oracle.counts(parent) {
+        if quorum
+            .iter()
+            .any(|voter| self.instances[voter.index].kind == Kind::Tenant)
+            && !self.oracle.is_canonical(parent)
+        {
             let is_alone = quorum.len() == 1;
             self.oracle.fork = self.oracle.fork.or((!is_alone).then_some(Fork::Violation));
             return self.oracle.add(parent, 1);
@@ -135,17 +139,17 @@ impl World {
 
     /// What it is if this quorum uses a number again.
     fn blame(&self, quorum: &[Voter]) -> Fork {
-        let data = |index: usize| self.places[index].claim.as_ref().map(|claim| &claim.data);
+        let data = |index: usize| self.instances[index].pvc.as_ref().map(|claim| &claim.data);
         let own = || quorum.iter().filter_map(|voter| data(voter.index));
-        let mut unseen = (0..self.places.len()).filter_map(|index| data(index)?.unseen);
+        let mut unseen = (0..self.instances.len()).filter_map(|index| data(index)?.unseen);
         // A saved vote could be the ledger after theirs. A recorded one beyond that shows a rollback.
         let statuses = self
-            .places
+            .instances
             .iter()
             .filter_map(|place| place.node.as_ref()?.recovery.as_ref());
         let mut recorded = statuses.filter_map(|status| status.last_reported.as_ref());
         let is_shown = recorded.any(|last| last.number > self.oracle.number(quorum[0].tip) + 1);
-        let is_written = self.places[quorum[0].index].written.is_some();
+        let is_written = self.instances[quorum[0].index].written_set.is_some();
         if let Some(unseen) = unseen.find(|it| *it == Unseen::TemplateKept || (*it == Unseen::RolledBack && !is_shown))
         {
             Fork::Unseen(unseen)
@@ -161,12 +165,12 @@ impl World {
     /// Whether the written sets, as the pod templates have them, allow two disjoint quorums.
     fn written_sets_can_split(&self) -> bool {
         let voter = |index: usize| {
-            let place = &self.places[index];
+            let place = &self.instances[index];
             let stored = place.node.as_ref().and_then(|node| node.template.as_ref()?.set);
             Some(Voter {
                 index,
                 key: place.key,
-                set: place.written.map(|written| stored.unwrap_or(written))?,
+                set: place.written_set.map(|written| stored.unwrap_or(written))?,
                 side: (false, false),
                 tip: place.tip(),
             })
@@ -181,7 +185,7 @@ impl World {
             other.side == voter.side && other.tip != voter.tip && oracle.leads_to(voter.tip, other.tip)
         };
         let ahead: Vec<&Voter> = all.iter().filter(is_ahead).collect();
-        let decided = self.places[voter.index].claim.as_ref().unwrap().data.vote;
+        let decided = self.instances[voter.index].pvc.as_ref().unwrap().data.vote;
         let decided = decided.and_then(|vote| vote.decided);
         let is_offered = |tip: &LedgerId| {
             let holders = ahead.iter().filter(|other| oracle.leads_to(*tip, other.tip));
@@ -203,14 +207,14 @@ impl World {
         if is_head && is_young {
             (data.has_caught_up, data.is_rolled_back, data.unseen) = (true, false, None);
         }
-        if self.places[index].has_backup {
+        if self.instances[index].has_backup {
             self.back_up(tip);
         }
-        if let Some(newest) = &mut self.places[index].archive {
+        if let Some(newest) = &mut self.instances[index].archive {
             *newest = self.oracle.publish(*newest, tip);
         }
         if is_young {
-            self.places[index].pod_mut().unwrap().core.as_mut().unwrap().closed = Some(now);
+            self.instances[index].pod_mut().unwrap().core.as_mut().unwrap().closed = Some(now);
         }
     }
 }

@@ -4,8 +4,8 @@ use std::fmt;
 
 use super::keys::{Bits, Key, Keys};
 use super::oracle::{GENESIS, Unseen};
-use super::person::Task;
-use super::world::{Claim, Data, Kind, Node, Operator, Place, World};
+use super::user::Task;
+use super::world::{Data, Instance, Kind, Node, Operator, Pvc, World};
 
 /// Seconds by which a clock may be wrong, and still count as normal.
 const SKEW: i64 = 60;
@@ -153,7 +153,7 @@ impl World {
         }
     }
 
-    pub(super) fn to(&mut self, who: Who, action: impl Fn(&mut Self, usize)) {
+    pub(super) fn for_selected(&mut self, who: Who, action: impl Fn(&mut Self, usize)) {
         Bits(self.select(who)).for_each(|index| action(self, index));
     }
 
@@ -161,34 +161,34 @@ impl World {
     pub(super) fn disturb(&mut self, disturbance: Disturbance) {
         use Disturbance as D;
         match disturbance {
-            D::LosePods(who) => self.to(who, Self::lose_pod),
+            D::LosePods(who) => self.for_selected(who, Self::lose_pod),
             D::PowerCutInALedger(who) => {
                 if Bits(self.select(who))
                     .next()
                     .is_some_and(|index| self.close_only_on(index))
                 {
-                    self.each(Self::lose_pod);
+                    self.for_each_member(Self::lose_pod);
                 }
             }
-            D::LoseMachines(who) => self.to(who, Self::lose_machine),
-            D::LoseReports => self.each(Self::lose_report),
-            D::Wipe(who) => self.to(who, Self::wipe),
-            D::Suspend(who) => self.to(who, Self::suspend),
-            D::Resume(who) => self.to(who, Self::resume),
-            D::Delete(who) => self.to(who, Self::delete),
+            D::LoseMachines(who) => self.for_selected(who, Self::lose_machine),
+            D::LoseReports => self.for_each_member(Self::lose_report),
+            D::Wipe(who) => self.for_selected(who, Self::wipe),
+            D::Suspend(who) => self.for_selected(who, Self::suspend),
+            D::Resume(who) => self.for_selected(who, Self::resume),
+            D::Delete(who) => self.for_selected(who, Self::delete),
             D::Replace(who) => {
-                self.to(who, Self::delete);
-                self.to(who, Self::wipe);
-                self.to(who, Self::create);
+                self.for_selected(who, Self::delete);
+                self.for_selected(who, Self::wipe);
+                self.for_selected(who, Self::create);
             }
-            D::Create(who) => self.to(who, Self::create),
-            D::NewSeeds(who) => self.to(who, Self::new_seed),
-            D::Restart => self.each(Self::restart),
-            D::TakeSnapshots(who) => self.to(who, Self::take_snapshot),
+            D::Create(who) => self.for_selected(who, Self::create),
+            D::NewSeeds(who) => self.for_selected(who, Self::new_seed),
+            D::Restart => self.for_each_member(Self::restart),
+            D::TakeSnapshots(who) => self.for_selected(who, Self::take_snapshot),
             D::Restore(who) => {
-                self.to(who, Self::delete);
-                self.to(who, Self::restore);
-                self.to(who, Self::create);
+                self.for_selected(who, Self::delete);
+                self.for_selected(who, Self::restore);
+                self.for_selected(who, Self::create);
             }
             D::ReplaceClaims(who) => {
                 let these = Who::These(self.select(who));
@@ -201,11 +201,11 @@ impl World {
                     _ => self.begin(all, &[Task::RollBack(these), Task::Recover, Task::Resume(all)]),
                 }
             }
-            D::SwapClaims(who) => self.to(who, Self::swap_claim),
+            D::SwapClaims(who) => self.for_selected(who, Self::swap_claim),
             D::Grow => self.grow(),
             D::GrowAndEditSets => {
                 self.grow();
-                self.edit_sets(self.members().map(|index| self.places[index].key).collect());
+                self.edit_sets(self.members().map(|index| self.instances[index].key).collect());
             }
             D::AddTenant => (self.indices(|place| place.kind == Kind::Tenant)).for_each(|index| self.create(index)),
             D::RestoreACopy => self.restore_a_copy(),
@@ -213,25 +213,29 @@ impl World {
             D::Decline if self.prompt().is_some() => self.end_recover(),
             D::Decline => {}
             D::Interrupt => self.is_recovering = false,
-            D::Partition(who) => self.to(who, |world, index| world.places[index].is_cut_off = true),
+            D::Partition(who) => self.for_selected(who, |world, index| world.instances[index].is_cut_off = true),
             D::StopOperator => self.faults.operator = Operator::Down,
             D::KillOperatorInAPlan => self.faults.operator = Operator::Dying,
             D::SkewClock => self.faults.skew = SKEW,
             D::BlockReportPort => {
                 self.faults.is_port_blocked = true;
-                self.forget_answers();
+                self.forget_responses();
             }
             D::LoseSightOfCluster => {
-                self.backup.to_come = if self.all_vote() { super::backup::AFTERLIFE } else { 0 };
+                self.backup.remaining_uploads = if self.all_vote() {
+                    super::backup::LOST_CLUSTER_LEDGERS
+                } else {
+                    0
+                };
                 for step in [Self::delete, Self::wipe, Self::create] {
-                    self.each(step);
+                    self.for_each_member(step);
                 }
             }
             D::LoseHeaders => self.faults.lacks_headers = true,
             D::StopStore => self.faults.is_store_down = true,
-            D::ReuseArchives(who) => self.to(who, |world, index| {
+            D::ReuseArchives(who) => self.for_selected(who, |world, index| {
                 world.wipe(index);
-                world.places[index].archive = Some(world.oracle.add(GENESIS, EARLIER_LENGTH));
+                world.instances[index].archive = Some(world.oracle.add(GENESIS, EARLIER_LENGTH));
             }),
             D::PauseRestarts => self.faults.is_paused = true,
             D::LoseSavedMessages => self.faults.has_gaps = true,
@@ -242,7 +246,7 @@ impl World {
     /// Suspends these, and notes what follows. A person follows one procedure at a time.
     fn begin(&mut self, who: Who, tasks: &[Task]) {
         if self.tasks.is_empty() {
-            self.to(who, Self::suspend);
+            self.for_selected(who, Self::suspend);
             self.tasks.push_back(Task::AwaitStop(self.select(who)));
             self.tasks.extend(tasks);
         }
@@ -250,18 +254,18 @@ impl World {
 
     /// Nothing is left of the network, so nobody can tell a new one from it.
     fn notice_if_all_is_gone(&mut self) {
-        let is_blank = |claim: &Claim| claim.data.tip == GENESIS && claim.record.is_none();
-        let is_gone = |place: &Place| {
+        let is_blank = |claim: &Pvc| claim.data.tip == GENESIS && claim.record.is_none();
+        let is_gone = |place: &Instance| {
             let is_new = place.node.as_ref().is_none_or(|node| !node.has_shown_a_ledger);
-            is_new && place.claim.as_ref().is_none_or(is_blank)
+            is_new && place.pvc.as_ref().is_none_or(is_blank)
         };
-        if self.members().all(|index| is_gone(&self.places[index])) {
+        if self.members().all(|index| is_gone(&self.instances[index])) {
             self.oracle.is_forgotten = true;
         }
     }
 
     fn edit(&mut self, index: usize, change: impl FnOnce(&mut Node)) {
-        if let Some(node) = &mut self.places[index].node {
+        if let Some(node) = &mut self.instances[index].node {
             change(node);
             node.changed = self.now;
         }
@@ -274,14 +278,14 @@ impl World {
             changed: self.now,
             ..Node::default()
         };
-        self.places[index].node.get_or_insert(node);
+        self.instances[index].node.get_or_insert(node);
     }
 
     /// The status goes with the StellarNode, and with it what shows a rollback.
     fn delete(&mut self, index: usize) {
-        let place = &mut self.places[index];
+        let place = &mut self.instances[index];
         place.node = None;
-        if let Some(claim) = place.claim.as_mut().filter(|claim| claim.data.is_rolled_back) {
+        if let Some(claim) = place.pvc.as_mut().filter(|claim| claim.data.is_rolled_back) {
             claim.data.unseen = Some(Unseen::RolledBack);
         }
     }
@@ -295,34 +299,34 @@ impl World {
     }
 
     pub(super) fn lose_pod(&mut self, index: usize) {
-        if let Some(node) = &mut self.places[index].node {
+        if let Some(node) = &mut self.instances[index].node {
             node.pod = None;
         }
     }
 
     fn lose_machine(&mut self, index: usize) {
-        if let Some(pod) = self.places[index].pod_mut() {
+        if let Some(pod) = self.instances[index].pod_mut() {
             pod.is_frozen = true;
         }
     }
 
     /// The kubelet runs an init container again whose status is gone.
     fn lose_report(&mut self, index: usize) {
-        let pod = self.places[index].pod_mut();
-        if let Some(pod) = pod.filter(|pod| !pod.is_frozen && pod.start.order.is_none()) {
+        let pod = self.instances[index].pod_mut();
+        if let Some(pod) = pod.filter(|pod| !pod.is_frozen && pod.start.permit.is_none()) {
             pod.start.report = None;
         }
     }
 
     pub(super) fn wipe(&mut self, index: usize) {
         self.lose_pod(index);
-        self.places[index].claim = None;
+        self.instances[index].pvc = None;
     }
 
     /// A person who writes quorum sets would have to change them, too.
     fn new_seed(&mut self, index: usize) {
-        let place = &mut self.places[index];
-        if place.written.is_none() && place.key.0 + NEXT_SEED < 64 {
+        let place = &mut self.instances[index];
+        if place.written_set.is_none() && place.key.0 + NEXT_SEED < 64 {
             place.key = Key(place.key.0 + NEXT_SEED);
             self.restart(index);
         }
@@ -333,17 +337,17 @@ impl World {
     }
 
     pub(super) fn take_snapshot(&mut self, index: usize) {
-        let place = &mut self.places[index];
-        place.snapshot = place.claim.clone().or(place.snapshot.take());
+        let place = &mut self.instances[index];
+        place.snapshot = place.pvc.clone().or(place.snapshot.take());
     }
 
     /// Makes a new claim from the snapshot.
     pub(super) fn restore(&mut self, index: usize) {
         let (uid, created) = (self.uid("claim"), self.now - 1);
-        let place = &mut self.places[index];
+        let place = &mut self.instances[index];
         if let Some(mut snapshot) = place.snapshot.clone() {
             (snapshot.data.has_caught_up, snapshot.data.unseen) = (false, None);
-            place.claim = Some(Claim {
+            place.pvc = Some(Pvc {
                 uid,
                 created,
                 ..snapshot
@@ -354,19 +358,19 @@ impl World {
     fn swap_claim(&mut self, index: usize) {
         self.lose_pod(index);
         self.restore(index);
-        if let Some(claim) = &mut self.places[index].claim {
+        if let Some(claim) = &mut self.instances[index].pvc {
             claim.data.unseen = Some(Unseen::TemplateKept);
         }
     }
 
     /// The volume holds the ledger of its snapshot again. `is_told` if a request of `recover` follows.
     pub(super) fn roll_back(&mut self, index: usize, is_told: bool) {
-        let place = &mut self.places[index];
+        let place = &mut self.instances[index];
         let tip = place.snapshot.as_ref().map_or(GENESIS, |snapshot| snapshot.data.tip);
         let status = place.node.as_ref().and_then(|node| node.recovery.as_ref());
         let recorded = status.and_then(|status| status.last_reported.as_ref());
         let is_shown = is_told || recorded.is_some_and(|ledger| ledger.number > self.oracle.number(tip));
-        let Some(Claim { data, .. }) = &mut place.claim else {
+        let Some(Pvc { data, .. }) = &mut place.pvc else {
             return;
         };
         if tip != data.tip && self.oracle.leads_to(tip, data.tip) {
@@ -382,15 +386,15 @@ impl World {
 
     fn grow(&mut self) {
         for index in self.indices(|place| place.kind == Kind::Spare) {
-            self.places[index].kind = Kind::Member;
+            self.instances[index].kind = Kind::Member;
             self.create(index);
         }
     }
 
     /// Writes this set into the manifest of each member that has one.
     pub(super) fn edit_sets(&mut self, set: Keys) {
-        for index in self.indices(|place| place.kind == Kind::Member && place.written.is_some()) {
-            self.places[index].written = Some(set);
+        for index in self.indices(|place| place.kind == Kind::Member && place.written_set.is_some()) {
+            self.instances[index].written_set = Some(set);
             self.edit(index, |_| {});
         }
     }
@@ -398,7 +402,7 @@ impl World {
     fn restore_a_copy(&mut self) {
         let copies = self.indices(|place| place.kind == Kind::Copy && place.node.is_none());
         for (original, copy) in self.members().zip(copies) {
-            self.places[copy].snapshot = self.places[original].snapshot.clone();
+            self.instances[copy].snapshot = self.instances[original].snapshot.clone();
             self.restore(copy);
             self.create(copy);
         }

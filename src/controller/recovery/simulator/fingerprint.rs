@@ -3,13 +3,13 @@
 
 use super::keys::{Key, Keys};
 use super::oracle::{GENESIS, LedgerId};
-use super::world::{Claim, Node, Place, Pod, World};
-use crate::controller::model::starts::Request;
-use crate::controller::model::volumes::set_digest;
+use super::world::{Instance, Node, Pod, Pvc, World};
+use crate::controller::model::starts::ComparisonRequest;
+use crate::controller::model::volumes::quorum_set_digest;
 use crate::controller::samples::at;
 use crate::crd::{QuorumStatus, RecoveryStatus};
 use crate::ledger::Ledger;
-use crate::ledger::backup::Reading;
+use crate::ledger::backup::BackupContents;
 use crate::ledger::marker::Marker;
 use crate::ledger::start::Role;
 
@@ -28,7 +28,7 @@ impl World {
     pub(super) fn fingerprint(&self) -> u64 {
         let mut numbers = vec![self.oracle.number(GENESIS), self.oracle.number(self.oracle.head)];
         let mut newest_set = None;
-        for place in &self.places {
+        for place in &self.instances {
             numbers.push(self.oracle.number(place.tip()));
             let Some(node) = &place.node else { continue };
             newest_set = newest_set.max(node.quorum.as_ref().map(|set| set.since.0));
@@ -42,7 +42,7 @@ impl World {
             newest_set,
         };
         print.surroundings();
-        self.places.iter().for_each(|place| print.place(place));
+        self.instances.iter().for_each(|place| print.place(place));
         print.hash
     }
 }
@@ -77,7 +77,7 @@ impl Fingerprint<'_> {
     fn ledger(&mut self, id: Option<LedgerId>) {
         let Some(id) = self.some(id) else { return };
         self.number(self.world.oracle.number(id));
-        self.add(self.world.oracle.counts(id) as u64);
+        self.add(self.world.oracle.is_canonical(id) as u64);
     }
 
     fn key(&mut self, key: Option<Key>) {
@@ -122,7 +122,7 @@ impl Fingerprint<'_> {
         }
         for slot in self.world.lease.iter().flat_map(|lease| &lease.slots) {
             let index = super::operator::index_of(&slot.node.name);
-            let place = &self.world.places[index];
+            let place = &self.world.instances[index];
             self.add(index as u64);
             self.add(slot.cause as u64);
             let is_its_node = place.node.as_ref().is_some_and(|node| node.uid == slot.uid);
@@ -132,17 +132,17 @@ impl Fingerprint<'_> {
         }
     }
 
-    fn place(&mut self, place: &Place) {
+    fn place(&mut self, place: &Instance) {
         self.add(place.kind as u64 * 2 + place.is_cut_off as u64);
         self.key(Some(place.key));
-        self.set(place.written);
+        self.set(place.written_set);
         self.ledger(place.archive);
         if place.has_backup {
             self.ledger(Some(self.world.backup.newest));
-            self.add(self.world.backup.to_come as u64);
+            self.add(self.world.backup.remaining_uploads as u64);
         }
         self.ledger(place.snapshot.as_ref().map(|snapshot| snapshot.data.tip));
-        if let Some(claim) = self.some(place.claim.as_ref()) {
+        if let Some(claim) = self.some(place.pvc.as_ref()) {
             self.claim(place, claim);
         }
         if let Some(node) = self.some(place.node.as_ref()) {
@@ -150,7 +150,7 @@ impl Fingerprint<'_> {
         }
     }
 
-    fn claim(&mut self, place: &Place, claim: &Claim) {
+    fn claim(&mut self, place: &Instance, claim: &Pvc) {
         let (data, node) = (&claim.data, place.node.as_ref());
         self.ledger(Some(data.tip));
         self.add(data.unseen.map_or(0, |unseen| unseen as u64 + 1));
@@ -162,7 +162,7 @@ impl Fingerprint<'_> {
         if let Some(record) = self.some(claim.record.as_ref()) {
             self.key(Some(Key::parse(&record.public_key)));
             self.generated(record.quorum.as_ref());
-            let is_edited = record.written != place.written.map(|set| set_digest(&set.quorum_set()));
+            let is_edited = record.written != place.written_set.map(|set| quorum_set_digest(&set.quorum_set()));
             self.flags(&[is_edited, record.claim.as_ref() == Some(&claim.uid)]);
         }
         // A marker counts by what it does.
@@ -178,27 +178,27 @@ impl Fingerprint<'_> {
             report.is_marked,
             report.claim.is_some(),
             report.claim.as_ref() == Some(&claim.uid),
-            named.is_some_and(|(marker, template)| marker.admitting(&template.volume, ledger).is_some()),
+            named.is_some_and(|(marker, template)| marker.admit(&template.volume, ledger).is_some()),
         ]);
     }
 
     fn node(&mut self, node: &Node) {
         let (member, pod) = (node.member.as_ref(), node.pod.as_ref());
         let is_this_pod = |uid: Option<&String>| uid.is_some() && uid == pod.map(|pod| &pod.uid);
-        let request = node.request.as_deref().map(Request::parse);
+        let request = node.request.as_deref().map(ComparisonRequest::parse);
         self.key(node.public_key);
-        self.ledger(node.heard.map(|(id, _)| id));
+        self.ledger(node.last_polled.map(|(id, _)| id));
         self.generated(node.quorum.as_ref());
-        self.add(node.note.as_ref().map_or(0, |note| note.reason as u64 + 1));
+        self.add(node.condition.as_ref().map_or(0, |note| note.reason as u64 + 1));
         self.flags(&[
             node.suspended,
             node.replicas > 0,
             node.is_joined,
             node.has_shown_a_ledger,
-            node.held.is_some(),
-            node.approved.is_some() && !self.world.closes(node),
+            node.quorum_held.is_some(),
+            node.approved.is_some() && !self.world.is_closing_ledgers(node),
             node.request.is_some(),
-            is_this_pod(request.as_ref().map(|request| &request.pod)),
+            is_this_pod(request.as_ref().map(|request| &request.pod_uid)),
             request.as_ref().is_some_and(|request| request.stops_voters),
             is_this_pod(node.last_restart.as_ref().and_then(|last| last.pod_uid.as_ref())),
             member.is_some(),
@@ -217,14 +217,14 @@ impl Fingerprint<'_> {
         }
     }
 
-    fn status(&mut self, node: &Node, request: Option<&Request>, status: &RecoveryStatus) {
+    fn status(&mut self, node: &Node, request: Option<&ComparisonRequest>, status: &RecoveryStatus) {
         self.add(status.phase.map_or(0, |phase| phase as u64 + 1));
         self.flags(&[status.has_voted, status.may_close_ledgers, status.volume.is_some()]);
         for stored in [&status.last_reported, &status.fork] {
             self.ledger(
                 stored
                     .as_ref()
-                    .and_then(Ledger::of_status)
+                    .and_then(Ledger::from_status)
                     .map(|ledger| ledger.hash as LedgerId),
             );
         }
@@ -249,8 +249,8 @@ impl Fingerprint<'_> {
             pod.voting_since == Some(now),
             pod.is_frozen,
         ]);
-        self.add(pod.pace(now) as u64);
-        self.add(pod.watch.map_or(0, |watch| watch.risen().into()));
+        self.add(pod.progress(now) as u64);
+        self.add(pod.tracker.map_or(0, |watch| watch.ledgers_since_wait().into()));
         if let Some(core) = self.some(pod.core) {
             self.set(Some(core.set));
             self.flags(&[core.started == now, core.closed.is_some(), core.closed == Some(now)]);
@@ -282,11 +282,11 @@ impl Fingerprint<'_> {
                 if let Some(backup) = pod.start.report.as_ref().and_then(|(report, _)| report.backup) {
                     self.ledger(backup.ledger().map(|ledger| ledger.hash as LedgerId));
                     self.flags(&[
-                        backup == Reading::Unreadable,
-                        matches!(backup, Reading::Holds { rests_in: 1.., .. }),
+                        backup == BackupContents::Unreadable,
+                        matches!(backup, BackupContents::Holds { rests_in: 1.., .. }),
                     ]);
                 }
-                match self.some(pod.start.order.as_ref()).map(|order| &order.role) {
+                match self.some(pod.start.permit.as_ref()).map(|order| &order.role) {
                     Some(Role::Follow(source)) => self.key(Some(Key::parse(&source.key))),
                     role => self.flags(&[role == Some(&Role::Resume)]),
                 }

@@ -6,7 +6,7 @@ use proptest::test_runner::RngSeed;
 
 use super::disturbance::Disturbance::{self, *};
 use super::disturbance::Who;
-use super::search::{Course, Progress, Violation};
+use super::search::{Progress, Trace, Violation};
 use super::search_tests::{CORE, OTHERS};
 use super::world::{Sets, World};
 
@@ -36,7 +36,7 @@ fn disturbance() -> impl Strategy<Value = Disturbance> {
 
 /// Each disturbance comes with the number of steps until the next.
 fn live_through(world: World, history: &[(Disturbance, usize)]) -> Result<(), Box<Violation>> {
-    let mut course = Course::new(world);
+    let mut course = Trace::new(world);
     for (disturbance, steps) in history {
         course.disturb(*disturbance);
         for _ in 0..*steps {

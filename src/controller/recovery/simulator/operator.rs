@@ -6,13 +6,13 @@ use std::sync::{Arc, LazyLock};
 use super::keys::{Key, Keys, PERCENT};
 use super::oracle::GENESIS;
 use super::rpc::Rpc;
-use super::world::{ABROAD, HOME, Kind, Node, Operator, Pod, Template, World};
-use crate::controller::discovery::decide::{Plan, claim_namespaces, make_plan};
+use super::world::{Kind, LOCAL_NAMESPACE, Node, Operator, Pod, REMOTE_NAMESPACE, Template, World};
+use crate::controller::discovery::decide::{Plan, make_plan, pvc_namespaces};
 use crate::controller::model::conditions::{ConditionType, PodBlocked};
 use crate::controller::model::quorum::MadeQuorum;
 use crate::controller::model::roster::{Roster, VolumeState};
 use crate::controller::model::snapshot::{self, Blocked, LastRestart, SlotLease, Snapshot, Validator, Workload};
-use crate::controller::model::starts::Request;
+use crate::controller::model::starts::ComparisonRequest;
 use crate::controller::model::volumes::{Volume, Volumes};
 use crate::controller::observe::observed::Observed;
 use crate::controller::rollout::plan::Step;
@@ -51,9 +51,9 @@ fn revision(template: &Template) -> String {
 
 impl World {
     fn validator(&self, index: usize, node: &Node) -> Validator {
-        let place = &self.places[index];
+        let place = &self.instances[index];
         let mut sample = samples::member(&name(index), &format!("10.0.0.{}", index + 1));
-        let (set, rendered) = (place.set(), node.pod.as_ref().and_then(|pod| pod.rendered));
+        let (set, rendered) = (place.desired_set(), node.pod.as_ref().and_then(|pod| pod.rendered));
         let key = rendered.map(|(key, _)| key).or(node.public_key);
         let workload = node.template.as_ref().map(|template| Workload {
             replicas: node.replicas,
@@ -66,7 +66,8 @@ impl World {
             ..sample.workload.take().unwrap()
         });
         let pod = (node.pod.as_ref()).map(|pod| self.pod(node, pod, set, sample.pod.take().unwrap()));
-        let is_joined = (self.places.iter()).any(|other| other.namespace == ABROAD && other.kind != Kind::Copy);
+        let is_joined =
+            (self.instances.iter()).any(|other| other.namespace == REMOTE_NAMESPACE && other.kind != Kind::Copy);
         Validator {
             id: NodeId::new(place.namespace, name(index)),
             uid: node.uid.clone(),
@@ -75,7 +76,14 @@ impl World {
             list: list_id(place.namespace),
             peer_group: is_joined.then(|| PeerGroup {
                 name: "joined".to_owned(),
-                namespaces: vec![if place.namespace == HOME { ABROAD } else { HOME }.to_owned()],
+                namespaces: vec![
+                    if place.namespace == LOCAL_NAMESPACE {
+                        REMOTE_NAMESPACE
+                    } else {
+                        LOCAL_NAMESPACE
+                    }
+                    .to_owned(),
+                ],
             }),
             suspended: node.suspended,
             changed: Some(at(node.changed)),
@@ -84,7 +92,7 @@ impl World {
             spec_hash: Some(spec_hash(set, node.version)),
             quorum_set: key.and(set).map(|set| Arc::new(set.quorum_set())),
             public_key: key.map(|key| key.to_string()),
-            made_quorum: place.written.is_none().then(|| MadeQuorum {
+            made_quorum: place.written_set.is_none().then(|| MadeQuorum {
                 percent: PERCENT,
                 present: node.quorum.clone(),
             }),
@@ -105,9 +113,9 @@ impl World {
             has_older_quorum_set: set != wanted,
             rendered: pod.template.set.and(pod.rendered).map(|(_, time)| at(time)),
             started: pod.core.map(|core| at(core.started)),
-            ready: pod.serves(self.now),
+            ready: pod.is_serving(self.now),
             voting_since: pod.voting_since.map(at),
-            silent_since: pod.voting_since.is_none().then(|| at(pod.silent_since)),
+            silent_since: pod.voting_since.is_none().then(|| at(pod.not_voting_since)),
             blocked: (fails || pod.template.set.is_none()).then(|| Blocked {
                 reason: if fails {
                     PodBlocked::CrashLoopBackOff
@@ -122,7 +130,7 @@ impl World {
     }
 
     fn snapshot(&self) -> Snapshot {
-        let places = self.places.iter().enumerate();
+        let places = self.instances.iter().enumerate();
         let validators = places.filter_map(|(index, place)| Some(self.validator(index, place.node.as_ref()?)));
         let lease = self
             .lease
@@ -138,19 +146,19 @@ impl World {
 
     fn roster(&self) -> Roster {
         let mut roster = Roster::default();
-        for (index, place) in self.places.iter().enumerate() {
+        for (index, place) in self.instances.iter().enumerate() {
             let Some(node) = &place.node else { continue };
-            let details = roster.of_mut(&NodeId::new(place.namespace, name(index)));
+            let details = roster.get_mut(&NodeId::new(place.namespace, name(index)));
             details.has_sidecar = true;
             *details.volume = VolumeState {
                 is_ephemeral: self.is_ephemeral,
-                publishes_elsewhere: place.archive.is_some(),
+                has_external_archive: place.archive.is_some(),
                 has_backup: place.has_backup,
-                backup: None,
+                backup_status: None,
                 start: node.pod.as_ref().map(|pod| pod.start.clone()),
-                request: node.request.as_deref().map(Request::parse),
-                note: node.note.clone(),
-                stored: node.recovery.clone(),
+                comparison_request: node.request.as_deref().map(ComparisonRequest::parse),
+                ledger_condition: node.condition.clone(),
+                recovery_status: node.recovery.clone(),
             };
         }
         roster
@@ -159,7 +167,7 @@ impl World {
     fn volumes(&self, namespace: &str) -> Vec<Volume> {
         let places = self.indices(|place| place.namespace == namespace && !self.is_ephemeral);
         let volume = |index: usize| {
-            self.places[index].claim.as_ref().map(|claim| Volume {
+            self.instances[index].pvc.as_ref().map(|claim| Volume {
                 node: name(index),
                 uid: claim.uid.clone(),
                 created: at(claim.created),
@@ -173,9 +181,9 @@ impl World {
     /// The decision, with only the claims that it asks for.
     pub(super) fn plan(&self) -> Plan {
         let mut observed = Observed::new(self.snapshot(), self.roster());
-        observed.hear(&self.live(), &BTreeMap::new(), &BTreeMap::new());
+        observed.record_responses(&self.live(), &BTreeMap::new(), &BTreeMap::new());
         observed.consumers.extend(self.consumer());
-        let namespaces = claim_namespaces(&observed, &self.options).into_iter();
+        let namespaces = pvc_namespaces(&observed, &self.options).into_iter();
         let volumes = namespaces.map(|namespace| (namespace.to_owned(), self.volumes(namespace)));
         observed.volumes = Volumes::Read(volumes.collect());
         make_plan(&observed, &self.options)
@@ -183,12 +191,12 @@ impl World {
 
     /// One cycle of the operator.
     pub(super) fn operate(&mut self) {
-        self.wake = None;
+        self.requeue_at = None;
         if self.faults.operator == Operator::Down {
             return;
         }
         let plan = self.plan();
-        self.wake = (plan.wake).map(|wake| wake.as_second() - at(self.faults.skew).as_second());
+        self.requeue_at = (plan.wake).map(|wake| wake.as_second() - at(self.faults.skew).as_second());
         self.write_lists(&plan);
         self.write_slots(&plan);
         self.write_starts(&plan);
@@ -201,8 +209,8 @@ impl World {
         // Scrambled, so that no write fails in each cycle.
         let fails = (self.faults.fails_every).is_some_and(|every| (serial * serial / 7).is_multiple_of(every));
         // The operator tries again.
-        self.wake = fails.then_some(self.now).or(self.wake);
-        let node = self.places[index_of(&id.name)].node.as_mut();
+        self.requeue_at = fails.then_some(self.now).or(self.requeue_at);
+        let node = self.instances[index_of(&id.name)].node.as_mut();
         node.filter(|_| !fails && self.faults.operator != Operator::Down)
     }
 
@@ -244,7 +252,7 @@ impl World {
                 let Some(node) = self.writable(&slot.node) else { return };
                 let template = node.template.as_mut().unwrap();
                 template.restarts += 1;
-                if let Some(volume) = plan.recovery.stragglers.get(&slot.node) {
+                if let Some(volume) = plan.recovery.lagging.get(&slot.node) {
                     template.volume.clone_from(volume);
                 }
                 node.last_restart = Some(LastRestart {
@@ -263,7 +271,7 @@ impl World {
     }
 
     fn apply_template(&mut self, id: &NodeId, volume: Option<&str>) {
-        let mut template = self.places[index_of(&id.name)].template();
+        let mut template = self.instances[index_of(&id.name)].desired_template();
         template.volume = volume.map_or(template.volume, str::to_owned);
         if let Some(node) = self.writable(id) {
             node.template = Some(template);
@@ -271,10 +279,10 @@ impl World {
     }
 
     fn write_starts(&mut self, plan: &Plan) {
-        for permit in &plan.recovery.orders {
+        for permit in &plan.recovery.permits {
             let pod = self.writable(&permit.node).and_then(|node| node.pod.as_mut());
             if let Some(pod) = pod {
-                pod.start.order = Some(permit.order.clone());
+                pod.start.permit = Some(permit.permit.clone());
             }
             self.die_if_due();
         }
@@ -295,15 +303,15 @@ impl World {
             rpc.status = plan.recovery.statuses.remove(&Rpc::id());
         }
         for (id, report) in plan.reports {
-            let has_ledger = self.places[index_of(&id.name)].tip() != GENESIS;
+            let has_ledger = self.instances[index_of(&id.name)].tip() != GENESIS;
             let Some(node) = self.writable(&id) else { continue };
             let shows = |pod: &Pod| pod.voting_since.is_some() || pod.start.report.is_some();
             node.has_shown_a_ledger |= has_ledger && !node.suspended && node.pod.as_ref().is_some_and(shows);
             let mut conditions = report.conditions.iter();
             node.is_joined = conditions.any(|finding| finding.condition() == ConditionType::Joined && finding.status);
             node.public_key = report.peers.public_key.as_deref().map(Key::parse);
-            (node.quorum, node.held) = (report.peers.quorum, report.peers.quorum_held);
-            node.note = plan.recovery.notes.remove(&id);
+            (node.quorum, node.quorum_held) = (report.peers.quorum, report.peers.quorum_held);
+            node.condition = plan.recovery.conditions.remove(&id);
             node.recovery = plan.recovery.statuses.remove(&id);
         }
     }

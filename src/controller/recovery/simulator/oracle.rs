@@ -86,7 +86,7 @@ impl Oracle {
     }
 
     /// Whether a ledger belongs to the history that counts.
-    pub(super) fn counts(&self, id: LedgerId) -> bool {
+    pub(super) fn is_canonical(&self, id: LedgerId) -> bool {
         self.leads_to(id, self.head)
     }
 

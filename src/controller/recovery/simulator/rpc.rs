@@ -2,8 +2,8 @@
 
 use super::operator::network;
 use super::oracle::{Fork, GENESIS, LedgerId};
-use super::world::{HOME, World};
-use crate::controller::model::consumer::{Consumer, Data};
+use super::world::{LOCAL_NAMESPACE, World};
+use crate::controller::model::consumer::{Consumer, PersistentData};
 use crate::crd::{RecoveryStatus, ServerHold};
 use crate::peers::NodeId;
 
@@ -17,7 +17,7 @@ pub(super) struct Rpc {
 
 impl Rpc {
     pub(super) fn id() -> NodeId {
-        NodeId::new(HOME, "rpc")
+        NodeId::new(LOCAL_NAMESPACE, "rpc")
     }
 
     pub(super) fn hold(&self) -> Option<&ServerHold> {
@@ -44,7 +44,7 @@ impl World {
     pub(super) fn run_rpc(&mut self) {
         let Some(rpc) = &mut self.rpc else { return };
         match rpc.runs {
-            true if self.oracle.counts(rpc.tip) => rpc.tip = self.oracle.head,
+            true if self.oracle.is_canonical(rpc.tip) => rpc.tip = self.oracle.head,
             true => _ = self.oracle.fork.get_or_insert(Fork::Violation),
             false => {}
         }
@@ -59,11 +59,11 @@ impl World {
             uid: "rpc".to_owned(),
             network: network().short_hash().to_owned(),
             pods: Vec::from_iter(rpc.runs.then(|| ("rpc".to_owned(), None))),
-            data: Data::Used,
-            last: heard,
-            present: heard,
-            stored: rpc.status.clone(),
-            reset_for: rpc.reset_for.clone(),
+            data: PersistentData::Used,
+            last_ledger: heard,
+            current_ledger: heard,
+            recovery_status: rpc.status.clone(),
+            reset_for_plan: rpc.reset_for.clone(),
         })
     }
 }

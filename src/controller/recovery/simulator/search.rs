@@ -10,7 +10,7 @@ use std::rc::Rc;
 
 use super::disturbance::Disturbance;
 use super::oracle::Fork;
-use super::person::Remedy;
+use super::user::Remedy;
 use super::world::World;
 
 /// Most remedies in one course.
@@ -88,23 +88,23 @@ impl World {
             "          the newest ledger is {}\n",
             self.oracle.number(self.oracle.head)
         );
-        for (index, place) in self.places.iter().enumerate() {
+        for (index, place) in self.instances.iter().enumerate() {
             let Some(node) = &place.node else { continue };
             let state = match &node.pod {
                 None => "has no pod".to_owned(),
                 Some(pod) => pod.core.map_or("waits".to_owned(), |core| {
-                    let verb = if self.closes(node) { "votes" } else { "runs" };
+                    let verb = if self.is_closing_ledgers(node) { "votes" } else { "runs" };
                     format!("{verb} with {}", core.set.quorum_set().validators.join(" "))
                 }),
             };
             let suspended = if node.suspended { "is suspended, " } else { "" };
-            let history = if self.oracle.counts(place.tip()) {
+            let history = if self.oracle.is_canonical(place.tip()) {
                 ""
             } else {
                 " of another history"
             };
-            let said = node.note.as_ref().map(|note| note.message.as_str());
-            let said = said.or(node.held.as_deref()).unwrap_or("no status");
+            let said = node.condition.as_ref().map(|note| note.message.as_str());
+            let said = said.or(node.quorum_held.as_deref()).unwrap_or("no status");
             let (key, number) = (place.key, self.oracle.number(place.tip()));
             writeln!(
                 text,
@@ -122,7 +122,7 @@ impl World {
 
 /// A world, and how it came about.
 #[derive(Clone, Debug)]
-pub(super) struct Course {
+pub(super) struct Trace {
     pub(super) world: World,
     events: Vec<(i64, Event)>,
     fingerprint: u64,
@@ -139,7 +139,7 @@ pub(super) enum Progress {
     Excused,
 }
 
-impl Course {
+impl Trace {
     pub(super) fn new(world: World) -> Self {
         Self {
             fingerprint: world.fingerprint(),
@@ -165,7 +165,7 @@ impl Course {
     }
 
     pub(super) fn step(&mut self) -> Result<Progress, Box<Violation>> {
-        let next = self.world.change(self.fingerprint);
+        let next = self.world.run_until_change(self.fingerprint);
         (self.fingerprint, self.changes) = (next.unwrap_or(self.fingerprint), self.changes + 1);
         match self.world.oracle.fork {
             _ if self.world.oracle.is_overwritten => Err(self.violation(Failure::Overwritten)),
@@ -182,7 +182,7 @@ impl Course {
         loop {
             match self.step()? {
                 Progress::Changed => {}
-                Progress::AtRest if self.world.is_well() => return Ok(Some(remedies)),
+                Progress::AtRest if self.world.is_healthy() => return Ok(Some(remedies)),
                 Progress::AtRest => remedies.push(self.remedy()?),
                 Progress::Excused => return Ok(None),
             }
@@ -214,7 +214,7 @@ pub(super) struct Outcome {
 }
 
 /// A state at which disturbances are tried, and how many of those that led to it came midway.
-type Branch = (Rc<Course>, usize);
+type Branch = (Rc<Trace>, usize);
 
 struct Search {
     bounds: Bounds,
@@ -235,7 +235,7 @@ pub(super) fn search(world: World, disturbances: &[Disturbance], bounds: Bounds)
         branches: Vec::new(),
         outcome: Outcome::default(),
     };
-    search.follow(Course::new(world), 0, false);
+    search.follow(Trace::new(world), 0, false);
     'search: for depth in 1..=bounds.depth {
         let mut branches = std::mem::take(&mut search.branches);
         branches.sort_by_key(|(_, midway)| *midway);
@@ -244,7 +244,7 @@ pub(super) fn search(world: World, disturbances: &[Disturbance], bounds: Bounds)
                 if search.outcome.violation.is_some() {
                     break 'search;
                 }
-                let mut course = Course::clone(&from);
+                let mut course = Trace::clone(&from);
                 course.disturb(*disturbance);
                 if course.fingerprint != from.fingerprint {
                     search.follow(course, midway, depth == bounds.depth);
@@ -257,7 +257,7 @@ pub(super) fn search(world: World, disturbances: &[Disturbance], bounds: Bounds)
 }
 
 impl Search {
-    fn branch(&mut self, course: &Course, midway: usize) {
+    fn branch(&mut self, course: &Trace, midway: usize) {
         let is_new = (self.branched.get(&course.fingerprint)).is_none_or(|before| midway < *before);
         if is_new && midway <= self.bounds.midway {
             self.branched.insert(course.fingerprint, midway);
@@ -265,7 +265,7 @@ impl Search {
         }
     }
 
-    fn follow(&mut self, course: Course, midway: usize, is_last: bool) {
+    fn follow(&mut self, course: Trace, midway: usize, is_last: bool) {
         let mut states = Vec::new();
         if let Err(violation) = self.run(course, midway, is_last, &mut states) {
             self.outcome.violation = Some(violation);
@@ -277,7 +277,7 @@ impl Search {
 
     fn run(
         &mut self,
-        mut course: Course,
+        mut course: Trace,
         midway: usize,
         is_last: bool,
         states: &mut Vec<u64>,
@@ -288,7 +288,7 @@ impl Search {
                 self.branch(&course, midway + usize::from(progress == Some(Progress::Changed)));
             }
             if progress == Some(Progress::AtRest) {
-                if course.world.is_well() {
+                if course.world.is_healthy() {
                     return Ok(());
                 }
                 course.remedy()?;

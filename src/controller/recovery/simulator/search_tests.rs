@@ -135,7 +135,7 @@ impl Network {
             WithRpc(sets) => World::applied(4, sets).with_rpc().started(),
             New(count, sets) => World::applied(count, sets),
             Growing(sets) => World::applied(1, sets).with_room_for(3).started(),
-            Joined => World::applied(4, Written).with_members_abroad(2).started(),
+            Joined => World::applied(4, Written).with_remote_members(2).started(),
             WithTenant(sets) => World::applied(3, sets).with_tenant().started(),
             WithCopy(count, sets) => World::applied(count, sets).with_room_for_a_copy().started(),
         }

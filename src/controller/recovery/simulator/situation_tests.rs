@@ -4,16 +4,16 @@ use super::disturbance::Disturbance::{self, *};
 use super::disturbance::Who::{All, AllButLast, First, Half, Last, These};
 use super::keys::Keys;
 use super::oracle::{Fork, GENESIS, LedgerId, Unseen};
-use super::person::Remedy::{
-    self, BringBack, EditSets, GiveUpAHistory, MoveArchives, ReadArchivesAgain, Repair, SuspendFollowers,
-};
-use super::search::Course;
+use super::search::Trace;
 use super::search_tests::Network::{
     BackedUp, Growing, Joined, New, Publishing, Running, WithCopy, WithRpc, WithTenant,
 };
+use super::user::Remedy::{
+    self, BringBack, EditSets, GiveUpAHistory, MoveArchives, ReadArchivesAgain, Repair, SuspendFollowers,
+};
 use super::world::Sets::{Generated, Written};
 use super::world::World;
-use crate::controller::model::ledger_note::LedgerReason;
+use crate::controller::model::ledger_condition::LedgerReason;
 use crate::crd::{RecoveryPhase, RecoveryPlan};
 
 const RECOVER: Remedy = Remedy::Recover;
@@ -33,7 +33,7 @@ impl World {
     /// Asserts that all vote after exactly these remedies.
     #[track_caller]
     fn needs(self, remedies: &[Remedy]) -> Self {
-        let (before, mut course) = (self.describe(), Course::new(self));
+        let (before, mut course) = (self.describe(), Trace::new(self));
         let taken = course.finish().map_err(|violation| violation.to_string());
         assert_eq!(taken, Ok(Some(remedies.to_vec())), "\n{before}");
         course.world
@@ -41,26 +41,28 @@ impl World {
 
     #[track_caller]
     fn keeps(self, ledger: LedgerId) -> Self {
-        assert!(self.oracle.counts(ledger), "{}", self.describe());
+        assert!(self.oracle.is_canonical(ledger), "{}", self.describe());
         self
     }
 
     fn shown_plan(&self) -> &RecoveryPlan {
-        let plan = self.wanted().find_map(|node| node.recovery.as_ref()?.plan.as_ref());
+        let plan = self
+            .active_nodes()
+            .find_map(|node| node.recovery.as_ref()?.plan.as_ref());
         plan.unwrap_or_else(|| panic!("{}", self.describe()))
     }
 
     fn generated_set(&self) -> Keys {
-        self.places
+        self.instances
             .iter()
-            .find(|place| place.wanted().is_some())
+            .find(|place| place.active_node().is_some())
             .unwrap()
-            .set()
+            .desired_set()
             .unwrap()
     }
 
     fn cores(&self) -> usize {
-        self.places.iter().filter_map(|place| place.pod()?.core).count()
+        self.instances.iter().filter_map(|place| place.pod()?.core).count()
     }
 
     /// The reasons of the condition `Ledger` during so many steps.
@@ -68,7 +70,10 @@ impl World {
         let mut reasons = Vec::new();
         for _ in 0..ticks {
             self.tick();
-            reasons.extend(self.wanted().filter_map(|node| Some(node.note.as_ref()?.reason)));
+            reasons.extend(
+                self.active_nodes()
+                    .filter_map(|node| Some(node.condition.as_ref()?.reason)),
+            );
         }
         reasons
     }
@@ -143,14 +148,19 @@ fn validators_that_are_suspended_one_by_one_keep_their_set() {
         world.tick();
     }
     let world = world.after(&[]);
-    assert!(world.places.iter().all(|place| place.set() == Some(Keys::first(4))));
+    assert!(
+        world
+            .instances
+            .iter()
+            .all(|place| place.desired_set() == Some(Keys::first(4)))
+    );
 }
 
 #[test]
 fn one_volume_of_four_continues_its_ledger_once_a_person_agrees() {
     for sets in [Generated, Written] {
         let world = Running(4, sets).world();
-        let snapshot = world.places[3].snapshot.as_ref().unwrap().data.tip;
+        let snapshot = world.instances[3].snapshot.as_ref().unwrap().data.tip;
         let world = world.after(&[Restore(All), Wipe(AllButLast)]);
         assert_eq!((world.cores(), world.shown_plan().source.as_str()), (0, "stellar/v3"));
         world.needs(&[RECOVER, LOSSY]).keeps(snapshot);
@@ -161,7 +171,10 @@ fn one_volume_of_four_continues_its_ledger_once_a_person_agrees() {
 fn uneven_snapshots_go_on_from_the_newest_with_eight_pods_and_name_what_is_lost() {
     for sets in [Generated, Written] {
         let world = Running(4, sets).world();
-        let (snapshot, pods) = (world.places[3].snapshot.as_ref().unwrap().data.tip, world.pods_created);
+        let (snapshot, pods) = (
+            world.instances[3].snapshot.as_ref().unwrap().data.tip,
+            world.pods_created,
+        );
         let world = world.after(&[ReplaceClaims(All)]);
         let (plan, number) = (world.shown_plan(), |id| world.oracle.number(id));
         assert_eq!(
@@ -219,7 +232,7 @@ fn the_oldest_volume_that_comes_back_first_waits_for_the_others() {
         let head = world.oracle.head;
         let world = world.after(&[Delete(All), Create(First)]);
         assert_eq!(world.cores(), 0);
-        let mut course = Course::new(world.after(&[Create(All)]));
+        let mut course = Trace::new(world.after(&[Create(All)]));
         assert!(course.finish().unwrap().is_some());
         course.world.keeps(head);
     }
@@ -249,7 +262,13 @@ fn a_lost_volume_among_four_stops_nobody() {
         world.wipe(0);
         for _ in 0..8 {
             world.tick();
-            assert!(world.wanted().filter(|node| world.closes(node)).count() >= 3);
+            assert!(
+                world
+                    .active_nodes()
+                    .filter(|node| world.is_closing_ledgers(node))
+                    .count()
+                    >= 3
+            );
         }
         assert!(world.all_vote());
     }
@@ -263,9 +282,9 @@ fn no_stale_ready_clock_or_tenant_releases_empty_volumes() {
         (WithTenant(Written), AddTenant),
     ] {
         let world = network.world().after(&[cause]).after(&[Wipe(All), cause]);
-        assert!(world.wanted().all(|node| !world.closes(node)));
+        assert!(world.active_nodes().all(|node| !world.is_closing_ledgers(node)));
         let world = Running(4, Generated).world().after(&[cause]).after(&[Wipe(AllButLast)]);
-        assert!(world.places[..3].iter().all(|place| place.tip() == GENESIS));
+        assert!(world.instances[..3].iter().all(|place| place.tip() == GENESIS));
     }
 }
 
@@ -286,7 +305,7 @@ fn newcomers_that_do_not_need_the_first_follow_it_until_it_needs_them() {
     for index in 1..4 {
         world = world.after(&[LosePods(These(1 << index))]);
     }
-    assert!(world.wanted().all(|node| world.closes(node)));
+    assert!(world.active_nodes().all(|node| world.is_closing_ledgers(node)));
     let world = world.needs(&[EditSets]).keeps(head);
     assert_eq!(world.oracle.fork, None);
 }
@@ -297,7 +316,7 @@ fn no_plan_starts_written_sets_that_split_the_network() {
     let head = world.oracle.head;
     let world = world.after(&[Suspend(All)]).after(&[Resume(All)]);
     assert_eq!((world.cores(), world.remedy()), (0, Some(EditSets)));
-    let mut course = Course::new(world);
+    let mut course = Trace::new(world);
     assert!(course.finish().unwrap().is_some());
     course.world.keeps(head);
 }
@@ -313,9 +332,9 @@ fn followers_of_a_voter_are_not_restarted_while_their_set_lacks_a_validator() {
 #[test]
 fn a_validator_that_trusts_only_itself_is_told_to_name_those_that_went_on() {
     let mut world = Growing(Written).world().after(&[GrowAndEditSets]);
-    world.places[0].written = Some(Keys::first(1));
+    world.instances[0].written_set = Some(Keys::first(1));
     let world = world.after(&[Wipe(First)]);
-    let note = world.places[0].wanted().unwrap().note.clone().unwrap();
+    let note = world.instances[0].active_node().unwrap().condition.clone().unwrap();
     assert!(note.message.ends_with("Add them to spec.validatorConfig.quorumSet"));
     world.needs(&[EditSets]);
 }
@@ -330,9 +349,10 @@ fn a_group_in_two_namespaces_is_recovered_in_each() {
 fn a_copy_waits_and_stops_no_pod_of_the_original() {
     for sets in [Generated, Written] {
         let world = WithCopy(3, sets).world();
-        let pods = |world: &World| -> Vec<String> { world.wanted().map(|it| it.pod.clone().unwrap().uid).collect() };
+        let pods =
+            |world: &World| -> Vec<String> { world.active_nodes().map(|it| it.pod.clone().unwrap().uid).collect() };
         let (before, world) = (pods(&world), world.after(&[RestoreACopy]));
-        let status = world.places[3].node.as_ref().unwrap().recovery.clone().unwrap();
+        let status = world.instances[3].node.as_ref().unwrap().recovery.clone().unwrap();
         assert!(status.plan.unwrap().original_runs && world.all_vote());
         assert_eq!((pods(&world), world.cores()), (before, 3));
     }
@@ -367,7 +387,7 @@ fn empty_volumes_without_a_quorum_go_on_by_the_named_command() {
         .into_iter()
         .for_each(|it| world.disturb(it));
     world.run(2);
-    assert!(Course::new(world.after(&[Wipe(All)])).finish().is_ok());
+    assert!(Trace::new(world.after(&[Wipe(All)])).finish().is_ok());
 }
 
 #[test]
@@ -380,7 +400,7 @@ fn new_seeds_end_by_themselves_and_are_told() {
         let world = world.needs(&[]).keeps(head);
         assert_eq!(
             world.generated_set(),
-            world.places.iter().map(|place| place.key).collect()
+            world.instances.iter().map(|place| place.key).collect()
         );
     }
 }
@@ -395,7 +415,11 @@ fn a_fork_is_named_and_ends_with_the_history_of_the_minority() {
         world.settle();
         assert_eq!(world.oracle.fork.take(), Some(Fork::Unseen(Unseen::TemplateKept)));
         let is_named = |status: &crate::crd::RecoveryStatus| status.phase == Some(RecoveryPhase::Forked);
-        assert!(world.wanted().all(|node| node.recovery.as_ref().is_some_and(is_named)));
+        assert!(
+            world
+                .active_nodes()
+                .all(|node| node.recovery.as_ref().is_some_and(is_named))
+        );
         assert_eq!(world.remedy(), Some(RECOVER));
         world.apply_remedy(RECOVER);
         world.settle();
@@ -409,7 +433,7 @@ fn a_fork_is_named_and_ends_with_the_history_of_the_minority() {
 #[test]
 fn a_validator_that_shares_a_later_ledger_gets_the_same_side_of_a_fork() {
     let sides = |world: &World| -> Vec<_> {
-        let statuses = world.wanted().map(|node| node.recovery.as_ref());
+        let statuses = world.active_nodes().map(|node| node.recovery.as_ref());
         statuses.map(|status| status?.fork.clone()).collect()
     };
     for is_stopped in [false, true] {
@@ -422,7 +446,7 @@ fn a_validator_that_shares_a_later_ledger_gets_the_same_side_of_a_fork() {
         }
         let known = sides(&world);
         assert!(known.iter().all(Option::is_some) && known[0] != known[3]);
-        for place in &mut world.places[..2] {
+        for place in &mut world.instances[..2] {
             place.node.as_mut().unwrap().recovery.as_mut().unwrap().fork = None;
             if let Some(core) = &mut place.pod_mut().unwrap().core {
                 core.first = u32::MAX;
@@ -435,14 +459,21 @@ fn a_validator_that_shares_a_later_ledger_gets_the_same_side_of_a_fork() {
 
 #[test]
 fn a_validator_that_sees_a_fork_only_at_a_later_ledger_names_it_too() {
-    let side = |world: &World| world.wanted().next()?.recovery.as_ref()?.fork.clone();
+    let side = |world: &World| world.active_nodes().next()?.recovery.as_ref()?.fork.clone();
     let mut world = Running(4, Generated).world();
     world.disturb(SwapClaims(AllButLast));
     world.settle();
     let known = side(&world).unwrap();
-    world.places[3].claim.as_mut().unwrap().data.tip = world.oracle.add(world.places[3].tip(), 1);
+    world.instances[3].pvc.as_mut().unwrap().data.tip = world.oracle.add(world.instances[3].tip(), 1);
     world.run(2);
-    world.places[0].node.as_mut().unwrap().recovery.as_mut().unwrap().fork = None;
+    world.instances[0]
+        .node
+        .as_mut()
+        .unwrap()
+        .recovery
+        .as_mut()
+        .unwrap()
+        .fork = None;
     world.run(2);
     assert_eq!(side(&world), Some(known), "{}", world.describe());
 }
@@ -486,7 +517,11 @@ fn ephemeral_data_is_not_deleted_while_the_network_needs_it() {
 
     let head = world.oracle.head;
     let world = world.after(&[Wipe(First)]).keeps(head);
-    assert!(world.wanted().all(|node| world.closes(node)), "{}", world.describe());
+    assert!(
+        world.active_nodes().all(|node| world.is_closing_ledgers(node)),
+        "{}",
+        world.describe()
+    );
 }
 
 #[test]
@@ -502,7 +537,7 @@ fn suspended_validators_that_a_recovery_left_out_stop_and_hold_no_follower() {
     let head = world.oracle.head;
     world.disturb(Suspend(These(0b00101)));
     world.tick();
-    let mut course = Course::new(world.after(&[Wipe(These(0b01001))]));
+    let mut course = Trace::new(world.after(&[Wipe(These(0b01001))]));
     assert!(course.finish().unwrap().is_some());
     assert_eq!(course.world.keeps(head).cores(), 3);
 }
@@ -512,7 +547,7 @@ fn followers_that_cannot_catch_up_are_named_and_join_again_later() {
     let world = Running(3, Generated).world().after(&[LoseSavedMessages, Wipe(First)]);
     let (head, note) = (
         world.oracle.head,
-        world.places[1].wanted().unwrap().note.clone().unwrap(),
+        world.instances[1].active_node().unwrap().condition.clone().unwrap(),
     );
     assert!(
         note.message.contains("have not caught up: stellar/v0."),
@@ -531,11 +566,11 @@ fn a_pod_is_not_replaced_while_its_containers_start() {
         .for_each(|it| world.disturb(it));
     let mut recalls = 0;
     for _ in 0..60 {
-        let before = world.places[2].template().volume;
+        let before = world.instances[2].desired_template().volume;
         world.tick();
-        let place = &world.places[2];
-        let is_recalled = place.template().volume != before;
-        assert!(!is_recalled || place.pod().unwrap().serves(world.now));
+        let place = &world.instances[2];
+        let is_recalled = place.desired_template().volume != before;
+        assert!(!is_recalled || place.pod().unwrap().is_serving(world.now));
         recalls += usize::from(is_recalled);
     }
     assert!(recalls > 0 && world.all_vote());
@@ -545,7 +580,7 @@ fn a_pod_is_not_replaced_while_its_containers_start() {
 #[test]
 fn nobody_is_restarted_during_a_fork() {
     let pods = |world: &World| -> Vec<String> {
-        let pods = world.places.iter().filter_map(|place| place.pod());
+        let pods = world.instances.iter().filter_map(|place| place.pod());
         pods.map(|pod| pod.uid.clone()).collect()
     };
     for last_is_ready in [true, false] {
@@ -554,8 +589,8 @@ fn nobody_is_restarted_during_a_fork() {
         world.settle();
         world.oracle.fork = None;
         if last_is_ready {
-            let voting_since = world.places[0].pod().unwrap().voting_since;
-            let last = world.places[3].node.as_mut().unwrap();
+            let voting_since = world.instances[0].pod().unwrap().voting_since;
+            let last = world.instances[3].node.as_mut().unwrap();
             last.pod.as_mut().unwrap().voting_since = voting_since;
             world.disturb(LoseMachines(Last));
         }
@@ -624,7 +659,7 @@ fn an_empty_validator_joins_with_its_own_archive_and_never_with_one_that_was_ahe
 fn a_corrected_spec_reaches_a_blocked_pod_during_a_comparison() {
     for sets in [Generated, Written] {
         let mut world = Running(4, sets).world().after(&[Suspend(All)]);
-        world.places[3].node.as_mut().unwrap().bad_version = Some(0);
+        world.instances[3].node.as_mut().unwrap().bad_version = Some(0);
         let world = world.after(&[Resume(All)]);
         assert_eq!(world.cores(), 0);
         world.after(&[Restart]).needs(&[]);
@@ -638,7 +673,7 @@ fn one_confirmation_brings_a_network_back_with_all_that_its_backup_holds() {
             let world = network.world().after(&[loss]);
             let saved = world.backup.newest;
             assert_eq!(world.cores(), 0);
-            assert!(world.needs(&[RECOVER, LOSSY]).oracle.counts(saved));
+            assert!(world.needs(&[RECOVER, LOSSY]).oracle.is_canonical(saved));
         }
     }
 }
@@ -689,7 +724,7 @@ fn a_validator_that_crawls_after_an_absence_is_restarted_once() {
     ] {
         let mut world = Running(4, Generated).world().after(before);
         let pods = world.pods_created;
-        world.places[3].crawls = true;
+        world.instances[3].is_lagging = true;
         world.run(80);
         assert_eq!(world.pods_created, pods, "its peers still have its next ledger");
         world.run(120);

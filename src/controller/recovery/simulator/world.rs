@@ -5,14 +5,14 @@ use std::time::Duration;
 
 use super::backup::Backup;
 use super::keys::{Bits, Key, Keys};
-use super::leader::Watch;
+use super::leader::ProgressTracker;
 use super::oracle::{GENESIS, LedgerId, Oracle, Unseen};
-use super::person::Task;
 use super::rpc::Rpc;
-use crate::controller::model::ledger_note::LedgerCondition;
+use super::user::Task;
+use crate::controller::model::ledger_condition::LedgerCondition;
 use crate::controller::model::options::{Options, RestartMode};
 use crate::controller::model::snapshot::{LastRestart, ListId, MemberRecord, SharedList, SlotLease};
-use crate::controller::model::starts::Start;
+use crate::controller::model::starts::StartState;
 use crate::controller::model::volumes::LedgerRecord;
 use crate::crd::{QuorumStatus, RecoveryStatus};
 use crate::ledger::marker::Marker;
@@ -23,8 +23,8 @@ pub(super) const TICK: i64 = 5;
 /// Seconds without a change after which the world is at rest. No wait of the operator is longer.
 const REST: i64 = 1000;
 
-pub(super) const HOME: &str = "stellar";
-pub(super) const ABROAD: &str = "other";
+pub(super) const LOCAL_NAMESPACE: &str = "stellar";
+pub(super) const REMOTE_NAMESPACE: &str = "other";
 
 /// What a stellar-core has saved of the open ledger.
 #[derive(Clone, Copy, Debug)]
@@ -52,7 +52,7 @@ pub(super) struct Data {
 }
 
 #[derive(Clone, Debug)]
-pub(super) struct Claim {
+pub(super) struct Pvc {
     pub(super) uid: String,
     pub(super) created: i64,
     pub(super) record: Option<LedgerRecord>,
@@ -85,13 +85,13 @@ pub(super) struct Pod {
     pub(super) template: Template,
     /// The key that it read, and when.
     pub(super) rendered: Option<(Key, i64)>,
-    pub(super) start: Start,
+    pub(super) start: StartState,
     pub(super) core: Option<Core>,
     pub(super) voting_since: Option<i64>,
-    pub(super) silent_since: i64,
+    pub(super) not_voting_since: i64,
     /// Whether its machine is gone. Nothing runs in it, and its status stays as it was.
     pub(super) is_frozen: bool,
-    pub(super) watch: Option<Watch>,
+    pub(super) tracker: Option<ProgressTracker>,
 }
 
 /// A StellarNode with its StatefulSet and pod.
@@ -110,12 +110,12 @@ pub(super) struct Node {
     pub(super) public_key: Option<Key>,
     pub(super) quorum: Option<QuorumStatus>,
     /// `status.peers.quorumHeld`.
-    pub(super) held: Option<String>,
+    pub(super) quorum_held: Option<String>,
     pub(super) is_joined: bool,
-    pub(super) note: Option<LedgerCondition>,
+    pub(super) condition: Option<LedgerCondition>,
     pub(super) recovery: Option<RecoveryStatus>,
     /// The last ledger that the leader has heard of it, and when.
-    pub(super) heard: Option<(LedgerId, i64)>,
+    pub(super) last_polled: Option<(LedgerId, i64)>,
     /// Whether the operator has seen its pod on a volume with a ledger.
     pub(super) has_shown_a_ledger: bool,
     pub(super) template: Option<Template>,
@@ -139,21 +139,21 @@ pub(super) enum Kind {
 
 /// What has the name of one validator.
 #[derive(Clone, Debug)]
-pub(super) struct Place {
+pub(super) struct Instance {
     pub(super) kind: Kind,
     pub(super) namespace: &'static str,
     /// The public key of the seed in its Secret.
     pub(super) key: Key,
     /// The quorum set in its manifest; `None` where the operator generates it.
-    pub(super) written: Option<Keys>,
+    pub(super) written_set: Option<Keys>,
     pub(super) node: Option<Node>,
-    pub(super) claim: Option<Claim>,
-    pub(super) snapshot: Option<Claim>,
+    pub(super) pvc: Option<Pvc>,
+    pub(super) snapshot: Option<Pvc>,
     /// The newest ledger in its external archive, if it has one. Each ledger is a checkpoint.
     pub(super) archive: Option<LedgerId>,
     pub(super) has_backup: bool,
     /// Whether its stellar-core hears only the slot after a gap, until a pod fetches a checkpoint.
-    pub(super) crawls: bool,
+    pub(super) is_lagging: bool,
     /// Whether a partition separates it from those without this mark.
     pub(super) is_cut_off: bool,
 }
@@ -197,7 +197,7 @@ pub(super) struct Faults {
 #[derive(Clone, Debug)]
 pub(super) struct World {
     pub(super) now: i64,
-    pub(super) places: Vec<Place>,
+    pub(super) instances: Vec<Instance>,
     pub(super) is_ephemeral: bool,
     pub(super) faults: Faults,
     pub(super) oracle: Oracle,
@@ -207,7 +207,7 @@ pub(super) struct World {
     pub(super) lease: Option<SlotLease>,
     pub(super) options: Options,
     /// When the operator wants to decide again.
-    pub(super) wake: Option<i64>,
+    pub(super) requeue_at: Option<i64>,
     /// The rest of the procedure that a person has begun.
     pub(super) tasks: VecDeque<Task>,
     /// Whether `stellar-operator recover` runs.
@@ -216,19 +216,19 @@ pub(super) struct World {
     serial: usize,
 }
 
-impl Place {
+impl Instance {
     fn new(kind: Kind, namespace: &'static str, key: usize, written: Option<Keys>) -> Self {
         Self {
             kind,
             namespace,
             key: Key(key),
-            written,
+            written_set: written,
             node: None,
-            claim: None,
+            pvc: None,
             snapshot: None,
             archive: None,
             has_backup: false,
-            crawls: false,
+            is_lagging: false,
             is_cut_off: false,
         }
     }
@@ -242,11 +242,11 @@ impl Place {
     }
 
     pub(super) fn tip(&self) -> LedgerId {
-        self.claim.as_ref().map_or(GENESIS, |claim| claim.data.tip)
+        self.pvc.as_ref().map_or(GENESIS, |claim| claim.data.tip)
     }
 
     /// Its StellarNode, if it is a member that is to run.
-    pub(super) fn wanted(&self) -> Option<&Node> {
+    pub(super) fn active_node(&self) -> Option<&Node> {
         let node = self.node.as_ref()?;
         (self.kind == Kind::Member && !node.suspended).then_some(node)
     }
@@ -261,11 +261,11 @@ impl World {
     /// Validators that have just been applied together.
     pub(super) fn applied(count: usize, sets: Sets) -> Self {
         let written = (sets == Sets::Written).then_some(Keys::first(count));
-        let place = |key| Place::new(Kind::Member, HOME, key, written);
+        let place = |key| Instance::new(Kind::Member, LOCAL_NAMESPACE, key, written);
         let tick = Duration::from_secs(TICK.unsigned_abs());
         let mut world = Self {
             now: 0,
-            places: (0..count).map(place).collect(),
+            instances: (0..count).map(place).collect(),
             is_ephemeral: false,
             faults: Faults::default(),
             oracle: Oracle::new(),
@@ -279,13 +279,13 @@ impl World {
                 cross_namespace_groups: true,
                 ..Options::default()
             },
-            wake: None,
+            requeue_at: None,
             tasks: VecDeque::new(),
             is_recovering: false,
             pods_created: 0,
             serial: 0,
         };
-        world.each(Self::create);
+        world.for_each_member(Self::create);
         world
     }
 
@@ -293,7 +293,7 @@ impl World {
     pub(super) fn started(mut self) -> Self {
         self.settle();
         assert!(self.all_vote(), "{self:#?}");
-        self.each(Self::take_snapshot);
+        self.for_each_member(Self::take_snapshot);
         self.tick();
         self.take_snapshot(self.members().last().unwrap());
         self.run(3);
@@ -301,40 +301,41 @@ impl World {
     }
 
     /// Moves the last members into a joined namespace.
-    pub(super) fn with_members_abroad(mut self, count: usize) -> Self {
-        let last = self.places.iter_mut().rev().take(count);
-        last.for_each(|place| place.namespace = ABROAD);
+    pub(super) fn with_remote_members(mut self, count: usize) -> Self {
+        let last = self.instances.iter_mut().rev().take(count);
+        last.for_each(|place| place.namespace = REMOTE_NAMESPACE);
         self
     }
 
     /// Adds places for more validators. Their written sets are those of the grown network.
     pub(super) fn with_room_for(mut self, count: usize) -> Self {
-        let (before, after) = (self.places.len(), self.places.len() + count);
-        let written = self.places[0].written.map(|_| Keys::first(after));
-        let spare = |key| Place::new(Kind::Spare, HOME, key, written);
-        self.places.extend((before..after).map(spare));
+        let (before, after) = (self.instances.len(), self.instances.len() + count);
+        let written = self.instances[0].written_set.map(|_| Keys::first(after));
+        let spare = |key| Instance::new(Kind::Spare, LOCAL_NAMESPACE, key, written);
+        self.instances.extend((before..after).map(spare));
         self
     }
 
     /// Gives the last members an external archive each.
     pub(super) fn with_archives(mut self, count: usize) -> Self {
-        let last = self.places.iter_mut().rev().take(count);
+        let last = self.instances.iter_mut().rev().take(count);
         last.for_each(|place| place.archive = Some(GENESIS));
         self
     }
 
     pub(super) fn with_tenant(mut self) -> Self {
-        let index = self.places.len();
+        let index = self.instances.len();
         let own = Keys::default().with(Key(index));
-        self.places.push(Place::new(Kind::Tenant, ABROAD, index, Some(own)));
+        self.instances
+            .push(Instance::new(Kind::Tenant, REMOTE_NAMESPACE, index, Some(own)));
         self
     }
 
     /// Adds a place for the copy of each member.
     pub(super) fn with_room_for_a_copy(mut self) -> Self {
-        let copy = |place: &Place| Place::new(Kind::Copy, ABROAD, place.key.0, place.written);
-        let copies: Vec<Place> = self.places.iter().map(copy).collect();
-        self.places.extend(copies);
+        let copy = |place: &Instance| Instance::new(Kind::Copy, REMOTE_NAMESPACE, place.key.0, place.written_set);
+        let copies: Vec<Instance> = self.instances.iter().map(copy).collect();
+        self.instances.extend(copies);
         self
     }
 
@@ -347,8 +348,8 @@ impl World {
         format!("{kind}-{}", self.next_serial())
     }
 
-    pub(super) fn indices(&self, counts: impl Fn(&Place) -> bool) -> Bits {
-        let places = self.places.iter().enumerate();
+    pub(super) fn indices(&self, counts: impl Fn(&Instance) -> bool) -> Bits {
+        let places = self.instances.iter().enumerate();
         Bits(places.fold(0, |mask, (index, place)| mask | u64::from(counts(place)) << index))
     }
 
@@ -357,16 +358,16 @@ impl World {
     }
 
     /// Does the same to each member.
-    pub(super) fn each(&mut self, action: impl Fn(&mut Self, usize)) {
+    pub(super) fn for_each_member(&mut self, action: impl Fn(&mut Self, usize)) {
         self.members().for_each(|index| action(self, index));
     }
 
-    pub(super) fn wanted(&self) -> impl Iterator<Item = &Node> + Clone {
-        self.places.iter().filter_map(Place::wanted)
+    pub(super) fn active_nodes(&self) -> impl Iterator<Item = &Node> + Clone {
+        self.instances.iter().filter_map(Instance::active_node)
     }
 
     /// Whether its stellar-core got the ledger of this step.
-    pub(super) fn closes(&self, node: &Node) -> bool {
+    pub(super) fn is_closing_ledgers(&self, node: &Node) -> bool {
         let core = node.pod.as_ref().filter(|pod| !pod.is_frozen).and_then(|pod| pod.core);
         core.is_some_and(|core| core.closed == Some(self.now))
     }
@@ -374,13 +375,13 @@ impl World {
     /// Whether some are to run, and all of them close ledgers with their own quorum sets.
     pub(super) fn all_vote(&self) -> bool {
         let has_own_set = |pod: &Pod| pod.core.map(|core| core.set) == pod.template.set;
-        let votes = |node: &Node| self.closes(node) && node.pod.as_ref().is_some_and(has_own_set);
-        self.wanted().next().is_some() && self.wanted().all(votes)
+        let votes = |node: &Node| self.is_closing_ledgers(node) && node.pod.as_ref().is_some_and(has_own_set);
+        self.active_nodes().next().is_some() && self.active_nodes().all(votes)
     }
 
     pub(super) fn tick(&mut self) {
         self.now += TICK;
-        for index in 0..self.places.len() {
+        for index in 0..self.instances.len() {
             if self.faults.operator != Operator::Down {
                 self.reconcile(index);
             }
@@ -389,10 +390,10 @@ impl World {
         self.close_ledgers();
         self.run_lost_cluster();
         self.run_rpc();
-        self.probe();
-        self.listen();
+        self.update_readiness();
+        self.poll_pods();
         self.operate();
-        self.go_on_with_tasks();
+        self.advance_tasks();
     }
 
     pub(super) fn run(&mut self, ticks: usize) {
@@ -401,7 +402,7 @@ impl World {
 
     /// Runs until the world has another fingerprint than this one, and returns that; `None` if it is at rest. Time in
     /// which nothing is due is skipped.
-    pub(super) fn change(&mut self, fingerprint: u64) -> Option<u64> {
+    pub(super) fn run_until_change(&mut self, fingerprint: u64) -> Option<u64> {
         let end = self.now + REST;
         loop {
             self.tick();
@@ -410,10 +411,10 @@ impl World {
                 return Some(next);
             }
             let due = self
-                .wake
+                .requeue_at
                 .into_iter()
-                .chain(self.ready_ends())
-                .chain(self.leader_forgets())
+                .chain(self.readiness_deadlines())
+                .chain(self.stall_deadlines())
                 .min();
             self.now = self.now.max(due.filter(|due| *due < end)? - TICK);
         }
@@ -421,7 +422,7 @@ impl World {
 
     /// Runs until the world is at rest.
     pub(super) fn settle(&mut self) {
-        let changes = std::iter::successors(Some(self.fingerprint()), |last| self.change(*last));
+        let changes = std::iter::successors(Some(self.fingerprint()), |last| self.run_until_change(*last));
         assert!(changes.take(500).count() < 500, "it never rests: {self:#?}");
     }
 }

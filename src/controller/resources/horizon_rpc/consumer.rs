@@ -13,10 +13,10 @@ use serde_json::{Value, json};
 
 use super::{CONFIG_DIR, HorizonRpcObjects};
 use crate::controller::model::node::Node;
-use crate::controller::model::upstream::{Trusted, Upstream};
+use crate::controller::model::upstream::{CaptiveQuorumSet, Upstream};
 use crate::controller::resources::{BuildError, BuildSettings, check_admission, compute, container_security};
 use crate::core_config::pod_paths::{CHECKPOINT_PATH, VOTING_PATH};
-use crate::core_config::{self, Following};
+use crate::core_config::{self, UpstreamSettings};
 use crate::crd::StellarNode;
 use crate::kubernetes::stored;
 use crate::labels::{self, CONFIG_VOLUME, CONSUMER_HEALTH_PORT, HEALTH_CONTAINER, HISTORY_CONTAINER, HISTORY_PORT};
@@ -34,13 +34,13 @@ pub(crate) fn build(
     settings: &BuildSettings,
 ) -> Result<HorizonRpcObjects, BuildError> {
     check_admission(node)?;
-    let kept = stored.and_then(|stored| set_to_keep(node, stored, &upstream.trusted));
+    let kept = stored.and_then(|stored| set_to_keep(node, stored, &upstream.quorum_set));
     let upstream = &Upstream {
-        trusted: kept.unwrap_or_else(|| upstream.trusted.clone()),
+        quorum_set: kept.unwrap_or_else(|| upstream.quorum_set.clone()),
         ..upstream.clone()
     };
     let (whole, has_sidecar) = complete(node.base, upstream, &settings.cluster_domain)?;
-    let mut objects = super::build_server(Node { base: &whole, ..node }, settings.pod_security)?;
+    let mut objects = super::build_objects(Node { base: &whole, ..node }, settings.pod_security)?;
     if let Some(config_map) = &mut objects.config_map {
         let list = PeerList::new(Timestamp::UNIX_EPOCH, upstream.members.clone());
         config_map["data"][labels::PEERS_JSON] = json!(list.to_json());
@@ -48,13 +48,13 @@ pub(crate) fn build(
     let template = &mut objects.deployment["spec"]["template"];
     template["metadata"]["annotations"][labels::SPEC_HASH] = json!(node.spec_hash());
     let taken = json!([
-        upstream.trusted.threshold_percent,
-        upstream.trusted.validators,
+        upstream.quorum_set.threshold_percent,
+        upstream.quorum_set.validators,
         upstream.archives,
-        upstream.testing.unlike(Default::default())
+        upstream.testing.describe_differences(Default::default())
     ]);
     template["metadata"]["annotations"][labels::UPSTREAM] = json!(digest::short_hex(taken.to_string().as_bytes(), 16));
-    template["metadata"]["annotations"][labels::TRUSTED] = json!(json!(upstream.trusted).to_string());
+    template["metadata"]["annotations"][labels::TRUSTED] = json!(json!(upstream.quorum_set).to_string());
     let health = probed(
         sidecar(HEALTH_CONTAINER, CONSUMER_HEALTH_PORT, node, settings),
         "readinessProbe",
@@ -80,15 +80,15 @@ pub(crate) fn build(
 
 /// The quorum set of a Deployment that stops its pod before it starts the next, if that set serves as the present one.
 /// A new spec replaces the pod anyway, and so takes the present set.
-fn set_to_keep(node: Node<'_>, deployment: &Deployment, present: &Trusted) -> Option<Trusted> {
+fn set_to_keep(node: Node<'_>, deployment: &Deployment, present: &CaptiveQuorumSet) -> Option<CaptiveQuorumSet> {
     let spec = deployment.spec.as_ref()?;
     let template = spec.template.metadata.as_ref()?;
     let has_outage = spec.strategy.as_ref()?.type_.as_deref() == Some("Recreate");
     if !has_outage || stored::template_from(template) != Some(&node.spec_hash()) {
         return None;
     }
-    let loaded: Trusted = serde_json::from_str(template.annotations.as_ref()?.get(labels::TRUSTED)?).ok()?;
-    loaded.serves_as(present).then_some(loaded)
+    let loaded: CaptiveQuorumSet = serde_json::from_str(template.annotations.as_ref()?.get(labels::TRUSTED)?).ok()?;
+    loaded.can_stand_in_for(present).then_some(loaded)
 }
 
 /// The node with all that its spec leaves to the operator, and whether it needs the `history` sidecar.
@@ -116,14 +116,14 @@ fn complete(node: &StellarNode, upstream: &Upstream, domain: &str) -> Result<(St
     let address = |PeerRecord { node, port, .. }: &PeerRecord| {
         format!("{}.svc.{domain}:{port}", labels::pod_host(&node.name, &node.namespace))
     };
-    let following = Following {
+    let following = UpstreamSettings {
         peers: upstream.members.iter().map(address).collect(),
-        threshold_percent: upstream.trusted.threshold_percent,
-        public_keys: upstream.trusted.validators.clone(),
+        threshold_percent: upstream.quorum_set.threshold_percent,
+        public_keys: upstream.quorum_set.validators.clone(),
         testing: upstream.testing,
         has_sidecar,
     };
-    *captive = Some(core_config::completed(captive.as_deref(), following)?);
+    *captive = Some(core_config::complete_captive_config(captive.as_deref(), following)?);
     Ok((whole, has_sidecar))
 }
 
@@ -149,7 +149,7 @@ fn sidecar(name: &str, port: u16, node: Node<'_>, settings: &BuildSettings) -> V
         ],
         "ports": [{ "name": name, "containerPort": port, "protocol": "TCP" }],
         "volumeMounts": [{ "name": CONFIG_VOLUME, "mountPath": CONFIG_DIR, "readOnly": true }],
-        "resources": compute::of_helper(resources.as_ref()),
+        "resources": compute::helper_resources(resources.as_ref()),
         "securityContext": container_security(),
     })
 }

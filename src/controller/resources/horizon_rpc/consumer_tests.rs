@@ -62,7 +62,7 @@ fn built_after(
     };
     build(
         node.into(),
-        &Upstream::of(&node.base, validators.iter()).unwrap(),
+        &Upstream::for_consumer(&node.base, validators.iter()).unwrap(),
         stored.as_ref(),
         &settings,
     )
@@ -249,9 +249,9 @@ fn whom_it_follows() {
             Err(NoUpstream::NoGroup),
         ),
     ] {
-        let found = Upstream::of(&rpc(&json!({})).base, group.iter());
+        let found = Upstream::for_consumer(&rpc(&json!({})).base, group.iter());
         assert_eq!(
-            found.map(|one| (one.trusted.threshold_percent, one.trusted.validators.len())),
+            found.map(|one| (one.quorum_set.threshold_percent, one.quorum_set.validators.len())),
             expected
         );
     }

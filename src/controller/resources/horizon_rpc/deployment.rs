@@ -2,16 +2,16 @@
 //!
 //! The pod template depends on the spec alone and carries the spec hash. The whole Deployment is applied only when that
 //! hash changes, so a new version of the operator restarts no pod. At other times the operator repairs only the fields
-//! of [`kept`].
+//! of [`always_applied_fields`].
 
 use serde_json::{Value, json};
 
-use super::{CONFIG_DIR, DATA_DIR, Kind, Server, horizon, rpc};
+use super::{CONFIG_DIR, ConsumerInput, DATA_DIR, Kind, horizon, rpc};
 use crate::controller::model::options::PodSecurity;
 use crate::controller::resources::{
-    BuildError, claim, container_security, hash_of, pod_settings, selector, without_empty,
+    BuildError, container_security, hash_spec, pod_settings, pvc, selector, without_empty,
 };
-use crate::core_config::peer_port_of;
+use crate::core_config::captive_peer_port;
 use crate::labels::{self, CONFIG_VOLUME, DATA_VOLUME, TMP_VOLUME};
 
 /// How long a server may take to finish its requests and stop its captive core.
@@ -22,8 +22,8 @@ const STARTUP_PERIOD_SECONDS: i64 = 2;
 /// How long a rollout may make no progress before it counts as stuck; longer than a start takes.
 const PROGRESS_DEADLINE_SECONDS: i64 = 2 * STARTUP_SECONDS;
 
-pub(super) fn build(server: &Server<'_>, security: PodSecurity) -> Result<Value, BuildError> {
-    let mut deployment = kept(server);
+pub(super) fn build(server: &ConsumerInput<'_>, security: PodSecurity) -> Result<Value, BuildError> {
+    let mut deployment = always_applied_fields(server);
     deployment["spec"] = json!({
         "replicas": server.replicas(),
         "selector": { "matchLabels": selector(&server.name) },
@@ -35,7 +35,7 @@ pub(super) fn build(server: &Server<'_>, security: PodSecurity) -> Result<Value,
 }
 
 /// The fields of the Deployment that are repaired at any time: labels, owner and replicas, not the pod template.
-pub(super) fn kept(server: &Server<'_>) -> Value {
+pub(super) fn always_applied_fields(server: &ConsumerInput<'_>) -> Value {
     json!({
         "apiVersion": "apps/v1",
         "kind": "Deployment",
@@ -44,8 +44,8 @@ pub(super) fn kept(server: &Server<'_>) -> Value {
     })
 }
 
-fn strategy(server: &Server<'_>) -> Value {
-    if server.storage_with_claim().is_some() {
+fn strategy(server: &ConsumerInput<'_>) -> Value {
+    if server.pvc_storage().is_some() {
         // Two pods cannot write one database, and pods on two machines cannot mount one volume.
         json!({ "type": "Recreate" })
     } else {
@@ -54,9 +54,9 @@ fn strategy(server: &Server<'_>) -> Value {
     }
 }
 
-fn template(server: &Server<'_>, security: PodSecurity) -> Result<Value, BuildError> {
+fn template(server: &ConsumerInput<'_>, security: PodSecurity) -> Result<Value, BuildError> {
     let mut annotations = server.spec.pod.pod_annotations.clone().unwrap_or_default();
-    annotations.insert(labels::SPEC_HASH.to_owned(), hash_of(server.spec, server.added));
+    annotations.insert(labels::SPEC_HASH.to_owned(), hash_spec(server.spec, server.added));
     let safe_to_evict = annotations.entry(labels::SAFE_TO_EVICT.to_owned());
     safe_to_evict.or_insert_with(|| TMP_VOLUME.to_owned());
     let mut volumes = vec![data_volume(server), json!({ "name": TMP_VOLUME, "emptyDir": {} })];
@@ -71,20 +71,20 @@ fn template(server: &Server<'_>, security: PodSecurity) -> Result<Value, BuildEr
             "labelSelector": { "matchLabels": selector(&server.name) },
         },
     }] } });
-    let own = pod_settings::Parts {
+    let own = pod_settings::OperatorParts {
         labels: server.metadata(&server.name)["labels"].take(),
         annotations,
         grace_seconds: TERMINATION_GRACE_SECONDS,
         security,
         affinity,
         init_containers: Vec::new(),
-        main: container(server)?,
+        main_container: container(server)?,
         volumes,
     };
     Ok(pod_settings::template(own, server.spec, server.added))
 }
 
-fn container(server: &Server<'_>) -> Result<Value, BuildError> {
+fn container(server: &ConsumerInput<'_>) -> Result<Value, BuildError> {
     let (name, image, env, readiness) = match server.kind {
         Kind::Horizon(config) => (
             labels::HORIZON_CONTAINER,
@@ -113,7 +113,7 @@ fn container(server: &Server<'_>) -> Result<Value, BuildError> {
         // Validators dial it again after they have moved.
         ports.push(port(
             labels::PEER_PORT_NAME,
-            peer_port_of(server.kind.given().unwrap_or_default()),
+            captive_peer_port(server.kind.user_captive_core_config().unwrap_or_default()),
         ));
     }
     mounts.extend(server.added.volume_mounts.iter().map(|mount| json!(mount)));
@@ -141,8 +141,8 @@ fn container(server: &Server<'_>) -> Result<Value, BuildError> {
     })))
 }
 
-fn data_volume(server: &Server<'_>) -> Value {
-    if server.storage_with_claim().is_some() {
+fn data_volume(server: &ConsumerInput<'_>) -> Value {
+    if server.pvc_storage().is_some() {
         let claim = labels::claim_name(&server.name);
         return json!({ "name": DATA_VOLUME, "persistentVolumeClaim": { "claimName": claim } });
     }
@@ -152,7 +152,7 @@ fn data_volume(server: &Server<'_>) -> Value {
             if let Some(annotations) = &storage.annotations {
                 metadata["annotations"] = json!(annotations);
             }
-            let claim = json!({ "metadata": metadata, "spec": claim::spec(storage) });
+            let claim = json!({ "metadata": metadata, "spec": pvc::spec(storage) });
             json!({ "name": DATA_VOLUME, "ephemeral": { "volumeClaimTemplate": claim } })
         }
         Some(_) | None => json!({ "name": DATA_VOLUME, "emptyDir": {} }),

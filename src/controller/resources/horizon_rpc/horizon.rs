@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use super::{Server, env, probe_by};
+use super::{ConsumerInput, env, script_probe};
 use crate::controller::resources::BuildError;
 use crate::crd::HorizonConfig;
 use crate::labels;
@@ -14,7 +14,7 @@ pub(in crate::controller::resources) const IMAGE: &str = "stellar/stellar-horizo
 const HAD_STATE: &str = "/tmp/had-state";
 
 /// The environment. The database's URL stays in its Secret.
-pub(super) fn environment(server: &Server<'_>, config: &HorizonConfig) -> Result<Vec<Value>, BuildError> {
+pub(super) fn environment(server: &ConsumerInput<'_>, config: &HorizonConfig) -> Result<Vec<Value>, BuildError> {
     let own_core = format!("http://localhost:{}", labels::HTTP_PORT);
     let database_key = config
         .database_secret_key
@@ -40,7 +40,7 @@ pub(super) fn environment(server: &Server<'_>, config: &HorizonConfig) -> Result
     all.extend(
         server
             .friendbot()
-            .and_then(|url| server.unless_given("FRIENDBOT_URL", url)),
+            .and_then(|url| server.default_env("FRIENDBOT_URL", url)),
     );
     all.extend(server.common_env()?);
     Ok(all)
@@ -58,7 +58,7 @@ fn bool_text(value: bool) -> &'static str {
 pub(super) fn readiness(config: &HorizonConfig) -> Value {
     if config.enable_ingest {
         let port = labels::API_PORT;
-        return probe_by(&format!(
+        return script_probe(&format!(
             "status() {{ curl -s -m 2 -o /dev/null -w '%{{http_code}}' \"http://127.0.0.1:{port}/$1\"; }}\n\
              case $(status health) in 200 | 429) ;; *) exit 1 ;; esac\n\
              test -e {HAD_STATE} && exit\n\

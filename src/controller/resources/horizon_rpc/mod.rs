@@ -13,7 +13,7 @@ use kube::{Resource as _, ResourceExt as _};
 pub(super) use rpc::IMAGE as RPC_IMAGE;
 use serde_json::{Value, json};
 
-use super::{BuildError, claim, owned_metadata, selector};
+use super::{BuildError, owned_metadata, pvc, selector};
 use crate::controller::model::node::Node;
 use crate::controller::model::options::PodSecurity;
 use crate::controller::model::upstream::is_consumer;
@@ -53,7 +53,7 @@ pub struct HorizonRpcObjects {
 }
 
 /// The input of the builders for one server.
-struct Server<'a> {
+struct ConsumerInput<'a> {
     name: String,
     namespace: String,
     owner: Value,
@@ -69,9 +69,9 @@ enum Kind<'a> {
 
 /// Builds the objects of a Horizon or a SorobanRpc. Fails when the webhook would refuse its spec, or its captive core
 /// could not start.
-pub(crate) fn build_server(node: Node<'_>, security: PodSecurity) -> Result<HorizonRpcObjects, BuildError> {
+pub(crate) fn build_objects(node: Node<'_>, security: PodSecurity) -> Result<HorizonRpcObjects, BuildError> {
     super::check_node(node)?;
-    let server = Server::new(node)?;
+    let server = ConsumerInput::new(node)?;
     let config_map = server
         .kind
         .captive_core(server.spec)?
@@ -79,11 +79,11 @@ pub(crate) fn build_server(node: Node<'_>, security: PodSecurity) -> Result<Hori
     Ok(HorizonRpcObjects {
         config_map,
         claim: server
-            .storage_with_claim()
-            .map(|storage| claim::build(server.metadata(&labels::claim_name(&server.name)), storage)),
+            .pvc_storage()
+            .map(|storage| pvc::build(server.metadata(&labels::claim_name(&server.name)), storage)),
         service: server.service(),
         deployment: deployment::build(&server, security)?,
-        deployment_kept: deployment::kept(&server),
+        deployment_kept: deployment::always_applied_fields(&server),
         disruption_budget: server.disruption_budget(),
         replicas: server.replicas(),
         endpoint: endpoint(&server.name, &server.namespace),
@@ -98,7 +98,9 @@ pub fn endpoint(name: &str, namespace: &str) -> String {
 /// The fields of the Deployment that are repaired at any time – labels, owner and replicas, not the pod template –,
 /// even where the rest cannot be built from the spec. Fails when the object does not come from an API server.
 pub fn kept(node: &StellarNode) -> Result<Value, BuildError> {
-    Ok(deployment::kept(&Server::new(Node::released(node))?))
+    Ok(deployment::always_applied_fields(&ConsumerInput::new(
+        Node::from_base(node),
+    )?))
 }
 
 /// Checks for problems that the webhook cannot refuse and that keep a server from starting. Fails when a network
@@ -145,13 +147,13 @@ impl<'a> Kind<'a> {
         let network = Network::parse(&spec.network);
         // On a private network a text may leave its validators to the operator, which has none here.
         let given = self
-            .given()
+            .user_captive_core_config()
             .filter(|text| !network.is_private() || core_config::names_validators(text));
         Ok(Some(core_config::captive_core_config(given, &network)?))
     }
 
     /// The `captiveCoreConfig`.
-    fn given(&self) -> Option<&'a str> {
+    fn user_captive_core_config(&self) -> Option<&'a str> {
         match self {
             Self::Horizon(config) => config.captive_core_config.as_deref(),
             Self::SorobanRpc(config) => config.captive_core_config.as_deref(),
@@ -175,7 +177,7 @@ impl<'a> Kind<'a> {
     }
 }
 
-impl<'a> Server<'a> {
+impl<'a> ConsumerInput<'a> {
     fn new(Node { base: node, added }: Node<'a>) -> Result<Self, BuildError> {
         Ok(Self {
             name: node.name_any(),
@@ -188,7 +190,7 @@ impl<'a> Server<'a> {
     }
 }
 
-impl Server<'_> {
+impl ConsumerInput<'_> {
     fn metadata(&self, name: &str) -> Value {
         owned_metadata(name, &self.namespace, &self.name, self.kind.component(), &self.owner)
     }
@@ -205,7 +207,7 @@ impl Server<'_> {
 
     /// The storage, if it has a claim. Horizon can fetch all of its data again, so each of its pods has an ephemeral
     /// volume.
-    fn storage_with_claim(&self) -> Option<&StorageConfig> {
+    fn pvc_storage(&self) -> Option<&StorageConfig> {
         match self.kind {
             Kind::Horizon(_) => None,
             Kind::SorobanRpc(_) => self.storage(),
@@ -274,14 +276,14 @@ impl Server<'_> {
                 self::env("STELLAR_CORE_BINARY_PATH", CORE_BINARY),
             ]);
         }
-        if TestingKeys::of(self.kind.given()).is_accelerated() {
-            env.extend(self.unless_given("CHECKPOINT_FREQUENCY", "8"));
+        if TestingKeys::from_config(self.kind.user_captive_core_config()).is_accelerated() {
+            env.extend(self.default_env("CHECKPOINT_FREQUENCY", "8"));
         }
         Ok(env)
     }
 
     /// A variable that `spec.env` may replace.
-    fn unless_given(&self, name: &str, value: &str) -> Option<Value> {
+    fn default_env(&self, name: &str, value: &str) -> Option<Value> {
         let is_given = self.spec.pod.env.iter().any(|variable| variable.name == name);
         (!is_given).then(|| env(name, value))
     }
@@ -297,7 +299,7 @@ impl Server<'_> {
 }
 
 /// A readiness probe that runs a script. The images have curl, with which their stellar-core reads archives.
-fn probe_by(script: &str) -> Value {
+fn script_probe(script: &str) -> Value {
     json!({ "exec": { "command": ["sh", "-c", script] }, "periodSeconds": 10, "timeoutSeconds": 5 })
 }
 

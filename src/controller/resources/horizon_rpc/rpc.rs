@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use super::{DATA_DIR, Server, env, probe_by};
+use super::{ConsumerInput, DATA_DIR, env, script_probe};
 use crate::controller::resources::BuildError;
 use crate::crd::SorobanConfig;
 use crate::labels;
@@ -12,7 +12,7 @@ pub(in crate::controller::resources) const IMAGE: &str = "stellar/stellar-rpc";
 /// `default-events-limit` of stellar-rpc, which refuses to start with a lower maximum.
 const DEFAULT_EVENTS: i32 = 100;
 
-pub(super) fn environment(server: &Server<'_>, config: &SorobanConfig) -> Result<Vec<Value>, BuildError> {
+pub(super) fn environment(server: &ConsumerInput<'_>, config: &SorobanConfig) -> Result<Vec<Value>, BuildError> {
     let mut all = vec![
         env("ENDPOINT", &format!("0.0.0.0:{}", labels::API_PORT)),
         env("ADMIN_ENDPOINT", &format!("0.0.0.0:{}", labels::ADMIN_PORT)),
@@ -37,7 +37,7 @@ pub(super) fn environment(server: &Server<'_>, config: &SorobanConfig) -> Result
 /// that, while reads fail. The health check is a JSON-RPC method and needs a POST, which `httpGet` cannot send.
 pub(super) fn readiness() -> Value {
     let question = r#"{"jsonrpc":"2.0","id":1,"method":"getHealth"}"#;
-    probe_by(&format!(
+    script_probe(&format!(
         "curl -sf -m 2 -H 'Content-Type: application/json' -d '{question}' http://127.0.0.1:{} | grep -q '\"healthy\"' && \
          curl -sf -m 2 http://127.0.0.1:{}/info | grep -q 'Synced!'",
         labels::API_PORT,

@@ -3,9 +3,9 @@
 //! The hold is on the group, because a change has no identity: the hashes of its validators differ, and releases arrive one by one.
 
 use super::stop::{Change, Stop};
-use super::{Refusal, WayOut};
-use crate::controller::model::rollout::Changed;
-use crate::controller::model::template::spec_of;
+use super::{Refusal, Remedy};
+use crate::controller::model::rollout::ChangedValidator;
+use crate::controller::model::template::spec_hash_part;
 use crate::controller::rollout::record::{self, Outcome};
 use crate::controller::rollout::wait::Wait;
 
@@ -13,7 +13,7 @@ pub(super) fn check(stop: &Stop<'_, '_>) -> Option<Refusal> {
     if !gets_a_changed_template(stop) || stop.is_repair() {
         return None;
     }
-    let all: Vec<_> = record::changed(stop.gate)
+    let all: Vec<_> = record::changed_validators(stop.gate)
         .filter(|changed| stop.list.includes(&changed.group))
         .collect();
     let mut others: Vec<_> = all
@@ -24,7 +24,7 @@ pub(super) fn check(stop: &Stop<'_, '_>) -> Option<Refusal> {
         if is_revert(stop, own) {
             return None;
         }
-        if record::outcome(stop.gate, own) != Outcome::Votes {
+        if record::outcome(stop.gate, own) != Outcome::Voting {
             if is_still_in_its_slot(stop, own) {
                 return None;
             }
@@ -37,7 +37,7 @@ pub(super) fn check(stop: &Stop<'_, '_>) -> Option<Refusal> {
         .find_map(|other| refusal(other, record::outcome(stop.gate, other)))
 }
 
-fn is_still_in_its_slot(stop: &Stop<'_, '_>, own: &Changed) -> bool {
+fn is_still_in_its_slot(stop: &Stop<'_, '_>, own: &ChangedValidator) -> bool {
     let mut slots = stop.gate.snapshot.slots.values().flat_map(|lease| &lease.slots);
     slots.any(|slot| record::is_in_slot(own, &[slot]))
 }
@@ -45,7 +45,7 @@ fn is_still_in_its_slot(stop: &Stop<'_, '_>, own: &Changed) -> bool {
 fn gets_a_changed_template(stop: &Stop<'_, '_>) -> bool {
     match stop.change() {
         // An evicted pod returns with the newest template of its StatefulSet.
-        None => stop.guest.is_some() && stop.validator.is_outdated(),
+        None => stop.user_managed.is_some() && stop.validator.is_outdated(),
         Some(Change::Peers | Change::GeneratedQuorumSet) => false,
         // A halted group may vote only once all have their new sets.
         Some(Change::WrittenQuorumSet) => stop.validator.is_voting(),
@@ -54,38 +54,38 @@ fn gets_a_changed_template(stop: &Stop<'_, '_>) -> bool {
 }
 
 /// Whether it returns to the template that it had before this rollout.
-fn is_revert(stop: &Stop<'_, '_>, own: &Changed) -> bool {
+fn is_revert(stop: &Stop<'_, '_>, own: &ChangedValidator) -> bool {
     let validator = stop.validator;
     let Some(earlier) = own.earlier.as_deref() else {
         return false;
     };
-    if stop.guest.is_some() {
+    if stop.user_managed.is_some() {
         let wanted = validator
             .workload
             .as_ref()
             .and_then(|workload| workload.update_revision.as_deref());
         return validator.is_outdated() && wanted == Some(earlier);
     }
-    let Some(update) = &stop.gate.details(validator).update else {
+    let Some(update) = &stop.gate.details(validator).pending_update else {
         return false;
     };
-    update.to == earlier || validator.spec_hash.as_deref().map(spec_of) == Some(earlier)
+    update.to == earlier || validator.spec_hash.as_deref().map(spec_hash_part) == Some(earlier)
 }
 
-fn refusal(changed: &Changed, outcome: Outcome) -> Option<Refusal> {
+fn refusal(changed: &ChangedValidator, outcome: Outcome) -> Option<Refusal> {
     let node = &changed.node;
     let wait = match outcome {
-        Outcome::Votes => return None,
+        Outcome::Voting => return None,
         Outcome::ProvenAt(end) => {
             let why = format!("it waits until {end:.0}, when {node} has voted long enough with its changed template");
             Wait::Until(end, why.into())
         }
-        Outcome::Silent => {
+        Outcome::NotVoting => {
             Wait::For(format!("it waits for {node}, which got a changed template and does not vote: revert the change, or correct it there").into())
         }
         Outcome::Stopped => Wait::ForPerson(
             format!("{node} got a changed template and was then stopped or deleted, so the change may be bad: revert it, or let that validator vote again").into(),
         ),
     };
-    Some(Refusal::new(wait, WayOut::Approval(record::approval(changed))))
+    Some(Refusal::new(wait, Remedy::Approval(record::approval_hash(changed))))
 }

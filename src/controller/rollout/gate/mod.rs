@@ -3,14 +3,14 @@
 //! [`CHECKS`] is the whole rule, and docs/architecture.md has it as a table. Each check passes, or returns a wait with its way
 //! out. The first wait is the answer.
 
+#[cfg(test)]
+pub(crate) mod disabled_checks;
 mod failed_change;
 mod ledger;
 mod one_at_a_time;
 mod organisation;
 mod quorum;
 mod stop;
-#[cfg(test)]
-pub(crate) mod taken_out;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -18,13 +18,13 @@ use std::time::Duration;
 use jiff::Timestamp;
 
 use super::guard::Guard;
-use super::guest_pods::GuestPods;
+use super::observers::{Observers, PollTarget, VoteStatus};
+use super::user_managed_pods::UserManagedPods;
 use super::wait::{Need, Wait};
-use super::witnesses::{AskedPod, Heard, Witnesses};
 use super::{record, wait};
-use crate::controller::model::budget::Expected;
-use crate::controller::model::hearing::Veto;
+use crate::controller::model::budget::ExpectedPods;
 use crate::controller::model::options::{Options, QuorumGuard};
+use crate::controller::model::quorum_report::Veto;
 use crate::controller::model::roster::Details;
 use crate::controller::model::snapshot::{ListId, Slot, Snapshot, Validator};
 use crate::controller::model::times::{is_credible, later};
@@ -46,9 +46,9 @@ pub(crate) const CHECKS: [Check; 14] = [
     Check::all_stops("ledger",           Rule::Data,         ledger::check),
     Check::all_stops("failed change",    Rule::FailedChange, failed_change::check),
     Check::restarts("quorum sets",       Rule::Quorum,       quorum::quorum_sets),
-    Check::all_stops("labelled pods",    Rule::Quorum,       quorum::labelled_pods),
+    Check::all_stops("labelled pods",    Rule::Quorum,       quorum::user_managed_pods),
     Check::all_stops("organisation",     Rule::Organisation, organisation::others_vote),
-    Check::all_stops("witnesses",        Rule::Quorum,       quorum::witnesses),
+    Check::all_stops("witnesses",        Rule::Quorum,       quorum::observers),
     Check::restarts("spacing",           Rule::Organisation, organisation::spacing),
     Check::restarts("window",            Rule::Organisation, organisation::window),
     Check::restarts("closed budget",     Rule::OneAtATime,   one_at_a_time::closed_budget),
@@ -60,7 +60,7 @@ pub(crate) struct Check {
     pub(crate) name: &'static str,
     rule: Rule,
     /// Whether it also judges evictions. Kubernetes counts the Ready pods of a budget itself.
-    judges_evictions: bool,
+    applies_to_evictions: bool,
     run: Run,
 }
 
@@ -69,7 +69,7 @@ impl Check {
         Self {
             name,
             rule,
-            judges_evictions: false,
+            applies_to_evictions: false,
             run,
         }
     }
@@ -78,7 +78,7 @@ impl Check {
         Self {
             name,
             rule,
-            judges_evictions: true,
+            applies_to_evictions: true,
             run,
         }
     }
@@ -101,18 +101,18 @@ pub(crate) enum Rule {
 /// What a check says if it does not pass.
 struct Refusal {
     wait: Wait,
-    way_out: WayOut,
+    remedy: Remedy,
     veto: Option<Veto>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum WayOut {
+pub(crate) enum Remedy {
     /// It passes within seconds, so a slot that is already given stays.
-    Moment,
+    WaitBriefly,
     /// It passes with time, or with the restart that it names.
-    Patience,
+    Wait,
     /// The command that its wait names.
-    Named,
+    InMessage,
     /// The annotation `restart-anyway`.
     Override,
     /// The annotation `approve-restart`, with this hash.
@@ -120,15 +120,15 @@ pub(crate) enum WayOut {
 }
 
 impl Refusal {
-    fn new(wait: Wait, way_out: WayOut) -> Self {
+    fn new(wait: Wait, way_out: Remedy) -> Self {
         Self {
             wait,
-            way_out,
+            remedy: way_out,
             veto: None,
         }
     }
 
-    fn waits(why: String, way_out: WayOut) -> Self {
+    fn waiting(why: String, way_out: Remedy) -> Self {
         Self::new(Wait::For(why.into()), way_out)
     }
 }
@@ -140,7 +140,7 @@ pub(crate) struct Hold {
     pub(crate) rule: Rule,
     /// Its reason ends with the command of the way out, if that has one.
     pub(crate) wait: Wait,
-    pub(crate) way_out: WayOut,
+    pub(crate) remedy: Remedy,
     /// What only a program that asks the pods can know of it.
     pub(crate) veto: Option<Veto>,
 }
@@ -154,10 +154,10 @@ pub(crate) struct Gate<'a> {
     pub(super) options: &'a Options,
     pub(super) groups: &'a [Group<'a>],
     pub(crate) quorums: Guard<'a>,
-    pub(crate) guests: GuestPods<'a>,
+    pub(crate) user_managed: UserManagedPods<'a>,
     pub(super) organisations: OrganisationGuard<'a>,
     pub(crate) organisation_plan: OrganisationPlan,
-    witnesses: BTreeMap<&'a ListId, Witnesses<'a>>,
+    observers: BTreeMap<&'a ListId, Observers<'a>>,
 }
 
 impl<'a> Gate<'a> {
@@ -174,35 +174,35 @@ impl<'a> Gate<'a> {
             options,
             groups,
             quorums: Guard::new(snapshot, options, groups).with_volumes(&observed.volumes),
-            guests: GuestPods::new(observed, groups),
+            user_managed: UserManagedPods::new(observed, groups),
             organisation_plan: organisations.plan(),
             organisations,
-            witnesses: BTreeMap::new(),
+            observers: BTreeMap::new(),
         };
         if options.quorum_guard != QuorumGuard::Off {
-            let without_group = gate.guests.lists.iter().filter(|(_, list)| list.group.is_none());
+            let without_group = gate.user_managed.lists.iter().filter(|(_, list)| list.group.is_none());
             let lists = groups
                 .iter()
                 .map(|group| (&group.id, Some(group)))
                 .chain(without_group.map(|(id, _)| (*id, None)));
-            gate.witnesses = lists.map(|(id, group)| (id, gate.find_witnesses(id, group))).collect();
+            gate.observers = lists.map(|(id, group)| (id, gate.find_observers(id, group))).collect();
         }
         gate
     }
 
-    fn find_witnesses(&self, list: &ListId, group: Option<&'a Group<'a>>) -> Witnesses<'a> {
+    fn find_observers(&self, list: &ListId, group: Option<&'a Group<'a>>) -> Observers<'a> {
         let watchers = self.observed.roster.unlisted.iter().filter(|record| {
             let Validator { network, pod, .. } = &*record.validator;
             record.validator.list == *list
                 && group.is_none_or(|group| group.network == *network)
                 && record
                     .details
-                    .guest
+                    .user_managed
                     .as_ref()
-                    .is_some_and(|guest| guest.has_sidecar && guest.presence(pod.as_ref()).is_up())
+                    .is_some_and(|guest| guest.is_sidecar_running && guest.availability(pod.as_ref()).is_up())
         });
         let mut followers: Vec<&Validator> = watchers.map(|record| &*record.validator).collect();
-        if let Some(guests) = self.guests.lists.get(list) {
+        if let Some(guests) = self.user_managed.lists.get(list) {
             // The first pod that gets the sidecar is the only one that can tell whether the others need it.
             let unconfirmed = guests
                 .pods
@@ -211,38 +211,44 @@ impl<'a> Gate<'a> {
             followers.extend(unconfirmed.map(|pod| pod.validator));
         }
         let deleted = record::deleted_keys(self.observed, list);
-        Witnesses::new(self.observed, self.snapshot, self.options, group, &followers, &deleted)
+        Observers::new(self.observed, self.snapshot, self.options, group, &followers, &deleted)
     }
 
     /// Why this validator may not restart for this need, while the `others` hold slots of its Lease; `None` if it may.
-    pub(super) fn restart(&self, validator: &Validator, need: &Need, lease: &str, others: &[&Slot]) -> Option<Hold> {
+    pub(super) fn check_restart(
+        &self,
+        validator: &Validator,
+        need: &Need,
+        lease: &str,
+        others: &[&Slot],
+    ) -> Option<Hold> {
         self.list(&validator.list)
             .stop(validator, Purpose::Restart { need, lease }, others)
             .check()
     }
 
     /// Whether rule R18 alone holds this restart.
-    pub(super) fn follows_failed_change(&self, validator: &Validator, need: &Need, lease: &str) -> bool {
+    pub(super) fn is_blocked_by_failed_change(&self, validator: &Validator, need: &Need, lease: &str) -> bool {
         let list = self.list(&validator.list);
         failed_change::check(&list.stop(validator, Purpose::Restart { need, lease }, &[])).is_some()
     }
 
     /// How many pods of this list a drain may evict, up to `limit`, while these slots are held.
-    pub(crate) fn evictions(&self, list: &ListId, limit: u32, slots: &[&Slot]) -> Result<u32, Box<Hold>> {
+    pub(crate) fn allowed_evictions(&self, list: &ListId, limit: u32, slots: &[&Slot]) -> Result<u32, Box<Hold>> {
         let list = self.list(list);
         if let Some(hold) = list
-            .pods()
+            .covered_validators()
             .find_map(|pod| list.stop(pod, Purpose::Eviction, slots).check())
         {
             return Err(Box::new(hold));
         }
-        Ok(quorum::evictions_at_once(&list, limit))
+        Ok(quorum::max_concurrent_evictions(&list, limit))
     }
 
     /// Why the network halts while the holder of this slot is down; `None` if nothing says so.
-    pub(super) fn warning(&self, slot: &Slot, all: &[Slot]) -> Option<String> {
-        let by_specs = self.quorums.warning(slot, all).map(|(_, why)| why);
-        by_specs.or_else(|| quorum::warning(&self.list(&slot.group), self.holder(slot)?))
+    pub(super) fn halt_warning(&self, slot: &Slot, all: &[Slot]) -> Option<String> {
+        let by_specs = self.quorums.halt_warning(slot, all).map(|(_, why)| why);
+        by_specs.or_else(|| quorum::halt_warning(&self.list(&slot.group), self.holder(slot)?))
     }
 
     pub(crate) fn into_organisation_plan(self) -> OrganisationPlan {
@@ -250,29 +256,29 @@ impl<'a> Gate<'a> {
     }
 
     /// The pods whose answers the next decision needs.
-    pub(crate) fn asked(&self) -> BTreeMap<ListId, Vec<AskedPod>> {
+    pub(crate) fn poll_targets(&self) -> BTreeMap<ListId, Vec<PollTarget>> {
         let lists = self
-            .witnesses
+            .observers
             .iter()
-            .filter(|(_, witnesses)| !witnesses.asked.is_empty());
+            .filter(|(_, witnesses)| !witnesses.poll_targets.is_empty());
         lists
-            .map(|(list, witnesses)| ((*list).clone(), witnesses.asked.clone()))
+            .map(|(list, witnesses)| ((*list).clone(), witnesses.poll_targets.clone()))
             .collect()
     }
 
     /// The witnesses of a list, if their word counts: only `--quorum-guard hold` acts on it.
-    pub(super) fn heeded_witnesses(&self, list: &ListId) -> Option<&Witnesses<'a>> {
+    pub(super) fn enforced_observers(&self, list: &ListId) -> Option<&Observers<'a>> {
         if self.options.quorum_guard != QuorumGuard::Hold {
             return None;
         }
-        self.witnesses.get(list)
+        self.observers.get(list)
     }
 
     /// What the witnesses of a list hear of a key.
-    pub(super) fn heard(&self, list: &ListId, key: Option<&str>) -> Heard {
-        match (self.heeded_witnesses(list), key) {
-            (Some(witnesses), Some(key)) => witnesses.heard(key),
-            _ => Heard::Unknown,
+    pub(super) fn vote_status(&self, list: &ListId, key: Option<&str>) -> VoteStatus {
+        match (self.enforced_observers(list), key) {
+            (Some(witnesses), Some(key)) => witnesses.vote_status(key),
+            _ => VoteStatus::Unknown,
         }
     }
 
@@ -288,7 +294,7 @@ impl<'a> Gate<'a> {
     }
 
     pub(super) fn holder(&self, slot: &Slot) -> Option<&'a Validator> {
-        if let Some(guest) = self.guests.holder(slot) {
+        if let Some(guest) = self.user_managed.holder(slot) {
             return Some(guest.validator);
         }
         self.snapshot
@@ -306,15 +312,19 @@ impl<'a> Gate<'a> {
             .find(|record| record.validator.uid == validator.uid)
         {
             Some(record) => &record.details,
-            None => roster.of(&validator.id),
+            None => roster.get(&validator.id),
         }
     }
 
     /// Whether the stored budget of this list allows no eviction.
     fn is_budget_closed(&self, list: &ListId) -> bool {
-        if let Some(kept) = self.observed.guest_budgets.get(list) {
-            let guests = self.guests.lists.get(list).map_or(0, |guests| guests.covered().count());
-            return *kept as usize >= Expected::of(&self.snapshot.validators).pods(list) as usize + guests;
+        if let Some(kept) = self.observed.user_managed_budgets.get(list) {
+            let guests = self
+                .user_managed
+                .lists
+                .get(list)
+                .map_or(0, |guests| guests.covered().count());
+            return *kept as usize >= ExpectedPods::new(&self.snapshot.validators).count(list) as usize + guests;
         }
         let ordinary = self
             .snapshot
@@ -330,25 +340,30 @@ impl Stop<'_, '_> {
     fn check(&self) -> Option<Hold> {
         let is_overridden = self
             .override_hash()
-            .is_some_and(|hash| self.gate.details(self.validator).anyway == Some(hash));
+            .is_some_and(|hash| self.gate.details(self.validator).restart_anyway == Some(hash));
         for check in &CHECKS {
-            if self.is_eviction() && !check.judges_evictions {
+            if self.is_eviction() && !check.applies_to_evictions {
                 continue;
             }
             if is_overridden && matches!(check.rule, Rule::Organisation | Rule::Quorum) {
                 continue;
             }
             #[cfg(test)]
-            if taken_out::is_taken_out(check.name) {
+            if disabled_checks::is_disabled(check.name) {
                 continue;
             }
-            if let Some(Refusal { wait, way_out, veto }) = (check.run)(self) {
+            if let Some(Refusal {
+                wait,
+                remedy: way_out,
+                veto,
+            }) = (check.run)(self)
+            {
                 let wait = wait.followed_by(&self.command(&way_out).unwrap_or_default());
                 return Some(Hold {
                     check: check.name,
                     rule: check.rule,
                     wait,
-                    way_out,
+                    remedy: way_out,
                     veto,
                 });
             }
@@ -366,13 +381,13 @@ impl Stop<'_, '_> {
         Some(wait::pending_hash("anyway", &format!("{uid} {}", need.hash)))
     }
 
-    fn command(&self, way_out: &WayOut) -> Option<String> {
+    fn command(&self, way_out: &Remedy) -> Option<String> {
         let (aim, annotation, hash) = match way_out {
-            WayOut::Moment | WayOut::Patience | WayOut::Named => return None,
-            WayOut::Override => ("to restart it anyway", labels::RESTART_ANYWAY, self.override_hash()?),
-            WayOut::Approval(hash) => ("to go on without it", labels::APPROVE_RESTART, hash.clone()),
+            Remedy::WaitBriefly | Remedy::Wait | Remedy::InMessage => return None,
+            Remedy::Override => ("to restart it anyway", labels::RESTART_ANYWAY, self.override_hash()?),
+            Remedy::Approval(hash) => ("to go on without it", labels::APPROVE_RESTART, hash.clone()),
         };
-        let (kind, name) = match self.gate.details(self.validator).guest {
+        let (kind, name) = match self.gate.details(self.validator).user_managed {
             Some(_) => ("statefulset", self.validator.stateful_set()),
             None => ("stellarnode", self.validator.id.name.as_str()),
         };

@@ -1,10 +1,10 @@
 //! The checks of rule R3: a network has at most `--max-unavailable` validators down for restarts.
 
 use super::stop::{Purpose, Stop};
-use super::{Refusal, WayOut};
+use super::{Refusal, Remedy};
 use crate::controller::model::snapshot::{Cause, Slot, Validator};
+use crate::controller::rollout::observers::VoteStatus;
 use crate::controller::rollout::unavailable::unavailable_others;
-use crate::controller::rollout::witnesses::Heard;
 use crate::peers::NodeId;
 
 /// No restart of its group is past its deadline.
@@ -20,7 +20,7 @@ pub(super) fn stalled_slot(stop: &Stop<'_, '_>) -> Option<Refusal> {
         "the restart of {} has not ended within its deadline",
         holder(stop, stalled)
     );
-    Some(Refusal::waits(why, WayOut::Patience))
+    Some(Refusal::waiting(why, Remedy::Wait))
 }
 
 /// Its network has a slot left.
@@ -49,7 +49,7 @@ pub(super) fn free_slot(stop: &Stop<'_, '_>) -> Option<Refusal> {
 
 /// A list with labelled pods has one restart at a time, in whatever Lease. Their quorum sets may allow no more.
 pub(super) fn one_pod_of_a_list(stop: &Stop<'_, '_>) -> Option<Refusal> {
-    let (Some(_), Purpose::Restart { lease, .. }) = (stop.list.guests, stop.purpose) else {
+    let (Some(_), Purpose::Restart { lease, .. }) = (stop.list.user_managed, stop.purpose) else {
         return None;
     };
     // A list changes its Lease when the first sidecar tells its network.
@@ -63,22 +63,22 @@ pub(super) fn one_pod_of_a_list(stop: &Stop<'_, '_>) -> Option<Refusal> {
             return Some(slot_of(stop, slot));
         }
     }
-    if !stop.waits_for_labelled_pods() {
+    if !stop.waits_for_user_managed_pods() {
         return None;
     }
     let slot = stop
         .slots
         .iter()
-        .find(|slot| slot.group == *stop.list.id && (stop.guest.is_some() || slot.deletes_pod()))?;
-    Some(Refusal::waits(
+        .find(|slot| slot.group == *stop.list.id && (stop.user_managed.is_some() || slot.deletes_pod()))?;
+    Some(Refusal::waiting(
         format!("it waits for {}, which restarts", slot.node),
-        WayOut::Patience,
+        Remedy::Wait,
     ))
 }
 
 /// Stalled holders of other groups, and pods that Kubernetes is about to replace, leave room for it.
 pub(super) fn other_restarts(stop: &Stop<'_, '_>) -> Option<Refusal> {
-    if stop.may_be_cure() || stop.list.group.is_none() {
+    if stop.may_restore_voting() || stop.list.group.is_none() {
         return None;
     }
     let unavailable = unavailable(stop);
@@ -86,28 +86,25 @@ pub(super) fn other_restarts(stop: &Stop<'_, '_>) -> Option<Refusal> {
     if unavailable.len() + stop.active_slots().len() < stop.max_unavailable() {
         return None;
     }
-    Some(Refusal::waits(
-        format!("it waits for {node}, {reason}"),
-        WayOut::Patience,
-    ))
+    Some(Refusal::waiting(format!("it waits for {node}, {reason}"), Remedy::Wait))
 }
 
 /// A halted group gets no restart for new members. Restarts for links, or a recovery, end the halt.
 pub(super) fn another_voter(stop: &Stop<'_, '_>) -> Option<Refusal> {
-    if stop.validator.is_voting() || stop.may_be_cure() {
+    if stop.validator.is_voting() || stop.may_restore_voting() {
         return None;
     }
     if stop
-        .own_group()?
+        .validator_group()?
         .members
         .iter()
         .any(|member| member.validator.is_voting())
     {
         return None;
     }
-    Some(Refusal::waits(
+    Some(Refusal::waiting(
         "it waits until another member of its group votes".to_owned(),
-        WayOut::Patience,
+        Remedy::Wait,
     ))
 }
 
@@ -123,13 +120,15 @@ pub(super) fn closed_budget(stop: &Stop<'_, '_>) -> Option<Refusal> {
         return None;
     }
     let open = snapshot.budgets.keys().find(|list| {
-        stop.list.includes(list) && stop.gate.list(list).pods().next().is_some() && !stop.gate.is_budget_closed(list)
+        stop.list.includes(list)
+            && stop.gate.list(list).covered_validators().next().is_some()
+            && !stop.gate.is_budget_closed(list)
     })?;
     let why = format!(
         "it waits until PodDisruptionBudget {}/{} allows no eviction",
         open.namespace, open.name
     );
-    Some(Refusal::waits(why, WayOut::Moment))
+    Some(Refusal::waiting(why, Remedy::WaitBriefly))
 }
 
 /// The validators of its network that count as down without an active slot, each with the reason.
@@ -148,7 +147,7 @@ pub(super) fn unavailable(stop: &Stop<'_, '_>) -> Vec<(NodeId, &'static str)> {
 }
 
 fn slot_of(stop: &Stop<'_, '_>, slot: &Slot) -> Refusal {
-    Refusal::waits(format!("it is the slot of {}", holder(stop, slot)), WayOut::Patience)
+    Refusal::waiting(format!("it is the slot of {}", holder(stop, slot)), Remedy::Wait)
 }
 
 /// Names the holder of a slot, and what it lacks if that is not its readiness.
@@ -156,9 +155,11 @@ fn holder(stop: &Stop<'_, '_>, slot: &Slot) -> String {
     let Some(holder) = stop.gate.holder(slot) else {
         return slot.node.to_string();
     };
-    if stop.gate.organisations.uploads(holder) {
+    if stop.gate.organisations.has_pending_uploads(holder) {
         format!("{} (it has checkpoints to publish)", slot.node)
-    } else if holder.is_voting() && stop.gate.heard(&slot.group, holder.public_key.as_deref()) == Heard::No {
+    } else if holder.is_voting()
+        && stop.gate.vote_status(&slot.group, holder.public_key.as_deref()) == VoteStatus::Missing
+    {
         format!("{} (the others do not hear its votes)", slot.node)
     } else {
         slot.node.to_string()

@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use super::stop::Stop;
-use super::{Refusal, WayOut};
+use super::{Refusal, Remedy};
 use crate::controller::model::severity::Severity;
 use crate::controller::model::times::{is_credible, later};
-use crate::controller::organisation::Objection;
+use crate::controller::organisation::Blocker;
 use crate::controller::rollout::wait::Wait;
 
 /// The other validators of its home domain take part in consensus.
@@ -15,7 +15,7 @@ pub(super) fn others_vote(stop: &Stop<'_, '_>) -> Option<Refusal> {
         return stop
             .gate
             .organisations
-            .absence(stop.validator, cause, stop.slots)
+            .check_members(stop.validator, cause, stop.slots)
             .map(refusal);
     }
     let missing = stop
@@ -25,23 +25,23 @@ pub(super) fn others_vote(stop: &Stop<'_, '_>) -> Option<Refusal> {
         .get(&stop.validator.id)?
         .missing
         .first()?;
-    Some(Refusal::waits(
+    Some(Refusal::waiting(
         format!("it waits for {missing} of its organisation"),
-        WayOut::Patience,
+        Remedy::Wait,
     ))
 }
 
 /// The others of a labelled pod's list have been up long enough. A pod can get a template without a slot.
 pub(super) fn spacing(stop: &Stop<'_, '_>) -> Option<Refusal> {
-    let own = stop.guest?;
-    if !stop.waits_for_labelled_pods() {
+    let own = stop.user_managed?;
+    if !stop.waits_for_user_managed_pods() {
         return None;
     }
     let mut others: Vec<_> = stop
-        .other_labelled_pods()
-        .filter_map(|other| Some((other.presence.since()?, other.validator)))
+        .other_user_managed_pods()
+        .filter_map(|other| Some((other.presence.up_since()?, other.validator)))
         .collect();
-    if own.guest.owes_vote()
+    if own.node.is_expected_to_vote()
         && let Some(group) = stop.list.group
     {
         let members = group.members.iter().map(|member| member.validator);
@@ -59,22 +59,25 @@ pub(super) fn spacing(stop: &Stop<'_, '_>) -> Option<Refusal> {
         newest.id,
         span.as_secs()
     );
-    Some(Refusal::new(Wait::Until(end, why.into()), WayOut::Override))
+    Some(Refusal::new(Wait::Until(end, why.into()), Remedy::Override))
 }
 
 /// The others of its home domain have voted for `--rollout-spacing`, and no other cluster may begin a restart now.
 pub(super) fn window(stop: &Stop<'_, '_>) -> Option<Refusal> {
-    stop.gate.organisations.turn(stop.validator, stop.cause()?).map(refusal)
+    stop.gate
+        .organisations
+        .check_timing(stop.validator, stop.cause()?)
+        .map(refusal)
 }
 
 fn refusal(
-    Objection {
+    Blocker {
         severity,
-        why,
+        message: why,
         may_be_overridden,
-    }: Objection,
+    }: Blocker,
 ) -> Refusal {
-    let wait = if severity == Severity::NeedsPerson {
+    let wait = if severity == Severity::NeedsUser {
         Wait::ForPerson(why.into())
     } else {
         Wait::For(why.into())
@@ -82,9 +85,9 @@ fn refusal(
     Refusal::new(
         wait,
         if may_be_overridden {
-            WayOut::Override
+            Remedy::Override
         } else {
-            WayOut::Patience
+            Remedy::Wait
         },
     )
 }
@@ -93,8 +96,8 @@ impl Stop<'_, '_> {
     /// How long another labelled pod must have been up before this one follows.
     pub(super) fn time_to_prove(&self) -> Duration {
         let is_public = self.list.group.is_some_and(|group| !group.network.is_private());
-        if is_public && self.guest.is_some_and(|own| own.is_covered()) {
-            return self.gate.observed.spacing.span().max(self.gate.options.min_ready);
+        if is_public && self.user_managed.is_some_and(|own| own.is_covered()) {
+            return self.gate.observed.spacing.duration().max(self.gate.options.min_ready);
         }
         self.gate.options.min_ready
     }

@@ -2,35 +2,39 @@
 
 use std::collections::BTreeSet;
 
-use super::stop::{Change, List, Stop};
-use super::{Refusal, WayOut, one_at_a_time};
+use super::stop::{Change, ListContext, Stop};
+use super::{Refusal, Remedy, one_at_a_time};
 use crate::controller::model::budget;
-use crate::controller::model::guest::Presence;
-use crate::controller::model::hearing::Veto;
 use crate::controller::model::options::QuorumGuard;
+use crate::controller::model::quorum_report::Veto;
 use crate::controller::model::snapshot::Validator;
 use crate::controller::model::times::is_past;
+use crate::controller::model::user_managed::Availability;
 use crate::controller::peering::groups::Group;
-use crate::controller::rollout::guard::Answer;
-use crate::controller::rollout::guest_pods::GuestPod;
-use crate::controller::rollout::quorums::HALTS;
+use crate::controller::rollout::guard::Verdict;
+use crate::controller::rollout::observers::{Down, Observers, Proposal, VoteStatus};
+use crate::controller::rollout::quorums::HALT_WARNING;
 use crate::controller::rollout::record;
 use crate::controller::rollout::unavailable::members_not_voting;
+use crate::controller::rollout::user_managed_pods::UserManagedPod;
 use crate::controller::rollout::wait::Wait;
-use crate::controller::rollout::witnesses::{Down, Heard, Proposal, Witnesses};
 use crate::core_config::QuorumSet;
 use crate::util::text::plain;
 
 /// The quorum sets in the specs can spare it. Where they are not known, all other members vote.
 pub(super) fn quorum_sets(stop: &Stop<'_, '_>) -> Option<Refusal> {
-    if stop.may_be_cure() {
+    if stop.may_restore_voting() {
         return None;
     }
-    let group = stop.own_group()?;
-    match stop.gate.quorums.answer(stop.validator, stop.cause()?, stop.slots) {
-        Answer::Goes if !has_unseen_voter(stop, group) => return None,
-        Answer::Waits(why) => return Some(Refusal::waits(why, WayOut::Override)),
-        Answer::Goes | Answer::Unknown => {}
+    let group = stop.validator_group()?;
+    match stop
+        .gate
+        .quorums
+        .check_restart(stop.validator, stop.cause()?, stop.slots)
+    {
+        Verdict::Allow if !has_unseen_voter(stop, group) => return None,
+        Verdict::Wait(why) => return Some(Refusal::waiting(why, Remedy::Override)),
+        Verdict::Allow | Verdict::Unknown => {}
     }
     let active = stop.active_slots();
     let silent = members_not_voting(stop.gate.snapshot, stop.gate.options, group, stop.validator, &active);
@@ -38,9 +42,9 @@ pub(super) fn quorum_sets(stop: &Stop<'_, '_>) -> Option<Refusal> {
     if silent.len() + one_at_a_time::unavailable(stop).len() + active.len() < stop.max_unavailable() {
         return None;
     }
-    Some(Refusal::waits(
+    Some(Refusal::waiting(
         format!("it waits for {first}: the others cannot spare two"),
-        WayOut::Override,
+        Remedy::Override,
     ))
 }
 
@@ -49,35 +53,38 @@ fn has_unseen_voter(stop: &Stop<'_, '_>, group: &Group<'_>) -> bool {
     let members = group.members.iter().map(|member| member.validator);
     members
         .filter(|one| !one.is_voting())
-        .any(|one| match &stop.gate.details(one).guest {
-            Some(guest) => matches!(guest.presence(one.pod.as_ref()), Presence::Doubted | Presence::Unheard),
+        .any(|one| match &stop.gate.details(one).user_managed {
+            Some(guest) => matches!(
+                guest.availability(one.pod.as_ref()),
+                Availability::Unverified | Availability::NotPolled
+            ),
             None => false,
         })
 }
 
 /// The other labelled pods of its list are up. Such a pod may be no member: it has no sidecar yet, or another role.
-pub(super) fn labelled_pods(stop: &Stop<'_, '_>) -> Option<Refusal> {
+pub(super) fn user_managed_pods(stop: &Stop<'_, '_>) -> Option<Refusal> {
     let absent = if stop.is_eviction() {
         unseen_by_budget(stop.list)
     } else {
         absent_beside(stop)
     };
-    Some(Refusal::waits(format!("it waits for {}", absent?), WayOut::Override))
+    Some(Refusal::waiting(format!("it waits for {}", absent?), Remedy::Override))
 }
 
 fn absent_beside(stop: &Stop<'_, '_>) -> Option<String> {
     if stop.is_repair_of_a_voter() {
-        let is_absent = |other: &&GuestPod<'_>| !other.presence.is_up() && !other.may_vote_as_before();
-        return Some(stop.other_labelled_pods().find(is_absent)?.absence());
+        let is_absent = |other: &&UserManagedPod<'_>| !other.presence.is_up() && !other.may_vote_as_before();
+        return Some(stop.other_user_managed_pods().find(is_absent)?.describe_absence());
     }
-    if !stop.waits_for_labelled_pods() {
+    if !stop.waits_for_user_managed_pods() {
         return None;
     }
-    if let Some(other) = stop.other_labelled_pods().find(|other| !other.presence.is_up()) {
-        return Some(other.absence());
+    if let Some(other) = stop.other_user_managed_pods().find(|other| !other.presence.is_up()) {
+        return Some(other.describe_absence());
     }
     // `quorum_sets` has judged the members for any other validator.
-    if !stop.guest?.guest.owes_vote() {
+    if !stop.user_managed?.node.is_expected_to_vote() {
         return None;
     }
     members_not_voting(
@@ -91,11 +98,11 @@ fn absent_beside(stop: &Stop<'_, '_>) -> Option<String> {
 }
 
 /// A validator that is down, and that Kubernetes takes for healthy or does not miss.
-fn unseen_by_budget(list: &List<'_, '_>) -> Option<String> {
-    let guests = list.guests.filter(|guests| guests.covered().next().is_some())?;
-    let looks_healthy = |pod: &GuestPod<'_>| pod.guest.budget.is_some() && pod.guest.ready_since.is_some();
+fn unseen_by_budget(list: &ListContext<'_, '_>) -> Option<String> {
+    let guests = list.user_managed.filter(|guests| guests.covered().next().is_some())?;
+    let looks_healthy = |pod: &UserManagedPod<'_>| pod.node.budget_label.is_some() && pod.node.ready_since.is_some();
     if let Some(pod) = guests.covered().find(|pod| looks_healthy(pod) && !pod.presence.is_up()) {
-        return Some(pod.absence());
+        return Some(pod.describe_absence());
     }
     let mut silent = list
         .group?
@@ -105,18 +112,22 @@ fn unseen_by_budget(list: &List<'_, '_>) -> Option<String> {
     Some(format!("{}, which does not vote", uncounted.validator.id))
 }
 
-fn is_counted_by_budget(list: &List<'_, '_>, validator: &Validator) -> bool {
-    let is_covered = list.gate.guests.get(validator).is_some_and(|pod| pod.is_covered());
-    validator.list == *list.id && (budget::selects(validator) || is_covered)
+fn is_counted_by_budget(list: &ListContext<'_, '_>, validator: &Validator) -> bool {
+    let is_covered = list
+        .gate
+        .user_managed
+        .get(validator)
+        .is_some_and(|pod| pod.is_covered());
+    validator.list == *list.id && (budget::covers(validator) || is_covered)
 }
 
 /// Each witness keeps its quorum without it. This sees validators outside the list, and those that only say that they vote.
-pub(super) fn witnesses(stop: &Stop<'_, '_>) -> Option<Refusal> {
-    let (gate, witnesses) = (stop.gate, stop.list.witnesses?);
+pub(super) fn observers(stop: &Stop<'_, '_>) -> Option<Refusal> {
+    let (gate, witnesses) = (stop.gate, stop.list.observers?);
     if gate.options.quorum_guard != QuorumGuard::Hold {
         return None;
     }
-    if stop.is_eviction() && witnesses.miss_nobody() && witnesses.unasked.is_none() {
+    if stop.is_eviction() && witnesses.miss_nobody() && witnesses.unpolled.is_none() {
         return None;
     }
     if !costs_a_vote(stop, witnesses) {
@@ -131,50 +142,50 @@ pub(super) fn witnesses(stop: &Stop<'_, '_>) -> Option<Refusal> {
         };
         return Some(Refusal {
             wait,
-            way_out: WayOut::Override,
+            remedy: Remedy::Override,
             veto: Some(veto),
         });
     }
     // A budget stays as the last leader left it.
-    if let Some(witness) = witnesses.unasked
+    if let Some(witness) = witnesses.unpolled
         && (!stop.is_eviction() || gate.is_budget_closed(stop.list.id))
     {
         let why = format!("the operator has not asked {} yet which votes it hears", witness.id);
-        return Some(Refusal::waits(why, WayOut::Moment));
+        return Some(Refusal::waiting(why, Remedy::WaitBriefly));
     }
     // The key of a labelled pod is gone with its StatefulSet, so only the witnesses can miss it.
-    if stop.list.guests.is_some() && stop.change() == Some(Change::Template) && witnesses.have_reported() {
+    if stop.list.user_managed.is_some() && stop.change() == Some(Change::Template) && witnesses.have_reported() {
         let end = gate.unsettled_until(stop.list.id, gate.options.quiet)?;
         return Some(Refusal::new(
             Wait::Until(end, "its list has just changed".into()),
-            WayOut::Moment,
+            Remedy::WaitBriefly,
         ));
     }
     None
 }
 
-fn costs_a_vote(stop: &Stop<'_, '_>, witnesses: &Witnesses<'_>) -> bool {
+fn costs_a_vote(stop: &Stop<'_, '_>, witnesses: &Observers<'_>) -> bool {
     if (stop.is_repair() && !stop.is_repair_of_a_voter()) || stop.is_relinking() {
         return false;
     }
-    let may_vote = match stop.guest {
-        Some(pod) => pod.guest.owes_vote() && pod.presence != Presence::Down,
-        None if stop.own_group().is_none() => return false,
+    let may_vote = match stop.user_managed {
+        Some(pod) => pod.node.is_expected_to_vote() && pod.presence != Availability::Down,
+        None if stop.validator_group().is_none() => return false,
         None => stop.validator.is_voting(),
     };
     match stop
         .validator
         .public_key
         .as_deref()
-        .map_or(Heard::Unknown, |key| witnesses.heard(key))
+        .map_or(VoteStatus::Unknown, |key| witnesses.vote_status(key))
     {
-        Heard::Since(_) => true,
-        Heard::No => false,
-        Heard::Unknown => may_vote,
+        VoteStatus::ReceivedSince(_) => true,
+        VoteStatus::Missing => false,
+        VoteStatus::Unknown => may_vote,
     }
 }
 
-fn veto(stop: &Stop<'_, '_>, witnesses: &Witnesses<'_>) -> Option<Veto> {
+fn veto(stop: &Stop<'_, '_>, witnesses: &Observers<'_>) -> Option<Veto> {
     let change = stop.change();
     let next_set = stop.validator.quorum_set.as_deref().map(QuorumSet::keys);
     let is_dropped = |key: &str| next_set.as_ref().is_some_and(|keys| !keys.contains(&key));
@@ -192,7 +203,7 @@ fn veto(stop: &Stop<'_, '_>, witnesses: &Witnesses<'_>) -> Option<Veto> {
     let mut proposal = plain_proposal(stop.validator.public_key.as_deref());
     proposal.is_excused = &is_excused;
     if stop.is_eviction() {
-        proposal.presumed = missed_by_budget(stop.list, witnesses);
+        proposal.assumed_present = missed_by_budget(stop.list, witnesses);
     } else {
         let holders = stop
             .active_slots()
@@ -205,7 +216,7 @@ fn veto(stop: &Stop<'_, '_>, witnesses: &Witnesses<'_>) -> Option<Veto> {
 
 /// What the leader found, for a program that asks no pod.
 fn stored_veto(stop: &Stop<'_, '_>) -> Option<Veto> {
-    if stop.gate.observed.hearings.is_some() || stop.is_eviction() {
+    if stop.gate.observed.quorum_reports.is_some() || stop.is_eviction() {
         return None;
     }
     stop.gate.details(stop.validator).veto.as_deref().cloned()
@@ -216,13 +227,13 @@ fn plain_proposal(key: Option<&str>) -> Proposal<'_> {
     Proposal {
         key,
         stopping: BTreeSet::new(),
-        presumed: BTreeSet::new(),
+        assumed_present: BTreeSet::new(),
         is_excused: &|_| false,
     }
 }
 
 /// The keys that Kubernetes subtracts from the budget itself.
-fn missed_by_budget<'a>(list: &List<'_, '_>, witnesses: &Witnesses<'a>) -> BTreeSet<&'a str> {
+fn missed_by_budget<'a>(list: &ListContext<'_, '_>, witnesses: &Observers<'a>) -> BTreeSet<&'a str> {
     let counted = witnesses.down.iter().filter(|(_, down)| match down {
         Down::Returns(validator) | Down::Gone(validator) => {
             validator.is_wanted() && is_counted_by_budget(list, validator)
@@ -232,7 +243,7 @@ fn missed_by_budget<'a>(list: &List<'_, '_>, witnesses: &Witnesses<'a>) -> BTree
     counted.map(|(key, _)| *key).collect()
 }
 
-fn name(list: &List<'_, '_>, key: &str) -> String {
+fn name(list: &ListContext<'_, '_>, key: &str) -> String {
     let mut validators = list
         .group
         .iter()
@@ -244,13 +255,13 @@ fn name(list: &List<'_, '_>, key: &str) -> String {
 }
 
 /// A budget holds only a number. So it allows several evictions only if the witnesses can spare any such pods.
-pub(super) fn evictions_at_once(list: &List<'_, '_>, limit: u32) -> u32 {
-    let Some(witnesses) = list.witnesses else { return limit };
+pub(super) fn max_concurrent_evictions(list: &ListContext<'_, '_>, limit: u32) -> u32 {
+    let Some(witnesses) = list.observers else { return limit };
     if limit <= 1 || list.gate.options.quorum_guard != QuorumGuard::Hold {
         return limit;
     }
     let proposal = Proposal {
-        presumed: missed_by_budget(list, witnesses),
+        assumed_present: missed_by_budget(list, witnesses),
         ..plain_proposal(None)
     };
     let spare = witnesses.spare(&proposal).and_then(|spare| u32::try_from(spare).ok());
@@ -258,61 +269,63 @@ pub(super) fn evictions_at_once(list: &List<'_, '_>, limit: u32) -> u32 {
 }
 
 /// The warning for a restart that the witnesses cannot spare: it was excused or overridden, or the guard only warns.
-pub(super) fn warning(list: &List<'_, '_>, holder: &Validator) -> Option<String> {
+pub(super) fn halt_warning(list: &ListContext<'_, '_>, holder: &Validator) -> Option<String> {
     if !holder.is_voting() {
         return None;
     }
-    list.witnesses?
+    list.observers?
         .veto(&plain_proposal(holder.public_key.as_deref()), str::to_owned)?;
-    Some(format!("{HALTS}: another validator of the quorum sets is absent"))
+    Some(format!(
+        "{HALT_WARNING}: another validator of the quorum sets is absent"
+    ))
 }
 
 impl<'a> Stop<'_, 'a> {
     /// Whether it may cost a vote. A pod that stopped while its template waited counts too, until another pod has proved that
     /// template: it may be what took the quorum down.
-    pub(super) fn waits_for_labelled_pods(&self) -> bool {
-        let Some(own) = self.guest else {
+    pub(super) fn waits_for_user_managed_pods(&self) -> bool {
+        let Some(own) = self.user_managed else {
             return self.validator.is_voting();
         };
         if own.needs_repair() {
             return false;
         }
-        if own.presence != Presence::Down {
+        if own.presence != Availability::Down {
             return true;
         }
         let stopped_while_waiting = self.validator.is_outdated() && own.is_recorded();
         stopped_while_waiting
             && !self
-                .other_labelled_pods()
+                .other_user_managed_pods()
                 .any(|other| self.proves_the_template(own, other))
     }
 
-    fn proves_the_template(&self, own: GuestPod<'_>, other: &GuestPod<'_>) -> bool {
-        let Some(since) = other.presence.since() else {
+    fn proves_the_template(&self, own: UserManagedPod<'_>, other: &UserManagedPod<'_>) -> bool {
+        let Some(since) = other.presence.up_since() else {
             return false;
         };
-        let has_the_change = other.guest.set.uid == own.guest.set.uid
-            || record::changed(self.gate).any(|changed| changed.node == other.validator.id);
+        let has_the_change = other.node.stateful_set.uid == own.node.stateful_set.uid
+            || record::changed_validators(self.gate).any(|changed| changed.node == other.validator.id);
         has_the_change && !other.validator.is_outdated() && is_past(since, self.time_to_prove(), self.gate.snapshot.now)
     }
 
     /// The labelled pods of its list that it waits for: a validator for validators, and a watcher for watchers.
-    pub(super) fn other_labelled_pods(&self) -> impl Iterator<Item = &GuestPod<'a>> {
-        let owes_vote = self.guest.is_none_or(|own| own.guest.owes_vote());
+    pub(super) fn other_user_managed_pods(&self) -> impl Iterator<Item = &UserManagedPod<'a>> {
+        let owes_vote = self.user_managed.is_none_or(|own| own.node.is_expected_to_vote());
         self.list
-            .guests
+            .user_managed
             .into_iter()
             .flat_map(|guests| &guests.pods)
             .filter(move |other| {
-                if other.validator.uid == self.validator.uid || other.guest.owes_vote() != owes_vote {
+                if other.validator.uid == self.validator.uid || other.node.is_expected_to_vote() != owes_vote {
                     return false;
                 }
                 let Some(member) = self.list.group.and_then(|group| group.member(other.validator)) else {
-                    return self.guest.is_some() || other.guest.is_protected();
+                    return self.user_managed.is_some() || other.node.is_protected();
                 };
                 let is_given_up =
                     !other.was_ever_up() && member.is_given_up(self.gate.options.join_wait, self.gate.snapshot.now);
-                self.guest.is_some() && !is_given_up
+                self.user_managed.is_some() && !is_given_up
             })
     }
 }

@@ -3,30 +3,30 @@
 use super::Gate;
 use crate::controller::model::snapshot::{Cause, ListId, Slot, Validator};
 use crate::controller::peering::groups::Group;
-use crate::controller::rollout::guest_pods::{GuestList, GuestPod};
+use crate::controller::rollout::observers::Observers;
 use crate::controller::rollout::progress::deadline;
 use crate::controller::rollout::record;
+use crate::controller::rollout::user_managed_pods::{UserManagedList, UserManagedPod};
 use crate::controller::rollout::wait::Need;
-use crate::controller::rollout::witnesses::Witnesses;
 
 /// What is known of the nodes that read one list.
-pub(super) struct List<'s, 'a> {
+pub(super) struct ListContext<'s, 'a> {
     pub(super) gate: &'s Gate<'a>,
     pub(super) id: &'s ListId,
     /// `None` until one of them is known to be a validator.
     pub(super) group: Option<&'a Group<'a>>,
-    pub(super) guests: Option<&'s GuestList<'a>>,
+    pub(super) user_managed: Option<&'s UserManagedList<'a>>,
     /// `None` with `--quorum-guard off`.
-    pub(super) witnesses: Option<&'s Witnesses<'a>>,
+    pub(super) observers: Option<&'s Observers<'a>>,
 }
 
 /// One pod that is to stop.
 pub(super) struct Stop<'s, 'a> {
     pub(super) gate: &'s Gate<'a>,
-    pub(super) list: &'s List<'s, 'a>,
+    pub(super) list: &'s ListContext<'s, 'a>,
     pub(super) validator: &'s Validator,
     /// `None` unless the operator restarts it by deleting its pod.
-    pub(super) guest: Option<GuestPod<'a>>,
+    pub(super) user_managed: Option<UserManagedPod<'a>>,
     pub(super) purpose: Purpose<'s>,
     /// For a restart, the other slots of its Lease. For an eviction, all slots.
     pub(super) slots: &'s [&'s Slot],
@@ -58,21 +58,21 @@ pub(crate) enum Change {
 }
 
 impl<'a> Gate<'a> {
-    pub(super) fn list<'s>(&'s self, id: &'s ListId) -> List<'s, 'a> {
-        List {
+    pub(super) fn list<'s>(&'s self, id: &'s ListId) -> ListContext<'s, 'a> {
+        ListContext {
             gate: self,
             id,
             group: self.group(id),
-            guests: self.guests.lists.get(id),
-            witnesses: self.witnesses.get(id),
+            user_managed: self.user_managed.lists.get(id),
+            observers: self.observers.get(id),
         }
     }
 
-    pub(crate) fn change(&self, validator: &Validator, cause: Cause) -> Change {
+    pub(crate) fn classify_change(&self, validator: &Validator, cause: Cause) -> Change {
         if cause != Cause::SpecChanged {
             return Change::Peers;
         }
-        let Some(update) = &self.details(validator).update else {
+        let Some(update) = &self.details(validator).pending_update else {
             return Change::Template;
         };
         match &update.from {
@@ -85,7 +85,7 @@ impl<'a> Gate<'a> {
     }
 }
 
-impl<'a> List<'_, 'a> {
+impl<'a> ListContext<'_, 'a> {
     pub(super) fn stop<'s>(
         &'s self,
         validator: &'s Validator,
@@ -96,7 +96,7 @@ impl<'a> List<'_, 'a> {
             gate: self.gate,
             list: self,
             validator,
-            guest: self.gate.guests.get(validator),
+            user_managed: self.gate.user_managed.get(validator),
             purpose,
             slots,
         }
@@ -108,15 +108,15 @@ impl<'a> List<'_, 'a> {
     }
 
     /// The validators that its budget covers.
-    pub(super) fn pods(&self) -> impl Iterator<Item = &'a Validator> {
+    pub(super) fn covered_validators(&self) -> impl Iterator<Item = &'a Validator> {
         let nodes = self
             .group
             .into_iter()
             .flat_map(|group| group.nodes.iter().chain(&group.other_network).copied());
         let guests = self
-            .guests
+            .user_managed
             .into_iter()
-            .flat_map(GuestList::covered)
+            .flat_map(UserManagedList::covered)
             .map(|pod| pod.validator);
         nodes.filter(|node| node.is_wanted()).chain(guests)
     }
@@ -137,7 +137,7 @@ impl<'s, 'a> Stop<'s, 'a> {
 
     /// `None` for an eviction.
     pub(super) fn change(&self) -> Option<Change> {
-        Some(self.gate.change(self.validator, self.cause()?))
+        Some(self.gate.classify_change(self.validator, self.cause()?))
     }
 
     /// Whether it reconnects a validator that does not vote. That costs no vote, and a stuck validator may wait for it.
@@ -149,32 +149,33 @@ impl<'s, 'a> Stop<'s, 'a> {
     pub(super) fn is_repair(&self) -> bool {
         !self.is_eviction()
             && self
-                .guest
+                .user_managed
                 .is_some_and(|pod| pod.needs_repair() && !self.may_be_halted_by_a_change(pod))
     }
 
     /// A StatefulSet that was made again does not know that its pod was up. If that pod ran before another got a change, it may
     /// lack only its quorum.
-    fn may_be_halted_by_a_change(&self, pod: GuestPod<'_>) -> bool {
+    fn may_be_halted_by_a_change(&self, pod: UserManagedPod<'_>) -> bool {
         let Some(started) = self.validator.pod.as_ref().and_then(|pod| pod.started) else {
             return false;
         };
         !pod.was_ever_up()
-            && record::changed(self.gate).any(|changed| self.list.includes(&changed.group) && changed.since > started)
+            && record::changed_validators(self.gate)
+                .any(|changed| self.list.includes(&changed.group) && changed.since > started)
     }
 
     /// Whether it is a repair that may cost a vote.
     pub(super) fn is_repair_of_a_voter(&self) -> bool {
-        self.is_repair() && self.guest.is_some_and(|pod| pod.may_vote_as_before())
+        self.is_repair() && self.user_managed.is_some_and(|pod| pod.may_vote_as_before())
     }
 
     /// Whether the validator does not vote, and this restart may be what lets it.
-    pub(super) fn may_be_cure(&self) -> bool {
+    pub(super) fn may_restore_voting(&self) -> bool {
         !self.validator.is_voting() && self.cause() != Some(Cause::PeersChanged)
     }
 
     /// Its group, unless it is on another network than its list.
-    pub(super) fn own_group(&self) -> Option<&'a Group<'a>> {
+    pub(super) fn validator_group(&self) -> Option<&'a Group<'a>> {
         self.list.group.filter(|group| group.network == self.validator.network)
     }
 

@@ -26,7 +26,7 @@ async fn a_verification_names_the_file_and_the_newest_ledger_without_it() {
             restorable,
             "{path}"
         );
-        assert_eq!(verdict.faults, is_named.then_some(path).into_iter().collect());
+        assert_eq!(verdict.damaged_files, is_named.then_some(path).into_iter().collect());
         copy.assert_is(&before).await;
     }
     assert!(matches!(

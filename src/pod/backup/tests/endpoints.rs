@@ -13,7 +13,7 @@ fn at(endpoint: &str, authority: &str) -> Archive {
         ("AWS_SECRET_ACCESS_KEY", "secret"),
         ("AWS_ENDPOINT_URL", endpoint),
     ]);
-    let settings = settings.or_authorities_of(Settings::new([("CA_CERTIFICATES", authority)]));
+    let settings = settings.with_fallback_certificates(Settings::new([("CA_CERTIFICATES", authority)]));
     Archive::in_store(&"s3://vault/chain".parse().unwrap(), &settings).unwrap()
 }
 
@@ -36,7 +36,7 @@ async fn only_a_listing_shows_a_backup_to_be_empty() {
             .route("/vault", get(answer))
             .fallback(StatusCode::NOT_FOUND);
         tokio::spawn(async move { axum::serve(listener, routes).await });
-        match archive.newest().await {
+        match archive.newest_checkpoint().await {
             Ok(newest) => assert!(is_empty && newest.is_none(), "{answer}"),
             Err(error) => assert!(!is_empty && error.to_string().contains("AWS_ENDPOINT_URL"), "{error}"),
         }

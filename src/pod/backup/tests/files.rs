@@ -1,13 +1,13 @@
 //! The checks of single files.
 
-use super::super::content::{Check, Packed};
+use super::super::content::{ContentCheck, GzipFile};
 use super::super::headers::Headers;
 use super::*;
 
 #[test]
 fn a_packed_file_passes_only_whole_and_a_bucket_only_under_its_name() {
     let passes = |path: &str, file: &[u8]| {
-        let mut check = Check::new(&Packed::new(path.to_owned()));
+        let mut check = ContentCheck::new(&GzipFile::new(path.to_owned()));
         file.chunks(7).all(|chunk| check.update(chunk)) && check.finish().is_some()
     };
     for path in [MAIN.bucket(7, 0), checkpoint_path("results", 7)] {
@@ -51,7 +51,7 @@ fn only_the_whole_chain_of_a_checkpoint_is_read() {
         assert_eq!(read.map(|read| read.length), length, "{checkpoint}");
     }
     let headers = Headers::parse(95, &MAIN.file(&headers_path(95))).unwrap();
-    let found = [86, 87, 90, 91, 96].map(|number| headers.has(FORK.ledger(number)));
+    let found = [86, 87, 90, 91, 96].map(|number| headers.contains_ledger(FORK.ledger(number)));
     assert_eq!(found, [None, Some(true), Some(true), Some(false), None]);
     assert_eq!([995, 996].map(|ledger| headers.is_far_behind(ledger)), [false, true]);
 }
@@ -63,7 +63,7 @@ fn transactions_and_results_pass_only_with_each_set_that_the_headers_name() {
     let headers = Headers::parse(7, &pack(".gz", &first[&headers_path(7)])).unwrap();
     for (file, next) in headers.set_files().into_iter().zip(set_paths(15)) {
         let check = |content: &[u8], step: usize| {
-            let mut check = file.sets.clone().unwrap();
+            let mut check = file.set_check.clone().unwrap();
             content.chunks(step).try_for_each(|chunk| check.update(chunk))?;
             check.finish()
         };
@@ -95,7 +95,7 @@ fn transactions_and_results_pass_only_with_each_set_that_the_headers_name() {
 
 #[tokio::test]
 async fn a_large_file_moves_once_and_leaves_nothing_behind() {
-    let content = [1, 2, 3].repeat(transfer::PART / 2);
+    let content = [1, 2, 3].repeat(transfer::PART_BYTES / 2);
     let shared = synthetic::sha256(&content);
     let path = synthetic::path("bucket", &synthetic::hex(&shared));
     let history = History::of(Synthetic {
@@ -109,7 +109,7 @@ async fn a_large_file_moves_once_and_leaves_nothing_behind() {
     );
     let open = || Backup {
         volume: Archive::on_volume(directory.path()).unwrap(),
-        copy: copy.open(),
+        remote: copy.open(),
     };
     let [fetched, left] = [path.clone(), format!("{path}#1")].map(|path| directory.path().join(path));
 

@@ -14,12 +14,12 @@ async fn without(parts: &[&str]) -> Store {
 async fn the_root_state_stands_in_for_the_newest_one() {
     let copy = without(&[&state_path(95)]).await;
     let verdict = copy.open().verify(true, drop).await.unwrap();
-    assert_eq!(Vec::from_iter(verdict.faults), [state_path(95)]);
+    assert_eq!(Vec::from_iter(verdict.damaged_files), [state_path(95)]);
     assert_eq!(verdict.restorable.unwrap().ledger, MAIN.ledger(95));
     for own in [1, 80, 90].map(|number| MAIN.ledger(number)) {
         let volume = Store::new();
         assert_eq!(volume.read(&copy, own).await.unwrap().ledger(), Some(MAIN.ledger(95)));
-        volume.with(&copy).expect(MAIN.ledger(95)).await.unwrap();
+        volume.with(&copy).ensure_ends_at(MAIN.ledger(95)).await.unwrap();
         volume.with(&copy).fetch(MAIN.ledger(95), Some(own)).await.unwrap();
         volume.assert_is(&MAIN.files(87..=95)).await;
     }
@@ -44,7 +44,7 @@ async fn a_lost_end_is_named_and_only_its_own_history_repairs_it() {
     ] {
         let copy = without(lost).await;
         let verdict = copy.open().verify(false, drop).await.unwrap();
-        assert!(verdict.end == 95 && !verdict.faults.is_empty(), "{lost:?}");
+        assert!(verdict.end == 95 && !verdict.damaged_files.is_empty(), "{lost:?}");
         assert_eq!(
             verdict.restorable.map(|found| found.ledger.number),
             restorable,
@@ -71,7 +71,7 @@ async fn an_interrupted_upload_is_no_damage() {
         let copy = MAIN.archive(63..=71).await;
         let _ = timeout(time_of(writes), MAIN.archive(63..=79).await.upload(&copy.slow())).await;
         let verdict = copy.open().verify(true, drop).await.unwrap();
-        assert_eq!(verdict.faults.first(), None, "{writes}");
+        assert_eq!(verdict.damaged_files.first(), None, "{writes}");
     }
 }
 
@@ -86,7 +86,7 @@ async fn a_copy_takes_no_earlier_checkpoint_in_place_of_a_lost_one() {
 async fn lost_states_do_not_hide_the_oldest_checkpoints() {
     let copy = without(&[&state_path(7), &state_path(15), &state_path(23)]).await;
     let verdict = copy.open().verify(true, drop).await.unwrap();
-    assert_eq!(Vec::from_iter(verdict.faults), [15, 23].map(state_path));
+    assert_eq!(Vec::from_iter(verdict.damaged_files), [15, 23].map(state_path));
 
     let copy = Store::new();
     copy.open()
@@ -96,7 +96,11 @@ async fn lost_states_do_not_hide_the_oldest_checkpoints() {
     copy.put_all(MAIN.files(15..=95)).await;
     copy.delete(&state_path(7)).await;
     let verdict = copy.open().verify(true, drop).await.unwrap();
-    assert_eq!(Vec::from_iter(verdict.faults), [state_path(7)], "the origin names it");
+    assert_eq!(
+        Vec::from_iter(verdict.damaged_files),
+        [state_path(7)],
+        "the origin names it"
+    );
 }
 
 #[tokio::test]
@@ -106,8 +110,8 @@ async fn wrong_transactions_are_named_and_replaced_before_pruning() {
             let (copy, volume) = (MAIN.archive(79..=127).await, MAIN.archive(79..=127).await);
             copy.put(&path, wrong).await;
             let verdict = copy.open().verify(true, drop).await.unwrap();
-            assert_eq!(verdict.faults, [path.clone()].into());
-            assert!(volume.with(&copy).holds(95).await.unwrap());
+            assert_eq!(verdict.damaged_files, [path.clone()].into());
+            assert!(volume.with(&copy).is_backed_up(95).await.unwrap());
             copy.assert_is(&MAIN.files(79..=127)).await;
         }
     }
@@ -123,14 +127,17 @@ async fn what_headers_cannot_prove_is_named_and_pruned_only_if_it_is_equal() {
         let (copy, volume) = (history.archive(7..=7).await, history.archive(7..=7).await);
         let verdict = copy.open().verify(true, drop).await.unwrap();
         assert_eq!(
-            (verdict.faults.len(), verdict.unproved.len()),
+            (verdict.damaged_files.len(), verdict.unverified_files.len()),
             (0, if is_known { 0 } else { 4 })
         );
 
         copy.empty(&checkpoint_path("scp", 7)).await;
-        assert!(volume.with(&copy).holds(7).await.unwrap(), "votes need not match");
+        assert!(
+            volume.with(&copy).is_backed_up(7).await.unwrap(),
+            "votes need not match"
+        );
         copy.empty(&checkpoint_path("transactions", 7)).await;
-        assert_eq!(volume.with(&copy).holds(7).await.unwrap(), is_known);
+        assert_eq!(volume.with(&copy).is_backed_up(7).await.unwrap(), is_known);
         copy.delete(&state_path(7)).await;
         assert_eq!(Store::new().read(&copy, history.ledger(1)).await.is_ok(), is_known);
     }

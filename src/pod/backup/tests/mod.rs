@@ -25,7 +25,7 @@ use super::archive::headers_path;
 use super::upload::Uploader;
 use super::*;
 use crate::ledger::Ledger;
-use crate::ledger::backup::Reading;
+use crate::ledger::backup::BackupContents;
 use crate::pod::history::layout::{checkpoint_path, state_path};
 use synthetic::{NETWORK, ROOT, Synthetic, pack};
 
@@ -150,7 +150,7 @@ impl Store {
         for file in self.0.list(None).try_collect::<Vec<_>>().await.unwrap() {
             files.insert(file.location.to_string(), self.get(file.location.as_ref()).await);
         }
-        files.retain(|path, _| ![lineage::ORIGIN, fill::REFILL].contains(&&**path));
+        files.retain(|path, _| ![lineage::ORIGIN_FILE, backfill::REFILL_MARKER].contains(&&**path));
         files
     }
 
@@ -167,7 +167,7 @@ impl Store {
     fn with(&self, copy: &Self) -> Backup {
         Backup {
             volume: self.open(),
-            copy: copy.open(),
+            remote: copy.open(),
         }
     }
 
@@ -176,15 +176,15 @@ impl Store {
         let (backup, progress) = (self.with(copy), watch::Sender::default());
         let mut uploader = Uploader::new(&backup, None, &progress);
         for _ in 0..20 {
-            if let Err(error) = uploader.round().await {
-                progress.send_modify(|progress| error.explain(progress));
+            if let Err(error) = uploader.run_round().await {
+                progress.send_modify(|progress| error.record_in(progress));
                 break;
             }
         }
         *progress.borrow()
     }
 
-    async fn read(&self, copy: &Self, own: Ledger) -> Result<Reading, BackupError> {
+    async fn read(&self, copy: &Self, own: Ledger) -> Result<BackupContents, BackupError> {
         let later = SystemTime::from(crate::util::clock::now()) + Duration::from_secs(3600);
         self.with(copy).read(Some(NETWORK), Some(own), later).await
     }

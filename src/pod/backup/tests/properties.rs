@@ -127,7 +127,7 @@ fn check_writes(before: &Files, after: &Files) {
 /// A verification without a fault has seen only the right bytes.
 async fn check_verdict(copy: &Store) {
     if let Ok(verdict) = copy.open().verify(true, drop).await
-        && verdict.faults.is_empty()
+        && verdict.damaged_files.is_empty()
     {
         let files = copy.files().await;
         let is_whole = |history: &History| {
@@ -178,24 +178,27 @@ async fn run(mut ends: [u32; 4], steps: Vec<Step>) {
                 .await;
             }
             Step::Damage(place, directory, file, harm) => {
-                let end = copy.open().newest().await.unwrap();
+                let end = copy.open().newest_checkpoint().await.unwrap();
                 let is_published = end
                     .is_some_and(|end| before.contains_key(ROOT) && before.get(ROOT) == before.get(&state_path(end)));
                 let was_sound = copy
                     .open()
                     .verify(false, drop)
                     .await
-                    .is_ok_and(|verdict| verdict.faults.is_empty());
+                    .is_ok_and(|verdict| verdict.damaged_files.is_empty());
                 harm.apply(volumes.get(place).unwrap_or(&copy), directory, file).await;
                 if is_published && was_sound {
-                    assert!(copy.open().newest().await.unwrap() >= end, "{harm:?} shortens the copy");
+                    assert!(
+                        copy.open().newest_checkpoint().await.unwrap() >= end,
+                        "{harm:?} shortens the copy"
+                    );
                 }
                 before = copy.files().await;
             }
             Step::Prune(one) => {
                 let backup = volumes[one].with(&copy);
-                let oldest = backup.volume.oldest().await.unwrap().unwrap_or(7);
-                if backup.holds(oldest).await.unwrap() {
+                let oldest = backup.volume.oldest_state().await.unwrap().unwrap_or(7);
+                if backup.is_backed_up(oldest).await.unwrap() {
                     assert!(
                         has(&copy.files().await, histories[one], oldest),
                         "{oldest} is pruned too early"

@@ -5,7 +5,7 @@ use super::*;
 #[tokio::test]
 async fn a_reading_compares_the_copy_with_the_volume() {
     let copy = MAIN.archive(95..=103).await;
-    let holds = Reading::Holds {
+    let holds = BackupContents::Holds {
         ledger: MAIN.ledger(103),
         rests_in: 0,
     };
@@ -14,9 +14,9 @@ async fn a_reading_compares_the_copy_with_the_volume() {
         (&MAIN, 87, holds),
         (&MAIN, 98, holds),
         (&MAIN, 120, holds),
-        (&MAIN, 86, Reading::OutOfReach),
-        (&FORK, 98, Reading::Foreign),
-        (&FORK, 120, Reading::Foreign),
+        (&MAIN, 86, BackupContents::OutOfReach),
+        (&FORK, 98, BackupContents::Foreign),
+        (&FORK, 120, BackupContents::Foreign),
     ] {
         let volume = history.archive(7..=own).await;
         assert_eq!(
@@ -26,12 +26,15 @@ async fn a_reading_compares_the_copy_with_the_volume() {
         );
     }
     let (empty, genesis) = (Store::new(), MAIN.ledger(1));
-    assert_eq!(empty.read(&Store::new(), genesis).await.unwrap(), Reading::Empty);
+    assert_eq!(empty.read(&Store::new(), genesis).await.unwrap(), BackupContents::Empty);
     let backup = empty.with(&copy);
-    let written = backup.copy.checkpoint(103).await.unwrap().state.written();
-    assert_eq!(backup.read(Some("B"), None, written).await.unwrap(), Reading::Foreign);
+    let written = backup.remote.checkpoint(103).await.unwrap().state.written_at();
+    assert_eq!(
+        backup.read(Some("B"), None, written).await.unwrap(),
+        BackupContents::Foreign
+    );
     let young = backup.read(Some(NETWORK), None, written).await.unwrap();
-    assert!(matches!(young, Reading::Holds { rests_in: 60, .. }), "{young:?}");
+    assert!(matches!(young, BackupContents::Holds { rests_in: 60, .. }), "{young:?}");
 
     copy.delete(&MAIN.bucket(103, 0)).await;
     let error = empty.read(&copy, genesis).await.unwrap_err();
@@ -42,9 +45,12 @@ async fn a_reading_compares_the_copy_with_the_volume() {
 async fn a_restore_begins_only_if_the_copy_ends_at_the_planned_ledger() {
     let backup = Store::new().with(&MAIN.archive(7..=127).await);
     for planned in [MAIN.ledger(119), FORK.ledger(127)] {
-        assert!(matches!(backup.expect(planned).await, Err(BackupError::Changed)));
+        assert!(matches!(
+            backup.ensure_ends_at(planned).await,
+            Err(BackupError::Changed)
+        ));
     }
-    backup.expect(MAIN.ledger(127)).await.unwrap();
+    backup.ensure_ends_at(MAIN.ledger(127)).await.unwrap();
 }
 
 #[tokio::test]
@@ -94,12 +100,12 @@ async fn the_sidecar_refills_a_restored_volume_around_a_hole() {
     copy.cut(&lost).await;
     volume.with(&copy).fetch(MAIN.ledger(127), None).await.unwrap();
     assert_eq!(volume.upload(&copy).await, safe(40, 127));
-    let states = volume.open().checkpoints_of_block(extent::STATES, 0).await.unwrap();
+    let states = volume.open().list_block(extent::STATES_DIR, 0).await.unwrap();
     assert_eq!((states.len(), states.contains(&39)), (15, false));
     copy.put(&lost, MAIN.file(&lost)).await;
     assert_eq!(volume.upload(&copy).await, safe(1, 127));
     volume.assert_is(&MAIN.files(7..=127)).await;
-    assert_eq!(volume.open().size(fill::REFILL).await.unwrap(), None);
+    assert_eq!(volume.open().size(backfill::REFILL_MARKER).await.unwrap(), None);
 }
 
 /// Makes a file of this checkpoint so large that it moves only under the lock for large files.
@@ -114,9 +120,9 @@ async fn a_restore_stops_naming_a_file_once_it_has_it() {
     copy.cut(&path).await;
     enlarge(&copy, 127).await;
     let (backup, progress) = (Store::new().with(&copy), watch::Sender::<Progress>::default());
-    let _slow = backup.volume.large.lock().await;
+    let _slow = backup.volume.large_transfer_lock.lock().await;
     let mut restoring = Box::pin(backup.restore(MAIN.ledger(127), None, &progress));
-    for expected in [Some(Obstacle::Damaged), None] {
+    for expected in [Some(UploadError::Damaged), None] {
         timeout(Duration::from_secs(60), &mut restoring).await.unwrap_err();
         assert_eq!(progress.borrow().obstacle, expected);
         copy.put(&path, MAIN.file(&path)).await;
@@ -129,11 +135,14 @@ async fn a_slow_old_file_holds_up_no_new_checkpoint() {
         let (whole, short) = (MAIN.archive(7..=111).await, MAIN.archive(103..=111).await);
         enlarge(&whole, 39).await;
         let (volume, copy) = if is_refill { (short, whole) } else { (whole, short) };
-        volume.put(fill::REFILL, Vec::new()).await;
+        volume.put(backfill::REFILL_MARKER, Vec::new()).await;
         let (backup, progress) = (volume.with(&copy), watch::Sender::default());
-        let slow = (backup.volume.large.lock().await, backup.copy.large.lock().await);
+        let slow = (
+            backup.volume.large_transfer_lock.lock().await,
+            backup.remote.large_transfer_lock.lock().await,
+        );
         let mut uploader = Uploader::new(&backup, None, &progress);
-        let mut round = Box::pin(uploader.round());
+        let mut round = Box::pin(uploader.run_round());
         for newest in [111, 119, 127] {
             volume.put_all(MAIN.files(newest..=newest)).await;
             timeout(Duration::from_secs(10), &mut round).await.unwrap_err();
@@ -141,7 +150,7 @@ async fn a_slow_old_file_holds_up_no_new_checkpoint() {
         }
         drop(slow);
         round.await.unwrap();
-        uploader.round().await.unwrap();
+        uploader.run_round().await.unwrap();
         copy.assert_is(&volume.files().await).await;
     }
 }
@@ -152,7 +161,7 @@ async fn a_refill_ends_at_the_ledgers_that_are_kept() {
     let backup = volume.with(&MAIN.archive(7..=127).await);
     backup.fetch(MAIN.ledger(127), None).await.unwrap();
     Uploader::new(&backup, Some(40), &watch::Sender::default())
-        .round()
+        .run_round()
         .await
         .unwrap();
     volume.assert_is(&MAIN.files(87..=127)).await;
@@ -167,7 +176,7 @@ async fn a_store_that_hangs_is_given_up() {
     let copy = Store(Arc::new(ThrottledStore::new(InMemory::new(), config)));
     assert!(matches!(
         Store::new().read(&copy, MAIN.ledger(1)).await,
-        Err(BackupError::Late)
+        Err(BackupError::Timeout)
     ));
 }
 
@@ -177,12 +186,14 @@ fn an_external_archive_is_offered_only_to_a_volume_of_its_history() {
     let write = |name: &str, bytes: &[u8]| std::fs::write(directory.path().join(name), bytes).unwrap();
     write("23", &MAIN.file(&headers_path(23)));
     let fetch = |checkpoint: u32| std::fs::read(directory.path().join(checkpoint.to_string())).ok();
-    let read = |own, second| external::read(39, own, SystemTime::UNIX_EPOCH + Duration::from_secs(second), fetch);
+    let read = |own, second| {
+        external::compare_with_volume(39, own, SystemTime::UNIX_EPOCH + Duration::from_secs(second), fetch)
+    };
     assert_eq!(read(MAIN.ledger(1), 99), None);
 
     write("39", &MAIN.file(&headers_path(39)));
     let holds = |rests_in| {
-        Some(Reading::Holds {
+        Some(BackupContents::Holds {
             ledger: MAIN.ledger(39),
             rests_in,
         })
@@ -192,7 +203,7 @@ fn an_external_archive_is_offered_only_to_a_volume_of_its_history() {
         (MAIN.ledger(1), 49, holds(50)),
         (MAIN.ledger(15), 99, holds(0)),
         (MAIN.ledger(20), 99, holds(0)),
-        (History::after(18).ledger(20), 99, Some(Reading::Foreign)),
+        (History::after(18).ledger(20), 99, Some(BackupContents::Foreign)),
         (MAIN.ledger(23), 99, None),
     ] {
         assert_eq!(read(own, second), expected, "{own}");

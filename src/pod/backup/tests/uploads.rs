@@ -6,7 +6,7 @@ use super::*;
 async fn an_empty_copy_begins_at_the_newest_checkpoint_and_is_filled_backwards() {
     let (copy, volume) = (Store::new(), MAIN.archive(7..=127).await);
     timeout(time_of(8), volume.upload(&copy.slow())).await.unwrap_err();
-    assert_eq!(copy.open().oldest().await.unwrap(), Some(127));
+    assert_eq!(copy.open().oldest_state().await.unwrap(), Some(127));
     assert_eq!(volume.upload(&copy).await, safe(1, 127));
     copy.assert_is(&MAIN.files(7..=127)).await;
 }
@@ -15,18 +15,22 @@ async fn an_empty_copy_begins_at_the_newest_checkpoint_and_is_filled_backwards()
 async fn after_a_late_joiner_nothing_is_pruned_until_it_is_copied() {
     let (copy, late, old) = (Store::new(), MAIN.archive(119..=127).await, MAIN.archive(7..=127).await);
     assert_eq!(late.upload(&copy).await, safe(112, 127));
-    assert!(!old.with(&copy).holds(95).await.unwrap());
+    assert!(!old.with(&copy).is_backed_up(95).await.unwrap());
     assert_eq!(old.upload(&copy).await, safe(1, 127));
     assert_eq!(late.upload(&copy).await, safe(1, 127));
     late.assert_is(&MAIN.files(119..=127)).await;
 
     copy.flip(&MAIN.bucket(95, 0)).await;
-    assert!(old.with(&copy).holds(95).await.unwrap());
+    assert!(old.with(&copy).is_backed_up(95).await.unwrap());
     copy.assert_is(&MAIN.files(7..=127)).await;
     for (volume, is_held) in [(old, true), (FORK.archive(7..=127).await, false)] {
-        assert_eq!(volume.with(&copy).holds(95).await.unwrap(), is_held);
+        assert_eq!(volume.with(&copy).is_backed_up(95).await.unwrap(), is_held);
         volume.delete(&headers_path(95)).await;
-        assert_eq!(volume.with(&copy).holds(95).await.unwrap(), is_held, "half pruned");
+        assert_eq!(
+            volume.with(&copy).is_backed_up(95).await.unwrap(),
+            is_held,
+            "half pruned"
+        );
     }
 }
 
@@ -42,7 +46,7 @@ async fn an_old_hole_ends_the_fill_only_if_it_breaks_the_headers() {
                 ..safe(40, 127)
             }
         );
-        assert_eq!(volume.with(&copy).holds(31).await.unwrap(), uncopied == 1);
+        assert_eq!(volume.with(&copy).is_backed_up(31).await.unwrap(), uncopied == 1);
         assert_eq!(MAIN.archive(7..=127).await.upload(&copy).await, safe(1, 127));
         copy.assert_is(&MAIN.files(7..=127)).await;
     }
@@ -70,12 +74,12 @@ async fn the_copy_of_an_earlier_release_is_continued_without_a_jump() {
     let copy = MAIN.archive(7..=23).await;
     assert_eq!(
         MAIN.archive(39..=127).await.upload(&copy).await.obstacle,
-        Some(Obstacle::Gap)
+        Some(UploadError::Gap)
     );
     let volume = MAIN.archive(31..=127).await;
     for _ in 0..20 {
         let _ = timeout(time_of(7), volume.upload(&copy.slow())).await;
-        let states = copy.open().checkpoints_of_block(extent::STATES, 0).await.unwrap();
+        let states = copy.open().list_block(extent::STATES_DIR, 0).await.unwrap();
         assert_eq!(states.last(), Some(&(states.len() as u32 * 8 - 1)));
     }
     copy.assert_is(&MAIN.files(7..=127)).await;
@@ -97,7 +101,7 @@ async fn a_damaged_file_is_named_until_a_validator_with_a_sound_one_replaces_it(
         } = unsound.upload(&copy).await;
         assert_eq!(
             (ledger, obstacle, culprit.map(String::from)),
-            (0, Some(Obstacle::Damaged), Some(path))
+            (0, Some(UploadError::Damaged), Some(path))
         );
         let before = copy.files().await;
         assert_eq!(FORK.archive(7..=127).await.upload(&copy).await.ledger, 0);
@@ -112,18 +116,18 @@ async fn a_running_sidecar_finds_a_cut_at_the_next_checkpoint_and_any_damage_wit
     let (copy, volume, shared) = (Store::new(), MAIN.archive(7..=119).await, MAIN.bucket(119, 2));
     let (backup, progress) = (volume.with(&copy), watch::Sender::default());
     let mut uploader = Uploader::new(&backup, None, &progress);
-    uploader.round().await.unwrap();
+    uploader.run_round().await.unwrap();
     copy.cut(&shared).await;
     volume.put_all(MAIN.files(127..=127)).await;
-    uploader.round().await.unwrap();
+    uploader.run_round().await.unwrap();
     copy.assert_is(&MAIN.files(7..=127)).await;
 
     copy.flip(&shared).await;
     let read = backup.bytes_read();
-    uploader.round().await.unwrap();
+    uploader.run_round().await.unwrap();
     assert_eq!(backup.bytes_read(), read, "at rest");
-    tokio::time::advance(upload::READ_BACK).await;
-    uploader.round().await.unwrap();
+    tokio::time::advance(upload::READ_BACK_INTERVAL).await;
+    uploader.run_round().await.unwrap();
     copy.assert_is(&MAIN.files(7..=127)).await;
 }
 
@@ -131,11 +135,11 @@ async fn a_running_sidecar_finds_a_cut_at_the_next_checkpoint_and_any_damage_wit
 async fn another_history_changes_nothing_whatever_its_length() {
     let copy = MAIN.archive(7..=103).await;
     for (checkpoints, obstacle) in [
-        (7..=95, Obstacle::Foreign),
-        (7..=103, Obstacle::Foreign),
-        (7..=111, Obstacle::Foreign),
-        (111..=111, Obstacle::Foreign),
-        (119..=119, Obstacle::Gap),
+        (7..=95, UploadError::Foreign),
+        (7..=103, UploadError::Foreign),
+        (7..=111, UploadError::Foreign),
+        (111..=111, UploadError::Foreign),
+        (119..=119, UploadError::Gap),
     ] {
         let progress = FORK.archive(checkpoints).await.upload(&copy).await;
         assert_eq!((progress.ledger, progress.obstacle), (0, Some(obstacle)));
@@ -172,10 +176,10 @@ async fn one_side_of_a_fork_gets_the_whole_copy() {
     for copy in [Store::new().slow(), MAIN.archive(7..=87).await.slow()] {
         let (first, second) = (MAIN.archive(7..=103).await, FORK.archive(7..=119).await);
         let (one, other) = tokio::join!(biased; first.upload(&copy), second.upload(&copy));
-        assert_eq!((one, other.obstacle), (safe(1, 103), Some(Obstacle::Foreign)));
+        assert_eq!((one, other.obstacle), (safe(1, 103), Some(UploadError::Foreign)));
         let verdict = copy.open().verify(true, drop).await.unwrap();
         assert_eq!(
-            (verdict.restorable.unwrap().ledger, verdict.faults.len()),
+            (verdict.restorable.unwrap().ledger, verdict.damaged_files.len()),
             (MAIN.ledger(103), 0)
         );
     }

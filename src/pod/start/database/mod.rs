@@ -8,49 +8,49 @@ mod decide;
 mod files;
 mod observe;
 
-use super::hold::Hold;
+use super::error::StartError;
 use super::host::Host;
-use super::seen::Seen;
+use super::observation::Observation;
 use super::{Prepare, postgres, stellar_core};
 use crate::core_config::pod_paths::{NEW_DB_BEGUN, NEW_DB_MARKER};
-use crate::core_config::recovery::Rendered;
-use crate::ledger::checkup::Step;
+use crate::core_config::recovery::RenderedConfig;
+use crate::ledger::diagnostics::Step;
 use decide::Action;
 use files::{Database, Sqlite};
 
-pub(super) fn prepare(host: &Host, validator: &Prepare, config: &Rendered) -> Result<(), Hold> {
+pub(super) fn prepare(host: &Host, validator: &Prepare, config: &RenderedConfig) -> Result<(), StartError> {
     host.enter(Step::CheckDatabase);
     let database = Database::parse(config.database());
     let mut facts = observe::facts(host, validator, &database);
     loop {
-        match decide::next(&facts)? {
-            Action::Open => facts.opens = Some(stellar_core::opens(host)),
-            Action::DropBegun => {
+        match decide::next_action(&facts)? {
+            Action::TryOpen => facts.usable_database = Some(stellar_core::try_open_database(host)),
+            Action::RemoveBegunMarker => {
                 host.remove(NEW_DB_BEGUN)?;
-                facts.begun = Seen::Absent;
+                facts.begun_marker = Observation::Absent;
             }
             Action::Create { is_confirmed } => break create(host, &database, &validator.uid, is_confirmed)?,
             Action::Upgrade(files) => break upgrade(host, &files)?,
-            Action::Record => break postgres::write_record(host, &validator.uid),
+            Action::RecordOwner => break postgres::write_owner_record(host, &validator.uid),
             Action::Use => break,
         }
     }
-    if facts.made == Seen::Absent {
+    if facts.ready_marker == Observation::Absent {
         host.write(NEW_DB_MARKER, "")?;
         host.remove(NEW_DB_BEGUN)?;
     }
     Ok(())
 }
 
-fn create(host: &Host, database: &Database, uid: &str, is_confirmed: bool) -> Result<(), Hold> {
+fn create(host: &Host, database: &Database, uid: &str, is_confirmed: bool) -> Result<(), StartError> {
     host.set_aside(&database.files())?;
-    host.write(NEW_DB_BEGUN, database.in_marker())?;
+    host.write(NEW_DB_BEGUN, database.marker_text())?;
     host.enter(Step::CreateDatabase);
     let created = stellar_core::run(host, &["new-db"]);
     // After a failure, the tables are ours only if no others were there, and no other program has written a ledger since.
-    let are_ours = || created.is_ok() || (!is_confirmed && postgres::buckets(host) == Seen::Absent);
+    let are_ours = || created.is_ok() || (!is_confirmed && postgres::last_ledger_buckets(host) == Observation::Absent);
     if matches!(database, Database::Postgres) && are_ours() {
-        postgres::write_record(host, uid);
+        postgres::write_owner_record(host, uid);
     }
     // A failed attempt leaves nothing in place: its log would corrupt a database that a person copies here later.
     if created.is_err() && host.set_aside(&database.files()).is_ok() {
@@ -60,15 +60,15 @@ fn create(host: &Host, database: &Database, uid: &str, is_confirmed: bool) -> Re
 }
 
 /// A database of an earlier stellar-core lacks the second file, and its upgrade creates that.
-fn upgrade(host: &Host, files: &Sqlite) -> Result<(), Hold> {
+fn upgrade(host: &Host, files: &Sqlite) -> Result<(), StartError> {
     host.enter(Step::UpgradeDatabase);
     match stellar_core::run(host, &["upgrade-db"]) {
-        Err(Hold::Failed { .. }) => {}
+        Err(StartError::Failed { .. }) => {}
         other => return other,
     }
     // It would be in the way of the file that a person brings.
-    if observe::with_tables(host, &files.misc) == Seen::Absent {
+    if observe::non_empty_sqlite_file(host, &files.misc) == Observation::Absent {
         host.remove(&files.misc)?;
     }
-    Err(Hold::NoMisc { layout: files.layout() })
+    Err(StartError::NoMisc { layout: files.layout() })
 }

@@ -7,10 +7,10 @@ use serde_json::{Value, json};
 use super::fixtures::Pod;
 use crate::core_config::Database;
 use crate::ledger::Ledger;
-use crate::ledger::backup::Reading;
+use crate::ledger::backup::BackupContents;
 use crate::pod::backup::tests::main_headers;
-use crate::pod::history::layout::{ROOT, checkpoint_path};
-use crate::pod::start::archive::FIRST_STATE;
+use crate::pod::history::layout::{ROOT_STATE, checkpoint_path};
+use crate::pod::start::archive::INITIAL_STATE;
 use crate::pod::start::handover::Task;
 
 /// The number of its ledger is the file `ledger` beside the volume. With `$EXIT` 0 it initialises the archive in `history`.
@@ -76,13 +76,13 @@ impl Pod {
     }
 
     fn state(&self) -> String {
-        self.read(&format!("history/{ROOT}"))
+        self.read(&format!("history/{ROOT_STATE}"))
     }
 
     /// `passphrase` is JSON.
     pub(super) fn publish(&self, checkpoint: u32, passphrase: &str) {
         let state = format!("{{\n  \"currentLedger\": {checkpoint},\n  \"networkPassphrase\": {passphrase}\n}}");
-        self.write(&format!("history/{ROOT}"), &state);
+        self.write(&format!("history/{ROOT_STATE}"), &state);
     }
 
     pub(super) fn set_doubted(&self, is_doubted: bool) {
@@ -125,7 +125,7 @@ fn an_unfinished_archive_is_initialised_again() {
 fn an_archive_that_is_copied_in_after_a_failed_start_keeps_its_state() {
     let volume = pod(&json!({}));
     assert!(!volume.starts_with(FAILS));
-    volume.write(&format!("history/{ROOT}"), PUBLISHED);
+    volume.write(&format!("history/{ROOT_STATE}"), PUBLISHED);
     assert!(volume.starts());
     assert_eq!(volume.state(), PUBLISHED);
 }
@@ -135,7 +135,7 @@ fn a_state_that_cannot_be_read_is_not_unfinished() {
     let volume = pod(&json!({}));
     assert!(!volume.starts_with(FAILS));
     // Root can read any file, but no directory.
-    let state = volume.path(&format!("history/{ROOT}"));
+    let state = volume.path(&format!("history/{ROOT_STATE}"));
     fs::create_dir_all(state.parent().unwrap()).unwrap();
     std::os::unix::fs::symlink(".", &state).unwrap();
     volume.is_held("cannot be read");
@@ -170,7 +170,7 @@ fn an_archive_elsewhere_is_initialised_once() {
 
     let interrupted = pod(&elsewhere());
     assert!(!interrupted.starts_with(FAILS));
-    interrupted.write(&format!("history/{FIRST_STATE}"), PUBLISHED);
+    interrupted.write(&format!("history/{INITIAL_STATE}"), PUBLISHED);
     assert!(interrupted.starts());
     assert_eq!(interrupted.calls("").len(), 2);
 }
@@ -184,7 +184,7 @@ fn no_failed_download_resets_an_existing_archive() {
         (Some("stellar-history"), false, false),
     ] {
         let volume = pod(&elsewhere());
-        for file in [ROOT, FIRST_STATE] {
+        for file in [ROOT_STATE, INITIAL_STATE] {
             volume.write(&format!("history/{file}"), PUBLISHED);
         }
         failing.inspect(|files| volume.write("failing", files));
@@ -196,7 +196,7 @@ fn no_failed_download_resets_an_existing_archive() {
     }
     let commands = json!({ "get": "fetch typo/{0} {1}", "put": "store {0} history/{1}" });
     let typo = pod(&json!({ "history": { "publish": "Commands", "commands": commands } }));
-    typo.write(&format!("history/{ROOT}"), PUBLISHED);
+    typo.write(&format!("history/{ROOT_STATE}"), PUBLISHED);
     assert!(!typo.starts());
     assert_eq!(typo.state(), PUBLISHED);
 }
@@ -235,7 +235,7 @@ fn a_command_gets_the_words_that_stellar_core_would_give_it() {
     let pod = pod(&json!({ "history": { "publish": "Commands", "commands": commands } }));
     pod.install("words", "#!/bin/sh\nprintf '%s|' \"$@\" >../calls");
     pod.is_held("mkdir or put fails");
-    let files = format!("a/{ROOT}./tmp/.stellar-operator/received");
+    let files = format!("a/{ROOT_STATE}./tmp/.stellar-operator/received");
     assert_eq!(pod.calls(""), [format!("it's;|$(HOME)|$$|`id`|{files}|{{0}}|*|")]);
 }
 
@@ -301,7 +301,7 @@ fn a_volume_behind_its_archive_gets_the_headers_for_a_restore() {
             reading.map(|reading| reading.ledger().map(|ledger| ledger.number)),
             expected
         );
-        assert_eq!(reading == Some(Reading::Foreign), own == 20);
+        assert_eq!(reading == Some(BackupContents::Foreign), own == 20);
     }
 }
 
@@ -309,7 +309,7 @@ fn a_volume_behind_its_archive_gets_the_headers_for_a_restore() {
 fn a_restore_ends_if_the_archive_has_gone_on_or_is_unreadable() {
     for (state, starts) in [(PUBLISHED, true), (r#"{"currentLedger": 6463}"#, false), ("", false)] {
         let volume = Pod::about_to_restore();
-        volume.write(&format!("history/{ROOT}"), state);
+        volume.write(&format!("history/{ROOT_STATE}"), state);
         assert_eq!(
             (volume.starts(), volume.calls("catchup").len()),
             (starts, starts.into()),
@@ -374,7 +374,7 @@ fn a_state_that_is_cut_short_is_never_replaced() {
     for (config, starts) in [(elsewhere(), false), (json!({}), true)] {
         let pod = pod(&config);
         pod.write(".history-begun", "");
-        pod.write(&format!("history/{ROOT}"), cut);
+        pod.write(&format!("history/{ROOT_STATE}"), cut);
         assert_eq!((pod.starts(), pod.state().as_str()), (starts, cut));
     }
 }
@@ -382,7 +382,7 @@ fn a_state_that_is_cut_short_is_never_replaced() {
 #[test]
 fn a_download_that_is_killed_proves_no_archive_empty() {
     let pod = pod(&elsewhere());
-    pod.write(&format!("history/{ROOT}"), PUBLISHED);
+    pod.write(&format!("history/{ROOT_STATE}"), PUBLISHED);
     pod.install(
         "fetch",
         "#!/bin/sh\ncase $1 in *.json) kill -KILL $$; esac; cp \"$1\" \"$2\"",

@@ -12,8 +12,8 @@ use walkdir::WalkDir;
 use super::archive_tests::{OURS, elsewhere, pod};
 use super::database_tests::{postgres, sqlite};
 use super::fixtures::Pod;
-use crate::pod::start::archive::FIRST_STATE;
-use crate::pod::start::host::Call;
+use crate::pod::start::archive::INITIAL_STATE;
+use crate::pod::start::host::Operation;
 
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Fault {
@@ -28,15 +28,15 @@ pub(super) enum Fault {
 /// Runs the container with a fault; `None` if the start does not come that far.
 pub(super) fn run_with(pod: &Pod, fault: Fault) -> Option<Result<(), String>> {
     let (counted, place) = match fault {
-        Fault::Interrupt(place) | Fault::Refusal(place) => (Call::Change, place),
-        Fault::Blindness(place) => (Call::Look, place),
+        Fault::Interrupt(place) | Fault::Refusal(place) => (Operation::Write, place),
+        Fault::Blindness(place) => (Operation::Read, place),
     };
     let calls = Arc::new(AtomicUsize::new(0));
     let counter = Arc::clone(&calls);
     let outcome = pod.run(&[("POD_UID", "pod")], move |call| {
         let before = counter.fetch_add(usize::from(call == counted), Ordering::Relaxed);
         match fault {
-            Fault::Interrupt(_) => call == Call::Wait || before <= place,
+            Fault::Interrupt(_) => call == Operation::Wait || before <= place,
             Fault::Refusal(_) | Fault::Blindness(_) => call != counted || before != place,
         }
     });
@@ -132,7 +132,7 @@ fn no_fault_resets_an_archive() {
             pod.write(".history-begun", "");
             if let Some(passphrase) = passphrase {
                 pod.publish(6399, passphrase);
-                pod.write(&format!("history/{FIRST_STATE}"), r#"{"currentLedger": 0}"#);
+                pod.write(&format!("history/{INITIAL_STATE}"), r#"{"currentLedger": 0}"#);
             }
             check(&pod);
         }

@@ -14,7 +14,7 @@ use crate::crd::{Network, PeersAs, Publish, StellarNodeSpec};
 use crate::ledger::{from_text, to_text};
 use crate::peers::NodeId;
 use crate::pod::start::handover::Handover;
-use crate::pod::start::host::{Call, Host};
+use crate::pod::start::host::{Host, Operation};
 use crate::pod::start::{Container, Prepare, report};
 
 const KEY: &str = "GDKXE2OZMJIPOSLNA6N6F2BVCI3O777I2OOC4BV7VOYUEHYX7RTRYA7Y";
@@ -96,7 +96,7 @@ impl Pod {
                 cluster_domain: "cluster.local",
             }),
         };
-        let config = core_config::render(&sources, &Seed::of_bytes([1; 32]).unwrap());
+        let config = core_config::render(&sources, &Seed::from_bytes([1; 32]).unwrap());
         for file in ["../rendered", "../config/stellar-core.cfg"] {
             self.write(file, config.as_ref().unwrap());
         }
@@ -108,7 +108,7 @@ impl Pod {
     pub(super) fn run(
         &self,
         environment: &[(&str, &str)],
-        gate: impl Fn(Call) -> bool + Send + Sync + 'static,
+        gate: impl Fn(Operation) -> bool + Send + Sync + 'static,
     ) -> Result<(), String> {
         for (name, file) in [("POD_UID", "uid"), ("EMPTY_DATABASE", "empty-database")] {
             let given = environment.iter().find(|variable| variable.0 == name);
@@ -123,7 +123,7 @@ impl Pod {
             .into_iter()
             .chain(environment.iter().copied());
         host.environment = all.map(|(name, value)| (name.into(), value.into())).collect();
-        host.pause = Duration::ZERO;
+        host.retry_delay = Duration::ZERO;
         let container = match self.is_initialised {
             true => Container::Exec {
                 http_port: 0,

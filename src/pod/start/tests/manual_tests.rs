@@ -3,7 +3,7 @@
 use super::archive_tests::{OURS, elsewhere, pod};
 use super::database_tests::{postgres, sqlite};
 use super::fixtures::Pod;
-use crate::ledger::backup::Reading;
+use crate::ledger::backup::BackupContents;
 
 const BUCKET: &str = "buckets/bucket-1.xdr";
 
@@ -93,7 +93,7 @@ fn a_pod_does_what_the_manual_says() {
                 let offered = found
                     .longest
                     .and_then(|longest| longest.reading)
-                    .and_then(Reading::ledger);
+                    .and_then(BackupContents::ledger);
                 assert_eq!(found.checkpoints["far"], checkpoint, "{row}");
                 assert_eq!(offered.map(|ledger| ledger.number), restored, "{row}");
             }

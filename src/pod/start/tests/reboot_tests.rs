@@ -10,7 +10,7 @@ use tokio::runtime::Runtime;
 use super::archive_tests::{OURS, elsewhere, pod};
 use super::fault_tests::{Fault, run_with};
 use super::fixtures::Pod;
-use crate::core_config::pod_paths::{CONFIG_FILE, HANDOVER, LEDGER_MARKER, ORDER_FILE, REPORT_FILE, START_DIR};
+use crate::core_config::pod_paths::{CONFIG_FILE, HANDOVER, LEDGER_MARKER, PERMIT_FILE, REPORT_FILE, START_DIR};
 use crate::pod::await_ledger::AwaitLedger;
 
 /// Its ledger and its saved vote are files beside the volume. A task fails without its config.
@@ -40,7 +40,7 @@ impl Pod {
     /// An order for the ledger that the volume holds now.
     fn order(&self, role: &Value, reached: Option<u32>) {
         let order = json!({ "pod": "pod", "ledger": self.read("../ledger") + ":0", "role": role, "reached": reached });
-        self.write(&format!("..{START_DIR}/{ORDER_FILE}"), &order.to_string());
+        self.write(&format!("..{START_DIR}/{PERMIT_FILE}"), &order.to_string());
     }
 
     /// Runs `new-db` and `await-ledger`; false if the pod waits for an order.
@@ -59,7 +59,7 @@ impl Pod {
         let words = words.split(' ').map(str::to_owned).chain(paths);
         let matches = AwaitLedger::augment_args(clap::Command::new("await-ledger")).try_get_matches_from(words);
         let waiter = AwaitLedger::from_arg_matches(&matches.unwrap()).unwrap();
-        self.is_initialised = waiter.pass().now_or_never().map(Result::unwrap).is_some();
+        self.is_initialised = waiter.run_step().now_or_never().map(Result::unwrap).is_some();
         self.is_initialised
     }
 }

@@ -1,0 +1,229 @@
+use ProblemReason::*;
+use serde_json::json;
+
+use super::*;
+use crate::controller::discovery::decide::make_plan;
+use crate::controller::model::options::Options;
+use crate::controller::observe::blocked::volume_writer_failure;
+use crate::controller::observe::observed::Observed;
+use crate::controller::observe::trim::Cached as _;
+use crate::controller::samples::{member, pod, snapshot};
+use crate::crd::Network;
+use crate::kubernetes::quantity::Quantity;
+use crate::kubernetes::watched::Pod;
+use crate::ledger::diagnostics::{StartupProgress, Step};
+use crate::util::recorded::recorded;
+
+fn examined(name: &str, is_ready: bool) -> DiagnosticsTarget {
+    DiagnosticsTarget {
+        node: NodeId::new("stellar", name),
+        network: Network::parse("mainnet"),
+        release_protocol: Some(26),
+        volume_size: Quantity::parse("1000"),
+        stored_problems: Vec::new(),
+        pod_uid: name.to_owned(),
+        is_ready,
+        sidecar: Some((String::new(), 0)),
+        termination_message: None,
+    }
+}
+
+/// A volume of 1000 bytes and inodes, with so many free.
+fn room(bytes: u64, inodes: u64) -> Diagnostics {
+    let [bytes, inodes] = [bytes, inodes].map(|free| Some(Capacity { free, total: 1000 }));
+    Diagnostics {
+        bytes,
+        inodes,
+        ..Diagnostics::default()
+    }
+}
+
+fn protocols(supported: u32, ledger: u32, peers: Option<u32>) -> Option<Diagnostics> {
+    Some(Diagnostics {
+        protocols: Some(Protocols {
+            supported,
+            ledger,
+            peers,
+        }),
+        ..Diagnostics::default()
+    })
+}
+
+fn reason(found: Option<Problem>) -> Option<ProblemReason> {
+    found.map(|trouble| trouble.reason)
+}
+
+#[test]
+fn a_volume_warns_before_it_is_full() {
+    for (bytes, inodes, is_ready, before, expected) in [
+        (200, 200, true, None, None),
+        (199, 900, true, None, Some(BytesLow)),
+        (990, 199, true, None, Some(InodesLow)),
+        (249, 900, true, Some(BytesLow), Some(BytesLow)),
+        (900, 249, true, Some(BytesLow), None),
+        (250, 900, true, Some(BytesLow), None),
+        (0, 900, true, None, Some(BytesLow)),
+        (10, 900, false, None, Some(BytesLow)),
+        (9, 100, false, None, Some(VolumeFull)),
+        (990, 5, false, None, Some(VolumeFull)),
+        (u64::MAX, u64::MAX, false, Some(VolumeFull), None),
+    ] {
+        let mut one = examined("a", is_ready);
+        one.stored_problems
+            .extend(before.map(|reason| Problem::new(reason, "")));
+        assert_eq!(
+            reason(storage(&one, &room(bytes, inodes))),
+            expected,
+            "{bytes} {inodes}"
+        );
+    }
+}
+
+#[test]
+fn on_a_shared_disk_the_size_of_the_spec_counts() {
+    for (free, expected) in [(200, None), (199, Some(BytesLow))] {
+        let checkup = Diagnostics {
+            bytes: Some(Capacity { free, total: 1 << 40 }),
+            inodes: Some(Capacity { free: 0, total: 0 }),
+            ..Diagnostics::default()
+        };
+        assert_eq!(reason(storage(&examined("a", true), &checkup)), expected);
+    }
+}
+
+#[test]
+fn the_end_of_a_real_log_names_the_fault() {
+    let endings: BTreeMap<String, String> = serde_json::from_str(&recorded("core-endings.json")).unwrap();
+    let found = |container: &str, case: &str| {
+        let state = json!({ "terminated": { "exitCode": 1, "message": endings[case] } });
+        let pod = json!({ "status": { "containerStatuses": [{ "name": container, "state": state }] } });
+        let mut pod: Pod = serde_json::from_value(pod).unwrap();
+        pod.trim();
+        reason(volume_writer_failure(&pod).as_deref().and_then(failure))
+    };
+    for (case, expected) in [
+        ("no bytes", Some(VolumeFull)),
+        ("no bytes, started again", Some(VolumeFull)),
+        ("no inodes", Some(VolumeFull)),
+        ("database with a damaged header", Some(DataCorrupt)),
+        ("database with damaged pages", Some(DataCorrupt)),
+        ("bucket missing", Some(DataCorrupt)),
+        ("bucket cut off", Some(DataCorrupt)),
+        ("ledger of a newer protocol", None),
+    ] {
+        assert_eq!(found("stellar-core", case), expected, "{case}");
+        assert_eq!(found("exporter", case), None, "it has a volume of its own");
+    }
+}
+
+#[test]
+fn only_a_node_that_does_not_vote_is_too_old() {
+    for (is_ready, own, network, expected) in [
+        (false, protocols(26, 27, None), None, Some(ReleaseTooOld)),
+        (false, protocols(26, 26, None), Some(27), Some(ReleaseTooOld)),
+        (false, protocols(26, 0, Some(27)), None, Some(PeersAreNewer)),
+        (false, protocols(26, 26, Some(26)), None, None),
+        (false, protocols(26, 26, Some(27)), Some(26), None),
+        (false, protocols(27, 26, None), Some(27), None),
+        (false, None, Some(27), Some(ReleaseTooOld)),
+        (false, None, Some(26), None),
+        (false, None, None, None),
+        (true, protocols(26, 26, Some(27)), Some(27), None),
+    ] {
+        let found = release(
+            &examined("a", is_ready),
+            own.as_ref().and_then(|own| own.protocols),
+            network,
+        );
+        let names_both = |found: &Problem| {
+            ["protocol 26", "protocol 27"]
+                .iter()
+                .all(|one| found.message.contains(one))
+        };
+        assert!(found.as_ref().is_none_or(names_both), "{found:?}");
+        assert_eq!(reason(found), expected, "{own:?} {network:?}");
+    }
+}
+
+#[test]
+fn only_a_voter_of_its_namespace_and_network_tells_the_protocol() {
+    type Change = fn(&mut DiagnosticsTarget);
+    let changes: [(Change, usize); 4] = [
+        (|_| {}, 1),
+        (|other| other.is_ready = false, 0),
+        (|other| other.node.namespace = "other".to_owned(), 0),
+        (|other| other.network = Network::parse("testnet"), 0),
+    ];
+    for (change, expected) in changes {
+        let mut all = [examined("a", false), examined("b", true)];
+        change(&mut all[1]);
+        let checkups = DiagnosticsByPod::from([("b".to_owned(), protocols(27, 27, None))]);
+        assert_eq!(find(&all, &checkups).len(), expected);
+    }
+}
+
+#[test]
+fn a_new_leader_keeps_a_warning_until_it_has_asked() {
+    let mut one = examined("a", true);
+    one.stored_problems = vec![Problem::new(InodesLow, "low"), Problem::new(PeersAreNewer, "old")];
+    let all = [one];
+    assert_eq!(
+        find(&all, &DiagnosticsByPod::new())[&all[0].node],
+        all[0].stored_problems[..1]
+    );
+    assert!(find(&all, &DiagnosticsByPod::from([("a".to_owned(), None)])).is_empty());
+}
+
+#[test]
+fn a_trouble_changes_the_status_and_nothing_else() {
+    let mut validator = member("a", "10.0.0.1");
+    pod(&mut validator).voting_since = None;
+    let mut observed = Observed::from(snapshot(vec![validator]));
+    let without = make_plan(&observed, &Options::default());
+    observed.consumers_to_diagnose = vec![examined("a", false)];
+    *observed.diagnostics = DiagnosticsByPod::from([("a".to_owned(), Some(room(900, 0)))]);
+    let mut plan = make_plan(&observed, &Options::default());
+    let reports = plan.take_reports(&observed);
+    let conditions = reports[&NodeId::new("stellar", "a")].conditions();
+    let message = "its volume is full, with less than 1 % of its inodes free: raise spec.storage.size";
+    let told = conditions.iter().filter(|one| one.message == message);
+    let told: Vec<_> = told.map(|one| (one.r#type, one.status, one.warns)).collect();
+    assert_eq!(
+        told,
+        [
+            ("Voting", "False", false),
+            ("StorageHealthy", "False", true),
+            ("Stalled", "True", false)
+        ]
+    );
+    plan.problems.clear();
+    plan.reports.clone_from(&without.reports);
+    assert_eq!(plan, without);
+}
+
+#[test]
+fn the_step_of_a_start_is_told_unless_a_trouble_explains_more() {
+    let mut newcomer = member("a", "10.0.0.1");
+    (pod(&mut newcomer).voting_since, pod(&mut newcomer).ready) = (None, false);
+    (newcomer.workload.as_mut().unwrap().member, newcomer.mirror) = (None, None);
+    let mut observed = Observed::from(snapshot(vec![newcomer]));
+    observed.consumers_to_diagnose = vec![examined("a", false)];
+    for (inodes, expected) in [(900, &["Joined", "Voting"][..]), (0, &["Joined"])] {
+        let starting = Some(StartupProgress::at(Step::Restore));
+        *observed.diagnostics = DiagnosticsByPod::from([(
+            "a".to_owned(),
+            Some(Diagnostics {
+                starting,
+                ..room(900, inodes)
+            }),
+        )]);
+        let reports = make_plan(&observed, &Options::default()).take_reports(&observed);
+        let conditions = reports[&NodeId::new("stellar", "a")].conditions();
+        let told = conditions
+            .iter()
+            .filter(|one| one.message.starts_with("its pod is restoring the ledger"));
+        let mut told: Vec<&str> = told.map(|one| one.r#type).collect();
+        told.sort_unstable();
+        assert_eq!(told, expected);
+    }
+}

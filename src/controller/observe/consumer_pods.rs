@@ -1,0 +1,193 @@
+//! What keeps the pods of a Horizon or SorobanRpc from running. Pure.
+//!
+//! Pods that the API server refuses are missing here: the Deployment says so in its own status, and the condition
+//! `Degraded` has its words.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use jiff::Timestamp;
+use k8s_openapi::api::core::v1::Event;
+use kube::ResourceExt as _;
+
+use super::blocked::{find_blocker, last_events, mount_failure};
+use super::starts::awaits_checkpoint;
+use crate::controller::model::conditions::{ConditionType, Owner, PodBlocked};
+use crate::controller::model::severity::{Condition, Severity};
+use crate::controller::model::snapshot::Blocked;
+use crate::crd::{GuardedNode, NodeType, StellarNode};
+use crate::kubernetes::watched::Pod;
+use crate::labels;
+use crate::peers::NodeId;
+
+/// The pods of one Horizon or SorobanRpc.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct ConsumerPods {
+    /// Generation of its spec.
+    pub(crate) generation: Option<i64>,
+    /// The first pod by name that does not run, and why.
+    pub(crate) blocked: Option<(String, Blocked)>,
+    /// Whether a pod waits for the first checkpoint.
+    pub(crate) awaits_checkpoint: bool,
+}
+
+pub(super) fn find(
+    nodes: &[Arc<GuardedNode>],
+    pods: &[Arc<Pod>],
+    events: &[Arc<Event>],
+) -> BTreeMap<NodeId, ConsumerPods> {
+    let mut servers: BTreeMap<NodeId, ConsumerPods> = BTreeMap::new();
+    let nodes = nodes.iter().filter_map(|node| node.0.as_ref().ok());
+    for node in nodes.filter(|node| node.spec.node_type != NodeType::Validator) {
+        let id = NodeId::new(node.namespace().unwrap_or_default(), node.name_any());
+        servers.entry(id).or_default().generation = node.metadata.generation;
+    }
+    if servers.is_empty() {
+        return servers;
+    }
+    let events = last_events(events);
+    for pod in pods.iter().filter(|pod| is_of_a_server(pod)) {
+        let instance = pod.labels().get(labels::INSTANCE).cloned();
+        let id = NodeId::new(pod.namespace().unwrap_or_default(), instance.unwrap_or_default());
+        let Some(server) = servers.get_mut(&id) else { continue };
+        // Only stellar-core needs IPv4.
+        let why = find_blocker(pod).filter(|found| found.reason != PodBlocked::NoIpv4Address);
+        if let Some(why) = why.or_else(|| mount_failure(pod, &events))
+            && server.blocked.as_ref().is_none_or(|(first, _)| pod.name_any() < *first)
+        {
+            server.blocked = Some((pod.name_any(), why));
+        }
+        let statuses = pod.status.iter().flat_map(|status| &status.init_container_statuses);
+        server.awaits_checkpoint |=
+            pod.metadata.deletion_timestamp.is_none() && statuses.flatten().any(awaits_checkpoint);
+    }
+    servers
+}
+
+/// The first condition of discovery that needs a person in the status of a Horizon or SorobanRpc, and since when it holds.
+pub(crate) fn stored_fault(node: &StellarNode) -> Option<(Condition<'_>, Timestamp)> {
+    let node_type = Some(node.spec.node_type).filter(|node_type| *node_type != NodeType::Validator)?;
+    let (fault, stored) = Condition::stored(node).find(|(one, _)| {
+        one.severity == Severity::NeedsUser && ConditionType::owner_of(one.r#type, node_type) != Some(Owner::Controller)
+    })?;
+    Some((fault, stored.last_transition_time.as_ref()?.0))
+}
+
+/// Whether a pod belongs to a Horizon or SorobanRpc, and has not ended: Kubernetes keeps ended ones and replaces them.
+fn is_of_a_server(pod: &Pod) -> bool {
+    if pod.has_ended() {
+        return false;
+    }
+    let has = |label, values: &[&str]| {
+        pod.labels()
+            .get(label)
+            .is_some_and(|value| values.contains(&value.as_str()))
+    };
+    has(labels::NAME, &[labels::STELLAR_NODE]) && has(labels::COMPONENT, &[labels::HORIZON, labels::SOROBAN_RPC])
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::*;
+    use crate::controller::discovery::decide::make_plan;
+    use crate::controller::model::conditions::Reason;
+    use crate::controller::model::options::Options;
+    use crate::controller::observe::observed::Observed;
+    use crate::controller::samples::snapshot;
+
+    fn node(node_type: &str, name: &str) -> Arc<GuardedNode> {
+        let node = json!({
+            "apiVersion": "stellar.org/v1alpha1", "kind": "StellarNode",
+            "metadata": { "name": name, "namespace": "stellar" },
+            "spec": { "nodeType": node_type, "network": "testnet", "version": "26.0.1" },
+        });
+        Arc::new(serde_json::from_value(node).unwrap())
+    }
+
+    /// A pod of a Horizon server whose only container is in this state.
+    fn pod(name: &str, node: &str, state: &Value) -> Arc<Pod> {
+        let pod = json!({
+            "metadata": {
+                "name": name, "namespace": "stellar", "uid": name,
+                "labels": {
+                    "app.kubernetes.io/name": "stellar-node", "app.kubernetes.io/component": "horizon",
+                    "app.kubernetes.io/instance": node,
+                },
+            },
+            "status": { "containerStatuses": [{
+                "name": "horizon", "image": "", "imageID": "", "ready": false, "restartCount": 0, "state": state,
+            }] },
+        });
+        Arc::new(serde_json::from_value(pod).unwrap())
+    }
+
+    fn event(uid: &str, count: i32) -> Arc<Event> {
+        let event = json!({
+            "metadata": { "name": "a", "namespace": "stellar" }, "lastTimestamp": "2026-01-01T00:00:00Z", "count": count,
+            "involvedObject": { "kind": "Pod", "name": uid, "uid": uid },
+            "message": "MountVolume.SetUp failed for volume \"config\" : configmap \"a\" not found",
+        });
+        Arc::new(serde_json::from_value(event).unwrap())
+    }
+
+    /// The reason and the message of each reported condition.
+    fn found(pods: &[Arc<Pod>], events: &[Arc<Event>]) -> Vec<(String, PodBlocked, String)> {
+        let nodes = [node("Horizon", "a"), node("SorobanRpc", "b"), node("Validator", "c")];
+        let mut observed = Observed::from(snapshot(Vec::new()));
+        observed.consumer_pods = find(&nodes, pods, events);
+        let reports = make_plan(&observed, &Options::default()).reports;
+        assert_eq!(reports.len(), 2, "validators have reports of their own");
+        let conditions = reports.into_iter().flat_map(|(id, report)| {
+            let conditions = report.conditions.into_iter();
+            conditions.map(move |finding| (id.name.clone(), finding))
+        });
+        conditions
+            .map(|(name, finding)| {
+                let Reason::PodBlocked(reason) = finding.reason else {
+                    panic!("{:?}", finding.reason)
+                };
+                (name, reason, finding.message.into_owned())
+            })
+            .collect()
+    }
+
+    #[test]
+    fn the_first_pod_that_does_not_run_is_named() {
+        let image = json!({ "waiting": { "reason": "ErrImagePull", "message": "a:1: not found" } });
+        // Its machine was shut down, and another pod took its place.
+        let mut ended = Arc::unwrap_or_clone(pod("a-0", "a", &json!({ "terminated": { "exitCode": 137 } })));
+        ended.status.as_mut().unwrap().phase = Some("Failed".to_owned());
+        let ended = Arc::new(ended);
+        let pods = [
+            pod("a-2", "a", &image),
+            pod("a-1", "a", &image),
+            pod("b-1", "b", &json!({ "running": {} })),
+            pod("c-0", "c", &image),
+            ended,
+        ];
+        let message = "a-1: the image of container horizon cannot be pulled: a:1: not found".to_owned();
+        assert_eq!(
+            found(&pods, &[]),
+            [("a".to_owned(), PodBlocked::ImagePullBackOff, message)]
+        );
+    }
+
+    #[test]
+    fn a_volume_that_cannot_be_mounted_is_reported_until_a_container_starts() {
+        let creating = json!({ "waiting": { "reason": "ContainerCreating" } });
+        let (waits, runs) = (pod("a-1", "a", &creating), pod("a-1", "a", &json!({ "running": {} })));
+        let message = "a-1: a volume cannot be mounted: MountVolume.SetUp failed for volume \"config\" : configmap \"a\" \
+                       not found";
+        let expected = [("a".to_owned(), PodBlocked::FailedMount, message.to_owned())];
+        assert_eq!(found(std::slice::from_ref(&waits), &[event("a-1", 2)]), expected);
+        assert_eq!(
+            found(std::slice::from_ref(&waits), &[event("a-1", 1)]),
+            [],
+            "the first attempt"
+        );
+        assert_eq!(found(&[waits], &[event("a-2", 9)]), [], "another pod");
+        assert_eq!(found(&[runs], &[event("a-1", 9)]), [], "an Event outlives its cause");
+    }
+}

@@ -1,0 +1,138 @@
+//! Pods and StellarNodes → the nodes to examine for a volume that fills, corrupt data or an old release. Pure.
+
+use std::cell::LazyCell;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use kube::ResourceExt as _;
+
+use super::blocked::{is_ready, volume_writer_failure};
+use super::starts::has_sidecar;
+use crate::controller::model::problems::{DiagnosticsTarget, Problem};
+use crate::core_config::supported_protocol;
+use crate::crd::{GuardedNode, Network, NodeType, StellarNode};
+use crate::kubernetes::quantity::Quantity;
+use crate::kubernetes::watched::Pod;
+use crate::labels;
+use crate::peers::NodeId;
+
+/// A pod without a sidecar counts only while it is not Ready.
+pub(super) fn for_validator(node: &StellarNode, network: &Network, pod: &Pod) -> Option<DiagnosticsTarget> {
+    let port = has_sidecar(pod).then_some(labels::HEALTH_PORT);
+    if !is_candidate(pod) || (port.is_none() && is_ready(pod)) {
+        return None;
+    }
+    Some(DiagnosticsTarget {
+        termination_message: volume_writer_failure(pod),
+        ..examined(node, network.clone(), pod, port)?
+    })
+}
+
+/// Each Horizon and RPC with the first of its pods that is not Ready.
+pub(super) fn for_consumers(nodes: &[Arc<GuardedNode>], pods: &[Arc<Pod>]) -> Vec<DiagnosticsTarget> {
+    let unready = LazyCell::new(|| {
+        let mut by_node: BTreeMap<_, Vec<&Pod>> = BTreeMap::new();
+        for pod in pods.iter().filter(|pod| !is_ready(pod) && is_candidate(pod)) {
+            let node = (&pod.metadata.namespace, pod.labels().get(labels::INSTANCE));
+            by_node.entry(node).or_default().push(pod);
+        }
+        by_node
+    });
+    let parsed = nodes.iter().filter_map(|node| node.0.as_ref().ok());
+    let servers = parsed.filter(|node| node.spec.node_type != NodeType::Validator);
+    let found = servers.filter_map(|node| {
+        let pods = unready.get(&(&node.metadata.namespace, node.metadata.name.as_ref()))?;
+        let network = Network::parse(&node.spec.network);
+        let port = network.is_private().then_some(labels::CONSUMER_HEALTH_PORT);
+        examined(node, network, pods.iter().min_by_key(|pod| &pod.metadata.name)?, port)
+    });
+    found.collect()
+}
+
+fn is_candidate(pod: &Pod) -> bool {
+    let name = pod.labels().get(labels::NAME);
+    pod.metadata.deletion_timestamp.is_none()
+        && !pod.has_ended()
+        && name.is_some_and(|name| name == labels::STELLAR_NODE)
+}
+
+fn examined(node: &StellarNode, network: Network, pod: &Pod, port: Option<u16>) -> Option<DiagnosticsTarget> {
+    Some(DiagnosticsTarget {
+        node: NodeId::new(node.namespace()?, node.name_any()),
+        network,
+        release_protocol: supported_protocol(&node.spec.version),
+        volume_size: Quantity::parse(&node.spec.storage.clone().unwrap_or_default().size),
+        stored_problems: Problem::all_from_node(node),
+        pod_uid: pod.uid()?,
+        is_ready: is_ready(pod),
+        sidecar: pod.status.as_ref().and_then(|status| status.pod_ip.clone()).zip(port),
+        termination_message: None,
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    fn node(name: &str, node_type: &str, network: &str) -> Arc<GuardedNode> {
+        let node = json!({
+            "apiVersion": labels::API_VERSION, "kind": labels::KIND,
+            "metadata": { "name": name, "namespace": "stellar" },
+            "spec": { "nodeType": node_type, "network": network, "version": "26.0.1" },
+        });
+        Arc::new(serde_json::from_value(node).unwrap())
+    }
+
+    fn pod(name: &str, ready: &str) -> Arc<Pod> {
+        let labels = json!({ labels::NAME: labels::STELLAR_NODE, labels::INSTANCE: name.split('-').next() });
+        let pod = json!({
+            "metadata": { "name": name, "namespace": "stellar", "uid": name, "labels": labels },
+            "status": { "podIP": "192.0.2.1", "conditions": [{ "type": "Ready", "status": ready }] },
+        });
+        Arc::new(serde_json::from_value(pod).unwrap())
+    }
+
+    fn asked(one: &DiagnosticsTarget) -> String {
+        format!(
+            "{}:{}",
+            one.pod_uid,
+            one.sidecar.as_ref().map_or(0, |sidecar| sidecar.1)
+        )
+    }
+
+    #[test]
+    fn a_server_is_examined_by_a_pod_that_is_not_ready() {
+        let nodes = [
+            node("private", "Validator", "A b"),
+            node("rpc", "SorobanRpc", "A b"),
+            node("horizon", "Horizon", "mainnet"),
+        ];
+        let pods = [
+            pod("private-0", "False"),
+            pod("rpc-c", "False"),
+            pod("rpc-b", "False"),
+            pod("rpc-a", "True"),
+            pod("horizon-a", "False"),
+        ];
+        let found: Vec<_> = for_consumers(&nodes, &pods).iter().map(asked).collect();
+        assert_eq!(found, ["rpc-b:11627", "horizon-a:0"]);
+    }
+
+    #[test]
+    fn a_validator_is_asked_if_it_has_a_sidecar() {
+        let node = node("a", "Validator", "mainnet");
+        for (container, ready, expected) in [
+            (labels::RENDER_CONTAINER, "True", Some("a-0:11628")),
+            ("other", "False", Some("a-0:0")),
+            ("other", "True", None),
+        ] {
+            let mut pod = Pod::clone(&pod("a-0", ready));
+            let statuses = json!([{ "name": container, "state": { "terminated": { "exitCode": 0 } } }]);
+            pod.status.as_mut().unwrap().init_container_statuses = serde_json::from_value(statuses).unwrap();
+            let found = for_validator(node.0.as_ref().unwrap(), &Network::parse("mainnet"), &pod);
+            assert_eq!(found.as_ref().map(asked).as_deref(), expected);
+        }
+    }
+}

@@ -1,0 +1,40 @@
+//! Takes a check out, to show that some test fails without it.
+
+use std::process::Command;
+
+use crate::controller::rollout::gate::CHECKS;
+use crate::controller::rollout::gate::disabled_checks::VARIABLE;
+
+/// No check of the gate: without it, a pod that has no sidecar is taken to have a PVC.
+pub(super) const OWN_VOLUMES: &str = "own volumes";
+
+#[test]
+#[ignore = "make simulation"]
+fn a_test_fails_without_each_check_of_the_gate() {
+    #[rustfmt::skip]
+    let tests = [
+        ("stalled slot",      "a_stalled_slot_holds_its_own_group"),
+        ("free slot",         "the_namespace_whose_last_slot_is_the_longest_ago"),
+        ("one pod of a list", "labelled_pods_go_one_at_a_time"),
+        ("other restarts",    "a_pod_about_to_be_replaced_without_a_known_slot"),
+        ("another voter",     "a_changed_view_alone_restarts_no_member"),
+        ("ledger",            "a_claim_that_comes_with_the_template"),
+        ("failed change",     "a_revert_ends_no_hold"),
+        ("quorum sets",       "others_wait_for_a_member_that_voted_once"),
+        ("labelled pods",     "labelled_pods_go_one_at_a_time"),
+        ("organisation",      "no_drain_evicts_a_validator_while_another_is_missing"),
+        ("witnesses",         "a_dead_validator_outside_holds_restarts"),
+        ("spacing",           "a_public_network_keeps_the_spacing"),
+        ("window",            "a_slot_that_outlasts_the_window"),
+        ("closed budget",     "a_slot_is_used_only_once_the_budget"),
+    ];
+    assert_eq!(tests.map(|(check, _)| check), CHECKS.map(|check| check.name));
+    for (check, test) in tests {
+        let run = Command::new(std::env::current_exe().unwrap())
+            .arg(test)
+            .envs([(VARIABLE, check), ("RUST_BACKTRACE", "0")])
+            .output();
+        let said = String::from_utf8(run.unwrap().stdout).unwrap();
+        assert!(said.contains("0 passed; 1 failed"), "{check}: {said}");
+    }
+}

@@ -1,0 +1,20 @@
+//! The flags by which a container in a validator's pod finds the other members of its group.
+
+use std::path::PathBuf;
+
+use crate::peers::NodeId;
+
+/// The list of peers, and whose it is.
+#[derive(Debug, Clone, clap::Args)]
+pub(super) struct GroupArgs {
+    /// The discovered peers, peers.json. With it, `health` has stellar-core dial the members, and `history` reads their
+    /// archives.
+    #[arg(long, env = "PEERS_FILE", requires_all = ["node", "cluster_domain"])]
+    pub(super) peers: Option<PathBuf>,
+    /// The validator in this pod, as namespace/name.
+    #[arg(long, env = "STELLAR_NODE")]
+    pub(super) node: Option<NodeId>,
+    /// The cluster domain of the other members' pods.
+    #[arg(long, env = "CLUSTER_DOMAIN")]
+    pub(super) cluster_domain: Option<String>,
+}

@@ -1,0 +1,93 @@
+//! Why a start does not go on. No message quotes the config or a command, which may hold a secret.
+
+use std::io;
+use std::path::PathBuf;
+
+use crate::core_config::ConfigError;
+
+#[derive(Debug, thiserror::Error)]
+pub(super) enum StartError {
+    #[error("{0}")]
+    Unknown(String),
+    #[error("{} cannot be changed: make room on the volume, or correct its permissions", .0.display())]
+    Write(PathBuf, #[source] io::Error),
+    #[error("{0} is missing or damaged: delete this pod")]
+    Missing(&'static str),
+    #[error(transparent)]
+    Config(#[from] ConfigError),
+    #[error("stellar-core cannot be run: check spec.image")]
+    CannotRun(#[source] io::Error),
+    #[error("stellar-core {command} fails: {said}")]
+    Failed { command: String, said: String },
+
+    #[error("its volume has {found} without {}, and nothing was deleted. {layout}, or give it an empty volume", .layout.main)]
+    NoDatabase { found: String, layout: Layout },
+    #[error("its volume has {found} from a database that was moved. {layout}")]
+    LogLeftBehind { found: String, layout: Layout },
+    #[error("its volume has its buckets in {found} and none at the top of buckets/. {layout}")]
+    BucketsElsewhere { found: String, layout: Layout },
+    #[error("stellar-core cannot open {}, and {} is missing. {layout}", .layout.main, .layout.misc)]
+    NoMisc { layout: Layout },
+
+    #[error("its PostgreSQL database cannot be read: check validatorConfig.database, and the log of container new-db")]
+    PostgresUnreadable,
+    #[error(
+        "its volume has {0} and its PostgreSQL database is empty. Nothing was deleted. Restore the database, correct \
+         validatorConfig.database, or give it an empty volume"
+    )]
+    PostgresEmpty(String),
+    #[error("{doubt}. To delete any ledger in it: {command}")]
+    Unconfirmed { doubt: ConfirmationReason, command: String },
+
+    #[error("history/ on its volume is the archive of another network: move it away, or correct spec.network")]
+    ForeignVolumeArchive,
+    #[error(
+        "archive {name} has the passphrase of another network, and nothing was published. Give it a new path in {field}"
+    )]
+    ForeignArchive { name: String, field: &'static str },
+    #[error(
+        "archive {name} goes up to ledger {checkpoint}, and its volume only to {own}, so another validator wrote it. Give \
+         it a new path in {field}"
+    )]
+    ArchiveAhead {
+        name: String,
+        field: &'static str,
+        checkpoint: u32,
+        own: u32,
+    },
+    #[error("archive {name} is not initialised: {cause}")]
+    ArchiveUnreadable { name: String, cause: String },
+    #[error("stellar-core cannot read its volume: see the log of container new-db")]
+    VolumeUnreadable,
+
+    #[error("its archive cannot be read, so the restore waits: see the log of container stellar-core")]
+    RestoreArchiveUnreadable,
+    #[error("another validator has published to its archive while it waited: stop that one, and delete this pod")]
+    ArchiveAdvanced,
+    #[error("the restore has not reached the ledger of the plan")]
+    NotRestored(#[source] Option<Box<Self>>),
+}
+
+/// Why only a person can let a PostgreSQL database be emptied.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum ConfirmationReason {
+    #[error(
+        "its volume has a bucket, and no ledger can be read from its PostgreSQL database: see the log of container new-db"
+    )]
+    LedgerUnreadable,
+    #[error("its image has no psql to check that its PostgreSQL database is empty")]
+    NoPsql,
+    #[error(
+        "its volume is empty, and its PostgreSQL database has {0} tables with no record of this StellarNode. Give it the \
+         volume of that database, or an empty database"
+    )]
+    ForeignTables(u32),
+}
+
+/// The names of the two SQLite files.
+#[derive(Clone, Debug, thiserror::Error)]
+#[error("Put the database into {main} and {misc}, each with its -wal file, and the buckets into buckets/")]
+pub(super) struct Layout {
+    pub(super) main: String,
+    pub(super) misc: String,
+}
