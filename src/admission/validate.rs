@@ -47,7 +47,7 @@ fn usability(object: &Json<'_>, old: Option<&Json<'_>>, context: &dyn Context) -
             .warnings
             .extend(known.iter().map(|error| format!("as before, {error}")));
         if object["kind"] == labels::KIND {
-            stellar_node::check_change(object, old, &mut verdict);
+            stellar_node::check_change(object, old, context, &mut verdict);
             suspension::check(object, old, context, &mut verdict);
             testing_keys::check_change(object, old, context, &mut verdict);
         }

@@ -64,7 +64,7 @@ pub(crate) fn check_new(node: &Json<'_>, context: &dyn Context, verdict: &mut Ve
     }
 }
 
-pub(crate) fn check_change(node: &Json<'_>, old: &Json<'_>, verdict: &mut Verdict) {
+pub(crate) fn check_change(node: &Json<'_>, old: &Json<'_>, context: &dyn Context, verdict: &mut Verdict) {
     let (spec, before) = (&node["spec"], &old["spec"]);
     if spec["nodeType"] != before["nodeType"] {
         verdict.error(FieldError::forbidden(
@@ -78,7 +78,7 @@ pub(crate) fn check_change(node: &Json<'_>, old: &Json<'_>, verdict: &mut Verdic
     second_network::check_change(spec, before, verdict);
     image::check_change(spec, before, verdict);
     storage::check_change(spec, old, verdict);
-    upgrades::check_change(spec, old, verdict);
+    upgrades::check_change(spec, old, context, verdict);
 }
 
 fn check_name(node: &Json<'_>, verdict: &mut Verdict) {

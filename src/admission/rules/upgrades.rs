@@ -65,21 +65,83 @@ pub(super) fn check_release(node: &Json<'_>, context: &dyn Context, verdict: &mu
     }
 }
 
-/// Refuses a new protocol below that of the ledger. One that the network has passed may stay in the spec.
-pub(super) fn check_change(spec: &Json<'_>, old: &Json<'_>, verdict: &mut Verdict) {
-    let protocol =
-        |spec: &Json<'_>| Protocol::deserialize(&spec["validatorConfig"]["upgrades"]["protocolVersion"]).ok();
-    let ledger = old["status"]["ledger"]["protocolVersion"].as_i64();
-    if let (Some(Protocol::Number(wanted)), Some(Ok(ledger))) = (protocol(spec), ledger.map(u32::try_from))
-        && wanted < ledger
-        && protocol(spec) != protocol(&old["spec"])
+/// Refuses an update that tries to undo a protocol upgrade. A network can never lower its protocol.
+pub(super) fn check_change(spec: &Json<'_>, old: &Json<'_>, context: &dyn Context, verdict: &mut Verdict) {
+    check_version_change(spec, old, context, verdict);
+    check_vote_change(spec, old, verdict);
+}
+
+/// Refuses to replace a release that supports the ledger's protocol with a release that does not.
+///
+/// The operator would replace a working pod with a pod that crashes. Less certain cases are left to the warning of
+/// [`check_release`].
+fn check_version_change(spec: &Json<'_>, old: &Json<'_>, context: &dyn Context, verdict: &mut Verdict) {
+    let old_spec = &old["spec"];
+
+    // A suspended node has no pod to break, and its volume may be restored or wiped before it resumes.
+    let is_suspended = spec["suspended"] == true || old_spec["suspended"] == true;
+    // Another repository may number its tags differently.
+    let image_changed = spec["image"].as_str().unwrap_or_default() != old_spec["image"].as_str().unwrap_or_default();
+    if is_suspended || image_changed {
+        return;
+    }
+
+    let old_version = old_spec["version"].as_str().unwrap_or_default();
+    let new_version = spec["version"].as_str().unwrap_or_default();
+    let (Some(old_protocol), Some(new_protocol)) = (supported_protocol(old_version), supported_protocol(new_version))
+    else {
+        return;
+    };
+    // This spares most updates the search through the cache.
+    if new_protocol >= old_protocol {
+        return;
+    }
+
+    let Some(ledger_protocol) = reported_protocol(old, context) else {
+        return;
+    };
+    if old_protocol >= ledger_protocol && new_protocol < ledger_protocol {
+        let message = format!(
+            "{new_version} supports only protocol {new_protocol}, but the network has already upgraded to protocol \
+             {ledger_protocol} and cannot go back: keep {old_version}, or use another release that supports protocol \
+             {ledger_protocol}"
+        );
+        verdict.error(FieldError::forbidden("spec.version", message));
+    }
+}
+
+/// Refuses a new vote for a protocol below the ledger's. An unchanged vote may stay after the network has moved on.
+fn check_vote_change(spec: &Json<'_>, old: &Json<'_>, verdict: &mut Verdict) {
+    let vote = protocol_vote(spec);
+    if let Some(Protocol::Number(desired)) = vote
+        && let Some(ledger_protocol) = status_protocol(old)
+        && desired < ledger_protocol
+        && vote != protocol_vote(&old["spec"])
     {
         let field = format!("{FIELD}.protocolVersion");
         verdict.error(FieldError::forbidden(
             field,
-            Upgrades::downgrade_message(wanted, ledger),
+            Upgrades::downgrade_message(desired, ledger_protocol),
         ));
     }
+}
+
+fn protocol_vote(spec: &Json<'_>) -> Option<Protocol> {
+    Protocol::deserialize(&spec["validatorConfig"]["upgrades"]["protocolVersion"]).ok()
+}
+
+/// Returns the newest ledger protocol reported by the stored node, or by a validator of its namespace and network.
+fn reported_protocol(node: &Json<'_>, context: &dyn Context) -> Option<u32> {
+    let namespace = node["metadata"]["namespace"].as_str().unwrap_or_default();
+    let network = Network::parse(node["spec"]["network"].as_str().unwrap_or_default());
+
+    // The node's own status is available even while the caches are still loading.
+    context.ledger_protocol(namespace, &network).max(status_protocol(node))
+}
+
+fn status_protocol(node: &Json<'_>) -> Option<u32> {
+    let protocol = node["status"]["ledger"]["protocolVersion"].as_i64()?;
+    u32::try_from(protocol).ok()
 }
 
 #[cfg(test)]
@@ -202,5 +264,87 @@ mod tests {
                 );
             }
         }
+    }
+
+    fn node_of_each_type() -> [Value; 3] {
+        let rpc_spec = json!({ "nodeType": "SorobanRpc", "network": "testnet", "sorobanConfig": {} });
+        [validator("a"), horizon(), with(horizon(), "/spec", &rpc_spec)]
+    }
+
+    fn with_version(node: &Value, version: &str) -> Value {
+        with(node.clone(), "/spec/version", &json!(version))
+    }
+
+    #[test]
+    fn an_update_cannot_drop_support_for_the_protocol_of_the_ledger() {
+        for node in node_of_each_type() {
+            for (old_version, new_version, is_refused) in [
+                ("27.1.0", "26.0.1", true),
+                ("28.0.0", "v26.0.1-3109.e78c97ed0.jammy", true),
+                // The new release still supports the protocol.
+                ("28.0.0", "27.1.0", false),
+                ("27.1.0", "27.0.0", false),
+                // The old release was already too old.
+                ("26.0.1", "25.0.0", false),
+                ("25.0.0", "26.0.1", false),
+                ("26.0.1", "26.0.1", false),
+                // One of the tags names no release.
+                ("latest", "26.0.1", false),
+                ("27.1.0", "latest", false),
+                ("27.1.0", "2.32.0", false),
+            ] {
+                let old = with_version(&node, old_version);
+                let errors = validate(&with_version(&node, new_version), Some(&old), &At27).errors;
+
+                assert_eq!(
+                    errors.len(),
+                    usize::from(is_refused),
+                    "{old} to {new_version}: {errors:?}"
+                );
+                for error in errors {
+                    assert_eq!(error.field, "spec.version");
+                    for words in ["only protocol 26", "upgraded to protocol 27", old_version] {
+                        assert!(error.message.contains(words), "{error}");
+                    }
+                }
+            }
+        }
+    }
+
+    #[test]
+    fn an_uncertain_downgrade_is_not_refused() {
+        for node in node_of_each_type() {
+            for (field, old_value, new_value, is_refused) in [
+                ("/spec/suspended", json!(false), json!(false), true),
+                ("/spec/suspended", json!(false), json!(true), false),
+                ("/spec/suspended", json!(true), json!(true), false),
+                ("/spec/suspended", json!(true), json!(false), false),
+                ("/spec/image", json!("example.org/a"), json!("example.org/a"), true),
+                ("/spec/image", json!("example.org/a"), json!("example.org/b"), false),
+                ("/spec/image", Value::Null, json!("example.org/b"), false),
+                // No validator has reported the protocol of these networks.
+                ("/spec/network", json!("futurenet"), json!("futurenet"), false),
+                ("/spec/network", json!("mainnet"), json!("mainnet"), false),
+            ] {
+                let old = with(with_version(&node, "30.0.0"), field, &old_value);
+                let new = with(with_version(&node, "26.0.1"), field, &new_value);
+
+                let errors = validate(&new, Some(&old), &At27).errors;
+
+                assert_eq!(errors.len(), usize::from(is_refused), "{old} to {new}: {errors:?}");
+            }
+        }
+    }
+
+    #[test]
+    fn the_stored_status_refuses_a_downgrade_without_the_caches() {
+        let node = with(validator("a"), "/status/ledger/protocolVersion", &json!(27));
+        let too_old = with_version(&node, "26.0.1");
+
+        assert_eq!(
+            refused(&too_old, Some(&with_version(&node, "27.1.0"))),
+            ["spec.version"]
+        );
+        assert!(validate(&too_old, None, &At27).passes(), "only an update is refused");
     }
 }
