@@ -183,6 +183,9 @@ fn decode(record: &[u8]) -> Option<Header> {
         (1, rest) => skip_signature(rest)?,
         // `STELLAR_VALUE_EMPTY_TX_SET` first names the proposal that it replaces, by two hashes and a protocol version.
         (2, rest) => skip_signature(rest.get(68..)?)?,
+        // From protocol 30 on, types 3 and 4 replace 1 and 2. They begin with the close time in milliseconds (CAP-88).
+        (3, rest) => skip_signature(rest.get(8..)?)?,
+        (4, rest) => skip_signature(rest.get(8 + 68..)?)?,
         _ => return None,
     };
     let (results, rest) = rest.split_first_chunk()?;

@@ -31,7 +31,7 @@ fn only_the_whole_chain_of_a_checkpoint_is_read() {
     let of = |first: usize, last: usize| records[first - 1..last].concat();
     let changed = |at: usize| {
         let mut records = of(8, 15);
-        records[at] ^= 2;
+        records[at] ^= 8;
         records
     };
     for (checkpoint, content, length) in [

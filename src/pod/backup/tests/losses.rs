@@ -119,7 +119,7 @@ async fn wrong_transactions_are_named_and_replaced_before_pruning() {
 
 #[tokio::test]
 async fn what_headers_cannot_prove_is_named_and_pruned_only_if_it_is_equal() {
-    for (value_type, is_known) in [(0, true), (1, true), (2, true), (9, false)] {
+    for (value_type, is_known) in [(0, true), (1, true), (2, true), (3, true), (4, true), (9, false)] {
         let history = History::of(Synthetic {
             value_type,
             ..Synthetic::new(8, 3)

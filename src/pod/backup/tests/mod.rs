@@ -5,6 +5,7 @@ mod endpoints;
 mod files;
 mod losses;
 mod properties;
+mod protocol_30;
 mod restores;
 mod synthetic;
 mod uploads;

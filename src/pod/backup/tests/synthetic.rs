@@ -23,6 +23,8 @@ pub(crate) struct Synthetic {
     pub(crate) shared: Vec<u8>,
     /// The `StellarValueType` of the headers.
     pub(crate) value_type: u32,
+    /// If set, the network dropped the transaction set of each idle ledger (CAP-83), whose header has this type.
+    pub(crate) dropped_set_type: Option<u32>,
     /// The hash of each ledger so far, by its number.
     pub(crate) hashes: Vec<Vec<u8>>,
 }
@@ -35,6 +37,7 @@ impl Synthetic {
             fork: u32::MAX,
             shared: vec![0; 32],
             value_type: 1,
+            dropped_set_type: None,
             hashes: vec![vec![0; 32]],
         }
     }
@@ -67,14 +70,18 @@ impl Synthetic {
                     _ => record(&[&ledger, &[0; 36], &ONE, &set]),
                 });
             }
+            let (value_type, set_hash) = match self.dropped_set_type {
+                Some(value_type) if number % 2 == 1 => (value_type, vec![0; 32]),
+                _ => (self.value_type, sha256(&set)),
+            };
             let header = [
                 &27_u32.to_be_bytes()[..],
                 previous,
-                &sha256(&set),
+                &set_hash,
                 &u64::from(number).to_be_bytes(),
                 // No upgrades.
                 &[0; 4],
-                &extension(self.value_type),
+                &extension(value_type, number),
                 &sha256(&outcome),
                 &sha256(if number == last { &list } else { &[] }),
                 &number.to_be_bytes(),
@@ -103,11 +110,15 @@ impl Synthetic {
 }
 
 /// The extension of a `StellarValue`.
-fn extension(value_type: u32) -> Vec<u8> {
+fn extension(value_type: u32, close_time: u32) -> Vec<u8> {
+    let close_time_ms = (u64::from(close_time) * 1000 + 500).to_be_bytes().to_vec();
+    let dropped_proposal = vec![7; 68];
     let signature = [&[0; 4][..], &[7; 32], &64_u32.to_be_bytes(), &[7; 64]].concat();
     let fields = match value_type {
         0 => Vec::new(),
-        2 => [vec![7; 68], signature].concat(),
+        2 => [dropped_proposal, signature].concat(),
+        3 => [close_time_ms, signature].concat(),
+        4 => [close_time_ms, dropped_proposal, signature].concat(),
         _ => signature,
     };
     [&value_type.to_be_bytes()[..], &fields].concat()
