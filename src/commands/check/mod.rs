@@ -10,18 +10,24 @@
 mod api_server;
 #[cfg(test)]
 mod check_tests;
+pub(crate) mod encryption;
+mod env_from;
 mod formats;
 pub(crate) mod manifests;
 mod misplaced_label;
 #[cfg(test)]
 mod mistakes_tests;
 mod organisation;
+#[cfg(test)]
+mod overlay_tests;
 pub(crate) mod placeholders;
 mod protection;
 mod report;
 pub(crate) mod schema;
+mod secret_references;
 mod secrets;
 mod seeds;
+mod selectors;
 #[cfg(test)]
 mod stateful_set_tests;
 
@@ -199,6 +205,7 @@ pub fn check(files: &[(String, String)]) -> (Vec<Report>, Vec<CheckError>) {
         .iter()
         .any(|source| misplaced_label::is_user_managed(&source.object));
     let budgets: Vec<_> = found.iter().filter_map(protection::Budget::from_source).collect();
+    let secret_index = secret_references::SecretIndex::new(&found);
     for (source, comparison) in found.iter().zip(&mut comparisons) {
         comparison
             .warnings
@@ -208,10 +215,13 @@ pub fn check(files: &[(String, String)]) -> (Vec<Report>, Vec<CheckError>) {
             .extend(protection::warnings(&source.object, &budgets));
         comparison.errors.extend(seeds::error(source, &found));
         secrets::check_backup(source, &found, comparison);
+        secret_index.check(source, comparison);
     }
-    let reports = found.into_iter().zip(comparisons).map(|(found, comparison)| {
-        let unfilled = placeholders::errors(&found.object);
-        found.judge(&context, schema.as_ref()).with(comparison, unfilled)
+    let reports = found.iter().zip(comparisons).map(|(source, comparison)| {
+        let unfilled = placeholders::errors(&source.object);
+        source
+            .judge(&found, &context, schema.as_ref())
+            .with(comparison, unfilled)
     });
     (reports.collect(), unreadable)
 }
@@ -253,23 +263,36 @@ fn has_join_key(set: &Value) -> bool {
 }
 
 impl SourceObject<'_> {
+    fn kind(&self) -> &str {
+        self.object["kind"].as_str().unwrap_or_default()
+    }
+
+    fn name(&self) -> &str {
+        self.object["metadata"]["name"].as_str().unwrap_or_default()
+    }
+
+    fn namespace(&self) -> &str {
+        self.object["metadata"]["namespace"].as_str().unwrap_or_default()
+    }
+
+    /// Returns `true` unless the objects name different namespaces. kubectl chooses the namespace if none is named.
+    fn may_share_namespace(&self, other: &SourceObject<'_>) -> bool {
+        self.namespace().is_empty() || other.namespace().is_empty() || self.namespace() == other.namespace()
+    }
+
     /// `None` for another kind, and for a StellarNode that does not parse.
     fn node(&self) -> Option<StellarNode> {
         let is_node = RuleSet::of(&self.object) == RuleSet::StellarNode;
         is_node.then(|| serde_json::from_value(self.object.clone()).ok())?
     }
 
-    fn judge(self, context: &Manifests, schema: Option<&JSONSchemaProps>) -> Report {
-        let Self {
-            file,
-            document,
-            mut object,
-        } = self;
+    fn judge(&self, objects: &[SourceObject<'_>], context: &Manifests, schema: Option<&JSONSchemaProps>) -> Report {
+        let mut object = self.object.clone();
         let rules = RuleSet::of(&object);
         let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
         let mut report = Report {
-            file: file.to_owned(),
-            document,
+            file: self.file.to_owned(),
+            document: self.document,
             judged: rules != RuleSet::None,
             kind: text(&object["kind"]),
             name: without_seeds(text(&object["metadata"]["name"])),
@@ -279,7 +302,8 @@ impl SourceObject<'_> {
         };
         if !report.judged {
             report.errors.extend(api_server::check_kind(&object));
-            report.judged = !report.errors.is_empty();
+            report.warnings.extend(selectors::warning(self, objects));
+            report.judged = !report.errors.is_empty() || !report.warnings.is_empty();
             report
                 .warnings
                 .extend(foreign_version(&object).filter(|_| !report.judged));
@@ -310,6 +334,7 @@ impl SourceObject<'_> {
         merge(&mut report.errors, api_server::check_metadata(&object["metadata"]));
         if rules == RuleSet::StatefulSet {
             merge(&mut report.errors, api_server::check_stateful_set(&object["spec"]));
+            report.warnings.extend(env_from::warnings(self, &object, objects));
         }
         report
     }

@@ -4,13 +4,14 @@ use base64::prelude::{BASE64_STANDARD, Engine as _};
 use serde_json::Value;
 
 use super::SourceObject;
+use super::encryption::Concealment;
 use crate::admission::validate::Verdict;
 use crate::crd::BackupUrl;
 use crate::kubernetes::field_error::FieldError;
 use crate::kubernetes::names::is_key;
 use crate::pod::backup::settings::Settings;
 
-pub(super) const MAPS: [&str; 2] = ["stringData", "data"];
+pub(super) const DATA_FIELDS: [&str; 2] = ["stringData", "data"];
 
 pub(super) struct Entry<'a> {
     /// `stringData` or `data`.
@@ -21,7 +22,7 @@ pub(super) struct Entry<'a> {
 
 /// The entries of an object that is a Secret. Of two with one key, the API server keeps the first.
 pub(super) fn entries(object: &Value) -> impl Iterator<Item = Entry<'_>> {
-    let maps = MAPS.into_iter();
+    let maps = DATA_FIELDS.into_iter();
     maps.filter(|_| object["kind"] == "Secret").flat_map(|map| {
         let entries = object[map].as_object().into_iter().flatten();
         entries.filter_map(move |(key, value)| {
@@ -51,9 +52,13 @@ pub(super) fn find<'a>(node: &SourceObject<'_>, name: &str, objects: &'a [Source
         return None;
     };
     let secret = &secret.object;
-    let mut maps = MAPS.iter().filter_map(|map| secret[map].as_object());
-    // Another program fills an empty Secret, and SOPS has encrypted the values.
-    (!maps.all(serde_json::Map::is_empty) && secret.get("sops").is_none()).then_some(secret)
+    let mut maps = DATA_FIELDS.iter().filter_map(|map| secret[map].as_object());
+    // An empty Secret is filled by another program.
+    if maps.all(serde_json::Map::is_empty) || Concealment::detect_in_secret(secret).is_some() {
+        return None;
+    }
+
+    Some(secret)
 }
 
 /// Names each key of the backup's Secret that the API server or the pod would refuse, or that has no effect.

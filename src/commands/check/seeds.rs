@@ -21,7 +21,7 @@ pub(super) fn public_key(
         return None;
     };
     let (secret, key) = (secrets::find(node, &reference.name, objects)?, &*reference.key);
-    let maps = || secrets::MAPS.iter().filter_map(|map| secret[map].as_object());
+    let maps = || secrets::DATA_FIELDS.iter().filter_map(|map| secret[map].as_object());
     let read = match secrets::entries(secret).find(|entry| entry.key == key) {
         // It has an error of its own.
         Some(entry) if has_placeholder(&entry.value) => return None,

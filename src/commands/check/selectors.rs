@@ -1,0 +1,140 @@
+//! Finds selectors that are meant for the pod of a StellarNode but do not match it.
+//!
+//! kustomize's `commonLabels` adds labels to selectors and to pod templates. A StellarNode has no pod template, so by
+//! default only the selectors change. The API server accepts the result, and a validator's load balancer silently
+//! loses its endpoint.
+
+use serde_json::{Map, Value, json};
+
+use super::SourceObject;
+use crate::labels;
+
+const POD_NAME_LABEL: &str = "statefulset.kubernetes.io/pod-name";
+
+/// Labels that Kubernetes adds to pods. Like the operator's `stellar.org/` labels, they are assumed to match.
+const RUNTIME_LABELS: [&str; 3] = [
+    "apps.kubernetes.io/pod-index",
+    "controller-revision-hash",
+    "pod-template-hash",
+];
+
+type Selector = Map<String, Value>;
+
+/// Returns a warning if `source` is meant to select the pod of a StellarNode in `objects`, but does not.
+pub(super) fn warning(source: &SourceObject<'_>, objects: &[SourceObject<'_>]) -> Option<String> {
+    let field = match source.kind() {
+        "Service" => "spec.selector",
+        "NetworkPolicy" => "spec.podSelector.matchLabels",
+        "PodDisruptionBudget" | "PodMonitor" => "spec.selector.matchLabels",
+        _ => return None,
+    };
+    let selector = field
+        .split('.')
+        .fold(&source.object, |parent, key| &parent[key])
+        .as_object()?;
+    if !is_meant_for_stellar_node(source, selector) {
+        return None;
+    }
+
+    let neighbours: Vec<_> = objects
+        .iter()
+        .filter(|other| other.may_share_namespace(source))
+        .collect();
+    if neighbours.iter().any(|other| selects_pods_of(selector, other)) {
+        return None;
+    }
+
+    // A Service may belong to a StellarNode that is not in the input, so unrelated files do not count.
+    let (node, missing) = neighbours
+        .into_iter()
+        .filter(|node| node.kind() == labels::KIND)
+        .filter(|node| {
+            names_node(selector, node) || (node.file == source.file && has_operator_signature(source, selector))
+        })
+        .map(|node| (node, missing_labels(selector, &node_pod_labels(node))))
+        .min_by_key(|(_, missing)| missing.len())?;
+
+    Some(format!(
+        "{field}: {} {} selects no pod, because the pod of StellarNode {} lacks {}: correct the selector, or add your \
+         own labels to the StellarNode's spec.podLabels. In a kustomization, use labels without includeSelectors \
+         instead of commonLabels",
+        source.kind(),
+        source.name(),
+        node.name(),
+        missing.join(", ")
+    ))
+}
+
+/// Rules out the selectors of other applications, which may share an instance name with a StellarNode.
+fn is_meant_for_stellar_node(source: &SourceObject<'_>, selector: &Selector) -> bool {
+    !selector.contains_key(labels::NAME) || has_operator_signature(source, selector)
+}
+
+/// Returns `true` if the object uses the application name or the peer port name of the operator's pods.
+fn has_operator_signature(source: &SourceObject<'_>, selector: &Selector) -> bool {
+    let mut ports = source.object["spec"]["ports"].as_array().into_iter().flatten();
+    requires(selector, labels::NAME, labels::STELLAR_NODE)
+        || ports.any(|port| port["targetPort"] == labels::PEER_PORT_NAME)
+}
+
+fn names_node(selector: &Selector, node: &SourceObject<'_>) -> bool {
+    requires(selector, labels::INSTANCE, node.name())
+        || requires(selector, POD_NAME_LABEL, &labels::pod_name(node.name()))
+}
+
+fn requires(selector: &Selector, key: &str, value: &str) -> bool {
+    selector.get(key).is_some_and(|required| required == value)
+}
+
+fn selects_pods_of(selector: &Selector, workload: &SourceObject<'_>) -> bool {
+    let pod_labels = match workload.kind() {
+        labels::KIND => node_pod_labels(workload),
+        "Pod" => workload.object["metadata"]["labels"].clone(),
+        "StatefulSet" | "Deployment" | "DaemonSet" => {
+            let mut pod_labels = workload.object["spec"]["template"]["metadata"]["labels"].clone();
+            let pod_name = selector.get(POD_NAME_LABEL).and_then(Value::as_str).unwrap_or_default();
+            if pod_name
+                .rsplit_once('-')
+                .is_some_and(|(owner, _)| owner == workload.name())
+            {
+                json_patch::merge(&mut pod_labels, &json!({ POD_NAME_LABEL: pod_name }));
+            }
+            pod_labels
+        }
+        _ => return false,
+    };
+
+    missing_labels(selector, &pod_labels).is_empty()
+}
+
+fn node_pod_labels(node: &SourceObject<'_>) -> Value {
+    let spec = &node.object["spec"];
+    let component = match spec["nodeType"].as_str() {
+        Some("Horizon") => labels::HORIZON,
+        Some("SorobanRpc") => labels::SOROBAN_RPC,
+        _ => labels::VALIDATOR,
+    };
+    let operator_labels = json!({
+        labels::NAME: labels::STELLAR_NODE,
+        labels::INSTANCE: node.name(),
+        labels::COMPONENT: component,
+        labels::MANAGED_BY: labels::OPERATOR,
+        POD_NAME_LABEL: labels::pod_name(node.name()),
+    });
+
+    let mut pod_labels = spec["podLabels"].clone();
+    json_patch::merge(&mut pod_labels, &operator_labels);
+    pod_labels
+}
+
+/// Returns the labels that the selector requires and the pod lacks, as `key=value`.
+fn missing_labels(selector: &Selector, pod_labels: &Value) -> Vec<String> {
+    let mut missing = Vec::new();
+    for (key, value) in selector {
+        let is_set_at_runtime = key.starts_with("stellar.org/") || RUNTIME_LABELS.contains(&key.as_str());
+        if !is_set_at_runtime && pod_labels[key] != *value {
+            missing.push(format!("{key}={}", value.as_str().unwrap_or_default()));
+        }
+    }
+    missing
+}
