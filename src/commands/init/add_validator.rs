@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 
 use serde_json::{Map, Value, json};
 
+use super::secret_audit::SecretAudit;
 use super::template::{quote_for_shell, quoted};
 use super::write::{self, SECRETS};
 use super::{InitError, list_edit};
@@ -19,6 +20,7 @@ use crate::core_config::quorum::generated::MAX_GENERATED_VALIDATORS;
 use crate::crd::Network;
 use crate::kubernetes::names::is_dns_label;
 use crate::labels;
+use crate::util::text::plain;
 
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum AddError {
@@ -53,8 +55,10 @@ struct Addition {
     name: String,
     manifest: String,
     kustomization: String,
-    /// Path and new text of the kustomization of the Secrets, if they have their own.
-    secrets: Option<(PathBuf, String)>,
+    /// The new text of the Secrets' kustomization, if they have their own.
+    secrets: Option<String>,
+    generator: Generator,
+    audit: SecretAudit,
 }
 
 /// Adds a validator, and returns what to do next.
@@ -70,23 +74,18 @@ pub(super) fn add(directory: &Path, shown: &str) -> Result<String, InitError> {
     write::ignore_here(&directory.join(SECRETS))?;
     write::new_file(directory, &seed_file, &write::seed_file(&seed))?;
     write::new_file(directory, &manifest_file, &addition.manifest)?;
-    let start = match addition.secrets {
-        Some((path, text)) => {
-            write::replace(&path, &text).map_err(|error| InitError::Write(path, error))?;
-            format!(
-                "{}/{SECRETS}\nThen commit {manifest_file} and the kustomization.",
-                quote_for_shell(shown)
-            )
-        }
-        None => quote_for_shell(shown),
-    };
+    if let Some(text) = &addition.secrets {
+        let path = &addition.generator.path;
+        write::replace(path, text).map_err(|error| InitError::Write(path.clone(), error))?;
+    }
     write::replace(&path, &addition.kustomization).map_err(|error| InitError::Write(path, error))?;
     Ok(format!(
         "Added {name}, with the public key {}.\n\
          Its seed is only in {seed_file}, and git ignores it: keep a copy.\n\n\
-         Start it. A generated quorum set takes it in once it votes; add its key to a set that you wrote:\n  \
-         kubectl apply -k {start}\n",
-        seed.public_key()
+         {}\n\
+         A generated quorum set includes {name} once it votes. If you wrote the quorum sets, add its key to them.\n",
+        seed.public_key(),
+        addition.start_instructions(&quote_for_shell(shown))
     ))
 }
 
@@ -128,10 +127,7 @@ impl Addition {
         let is_gitops = generator.path != path;
         let entry = generator_like(&generator.entry, &name, is_gitops);
         let (kustomization, secrets) = if is_gitops {
-            (
-                text,
-                Some((generator.path, edit(&generators, "secretGenerator", &entry)?)),
-            )
+            (text, Some(edit(&generators, "secretGenerator", &entry)?))
         } else {
             (edit(&text, "secretGenerator", &entry)?, None)
         };
@@ -140,13 +136,52 @@ impl Addition {
             secrets,
             manifest: manifest(&validators, &name, key)?,
             name,
+            audit: SecretAudit::run(&generator.path, &generator.kustomization, &validators),
+            generator,
         })
+    }
+
+    /// Explains how to start the validator without damaging the existing Secrets. `directory` is quoted for a shell.
+    fn start_instructions(&self, directory: &str) -> String {
+        let [manifest_file, seed_file] = files_of(&self.name);
+        let has_problems = !self.audit.problems.is_empty();
+
+        let mut text = String::new();
+        if has_problems {
+            text += "Warning: do not apply the existing secret files. That would fail, or overwrite Secrets that are in use:\n";
+            for problem in &self.audit.problems {
+                text += &format!("  - {}\n", plain(problem));
+            }
+            text += &format!(
+                "If a GitOps tool decrypts your Secrets, encrypt {seed_file} like the others before you commit.\n\n"
+            );
+        }
+
+        let is_gitops = self.secrets.is_some();
+        if !is_gitops && has_problems {
+            return text
+                + "The kustomization includes these files. Decrypt or restore them before you apply it with kubectl.\n";
+        }
+        if !is_gitops {
+            return format!("Start the validator:\n  kubectl apply -k {directory}\n");
+        }
+
+        if has_problems || !self.audit.all_seeds_verified {
+            let command = self
+                .generator
+                .create_secret_command(&self.name, &format!("{directory}/{seed_file}"));
+            text += &format!("To start the validator, create only its own Secret:\n  {command}\n");
+        } else {
+            text += &format!("To start the validator, apply the Secrets:\n  kubectl apply -k {directory}/{SECRETS}\n");
+        }
+        text + &format!("Then commit {manifest_file} and the kustomization.\n")
     }
 }
 
 /// An entry of `secretGenerator`, and the kustomization that has it.
 struct Generator {
     path: PathBuf,
+    kustomization: Value,
     entry: Value,
 }
 
@@ -160,10 +195,34 @@ impl Generator {
             let kustomization = objects(&path)?.into_iter().next().unwrap_or_default();
             let found = list(&kustomization["secretGenerator"]).find(|entry| entry["name"] == *secret);
             if let Some(entry) = found.cloned() {
-                return Ok(Some(Self { path, entry }));
+                return Ok(Some(Self {
+                    path,
+                    kustomization,
+                    entry,
+                }));
             }
         }
         Ok(None)
+    }
+
+    /// Returns a command that creates the new validator's Secret, and cannot overwrite an existing Secret.
+    ///
+    /// The type must be the one that kustomize would generate, because it cannot be changed later.
+    fn create_secret_command(&self, validator: &str, seed_file: &str) -> String {
+        let prefix = self.kustomization["namePrefix"].as_str().unwrap_or_default();
+        let suffix = self.kustomization["nameSuffix"].as_str().unwrap_or_default();
+        let name = quote_for_shell(&plain(&format!("{prefix}{validator}-seed{suffix}")));
+        let namespace = self.kustomization["namespace"]
+            .as_str()
+            .or(self.entry["namespace"].as_str());
+
+        let mut command = format!("kubectl create secret generic {name}");
+        for (flag, value) in [("--namespace", namespace), ("--type", self.entry["type"].as_str())] {
+            if let Some(value) = value {
+                command += &format!(" {flag} {}", quote_for_shell(&plain(value)));
+            }
+        }
+        format!("{command} --from-env-file={seed_file}")
     }
 }
 

@@ -198,3 +198,76 @@ fn a_directory_that_it_cannot_extend_stays_as_it_is() {
         assert!(run(Directory::new(&[]).0.path(), &["--add-validator", flag]).is_err());
     }
 }
+
+#[test]
+fn it_never_suggests_applying_a_file_that_would_damage_a_secret() {
+    const SEED_FILE: &str = "secrets/b-validator-2.env";
+    let stale_seed = format!("STELLAR_CORE_SEED={}\n", crate::util::seeds::sample(2));
+    let cases: [(&str, Option<&[u8]>, &str); 11] = [
+        (
+            SEED_FILE,
+            Some(b"STELLAR_CORE_SEED=ENC[AES256_GCM,data:YQ==]\n"),
+            "is encrypted",
+        ),
+        (
+            SEED_FILE,
+            Some(b"STELLAR_CORE_SEED=\"encrypted:YQ==\"\r\n"),
+            "is encrypted",
+        ),
+        (SEED_FILE, Some(b"-----BEGIN AGE ENCRYPTED FILE-----\n"), "is encrypted"),
+        (SEED_FILE, Some(b"\0GITCRYPT\0\xff"), "is encrypted"),
+        (SEED_FILE, Some(b"\x85\x02\xff"), "is not UTF-8"),
+        (
+            SEED_FILE,
+            Some(b"STELLAR_CORE_SEED=op://a/b/c"),
+            "refers to a secret manager",
+        ),
+        (SEED_FILE, Some(b"STELLAR_CORE_SEED=dW5rbm93bg"), "has no valid seed"),
+        (SEED_FILE, Some(b""), "has no valid seed"),
+        (SEED_FILE, Some(stale_seed.as_bytes()), "has a seed that does not match"),
+        (SEED_FILE, None, "is missing"),
+        (
+            "secrets/friendbot.cfg",
+            Some(b"{\"data\": \"ENC[AES256_GCM,data:YQ==]\"}"),
+            "is encrypted",
+        ),
+    ];
+
+    for (file, content, problem) in cases {
+        for flags in [&["--name=b"][..], &["--name=b", "--gitops"]] {
+            let directory = Directory::new(flags);
+            let path = directory.0.path().join(file);
+            match content {
+                Some(content) => fs::write(path, content).unwrap(),
+                None => fs::remove_file(path).unwrap(),
+            }
+
+            let output = directory.add().unwrap();
+
+            assert!(output.contains(&format!("{file} {problem}")), "{output}");
+            assert!(!output.contains("kubectl apply"), "{output}");
+            let create = "create secret generic b-validator-5-seed --namespace stellar --type stellar.org/network-";
+            assert_eq!(output.contains(create), flags.contains(&"--gitops"), "{output}");
+        }
+    }
+}
+
+#[test]
+fn it_suggests_applying_all_secrets_only_if_every_seed_is_verified() {
+    let directory = Directory::new(&["--gitops"]);
+    directory.edit("secrets/validator-1.env", |text| {
+        format!("\u{feff}{text}# a comment\n").replace('\n', "\r\n")
+    });
+    let output = directory.add().unwrap();
+    assert!(
+        output.contains("kubectl apply -k") && !output.contains("Warning"),
+        "{output}"
+    );
+
+    directory.edit("validators.yaml", |text| text.replace(labels::PUBLIC_KEY, "other"));
+    let output = directory.add().unwrap();
+    assert!(
+        output.contains("kubectl create secret") && !output.contains("Warning"),
+        "{output}"
+    );
+}

@@ -12,6 +12,7 @@ mod organisation;
 #[cfg(test)]
 mod organisation_tests;
 mod private;
+mod secret_audit;
 pub(super) mod template;
 mod trust;
 pub(super) mod write;

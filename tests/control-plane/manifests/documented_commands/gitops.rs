@@ -95,3 +95,37 @@ fn a_throwaway_and_an_organisation_build_from_a_clone() {
     let output = shell.tries(&format!("cp org/cluster-{{1,2}}/secrets/seed.env; {check}"));
     assert!(!output.success && output.stdout.contains("same seed"), "{output:?}");
 }
+
+#[test]
+fn common_labels_reach_the_pod_behind_the_load_balancer() {
+    let shell = repository();
+    shell.types(
+        "stellar-operator init org --gitops --network mainnet --home-domain example.org
+        echo 'labels: [{ pairs: { env: prod }, includeSelectors: true }]' >>org/cluster-1/kustomization.yaml",
+    );
+
+    let objects = build(&shell, "org/cluster-1");
+
+    assert_eq!(only(&objects, "Service")["spec"]["selector"]["env"], "prod");
+    assert_eq!(only(&objects, "StellarNode")["spec"]["podLabels"]["env"], "prod");
+}
+
+#[test]
+fn check_accepts_sops_files_and_finds_secrets_in_the_wrong_namespace() {
+    let shell = repository();
+    shell.types(
+        "stellar-operator init net --gitops
+        echo 'STELLAR_CORE_SEED=ENC[AES256_GCM,data:YQ==,type:str]' >net/secrets/validator-1.env
+        mkdir staging
+        echo '{ resources: [../net], namespace: staging }' >staging/kustomization.yaml",
+    );
+    shell.types("stellar-operator check --strict -k net net/secrets");
+    shell.types("stellar-operator check --strict -k staging");
+
+    let output = shell.tries("stellar-operator check -k staging net/secrets");
+    assert!(!output.success, "{output:?}");
+    assert!(
+        output.stdout.contains("validator-1-seed in namespace staging"),
+        "{output:?}"
+    );
+}

@@ -9,3 +9,6 @@ nameReference:
       - { kind: Service, path: spec/selector/app.kubernetes.io\/instance }
 images:
   - { kind: StellarNode, path: spec/image }
+# A label that an overlay adds to the Service's selector must reach the pod too.
+commonLabels:
+  - { kind: StellarNode, path: spec/podLabels, create: true }
