@@ -17,17 +17,17 @@ use crate::util::text::truncate;
 const MOST_NAMED: usize = 5;
 
 #[derive(Debug, Default)]
-pub(super) struct Support {
+pub(super) struct ProtocolSupport {
     /// The newest protocol of each node, or why it is unknown. Empty on a public network, whose nodes run elsewhere.
     nodes: BTreeMap<NodeId, Result<u32, String>>,
     /// Whether one of its validators asks for a protocol.
-    pub(super) is_wanted: bool,
+    pub(super) is_protocol_requested: bool,
 }
 
-impl Support {
+impl ProtocolSupport {
     /// Of the nodes on a validator's network, those count that are in its namespace or in a joined one: no other tenant
     /// can hold up a vote.
-    pub(super) fn of(own: &Validator, snapshot: &Snapshot, roster: &Roster, programs: &[NodeVersion]) -> Self {
+    pub(super) fn new(own: &Validator, snapshot: &Snapshot, roster: &Roster, programs: &[NodeVersion]) -> Self {
         let namespaces = snapshot.with_joined_namespaces(BTreeSet::from([own.id.namespace.clone()]));
         let counts = |one: &&NodeVersion| one.network == own.network && namespaces.contains(&one.node.namespace);
         let reported = |node: &NodeId| roster.get(node).polled.ledger_report.as_ref()?.upgrades.supported;
@@ -36,12 +36,15 @@ impl Support {
             .map(|one| (one.node.clone(), supported(one, reported(&one.node))))
             .collect();
         let wants = |node: &NodeId| matches!(&roster.get(node).upgrades.desired, Some(Ok(wish)) if wish.protocol_version.is_some());
-        let is_wanted = nodes.keys().any(wants);
-        Self { nodes, is_wanted }
+        let is_protocol_requested = nodes.keys().any(wants);
+        Self {
+            nodes,
+            is_protocol_requested,
+        }
     }
 
     /// The protocol to vote for now.
-    pub(super) fn allowed(&self, wanted: Protocol) -> Option<u32> {
+    pub(super) fn allowed_protocol(&self, wanted: Protocol) -> Option<u32> {
         let lowest = self
             .nodes
             .values()
@@ -54,7 +57,7 @@ impl Support {
     }
 
     /// Says for whom a protocol waits that the ledger does not have yet.
-    pub(super) fn held(&self, wanted: Protocol, ledger: Option<u32>) -> Option<String> {
+    pub(super) fn describe_wait(&self, wanted: Protocol, ledger: Option<u32>) -> Option<String> {
         let goal = match wanted {
             Protocol::Number(number) => Some(number),
             Protocol::Newest => self.nodes.values().flatten().copied().max(),

@@ -2,33 +2,35 @@ use proptest::prelude::*;
 use serde_json::{Value, json};
 
 use super::*;
+use crate::controller::model::roster::Details;
+use crate::controller::model::upgrade_votes::UpgradedReason;
 use crate::controller::samples::{member, snapshot};
 use crate::crd::Network;
 use crate::ledger::from_text;
-use crate::ledger::live::UpgradeReport;
-use crate::ledger::upgrade::Vote;
+use crate::ledger::live::{Report, UpgradeReport};
+use crate::ledger::upgrade::{EXPIRED_MESSAGE, Parameters, Progress, Vote};
 
 /// One validator of release 27, whose pod can vote.
 struct World {
     snapshot: Snapshot,
     details: Details,
-    programs: Vec<NodeVersion>,
+    versions: Vec<NodeVersion>,
 }
 
 impl World {
-    fn new(network: &str, wish: &Value) -> Self {
+    fn new(network: &str, upgrades: &Value) -> Self {
         let mut validator = member("a", "10.0.0.1");
         validator.network = Network::parse(network);
         let mut details = Details::default();
         details.upgrades.can_arm = true;
-        if !wish.is_null() {
-            let wish = serde_json::from_value(wish.clone()).map_err(|error| error.to_string());
-            details.upgrades.desired = Some(wish);
+        if !upgrades.is_null() {
+            let upgrades = serde_json::from_value(upgrades.clone()).map_err(|error| error.to_string());
+            details.upgrades.desired = Some(upgrades);
         }
         let world = Self {
             snapshot: snapshot(vec![validator]),
             details,
-            programs: Vec::new(),
+            versions: Vec::new(),
         };
         if network == PRIVATE {
             world.with("a", "27.1.0")
@@ -39,7 +41,7 @@ impl World {
 
     fn with(mut self, name: &str, version: &str) -> Self {
         let own = &self.snapshot.validators[0];
-        self.programs.push(NodeVersion {
+        self.versions.push(NodeVersion {
             node: NodeId::new(&own.id.namespace, name),
             network: own.network.clone(),
             version: version.to_owned(),
@@ -73,7 +75,7 @@ impl World {
     fn plan(&self) -> UpgradePlan {
         let mut roster = Roster::default();
         *roster.get_mut(&self.snapshot.validators[0].id) = self.details.clone();
-        plan(&self.snapshot, &roster, &self.programs)
+        plan(&self.snapshot, &roster, &self.versions)
     }
 
     /// Makes the writes of a plan, after which the next one has none. Returns reason and message.
@@ -106,7 +108,7 @@ const PRIVATE: &str = "Orchard ; 2026";
 
 #[test]
 fn a_protocol_waits_for_each_node_that_is_too_old_and_names_it() {
-    for (wanted, rpc, protocol, words) in [
+    for (desired, rpc, protocol, words) in [
         (json!(27), "27.0.0", Some(27), ""),
         (json!(27), "v28.0.0@sha256:ab", Some(27), ""),
         (json!(27), "26.0.1", None, "/rpc, which supports only protocol 26"),
@@ -116,8 +118,8 @@ fn a_protocol_waits_for_each_node_that_is_too_old_and_names_it() {
         (json!("Newest"), "26.0.1", Some(26), ""),
         (json!("Newest"), "2.32.0", None, "names no release"),
     ] {
-        let mut world = World::new(PRIVATE, &json!({ "protocolVersion": wanted, "baseFee": 200 })).with("rpc", rpc);
-        assert_eq!(world.protocol(), protocol, "{wanted} {rpc}");
+        let mut world = World::new(PRIVATE, &json!({ "protocolVersion": desired, "baseFee": 200 })).with("rpc", rpc);
+        assert_eq!(world.protocol(), protocol, "{desired} {rpc}");
         assert_eq!(world.parameters().unwrap().base_fee, Some(200));
         let (reason, message) = world.settle().unwrap();
         assert_eq!(reason == UpgradedReason::Waiting, protocol.is_none(), "{message}");
@@ -128,9 +130,9 @@ fn a_protocol_waits_for_each_node_that_is_too_old_and_names_it() {
 #[test]
 fn a_new_version_counts_once_its_old_pods_are_gone_and_only_in_the_own_namespace() {
     let mut world = World::new(PRIVATE, &json!({ "protocolVersion": 27 })).with("rpc", "27.0.0");
-    world.programs[1].has_outdated_pod = true;
+    world.versions[1].has_outdated_pod = true;
     assert_eq!(world.protocol(), None);
-    world.programs[1].node.namespace = "of-a-stranger".to_owned();
+    world.versions[1].node.namespace = "of-a-stranger".to_owned();
     assert_eq!(world.protocol(), Some(27));
 }
 
@@ -171,14 +173,14 @@ fn without_the_field_no_pod_is_written_and_protocol_zero_names_the_line() {
 #[test]
 fn a_public_network_needs_a_number_and_a_time() {
     let time = "2999-01-20T17:00:00Z";
-    for (wish, protocol) in [
+    for (upgrades, protocol) in [
         (json!({ "protocolVersion": 28, "time": time }), Some(28)),
         (json!({ "protocolVersion": 28 }), None),
         (json!({ "protocolVersion": "Newest", "time": time }), None),
         (json!({ "protocolVersion": "next", "time": time }), None),
     ] {
-        let mut world = World::new("mainnet", &wish);
-        assert_eq!(world.protocol(), protocol, "{wish}");
+        let mut world = World::new("mainnet", &upgrades);
+        assert_eq!(world.protocol(), protocol, "{upgrades}");
         assert_eq!(world.settle().unwrap().0 == UpgradedReason::Refused, protocol.is_none());
     }
 }
@@ -187,7 +189,7 @@ fn a_public_network_needs_a_number_and_a_time() {
 fn an_expired_vote_is_taken_off_the_pod_and_an_applied_one_stays_applied() {
     use UpgradedReason::{Applied, Expired};
     let time = "2030-01-20T17:00:00Z";
-    for (mut wish, progress, reason) in [
+    for (mut upgrades, progress, reason) in [
         (json!({ "baseFee": 200 }), Progress::Armed, Expired),
         (json!({ "baseFee": 200 }), Progress::Applied, Applied),
         (json!({ "protocolVersion": 28 }), Progress::Armed, Expired),
@@ -198,20 +200,20 @@ fn an_expired_vote_is_taken_off_the_pod_and_an_applied_one_stays_applied() {
             Expired,
         ),
     ] {
-        wish["time"] = json!(time);
-        let mut world = World::new("mainnet", &wish);
+        upgrades["time"] = json!(time);
+        let mut world = World::new("mainnet", &upgrades);
         world.snapshot.now = "2030-01-20T17:14:59Z".parse().unwrap();
         world.reports(27, Some(progress));
         world.settle();
-        assert!(world.parameters().is_some(), "{wish}");
+        assert!(world.parameters().is_some(), "{upgrades}");
         world.snapshot.now = "2030-01-20T17:15:00Z".parse().unwrap();
         assert_eq!(
             (world.settle().unwrap().0, world.parameters()),
             (reason, None),
-            "{wish}"
+            "{upgrades}"
         );
         world.reports(27, None);
-        assert_eq!(world.settle().unwrap().0, reason, "{wish}");
+        assert_eq!(world.settle().unwrap().0, reason, "{upgrades}");
         assert!(world.plan().reminders.is_empty());
         assert!(!world.details.upgrades.is_pending());
     }
@@ -247,9 +249,9 @@ fn a_downgrade_is_refused() {
 
 proptest! {
     #[test]
-    fn no_vote_exceeds_a_node(wanted in prop::option::of(19..32_u32), others in prop::collection::vec(19..32_u32, 0..5)) {
-        let wanted = wanted.map_or(json!("Newest"), Value::from);
-        let mut world = World::new(PRIVATE, &json!({ "protocolVersion": wanted }));
+    fn no_vote_exceeds_a_node(desired in prop::option::of(19..32_u32), others in prop::collection::vec(19..32_u32, 0..5)) {
+        let desired = desired.map_or(json!("Newest"), Value::from);
+        let mut world = World::new(PRIVATE, &json!({ "protocolVersion": desired }));
         for (place, release) in others.iter().enumerate() {
             world = world.with(&format!("node-{place}"), &format!("{release}.0.0"));
         }

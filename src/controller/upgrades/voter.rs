@@ -1,0 +1,222 @@
+//! Derives one validator's upgrade vote from its spec, and its `Upgraded` condition from what its sidecar reports.
+
+use jiff::Timestamp;
+
+use super::support::ProtocolSupport;
+use crate::controller::model::snapshot::Validator;
+use crate::controller::model::upgrade_votes::{UpgradeState, UpgradeStatus, UpgradedCondition, UpgradedReason};
+use crate::crd::upgrades::{LedgerStatus, Protocol, Upgrades};
+use crate::ledger::live::Report;
+use crate::ledger::upgrade::{EXPIRED_MESSAGE, Parameters, Progress};
+use crate::util::text::{plain, truncate};
+
+/// The maximum number of characters that a status quotes from a pod's report.
+const MAX_QUOTE_LENGTH: usize = 300;
+
+const APPLIED_MESSAGE: &str = "the ledger has its upgrades";
+
+/// A validator, with everything that determines its vote.
+pub(super) struct Voter<'a> {
+    pub(super) now: Timestamp,
+    pub(super) validator: &'a Validator,
+    pub(super) state: &'a UpgradeState,
+    pub(super) support: &'a ProtocolSupport,
+    /// The sidecar's response to the last poll.
+    pub(super) report: Option<&'a Report>,
+    /// Whether the validator has a pod, but no sidecar in that pod can arm upgrades.
+    pub(super) lacks_sidecar: bool,
+}
+
+impl Voter<'_> {
+    /// Returns the values that the pod should vote for, or `None` if the spec has no vote or the vote has expired.
+    pub(super) fn desired_parameters(&self) -> Option<Parameters> {
+        match &self.state.desired {
+            Some(Ok(upgrades)) if !self.has_expired(upgrades) => Some(self.parameters(upgrades)),
+            _ => None,
+        }
+    }
+
+    /// Returns `true` if the sidecar's report shows that it has not read `parameters` yet.
+    pub(super) fn reports_other_parameters(&self, parameters: Option<&Parameters>) -> bool {
+        let Some(report) = self.report else {
+            return false;
+        };
+        // The sidecar arms nothing until the first ledger has closed.
+        if report.ledger.is_genesis() {
+            return false;
+        }
+
+        let reported_digest = report.upgrades.vote.as_ref().map(|vote| vote.parameters.clone());
+        reported_digest != parameters.map(Parameters::digest)
+    }
+
+    pub(super) fn status(&self) -> UpgradeStatus {
+        let ledger = self.ledger_status();
+        let condition = self.condition(ledger.as_ref());
+        UpgradeStatus { ledger, condition }
+    }
+
+    fn parameters(&self, upgrades: &Upgrades) -> Parameters {
+        if self.validation_error(upgrades).is_some() {
+            return Parameters::default();
+        }
+
+        Parameters {
+            protocol_version: upgrades
+                .protocol_version
+                .and_then(|desired| self.support.allowed_protocol(desired)),
+            base_fee: upgrades.base_fee,
+            base_reserve: upgrades.base_reserve,
+            max_tx_set_size: upgrades.max_tx_set_size,
+            soroban_settings_key: upgrades.soroban_settings_key.clone(),
+            time: upgrades.time.as_ref().map_or(0, |time| time.0.as_second()),
+        }
+    }
+
+    fn has_expired(&self, upgrades: &Upgrades) -> bool {
+        upgrades.has_expired(&self.validator.network, self.now)
+    }
+
+    /// Repeats the webhook's validation, because the spec may have been stored while the webhook was down.
+    fn validation_error(&self, upgrades: &Upgrades) -> Option<String> {
+        let (field, message) = upgrades.problems(&self.validator.network).into_iter().next()?;
+        Some(format!("upgrades.{field}: {message}"))
+    }
+
+    fn ledger_status(&self) -> Option<LedgerStatus> {
+        if let Some(report) = self.report {
+            let armed = report.upgrades.armed.as_ref();
+            return Some(LedgerStatus {
+                protocol_version: report.protocol,
+                armed: armed.map(|armed| truncate(plain(armed), MAX_QUOTE_LENGTH)),
+            });
+        }
+
+        // On a public network, only validators with upgrades are polled. For the others, a stored value would go stale.
+        let is_polled = self.state.desired.is_some() || self.validator.network.is_private();
+        if !is_polled {
+            return None;
+        }
+        self.state.stored_status.ledger.clone()
+    }
+
+    fn condition(&self, ledger: Option<&LedgerStatus>) -> Option<UpgradedCondition> {
+        let (reason, message) = match &self.state.desired {
+            Some(Err(error)) => (UpgradedReason::Refused, format!("upgrades cannot be read: {error}")),
+            _ if ledger.is_some_and(|ledger| self.is_stuck_at_protocol_zero(ledger)) => {
+                let message = "the network stays at protocol 0, which takes no transaction of an SDK: add \
+                               `upgrades: { protocolVersion: Newest }` to the validatorConfig of each validator";
+                (UpgradedReason::ProtocolZero, message.to_owned())
+            }
+            Some(Ok(upgrades)) => self.describe_vote(upgrades, ledger.map(|ledger| ledger.protocol_version)),
+            None => return None,
+        };
+
+        Some(UpgradedCondition::new(
+            reason,
+            &message,
+            self.validator.verdict.generation,
+        ))
+    }
+
+    fn is_stuck_at_protocol_zero(&self, ledger: &LedgerStatus) -> bool {
+        self.validator.network.is_private()
+            && ledger.protocol_version == 0
+            && ledger.armed.is_none()
+            && !self.support.is_protocol_requested
+    }
+
+    fn describe_vote(&self, upgrades: &Upgrades, ledger_protocol: Option<u32>) -> (UpgradedReason, String) {
+        if self.has_expired(upgrades) {
+            return self.describe_expired_vote(upgrades, ledger_protocol);
+        }
+        if let Some(error) = self.validation_error(upgrades) {
+            return (UpgradedReason::Refused, error);
+        }
+        if let Some(Protocol::Number(desired)) = upgrades.protocol_version
+            && let Some(current) = ledger_protocol
+            && desired < current
+        {
+            let error = Upgrades::downgrade_message(desired, current);
+            return (UpgradedReason::Refused, format!("upgrades.protocolVersion: {error}"));
+        }
+        if self.lacks_sidecar {
+            let message = "its pod has no sidecar that can vote, and gets one with its next template";
+            return (UpgradedReason::Waiting, message.to_owned());
+        }
+
+        let parameters = self.parameters(upgrades);
+        let protocol_wait = upgrades
+            .protocol_version
+            .and_then(|desired| self.support.describe_wait(desired, ledger_protocol));
+        if parameters.protocol_version.is_none()
+            && let Some(message) = protocol_wait
+        {
+            return (UpgradedReason::Waiting, message);
+        }
+
+        let reported_vote = self.report.and_then(|report| report.upgrades.vote.as_ref());
+        let Some(vote) = reported_vote.filter(|vote| vote.parameters == parameters.digest()) else {
+            return self.describe_unreported_vote();
+        };
+        if vote.expired {
+            return self.describe_expired_vote(upgrades, ledger_protocol);
+        }
+
+        match &vote.progress {
+            Progress::Refused(error) => (UpgradedReason::Refused, truncate(error.clone(), MAX_QUOTE_LENGTH)),
+            Progress::Armed => {
+                let message =
+                    "it votes for the upgrades in status.ledger.armed: they apply once a quorum votes for the same";
+                (UpgradedReason::Armed, message.to_owned())
+            }
+            Progress::Applied => (UpgradedReason::Applied, with_wait(APPLIED_MESSAGE, protocol_wait)),
+        }
+    }
+
+    /// The sidecar no longer reports on an expired vote, so the outcome comes from the stored condition or the ledger.
+    fn describe_expired_vote(&self, upgrades: &Upgrades, ledger_protocol: Option<u32>) -> (UpgradedReason, String) {
+        if let Some(stored) = self.stored_applied_condition() {
+            return (UpgradedReason::Applied, stored.message.clone());
+        }
+
+        let ledger_has_protocol = match (upgrades.protocol_version, ledger_protocol) {
+            (Some(Protocol::Number(desired)), Some(current)) => desired <= current,
+            _ => false,
+        };
+        let other_parameters = Parameters {
+            protocol_version: None,
+            ..self.parameters(upgrades)
+        };
+        if ledger_has_protocol && other_parameters.is_empty() {
+            (UpgradedReason::Applied, APPLIED_MESSAGE.to_owned())
+        } else {
+            (UpgradedReason::Expired, EXPIRED_MESSAGE.to_owned())
+        }
+    }
+
+    fn describe_unreported_vote(&self) -> (UpgradedReason, String) {
+        if let Some(stored) = self.stored_applied_condition() {
+            return (UpgradedReason::Applied, stored.message.clone());
+        }
+
+        let message = "its pod has not reported on these upgrades yet; the operator asks it at port 11628";
+        (UpgradedReason::NotReported, message.to_owned())
+    }
+
+    /// Returns the stored condition if it says that the upgrades of the current spec were applied. That remains true
+    /// after the pod restarts or the vote expires.
+    fn stored_applied_condition(&self) -> Option<&UpgradedCondition> {
+        self.state.stored_status.condition.as_ref().filter(|stored| {
+            stored.reason == UpgradedReason::Applied && stored.generation == self.validator.verdict.generation
+        })
+    }
+}
+
+/// Appends what delays a newer protocol, if anything does.
+fn with_wait(message: &str, protocol_wait: Option<String>) -> String {
+    match protocol_wait {
+        Some(wait) => format!("{message}; {wait}"),
+        None => message.to_owned(),
+    }
+}
