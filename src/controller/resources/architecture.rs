@@ -1,31 +1,45 @@
-//! Steers pods with Stellar's own images, which exist for amd64 alone, to such machines.
+//! Schedules Stellar's official images on amd64 machines where possible, because they exist for no other architecture.
 //!
-//! It is only a preference: an arm64 laptop runs these images by emulation.
+//! The node affinity is a preference and not a requirement, so that an arm64 laptop can run the images under emulation.
 
 use serde_json::{Value, json};
 
 use crate::crd::StellarNodeSpec;
 
-/// The label in which a kubelet names its architecture.
-const ARCH: &str = "kubernetes.io/arch";
-/// The repositories of Stellar's images on Docker Hub begin so.
-const OFFICIAL: [&str; 2] = ["stellar/", "docker.io/stellar/"];
+/// The label that a kubelet sets to its machine's architecture.
+const ARCH_LABEL: &str = "kubernetes.io/arch";
 
-/// The affinity of the spec, or else the operator's `own`, with that preference.
-pub(super) fn affinity(spec: &StellarNodeSpec, own: Value) -> Value {
-    let mut affinity = spec.pod.affinity.clone().unwrap_or(own);
-    let is_official = |image: &str| OFFICIAL.iter().any(|prefix| image.starts_with(prefix));
-    let has_chosen = |given: &Value| *given == json!({}) || given.to_string().contains(ARCH);
-    if !spec.image.as_deref().is_none_or(is_official) || spec.pod.affinity.as_ref().is_some_and(has_chosen) {
+/// The prefixes of Stellar's repositories on Docker Hub.
+const OFFICIAL_IMAGE_PREFIXES: [&str; 2] = ["stellar/", "docker.io/stellar/"];
+
+/// Returns the spec's affinity, or else `default`, with a preference for amd64 added if the image needs it.
+pub(super) fn affinity(spec: &StellarNodeSpec, default: Value) -> Value {
+    let mut affinity = spec.pod.affinity.clone().unwrap_or(default);
+
+    let uses_official_image = spec.image.as_deref().is_none_or(is_official_image);
+    if !uses_official_image || spec.pod.affinity.as_ref().is_some_and(overrides_preference) {
         return affinity;
     }
+
     let field = "preferredDuringSchedulingIgnoredDuringExecution";
-    let given = affinity.get("nodeAffinity").and_then(|given| given[field].as_array());
-    let mut terms = given.cloned().unwrap_or_default();
+    let existing_terms = affinity
+        .get("nodeAffinity")
+        .and_then(|node_affinity| node_affinity[field].as_array());
+    let mut terms = existing_terms.cloned().unwrap_or_default();
     terms.push(json!({
         "weight": 100,
-        "preference": { "matchExpressions": [{ "key": ARCH, "operator": "In", "values": ["amd64"] }] },
+        "preference": { "matchExpressions": [{ "key": ARCH_LABEL, "operator": "In", "values": ["amd64"] }] },
     }));
+
     json_patch::merge(&mut affinity, &json!({ "nodeAffinity": { field: terms } }));
     affinity
+}
+
+fn is_official_image(image: &str) -> bool {
+    OFFICIAL_IMAGE_PREFIXES.iter().any(|prefix| image.starts_with(prefix))
+}
+
+/// Returns `true` if the user has asked for no affinity at all, or has already chosen an architecture.
+fn overrides_preference(user_affinity: &Value) -> bool {
+    *user_affinity == json!({}) || user_affinity.to_string().contains(ARCH_LABEL)
 }

@@ -1,4 +1,7 @@
-//! CPU, memory and ephemeral storage of the containers in a validator's pod.
+//! Sets the CPU, memory and ephemeral storage of the containers in a node's pod.
+//!
+//! The defaults for stellar-core depend on the network. *Helper* containers, which run the operator's own binary, have
+//! small fixed defaults. The spec can override both.
 
 use std::collections::BTreeMap;
 
@@ -11,113 +14,136 @@ use crate::crd::Network;
 use crate::kubernetes::quantity;
 use crate::labels;
 
-/// CPU and memory that a stellar-core requests where its spec says nothing.
-type Requests = (&'static str, &'static str);
+/// The resources that stellar-core requests if the spec sets none.
+#[derive(Clone, Copy)]
+struct DefaultRequests {
+    cpu: &'static str,
+    memory: &'static str,
+}
 
-/// Three quarters of the machine that SDF recommends, 8 CPUs and 16 GB (Stellar docs, "Prerequisites"): a pod that
-/// requests all of it would not fit on that machine.
-const PUBLIC: Requests = ("6", "12Gi");
+impl DefaultRequests {
+    fn to_json(self) -> Value {
+        json!({ "requests": { "cpu": self.cpu, "memory": self.memory } })
+    }
+}
+
+/// Three quarters of the machine that SDF recommends, which has 8 CPUs and 16 GB (Stellar docs, "Prerequisites"). A pod
+/// that requested the full amount would not fit on that machine.
+const MAINNET_REQUESTS: DefaultRequests = DefaultRequests {
+    cpu: "6",
+    memory: "12Gi",
+};
+
 /// The requests in SDF's own chart, whose default network is testnet (stellar/helm-charts, `charts/core/values.yaml`).
-const TEST: Requests = ("250m", "2Gi");
-/// A stellar-core of a private network at rest needs a hundredth of a CPU and 42 MB.
-const PRIVATE: Requests = ("100m", "256Mi");
+const TESTNET_REQUESTS: DefaultRequests = DefaultRequests {
+    cpu: "250m",
+    memory: "2Gi",
+};
 
-/// MiB for the copy of this program and its libraries in an `emptyDir`. It takes 36.
-const PROGRAM_MIB: u64 = 64;
-/// MiB from which a pod's limit stays as written: the copy fits, and a LimitRange may allow no more.
-const AMPLE_MIB: u64 = 512;
+/// On an idle private network, stellar-core uses a hundredth of a CPU and 42 MB.
+const PRIVATE_REQUESTS: DefaultRequests = DefaultRequests {
+    cpu: "100m",
+    memory: "256Mi",
+};
 
-/// The containers with stellar-core's image, and the one that may restore its ledger.
-const OF_CORE: [&str; 3] = [
+/// The space reserved for the operator's binary and libraries, which take 36 MiB when copied into a pod's `emptyDir`.
+const BINARY_MIB: u64 = 64;
+
+/// An ephemeral storage limit of at least this size is left alone. The binary fits, and a LimitRange may forbid more.
+const SUFFICIENT_LIMIT_MIB: u64 = 512;
+
+/// The containers that get stellar-core's resources, because they run its image or may restore its ledger.
+const CORE_SIZED_CONTAINERS: [&str; 3] = [
     labels::AWAIT_CONTAINER,
     labels::NEW_DB_CONTAINER,
     labels::CORE_CONTAINER,
 ];
 
-/// The resources of this program's containers in a node's pod: what the spec does not name keeps its default.
+/// Returns the resources of a helper container. A resource that `overrides` does not mention keeps its default.
 ///
-/// The default requests and limits are equal: a quota refuses a pod with a container that lacks one of them, and a
-/// validator with guaranteed resources keeps this class.
-pub(super) fn helper_resources(given: Option<&ResourceRequirements>) -> Value {
-    let amount = BTreeMap::from([("cpu", "50m"), ("memory", "64Mi")].map(|(name, amount)| {
-        let amount = Quantity(amount.to_owned());
-        (name.to_owned(), amount)
-    }));
-    let none = BTreeMap::new();
-    let part = |part: fn(&ResourceRequirements) -> &Option<BTreeMap<String, Quantity>>| {
-        given.and_then(|given| part(given).as_ref()).unwrap_or(&none)
-    };
-    let (requests, limits) = (part(|given| &given.requests), part(|given| &given.limits));
-    let merged = |given: &BTreeMap<String, Quantity>| {
-        let mut all = amount.clone();
-        // A default next to a given amount could be a request above its limit.
-        all.retain(|name, _| !requests.contains_key(name) && !limits.contains_key(name));
-        all.extend(given.clone());
-        all
-    };
-    json!({ "requests": merged(requests), "limits": merged(limits) })
+/// The defaults set both a request and a limit, because a ResourceQuota may reject a container that lacks either. The
+/// two are equal, so that a validator with guaranteed resources stays in that QoS class.
+pub(super) fn helper_resources(overrides: Option<&ResourceRequirements>) -> Value {
+    let mut requests: BTreeMap<String, Quantity> = overrides.and_then(|user| user.requests.clone()).unwrap_or_default();
+    let mut limits: BTreeMap<String, Quantity> = overrides.and_then(|user| user.limits.clone()).unwrap_or_default();
+
+    for (resource, default) in [("cpu", "50m"), ("memory", "64Mi")] {
+        // Combining a default with a user's value could put the request above the limit.
+        if !requests.contains_key(resource) && !limits.contains_key(resource) {
+            requests.insert(resource.to_owned(), Quantity(default.to_owned()));
+            limits.insert(resource.to_owned(), Quantity(default.to_owned()));
+        }
+    }
+
+    json!({ "requests": requests, "limits": limits })
 }
 
-/// Adds the copy of this program to a small limit of `ephemeral-storage`.
+/// Raises a tight `ephemeral-storage` limit, so that the pod has room for its copy of the operator's binary.
 ///
-/// The kubelet evicts a pod that uses more than the limits of its containers together, even if some of them have none.
-pub(super) fn reserve_storage_for_binary(pod: &mut Value) {
+/// The kubelet evicts a pod that exceeds the sum of its containers' limits, even if some containers have no limit.
+/// Only the sum matters, so the space is added to the smallest limit.
+pub(super) fn reserve_storage_for_binary(pod_spec: &mut Value) {
     let mut limits = Vec::new();
-    for (list, containers) in pod.as_object_mut().into_iter().flatten() {
+    for (field, containers) in pod_spec.as_object_mut().into_iter().flatten() {
         for container in containers.as_array_mut().into_iter().flatten() {
-            if (list == "containers" || container["restartPolicy"] == "Always")
+            let is_long_running = field == "containers" || container["restartPolicy"] == "Always";
+            if is_long_running
                 && let Some(limit) = container.pointer_mut("/resources/limits/ephemeral-storage")
-                && let Some(amount) = limit.as_str().and_then(quantity::Quantity::parse)
+                && let Some(bytes) = limit.as_str().and_then(quantity::Quantity::parse)
             {
-                limits.push((amount.whole_units().div_ceil(1 << 20), limit));
+                let mib = bytes.whole_units().div_ceil(1 << 20);
+                limits.push((mib, limit));
             }
         }
     }
-    if limits.iter().map(|(mib, _)| mib).sum::<u64>() < AMPLE_MIB
+
+    let total_mib: u64 = limits.iter().map(|(mib, _)| mib).sum();
+    if total_mib < SUFFICIENT_LIMIT_MIB
         && let Some((mib, limit)) = limits.into_iter().min_by_key(|(mib, _)| *mib)
     {
-        *limit = json!(format!("{}Mi", mib + PROGRAM_MIB));
+        *limit = json!(format!("{}Mi", mib + BINARY_MIB));
     }
 }
 
-/// Adds the default requests to the StatefulSet of a new validator. Without requests, its pod would be the first one
-/// that a kubelet stops when memory is short.
+/// Adds the default resource requests to the StatefulSet of a new validator.
+///
+/// Without requests, the validator would be the first pod that a kubelet evicts when memory runs short.
 pub fn request_defaults(stateful_set: &mut Value, network: &Network) {
     let requests = if network.is_public() {
-        PUBLIC
+        MAINNET_REQUESTS
     } else if network.is_private() {
-        PRIVATE
+        PRIVATE_REQUESTS
     } else {
-        TEST
+        TESTNET_REQUESTS
     };
-    set_missing(stateful_set, &resources(requests));
+
+    fill_missing_resources(stateful_set, &requests.to_json());
 }
 
-/// Keeps the default requests of a validator that has them. One from an earlier version has none and gets none: the
-/// machine that it runs on may be too small for them.
+/// Carries the default requests over from the stored StatefulSet, if it has them.
+///
+/// A validator that an earlier release created without requests gets none, because its machine may be too small.
 pub(super) fn keep_default_requests(desired: &mut Value, stored: &StatefulSet) {
-    let spec = stored.spec.as_ref().and_then(|spec| spec.template.spec.as_ref());
-    let mut containers = spec.into_iter().flat_map(|spec| &spec.containers);
+    let pod_spec = stored.spec.as_ref().and_then(|spec| spec.template.spec.as_ref());
+    let mut containers = pod_spec.into_iter().flat_map(|spec| &spec.containers);
     let core = containers.find(|container| container.name == labels::CORE_CONTAINER);
-    let present = json!(core.and_then(|core| core.resources.as_ref()));
-    let defaults = [PUBLIC, TEST, PRIVATE].map(resources);
-    if let Some(kept) = defaults.iter().find(|requests| **requests == present) {
-        set_missing(desired, kept);
+    let stored_resources = json!(core.and_then(|core| core.resources.as_ref()));
+
+    let defaults = [MAINNET_REQUESTS, TESTNET_REQUESTS, PRIVATE_REQUESTS].map(DefaultRequests::to_json);
+    if let Some(default) = defaults.iter().find(|default| **default == stored_resources) {
+        fill_missing_resources(desired, default);
     }
 }
 
-fn resources((cpu, memory): Requests) -> Value {
-    json!({ "requests": { "cpu": cpu, "memory": memory } })
-}
-
-/// Sets the resources of stellar-core's containers that have none.
-fn set_missing(stateful_set: &mut Value, resources: &Value) {
-    let pod = &mut stateful_set["spec"]["template"]["spec"];
-    for list in ["initContainers", "containers"] {
-        let containers = pod[list].as_array_mut().into_iter().flatten();
-        let of_core = containers.filter(|one| one["name"].as_str().is_some_and(|name| OF_CORE.contains(&name)));
-        for container in of_core.filter(|one| one["resources"].is_null()) {
-            container["resources"] = resources.clone();
+/// Sets `resources` on each of the [`CORE_SIZED_CONTAINERS`] that has none.
+fn fill_missing_resources(stateful_set: &mut Value, resources: &Value) {
+    let pod_spec = &mut stateful_set["spec"]["template"]["spec"];
+    for field in ["initContainers", "containers"] {
+        for container in pod_spec[field].as_array_mut().into_iter().flatten() {
+            let name = container["name"].as_str().unwrap_or_default();
+            if CORE_SIZED_CONTAINERS.contains(&name) && container["resources"].is_null() {
+                container["resources"] = resources.clone();
+            }
         }
     }
 }

@@ -1,8 +1,20 @@
-//! The containers of a validator's pod. docs/architecture.md has their order and what each may read.
+//! Builds the containers of a validator's pod. They start in this order:
+//!
+//! 1. `render-config` writes `stellar-core.cfg` and copies the operator's binary into a shared volume.
+//! 2. `await-quorum-set`\* blocks the pod until the group has its first generated quorum set.
+//! 3. `new-db` checks or creates the database and the history archives.
+//! 4. `report-ledger`\* reports the ledger on an unverified volume to the operator.
+//! 5. `await-ledger`\* waits for a start permit, and fetches a backup if necessary.
+//! 6. `health` and `history` are native sidecars: init containers that keep running.
+//! 7. `stellar-core` is the main container.
+//!
+//! \* Only on a private network. docs/architecture.md lists the secrets that each container may read.
+//!
+//! Optional fields and list items are written inline as `Option`s, and [`without_empty`] removes the absent ones.
 
 use serde_json::{Value, json};
 
-use super::downward::{annotation, variable};
+use super::downward::{annotation_path, field_env};
 use super::{ValidatorInput, compute, container_security, pod_settings, without_empty};
 use crate::core_config::pod_paths::{self, CONFIG_DIR, CONFIG_FILE, DATA_DIR, PEERS_DIR, PROGRAM_DIR, START_DIR};
 use crate::core_config::{self, GroupArchives};
@@ -16,132 +28,169 @@ use crate::ledger::maintenance;
 /// stellar-core's official image, without a tag.
 pub(super) const CORE_IMAGE: &str = "stellar/stellar-core";
 
-/// The containers that run before stellar-core, in this order, and the native sidecars.
+/// Returns the init containers, including the native sidecars, in the order in which they start.
 ///
-/// A backup adds none: the kubelet divides the room for termination messages by their number.
-pub(super) fn init_containers(subject: &ValidatorInput<'_>) -> Vec<Value> {
-    let is_private = subject.network().is_private();
-    let all = [
-        Some(render_config(subject)),
-        awaits_quorum_set(subject).then(|| await_ledger(subject, labels::QUORUM_CONTAINER, "hold")),
-        Some(new_db(subject)),
-        is_private.then(|| await_ledger(subject, labels::REPORT_CONTAINER, "report")),
-        is_private.then(|| await_ledger(subject, labels::AWAIT_CONTAINER, "wait")),
-        Some(health(subject)),
-        (subject.publishes() == Publish::Volume).then(|| history(subject)),
-    ];
-    all.into_iter().flatten().collect()
+/// Backups have no container of their own, because the kubelet divides the space for termination messages, which carry
+/// the pod's reports, by the number of containers.
+pub(super) fn init_containers(validator: &ValidatorInput<'_>) -> Vec<Value> {
+    let mut containers = vec![render_config(validator)];
+    if awaits_quorum_set(validator) {
+        containers.push(await_ledger(validator, labels::QUORUM_CONTAINER, "hold"));
+    }
+
+    containers.push(new_db(validator));
+    if validator.network().is_private() {
+        containers.push(await_ledger(validator, labels::REPORT_CONTAINER, "report"));
+        containers.push(await_ledger(validator, labels::AWAIT_CONTAINER, "wait"));
+    }
+
+    containers.push(health(validator));
+    if validator.publishes() == Publish::Volume {
+        containers.push(history(validator));
+    }
+
+    containers
 }
 
-/// A container that fails could hold the pod too, but a healthy start would then look broken.
-fn awaits_quorum_set(subject: &ValidatorInput<'_>) -> bool {
-    let quorum = subject.config.quorum.as_ref();
-    subject.network().is_private() && quorum.is_some_and(|quorum| quorum.made.is_none())
+/// Returns `true` if the pod needs a container that waits for the group's first generated quorum set.
+///
+/// `render-config` could block the pod by failing instead, but a healthy first start would then look broken.
+fn awaits_quorum_set(validator: &ValidatorInput<'_>) -> bool {
+    let quorum = validator.config.quorum.as_ref();
+    validator.network().is_private() && quorum.is_some_and(|quorum| quorum.made.is_none())
 }
 
-fn render_config(subject: &ValidatorInput<'_>) -> Value {
-    let ValidatorInput { config, settings, .. } = subject;
-    let group = (subject.publishes() == Publish::Volume).then_some(GroupArchives {
+fn render_config(validator: &ValidatorInput<'_>) -> Value {
+    let ValidatorInput { config, settings, .. } = validator;
+    let publishes_to_volume = validator.publishes() == Publish::Volume;
+    let group_archives = publishes_to_volume.then_some(GroupArchives {
         dir: pod_paths::HISTORY_DIR,
         cluster_domain: &settings.cluster_domain,
     });
+
     let mut args = pod_paths::render_config_args(
-        &subject.node_id(),
-        seed_file(subject),
+        &validator.node_id(),
+        seed_file(validator),
         config.peers_as(),
-        &subject.spec.version,
-        group,
+        &validator.spec.version,
+        group_archives,
     );
     args.push(format!("--copy-to={PROGRAM_DIR}"));
-    args.extend(group.map(|_| pod_paths::PEERS_ARCHIVE_FLAG.to_owned()));
-    args.extend(config.quorum.iter().flat_map(core_config::made_quorum_args));
-    args.extend(awaits_quorum_set(subject).then(|| pod_paths::SUCCEED_FLAG.to_owned()));
+    if publishes_to_volume {
+        args.push(pod_paths::PEERS_ARCHIVE_FLAG.to_owned());
+    }
+    if let Some(quorum) = &config.quorum {
+        args.extend(core_config::made_quorum_args(quorum));
+    }
+    if awaits_quorum_set(validator) {
+        args.push(pod_paths::SUCCEED_FLAG.to_owned());
+    }
+
     without_empty(json!({
         "name": labels::RENDER_CONTAINER,
         "image": settings.operator_image,
         "command": [pod_paths::PROGRAM],
         "args": args,
         "env": [
-            variable(pod_paths::POD_IP_ENV, "status.podIP"),
-            variable(pod_paths::POD_NAME_ENV, "metadata.name"),
-            (config.key_source == KeySource::Secret).then(|| from_secret(pod_paths::SEED_ENV, &config.seed_key())),
-            config.database.as_ref().map(|database| from_secret(pod_paths::DATABASE_ENV, &database.secret_key_ref)),
+            field_env(pod_paths::POD_IP_ENV, "status.podIP"),
+            field_env(pod_paths::POD_NAME_ENV, "metadata.name"),
+            (config.key_source == KeySource::Secret).then(|| secret_env(pod_paths::SEED_ENV, &config.seed_key())),
+            config.database.as_ref().map(|database| secret_env(pod_paths::DATABASE_ENV, &database.secret_key_ref)),
         ],
         "volumeMounts": [
             read_only(BASE_VOLUME, pod_paths::BASE_DIR),
             read_only(PEERS_VOLUME, PEERS_DIR),
             mount(CONFIG_VOLUME, CONFIG_DIR),
             program_mount(Access::Write),
-            seed_dir(subject).map(|dir| read_only(SEED_VOLUME, dir)),
+            seed_dir(validator).map(|dir| read_only(SEED_VOLUME, dir)),
         ],
-        "resources": helper_resources(subject),
+        "resources": helper_resources(validator),
         "securityContext": container_security(),
     }))
 }
 
-fn seed_file<'a>(subject: &'a ValidatorInput<'_>) -> Option<&'a str> {
-    let config = subject.config.kms_config.as_ref()?;
-    (subject.config.key_source == KeySource::Kms).then_some(config.seed_path.as_str())
+/// Returns the path of the seed file, or `None` if the seed comes from a Secret.
+fn seed_file<'a>(validator: &'a ValidatorInput<'_>) -> Option<&'a str> {
+    match validator.config.key_source {
+        KeySource::Kms => Some(validator.config.kms_config.as_ref()?.seed_path.as_str()),
+        KeySource::Secret => None,
+    }
 }
 
-/// Where a CSI driver provides the seed's file. Without a driver, an agent injects the file into the pod.
-pub(super) fn seed_dir<'a>(subject: &'a ValidatorInput<'_>) -> Option<&'a str> {
-    subject.config.kms_config.as_ref()?.csi.as_ref()?;
-    pod_paths::seed_dir(seed_file(subject)?).ok()
+/// Returns the directory at which a CSI driver mounts the seed file.
+///
+/// Returns `None` if there is no driver, in which case an agent injects the file into the pod.
+pub(super) fn seed_dir<'a>(validator: &'a ValidatorInput<'_>) -> Option<&'a str> {
+    let has_csi_driver = validator.config.kms_config.as_ref()?.csi.is_some();
+    if !has_csi_driver {
+        return None;
+    }
+
+    pod_paths::seed_dir(seed_file(validator)?).ok()
 }
 
-/// It ends before stellar-core starts, so its resources add nothing to those of the pod.
-fn new_db(subject: &ValidatorInput<'_>) -> Value {
-    let uid = subject.owner["uid"]
-        .as_str()
-        .filter(|_| subject.config.database.is_some());
+/// Builds the `new-db` container. It exits before stellar-core starts, so its resources do not add to the pod's total.
+fn new_db(validator: &ValidatorInput<'_>) -> Value {
+    let has_external_database = validator.config.database.is_some();
+    let uid = if has_external_database {
+        validator.owner["uid"].as_str()
+    } else {
+        None
+    };
+
     without_empty(json!({
         "name": labels::NEW_DB_CONTAINER,
-        "image": core_image(subject),
-        "command": copied_program(&["start", "prepare"]),
+        "image": core_image(validator),
+        "command": operator_command(&["start", "prepare"]),
         "args": [
-            format!("--node={}", subject.node_id()),
-            format!("--core-version={}", subject.spec.version),
+            format!("--node={}", validator.node_id()),
+            format!("--core-version={}", validator.spec.version),
             format!("--listen={}", health_address()),
             uid.map(|uid| format!("--uid={uid}")),
         ],
         "workingDir": DATA_DIR,
-        "env": core_environment(subject, pod_paths::CHILD_ENV_PREFIX),
-        "envFrom": [archive_credentials(subject)],
-        "volumeMounts": core_mounts(subject, Some(read_only(START_VOLUME, START_DIR))),
-        "resources": subject.spec.resources,
+        "env": core_environment(validator, pod_paths::CHILD_ENV_PREFIX),
+        "envFrom": [archive_credentials(validator)],
+        "volumeMounts": core_mounts(validator, Some(read_only(START_VOLUME, START_DIR))),
+        "resources": validator.spec.resources,
         "securityContext": container_security(),
     }))
 }
 
-fn await_ledger(subject: &ValidatorInput<'_>, name: &str, step: &str) -> Value {
-    let peers_as = match subject.config.peers_as() {
+/// Builds a container that runs one `step` of the `await-ledger` subcommand.
+fn await_ledger(validator: &ValidatorInput<'_>, name: &str, step: &str) -> Value {
+    let peers_as = match validator.config.peers_as() {
         PeersAs::Known => "Known",
         PeersAs::Preferred => "Preferred",
     };
-    let backup = backup(subject).filter(|_| name != labels::QUORUM_CONTAINER);
-    let restores = backup.is_some() && name == labels::AWAIT_CONTAINER;
+    let backup = if name == labels::QUORUM_CONTAINER {
+        None
+    } else {
+        backup(validator)
+    };
+    let may_restore = backup.is_some() && name == labels::AWAIT_CONTAINER;
+
     without_empty(json!({
         "name": name,
-        "image": subject.settings.operator_image,
+        "image": validator.settings.operator_image,
         "command": [pod_paths::PROGRAM],
         "args": [
             "await-ledger",
             "--step", step,
-            "--node", subject.node_id(),
+            "--node", validator.node_id(),
             "--marker", pod_paths::LEDGER_MARKER,
             "--handover", pod_paths::HANDOVER,
             "--order-dir", START_DIR,
             "--config", CONFIG_FILE,
             "--peers-as", peers_as,
-            "--cluster-domain", subject.settings.cluster_domain,
+            "--cluster-domain", validator.settings.cluster_domain,
             "--report", pod_paths::REPORT_FILE,
         ],
         "env": [
-            variable(pod_paths::POD_UID_ENV, "metadata.uid"),
-            variable(pod_paths::VOLUME_ENV, &annotation(labels::VOLUME)),
+            field_env(pod_paths::POD_UID_ENV, "metadata.uid"),
+            field_env(pod_paths::VOLUME_ENV, &annotation_path(labels::VOLUME)),
             backup.map(backup_url),
-            restores.then(|| json!({ "name": LISTEN_ENV, "value": health_address() })),
+            may_restore.then(|| json!({ "name": LISTEN_ENV, "value": health_address() })),
             backup.and_then(backup_region),
         ],
         "envFrom": [backup.and_then(backup_credentials)],
@@ -151,38 +200,40 @@ fn await_ledger(subject: &ValidatorInput<'_>, name: &str, step: &str) -> Value {
             program_mount(Access::Write),
             read_only(START_VOLUME, START_DIR),
         ],
-        "resources": if restores { json!(subject.spec.resources) } else { helper_resources(subject) },
+        "resources": if may_restore { json!(validator.spec.resources) } else { helper_resources(validator) },
         "securityContext": container_security(),
     }))
 }
 
-/// A native sidecar. The pod is Ready, which counts as voting, only while this container is ready. It also keeps
-/// stellar-core connected to the members that join or move, and arms its upgrades.
-fn health(subject: &ValidatorInput<'_>) -> Value {
+/// Builds the `health` sidecar, whose readiness probe makes the pod Ready only while the validator is voting.
+///
+/// The sidecar also connects stellar-core to members that join or move, and arms its votes for network upgrades.
+fn health(validator: &ValidatorInput<'_>) -> Value {
     let mut args = pod_paths::health_args(
-        &subject.node_id(),
-        subject.config.peer_port(),
-        &subject.settings.cluster_domain,
-        core_config::trusts_only_itself(subject.config),
+        &validator.node_id(),
+        validator.config.peer_port(),
+        &validator.settings.cluster_domain,
+        core_config::trusts_only_itself(validator.config),
     );
     let upgrades = format!("{}/{}", pod_paths::UPGRADES_DIR, pod_paths::UPGRADES_FILE);
     args.extend(["--upgrades".to_owned(), upgrades]);
+
     without_empty(json!({
         "name": labels::HEALTH_CONTAINER,
-        "image": subject.settings.operator_image,
+        "image": validator.settings.operator_image,
         "restartPolicy": "Always",
         "command": [pod_paths::PROGRAM],
         "args": args,
         "env": [
-            org_member_keys(subject).map(|keys| json!({ "name": maintenance::MEMBERS_ENV, "value": keys })),
-            backup(subject).map(backup_url),
+            org_member_keys(validator).map(|keys| json!({ "name": maintenance::MEMBERS_ENV, "value": keys })),
+            backup(validator).map(backup_url),
         ],
         "volumeMounts": [
             read_only(PEERS_VOLUME, PEERS_DIR),
             read_only(labels::UPGRADES_VOLUME, pod_paths::UPGRADES_DIR),
-            // To measure the room that is left.
+            // The data volume is mounted to measure its free space.
             read_only(DATA_VOLUME, DATA_DIR),
-            subject.network().is_private().then(|| program_mount(Access::Read)),
+            validator.network().is_private().then(|| program_mount(Access::Read)),
         ],
         "ports": [{ "name": "health", "containerPort": labels::HEALTH_PORT, "protocol": "TCP" }],
         "readinessProbe": {
@@ -190,148 +241,176 @@ fn health(subject: &ValidatorInput<'_>) -> Value {
             "periodSeconds": 5,
             "failureThreshold": 2,
         },
-        "resources": helper_resources(subject),
+        "resources": helper_resources(validator),
         "securityContext": container_security(),
     }))
 }
 
-/// The public keys of its home domain, on which the `health` container reports.
-pub(super) fn org_member_keys(subject: &ValidatorInput<'_>) -> Option<String> {
-    maintenance::format_members(core_config::quorum::organisation::members(subject.config).keys())
+/// Returns the public keys of the organisation's members, whose votes the `health` sidecar monitors.
+pub(super) fn org_member_keys(validator: &ValidatorInput<'_>) -> Option<String> {
+    maintenance::format_members(core_config::quorum::organisation::members(validator.config).keys())
 }
 
-/// A native sidecar that serves the archive on the validator's volume to the others of its group. It mounts only that
-/// directory of the volume, and may write there only to prune or refill. It has no probe: an unreadable archive says nothing
-/// about the validator's vote.
-fn history(subject: &ValidatorInput<'_>) -> Value {
-    let node = subject.node_id().to_string();
-    let members = [
-        ["--node", &node],
-        ["--peers", pod_paths::PEERS_FILE],
-        ["--cluster-domain", &subject.settings.cluster_domain],
-    ];
-    let (kept, backup) = (subject.added.validator_config.history.keep_ledgers, backup(subject));
+/// Builds the `history` sidecar, which serves the archive on the validator's volume to the rest of the group.
+///
+/// The sidecar mounts only the archive's directory, and may write there only if it has to prune or refill the archive.
+/// It has no probe, because an unreadable archive says nothing about whether the validator is voting.
+fn history(validator: &ValidatorInput<'_>) -> Value {
+    let keep_ledgers = validator.added.validator_config.history.keep_ledgers;
+    let backup = backup(validator);
+
     let mut args = pod_paths::history_args();
-    args.extend(members.as_flattened().iter().copied().map(str::to_owned));
-    args.extend(kept.map(|ledgers| format!("--keep-ledgers={ledgers}")));
+    args.extend(["--node".to_owned(), validator.node_id().to_string()]);
+    args.extend(["--peers".to_owned(), pod_paths::PEERS_FILE.to_owned()]);
+    args.extend(["--cluster-domain".to_owned(), validator.settings.cluster_domain.clone()]);
+    if let Some(ledgers) = keep_ledgers {
+        args.push(format!("--keep-ledgers={ledgers}"));
+    }
+
     without_empty(json!({
         "name": labels::HISTORY_CONTAINER,
-        "image": subject.settings.operator_image,
+        "image": validator.settings.operator_image,
         "restartPolicy": "Always",
         "command": [pod_paths::PROGRAM],
         "args": args,
         "env": [backup.map(backup_url), backup.and_then(backup_region)],
         "envFrom": [backup.and_then(backup_credentials)],
         "ports": [{ "name": labels::HISTORY_CONTAINER, "containerPort": labels::HISTORY_PORT, "protocol": "TCP" }],
-        "volumeMounts": [{
-            "name": DATA_VOLUME, "mountPath": pod_paths::HISTORY_DIR, "subPath": pod_paths::HISTORY_SUBDIR,
-            "readOnly": kept.is_none() && backup.is_none(),
-        }, read_only(PEERS_VOLUME, PEERS_DIR)],
-        "resources": helper_resources(subject),
+        "volumeMounts": [
+            {
+                "name": DATA_VOLUME,
+                "mountPath": pod_paths::HISTORY_DIR,
+                "subPath": pod_paths::HISTORY_SUBDIR,
+                "readOnly": keep_ledgers.is_none() && backup.is_none(),
+            },
+            read_only(PEERS_VOLUME, PEERS_DIR),
+        ],
+        "resources": helper_resources(validator),
         "securityContext": container_security(),
     }))
 }
 
-/// Only a validator of a private network gets orders, so any other runs stellar-core at once.
-pub(super) fn core(subject: &ValidatorInput<'_>) -> Value {
-    let (command, prefix) = match subject.network().is_private() {
-        true => (copied_program(&["start", "exec", "--"]), pod_paths::CHILD_ENV_PREFIX),
-        false => (json!(["stellar-core"]), ""),
+/// Builds the main container.
+///
+/// On a private network, the operator's binary first carries out the start permit and then executes stellar-core.
+/// Other networks have no permits, so the container runs stellar-core directly.
+pub(super) fn core(validator: &ValidatorInput<'_>) -> Value {
+    let (command, env_prefix) = if validator.network().is_private() {
+        (operator_command(&["start", "exec", "--"]), pod_paths::CHILD_ENV_PREFIX)
+    } else {
+        (json!(["stellar-core"]), "")
     };
-    let [liveness, readiness, startup] = pod_settings::probes(&subject.spec.pod);
-    // It accepts its peers on IPv4 alone, and a kubelet probes the first address of a pod, which can be an IPv6 one.
-    let listening = json!({
+
+    let user_probes = pod_settings::user_probes(&validator.spec.pod);
+    // The probe goes through the `health` sidecar. stellar-core accepts peers only on IPv4, but a kubelet probes a
+    // pod's first address, which may be IPv6.
+    let default_readiness = json!({
         "httpGet": { "path": pod_paths::LISTENING_PATH, "port": labels::HEALTH_PORT },
         "periodSeconds": 5,
     });
+
     without_empty(json!({
         "name": labels::CORE_CONTAINER,
-        "image": core_image(subject),
+        "image": core_image(validator),
         "command": command,
         "args": ["run", "--conf", CONFIG_FILE, "--console"],
         "workingDir": DATA_DIR,
-        "env": core_environment(subject, prefix),
-        "envFrom": [archive_credentials(subject)],
-        "ports": [{ "name": labels::PEER_PORT_NAME, "containerPort": subject.config.peer_port(), "protocol": "TCP" }],
-        "livenessProbe": liveness,
-        "readinessProbe": readiness.unwrap_or(listening),
-        "startupProbe": startup,
-        // Its last lines name a full disk or a corrupt database. Not for `new-db`, which prints the root account's seed.
+        "env": core_environment(validator, env_prefix),
+        "envFrom": [archive_credentials(validator)],
+        "ports": [{ "name": labels::PEER_PORT_NAME, "containerPort": validator.config.peer_port(), "protocol": "TCP" }],
+        "livenessProbe": user_probes.liveness,
+        "readinessProbe": user_probes.readiness.unwrap_or(default_readiness),
+        "startupProbe": user_probes.startup,
+        // The end of the log reveals a full disk or a corrupt database. `new-db` must not use this policy, because it
+        // logs the root account's seed.
         "terminationMessagePolicy": "FallbackToLogsOnError",
-        "volumeMounts": core_mounts(subject, None),
-        "resources": subject.spec.resources,
+        "volumeMounts": core_mounts(validator, None),
+        "resources": validator.spec.resources,
         "securityContext": container_security(),
     }))
 }
 
-fn core_image(subject: &ValidatorInput<'_>) -> String {
-    let image = subject.spec.image.as_deref().unwrap_or(CORE_IMAGE);
-    format!("{image}:{}", subject.spec.version)
+fn core_image(validator: &ValidatorInput<'_>) -> String {
+    let image = validator.spec.image.as_deref().unwrap_or(CORE_IMAGE);
+    format!("{image}:{}", validator.spec.version)
 }
 
-/// Runs the copy of this program that `render-config` has left, whatever the C library of the image.
-fn copied_program(arguments: &[&str]) -> Value {
-    let [loader, program] = [pod_paths::LOADER, pod_paths::PROGRAM].map(|file| format!("{PROGRAM_DIR}/{file}"));
-    json!([&[loader.as_str(), "--library-path", PROGRAM_DIR, &program], arguments].concat())
+/// Returns a command that runs the operator's binary inside stellar-core's image.
+///
+/// `render-config` copies the binary along with its loader and libraries, so the image's C library does not matter.
+fn operator_command(arguments: &[&str]) -> Value {
+    let loader = format!("{PROGRAM_DIR}/{}", pod_paths::LOADER);
+    let program = format!("{PROGRAM_DIR}/{}", pod_paths::PROGRAM);
+
+    let mut command = vec![loader.as_str(), "--library-path", PROGRAM_DIR, program.as_str()];
+    command.extend_from_slice(arguments);
+    json!(command)
 }
 
-/// `spec.env`, with `prefix` before the names of [`pod_paths::LOADER_ENV`].
-fn core_environment(subject: &ValidatorInput<'_>, prefix: &str) -> Vec<Value> {
-    let mut given = subject.spec.pod.env.clone();
-    for variable in given
-        .iter_mut()
-        .filter(|one| pod_paths::LOADER_ENV.contains(&one.name.as_str()))
-    {
-        variable.name.insert_str(0, prefix);
+/// Returns the environment for a container that runs stellar-core's image, based on `spec.env`.
+///
+/// Variables such as `LD_PRELOAD` are renamed with `loader_prefix`, so that they do not load the image's libraries into
+/// the operator's binary. The binary restores the original names for its child processes.
+fn core_environment(validator: &ValidatorInput<'_>, loader_prefix: &str) -> Vec<Value> {
+    let mut user_env = validator.spec.pod.env.clone();
+    for variable in &mut user_env {
+        if pod_paths::LOADER_ENV.contains(&variable.name.as_str()) {
+            variable.name.insert_str(0, loader_prefix);
+        }
     }
-    // The AWS CLI keeps the credentials of a role below HOME, and the root filesystem is read-only.
-    let lacks_home = given.iter().all(|variable| variable.name != "HOME");
-    let home = lacks_home.then(|| json!({ "name": "HOME", "value": "/tmp" }));
-    home.into_iter()
-        .chain(given.iter().map(|variable| json!(variable)))
-        .collect()
+
+    let mut env = Vec::new();
+    // The AWS CLI caches a role's credentials under HOME, and the root filesystem is read-only.
+    if user_env.iter().all(|variable| variable.name != "HOME") {
+        env.push(json!({ "name": "HOME", "value": "/tmp" }));
+    }
+    env.extend(user_env.iter().map(|variable| json!(variable)));
+    env
 }
 
-fn archive_credentials(subject: &ValidatorInput<'_>) -> Option<Value> {
-    let secret = subject.config.history.as_ref()?.credentials_secret_ref.as_ref()?;
+fn archive_credentials(validator: &ValidatorInput<'_>) -> Option<Value> {
+    let secret = validator.config.history.as_ref()?.credentials_secret_ref.as_ref()?;
     Some(json!({ "secretRef": { "name": secret } }))
 }
 
-fn core_mounts(subject: &ValidatorInput<'_>, more: Option<Value>) -> Vec<Value> {
-    let own = [
+fn core_mounts(validator: &ValidatorInput<'_>, extra_mount: Option<Value>) -> Vec<Value> {
+    let mut mounts = vec![
         read_only(CONFIG_VOLUME, CONFIG_DIR),
         mount(DATA_VOLUME, DATA_DIR),
         mount(TMP_VOLUME, "/tmp"),
     ];
-    let given = subject.added.volume_mounts.iter().map(|mount| json!(mount));
-    own.into_iter().chain(more).chain(given).collect()
+    mounts.extend(extra_mount);
+    mounts.extend(validator.added.volume_mounts.iter().map(|mount| json!(mount)));
+    mounts
 }
 
-fn backup<'a>(subject: &'a ValidatorInput<'_>) -> Option<&'a BackupConfig> {
-    let backup = subject.added.validator_config.history.backup.as_ref();
-    backup.filter(|_| subject.network().is_private() && subject.publishes() == Publish::Volume)
+/// Returns the backup settings, which apply only on a private network and only to an archive on the volume.
+fn backup<'a>(validator: &'a ValidatorInput<'_>) -> Option<&'a BackupConfig> {
+    let backup = validator.added.validator_config.history.backup.as_ref()?;
+    let is_supported = validator.network().is_private() && validator.publishes() == Publish::Volume;
+    is_supported.then_some(backup)
 }
 
 fn backup_url(backup: &BackupConfig) -> Value {
     json!({ "name": URL_ENV, "value": backup.url })
 }
 
-/// Optional: a validator votes without its backup.
+/// Refers to the backup's Secret. The reference is optional, so that a missing Secret does not stop the validator.
 fn backup_credentials(backup: &BackupConfig) -> Option<Value> {
     Some(json!({ "secretRef": { "name": backup.credentials_secret_ref.as_ref()?, "optional": true } }))
 }
 
 fn backup_region(backup: &BackupConfig) -> Option<Value> {
     let key = json!({ "name": backup.credentials_secret_ref.as_ref()?, "key": "AWS_REGION", "optional": true });
-    Some(from_secret(REGION_ENV, &key))
+    Some(secret_env(REGION_ENV, &key))
 }
 
-fn from_secret(name: &str, key: &impl serde::Serialize) -> Value {
+fn secret_env(name: &str, key: &impl serde::Serialize) -> Value {
     json!({ "name": name, "valueFrom": { "secretKeyRef": key } })
 }
 
-fn helper_resources(subject: &ValidatorInput<'_>) -> Value {
-    compute::helper_resources(subject.config.helper_resources.as_ref())
+fn helper_resources(validator: &ValidatorInput<'_>) -> Value {
+    compute::helper_resources(validator.config.helper_resources.as_ref())
 }
 
 fn health_address() -> String {
@@ -352,10 +431,14 @@ enum Access {
     Write,
 }
 
-/// Only that directory: the rest of the volume is the `HOME` of the user's commands, which may keep credentials there.
+/// Mounts the directory that holds the copy of the operator's binary.
+///
+/// The rest of the volume stays hidden. It is the `HOME` of the user's commands, which may store credentials there.
 fn program_mount(access: Access) -> Value {
     without_empty(json!({
-        "name": TMP_VOLUME, "mountPath": PROGRAM_DIR, "subPath": pod_paths::PROGRAM_SUBDIR,
+        "name": TMP_VOLUME,
+        "mountPath": PROGRAM_DIR,
+        "subPath": pod_paths::PROGRAM_SUBDIR,
         "readOnly": (access == Access::Read).then_some(true),
     }))
 }

@@ -1,7 +1,11 @@
-//! A hash of the spec fields that determine a node's pods. Its StatefulSet or Deployment carries it, so that the
-//! operator recognises an outdated one.
+//! Hashes the parts of a spec that determine a node's pods.
 //!
-//! The hash must change with these fields only: each change of it restarts the node.
+//! The pod template of each StatefulSet and Deployment is annotated with this hash, which is how the operator detects
+//! an outdated template. A different hash restarts the node, so the spec is normalised first: equivalent spellings are
+//! unified, and fields that do not affect the pod are cleared.
+//!
+//! **A given spec must have the same hash in every release**, or upgrading the operator would restart validators.
+//! Several oddities below exist only to preserve hashes that are already stored in clusters.
 
 use serde_json::{Map, Value, json};
 
@@ -15,8 +19,8 @@ use crate::crd::{
 use crate::labels;
 use crate::util::digest;
 
-/// The stored hashes have the added fields as an entry of `podAnnotations` with this name, which no annotation can have.
-const ADDED: &str = "(added fields)";
+/// The fields of [`AddedSpec`] are hashed as an entry of `podAnnotations` with this key, which no annotation can have.
+const ADDED_FIELDS_KEY: &str = "(added fields)";
 
 impl Node<'_> {
     pub(crate) fn spec_hash(self) -> String {
@@ -24,116 +28,150 @@ impl Node<'_> {
     }
 }
 
-/// Hash of the spec fields that determine the pods.
+/// Returns the hash of the spec fields that determine the pods. `added` has the fields that `StellarNodeSpec` lacks.
 ///
-/// The hash depends on the spec alone: a new version of the operator restarts no pod. Absent, false and empty fields
-/// are equal, so that a default from the webhook, or a field of a later version, changes no hash.
+/// Absent, false and empty fields hash alike, so neither a webhook default nor a new optional field changes the result.
 pub(crate) fn hash_spec(spec: &StellarNodeSpec, added: &AddedSpec) -> String {
-    let (mut spec, added) = (spec.clone(), added.pod_template_fields());
-    let annotations = spec.pod.pod_annotations.get_or_insert_default();
-    annotations.remove(ADDED);
-    if added != AddedSpec::default() {
-        annotations.insert(ADDED.to_owned(), json!(added).to_string());
-    }
-    // These fields scale, concern claims and evictions, or choose peers; they do not determine the pod.
-    spec.suspended = false;
-    spec.replicas = 0;
-    spec.min_available = None;
-    spec.max_unavailable = None;
-    let storage = spec.storage.take();
-    let (in_pod, kept) = match storage.as_ref().map(StorageConfig::mode) {
-        Some(StorageMode::EmptyDir) => (true, None),
-        Some(StorageMode::PersistentVolume) | None => (false, storage),
-    };
-    spec.storage = match spec.node_type {
-        NodeType::Validator => in_pod.then(|| StorageConfig {
-            mode: Some(StorageMode::EmptyDir),
-            ..default_storage()
-        }),
-        // Each pod has its own volume.
-        NodeType::Horizon => kept.map(|storage| StorageConfig {
-            retention_policy: default_storage().retention_policy,
-            mode: None,
-            ..storage
-        }),
-        // The pod mounts the claim, or has none.
-        NodeType::SorobanRpc => kept.map(|_| default_storage()),
-    };
-    // Every spelling of a network hashes the same.
-    spec.network = Network::parse(&spec.network).passphrase().to_owned();
-    let image = match spec.node_type {
-        NodeType::Validator => containers::CORE_IMAGE,
-        NodeType::Horizon => horizon_rpc::HORIZON_IMAGE,
-        NodeType::SorobanRpc => horizon_rpc::RPC_IMAGE,
-    };
-    spec.image = spec.image.filter(|given| given != image);
-    spec.validator_config.iter_mut().for_each(normalize_validator);
-    spec.horizon_config.iter_mut().for_each(normalize_horizon);
-    spec.soroban_config.iter_mut().for_each(normalize_rpc);
-    let seed_in_a_file = spec
-        .validator_config
-        .as_ref()
-        .is_some_and(|config| config.key_source == KeySource::Kms);
-    let pod = pod_settings::fingerprint(&std::mem::take(&mut spec.pod));
+    let mut spec = spec.clone();
+    embed_added_fields(&mut spec, added);
+    normalise_spec(&mut spec);
+
+    let pod_fingerprint = pod_settings::fingerprint(&std::mem::take(&mut spec.pod));
     let mut value = serde_json::to_value(&spec).unwrap_or_default();
     if let Value::Object(fields) = &mut value {
-        fields.extend(pod);
+        fields.extend(pod_fingerprint);
     }
-    if let Some((percent, keys)) = wish_for_quorum(&spec).map(made_quorum) {
-        // Only the set that was made counts, not the wish.
+
+    if let Some(quorum) = group_quorum(&spec) {
+        // The pod depends on the generated quorum set, not on the settings that requested it.
+        let (percent, keys) = generated_quorum(quorum);
         value["validatorConfig"]["quorum"] = json!({ "from": "Group", "percent": percent, "keys": keys });
     }
-    if seed_in_a_file {
-        // Hash an absent field as the empty string it used to be; otherwise upgrades restart KMS validators.
+
+    if let Some(config) = &spec.validator_config
+        && config.key_source == KeySource::Kms
+    {
+        // The stored hashes of KMS validators include this absent field as an empty string.
         value["validatorConfig"]["seedSecretRef"] = Value::from("");
     }
+
     digest::short_hex(canonical(value).unwrap_or_default().to_string().as_bytes(), 16)
 }
 
-/// The same without peers and the quorum set. A restart that keeps this hash brings no version and no setting that could fail.
+/// Like [`hash_spec`], but ignores the known peers and the quorum set.
+///
+/// A restart that leaves this hash unchanged introduces no new version or setting that could make the validator fail.
 pub(crate) fn hash_without_quorum(spec: &StellarNodeSpec, added: &AddedSpec) -> String {
     let mut spec = spec.clone();
     if let Some(config) = &mut spec.validator_config {
-        (config.quorum_set, config.quorum) = (None, None);
+        config.quorum_set = None;
+        config.quorum = None;
         config.known_peers.clear();
+
         if let Some(text) = &config.core_config
             && let Ok(mut table) = parse_untrusted("coreConfig", text)
         {
-            // stellar-core refuses a smaller set without these two.
+            // These keys change along with the quorum set, because stellar-core rejects a small set without them.
             table.retain(|key, _| !matches!(key, "UNSAFE_QUORUM" | "FAILURE_SAFETY"));
-            config.core_config = (!table.is_empty()).then(|| write(&table));
+            config.core_config = if table.is_empty() { None } else { Some(write(&table)) };
         }
     }
+
     hash_spec(&spec, added)
 }
 
-/// Hash of the settings that a validator's quorum set is made from.
+/// Returns the hash of the settings from which a validator's quorum set is derived.
 pub fn quorum_hash(spec: &StellarNodeSpec) -> String {
     let config = spec.validator_config.as_ref();
     let settings = config.map(|config| (&config.quorum_set, &config.core_config, &config.home_domain));
     let network = Network::parse(&spec.network);
-    // Text and options serialise always.
+
+    // Serialising strings and options cannot fail.
     let mut text = serde_json::to_string(&(network.passphrase(), settings)).unwrap_or_default();
-    if let Some((percent, keys)) = wish_for_quorum(spec).map(made_quorum) {
+    if let Some(quorum) = group_quorum(spec) {
+        let (percent, keys) = generated_quorum(quorum);
         text.push_str(&format!(" {percent:?} {keys:?}"));
     }
+
     digest::short_hex(text.as_bytes(), 16)
 }
 
-fn wish_for_quorum(spec: &StellarNodeSpec) -> Option<&GroupQuorum> {
+fn group_quorum(spec: &StellarNodeSpec) -> Option<&GroupQuorum> {
     spec.validator_config.as_ref()?.quorum.as_ref()
 }
 
-/// Percentage and public keys of the quorum set that the operator made.
-fn made_quorum(wish: &GroupQuorum) -> (Option<u8>, &[String]) {
-    let made = wish.made.as_ref();
-    (
-        made.map(|made| made.threshold_percent),
-        made.map_or(&[], |made| &made.validators),
-    )
+/// Returns the threshold percentage and the public keys of the generated quorum set, which may not exist yet.
+fn generated_quorum(quorum: &GroupQuorum) -> (Option<u8>, &[String]) {
+    match &quorum.made {
+        Some(generated) => (Some(generated.threshold_percent), &generated.validators),
+        None => (None, &[]),
+    }
 }
 
-fn normalize_validator(config: &mut ValidatorConfig) {
+fn embed_added_fields(spec: &mut StellarNodeSpec, added: &AddedSpec) {
+    let annotations = spec.pod.pod_annotations.get_or_insert_default();
+    annotations.remove(ADDED_FIELDS_KEY);
+
+    let added = added.pod_template_fields();
+    if added != AddedSpec::default() {
+        annotations.insert(ADDED_FIELDS_KEY.to_owned(), json!(added).to_string());
+    }
+}
+
+fn normalise_spec(spec: &mut StellarNodeSpec) {
+    // Scaling and evictions do not affect the pod template.
+    spec.suspended = false;
+    spec.replicas = 0;
+    spec.min_available = None;
+    spec.max_unavailable = None;
+
+    if let Some(storage) = spec.storage.take() {
+        spec.storage = normalise_storage(spec.node_type, storage);
+    }
+
+    // Every spelling of a network hashes the same.
+    spec.network = Network::parse(&spec.network).passphrase().to_owned();
+
+    let default_image = match spec.node_type {
+        NodeType::Validator => containers::CORE_IMAGE,
+        NodeType::Horizon => horizon_rpc::HORIZON_IMAGE,
+        NodeType::SorobanRpc => horizon_rpc::RPC_IMAGE,
+    };
+    clear_if_default(&mut spec.image, default_image);
+
+    if let Some(config) = &mut spec.validator_config {
+        normalise_validator(config);
+    }
+    if let Some(config) = &mut spec.horizon_config {
+        normalise_horizon(config);
+    }
+    if let Some(config) = &mut spec.soroban_config {
+        normalise_rpc(config);
+    }
+}
+
+/// Reduces the storage settings to those that appear in the pod template. `None` stands for the node type's default.
+fn normalise_storage(node_type: NodeType, storage: StorageConfig) -> Option<StorageConfig> {
+    match (node_type, storage.mode()) {
+        (NodeType::Validator, StorageMode::EmptyDir) => Some(StorageConfig {
+            mode: Some(StorageMode::EmptyDir),
+            ..default_storage()
+        }),
+        // Each Horizon pod has its own ephemeral volume, so the size and class are part of the template.
+        (NodeType::Horizon, StorageMode::PersistentVolume) => Some(StorageConfig {
+            retention_policy: default_storage().retention_policy,
+            mode: None,
+            ..storage
+        }),
+        // An RPC pod only refers to its PVC by name.
+        (NodeType::SorobanRpc, StorageMode::PersistentVolume) => Some(default_storage()),
+        (NodeType::Validator, StorageMode::PersistentVolume)
+        | (NodeType::Horizon | NodeType::SorobanRpc, StorageMode::EmptyDir) => None,
+    }
+}
+
+fn normalise_validator(config: &mut ValidatorConfig) {
+    // The peer group affects the contents of the peer list, but not the pod.
     config.peer_group = None;
     config.peer_port = Some(config.peer_port());
     config.peers_as = Some(config.peers_as()).filter(|peers_as| *peers_as != PeersAs::default());
@@ -141,14 +179,18 @@ fn normalize_validator(config: &mut ValidatorConfig) {
         name: config.known_peers_config_map().to_owned(),
         key: labels::KNOWN_PEERS.to_owned(),
     });
-    // The config lists them in a fixed order.
+
+    // The rendered config lists the peers in a fixed order.
     config.known_peers.sort();
     config.known_peers.dedup();
+
+    // The flag only decides whether the URLs are used.
     if !config.enable_history_archive {
         config.history_archive_urls.clear();
     }
     config.enable_history_archive = false;
-    config.seed_secret_key = config.seed_secret_key.take().filter(|key| key != labels::SEED_KEY);
+
+    clear_if_default(&mut config.seed_secret_key, labels::SEED_KEY);
     match config.key_source {
         KeySource::Secret => config.kms_config = None,
         KeySource::Kms => {
@@ -158,21 +200,27 @@ fn normalize_validator(config: &mut ValidatorConfig) {
     }
 }
 
-fn normalize_horizon(config: &mut HorizonConfig) {
+fn normalise_horizon(config: &mut HorizonConfig) {
     config.ingest_workers = None;
-    let key = config.database_secret_key.take();
-    config.database_secret_key = key.filter(|key| key != labels::DATABASE_URL_KEY);
+    clear_if_default(&mut config.database_secret_key, labels::DATABASE_URL_KEY);
+
     if !config.enable_ingest {
         config.captive_core_config = None;
         config.auto_migration = false;
     }
 }
 
-fn normalize_rpc(config: &mut SorobanConfig) {
+fn normalise_rpc(config: &mut SorobanConfig) {
     config.enable_preflight = None;
 }
 
-/// Sorts the keys, and drops null, false and empty values.
+fn clear_if_default(field: &mut Option<String>, default: &str) {
+    if field.as_deref() == Some(default) {
+        *field = None;
+    }
+}
+
+/// Recursively sorts object keys and drops nulls, `false` and empty collections. Returns `None` if `value` is dropped.
 fn canonical(value: Value) -> Option<Value> {
     match value {
         Value::Null | Value::Bool(false) => None,
@@ -181,8 +229,12 @@ fn canonical(value: Value) -> Option<Value> {
                 .into_iter()
                 .filter_map(|(key, value)| Some((key, canonical(value)?)))
                 .collect();
+            if entries.is_empty() {
+                return None;
+            }
+
             entries.sort_by(|a, b| a.0.cmp(&b.0));
-            (!entries.is_empty()).then(|| Value::Object(entries.into_iter().collect::<Map<_, _>>()))
+            Some(Value::Object(entries.into_iter().collect::<Map<_, _>>()))
         }
         Value::Array(items) if items.is_empty() => None,
         Value::Array(items) => Some(Value::Array(items.into_iter().filter_map(canonical).collect())),
@@ -190,8 +242,7 @@ fn canonical(value: Value) -> Option<Value> {
     }
 }
 
-/// Default storage, with the retention policy that was the default when hashes were first stored; another value would
-/// restart the nodes that use it.
+/// Returns the default storage settings, but with the retention policy that the stored hashes assume.
 fn default_storage() -> StorageConfig {
     StorageConfig {
         retention_policy: RetentionPolicy::Delete,

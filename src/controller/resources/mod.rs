@@ -1,7 +1,9 @@
-//! The objects that a StellarNode owns, built from its spec: base config, Service and StatefulSet of a validator;
-//! [`horizon_rpc`] for the other types.
+//! Builds the Kubernetes objects that a StellarNode owns.
 //!
-//! Pure: a spec in, JSON for server-side apply out, with exactly the fields that the operator sets.
+//! A validator gets a ConfigMap, a headless Service and a StatefulSet, and its group shares a PodDisruptionBudget.
+//! [`horizon_rpc`] covers the other node types.
+//!
+//! The builders do no I/O. They return JSON for server-side apply, with exactly the fields that the operator manages.
 
 #[cfg(test)]
 mod added_fields_tests;
@@ -42,6 +44,11 @@ use crate::util::json::Json;
 
 pub use crate::released::{build, check, spec_hash};
 
+/// The user ID of the stellar/quickstart image. The official images would otherwise run as root.
+///
+/// Rootless container engines usually map only 65,536 users, but the ID cannot change because it owns existing volumes.
+const STELLAR_UID: i64 = 10_011_001;
+
 /// The reason why a StellarNode's objects cannot be built.
 #[derive(Debug, thiserror::Error)]
 pub enum BuildError {
@@ -71,7 +78,7 @@ pub enum BuildError {
 /// The operator's own settings that the builders need.
 #[derive(Clone, Debug)]
 pub struct BuildSettings {
-    /// Image of the init container and the sidecar that run this program.
+    /// The image of the init containers and sidecars that run the operator's binary.
     pub operator_image: String,
     /// The cluster's DNS domain, by which the pods of a group find each other's archives.
     pub cluster_domain: String,
@@ -85,31 +92,33 @@ pub struct ValidatorObjects {
     pub config_map: Value,
     pub service: Value,
     pub stateful_set: Value,
-    /// The desired state of the volume claim that Kubernetes creates from the StatefulSet; `None` where the data is
-    /// deleted with the pod.
+    /// The desired state of the PVC that Kubernetes creates for the StatefulSet. `None` if the data is in an `emptyDir`.
     pub claim: Option<Value>,
     /// Desired number of pods.
     pub replicas: i32,
-    /// Hash of the spec that they are built from.
+    /// The hash of the spec from which these objects were built.
     pub spec_hash: String,
 }
 
-/// The input of the builders for one validator.
+/// Everything that the builders need to know about one validator.
 struct ValidatorInput<'a> {
-    /// The restart that a person asked for: a new one changes the pod template.
+    /// The user's latest restart request. It is part of the pod template, so that a new request replaces the pod.
     restart: Option<String>,
     name: String,
     namespace: String,
+    /// The owner reference to the StellarNode.
     owner: Value,
     spec: &'a StellarNodeSpec,
+    /// The spec fields that the released `StellarNodeSpec` type lacks.
     added: &'a AddedSpec,
     config: &'a ValidatorConfig,
     settings: &'a BuildSettings,
 }
 
-/// Checks a node by the rules of the webhook, which may have been down when the object was stored.
+/// Checks that the node's spec is valid and yields a config with which its program can start.
 pub(crate) fn check_node(node: Node<'_>) -> Result<(), BuildError> {
     check_admission(node)?;
+
     match node.base.spec.node_type {
         NodeType::Validator => {
             core_config::base_config(&node.base.spec)?;
@@ -119,11 +128,13 @@ pub(crate) fn check_node(node: Node<'_>) -> Result<(), BuildError> {
     Ok(())
 }
 
+/// Applies the webhook's rules again, because the webhook may have been down when the node was stored.
 fn check_admission(node: Node<'_>) -> Result<(), BuildError> {
-    // The condition `Upgraded` reports wrong upgrades, which keep no pod from being built.
+    // Leave out the network upgrades. Invalid ones do not affect the pod, and the `Upgraded` condition reports them.
     let added = &node.added.pod_template_fields();
     let mut object = Node { added, ..node }.to_json()?;
     mutate::apply(&mut object, &NoContext)?;
+
     let verdict = validate::validate_stored(&Json::from(&object));
     if !verdict.passes() {
         let problems: Vec<String> = verdict.errors.iter().map(ToString::to_string).collect();
@@ -132,11 +143,12 @@ fn check_admission(node: Node<'_>) -> Result<(), BuildError> {
     Ok(())
 }
 
-/// Builds the objects of a validator. Fails when the webhook would refuse its spec, or stellar-core its config.
+/// Builds a validator's objects. Fails if the webhook would reject the spec or stellar-core would reject the config.
 pub(crate) fn build_validator(node: Node<'_>, settings: &BuildSettings) -> Result<ValidatorObjects, BuildError> {
     check_node(node)?;
+
     let Node { base: node, added } = node;
-    let subject = ValidatorInput {
+    let validator = ValidatorInput {
         restart: requested_restart(node),
         name: node.name_any(),
         namespace: node.namespace().ok_or(BuildError::NoMetadata("namespace"))?,
@@ -150,42 +162,47 @@ pub(crate) fn build_validator(node: Node<'_>, settings: &BuildSettings) -> Resul
             .ok_or(BuildError::NoValidatorConfig)?,
         settings,
     };
-    let mut stateful_set = stateful_set::build(&subject);
+
+    let mut stateful_set = stateful_set::build(&validator);
     // The webhook sets the same defaults, so the stored object is the same with the webhook up or down.
     mutate::apply(&mut stateful_set, &OneNode(node.clone()))?;
-    // Computed once, by the builder of the template.
+
+    // The template builder has already computed the hash.
     let spec_hash = built_from(&stateful_set["spec"]["template"])
         .unwrap_or_default()
         .to_owned();
+
     Ok(ValidatorObjects {
         spec_hash,
-        config_map: config_map::build(&subject)?,
-        service: service::build(&subject),
+        config_map: config_map::build(&validator)?,
+        service: service::build(&validator),
         stateful_set,
-        claim: stateful_set::desired_pvc(&subject),
-        replicas: stateful_set::replicas(subject.spec),
+        claim: stateful_set::desired_pvc(&validator),
+        replicas: stateful_set::replicas(validator.spec),
     })
 }
 
-/// Copies the immutable fields of a stored StatefulSet, its default requests and the name of its volume.
-/// Its volume claim template stays as
-/// stored, even after its claim has grown (Kubernetes docs, "StatefulSets", and `ValidateStatefulSetUpdate`).
+/// Copies the fields that an update must not change from the stored StatefulSet into `desired`.
+///
+/// These are the default resource requests, the volume's name and the fields that Kubernetes treats as immutable
+/// (`ValidateStatefulSetUpdate`). In particular, the PVC template keeps its original size after the PVC has grown.
 pub fn keep_what_never_changes(desired: &mut Value, stored: &StatefulSet) {
     compute::keep_default_requests(desired, stored);
-    stored_volume_name(stored)
-        .into_iter()
-        .for_each(|name| set_volume_name(desired, name));
+    if let Some(name) = stored_volume_name(stored) {
+        set_volume_name(desired, name);
+    }
+
     let stored = json!(stored.spec);
     for field in ["selector", "serviceName", "podManagementPolicy", "volumeClaimTemplates"] {
-        if stored[field].is_null() {
-            desired["spec"].as_object_mut().and_then(|spec| spec.remove(field));
-        } else {
+        if !stored[field].is_null() {
             desired["spec"][field] = stored[field].clone();
+        } else if let Some(spec) = desired["spec"].as_object_mut() {
+            spec.remove(field);
         }
     }
 }
 
-/// The PodDisruptionBudget of the validators that read this ConfigMap.
+/// Builds the PodDisruptionBudget for the validators that share the peer list named `list`.
 pub fn disruption_budget(list: &str, max_unavailable: u32) -> Value {
     let peers = labels::peers_value(list);
     json!({
@@ -202,32 +219,39 @@ pub fn disruption_budget(list: &str, max_unavailable: u32) -> Value {
     })
 }
 
-/// The same for a group that should have `pods` pods. Kubernetes derives `maxUnavailable` from the pods that exist
-/// (`getExpectedScale` of its disruption controller), and so forgets a validator that has none. `minAvailable` does not.
+/// Builds the PodDisruptionBudget for a group that should have `pods` pods.
+///
+/// The budget uses `minAvailable` where possible. Kubernetes evaluates `maxUnavailable` from the pods that exist
+/// (`getExpectedScale` in the disruption controller), and so overlooks a validator whose pod is missing.
 pub(crate) fn disruption_budget_for_pods(list: &str, max_unavailable: u32, pods: u32) -> Value {
     let mut budget = disruption_budget(list, max_unavailable);
-    if let Some(spec) = budget["spec"].as_object_mut().filter(|_| pods > max_unavailable) {
+    if pods > max_unavailable
+        && let Some(spec) = budget["spec"].as_object_mut()
+    {
         spec.remove("maxUnavailable");
         spec.insert("minAvailable".to_owned(), json!(pods - max_unavailable));
     }
     budget
 }
 
-/// The same, but a pod that is not Ready goes only while enough others are: it may still vote.
+/// Like [`disruption_budget_for_pods`], but also protects pods that are not Ready, because they may still be voting.
 pub(crate) fn strict_disruption_budget(list: &str, max_unavailable: u32, pods: u32) -> Value {
     let mut budget = disruption_budget_for_pods(list, max_unavailable, pods);
     budget["spec"]["unhealthyPodEvictionPolicy"] = json!(labels::STRICT_EVICTION);
     budget
 }
 
-/// The budget of a group with protected guests, whose pods have their user's name. It keeps `least` pods.
-pub(crate) fn user_managed_disruption_budget(list: &str, least: u32) -> Value {
+/// Builds the PodDisruptionBudget for a group that includes protected user-managed pods.
+///
+/// The selector omits `app.kubernetes.io/name`, because users choose that label for their own pods.
+pub(crate) fn user_managed_disruption_budget(list: &str, min_available: u32) -> Value {
     let mut budget = disruption_budget(list, 0);
     budget["spec"] = json!({
-        "minAvailable": least,
+        "minAvailable": min_available,
         "selector": { "matchLabels": { labels::PEERS: labels::peers_value(list) } },
-        // A guest that is not Ready may vote. But a strict budget that keeps no pod would never let that one go.
-        "unhealthyPodEvictionPolicy": if least > 0 { labels::STRICT_EVICTION } else { "AlwaysAllow" },
+        // A user-managed pod may be voting without being Ready. With a minimum of zero, however, the strict policy
+        // would never allow such a pod to be evicted.
+        "unhealthyPodEvictionPolicy": if min_available > 0 { labels::STRICT_EVICTION } else { "AlwaysAllow" },
     });
     budget["metadata"]["annotations"] = json!({ "kubernetes.io/description":
         "A drain waits while another validator does not vote. `stellar-operator peers` names it. To move a pod anyway, delete it."
@@ -235,7 +259,7 @@ pub(crate) fn user_managed_disruption_budget(list: &str, least: u32) -> Value {
     budget
 }
 
-/// An apply of a StatefulSet's `replicas` alone, for the field manager that scales.
+/// Returns an apply patch that sets only a StatefulSet's `replicas`, which has a field manager of its own.
 pub fn scale(name: &str, namespace: &str, replicas: i32) -> Value {
     json!({
         "apiVersion": "apps/v1",
@@ -245,12 +269,12 @@ pub fn scale(name: &str, namespace: &str, replicas: i32) -> Value {
     })
 }
 
-/// The hash of the spec that a pod template was built from.
+/// Returns the hash of the spec from which a pod template was built.
 pub fn built_from(template: &Value) -> Option<&str> {
     template["metadata"]["annotations"][labels::SPEC_HASH].as_str()
 }
 
-/// `desired` without its type, which a stored object does not repeat.
+/// Returns `desired` without `apiVersion` and `kind`, for comparison with a stored object that may omit them.
 pub fn without_type(desired: &Value) -> Value {
     let mut desired = desired.clone();
     if let Some(object) = desired.as_object_mut() {
@@ -260,7 +284,7 @@ pub fn without_type(desired: &Value) -> Value {
     desired
 }
 
-/// Whether an object has every field of `desired`. Fields set by others or by defaults do not count.
+/// Returns `true` if `actual` contains every field of `desired`. Extra fields, such as defaults, are ignored.
 pub fn holds(actual: &Value, desired: &Value) -> bool {
     match (actual, desired) {
         (Value::Object(actual), Value::Object(desired)) => desired
@@ -295,7 +319,7 @@ impl ValidatorInput<'_> {
     }
 }
 
-/// The labels of every object that belongs to a node.
+/// Returns the labels that all of a node's objects carry.
 fn object_labels(node: &str, component: &str) -> Value {
     json!({
         labels::NAME: labels::STELLAR_NODE,
@@ -305,7 +329,7 @@ fn object_labels(node: &str, component: &str) -> Value {
     })
 }
 
-/// The metadata of an object that belongs to a node and is deleted with it.
+/// Returns the metadata for an object that belongs to a node and is deleted with it.
 fn owned_metadata(name: &str, namespace: &str, node: &str, component: &str, owner: &Value) -> Value {
     json!({
         "name": name,
@@ -315,13 +339,14 @@ fn owned_metadata(name: &str, namespace: &str, node: &str, component: &str, owne
     })
 }
 
-/// The labels that select the pods of a node.
+/// Returns the labels that select a node's pods.
 fn selector(node: &str) -> Value {
     json!({ labels::NAME: labels::STELLAR_NODE, labels::INSTANCE: node })
 }
 
-/// An object without its null fields and empty lists, and without the nulls in its lists. So a builder can write each
-/// optional part in its place.
+/// Removes null list items, null fields and empty lists from the top level of an object.
+///
+/// This lets a builder write optional parts inline, as `Option`s.
 fn without_empty(mut object: Value) -> Value {
     if let Some(fields) = object.as_object_mut() {
         for list in fields.values_mut().filter_map(Value::as_array_mut) {
@@ -332,7 +357,7 @@ fn without_empty(mut object: Value) -> Value {
     object
 }
 
-/// The security context of each of our containers, with no privilege that it does not need.
+/// Returns the least-privilege security context for the containers that the operator builds.
 fn container_security() -> Value {
     json!({
         "allowPrivilegeEscalation": false,
@@ -341,7 +366,7 @@ fn container_security() -> Value {
     })
 }
 
-/// The security context of every pod.
+/// Returns the pod-level security context for all node types.
 fn pod_security(security: PodSecurity) -> Value {
     let mut context = json!({
         "runAsNonRoot": true,
@@ -349,6 +374,7 @@ fn pod_security(security: PodSecurity) -> Value {
         "fsGroupChangePolicy": "OnRootMismatch",
         "seccompProfile": { "type": "RuntimeDefault" },
     });
+
     if security == PodSecurity::Fixed {
         for field in ["runAsUser", "runAsGroup", "fsGroup"] {
             context[field] = json!(STELLAR_UID);
@@ -356,10 +382,6 @@ fn pod_security(security: PodSecurity) -> Value {
     }
     context
 }
-
-/// The user of stellar/quickstart; the official images run as root. Existing volumes belong to it, so it stays,
-/// although a rootless container engine usually maps only 65,536 users.
-const STELLAR_UID: i64 = 10_011_001;
 
 #[cfg(test)]
 mod tests {

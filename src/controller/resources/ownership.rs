@@ -1,4 +1,7 @@
-//! Ownership of objects, and whether a stored StatefulSet can become ours.
+//! Checks whether the operator may write to an existing object.
+//!
+//! An unrelated object may already have a name that a node needs, and must be left alone (rule R7). An object is *ours*
+//! if it has the operator's `managed-by` label. Users can add that label to hand an existing StatefulSet over.
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 use kube::{Resource as _, ResourceExt as _};
@@ -11,7 +14,7 @@ use crate::kubernetes::stored::is_ours;
 use crate::kubernetes::watched::StatefulSet;
 use crate::labels;
 
-/// Another controller of an object.
+/// The controlling owner of an object, when that owner is not the expected StellarNode.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{kind} {name}")]
 pub struct OtherOwner {
@@ -19,13 +22,13 @@ pub struct OtherOwner {
     pub name: String,
 }
 
-/// Why an object of ours cannot be written: another one has its name.
+/// A name conflict with an existing object, which prevents the operator from writing its own.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Obstacle {
-    /// The object is not managed by us.
+    /// The existing object, given by kind and name, is not managed by the operator.
     #[error("{0} is there and not managed by stellar-operator: rename or delete it")]
     NotOurs(String),
-    /// The object is ours by its label and belongs to another owner.
+    /// The existing object has the operator's label, but another owner controls it.
     #[error("{object} belongs to {owner}")]
     Owned {
         /// Kind and name of the object.
@@ -34,7 +37,9 @@ pub enum Obstacle {
     },
 }
 
-/// Whether an object that was read lacks something that we set, or does not exist. Fails where the object is not ours.
+/// Returns `true` if `desired` must be applied, because the object is missing or differs in one of the desired fields.
+///
+/// `read` is the object as read from the API server. Fails if that object belongs to someone else.
 pub fn lacks<K>(read: Option<&K>, desired: &Value) -> Result<bool, Obstacle>
 where
     K: kube::Resource<DynamicType = ()> + Serialize,
@@ -42,11 +47,12 @@ where
     let Some(read) = read else { return Ok(true) };
     check_ours(read)?;
     check_owner(read, desired)?;
-    let holds_all = |read: Value| holds(&read, &without_type(desired));
-    Ok(!serde_json::to_value(read).is_ok_and(holds_all))
+
+    let is_up_to_date = serde_json::to_value(read).is_ok_and(|actual| holds(&actual, &without_type(desired)));
+    Ok(!is_up_to_date)
 }
 
-/// Checks that an object is managed by us.
+/// Checks that an object has the operator's `managed-by` label.
 pub fn check_ours<K>(read: &K) -> Result<(), Obstacle>
 where
     K: kube::Resource<DynamicType = ()>,
@@ -57,16 +63,19 @@ where
     Err(Obstacle::NotOurs(format!("{} {}", K::kind(&()), read.name_any())))
 }
 
-/// Checks that an object of ours belongs to the owner that `desired` names: two nodes can have objects of one name, as
-/// the Service of a validator `x` and that of a Horizon called `x-headless`. Fails where another owner controls it.
+/// Checks that an object has no other controller than the owner named in `desired`.
+///
+/// The label is not enough, because two nodes can need the same name. For example, a validator `x` and a Horizon node
+/// `x-headless` both have a Service called `x-headless`.
 pub fn check_owner<K>(read: &K, desired: &Value) -> Result<(), Obstacle>
 where
     K: kube::Resource<DynamicType = ()>,
 {
-    let own = desired["metadata"]["ownerReferences"].as_array().into_iter().flatten();
-    let own: Vec<&str> = own.filter_map(|owner| owner["uid"].as_str()).collect();
-    match other_controller(read.owner_references(), &own) {
-        Some(owner) if !own.is_empty() => Err(Obstacle::Owned {
+    let desired_owners = desired["metadata"]["ownerReferences"].as_array().into_iter().flatten();
+    let desired_uids: Vec<&str> = desired_owners.filter_map(|owner| owner["uid"].as_str()).collect();
+
+    match other_controller(read.owner_references(), &desired_uids) {
+        Some(owner) if !desired_uids.is_empty() => Err(Obstacle::Owned {
             object: format!("{} {}", K::kind(&()), read.name_any()),
             owner,
         }),
@@ -74,59 +83,72 @@ where
     }
 }
 
-/// The controller among these owners, unless it is one of `own`.
-fn other_controller(owners: &[OwnerReference], own: &[&str]) -> Option<OtherOwner> {
-    let mut owners = owners.iter();
-    let rival = owners.find(|owner| owner.controller == Some(true) && !own.contains(&owner.uid.as_str()))?;
+/// Returns the controller among `owners`, unless it has one of the `expected_uids`.
+fn other_controller(owners: &[OwnerReference], expected_uids: &[&str]) -> Option<OtherOwner> {
+    let controller = owners
+        .iter()
+        .find(|owner| owner.controller == Some(true) && !expected_uids.contains(&owner.uid.as_str()))?;
+
     Some(OtherOwner {
-        kind: rival.kind.clone(),
-        name: rival.name.clone(),
+        kind: controller.kind.clone(),
+        name: controller.name.clone(),
     })
 }
 
-/// The labels and the owner reference that a StatefulSet still needs to belong to its StellarNode; `None` if it has
-/// them. The operator writes nothing else on a StatefulSet that was handed over: the pod template changes in the
-/// validator's slot. Fails when another object controls it.
+/// Returns the labels and owner references with which `node` adopts a StatefulSet, or `None` if they are already set.
+///
+/// Adoption changes nothing else. The pod template is replaced later, in the validator's restart slot. Fails if another
+/// object controls the StatefulSet.
 pub fn belonging(
     stored: &impl kube::Resource<DynamicType = ()>,
     node: &StellarNode,
 ) -> Result<Option<Value>, OtherOwner> {
-    let Some(own) = node.controller_owner_ref(&()) else {
+    let Some(node_ref) = node.controller_owner_ref(&()) else {
         return Ok(None);
     };
+
     let owners = stored.owner_references();
-    if let Some(rival) = other_controller(owners, &[&own.uid]) {
-        return Err(rival);
+    if let Some(controller) = other_controller(owners, &[&node_ref.uid]) {
+        return Err(controller);
     }
+
     let labels = object_labels(&node.name_any(), labels::VALIDATOR);
-    if owners.contains(&own) && holds(&json!(stored.labels()), &labels) {
+    if owners.contains(&node_ref) && holds(&json!(stored.labels()), &labels) {
         return Ok(None);
     }
-    let others = owners.iter().filter(|owner| owner.uid != own.uid);
-    let owners: Vec<_> = others.chain([&own]).collect();
+
+    let mut owners: Vec<_> = owners.iter().filter(|owner| owner.uid != node_ref.uid).collect();
+    owners.push(&node_ref);
     Ok(Some(json!({ "labels": labels, "ownerReferences": owners })))
 }
 
-/// Whether a stored StatefulSet can become the one that we build for this validator.
-/// [`keep_what_never_changes`](super::keep_what_never_changes) takes over its immutable fields, so its selector must
-/// select our pods, and its claims must include the volume that these mount. No foreign field that stays may run a
-/// second stellar-core, such as a container of another name.
+/// Returns `true` if an existing StatefulSet can be updated in place to run this validator.
+///
+/// The update [keeps the immutable fields](super::keep_what_never_changes). The existing selector must therefore match
+/// the operator's pods, and the existing PVC templates must provide the volume that those pods mount.
 pub fn is_convertible(stored: &StatefulSet, node: &StellarNode) -> bool {
     let Some(spec) = &stored.spec else { return false };
-    let containers = spec.template.spec.iter().flat_map(|pod| &pod.containers);
-    let mut others = containers.filter(|container| container.name != labels::CORE_CONTAINER);
-    if others.any(|container| labels::CORE_CONTAINERS.contains(&container.name.as_str()))
-        || belonging(stored, node).is_err()
-    {
+
+    // A stellar-core container with a different name would survive the update and run next to ours.
+    let mut containers = spec.template.spec.iter().flat_map(|pod| &pod.containers);
+    let would_run_second_core = containers.any(|container| {
+        container.name != labels::CORE_CONTAINER && labels::CORE_CONTAINERS.contains(&container.name.as_str())
+    });
+    if would_run_second_core || belonging(stored, node).is_err() {
         return false;
     }
-    let labels = object_labels(&node.name_any(), labels::VALIDATOR);
-    let selects = |(name, value): (&String, &String)| labels[name] == *value;
-    let mut claims = spec.volume_claim_templates.iter().flatten();
-    spec.selector.match_expressions.iter().flatten().next().is_none()
-        && spec.selector.match_labels.iter().flatten().all(selects)
-        && (!stateful_set::has_persistent_volume(&node.spec)
-            || claims.any(|claim| claim.metadata.name.as_deref() == Some(labels::DATA_VOLUME)))
+
+    let pod_labels = object_labels(&node.name_any(), labels::VALIDATOR);
+    let mut match_labels = spec.selector.match_labels.iter().flatten();
+    let selects_our_pods = spec.selector.match_expressions.as_ref().is_none_or(Vec::is_empty)
+        && match_labels.all(|(name, value)| pod_labels[name] == *value);
+    if !selects_our_pods {
+        return false;
+    }
+
+    let mut pvc_templates = spec.volume_claim_templates.iter().flatten();
+    !stateful_set::has_persistent_volume(&node.spec)
+        || pvc_templates.any(|pvc| pvc.metadata.name.as_deref() == Some(labels::DATA_VOLUME))
 }
 
 #[cfg(test)]

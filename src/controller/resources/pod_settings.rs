@@ -1,7 +1,6 @@
-//! The pod template of a node of any type, from the operator's parts and the user's settings.
+//! Merges the user's pod settings, such as tolerations and sidecars, into the pod template of any node type.
 //!
-//! Absent settings change nothing; the others are copied unchanged. The webhook's rules keep them away from the fields
-//! that the operator itself needs.
+//! The settings are copied as they are. The admission rules ensure that they do not clash with the operator's fields.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +10,7 @@ use super::{architecture, pod_security, without_empty};
 use crate::controller::model::options::PodSecurity;
 use crate::crd::{AddedSpec, PodSettings, StellarNodeSpec};
 
-/// The operator's parts of a pod. The spec can replace `grace_seconds` and `affinity`.
+/// The parts of a pod that the operator supplies. The spec can override `grace_seconds` and `affinity`.
 pub(super) struct OperatorParts {
     pub(super) labels: Value,
     pub(super) annotations: BTreeMap<String, String>,
@@ -23,62 +22,82 @@ pub(super) struct OperatorParts {
     pub(super) volumes: Vec<Value>,
 }
 
-pub(super) fn template(own: OperatorParts, spec: &StellarNodeSpec, added: &AddedSpec) -> Value {
+/// Builds a pod template from the operator's parts and the user's settings.
+pub(super) fn template(parts: OperatorParts, spec: &StellarNodeSpec, added: &AddedSpec) -> Value {
     let pod = &spec.pod;
-    // The operator's own labels win: it selects its pods by them.
+
+    // The operator's labels take precedence, because its selectors depend on them.
     let mut labels = json!(pod.pod_labels);
-    json_patch::merge(&mut labels, &own.labels);
-    let containers: Vec<&Value> = std::iter::once(&own.main_container).chain(&pod.sidecars).collect();
-    let volumes: Vec<&Value> = own.volumes.iter().chain(&added.volumes).collect();
+    json_patch::merge(&mut labels, &parts.labels);
+
+    let containers: Vec<&Value> = std::iter::once(&parts.main_container).chain(&pod.sidecars).collect();
+    let volumes: Vec<&Value> = parts.volumes.iter().chain(&added.volumes).collect();
+
     json!({
-        "metadata": { "labels": labels, "annotations": own.annotations },
+        "metadata": { "labels": labels, "annotations": parts.annotations },
         "spec": without_empty(json!({
             "automountServiceAccountToken": false,
             "enableServiceLinks": false,
-            "terminationGracePeriodSeconds": pod.termination_grace_period_seconds.unwrap_or(own.grace_seconds),
-            "securityContext": pod_security(own.security),
-            "affinity": architecture::affinity(spec, own.affinity),
+            "terminationGracePeriodSeconds": pod.termination_grace_period_seconds.unwrap_or(parts.grace_seconds),
+            "securityContext": pod_security(parts.security),
+            "affinity": architecture::affinity(spec, parts.affinity),
             "nodeSelector": pod.node_selector,
             "tolerations": pod.tolerations,
             "topologySpreadConstraints": pod.topology_spread_constraints,
             "priorityClassName": pod.priority_class_name,
             "imagePullSecrets": pod.image_pull_secrets,
             "serviceAccountName": pod.service_account_name,
-            "initContainers": own.init_containers,
+            "initContainers": parts.init_containers,
             "containers": containers,
             "volumes": volumes,
         })),
     })
 }
 
-/// The user's liveness, readiness and startup probes for the main container.
-pub(super) fn probes(pod: &PodSettings) -> [Option<Value>; 3] {
-    let Some(given) = pod.probes.as_deref() else {
-        return Default::default();
-    };
-    [&given.liveness, &given.readiness, &given.startup].map(|probe| probe.as_ref().map(|probe| json!(probe)))
+/// The probes that the spec sets for the main container. Each replaces the operator's default.
+#[derive(Default)]
+pub(super) struct UserProbes {
+    pub(super) liveness: Option<Value>,
+    pub(super) readiness: Option<Value>,
+    pub(super) startup: Option<Value>,
 }
 
-/// The settings as they enter the spec hash: each as one text.
+pub(super) fn user_probes(pod: &PodSettings) -> UserProbes {
+    let Some(probes) = pod.probes.as_deref() else {
+        return UserProbes::default();
+    };
+
+    UserProbes {
+        liveness: probes.liveness.as_ref().map(|probe| json!(probe)),
+        readiness: probes.readiness.as_ref().map(|probe| json!(probe)),
+        startup: probes.startup.as_ref().map(|probe| json!(probe)),
+    }
+}
+
+/// Returns the pod settings in the form in which they enter the spec hash.
 ///
-/// False and empty values count here: an empty affinity removes the operator's own, and a container that must not
-/// escalate privileges differs from one that may.
+/// The hash normally ignores false and empty values, but here they matter: an empty affinity removes the default, and
+/// `allowPrivilegeEscalation: false` restricts a container. Each setting is turned into a string to preserve them.
 pub(super) fn fingerprint(pod: &PodSettings) -> Map<String, Value> {
-    let Ok(Value::Object(mut given)) = serde_json::to_value(pod) else {
+    let Ok(Value::Object(mut settings)) = serde_json::to_value(pod) else {
         return Map::new();
     };
-    // `podAnnotations` is older than the other settings and keeps its form.
-    let annotations = given.remove_entry("podAnnotations");
-    let given = given.into_iter().map(|(field, value)| {
-        let empty = value.as_object().is_some_and(Map::is_empty) && field != "affinity";
-        let text = if empty {
+
+    for (field, value) in &mut settings {
+        // Stored hashes include the annotations as an object, so that form has to stay.
+        if field == "podAnnotations" {
+            continue;
+        }
+
+        let has_no_effect = value.as_object().is_some_and(Map::is_empty) && field != "affinity";
+        *value = if has_no_effect {
             Value::Null
         } else {
             Value::String(value.to_string())
         };
-        (field, text)
-    });
-    given.chain(annotations).collect()
+    }
+
+    settings
 }
 
 #[cfg(test)]

@@ -1,7 +1,7 @@
-//! The volume claim of a node: `data-{name}-0` of a validator, `{name}-data` of a SorobanRpc with storage.
+//! Builds and updates a node's PVC: `data-{name}-0` for a validator, or `{name}-data` for an RPC node with storage.
 //!
-//! The claim always outlives its StatefulSet or Deployment. The StellarNode owns it only with `retentionPolicy:
-//! Delete`; deleting a node with `Retain` leaves the claim. A claim grows and never shrinks.
+//! The PVC always outlives its StatefulSet or Deployment. The StellarNode owns it only with `retentionPolicy: Delete`,
+//! so deleting a node with `Retain` leaves the data in place. A PVC can grow but never shrinks.
 
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use kube::ResourceExt as _;
@@ -11,10 +11,10 @@ use super::holds;
 use crate::crd::{RetentionPolicy, StorageConfig};
 use crate::kubernetes::quantity::Quantity;
 
-/// JSON pointer to the requested size of a claim.
-const SIZE: &str = "/spec/resources/requests/storage";
+/// The JSON pointer to a PVC's requested size.
+const SIZE_POINTER: &str = "/spec/resources/requests/storage";
 
-/// Builds the claim from this metadata, which names the StellarNode as the owner.
+/// Builds a PVC. `metadata` names the StellarNode as the owner, and that reference is removed if the PVC is retained.
 pub(super) fn build(mut metadata: Value, storage: &StorageConfig) -> Value {
     if storage.retention_policy == RetentionPolicy::Retain {
         metadata["ownerReferences"] = json!([]);
@@ -22,6 +22,7 @@ pub(super) fn build(mut metadata: Value, storage: &StorageConfig) -> Value {
     if let Some(annotations) = &storage.annotations {
         metadata["annotations"] = json!(annotations);
     }
+
     json!({
         "apiVersion": "v1",
         "kind": "PersistentVolumeClaim",
@@ -41,56 +42,77 @@ pub(super) fn spec(storage: &StorageConfig) -> Value {
     spec
 }
 
-/// The write that an existing claim needs.
+/// The write that brings an existing PVC up to date.
 #[derive(Clone, Debug, PartialEq)]
 pub enum ClaimStep {
+    /// The PVC is already up to date.
     None,
-    /// Apply this: the owner, a label or an annotation differs.
+    /// Apply this object to correct the owner, a label or an annotation.
     Update(Value),
-    /// Apply this: the requested size grew, which the storage class may refuse.
+    /// Apply this object to expand the volume, which the storage class may refuse.
     Grow(Value),
 }
 
 impl ClaimStep {
-    /// Compares a stored claim with the desired one. `owner` is the uid of its StellarNode.
+    /// Compares a stored PVC with the desired PVC. `owner` is the UID of the StellarNode.
     pub fn of(stored: &PersistentVolumeClaim, desired: &Value, owner: &str) -> Self {
-        let mut applied = desired.clone();
-        let spec = stored.spec.as_ref();
-        let requests = spec.and_then(|spec| spec.resources.as_ref()?.requests.as_ref());
-        let size = requests
-            .and_then(|requests| requests.get("storage"))
-            .map(|size| size.0.as_str());
-        let wanted = desired.pointer(SIZE).and_then(Value::as_str);
-        let grows = match (size.and_then(Quantity::parse), wanted.and_then(Quantity::parse)) {
-            (Some(size), Some(wanted)) => wanted > size,
+        let stored_size = requested_size(stored);
+        let desired_size = desired.pointer(SIZE_POINTER).and_then(Value::as_str);
+        let must_grow = match (
+            stored_size.and_then(Quantity::parse),
+            desired_size.and_then(Quantity::parse),
+        ) {
+            (Some(stored_size), Some(desired_size)) => desired_size > stored_size,
             _ => false,
         };
-        if let (Some(size), Some(place), false) = (size, applied.pointer_mut(SIZE), grows) {
-            *place = json!(size);
+
+        let mut patch = desired.clone();
+        keep_immutable_fields(&mut patch, stored);
+        if must_grow {
+            return Self::Grow(patch);
         }
-        // Immutable fields are applied with their stored values: the API server refuses any other.
-        if let Some(class) = applied.pointer_mut("/spec/storageClassName") {
-            *class = json!(spec.and_then(|spec| spec.storage_class_name.as_ref()));
+
+        if has_desired_metadata(stored, &desired["metadata"], owner) {
+            return Self::None;
         }
-        if let Some(modes) = spec.and_then(|spec| spec.access_modes.as_ref()) {
-            applied["spec"]["accessModes"] = json!(modes);
+
+        // The desired size may be smaller, and a PVC cannot shrink.
+        if let Some(stored_size) = stored_size
+            && let Some(size) = patch.pointer_mut(SIZE_POINTER)
+        {
+            *size = json!(stored_size);
         }
-        if grows {
-            return Self::Grow(applied);
-        }
-        let metadata = json!(stored.metadata);
-        let owned = stored.owner_references().iter().any(|reference| reference.uid == owner);
-        let to_be_owned = desired["metadata"]["ownerReferences"]
-            .as_array()
-            .is_some_and(|list| !list.is_empty());
-        let written = |part: &str| match &desired["metadata"][part] {
-            Value::Null => true,
-            desired => holds(&metadata[part], desired),
-        };
-        if owned == to_be_owned && written("labels") && written("annotations") {
-            Self::None
-        } else {
-            Self::Update(applied)
-        }
+        Self::Update(patch)
     }
+}
+
+fn requested_size(pvc: &PersistentVolumeClaim) -> Option<&str> {
+    let requests = pvc.spec.as_ref()?.resources.as_ref()?.requests.as_ref()?;
+    Some(&requests.get("storage")?.0)
+}
+
+/// Copies the stored values of immutable fields into `patch`, because the API server rejects any other value.
+fn keep_immutable_fields(patch: &mut Value, stored: &PersistentVolumeClaim) {
+    let spec = stored.spec.as_ref();
+    if let Some(class) = patch.pointer_mut("/spec/storageClassName") {
+        *class = json!(spec.and_then(|spec| spec.storage_class_name.as_ref()));
+    }
+    if let Some(modes) = spec.and_then(|spec| spec.access_modes.as_ref()) {
+        patch["spec"]["accessModes"] = json!(modes);
+    }
+}
+
+fn has_desired_metadata(stored: &PersistentVolumeClaim, desired: &Value, owner_uid: &str) -> bool {
+    let is_owned = stored.owner_references().iter().any(|owner| owner.uid == owner_uid);
+    let should_be_owned = desired["ownerReferences"]
+        .as_array()
+        .is_some_and(|owners| !owners.is_empty());
+    if is_owned != should_be_owned {
+        return false;
+    }
+
+    let actual = json!(stored.metadata);
+    ["labels", "annotations"]
+        .into_iter()
+        .all(|field| desired[field].is_null() || holds(&actual[field], &desired[field]))
 }

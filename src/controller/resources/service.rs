@@ -1,4 +1,4 @@
-//! The headless Service that gives a validator's pod its DNS name.
+//! Builds the headless Service that gives a validator's pod a stable DNS name.
 
 use serde_json::{Value, json};
 
@@ -6,27 +6,28 @@ use super::{ValidatorInput, selector};
 use crate::crd::Publish;
 use crate::labels;
 
-pub(super) fn build(subject: &ValidatorInput<'_>) -> Value {
-    let port = subject.config.peer_port();
+pub(super) fn build(validator: &ValidatorInput<'_>) -> Value {
+    let port = validator.config.peer_port();
     let mut ports = vec![
         json!({ "name": labels::PEER_PORT_NAME, "port": port, "targetPort": labels::PEER_PORT_NAME, "protocol": "TCP" }),
     ];
-    if subject.publishes() == Publish::Volume {
+    if validator.publishes() == Publish::Volume {
         let name = labels::HISTORY_CONTAINER;
         ports.push(json!({ "name": name, "port": labels::HISTORY_PORT, "targetPort": name, "protocol": "TCP" }));
     }
+
     json!({
         "apiVersion": "v1",
         "kind": "Service",
-        "metadata": subject.metadata(&labels::headless_service_name(&subject.name)),
+        "metadata": validator.metadata(&labels::headless_service_name(&validator.name)),
         "spec": {
             "clusterIP": "None",
-            // stellar-core parses no IPv6 literal.
+            // stellar-core cannot parse IPv6 addresses.
             "ipFamilyPolicy": "SingleStack",
             "ipFamilies": ["IPv4"],
-            // Peers must reach a validator before it votes: no validator votes without peers.
+            // A pod is Ready only once it votes, and it cannot vote until its peers can reach it.
             "publishNotReadyAddresses": true,
-            "selector": selector(&subject.name),
+            "selector": selector(&validator.name),
             "ports": ports,
         },
     })

@@ -1,95 +1,100 @@
-//! The StatefulSet of a validator: one pod whose `render-config` writes the config for stellar-core.
+//! Builds a validator's StatefulSet, which runs a single pod. [`containers`] builds the containers in that pod.
 
 use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
 
-use super::downward::{annotation_file, file};
+use super::downward::{annotation_file, field_file};
 use super::pod_settings::{self, OperatorParts};
 use super::{ValidatorInput, compute, containers, hash_spec, hash_without_quorum, quorum_hash, selector};
 use crate::core_config::pod_paths;
 use crate::crd::{StellarNodeSpec, StorageConfig, StorageMode};
 use crate::labels::{self, BASE_VOLUME, CONFIG_VOLUME, DATA_VOLUME, PEERS_VOLUME, SEED_VOLUME, TMP_VOLUME};
 
-/// How long stellar-core may take to close its ledger and its database. systemd grants the same in SDF's packages,
-/// which set no other time (stellar/packages, `stellar-core.service`; systemd's `DefaultTimeoutStopSec`).
+/// How long stellar-core may take to close its ledger and database. SDF's packages get the same time from systemd's
+/// `DefaultTimeoutStopSec` (stellar/packages, `stellar-core.service`).
 const TERMINATION_GRACE_SECONDS: i64 = 90;
-/// Space for `stellar-core.cfg`, twice while it is replaced: some 100,000 peers. Without a limit the volume could use
-/// all memory of the machine.
-const CONFIG_LIMIT: &str = "16Mi";
 
-pub(super) fn build(subject: &ValidatorInput<'_>) -> Value {
-    let mut metadata = subject.metadata(&subject.name);
-    metadata["annotations"] = json!({ labels::PEER_PORT: subject.config.peer_port().to_string() });
+/// The size limit of the in-memory config volume, which could otherwise use all of the machine's memory. It fits a
+/// `stellar-core.cfg` with about 100,000 peers twice, as is needed while the file is being replaced.
+const CONFIG_SIZE_LIMIT: &str = "16Mi";
+
+pub(super) fn build(validator: &ValidatorInput<'_>) -> Value {
+    let mut metadata = validator.metadata(&validator.name);
+    metadata["annotations"] = json!({ labels::PEER_PORT: validator.config.peer_port().to_string() });
+
     let mut stateful_set = json!({
         "apiVersion": "apps/v1",
         "kind": "StatefulSet",
         "metadata": metadata,
         "spec": {
-            "replicas": replicas(subject.spec),
-            "serviceName": labels::headless_service_name(&subject.name),
+            "replicas": replicas(validator.spec),
+            "serviceName": labels::headless_service_name(&validator.name),
             // Under OrderedReady Kubernetes never replaces a pod that is not Ready.
             "podManagementPolicy": "Parallel",
-            // Without `rollingUpdate`, Kubernetes picks a new pod's revision by the StatefulSet's status, which may be
-            // stale, and brings the old one back (`newVersionedStatefulSetPod`). The partition stays a person's.
+            // Without `rollingUpdate`, Kubernetes takes a new pod's revision from the StatefulSet's status, which may
+            // be stale and bring the old revision back (`newVersionedStatefulSetPod`). Users may set the partition.
             "updateStrategy": { "type": "RollingUpdate", "rollingUpdate": {} },
-            "selector": { "matchLabels": selector(&subject.name) },
-            // With Delete, deleting the StatefulSet by hand would delete the claim.
+            "selector": { "matchLabels": selector(&validator.name) },
+            // With `Delete`, deleting the StatefulSet by hand would also delete the PVC.
             "persistentVolumeClaimRetentionPolicy": { "whenDeleted": "Retain", "whenScaled": "Retain" },
-            "template": template(subject),
+            "template": template(validator),
         },
     });
-    if has_persistent_volume(subject.spec) {
-        stateful_set["spec"]["volumeClaimTemplates"] = json!([claim_template(subject)]);
+
+    if has_persistent_volume(validator.spec) {
+        stateful_set["spec"]["volumeClaimTemplates"] = json!([pvc_template(validator)]);
     }
     stateful_set
 }
 
-/// Whether the data outlives the pod.
+/// Returns `true` if the validator's data outlives its pod.
 pub(super) fn has_persistent_volume(spec: &StellarNodeSpec) -> bool {
     let mode = spec.storage.as_ref().map(StorageConfig::mode);
     mode != Some(StorageMode::EmptyDir)
 }
 
-/// Desired number of pods, at most one: two nodes with one seed harm consensus.
+/// Returns the desired number of pods. It never exceeds one, because two pods with the same seed harm consensus.
 pub(super) fn replicas(spec: &StellarNodeSpec) -> i32 {
     i32::from(!spec.suspended)
 }
 
-fn template(subject: &ValidatorInput<'_>) -> Value {
-    let own = OperatorParts {
-        labels: pod_labels(subject),
-        annotations: pod_annotations(subject),
+fn template(validator: &ValidatorInput<'_>) -> Value {
+    let parts = OperatorParts {
+        labels: pod_labels(validator),
+        annotations: pod_annotations(validator),
         grace_seconds: TERMINATION_GRACE_SECONDS,
-        security: subject.settings.pod_security,
-        affinity: anti_affinity(subject),
-        init_containers: containers::init_containers(subject),
-        main_container: containers::core(subject),
-        volumes: volumes(subject),
+        security: validator.settings.pod_security,
+        affinity: anti_affinity(validator),
+        init_containers: containers::init_containers(validator),
+        main_container: containers::core(validator),
+        volumes: volumes(validator),
     };
-    let mut template = pod_settings::template(own, subject.spec, subject.added);
+
+    let mut template = pod_settings::template(parts, validator.spec, validator.added);
     compute::reserve_storage_for_binary(&mut template["spec"]);
     template
 }
 
-fn pod_annotations(subject: &ValidatorInput<'_>) -> BTreeMap<String, String> {
-    let mut annotations = subject.spec.pod.pod_annotations.clone().unwrap_or_default();
-    // The operator decides by these, and sets them itself.
+fn pod_annotations(validator: &ValidatorInput<'_>) -> BTreeMap<String, String> {
+    let mut annotations = validator.spec.pod.pod_annotations.clone().unwrap_or_default();
+    // The operator bases decisions on its own annotations, so the spec must not set them.
     annotations.retain(|name, _| !labels::is_annotation(name) && name != labels::START_PEERS);
-    annotations.insert(labels::SPEC_HASH.to_owned(), hash_spec(subject.spec, subject.added));
+
+    annotations.insert(labels::SPEC_HASH.to_owned(), hash_spec(validator.spec, validator.added));
     annotations.insert(
         labels::SPEC_HASH_WITHOUT_QUORUM.to_owned(),
-        hash_without_quorum(subject.spec, subject.added),
+        hash_without_quorum(validator.spec, validator.added),
     );
-    annotations.insert(labels::QUORUM_SET.to_owned(), quorum_hash(subject.spec));
+    annotations.insert(labels::QUORUM_SET.to_owned(), quorum_hash(validator.spec));
     annotations.insert(labels::ARMS_UPGRADES.to_owned(), "true".to_owned());
-    annotations.extend(containers::org_member_keys(subject).map(|keys| (labels::ORGANISATION.to_owned(), keys)));
-    annotations.extend(
-        subject
-            .restart
-            .clone()
-            .map(|restart| (labels::RESTART.to_owned(), restart)),
-    );
+    if let Some(keys) = containers::org_member_keys(validator) {
+        annotations.insert(labels::ORGANISATION.to_owned(), keys);
+    }
+    if let Some(restart) = &validator.restart {
+        annotations.insert(labels::RESTART.to_owned(), restart.clone());
+    }
+
     for (name, value) in [
         (labels::DEFAULT_CONTAINER, labels::CORE_CONTAINER.to_owned()),
         (labels::SAFE_TO_EVICT, [CONFIG_VOLUME, TMP_VOLUME].join(",")),
@@ -97,54 +102,65 @@ fn pod_annotations(subject: &ValidatorInput<'_>) -> BTreeMap<String, String> {
     ] {
         annotations.entry(name.to_owned()).or_insert(value);
     }
+
     annotations
 }
 
-fn volumes(subject: &ValidatorInput<'_>) -> Vec<Value> {
-    let start = [
+fn volumes(validator: &ValidatorInput<'_>) -> Vec<Value> {
+    // The init containers read the start permit and related instructions from these files.
+    let start_files = [
         annotation_file(pod_paths::PERMIT_FILE, labels::START),
         annotation_file(pod_paths::PERMIT_PEERS_FILE, labels::START_PEERS),
         annotation_file(pod_paths::VOLUME_FILE, labels::VOLUME),
         annotation_file(pod_paths::EMPTY_DATABASE_FILE, labels::EMPTY_DATABASE),
-        file(pod_paths::UID_FILE, "metadata.uid"),
+        field_file(pod_paths::UID_FILE, "metadata.uid"),
     ];
+
     let mut volumes = vec![
-        json!({ "name": BASE_VOLUME, "configMap": { "name": labels::config_map_name(&subject.name) } }),
-        // Optional: a pod must be able to start before the first discovery.
+        json!({ "name": BASE_VOLUME, "configMap": { "name": labels::config_map_name(&validator.name) } }),
+        // The peer list is optional, so that a pod can start before the operator has first written the list.
         json!({ "name": PEERS_VOLUME,
-                "configMap": { "name": subject.config.known_peers_config_map(), "optional": true } }),
-        // The file contains the seed, so it stays in memory.
-        json!({ "name": CONFIG_VOLUME, "emptyDir": { "medium": "Memory", "sizeLimit": CONFIG_LIMIT } }),
+                "configMap": { "name": validator.config.known_peers_config_map(), "optional": true } }),
+        // The rendered config contains the seed, so it is kept in memory.
+        json!({ "name": CONFIG_VOLUME, "emptyDir": { "medium": "Memory", "sizeLimit": CONFIG_SIZE_LIMIT } }),
         json!({ "name": TMP_VOLUME, "emptyDir": {} }),
         json!({ "name": labels::UPGRADES_VOLUME,
                 "downwardAPI": { "items": [annotation_file(pod_paths::UPGRADES_FILE, labels::UPGRADES)] } }),
-        json!({ "name": labels::START_VOLUME, "downwardAPI": { "items": start } }),
+        json!({ "name": labels::START_VOLUME, "downwardAPI": { "items": start_files } }),
     ];
-    if !has_persistent_volume(subject.spec) {
+
+    if !has_persistent_volume(validator.spec) {
         volumes.push(json!({ "name": DATA_VOLUME, "emptyDir": {} }));
     }
-    volumes.extend(seed_volume(subject));
+    volumes.extend(seed_volume(validator));
     volumes
 }
 
-/// The volume of a CSI driver that provides the seed's file.
-fn seed_volume(subject: &ValidatorInput<'_>) -> Option<Value> {
-    let mut csi = subject.config.kms_config.as_ref()?.csi.clone()?;
-    // Drivers for secrets require it.
+/// Returns the CSI volume that provides the seed file, if the validator uses one.
+fn seed_volume(validator: &ValidatorInput<'_>) -> Option<Value> {
+    let is_mounted = containers::seed_dir(validator).is_some();
+    if !is_mounted {
+        return None;
+    }
+
+    let mut csi = validator.config.kms_config.as_ref()?.csi.clone()?;
+    // CSI drivers for secrets accept only read-only volumes.
     csi.read_only.get_or_insert(true);
-    containers::seed_dir(subject).map(|_| json!({ "name": SEED_VOLUME, "csi": csi }))
+    Some(json!({ "name": SEED_VOLUME, "csi": csi }))
 }
 
-fn pod_labels(subject: &ValidatorInput<'_>) -> Value {
-    let mut labels = subject.labels();
-    labels[labels::PEERS] = json!(labels::peers_value(subject.config.known_peers_config_map()));
-    labels[labels::NETWORK] = json!(subject.network().short_hash());
+fn pod_labels(validator: &ValidatorInput<'_>) -> Value {
+    let mut labels = validator.labels();
+    labels[labels::PEERS] = json!(labels::peers_value(validator.config.known_peers_config_map()));
+    labels[labels::NETWORK] = json!(validator.network().short_hash());
     labels
 }
 
-/// Prefers another machine, and another zone, than those of the other validators. The scheduler's own spreading works
-/// only within one StatefulSet, and a zonal volume makes the first placement permanent.
-fn anti_affinity(subject: &ValidatorInput<'_>) -> Value {
+/// Returns a preference that spreads the validators of a namespace across machines and zones.
+///
+/// The scheduler's default spreading works only within a StatefulSet, and each validator has its own. A zonal volume
+/// then makes the first placement permanent.
+fn anti_affinity(validator: &ValidatorInput<'_>) -> Value {
     let terms = ["kubernetes.io/hostname", "topology.kubernetes.io/zone"].map(|topology| {
         json!({
             "weight": 100,
@@ -153,24 +169,26 @@ fn anti_affinity(subject: &ValidatorInput<'_>) -> Value {
                 "labelSelector": { "matchLabels": {
                     labels::NAME: labels::STELLAR_NODE, labels::COMPONENT: labels::VALIDATOR,
                 } },
-                "namespaces": [subject.namespace],
+                "namespaces": [validator.namespace],
             },
         })
     });
     json!({ "podAntiAffinity": { "preferredDuringSchedulingIgnoredDuringExecution": terms } })
 }
 
-fn storage(subject: &ValidatorInput<'_>) -> StorageConfig {
-    subject.spec.storage.clone().unwrap_or_default()
+fn storage(validator: &ValidatorInput<'_>) -> StorageConfig {
+    validator.spec.storage.clone().unwrap_or_default()
 }
 
-fn claim_template(subject: &ValidatorInput<'_>) -> Value {
-    let storage = storage(subject);
-    // Our label identifies a claim created from this template.
-    let mut metadata = json!({ "name": DATA_VOLUME, "labels": subject.labels() });
+fn pvc_template(validator: &ValidatorInput<'_>) -> Value {
+    let storage = storage(validator);
+
+    // The labels identify a PVC as having been created from this template.
+    let mut metadata = json!({ "name": DATA_VOLUME, "labels": validator.labels() });
     if let Some(annotations) = &storage.annotations {
         metadata["annotations"] = json!(annotations);
     }
+
     json!({
         "apiVersion": "v1",
         "kind": "PersistentVolumeClaim",
@@ -179,11 +197,14 @@ fn claim_template(subject: &ValidatorInput<'_>) -> Value {
     })
 }
 
-/// The desired state of the claim that Kubernetes creates from the template; `None` where the data is deleted with the
-/// pod.
-pub(super) fn desired_pvc(subject: &ValidatorInput<'_>) -> Option<Value> {
-    let name = labels::pod_claim_name(&subject.name);
-    has_persistent_volume(subject.spec).then(|| super::pvc::build(subject.metadata(&name), &storage(subject)))
+/// Returns the desired state of the PVC that Kubernetes creates from the template, or `None` if there is no PVC.
+pub(super) fn desired_pvc(validator: &ValidatorInput<'_>) -> Option<Value> {
+    if !has_persistent_volume(validator.spec) {
+        return None;
+    }
+
+    let name = labels::pod_claim_name(&validator.name);
+    Some(super::pvc::build(validator.metadata(&name), &storage(validator)))
 }
 
 #[cfg(test)]

@@ -1,23 +1,30 @@
-//! The name that a pod template gives the volume of a private network's validator. A new name makes the pod doubt it.
+//! Reads and writes the `stellar.org/volume` annotation in a validator's pod template.
+//!
+//! On a private network, a starting pod compares this name with a marker on its data volume. If they differ, the pod
+//! treats the volume as unverified and waits for a start permit. The operator forces that check by choosing a new name.
 
 use k8s_openapi::api::apps::v1::StatefulSet;
 use serde_json::{Value, json};
 
 use crate::labels;
 
-/// The name of the volume in a stored template.
+/// Returns the volume name in a stored StatefulSet's pod template.
 pub(crate) fn stored_volume_name(stored: &StatefulSet) -> Option<&str> {
     let annotations = stored.spec.as_ref()?.template.metadata.as_ref()?.annotations.as_ref()?;
     annotations.get(labels::VOLUME).map(String::as_str)
 }
 
-/// Whether the pods of a built StatefulSet have `await-ledger`.
+/// Returns `true` if the pods of a newly built StatefulSet have the `await-ledger` container, which checks the name.
 pub(crate) fn awaits_ledger(built: &Value) -> bool {
-    let containers = built["spec"]["template"]["spec"]["initContainers"].as_array();
-    containers.is_some_and(|all| all.iter().any(|one| one["name"] == labels::AWAIT_CONTAINER))
+    let Some(containers) = built["spec"]["template"]["spec"]["initContainers"].as_array() else {
+        return false;
+    };
+    containers
+        .iter()
+        .any(|container| container["name"] == labels::AWAIT_CONTAINER)
 }
 
-/// Names the volume in a built StatefulSet, if its pods look at that.
+/// Sets the volume name in a newly built StatefulSet, unless its pods would not check it.
 pub(crate) fn set_volume_name(built: &mut Value, volume: &str) {
     if awaits_ledger(built) {
         built["spec"]["template"]["metadata"]["annotations"][labels::VOLUME] = json!(volume);

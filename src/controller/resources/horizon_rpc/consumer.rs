@@ -1,9 +1,13 @@
-//! The objects of a Horizon or SorobanRpc that follows the validators of its namespace.
+//! Builds a Horizon or RPC node that follows the validators in its namespace, which are called its *upstream*.
 //!
-//! Its spec is completed from theirs, and its pod gets two sidecars of a validator. `health` has the captive core dial
-//! them by name, and is ready while it is in sync. `history` stands for their archives, and holds the server back until
-//! the first checkpoint. Both follow the ConfigMap while they run, so only another quorum set replaces the pods.
-//! A server that is down while its pod is replaced keeps its set for as long as that serves.
+//! A private network has no well-known validators or history archives, so whatever the spec omits is filled in from the
+//! upstream. The pod also gets two sidecars:
+//!
+//! - `health` makes the captive core dial the validators by name, and is ready while the captive core is in sync.
+//! - `history` stands in for the validators' archives, and delays the main container until the first checkpoint.
+//!
+//! Both sidecars follow the peer list in the node's ConfigMap while they run, so new addresses need no restart. A new
+//! quorum set does replace the pods, except as described in [`quorum_set_to_keep`].
 
 use jiff::Timestamp;
 use k8s_openapi::api::apps::v1::Deployment;
@@ -23,10 +27,13 @@ use crate::labels::{self, CONFIG_VOLUME, CONSUMER_HEALTH_PORT, HEALTH_CONTAINER,
 use crate::peers::{PeerList, PeerRecord};
 use crate::util::digest;
 
-/// Horizon allows each address one request a second, and all clients of a port-forward share one.
+/// Horizon's rate limit, which is disabled here unless the user sets it. By default Horizon allows each address one
+/// request per second, and all clients of a port-forward share an address.
 const RATE_LIMIT: &str = "PER_HOUR_RATE_LIMIT";
 
-/// Fails when the webhook would refuse the spec, or neither it nor the validators name an archive.
+/// Builds the node's objects.
+///
+/// Fails if the webhook would reject the spec, or if neither the spec nor the validators provide a history archive.
 pub(crate) fn build(
     node: Node<'_>,
     upstream: &Upstream,
@@ -34,67 +41,91 @@ pub(crate) fn build(
     settings: &BuildSettings,
 ) -> Result<HorizonRpcObjects, BuildError> {
     check_admission(node)?;
-    let kept = stored.and_then(|stored| set_to_keep(node, stored, &upstream.quorum_set));
-    let upstream = &Upstream {
-        quorum_set: kept.unwrap_or_else(|| upstream.quorum_set.clone()),
-        ..upstream.clone()
-    };
-    let (whole, has_sidecar) = complete(node.base, upstream, &settings.cluster_domain)?;
-    let mut objects = super::build_objects(Node { base: &whole, ..node }, settings.pod_security)?;
-    if let Some(config_map) = &mut objects.config_map {
-        let list = PeerList::new(Timestamp::UNIX_EPOCH, upstream.members.clone());
-        config_map["data"][labels::PEERS_JSON] = json!(list.to_json());
+
+    let mut upstream = upstream.clone();
+    if let Some(stored) = stored
+        && let Some(quorum_set) = quorum_set_to_keep(node, stored, &upstream.quorum_set)
+    {
+        upstream.quorum_set = quorum_set;
     }
+
+    let (completed, has_history_sidecar) = complete_spec(node.base, &upstream, &settings.cluster_domain)?;
+    let mut objects = super::build_objects(
+        Node {
+            base: &completed,
+            ..node
+        },
+        settings.pod_security,
+    )?;
+
+    if let Some(config_map) = &mut objects.config_map {
+        let peer_list = PeerList::new(Timestamp::UNIX_EPOCH, upstream.members.clone());
+        config_map["data"][labels::PEERS_JSON] = json!(peer_list.to_json());
+    }
+
     let template = &mut objects.deployment["spec"]["template"];
-    template["metadata"]["annotations"][labels::SPEC_HASH] = json!(node.spec_hash());
-    let taken = json!([
+    let annotations = &mut template["metadata"]["annotations"];
+    // Use the hash of the user's spec. The hash of the completed spec would change with every new peer.
+    annotations[labels::SPEC_HASH] = json!(node.spec_hash());
+    annotations[labels::UPSTREAM] = json!(upstream_hash(&upstream));
+    annotations[labels::TRUSTED] = json!(json!(upstream.quorum_set).to_string());
+
+    let health = sidecar(HEALTH_CONTAINER, CONSUMER_HEALTH_PORT, node, settings);
+    let mut sidecars = vec![with_probe(health, "readinessProbe", VOTING_PATH, 3)];
+    if has_history_sidecar {
+        // Stellar RPC exits if no archive responds, and neither program can serve before the first checkpoint.
+        let history = sidecar(HISTORY_CONTAINER, HISTORY_PORT, node, settings);
+        sidecars.push(with_probe(history, "startupProbe", CHECKPOINT_PATH, i32::MAX));
+    }
+    template["spec"]["initContainers"] = Value::Array(sidecars);
+
+    let user_probes = node.base.spec.pod.probes.as_ref();
+    if user_probes.is_none_or(|probes| probes.readiness.is_none()) {
+        // Without a rate limit the probe can run often, so that a new pod receives traffic sooner.
+        let readiness = &mut template["spec"]["containers"][0]["readinessProbe"];
+        readiness["periodSeconds"] = json!(2);
+        readiness["failureThreshold"] = json!(15);
+    }
+
+    Ok(objects)
+}
+
+/// Hashes the upstream settings that a pod reads only at startup.
+///
+/// A different hash replaces the pods. The input, including the text from `describe_differences`, must therefore be the
+/// same in every release.
+fn upstream_hash(upstream: &Upstream) -> String {
+    let settings = json!([
         upstream.quorum_set.threshold_percent,
         upstream.quorum_set.validators,
         upstream.archives,
         upstream.testing.describe_differences(Default::default())
     ]);
-    template["metadata"]["annotations"][labels::UPSTREAM] = json!(digest::short_hex(taken.to_string().as_bytes(), 16));
-    template["metadata"]["annotations"][labels::TRUSTED] = json!(json!(upstream.quorum_set).to_string());
-    let health = probed(
-        sidecar(HEALTH_CONTAINER, CONSUMER_HEALTH_PORT, node, settings),
-        "readinessProbe",
-        VOTING_PATH,
-        3,
-    );
-    // Stellar RPC exits if no archive answers, and neither program serves before the first checkpoint.
-    let history = probed(
-        sidecar(HISTORY_CONTAINER, HISTORY_PORT, node, settings),
-        "startupProbe",
-        CHECKPOINT_PATH,
-        i32::MAX,
-    );
-    template["spec"]["initContainers"] = std::iter::once(health).chain(has_sidecar.then_some(history)).collect();
-    let probes = node.base.spec.pod.probes.as_ref();
-    if probes.is_none_or(|probes| probes.readiness.is_none()) {
-        let readiness = &mut template["spec"]["containers"][0]["readinessProbe"];
-        // Without a rate limit it can ask often, so that a new pod serves soon.
-        (readiness["periodSeconds"], readiness["failureThreshold"]) = (json!(2), json!(15));
-    }
-    Ok(objects)
+    digest::short_hex(settings.to_string().as_bytes(), 16)
 }
 
-/// The quorum set of a Deployment that stops its pod before it starts the next, if that set serves as the present one.
-/// A new spec replaces the pod anyway, and so takes the present set.
-fn set_to_keep(node: Node<'_>, deployment: &Deployment, present: &CaptiveQuorumSet) -> Option<CaptiveQuorumSet> {
+/// Returns the Deployment's existing quorum set, if keeping it avoids an outage and it can stand in for `latest`.
+///
+/// A `Recreate` Deployment stops its pod before it starts the next. If the spec has changed, the pod is replaced
+/// anyway and so gets the latest quorum set.
+fn quorum_set_to_keep(node: Node<'_>, deployment: &Deployment, latest: &CaptiveQuorumSet) -> Option<CaptiveQuorumSet> {
     let spec = deployment.spec.as_ref()?;
     let template = spec.template.metadata.as_ref()?;
-    let has_outage = spec.strategy.as_ref()?.type_.as_deref() == Some("Recreate");
-    if !has_outage || stored::template_from(template) != Some(&node.spec_hash()) {
+    let update_causes_outage = spec.strategy.as_ref()?.type_.as_deref() == Some("Recreate");
+    if !update_causes_outage || stored::template_from(template) != Some(&node.spec_hash()) {
         return None;
     }
-    let loaded: CaptiveQuorumSet = serde_json::from_str(template.annotations.as_ref()?.get(labels::TRUSTED)?).ok()?;
-    loaded.can_stand_in_for(present).then_some(loaded)
+
+    let annotation = template.annotations.as_ref()?.get(labels::TRUSTED)?;
+    let existing: CaptiveQuorumSet = serde_json::from_str(annotation).ok()?;
+    existing.can_stand_in_for(latest).then_some(existing)
 }
 
-/// The node with all that its spec leaves to the operator, and whether it needs the `history` sidecar.
-fn complete(node: &StellarNode, upstream: &Upstream, domain: &str) -> Result<(StellarNode, bool), BuildError> {
-    let mut whole = node.clone();
-    let spec = &mut whole.spec;
+/// Fills in the settings that the spec omits. Returns the completed node and whether it needs the `history` sidecar.
+fn complete_spec(node: &StellarNode, upstream: &Upstream, domain: &str) -> Result<(StellarNode, bool), BuildError> {
+    let mut completed = node.clone();
+    let spec = &mut completed.spec;
+
     if spec.horizon_config.is_some() && !spec.pod.env.iter().any(|variable| variable.name == RATE_LIMIT) {
         spec.pod.env.push(EnvVar {
             name: RATE_LIMIT.to_owned(),
@@ -102,39 +133,53 @@ fn complete(node: &StellarNode, upstream: &Upstream, domain: &str) -> Result<(St
             value_from: None,
         });
     }
-    let (captive, archives) = match (&mut spec.horizon_config, &mut spec.soroban_config) {
+
+    let (captive_config, archives) = match (&mut spec.horizon_config, &mut spec.soroban_config) {
         (Some(config), _) => (&mut config.captive_core_config, &mut config.history_archive_urls),
         (_, Some(config)) => (&mut config.captive_core_config, &mut config.history_archive_urls),
         (None, None) => return Err(BuildError::NoServerConfig),
     };
+
     let has_sidecar = archives.is_empty() && upstream.members.iter().any(|member| member.history.is_some());
     if has_sidecar {
         archives.push(core_config::sidecar_url());
     } else if archives.is_empty() {
         archives.clone_from(&upstream.archives);
     }
-    let address = |PeerRecord { node, port, .. }: &PeerRecord| {
-        format!("{}.svc.{domain}:{port}", labels::pod_host(&node.name, &node.namespace))
-    };
-    let following = UpstreamSettings {
-        peers: upstream.members.iter().map(address).collect(),
+
+    let settings = UpstreamSettings {
+        peers: upstream
+            .members
+            .iter()
+            .map(|member| dns_address(member, domain))
+            .collect(),
         threshold_percent: upstream.quorum_set.threshold_percent,
         public_keys: upstream.quorum_set.validators.clone(),
         testing: upstream.testing,
         has_sidecar,
     };
-    *captive = Some(core_config::complete_captive_config(captive.as_deref(), following)?);
-    Ok((whole, has_sidecar))
+    *captive_config = Some(core_config::complete_captive_config(
+        captive_config.as_deref(),
+        settings,
+    )?);
+
+    Ok((completed, has_sidecar))
 }
 
-/// A native sidecar that runs the subcommand of its name.
+fn dns_address(member: &PeerRecord, domain: &str) -> String {
+    let PeerRecord { node, port, .. } = member;
+    format!("{}.svc.{domain}:{port}", labels::pod_host(&node.name, &node.namespace))
+}
+
+/// Builds a native sidecar that runs the operator's subcommand `name`.
 fn sidecar(name: &str, port: u16, node: Node<'_>, settings: &BuildSettings) -> Value {
     let Node { base: node, added } = node;
-    let given = [&added.horizon_config, &added.soroban_config]
+    let user_resources = [&added.horizon_config, &added.soroban_config]
         .into_iter()
         .find_map(|config| config.helper_resources.as_ref());
-    // Admission refuses resources that cannot be read.
-    let resources = given.and_then(|given| given.read().ok());
+    // `check_admission` has already rejected resources that cannot be parsed.
+    let resources = user_resources.and_then(|resources| resources.read().ok());
+
     json!({
         "name": name,
         "image": settings.operator_image,
@@ -154,7 +199,7 @@ fn sidecar(name: &str, port: u16, node: Node<'_>, settings: &BuildSettings) -> V
     })
 }
 
-fn probed(mut sidecar: Value, probe: &str, path: &str, failures: i32) -> Value {
+fn with_probe(mut sidecar: Value, probe: &str, path: &str, failures: i32) -> Value {
     sidecar[probe] = json!({
         "httpGet": { "path": path, "port": sidecar["name"] },
         "periodSeconds": 1,

@@ -1,8 +1,7 @@
-//! The Deployment of a Horizon or a SorobanRpc.
+//! Builds the Deployment of a Horizon or RPC node.
 //!
-//! The pod template depends on the spec alone and carries the spec hash. The whole Deployment is applied only when that
-//! hash changes, so a new version of the operator restarts no pod. At other times the operator repairs only the fields
-//! of [`always_applied_fields`].
+//! The pod template is annotated with a hash of the spec. The whole Deployment is applied only when that hash changes,
+//! so upgrading the operator restarts no pods. In between, the operator maintains only the [`always_applied_fields`].
 
 use serde_json::{Value, json};
 
@@ -14,146 +13,163 @@ use crate::controller::resources::{
 use crate::core_config::captive_peer_port;
 use crate::labels::{self, CONFIG_VOLUME, DATA_VOLUME, TMP_VOLUME};
 
-/// How long a server may take to finish its requests and stop its captive core.
+/// How long a pod may take to finish its requests and stop its captive core.
 const TERMINATION_GRACE_SECONDS: i64 = 60;
-/// How long a server may take until it listens: stellar-rpc allows 50 minutes for its bootstrap (`ingestion-timeout`).
+
+/// How long a pod may take to start listening. Stellar RPC allows 50 minutes for its bootstrap (`ingestion-timeout`).
 const STARTUP_SECONDS: i64 = 3600;
 const STARTUP_PERIOD_SECONDS: i64 = 2;
-/// How long a rollout may make no progress before it counts as stuck; longer than a start takes.
+
+/// How long a rollout may go without progress before it counts as stuck. This must exceed the time that a start takes.
 const PROGRESS_DEADLINE_SECONDS: i64 = 2 * STARTUP_SECONDS;
 
-pub(super) fn build(server: &ConsumerInput<'_>, security: PodSecurity) -> Result<Value, BuildError> {
-    let mut deployment = always_applied_fields(server);
+pub(super) fn build(consumer: &ConsumerInput<'_>, security: PodSecurity) -> Result<Value, BuildError> {
+    let mut deployment = always_applied_fields(consumer);
     deployment["spec"] = json!({
-        "replicas": server.replicas(),
-        "selector": { "matchLabels": selector(&server.name) },
-        "strategy": strategy(server),
+        "replicas": consumer.replicas(),
+        "selector": { "matchLabels": selector(&consumer.name) },
+        "strategy": strategy(consumer),
         "progressDeadlineSeconds": PROGRESS_DEADLINE_SECONDS,
-        "template": template(server, security)?,
+        "template": template(consumer, security)?,
     });
     Ok(deployment)
 }
 
-/// The fields of the Deployment that are repaired at any time: labels, owner and replicas, not the pod template.
-pub(super) fn always_applied_fields(server: &ConsumerInput<'_>) -> Value {
+/// Returns the fields that can be repaired without restarting a pod: the labels, the owner and the replica count.
+pub(super) fn always_applied_fields(consumer: &ConsumerInput<'_>) -> Value {
     json!({
         "apiVersion": "apps/v1",
         "kind": "Deployment",
-        "metadata": server.metadata(&server.name),
-        "spec": { "replicas": server.replicas() },
+        "metadata": consumer.metadata(&consumer.name),
+        "spec": { "replicas": consumer.replicas() },
     })
 }
 
-fn strategy(server: &ConsumerInput<'_>) -> Value {
-    if server.pvc_storage().is_some() {
+fn strategy(consumer: &ConsumerInput<'_>) -> Value {
+    if consumer.pvc_storage().is_some() {
         // Two pods cannot write one database, and pods on two machines cannot mount one volume.
         json!({ "type": "Recreate" })
     } else {
-        // A pod that serves stays until its replacement serves.
+        // Keep each old pod until its replacement is ready.
         json!({ "type": "RollingUpdate", "rollingUpdate": { "maxUnavailable": 0, "maxSurge": 1 } })
     }
 }
 
-fn template(server: &ConsumerInput<'_>, security: PodSecurity) -> Result<Value, BuildError> {
-    let mut annotations = server.spec.pod.pod_annotations.clone().unwrap_or_default();
-    annotations.insert(labels::SPEC_HASH.to_owned(), hash_spec(server.spec, server.added));
+fn template(consumer: &ConsumerInput<'_>, security: PodSecurity) -> Result<Value, BuildError> {
+    let mut annotations = consumer.spec.pod.pod_annotations.clone().unwrap_or_default();
+    annotations.insert(labels::SPEC_HASH.to_owned(), hash_spec(consumer.spec, consumer.added));
     let safe_to_evict = annotations.entry(labels::SAFE_TO_EVICT.to_owned());
     safe_to_evict.or_insert_with(|| TMP_VOLUME.to_owned());
-    let mut volumes = vec![data_volume(server), json!({ "name": TMP_VOLUME, "emptyDir": {} })];
-    if server.kind.has_captive_core() {
-        let name = labels::config_map_name(&server.name);
+
+    let mut volumes = vec![data_volume(consumer), json!({ "name": TMP_VOLUME, "emptyDir": {} })];
+    if consumer.kind.has_captive_core() {
+        let name = labels::config_map_name(&consumer.name);
         volumes.push(json!({ "name": CONFIG_VOLUME, "configMap": { "name": name } }));
     }
+
     let affinity = json!({ "podAntiAffinity": { "preferredDuringSchedulingIgnoredDuringExecution": [{
         "weight": 100,
         "podAffinityTerm": {
             "topologyKey": "kubernetes.io/hostname",
-            "labelSelector": { "matchLabels": selector(&server.name) },
+            "labelSelector": { "matchLabels": selector(&consumer.name) },
         },
     }] } });
-    let own = pod_settings::OperatorParts {
-        labels: server.metadata(&server.name)["labels"].take(),
+
+    let parts = pod_settings::OperatorParts {
+        labels: consumer.metadata(&consumer.name)["labels"].take(),
         annotations,
         grace_seconds: TERMINATION_GRACE_SECONDS,
         security,
         affinity,
         init_containers: Vec::new(),
-        main_container: container(server)?,
+        main_container: container(consumer)?,
         volumes,
     };
-    Ok(pod_settings::template(own, server.spec, server.added))
+    Ok(pod_settings::template(parts, consumer.spec, consumer.added))
 }
 
-fn container(server: &ConsumerInput<'_>) -> Result<Value, BuildError> {
-    let (name, image, env, readiness) = match server.kind {
+fn container(consumer: &ConsumerInput<'_>) -> Result<Value, BuildError> {
+    let (name, default_image, mut env, default_readiness) = match consumer.kind {
         Kind::Horizon(config) => (
             labels::HORIZON_CONTAINER,
             horizon::IMAGE,
-            horizon::environment(server, config)?,
+            horizon::environment(consumer, config)?,
             horizon::readiness(config),
         ),
         Kind::SorobanRpc(config) => (
             labels::RPC_CONTAINER,
             rpc::IMAGE,
-            rpc::environment(server, config)?,
+            rpc::environment(consumer, config)?,
             rpc::readiness(),
         ),
     };
+    let image = consumer.spec.image.as_deref().unwrap_or(default_image);
+    env.extend(consumer.spec.pod.env.iter().map(|variable| json!(variable)));
+
     let mut mounts = vec![
         json!({ "name": DATA_VOLUME, "mountPath": DATA_DIR }),
         json!({ "name": TMP_VOLUME, "mountPath": "/tmp" }),
     ];
-    let port = |name: &str, number: u16| json!({ "name": name, "containerPort": number, "protocol": "TCP" });
     let mut ports = vec![
-        port(labels::API_PORT_NAME, labels::API_PORT),
-        port(labels::ADMIN_PORT_NAME, labels::ADMIN_PORT),
+        tcp_port(labels::API_PORT_NAME, labels::API_PORT),
+        tcp_port(labels::ADMIN_PORT_NAME, labels::ADMIN_PORT),
     ];
-    if server.kind.has_captive_core() {
+    if consumer.kind.has_captive_core() {
         mounts.push(json!({ "name": CONFIG_VOLUME, "mountPath": CONFIG_DIR, "readOnly": true }));
-        // Validators dial it again after they have moved.
-        ports.push(port(
-            labels::PEER_PORT_NAME,
-            captive_peer_port(server.kind.user_captive_core_config().unwrap_or_default()),
-        ));
+
+        // A validator that has moved reconnects to the captive core on this port.
+        let peer_port = captive_peer_port(consumer.kind.user_captive_core_config().unwrap_or_default());
+        ports.push(tcp_port(labels::PEER_PORT_NAME, peer_port));
     }
-    mounts.extend(server.added.volume_mounts.iter().map(|mount| json!(mount)));
-    let given = server.spec.pod.env.iter().map(|variable| json!(variable));
-    let env: Vec<Value> = env.into_iter().chain(given).collect();
-    let [liveness, given_readiness, startup] = pod_settings::probes(&server.spec.pod);
-    // Only checks that it listens: a halted network or a lost database is no reason for a restart.
-    let listens = |period, failures| {
-        let socket = json!({ "port": labels::API_PORT_NAME });
-        json!({ "tcpSocket": socket, "periodSeconds": period, "failureThreshold": failures })
-    };
-    let starts = listens(STARTUP_PERIOD_SECONDS, STARTUP_SECONDS / STARTUP_PERIOD_SECONDS);
+    mounts.extend(consumer.added.volume_mounts.iter().map(|mount| json!(mount)));
+
+    let user_probes = pod_settings::user_probes(&consumer.spec.pod);
+    let default_startup = listening_probe(STARTUP_PERIOD_SECONDS, STARTUP_SECONDS / STARTUP_PERIOD_SECONDS);
+
     Ok(without_empty(json!({
         "name": name,
-        "image": format!("{}:{}", server.spec.image.as_deref().unwrap_or(image), server.spec.version),
+        "image": format!("{image}:{}", consumer.spec.version),
         "workingDir": DATA_DIR,
         "env": env,
         "ports": ports,
-        "readinessProbe": given_readiness.unwrap_or(readiness),
-        "livenessProbe": liveness.unwrap_or_else(|| listens(20, 6)),
-        "startupProbe": startup.unwrap_or(starts),
+        "readinessProbe": user_probes.readiness.unwrap_or(default_readiness),
+        "livenessProbe": user_probes.liveness.unwrap_or_else(|| listening_probe(20, 6)),
+        "startupProbe": user_probes.startup.unwrap_or(default_startup),
         "volumeMounts": mounts,
-        "resources": server.spec.resources,
+        "resources": consumer.spec.resources,
         "securityContext": container_security(),
     })))
 }
 
-fn data_volume(server: &ConsumerInput<'_>) -> Value {
-    if server.pvc_storage().is_some() {
-        let claim = labels::claim_name(&server.name);
-        return json!({ "name": DATA_VOLUME, "persistentVolumeClaim": { "claimName": claim } });
+fn tcp_port(name: &str, number: u16) -> Value {
+    json!({ "name": name, "containerPort": number, "protocol": "TCP" })
+}
+
+/// Returns a probe that only checks that the API port is open. A restart cannot fix a halted network or a lost database.
+fn listening_probe(period_seconds: i64, failure_threshold: i64) -> Value {
+    json!({
+        "tcpSocket": { "port": labels::API_PORT_NAME },
+        "periodSeconds": period_seconds,
+        "failureThreshold": failure_threshold,
+    })
+}
+
+/// Returns an RPC node's PVC, an ephemeral volume for an ingesting Horizon with storage, or otherwise an `emptyDir`.
+fn data_volume(consumer: &ConsumerInput<'_>) -> Value {
+    if consumer.pvc_storage().is_some() {
+        let pvc_name = labels::claim_name(&consumer.name);
+        return json!({ "name": DATA_VOLUME, "persistentVolumeClaim": { "claimName": pvc_name } });
     }
-    match server.storage() {
-        Some(storage) if server.kind.has_captive_core() => {
-            let mut metadata = json!({ "labels": server.metadata(&server.name)["labels"] });
+
+    match consumer.storage() {
+        Some(storage) if consumer.kind.has_captive_core() => {
+            let mut metadata = json!({ "labels": consumer.metadata(&consumer.name)["labels"] });
             if let Some(annotations) = &storage.annotations {
                 metadata["annotations"] = json!(annotations);
             }
-            let claim = json!({ "metadata": metadata, "spec": pvc::spec(storage) });
-            json!({ "name": DATA_VOLUME, "ephemeral": { "volumeClaimTemplate": claim } })
+
+            let pvc_template = json!({ "metadata": metadata, "spec": pvc::spec(storage) });
+            json!({ "name": DATA_VOLUME, "ephemeral": { "volumeClaimTemplate": pvc_template } })
         }
         Some(_) | None => json!({ "name": DATA_VOLUME, "emptyDir": {} }),
     }

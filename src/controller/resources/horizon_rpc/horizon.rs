@@ -1,4 +1,6 @@
-//! Horizon's environment (stellar/stellar-horizon `internal/flags.go`) and its readiness probe.
+//! Builds the environment and the readiness probe of a Horizon container.
+//!
+//! The variables are defined in `internal/flags.go` of stellar/stellar-horizon.
 
 use serde_json::{Value, json};
 
@@ -10,18 +12,19 @@ use crate::labels;
 /// The official image, without a tag.
 pub(in crate::controller::resources) const IMAGE: &str = "stellar/stellar-horizon";
 
-/// The file in which the readiness probe notes that this pod has seen an ingested state.
+/// A marker file that the readiness probe creates once the pod has seen an ingested ledger state.
 const HAD_STATE: &str = "/tmp/had-state";
 
-/// The environment. The database's URL stays in its Secret.
-pub(super) fn environment(server: &ConsumerInput<'_>, config: &HorizonConfig) -> Result<Vec<Value>, BuildError> {
-    let own_core = format!("http://localhost:{}", labels::HTTP_PORT);
+/// Returns Horizon's environment. The database URL is passed by reference, so that it stays in its Secret.
+pub(super) fn environment(consumer: &ConsumerInput<'_>, config: &HorizonConfig) -> Result<Vec<Value>, BuildError> {
+    let captive_core_url = format!("http://localhost:{}", labels::HTTP_PORT);
+    let core_url = config.stellar_core_url.as_deref().unwrap_or(&captive_core_url);
     let database_key = config
         .database_secret_key
         .as_deref()
         .unwrap_or(labels::DATABASE_URL_KEY);
-    let core_url = config.stellar_core_url.as_deref().unwrap_or(&own_core);
-    let mut all = vec![
+
+    let mut variables = vec![
         json!({
             "name": "DATABASE_URL",
             "valueFrom": {
@@ -37,24 +40,27 @@ pub(super) fn environment(server: &ConsumerInput<'_>, config: &HorizonConfig) ->
         env("PORT", &labels::API_PORT.to_string()),
         env("ADMIN_PORT", &labels::ADMIN_PORT.to_string()),
     ];
-    all.extend(
-        server
-            .friendbot()
-            .and_then(|url| server.default_env("FRIENDBOT_URL", url)),
-    );
-    all.extend(server.common_env()?);
-    Ok(all)
+    if let Some(url) = consumer.friendbot() {
+        variables.extend(consumer.default_env("FRIENDBOT_URL", url));
+    }
+    variables.extend(consumer.common_env()?);
+
+    Ok(variables)
 }
 
 fn bool_text(value: bool) -> &'static str {
     if value { "true" } else { "false" }
 }
 
-/// Ready while the database answers and the core is in sync, which is Horizon's own definition of healthy. One that
-/// ingests must also have its first state: until then `/health` passes, and accounts and offers answer 503.
+/// Returns the readiness probe.
 ///
-/// All replicas share that state, and serve history without it. So a pod stops asking once it has seen it, and accepts
-/// the 500 of an invalid one (`StateMiddleware`). 429 is the rate limit of 127.0.0.1, which a port-forward can use up.
+/// Horizon's `/health` passes while the database responds and stellar-core is in sync. That is not enough for a Horizon
+/// that ingests, because requests for accounts and offers fail with 503 until it has built its first ledger state. Its
+/// probe therefore requests an offer too.
+///
+/// All replicas share the ledger state and can serve history without it. A pod therefore stops checking once it has
+/// seen the state, and accepts the 500 that an invalid state causes (`StateMiddleware`). The probe also accepts 429,
+/// because a port-forward can exhaust the rate limit of 127.0.0.1.
 pub(super) fn readiness(config: &HorizonConfig) -> Value {
     if config.enable_ingest {
         let port = labels::API_PORT;
@@ -65,6 +71,7 @@ pub(super) fn readiness(config: &HorizonConfig) -> Value {
              case $(status 'offers?limit=1') in 200) touch {HAD_STATE} ;; 429 | 500) ;; *) exit 1 ;; esac"
         ));
     }
+
     json!({
         "httpGet": { "path": "/health", "port": labels::API_PORT_NAME },
         "periodSeconds": 10,

@@ -1,7 +1,8 @@
-//! The objects of a StellarNode that serves an API: a Deployment, a Service, and their dependencies.
+//! Builds the objects of a Horizon or RPC node (a *consumer*): a Deployment, a Service and their dependencies.
 //!
-//! Pure, like all builders. This file and `deployment` hold the common part of both kinds of server; `horizon` and
-//! `rpc` hold the environment of each; `consumer` adds what a node needs to follow the validators of its namespace. The database's URL stays in its Secret; the objects only refer to it.
+//! Both programs serve an API and follow the network through an embedded stellar-core, called the *captive core*. This
+//! module and `deployment` build what the two have in common, while `horizon` and `rpc` supply each program's
+//! environment and readiness probe. `consumer` connects a node on a private network to the validators in its namespace.
 
 pub(crate) mod consumer;
 mod deployment;
@@ -36,81 +37,86 @@ const CORE_BINARY: &str = "/usr/bin/stellar-core";
 /// The objects of one Horizon or SorobanRpc, for server-side apply.
 #[derive(Clone, Debug)]
 pub struct HorizonRpcObjects {
-    /// ConfigMap `{name}-config` with the captive core's config; `None` without a captive core.
+    /// The ConfigMap `{name}-config`, which configures the captive core. `None` if the node has no captive core.
     pub config_map: Option<Value>,
-    /// The volume claim of a SorobanRpc with storage.
+    /// The PVC of an RPC node with persistent storage.
     pub claim: Option<Value>,
     pub service: Value,
-    /// The complete Deployment, for a new one and after a change of the spec.
+    /// The complete Deployment, which is applied on creation and whenever the spec changes.
     pub deployment: Value,
-    /// The fields of the Deployment that are repaired at any time: labels, owner and replicas.
+    /// The part of the Deployment that is always kept up to date: its labels, owner and replica count.
     pub deployment_kept: Value,
     /// The PodDisruptionBudget, if the spec asks for one.
     pub disruption_budget: Option<Value>,
     pub replicas: i32,
-    /// The URL at which it serves.
+    /// The in-cluster URL of the node's API.
     pub endpoint: String,
 }
 
-/// The input of the builders for one server.
+/// Everything that the builders need to know about one Horizon or RPC node.
 struct ConsumerInput<'a> {
     name: String,
     namespace: String,
+    /// The owner reference to the StellarNode.
     owner: Value,
     spec: &'a StellarNodeSpec,
+    /// The spec fields that the released `StellarNodeSpec` type lacks.
     added: &'a AddedSpec,
     kind: Kind<'a>,
 }
 
+/// The program that the node runs, with its section of the spec.
 enum Kind<'a> {
     Horizon(&'a HorizonConfig),
     SorobanRpc(&'a SorobanConfig),
 }
 
-/// Builds the objects of a Horizon or a SorobanRpc. Fails when the webhook would refuse its spec, or its captive core
-/// could not start.
+/// Builds the node's objects. Fails if the webhook would reject the spec, or if the captive core could not start.
 pub(crate) fn build_objects(node: Node<'_>, security: PodSecurity) -> Result<HorizonRpcObjects, BuildError> {
     super::check_node(node)?;
-    let server = ConsumerInput::new(node)?;
-    let config_map = server
-        .kind
-        .captive_core(server.spec)?
-        .map(|text| server.config_map(&text));
+
+    let consumer = ConsumerInput::new(node)?;
+    let captive_core_config = consumer.kind.captive_core_config(consumer.spec)?;
+
     Ok(HorizonRpcObjects {
-        config_map,
-        claim: server
+        config_map: captive_core_config.map(|config| consumer.config_map(&config)),
+        claim: consumer
             .pvc_storage()
-            .map(|storage| pvc::build(server.metadata(&labels::claim_name(&server.name)), storage)),
-        service: server.service(),
-        deployment: deployment::build(&server, security)?,
-        deployment_kept: deployment::always_applied_fields(&server),
-        disruption_budget: server.disruption_budget(),
-        replicas: server.replicas(),
-        endpoint: endpoint(&server.name, &server.namespace),
+            .map(|storage| pvc::build(consumer.metadata(&labels::claim_name(&consumer.name)), storage)),
+        service: consumer.service(),
+        deployment: deployment::build(&consumer, security)?,
+        deployment_kept: deployment::always_applied_fields(&consumer),
+        disruption_budget: consumer.disruption_budget(),
+        replicas: consumer.replicas(),
+        endpoint: endpoint(&consumer.name, &consumer.namespace),
     })
 }
 
-/// The URL at which a node serves inside the cluster.
+/// Returns the in-cluster URL of a node's API.
 pub fn endpoint(name: &str, namespace: &str) -> String {
     format!("http://{name}.{namespace}.svc:{}", labels::API_PORT)
 }
 
-/// The fields of the Deployment that are repaired at any time – labels, owner and replicas, not the pod template –,
-/// even where the rest cannot be built from the spec. Fails when the object does not come from an API server.
+/// Returns the part of the Deployment that is always kept up to date: its labels, owner and replica count.
+///
+/// This works even if the pod template cannot be built. It fails if the node does not come from an API server.
 pub fn kept(node: &StellarNode) -> Result<Value, BuildError> {
-    Ok(deployment::always_applied_fields(&ConsumerInput::new(
-        Node::from_base(node),
-    )?))
+    let consumer = ConsumerInput::new(Node::from_base(node))?;
+    Ok(deployment::always_applied_fields(&consumer))
 }
 
-/// Checks for problems that the webhook cannot refuse and that keep a server from starting. Fails when a network
-/// without defaults lacks its trusted validators or its archives.
+/// Checks for problems that the webhook cannot reject, but that would prevent the node from starting.
+///
+/// Fails if the spec omits the trusted validators or the history archives, and the network has no defaults for them.
 pub(super) fn check(spec: &StellarNodeSpec) -> Result<(), BuildError> {
     let kind = Kind::new(spec)?;
+
+    // A node that follows the validators in its namespace gets both settings from them later.
     if !is_consumer(spec) {
-        kind.captive_core(spec)?;
-        kind.archives(spec)?;
+        kind.captive_core_config(spec)?;
+        kind.archive_urls(spec)?;
     }
+
     Ok(())
 }
 
@@ -131,7 +137,7 @@ impl<'a> Kind<'a> {
         }
     }
 
-    /// Whether the pod runs a stellar-core.
+    /// Returns `true` if the pod runs a stellar-core.
     fn has_captive_core(&self) -> bool {
         match self {
             Self::Horizon(config) => config.enable_ingest,
@@ -139,20 +145,21 @@ impl<'a> Kind<'a> {
         }
     }
 
-    /// The config of the captive core, where there is one.
-    fn captive_core(&self, spec: &StellarNodeSpec) -> Result<Option<String>, BuildError> {
+    /// Returns the captive core's config file, or `None` if the node has no captive core.
+    fn captive_core_config(&self, spec: &StellarNodeSpec) -> Result<Option<String>, BuildError> {
         if !self.has_captive_core() {
             return Ok(None);
         }
+
+        // On a private network, a config without validators is unusable until `consumer` has completed it.
         let network = Network::parse(&spec.network);
-        // On a private network a text may leave its validators to the operator, which has none here.
-        let given = self
+        let usable_config = self
             .user_captive_core_config()
             .filter(|text| !network.is_private() || core_config::names_validators(text));
-        Ok(Some(core_config::captive_core_config(given, &network)?))
+        Ok(Some(core_config::captive_core_config(usable_config, &network)?))
     }
 
-    /// The `captiveCoreConfig`.
+    /// Returns the spec's `captiveCoreConfig`.
     fn user_captive_core_config(&self) -> Option<&'a str> {
         match self {
             Self::Horizon(config) => config.captive_core_config.as_deref(),
@@ -160,15 +167,16 @@ impl<'a> Kind<'a> {
         }
     }
 
-    /// The history archives, as both programs take them.
-    fn archives(&self, spec: &StellarNodeSpec) -> Result<String, BuildError> {
-        let given = match self {
+    /// Returns the comma-separated URLs of the history archives, from the spec or else from the network's defaults.
+    fn archive_urls(&self, spec: &StellarNodeSpec) -> Result<String, BuildError> {
+        let user_urls = match self {
             Self::Horizon(config) => &config.history_archive_urls,
             Self::SorobanRpc(config) => &config.history_archive_urls,
         };
-        if !given.is_empty() {
-            return Ok(given.join(","));
+        if !user_urls.is_empty() {
+            return Ok(user_urls.join(","));
         }
+
         let network = Network::parse(&spec.network);
         match core_config::history_archives(&network) {
             [] if self.has_captive_core() => Err(BuildError::NoArchives(network.display_name())),
@@ -188,9 +196,7 @@ impl<'a> ConsumerInput<'a> {
             kind: Kind::new(&node.spec)?,
         })
     }
-}
 
-impl ConsumerInput<'_> {
     fn metadata(&self, name: &str) -> Value {
         owned_metadata(name, &self.namespace, &self.name, self.kind.component(), &self.owner)
     }
@@ -199,14 +205,15 @@ impl ConsumerInput<'_> {
         if self.spec.suspended { 0 } else { self.spec.replicas }
     }
 
-    /// The storage, if it is a volume.
+    /// Returns the storage settings if they ask for a persistent volume.
     fn storage(&self) -> Option<&StorageConfig> {
         let storage = self.spec.storage.as_ref();
         storage.filter(|storage| storage.mode() == StorageMode::PersistentVolume)
     }
 
-    /// The storage, if it has a claim. Horizon can fetch all of its data again, so each of its pods has an ephemeral
-    /// volume.
+    /// Returns the storage settings if the node needs a PVC that outlives its pods.
+    ///
+    /// Horizon never does, because it can download the data on its volume again.
     fn pvc_storage(&self) -> Option<&StorageConfig> {
         match self.kind {
             Kind::Horizon(_) => None,
@@ -243,10 +250,11 @@ impl ConsumerInput<'_> {
 
     fn disruption_budget(&self) -> Option<Value> {
         let (field, amount) = match (&self.spec.min_available, &self.spec.max_unavailable) {
-            (Some(least), _) => ("minAvailable", least),
-            (None, Some(most)) => ("maxUnavailable", most),
+            (Some(min), _) => ("minAvailable", min),
+            (None, Some(max)) => ("maxUnavailable", max),
             (None, None) => return None,
         };
+
         let mut budget = json!({
             "apiVersion": "policy/v1",
             "kind": "PodDisruptionBudget",
@@ -261,44 +269,51 @@ impl ConsumerInput<'_> {
         Some(budget)
     }
 
-    /// The environment variables that both programs share.
+    /// Returns the environment variables that both programs understand.
     fn common_env(&self) -> Result<Vec<Value>, BuildError> {
         let network = Network::parse(&self.spec.network);
-        let mut env = vec![
+        let mut variables = vec![
             env("NETWORK_PASSPHRASE", network.passphrase()),
-            env("HISTORY_ARCHIVE_URLS", &self.kind.archives(self.spec)?),
+            env("HISTORY_ARCHIVE_URLS", &self.kind.archive_urls(self.spec)?),
         ];
+
         if self.kind.has_captive_core() {
-            let config = format!("{CONFIG_DIR}/{}", labels::CAPTIVE_CORE_KEY);
-            env.extend([
-                self::env("CAPTIVE_CORE_CONFIG_PATH", &config),
-                self::env("CAPTIVE_CORE_STORAGE_PATH", DATA_DIR),
-                self::env("STELLAR_CORE_BINARY_PATH", CORE_BINARY),
+            let config_path = format!("{CONFIG_DIR}/{}", labels::CAPTIVE_CORE_KEY);
+            variables.extend([
+                env("CAPTIVE_CORE_CONFIG_PATH", &config_path),
+                env("CAPTIVE_CORE_STORAGE_PATH", DATA_DIR),
+                env("STELLAR_CORE_BINARY_PATH", CORE_BINARY),
             ]);
         }
+
+        // With accelerated time, stellar-core publishes a checkpoint every 8 ledgers instead of every 64.
         if TestingKeys::from_config(self.kind.user_captive_core_config()).is_accelerated() {
-            env.extend(self.default_env("CHECKPOINT_FREQUENCY", "8"));
+            variables.extend(self.default_env("CHECKPOINT_FREQUENCY", "8"));
         }
-        Ok(env)
+
+        Ok(variables)
     }
 
-    /// A variable that `spec.env` may replace.
+    /// Returns an environment variable, unless `spec.env` overrides it.
     fn default_env(&self, name: &str, value: &str) -> Option<Value> {
-        let is_given = self.spec.pod.env.iter().any(|variable| variable.name == name);
-        (!is_given).then(|| env(name, value))
+        let is_overridden = self.spec.pod.env.iter().any(|variable| variable.name == name);
+        if is_overridden { None } else { Some(env(name, value)) }
     }
 
-    /// The friendbot of SDF's test networks.
+    /// Returns the URL of the service that funds new accounts, if the node is on one of SDF's test networks.
     fn friendbot(&self) -> Option<&'static str> {
         let network = Network::parse(&self.spec.network);
-        let testnet = network.is_testnet().then_some("https://friendbot.stellar.org/");
-        testnet.or(network
-            .is_futurenet()
-            .then_some("https://friendbot-futurenet.stellar.org/"))
+        if network.is_testnet() {
+            Some("https://friendbot.stellar.org/")
+        } else if network.is_futurenet() {
+            Some("https://friendbot-futurenet.stellar.org/")
+        } else {
+            None
+        }
     }
 }
 
-/// A readiness probe that runs a script. The images have curl, with which their stellar-core reads archives.
+/// Returns a probe that runs a shell script. The script may use curl, which both images need for reading archives.
 fn script_probe(script: &str) -> Value {
     json!({ "exec": { "command": ["sh", "-c", script] }, "periodSeconds": 10, "timeoutSeconds": 5 })
 }

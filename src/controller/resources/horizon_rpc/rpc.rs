@@ -1,4 +1,6 @@
-//! Stellar RPC's environment (stellar-rpc `cmd/stellar-rpc/internal/config/options.go`) and its readiness probe.
+//! Builds the environment and the readiness probe of a Stellar RPC container.
+//!
+//! The variables are defined in `cmd/stellar-rpc/internal/config/options.go` of stellar/stellar-rpc.
 
 use serde_json::Value;
 
@@ -9,36 +11,41 @@ use crate::labels;
 
 /// The official image, without a tag.
 pub(in crate::controller::resources) const IMAGE: &str = "stellar/stellar-rpc";
-/// `default-events-limit` of stellar-rpc, which refuses to start with a lower maximum.
-const DEFAULT_EVENTS: i32 = 100;
 
-pub(super) fn environment(server: &ConsumerInput<'_>, config: &SorobanConfig) -> Result<Vec<Value>, BuildError> {
-    let mut all = vec![
+/// Stellar RPC's `default-events-limit`. The program refuses to start if this default exceeds the maximum.
+const DEFAULT_EVENTS_LIMIT: i32 = 100;
+
+pub(super) fn environment(consumer: &ConsumerInput<'_>, config: &SorobanConfig) -> Result<Vec<Value>, BuildError> {
+    let mut variables = vec![
         env("ENDPOINT", &format!("0.0.0.0:{}", labels::API_PORT)),
         env("ADMIN_ENDPOINT", &format!("0.0.0.0:{}", labels::ADMIN_PORT)),
         env("DB_PATH", &format!("{DATA_DIR}/stellar-rpc.sqlite")),
         env("MAX_EVENTS_LIMIT", &config.max_events_per_request.to_string()),
     ];
-    if config.max_events_per_request < DEFAULT_EVENTS {
-        all.push(env("DEFAULT_EVENTS_LIMIT", &config.max_events_per_request.to_string()));
+
+    if config.max_events_per_request < DEFAULT_EVENTS_LIMIT {
+        variables.push(env("DEFAULT_EVENTS_LIMIT", &config.max_events_per_request.to_string()));
     }
-    if let Some(friendbot) = config.friendbot_url.as_deref().or(server.friendbot()) {
-        all.push(env("FRIENDBOT_URL", friendbot));
+    if let Some(friendbot) = config.friendbot_url.as_deref().or(consumer.friendbot()) {
+        variables.push(env("FRIENDBOT_URL", friendbot));
     }
-    // Without it, the program uses its own captive core.
+    // Without this variable, Stellar RPC uses its own captive core.
     if let Some(url) = &config.stellar_core_url {
-        all.push(env("STELLAR_CORE_URL", url));
+        variables.push(env("STELLAR_CORE_URL", url));
     }
-    all.extend(server.common_env()?);
-    Ok(all)
+
+    variables.extend(consumer.common_env()?);
+    Ok(variables)
 }
 
-/// Ready while it has a recent ledger and its captive core is in sync. After a restart it calls itself healthy before
-/// that, while reads fail. The health check is a JSON-RPC method and needs a POST, which `httpGet` cannot send.
+/// Returns a readiness probe that passes while Stellar RPC has a recent ledger and its captive core is in sync.
+///
+/// The second check is needed because, after a restart, Stellar RPC reports itself healthy while reads still fail. The
+/// probe is a script because the JSON-RPC health check needs a POST, which `httpGet` cannot send.
 pub(super) fn readiness() -> Value {
-    let question = r#"{"jsonrpc":"2.0","id":1,"method":"getHealth"}"#;
+    let request = r#"{"jsonrpc":"2.0","id":1,"method":"getHealth"}"#;
     script_probe(&format!(
-        "curl -sf -m 2 -H 'Content-Type: application/json' -d '{question}' http://127.0.0.1:{} | grep -q '\"healthy\"' && \
+        "curl -sf -m 2 -H 'Content-Type: application/json' -d '{request}' http://127.0.0.1:{} | grep -q '\"healthy\"' && \
          curl -sf -m 2 http://127.0.0.1:{}/info | grep -q 'Synced!'",
         labels::API_PORT,
         labels::HTTP_PORT
