@@ -1,7 +1,15 @@
-//! Keeps validators from overwriting the external archives that they publish to (rule R16).
+//! Prevents validators from overwriting the external history archives that they publish to (rule R16).
 //!
-//! Such an archive outlives volumes and clusters, and stellar-core replaces its files without a look. So no doubted volume
-//! starts in a network that is behind one of its checkpoints.
+//! An external archive outlives volumes and clusters, and stellar-core replaces its files without checking them. If a
+//! network starts from a ledger below the archive's newest checkpoint, it overwrites that history. A pod with an
+//! unverified volume therefore reports its archives before it starts, and this module checks the report for each way of
+//! starting:
+//!
+//! - [`allow_genesis`] when a new network is created.
+//! - [`allow_join`] when a validator joins a running network.
+//! - [`find_blocker`] when a halted network is recovered.
+//!
+//! [`Clause::applies`] is always true in production. Tests disable one clause at a time to prove that it is needed.
 
 use super::Recovery;
 use super::group::RecoveryGroup;
@@ -13,91 +21,119 @@ use crate::controller::model::starts::LedgerProgress;
 use crate::labels;
 use crate::ledger::start::Archives;
 
-const NEW_PATH: &str = "a new path in validatorConfig.history.commands or coreConfig";
+const NEW_PATH_HINT: &str = "a new path in validatorConfig.history.commands or coreConfig";
 
-/// Whether the archives of a validator let its network begin. One that has any must say so first.
+/// Returns `true` if the validator's archives permit starting a new network from the genesis ledger.
+///
+/// The archives must be readable and empty. A validator with an external archive or a backup has to report first.
 pub(super) fn allow_genesis(member: &Participant<'_>) -> bool {
+    if !Clause::GenesisOnEmptyArchives.applies() {
+        return true;
+    }
+
     let volume = &member.details.volume;
-    let publishes = member.validator.is_wanted() && (volume.has_external_archive || volume.has_backup);
+    let must_report = member.is_active() && (volume.has_external_archive || volume.has_backup);
     let has_reported = member.is_running() || (member.volume_report().is_some() && !member.is_outdated());
-    let are_empty = member.archives() == Archives::default() && (has_reported || !publishes);
-    are_empty || !Clause::GenesisOnEmptyArchives.applies()
+    if must_report && !has_reported {
+        return false;
+    }
+
+    member.archives() == Archives::default()
 }
 
-/// Whether they let it join validators that vote. Neither a store nor a port that does not answer keeps it out.
+/// Returns `true` if the validator's archives permit it to join the running network.
+///
+/// An outage does not keep the validator out: it may join if its archive is unreadable, or if the voting pods do not
+/// respond to the operator.
 pub(super) fn allow_join(group: &RecoveryGroup<'_>, member: &Participant<'_>) -> bool {
     let checkpoint = member.archives().checkpoint;
-    let is_reached = || match reached(group) {
-        Some(reached) => checkpoint <= reached,
-        None => !group.voting().any(Participant::awaits_first_poll),
+    if checkpoint == 0 || !Clause::JoinBeyondArchives.applies() {
+        return true;
+    }
+
+    let must_wait = match network_ledger(group) {
+        Some(ledger) => ledger < checkpoint,
+        None => group.voting().any(Participant::awaits_first_poll),
     };
-    checkpoint == 0 || (is_reached() && !is_foreign(group, member)) || !Clause::JoinBeyondArchives.applies()
+    !must_wait && !is_foreign(group, member)
 }
 
-/// Names each waiting validator whose archive belongs to another history.
+/// Sets the `ForeignArchive` reason on each waiting validator whose archive belongs to another history.
 pub(super) fn report_foreign(group: &RecoveryGroup<'_>, recovery: &mut Recovery) {
     for member in group.waiting().filter(|member| is_foreign(group, member)) {
         let message = format!(
             "its archive goes up to ledger {}, which its network had not closed, so it holds another history. Give it \
-             {NEW_PATH}",
+             {NEW_PATH_HINT}",
             member.archives().checkpoint
         );
-        let note = LedgerCondition::new(LedgerReason::ForeignArchive, &message);
-        recovery.conditions.insert(member.validator.id.clone(), note);
+        let condition = LedgerCondition::new(LedgerReason::ForeignArchive, &message);
+        recovery.conditions.insert(member.id().clone(), condition);
     }
 }
 
-/// Why the archives of a validator stop a plan, and the way on; `None` if they do not.
+/// Checks whether the validator's archives block `plan`, and if so returns the `Ledger` condition's reason and message.
 pub(super) fn find_blocker(
     group: &RecoveryGroup<'_>,
     member: &Participant<'_>,
     plan: &Plan<'_, '_>,
 ) -> Option<(LedgerReason, String)> {
-    let Archives { checkpoint, has_unread } = member.archives();
-    let id = &member.validator.id;
-    if (checkpoint > plan.newest.number || is_foreign(group, member)) && Clause::PlanBeyondArchives.applies() {
+    let archives = member.archives();
+    let would_overwrite = archives.checkpoint > plan.newest.number || is_foreign(group, member);
+    if would_overwrite && Clause::PlanBeyondArchives.applies() {
         return Some(describe_conflict(group, member));
     }
-    // After a lossless plan no checkpoint is written twice.
-    (has_unread && !plan.is_lossless).then(|| {
-        let why = format!(
-            "the archive of {id} cannot be read, and may hold later ledgers. Give it {NEW_PATH}, or correct what the log \
-             of its init containers names and run: kubectl delete pod {} --namespace {}",
-            labels::pod_name(&id.name),
-            id.namespace
-        );
-        (LedgerReason::ArchiveUnreadable, why)
-    })
+
+    // A lossless plan never closes a ledger twice, so it is safe whatever an unreadable archive contains.
+    if !archives.has_unread || plan.is_lossless {
+        return None;
+    }
+
+    let id = member.id();
+    let message = format!(
+        "the archive of {id} cannot be read, and may hold later ledgers. Give it {NEW_PATH_HINT}, or correct what the \
+         log of its init containers names and run: kubectl delete pod {} --namespace {}",
+        labels::pod_name(&id.name),
+        id.namespace
+    );
+    Some((LedgerReason::ArchiveUnreadable, message))
 }
 
-/// What to say of an archive that no plan can go on from.
+/// Returns the reason and message for an archive whose history no plan can continue.
 pub(super) fn describe_conflict(group: &RecoveryGroup<'_>, member: &Participant<'_>) -> (LedgerReason, String) {
-    let why = format!(
+    let message = format!(
         "the archive of {} goes up to ledger {}, and may hold another history than the volumes or the other archives. \
-         Restore a volume with that ledger, or give the archive {NEW_PATH} (docs/existing-data.md). Then run: {}",
-        member.validator.id,
+         Restore a volume with that ledger, or give the archive {NEW_PATH_HINT} (docs/existing-data.md). Then run: {}",
+        member.id(),
         member.archives().checkpoint,
         group.recover_command()
     );
-    (LedgerReason::ArchiveAhead, why)
+    (LedgerReason::ArchiveAhead, message)
 }
 
-/// Whether the network has closed ledgers below its checkpoint after it read that. Its condition remembers this, because
-/// the network will pass that number.
+/// Returns `true` if the validator's archive is known to contain a different history from the network's.
+///
+/// The proof is that the network closed a ledger below the archive's checkpoint after the pod had read the archive.
 fn is_foreign(group: &RecoveryGroup<'_>, member: &Participant<'_>) -> bool {
     let checkpoint = member.archives().checkpoint;
-    let stored = member.details.volume.ledger_condition.as_ref();
-    let is_shown = || {
-        reached(group).is_some_and(|reached| reached < checkpoint)
-            && group
-                .voting()
-                .any(|voter| voter.progress() == Some(LedgerProgress::AdvancedSinceWait))
-    };
-    checkpoint > 0 && (stored.is_some_and(|note| note.reason == LedgerReason::ForeignArchive) || is_shown())
+    if checkpoint == 0 {
+        return false;
+    }
+
+    // The proof disappears when the network passes the checkpoint, so the stored condition remembers the result.
+    let stored_condition = member.details.volume.ledger_condition.as_ref();
+    if stored_condition.is_some_and(|condition| condition.reason == LedgerReason::ForeignArchive) {
+        return true;
+    }
+
+    let network_is_behind = network_ledger(group).is_some_and(|ledger| ledger < checkpoint);
+    network_is_behind
+        && group
+            .voting()
+            .any(|voter| voter.progress() == Some(LedgerProgress::AdvancedSinceWait))
 }
 
-/// The highest ledger that a Ready pod reports.
-fn reached(group: &RecoveryGroup<'_>) -> Option<u32> {
+/// Returns the highest ledger number that a Ready pod reports.
+fn network_ledger(group: &RecoveryGroup<'_>) -> Option<u32> {
     group
         .voting()
         .filter_map(|voter| Some(voter.live_report()?.ledger.number))

@@ -1,11 +1,25 @@
-//! The backup as a witness in a comparison.
+//! Decides how backups affect the first start and the recovery of a private network.
 //!
-//! The pods never overwrite it. The rules here keep a network from beginning another history beside it, which would lose
-//! its ledgers and get no backup. It holds up no validator that joins a running network, and no lossless plan.
+//! To recover a halted network, the operator stops its validators. Each new pod reports the last ledger on its volume
+//! and the state of its backup (a copy of the history archive in object storage), then waits for permission to start.
+//! From these reports the operator builds a [`Plan`], which names the ledger to resume from. Only validators that
+//! should be running ([`RecoveryGroup::active`]) take part.
 //!
-//! A validator without a backup offers its external archive instead, to which the rules of `archives` apply too.
+//! Starting from an older ledger than the backup's would fork the history. The later ledgers would be lost, and the new
+//! history would not be backed up, because pods never overwrite a backup. This module prevents that in three places:
+//!
+//! - [`allows_genesis`] stops a new network from starting on top of an existing backup.
+//! - [`restore_point`] finds the ledger that a plan can restore from a backup.
+//! - [`find_blocker`] blocks a plan that may lose ledgers while a backup is inconsistent, unreadable or still in use.
+//!
+//! A validator with no backup configured reports its external history archive instead, so "backup" below covers both.
+//! [`archives`] has further checks for that case. Nothing here delays a validator that joins a running network.
+//!
+//! [`Clause::applies`] is always true in production. Tests disable one clause at a time to prove that it is needed.
 
 use std::time::Duration;
+
+use jiff::Timestamp;
 
 use super::group::RecoveryGroup;
 use super::participant::Participant;
@@ -16,159 +30,267 @@ use crate::controller::model::ledger_condition::LedgerReason;
 use crate::labels;
 use crate::ledger::Ledger;
 use crate::ledger::backup::{BackupContents, MAX_CHECKPOINT_INTERVAL};
+use crate::ledger::start::VolumeReport;
 
-const NEW_PATH: &str = "a new path in validatorConfig.history.backup.url";
-/// Time after which a pod that missed a file of the backup looks for it again.
-const AWAIT_REPAIR: Duration = Duration::from_secs(120);
+/// How long to wait before checking whether a missing or damaged backup file has been repaired.
+const DAMAGED_FILE_RETRY_DELAY: Duration = Duration::from_secs(120);
 
+const NEW_PATH_HINT: &str = "a new path in validatorConfig.history.backup.url";
+
+/// Returns `true` if the validator's backup permits starting a new network from the genesis ledger.
 pub(super) fn allows_genesis(member: &Participant<'_>) -> bool {
-    matches!(member.backup(), None | Some(BackupContents::Empty)) || !Clause::GenesisOnEmptyBackup.applies()
+    if !Clause::GenesisOnEmptyBackup.applies() {
+        return true;
+    }
+
+    matches!(member.backup(), None | Some(BackupContents::Empty))
 }
 
-/// The ledger that a validator can take from its backup, or is taking.
+/// Returns the ledger that the validator can restore from its backup, if the backup is ahead of its volume.
 pub(super) fn restorable_ledger(member: &Participant<'_>) -> Option<Ledger> {
-    let (own, held) = member.startup_ledger().zip(member.backup()?.ledger())?;
-    (own.number < held.number && (!member.is_running() || member.restore_target() == Some(held))).then_some(held)
+    let volume_ledger = member.startup_ledger()?;
+    let backup_ledger = member.backup()?.ledger()?;
+
+    // It is too late to restore once a pod has been told to start. A restore in progress still counts, so that the
+    // plan stays the same while it is being carried out.
+    let is_restoring = member.restore_target() == Some(backup_ledger);
+    if member.is_running() && !is_restoring {
+        return None;
+    }
+
+    if backup_ledger.number <= volume_ledger.number {
+        return None;
+    }
+
+    Some(backup_ledger)
 }
 
-/// The newest such ledger. A backup that disagrees has none to offer.
+/// Returns the newest ledger that the group can restore, provided that backups and volumes share the same history.
 pub(super) fn restore_point(group: &RecoveryGroup<'_>) -> Option<Ledger> {
-    let newest = group.active().filter_map(restorable_ledger).max();
-    let is_agreed = |newest: &Ledger| disagreeing(group).is_none() && continues_the_volumes(group, *newest);
-    newest.filter(|newest| is_agreed(newest) && Clause::PlanFromBackup.applies())
+    if !Clause::PlanFromBackup.applies() {
+        return None;
+    }
+
+    let ledger = newest_restorable_ledger(group)?;
+    if find_conflicting_backup(group).is_some() || !extends_volume_history(group, ledger) {
+        return None;
+    }
+
+    Some(ledger)
 }
 
-/// Only its own pod can read an external archive. So unless all volumes are empty, one must be shown to lead to its end.
-fn continues_the_volumes(group: &RecoveryGroup<'_>, newest: Ledger) -> bool {
-    let offers = |member: &Participant<'_>| restorable_ledger(member) == Some(newest);
-    let used = || {
-        group
-            .active()
-            .filter(|member| member.ledger().is_some_and(|own| !own.is_genesis()))
-    };
-    group
-        .active()
-        .any(|member| member.details.volume.has_backup && offers(member))
-        || used().next().is_none()
-        || used().any(|member| offers(member) || member.ledger() == Some(newest))
-}
-
-fn disagreeing<'a, 'b>(group: &'b RecoveryGroup<'a>) -> Option<&'b Participant<'a>> {
-    let known = group
-        .active()
-        .flat_map(|member| [member.ledger(), restorable_ledger(member)]);
-    let newest = group.active().filter_map(restorable_ledger).max();
-    let disputed = newest.filter(|newest| known.flatten().any(|other| other.conflicts_with(*newest)));
-    group.active().find(|member| {
-        (member.backup() == Some(BackupContents::Foreign) && !member.is_running())
-            || (disputed.is_some() && restorable_ledger(member) == disputed)
-    })
-}
-
-/// Why the backup stops a plan, and the way on; `None` if it does not.
+/// Checks whether a backup blocks `plan`, and if so returns the reason and message for the `Ledger` status condition.
+///
+/// A pod reports on its backup once, at startup. When a fresh report could unblock the plan, this function schedules
+/// the pod's replacement in `recovery`.
 pub(super) fn find_blocker(
     group: &RecoveryGroup<'_>,
     plan: &Plan<'_, '_>,
     recovery: &mut Recovery,
 ) -> Option<(LedgerReason, String)> {
+    // A lossless plan is proven to keep every closed ledger, so the backup has nothing to add.
     if plan.is_lossless {
         return None;
     }
-    if let Some(member) = disagreeing(group) {
-        if member.archives().checkpoint > 0 && !member.details.volume.has_backup {
-            return Some(archives::describe_conflict(group, member));
-        }
-        let why = format!(
-            "the backup of {} is of another network, or does not continue the ledger on a volume. To go on from the \
-             volumes, give all validators {NEW_PATH}. To go on from the backup, correct spec.network, or wipe the volumes",
-            member.validator.id
-        );
-        return Some((LedgerReason::ForeignArchive, why));
+
+    if let Some(member) = find_conflicting_backup(group) {
+        return Some(describe_conflict(group, member));
     }
-    for (member, (report, since)) in group
-        .active()
-        .filter_map(|member| Some((member, member.waiting_report()?)))
+
+    retry_damaged_backups(group, recovery);
+
+    if let Some(message) = waiting_pods(group).find_map(describe_gap) {
+        return Some((LedgerReason::ArchiveAhead, message));
+    }
+
+    if Clause::BackupIsRead.applies()
+        && let Some(message) = waiting_pods(group).find_map(describe_read_error)
     {
-        let misses_file = matches!(
-            report.backup,
-            Some(BackupContents::Unreadable | BackupContents::OutOfReach)
-        ) && report.culprit.is_some();
-        if misses_file && group.elapsed_or_requeue(*since, AWAIT_REPAIR, recovery) {
-            group.request_new_report(member, recovery);
-        }
+        return Some((LedgerReason::ArchiveUnreadable, message));
     }
-    let waiting = || group.active().filter(|member| member.waiting_report().is_some());
-    if let Some(member) = waiting().find(|member| member.backup() == Some(BackupContents::OutOfReach)) {
-        let gap = match member.volume_report().and_then(|report| report.culprit.as_ref()) {
-            Some(file) => format!("{file} between them is missing or damaged. Repair that file, suspend"),
-            None => "does not reach back to it, so the two cannot be compared. Suspend".to_owned(),
-        };
-        let why = format!(
-            "the backup has later ledgers than the volume of {}, and {gap} that validator, or give it a newer volume. To go on \
-             from the backup alone, keep a snapshot of its volume and give it an empty one",
-            member.validator.id
-        );
-        return Some((LedgerReason::ArchiveAhead, why));
+
+    if Clause::BackupAtRest.applies()
+        && plan.status.from_backup
+        && let Some(message) = wait_for_idle_backup(group, recovery)
+    {
+        return Some((LedgerReason::Comparing, message));
     }
-    let unread = waiting().find_map(|member| Some((member, why_unread(member)?)));
-    if let Some((member, cause)) = unread.filter(|_| Clause::BackupIsRead.applies()) {
-        let (id, list) = (&member.validator.id, &member.validator.list);
-        let why = format!(
-            "the backup of {id} cannot be read, and may hold later ledgers{cause}. `kubectl logs {pod} --namespace {namespace} -c \
-             {container}` says why. Correct the bucket or the credentials, or give it {NEW_PATH}. Then run: \
-             kubectl delete pods --namespace {namespace} --field-selector status.phase=Pending -l {label}={list}",
-            pod = labels::pod_name(&id.name),
-            namespace = id.namespace,
-            container = labels::REPORT_CONTAINER,
-            label = labels::PEERS,
-            list = labels::peers_value(&list.name),
-        );
-        return Some((LedgerReason::ArchiveUnreadable, why));
-    }
-    let is_restore = plan.status.from_backup && Clause::BackupAtRest.applies();
-    let why = is_restore.then(|| await_rest(group, recovery)).flatten()?;
-    Some((LedgerReason::Comparing, why))
+
+    None
 }
 
-/// What the pod knows of the cause, as the end of a sentence; `None` if it has read its backup.
-fn why_unread(member: &Participant<'_>) -> Option<String> {
-    match (member.backup()?, &member.volume_report()?.culprit) {
+fn newest_restorable_ledger(group: &RecoveryGroup<'_>) -> Option<Ledger> {
+    group.active().filter_map(restorable_ledger).max()
+}
+
+/// Returns `true` if `ledger` can be trusted to belong to the same history as the volumes.
+fn extends_volume_history(group: &RecoveryGroup<'_>, ledger: Ledger) -> bool {
+    // A configured backup is assumed to be shared, in which case each pod has compared it with its own volume.
+    let is_in_configured_backup = group
+        .active()
+        .any(|member| member.details.volume.has_backup && restorable_ledger(member) == Some(ledger));
+    let all_volumes_empty = !group.active().any(volume_has_history);
+    if is_in_configured_backup || all_volumes_empty {
+        return true;
+    }
+
+    // An external archive is read only by the validator that publishes it, and comparing it with an empty volume
+    // proves nothing. Some non-empty volume must lead up to the ledger, or already be at it.
+    group
+        .active()
+        .filter(|member| volume_has_history(member))
+        .any(|member| restorable_ledger(member) == Some(ledger) || member.ledger() == Some(ledger))
+}
+
+fn volume_has_history(member: &Participant<'_>) -> bool {
+    member.ledger().is_some_and(|ledger| !ledger.is_genesis())
+}
+
+/// Finds a validator whose backup belongs to another network, or has diverged from a volume or another backup.
+fn find_conflicting_backup<'a, 'b>(group: &'b RecoveryGroup<'a>) -> Option<&'b Participant<'a>> {
+    let disputed_ledger = newest_restorable_ledger(group).filter(|ledger| has_hash_conflict(group, *ledger));
+
+    group.active().find(|member| {
+        let reported_mismatch = member.backup() == Some(BackupContents::Foreign) && !member.is_running();
+        let has_disputed_ledger = disputed_ledger.is_some() && restorable_ledger(member) == disputed_ledger;
+        reported_mismatch || has_disputed_ledger
+    })
+}
+
+/// Returns `true` if a volume or a restorable backup ends at the same ledger number with a different hash.
+fn has_hash_conflict(group: &RecoveryGroup<'_>, ledger: Ledger) -> bool {
+    let on_volumes = group.active().filter_map(Participant::ledger);
+    let in_backups = group.active().filter_map(restorable_ledger);
+    on_volumes.chain(in_backups).any(|other| other.conflicts_with(ledger))
+}
+
+/// A pod that has sent its report and is waiting for permission to start.
+#[derive(Clone, Copy)]
+struct WaitingPod<'a> {
+    member: &'a Participant<'a>,
+    report: &'a VolumeReport,
+    reported_at: Timestamp,
+}
+
+/// Returns the group's waiting pods. Unlike [`RecoveryGroup::waiting`], this includes pods in other namespaces.
+fn waiting_pods<'a>(group: &'a RecoveryGroup<'a>) -> impl Iterator<Item = WaitingPod<'a>> {
+    group.active().filter_map(|member| {
+        let (report, reported_at) = member.waiting_report()?;
+        Some(WaitingPod {
+            member,
+            report,
+            reported_at: *reported_at,
+        })
+    })
+}
+
+/// Schedules another read for each pod that found a missing or damaged file.
+///
+/// Other errors, such as invalid credentials, are not retried. The user has to fix the cause and delete the pod.
+fn retry_damaged_backups(group: &RecoveryGroup<'_>, recovery: &mut Recovery) {
+    for pod in waiting_pods(group) {
+        let read_failed = matches!(
+            pod.report.backup,
+            Some(BackupContents::Unreadable | BackupContents::OutOfReach)
+        );
+        let names_damaged_file = pod.report.culprit.is_some();
+        if read_failed && names_damaged_file {
+            reread_backup_after(group, pod, DAMAGED_FILE_RETRY_DELAY, recovery);
+        }
+    }
+}
+
+/// Delays a restore until the backup has stopped growing. Returns a status message for as long as the wait lasts.
+///
+/// A recent upload suggests that the original validators are still running, perhaps in another cluster. Restoring now
+/// would fork the network, so the backup is read again once their next checkpoint is overdue.
+fn wait_for_idle_backup(group: &RecoveryGroup<'_>, recovery: &mut Recovery) -> Option<String> {
+    let mut recent_uploads = Vec::new();
+    for pod in waiting_pods(group) {
+        // `rests_in` is the number of seconds from the report until the next checkpoint is overdue.
+        if let Some(BackupContents::Holds { ledger, rests_in }) = pod.report.backup
+            && rests_in > 0
+        {
+            let delay = Duration::from_secs(rests_in).min(MAX_CHECKPOINT_INTERVAL);
+            reread_backup_after(group, pod, delay, recovery);
+            recent_uploads.push(ledger.number);
+        }
+    }
+
+    let newest_ledger = recent_uploads.into_iter().max()?;
+    let max_minutes = MAX_CHECKPOINT_INTERVAL.as_secs() / 60;
+    Some(format!(
+        "the backup has just got ledger {newest_ledger}, so the old validators may still run: stop them if they write \
+         to this prefix. The plan comes once the backup stands still, within {max_minutes} minutes"
+    ))
+}
+
+/// Replaces the pod if its report is at least `delay` old. Otherwise, requeues the group for that time.
+///
+/// Pods in other namespaces are never replaced from here.
+fn reread_backup_after(group: &RecoveryGroup<'_>, pod: WaitingPod<'_>, delay: Duration, recovery: &mut Recovery) {
+    if group.elapsed_or_requeue(pod.reported_at, delay, recovery) {
+        group.request_new_report(pod.member, recovery);
+    }
+}
+
+fn describe_conflict(group: &RecoveryGroup<'_>, member: &Participant<'_>) -> (LedgerReason, String) {
+    let is_external_archive = member.archives().checkpoint > 0 && !member.details.volume.has_backup;
+    if is_external_archive {
+        return archives::describe_conflict(group, member);
+    }
+
+    let id = &member.validator.id;
+    let message = format!(
+        "the backup of {id} is of another network, or does not continue the ledger on a volume. To go on from the \
+         volumes, give all validators {NEW_PATH_HINT}. To go on from the backup, correct spec.network, or wipe the \
+         volumes"
+    );
+    (LedgerReason::ForeignArchive, message)
+}
+
+/// Returns a status message if the backup is ahead of the pod's volume but lacks some of the ledgers in between.
+fn describe_gap(pod: WaitingPod<'_>) -> Option<String> {
+    if pod.report.backup != Some(BackupContents::OutOfReach) {
+        return None;
+    }
+
+    let id = &pod.member.validator.id;
+    let detail = match &pod.report.culprit {
+        Some(file) => format!("{file} between them is missing or damaged. Repair that file, suspend"),
+        None => "does not reach back to it, so the two cannot be compared. Suspend".to_owned(),
+    };
+    Some(format!(
+        "the backup has later ledgers than the volume of {id}, and {detail} that validator, or give it a newer volume. \
+         To go on from the backup alone, keep a snapshot of its volume and give it an empty one"
+    ))
+}
+
+/// Returns a status message if the pod could not read its backup.
+fn describe_read_error(pod: WaitingPod<'_>) -> Option<String> {
+    let cause = match (pod.report.backup?, &pod.report.culprit) {
         (
             BackupContents::Empty | BackupContents::Holds { .. } | BackupContents::Foreign | BackupContents::OutOfReach,
             _,
-        ) => None,
-        (BackupContents::Misconfigured, Some(key)) => Some(format!(": key {key} of its Secret is invalid")),
-        (BackupContents::Unreadable, Some(file)) => Some(format!(
-            ": {file} is missing or damaged, and `stellar-operator backup verify` names a way on"
-        )),
-        (_, None) => Some(String::new()),
-    }
-}
-
-/// Has a young backup read again once validators that still run would have added to it.
-fn await_rest(group: &RecoveryGroup<'_>, recovery: &mut Recovery) -> Option<String> {
-    let mut newest = None;
-    for member in group.active() {
-        let (
-            Some(BackupContents::Holds {
-                ledger,
-                rests_in: left @ 1..,
-            }),
-            Some((_, since)),
-        ) = (member.backup(), member.waiting_report())
-        else {
-            continue;
-        };
-        newest = newest.max(Some(ledger.number));
-        let left = Duration::from_secs(left).min(MAX_CHECKPOINT_INTERVAL);
-        if group.elapsed_or_requeue(*since, left, recovery) {
-            group.request_new_report(member, recovery);
+        ) => return None,
+        (BackupContents::Misconfigured, Some(key)) => format!(": key {key} of its Secret is invalid"),
+        (BackupContents::Unreadable, Some(file)) => {
+            format!(": {file} is missing or damaged, and `stellar-operator backup verify` names a way on")
         }
-    }
+        (BackupContents::Misconfigured | BackupContents::Unreadable, None) => String::new(),
+    };
+
+    let validator = pod.member.validator;
     Some(format!(
-        "the backup has just got ledger {}, so the old validators may still run: stop them if they write to this prefix. The plan comes once \
-         the backup stands still, within {} minutes",
-        newest?,
-        MAX_CHECKPOINT_INTERVAL.as_secs() / 60
+        "the backup of {id} cannot be read, and may hold later ledgers{cause}. \
+         `kubectl logs {pod_name} --namespace {namespace} -c {container}` says why. \
+         Correct the bucket or the credentials, or give it {NEW_PATH_HINT}. Then run: \
+         kubectl delete pods --namespace {namespace} --field-selector status.phase=Pending -l {label}={peer_list}",
+        id = validator.id,
+        pod_name = labels::pod_name(&validator.id.name),
+        namespace = validator.id.namespace,
+        container = labels::REPORT_CONTAINER,
+        label = labels::PEERS,
+        peer_list = labels::peers_value(&validator.list.name),
     ))
 }

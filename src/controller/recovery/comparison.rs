@@ -1,13 +1,13 @@
-//! Brings a halted network back from the newest ledger on its volumes.
+//! Recovers a halted network by comparing its volumes and resuming from the newest ledger.
 //!
-//! 1. Every validator stops, and its next pod reports its volume.
-//! 2. A person confirms the plan, unless it is lossless and the operator may act alone.
-//! 3. Horizon and RPC stop, unless the plan is lossless.
-//! 4. A generated quorum set that has lost its quorum becomes that of the present validators.
-//! 5. The validators with the newest ledger start. The others follow one of them, or join once those vote.
+//! 1. Every validator stops, and its next pod reports the last ledger on its volume. The reports yield a [`Plan`].
+//! 2. The user confirms the plan, unless it is lossless and the operator is allowed to act alone.
+//! 3. Horizon and RPC nodes stop, unless the plan is lossless.
+//! 4. If a generated quorum set can no longer be satisfied, it is replaced by a set of the remaining validators.
+//! 5. The validators with the newest ledger start. The others follow one of them, or join once the network votes.
 //!
-//! No step is stored. A pod that has started and not voted yet still counts with its report, so each decision finds the
-//! same plan until the network votes.
+//! The current step is not stored anywhere. A pod's report stays valid from its start until its first vote, so every
+//! planning cycle derives the same plan until the network has recovered.
 
 use super::group::RecoveryGroup;
 use super::participant::Participant;
@@ -17,152 +17,227 @@ use super::{Recovery, archives, backup, conditions, consumers, forks, split, use
 use crate::controller::model::ledger_condition::{self, LedgerCondition, LedgerReason};
 use crate::controller::model::snapshot::Validator;
 use crate::controller::peering::tally;
-use crate::crd::{RecoveryPlan, RecoveryRole};
+use crate::crd::RecoveryRole;
 
+/// Advances the comparison as far as the group's current state allows.
 pub(super) fn plan(group: &RecoveryGroup<'_>, recovery: &mut Recovery) {
-    let tell = |recovery: &mut Recovery, reason: LedgerReason, why: &str| {
-        group.set_conditions(recovery, |member| {
-            LedgerCondition::new(reason, &format!("{}; {why}", conditions::describe_volume(member)))
-        });
+    let Some(volumes) = group.volumes_with_history() else {
+        let message = "the volume claims of its namespace are not read yet";
+        report(group, LedgerReason::Comparing, message, recovery);
+        return;
     };
-    let Some(kept) = group.volumes_with_history() else {
-        let why = "the volume claims of its namespace are not read yet";
-        return tell(recovery, LedgerReason::Comparing, why);
-    };
-    let plan = Plan::new(group, &kept);
+
+    // Even an incomplete plan is needed here, to recognise the pods that are already carrying it out.
+    let plan = Plan::new(group, &volumes);
     let to_stop: Vec<_> = group
         .local()
         .filter(|member| must_stop(member, plan.as_ref()))
         .collect();
-    if !to_stop.is_empty() && !group.is_comparison_requested() {
-        if let Some(rising) = to_stop
-            .iter()
-            .find(|member| member.may_close_ledgers() || member.awaits_first_poll())
-        {
-            let why = format!(
-                "no pod is Ready, but {} may still close ledgers. To stop all validators even so: {}",
-                rising.validator.id,
-                group.recover_command()
-            );
-            return tell(recovery, LedgerReason::Comparing, &why);
-        }
-        if !group.may_stop_automatically() {
-            let why = format!(
-                "no validator votes. To compare all volumes and go on: {}",
-                group.recover_command()
-            );
-            return tell(recovery, LedgerReason::Halted, &why);
-        }
+    if let Some((reason, message)) = find_stop_blocker(group, &to_stop) {
+        report(group, reason, &message, recovery);
+        return;
     }
-    let own = group.local().map(|member| member.validator.id.clone());
-    recovery.without_slot.extend(own);
-    // A blocked pod never reports, and now no slot brings the spec that corrects it.
-    let is_blocked = |member: &Participant<'_>| {
-        !member.is_running()
-            && member.waiting_report().is_none()
-            && member.validator.blocked().is_some_and(|why| !why.passes)
-    };
-    let corrected = group
-        .local()
-        .filter(|member| member.validator.is_wanted() && member.is_outdated() && is_blocked(member));
-    for member in to_stop.iter().copied().chain(corrected) {
+    stop_validators(group, &to_stop, recovery);
+
+    let unreported = group.active().find(|member| member.ledger().is_none());
+    if let Some(member) = unreported.or(to_stop.first().copied()) {
+        let (reason, message) = describe_missing_report(group, member);
+        report(group, reason, &message, recovery);
+        return;
+    }
+
+    let Some(plan) = plan else { return };
+    match find_plan_blocker(group, &plan, recovery) {
+        Some((reason, message)) => report(group, reason, &message, recovery),
+        None if plan.awaits_confirmation() => report_plan(group, &plan, recovery),
+        None => execute_plan(group, &plan, recovery),
+    }
+}
+
+/// Returns `true` if the validator's running pod must be replaced by one that reports its volume and waits.
+fn must_stop(member: &Participant<'_>, plan: Option<&Plan<'_, '_>>) -> bool {
+    if !member.is_active() || !member.is_running() {
+        return false;
+    }
+
+    // Replacing the pod would delete a ledger that is not stored on a PVC.
+    if member.volume.is_none() || member.is_ephemeral() {
+        return false;
+    }
+
+    let is_executing_plan =
+        member.startup_ledger().is_some() && plan.is_some_and(|plan| has_planned_role(member, plan));
+    member.is_stop_requested() || member.is_outdated() || !is_executing_plan
+}
+
+/// Returns `true` if the way in which the validator's pod was started is consistent with `plan`.
+fn has_planned_role(member: &Participant<'_>, plan: &Plan<'_, '_>) -> bool {
+    if let Some(key) = member.followed_key() {
+        return plan.source.key() == Some(key);
+    }
+    if let Some(ledger) = member.restore_target() {
+        return ledger == plan.newest;
+    }
+
+    plan.role(member) == RecoveryRole::Continue
+}
+
+/// Returns a reason and a message if the validators in `to_stop` may not be stopped until the user requests it.
+fn find_stop_blocker(group: &RecoveryGroup<'_>, to_stop: &[&Participant<'_>]) -> Option<(LedgerReason, String)> {
+    if to_stop.is_empty() || group.is_comparison_requested() {
+        return None;
+    }
+
+    let possible_voter = to_stop
+        .iter()
+        .find(|member| member.may_close_ledgers() || member.awaits_first_poll());
+    if let Some(member) = possible_voter {
+        let message = format!(
+            "no pod is Ready, but {} may still close ledgers. To stop all validators even so: {}",
+            member.id(),
+            group.recover_command()
+        );
+        return Some((LedgerReason::Comparing, message));
+    }
+
+    if !group.may_stop_automatically() {
+        let message = format!(
+            "no validator votes. To compare all volumes and go on: {}",
+            group.recover_command()
+        );
+        return Some((LedgerReason::Halted, message));
+    }
+
+    None
+}
+
+/// Takes the group's validators out of ordinary rollouts, and replaces the pods that are holding up the comparison.
+fn stop_validators(group: &RecoveryGroup<'_>, to_stop: &[&Participant<'_>], recovery: &mut Recovery) {
+    recovery
+        .without_slot
+        .extend(group.local().map(|member| member.id().clone()));
+
+    for member in to_stop {
         group.stop_for_inspection(member, recovery);
     }
 
-    let silent = group.active().find(|member| member.ledger().is_none());
-    let plan = match (silent.or(to_stop.first().copied()), plan) {
-        (None, Some(plan)) => plan,
-        (Some(late), _) => return tell(recovery, LedgerReason::Comparing, &waits_for(group, late)),
-        (None, None) => return,
-    };
-    if let Some((other, number)) = forks::among_volumes(group) {
-        return tell(
-            recovery,
-            LedgerReason::Forked,
-            &conditions::describe_fork(group, &other, number),
-        );
-    }
-    if let Some(why) = group.active().find_map(|member| split::explain(group, member)) {
-        return tell(recovery, LedgerReason::Halted, &why);
-    }
-    for member in group.active() {
-        match archives::find_blocker(group, member, &plan) {
-            // Its next pod may have another archive.
-            Some(_) if member.may_be_outdated() => {
-                return tell(recovery, LedgerReason::Comparing, &waits_for(group, member));
-            }
-            Some((reason, why)) => return tell(recovery, reason, &why),
-            None => {}
+    // A stuck pod never reports. If the user has corrected its spec, no rollout will apply the change now.
+    for member in group.local() {
+        if member.is_active()
+            && member.is_outdated()
+            && !member.is_running()
+            && !member.is_waiting()
+            && member.is_stuck()
+        {
+            group.stop_for_inspection(member, recovery);
         }
     }
-    if let Some((reason, why)) = backup::find_blocker(group, &plan, recovery) {
-        return match group.waiting().find(|member| member.may_be_outdated()) {
-            Some(member) => tell(recovery, LedgerReason::Comparing, &waits_for(group, member)),
-            None => tell(recovery, reason, &why),
-        };
+}
+
+/// Returns a reason and a message if the plan is unsafe. The user cannot override these checks by confirming it.
+fn find_plan_blocker(
+    group: &RecoveryGroup<'_>,
+    plan: &Plan<'_, '_>,
+    recovery: &mut Recovery,
+) -> Option<(LedgerReason, String)> {
+    if let Some(fork) = forks::among_volumes(group) {
+        let validators = format!("{} and on {}", fork.first, fork.second);
+        let message = conditions::describe_fork(group, &validators, fork.ledger_number);
+        return Some((LedgerReason::Forked, message));
     }
-    if let Some(why) = user_managed::find_blocker(group, &plan) {
-        return tell(recovery, LedgerReason::Halted, &why);
+
+    if let Some(message) = group.active().find_map(|member| split::explain(group, member)) {
+        return Some((LedgerReason::Halted, message));
     }
-    let waits = plan.needs_confirmation && !plan.is_confirmed;
-    let status = |member: &Participant<'_>| RecoveryPlan {
-        role: plan.role(member),
-        ..plan.status.clone()
-    };
-    let running = (!waits).then(|| consumers::stop(group, &plan, recovery)).flatten();
-    if let Some(consumer) = running {
-        let why = format!("it waits until the pods of {} are gone", consumer.node);
-        tell(recovery, LedgerReason::Recovering, &why);
+
+    // An outdated pod is about to be replaced, and its successor may use a different archive or backup. In that case,
+    // wait for the new report instead of showing a problem that the user may already have fixed.
+    for member in group.active() {
+        if let Some(blocker) = archives::find_blocker(group, member, plan) {
+            if member.may_be_outdated() {
+                return Some(describe_missing_report(group, member));
+            }
+            return Some(blocker);
+        }
     }
-    // A plan that has brought no vote is a halt like any other, also while some wait to join.
-    if !waits && conditions::is_halted(group, recovery) {
+    if let Some(blocker) = backup::find_blocker(group, plan, recovery) {
+        if let Some(member) = group.waiting().find(|member| member.may_be_outdated()) {
+            return Some(describe_missing_report(group, member));
+        }
+        return Some(blocker);
+    }
+
+    user_managed::find_blocker(group, plan).map(|message| (LedgerReason::Halted, message))
+}
+
+/// Carries out steps 3 to 5 of a plan that is confirmed or needs no confirmation.
+fn execute_plan(group: &RecoveryGroup<'_>, plan: &Plan<'_, '_>, recovery: &mut Recovery) {
+    let running_consumer = consumers::stop(group, plan, recovery);
+    if let Some(consumer) = running_consumer {
+        let message = format!("it waits until the pods of {} are gone", consumer.node);
+        report(group, LedgerReason::Recovering, &message, recovery);
+    }
+
+    // If the plan has failed to restore consensus, report an ordinary halt, even if some pods are still waiting to join.
+    if conditions::is_halted(group, recovery) {
         conditions::report_halt(group, recovery);
     } else {
-        group.set_conditions(recovery, |member| {
-            conditions::for_plan(group, member, &status(member), waits)
-        });
-        for member in group.local().filter(|member| member.validator.is_wanted()) {
-            recovery.statuses.entry(member.validator.id.clone()).or_default().plan = Some(status(member));
-        }
+        report_plan(group, plan, recovery);
     }
-    if waits || running.is_some() {
+
+    if running_consumer.is_some() {
         return;
     }
+
     if plan.status.replaces_quorum_set {
         recovery.compared.insert(group.list.clone());
-    } else if group.waiting().all(|member| is_current(group, member)) {
+    } else if group.waiting().all(|member| is_up_to_date(group, member)) {
         let waiting: Vec<_> = group.waiting().collect();
-        start_gate::issue_permits(group, &waiting, StartBasis::Plan(&plan), recovery);
+        start_gate::issue_permits(group, &waiting, StartBasis::Plan(plan), recovery);
     }
 }
 
-fn waits_for(group: &RecoveryGroup<'_>, late: &Participant<'_>) -> String {
-    let Validator { id, list, .. } = late.validator;
-    let remedy = match list == group.list {
-        true => "If none comes, suspend that one and run",
-        false => "Only its own namespace can stop it",
+/// Returns `true` if the validator's pod matches its spec and the group's newest generated quorum set.
+fn is_up_to_date(group: &RecoveryGroup<'_>, member: &Participant<'_>) -> bool {
+    if member.is_outdated() {
+        return false;
+    }
+    let Some(set) = group.generated_set() else {
+        return true;
     };
+
+    // A validator that has been removed from the set keeps the previous one.
+    group.has_left_generated_set(member) || tally::recorded_set(member.validator) == Some(set)
+}
+
+/// Shows the plan in the `Ledger` condition and in `status.recovery` of the local validators.
+fn report_plan(group: &RecoveryGroup<'_>, plan: &Plan<'_, '_>, recovery: &mut Recovery) {
+    group.set_conditions(recovery, |member| {
+        conditions::for_plan(group, member, &plan.status_for(member), plan.awaits_confirmation())
+    });
+
+    for member in group.local().filter(|member| member.is_active()) {
+        let status = recovery.statuses.entry(member.id().clone()).or_default();
+        status.plan = Some(plan.status_for(member));
+    }
+}
+
+/// Sets the group's `Ledger` conditions. Each message begins with the state of that validator's volume.
+fn report(group: &RecoveryGroup<'_>, reason: LedgerReason, message: &str, recovery: &mut Recovery) {
+    group.set_conditions(recovery, |member| {
+        LedgerCondition::new(reason, &format!("{}; {message}", conditions::describe_volume(member)))
+    });
+}
+
+fn describe_missing_report(group: &RecoveryGroup<'_>, member: &Participant<'_>) -> (LedgerReason, String) {
+    let Validator { id, list, .. } = member.validator;
+    let remedy = if list == group.list {
+        "If none comes, suspend that one and run"
+    } else {
+        "Only its own namespace can stop it"
+    };
+
     let command = ledger_condition::recover_command(&list.namespace, &list.name);
-    format!("no quorum votes, and it waits for the report of {id}. {remedy}: {command}")
-}
-
-/// Whether the pod of a validator has to make way for one that reports. That would delete data outside of a claim.
-fn must_stop(member: &Participant<'_>, plan: Option<&Plan<'_, '_>>) -> bool {
-    let runs_by = |plan: &Plan<'_, '_>| match member.followed_key() {
-        Some(key) => plan.source.key() == Some(key),
-        None if member.restore_target().is_some() => member.restore_target() == Some(plan.newest),
-        None => plan.role(member) == RecoveryRole::Continue,
-    };
-    let is_placed = member.startup_ledger().is_some() && plan.is_some_and(runs_by);
-    member.validator.is_wanted()
-        && member.is_running()
-        && member.volume.is_some()
-        && !member.is_ephemeral()
-        && (member.is_stop_requested() || member.is_outdated() || !is_placed)
-}
-
-/// Whether its pod stays, and has the newest generated set. One that has left that set keeps the one before.
-fn is_current(group: &RecoveryGroup<'_>, member: &Participant<'_>) -> bool {
-    let set = group.generated_set().filter(|_| !group.has_left_generated_set(member));
-    !member.is_outdated() && set.is_none_or(|set| tally::recorded_set(member.validator) == Some(set))
+    let message = format!("no quorum votes, and it waits for the report of {id}. {remedy}: {command}");
+    (LedgerReason::Comparing, message)
 }

@@ -1,4 +1,7 @@
-//! The messages of the condition `Ledger`: a plan, a fork, a halt, a follower, a new seed.
+//! Builds the `Ledger` status condition, which tells the user about a recovery plan, a fork, a halt, a follower or a
+//! changed seed.
+//!
+//! The condition is absent while all is well. This module also decides when a network counts as halted.
 
 use std::time::Duration;
 
@@ -11,10 +14,10 @@ use crate::controller::model::plan_text;
 use crate::crd::RecoveryPlan;
 use crate::labels;
 
-/// How long no quorum may vote before the network counts as halted. Its validators come back from a power cut sooner.
-const HALTED_AFTER: Duration = Duration::from_secs(120);
+/// How long a network may be without a voting quorum before it counts as halted. Restarting after a power cut is faster.
+const HALT_TIMEOUT: Duration = Duration::from_secs(120);
 
-/// What the volume of a validator holds, as the beginning of a message.
+/// Describes the contents of the validator's volume. Most condition messages begin with this.
 pub(super) fn describe_volume(member: &Participant<'_>) -> String {
     match member.ledger() {
         Some(ledger) if ledger.is_genesis() => "its volume is empty".to_owned(),
@@ -26,28 +29,34 @@ pub(super) fn describe_volume(member: &Participant<'_>) -> String {
     }
 }
 
-/// The `recover` of format 3 prints the first sentence for each validator, and what follows up to "To confirm" as the
-/// risks. Without any, it says that no ledger is lost.
+/// Returns the condition that presents a recovery plan for one validator.
+///
+/// Older releases of `stellar-operator recover` (format 3) parse this message. They print its first sentence for each
+/// validator, and treat the text from there to "To confirm" as the risks. If that is empty, they promise no loss.
 pub(super) fn for_plan(
     group: &RecoveryGroup<'_>,
     member: &Participant<'_>,
     plan: &RecoveryPlan,
-    waits: bool,
+    awaits_confirmation: bool,
 ) -> LedgerCondition {
     let step = format!("{}; {}", describe_volume(member), plan_text::describe_role(plan));
-    if !waits {
+    if !awaits_confirmation {
         return LedgerCondition::new(LedgerReason::Recovering, &format!("the recovery is under way: {step}"));
     }
+
     let command = group.recover_command();
-    if let Some(lack) = plan_text::describe_missing_validators(plan) {
-        let (annotation, hash, id) = (labels::APPROVE_RESTART, &plan.hash, &member.validator.id);
+    if let Some(missing) = plan_text::describe_missing_validators(plan) {
         let message = format!(
-            "{step}. {lack} Then run: {command}. If they run elsewhere, start without a comparison with them: kubectl \
-             annotate stellarnode {} --namespace {} --overwrite {annotation}={hash}",
-            id.name, id.namespace
+            "{step}. {missing} Then run: {command}. If they run elsewhere, start without a comparison with them: kubectl \
+             annotate stellarnode {name} --namespace {namespace} --overwrite {annotation}={hash}",
+            name = member.id().name,
+            namespace = member.id().namespace,
+            annotation = labels::APPROVE_RESTART,
+            hash = plan.hash,
         );
         return LedgerCondition::new(LedgerReason::Halted, &message);
     }
+
     let risks: String = plan_text::describe_risks(plan)
         .iter()
         .flat_map(|risk| [" ", risk])
@@ -55,7 +64,7 @@ pub(super) fn for_plan(
     LedgerCondition::needs_confirmation(&format!("{step}.{risks} To confirm: {command}."), &plan.hash)
 }
 
-/// `other` names the validators with another hash.
+/// Returns the message for a fork at ledger `number`. `other` names the validators that have a different hash.
 pub(super) fn describe_fork(group: &RecoveryGroup<'_>, other: &str, number: u32) -> String {
     format!(
         "ledger {number} has a different hash on {other}: the network has forked. Take snapshots, stop all validators \
@@ -64,37 +73,54 @@ pub(super) fn describe_fork(group: &RecoveryGroup<'_>, other: &str, number: u32)
     )
 }
 
+/// Reports what can affect a running validator. In order of priority: a fork, being a follower, and a new seed.
 pub(super) fn report_running(group: &RecoveryGroup<'_>, recovery: &mut Recovery) {
     let forks = forks::detect(group);
+
     for member in group.local() {
-        let id = &member.validator.id;
+        let id = member.id();
         let fork = forks.get(id);
-        if let Some((ledger, _)) = fork {
-            recovery.statuses.entry(id.clone()).or_default().fork = Some((*ledger).into());
+        if let Some(fork) = fork {
+            recovery.statuses.entry(id.clone()).or_default().fork = Some(fork.ledger.into());
         }
-        let fork = fork.filter(|(_, other)| member.validator.is_wanted() && other.validator.is_wanted());
-        let fork = fork.map(|(ledger, other)| describe_fork(group, &other.validator.id.to_string(), ledger.number));
-        let note = fork.map(|message| LedgerCondition::new(LedgerReason::Forked, &message));
-        let note = note.or_else(|| following(group, member)).or_else(|| new_seed(member));
-        recovery.conditions.extend(note.map(|note| (id.clone(), note)));
+
+        let condition = match fork {
+            Some(fork) if member.is_active() && fork.other.is_active() => {
+                let message = describe_fork(group, &fork.other.id().to_string(), fork.ledger.number);
+                Some(LedgerCondition::new(LedgerReason::Forked, &message))
+            }
+            _ => for_follower(group, member).or_else(|| for_new_seed(member)),
+        };
+        if let Some(condition) = condition {
+            recovery.conditions.insert(id.clone(), condition);
+        }
     }
 }
 
-fn following<'a>(group: &RecoveryGroup<'a>, member: &Participant<'a>) -> Option<LedgerCondition> {
-    let key = member.followed_key().filter(|_| group.has_ready_pod())?;
-    let source = group.participants.iter().find(|other| other.key() == Some(key));
-    let source = source.map_or_else(|| "another validator".to_owned(), |it| it.validator.id.to_string());
+fn for_follower<'a>(group: &RecoveryGroup<'a>, member: &Participant<'a>) -> Option<LedgerCondition> {
+    let key = member.followed_key()?;
+    if !group.has_ready_pod() {
+        return None;
+    }
+
+    let source = match group.participants.iter().find(|other| other.key() == Some(key)) {
+        Some(source) => source.id().to_string(),
+        None => "another validator".to_owned(),
+    };
     let message = match split::explain(group, member) {
-        Some(why) => format!("it trusts only {source}; {why}"),
+        Some(problem) => format!("it trusts only {source}; {problem}"),
         None => format!("it trusts only {source}, and gets its quorum set back with a restart once it votes"),
     };
     Some(LedgerCondition::new(LedgerReason::Following, &message))
 }
 
-fn new_seed(member: &Participant<'_>) -> Option<LedgerCondition> {
-    let key = member
-        .key()
-        .filter(|_| member.started().is_some_and(|(started, _)| started.has_new_seed))?;
+fn for_new_seed(member: &Participant<'_>) -> Option<LedgerCondition> {
+    let key = member.key()?;
+    let (started, _) = member.started()?;
+    if !started.has_new_seed {
+        return None;
+    }
+
     let message = format!(
         "its pod started with another seed than the one before: its public key is now {key}. A quorum set that names the \
          old key misses it, which can halt the network"
@@ -102,9 +128,15 @@ fn new_seed(member: &Participant<'_>) -> Option<LedgerCondition> {
     Some(LedgerCondition::new(LedgerReason::NewSeed, &message))
 }
 
-/// Names the edit for each waiting validator whose quorum set has none of the voters. No comparison would start it.
+/// Reports each waiting validator whose quorum set contains none of the voting validators.
+///
+/// A comparison would not help such a validator, so the message asks the user to edit the set instead.
 pub(super) fn report_unrelated_sets(group: &RecoveryGroup<'_>, voters: &Voters<'_>, recovery: &mut Recovery) {
-    for member in group.waiting().filter(|_| voters.has_proven_voter()) {
+    if !voters.has_proven_voter() {
+        return;
+    }
+
+    for member in group.waiting() {
         let set = member.validator.quorum_set.as_deref();
         if set.is_some_and(|set| !set.keys().iter().any(|key| voters.is_ready(key))) {
             let message = format!(
@@ -112,59 +144,78 @@ pub(super) fn report_unrelated_sets(group: &RecoveryGroup<'_>, voters: &Voters<'
                  do. Add them to spec.validatorConfig.quorumSet",
                 describe_volume(member)
             );
-            let note = LedgerCondition::new(LedgerReason::Comparing, &message);
-            recovery.conditions.entry(member.validator.id.clone()).or_insert(note);
+            let condition = LedgerCondition::new(LedgerReason::Comparing, &message);
+            recovery.conditions.entry(member.id().clone()).or_insert(condition);
         }
     }
 }
 
-/// Whether validators have run for a while, and no quorum votes.
+/// Returns `true` if validators have been running for [`HALT_TIMEOUT`] without a voting quorum.
+///
+/// If the timeout has not expired yet, the group is requeued for that time.
 pub(super) fn is_halted(group: &RecoveryGroup<'_>, recovery: &mut Recovery) -> bool {
-    let is_silent = |member: &Participant<'_>| member.is_running() && !member.may_close_ledgers();
-    // Nothing shows whether a Ready pod has a quorum of a set that is not known.
-    let may_have_quorum = |member: &Participant<'_>| {
-        let is_known = member.validator.quorum_set.is_some() && member.pod.is_some_and(|pod| !pod.has_older_quorum_set);
-        member.validator.is_voting() && !is_known && member.followed_key().is_none()
-    };
-    if !group.active().any(is_silent) || group.voting().any(may_have_quorum) || Voters::new(group).has_proven_voter() {
+    let has_stalled_validator = group
+        .active()
+        .any(|member| member.is_running() && !member.may_close_ledgers());
+    if !has_stalled_validator {
         return false;
     }
-    // A restore takes as long as its archive is large, and the condition PodBlocked names its failure.
-    let is_restoring =
-        |member: &Participant<'_>| member.restore_target().is_some() && member.startup_ledger().is_some();
-    let is_at_work =
-        |member: &Participant<'_>| !member.pod.is_some_and(|pod| pod.ready) && member.validator.blocked().is_none();
-    if group.active().any(|member| is_restoring(member) && is_at_work(member)) {
+
+    // A Ready pod whose quorum set is unknown may have a quorum that the operator cannot see.
+    let has_unknown_quorum = group
+        .voting()
+        .any(|member| member.pod_quorum_set().is_none() && !member.is_follower());
+    if has_unknown_quorum || Voters::new(group).has_proven_voter() {
         return false;
     }
+
+    // Restoring a large backup can take arbitrarily long. If it fails, the `PodBlocked` condition says so.
+    if group.active().any(is_restoring) {
+        return false;
+    }
+
     let pods = group.active().filter_map(|member| member.pod);
     let last_change = pods.filter_map(|pod| pod.silent_since.max(pod.rendered)).max();
-    last_change.is_some_and(|since| group.elapsed_or_requeue(since, HALTED_AFTER, recovery))
+    last_change.is_some_and(|since| group.elapsed_or_requeue(since, HALT_TIMEOUT, recovery))
 }
 
+/// Returns `true` if the pod was told to restore a backup, and has neither finished nor failed.
+fn is_restoring(member: &Participant<'_>) -> bool {
+    member.restore_target().is_some()
+        && member.startup_ledger().is_some()
+        && !member.is_serving()
+        && member.validator.blocked().is_none()
+}
+
+/// Reports the halt, together with the command that ends it (rule R14).
 pub(super) fn report_halt(group: &RecoveryGroup<'_>, recovery: &mut Recovery) {
-    let message = way_out(group);
+    let message = describe_halt(group);
     group.set_conditions(recovery, |_| LedgerCondition::new(LedgerReason::Halted, &message));
 }
 
-/// A follower replays the saved messages of its source. A new seed or a catch-up leaves a gap in those, which only a new
-/// checkpoint bridges. Another comparison would end in the same halt.
-fn way_out(group: &RecoveryGroup<'_>) -> String {
+fn describe_halt(group: &RecoveryGroup<'_>) -> String {
     let command = group.recover_command();
-    let followers = group.active().filter(|member| member.followed_key().is_some());
-    let followers: Vec<String> = followers.map(|member| member.validator.id.to_string()).collect();
+    let followers: Vec<String> = group
+        .active()
+        .filter(|member| member.is_follower())
+        .map(|member| member.id().to_string())
+        .collect();
     if followers.is_empty() {
         return format!(
             "no quorum of its group votes. If their pods run and reach each other, compare their volumes and go on: \
              {command}"
         );
     }
-    let sets = group
-        .generated_set()
-        .map_or(", take them out of the quorum sets", |_| "");
+
+    // A follower replays its source's saved consensus messages. A new seed or a catch-up leaves a gap in them that only
+    // a new checkpoint can bridge, so another comparison would end in the same halt. The others must continue alone.
+    let edit_sets = match group.generated_set() {
+        Some(_) => "",
+        None => ", take them out of the quorum sets",
+    };
     format!(
         "no quorum of its group votes, and these have not caught up: {}. If their logs show no progress, suspend \
-         them{sets}, and run: {command}. Resume them once the others vote: they catch up at the next checkpoint",
+         them{edit_sets}, and run: {command}. Resume them once the others vote: they catch up at the next checkpoint",
         followers.join(", ")
     )
 }

@@ -1,9 +1,13 @@
-//! Stops Horizon and RPC for a plan that may lose ledgers, and starts them again.
+//! Stops Horizon and RPC nodes (*consumers*) during a recovery that may lose ledgers, and restarts them afterwards.
 //!
-//! A captive core that runs hands the votes of lost ledgers back to some validators, which halts or forks them. Those votes
-//! end with its pod. The ledgers in its database do not, so that needs a reset.
+//! Each consumer embeds a stellar-core, its captive core. While that runs, it relays the votes for lost ledgers back to
+//! some validators, which halts or forks the network. Stopping the pod discards those votes. The lost ledgers remain in
+//! the consumer's database, however, so the user may also have to *reset* the consumer by deleting its data.
 //!
-//! The stop is `status.recovery.hold`, which the StellarNode controller obeys. `spec.suspended` stays the user's.
+//! A consumer is stopped through `status.recovery.hold`, which the StellarNode controller obeys. `spec.suspended`
+//! belongs to the user and is never changed.
+//!
+//! [`Clause::applies`] is always true in production. Tests disable one clause at a time to prove that it is needed.
 
 use super::group::RecoveryGroup;
 use super::plan::Plan;
@@ -14,34 +18,57 @@ use crate::controller::model::ledger_condition::{LedgerCondition, LedgerReason};
 use crate::crd::{RecoveryStatus, ServerHold};
 use crate::ledger::Ledger;
 
-/// Those of this namespace: no other has confirmed the plan (rule R10).
+/// Ledgers per checkpoint on a network with accelerated time. The usual 64 is a multiple of this.
+const MIN_CHECKPOINT_LENGTH: u32 = 8;
+
+/// Returns the network's consumers in the group's namespace. Other namespaces have not confirmed the plan (rule R10).
 pub(super) fn in_group<'a>(group: &RecoveryGroup<'a>) -> impl Iterator<Item = &'a Consumer> {
     group.input.consumers.iter().filter(|consumer| {
         consumer.node.namespace == group.list.namespace && consumer.network == group.network.short_hash()
     })
 }
 
-/// Whether its data may hold a ledger that does not lead to `newest`.
+/// Returns `true` if the consumer's data may contain a ledger that is lost when the network resumes from `newest`.
 pub(super) fn needs_reset(group: &RecoveryGroup<'_>, consumer: &Consumer, newest: Ledger) -> bool {
-    let is_empty = |ledger: Option<Ledger>| ledger.is_none_or(Ledger::is_genesis);
-    let is_new_cluster = group
-        .local()
-        .all(|member| is_empty(member.ledger()) && is_empty(member.last_live_ledger()));
-    // A captive core that starts in a halt stays at a checkpoint, whatever the database beside it holds.
-    let is_level = consumer.current_ledger == Some(newest) && newest.number % 8 != 7 && !newest.is_genesis();
-    match (consumer.data, consumer.hold()) {
-        (PersistentData::Nothing, _) => false,
-        (_, Some(hold)) if hold.needs_reset || hold.ledger == newest.into() => awaits_reset(consumer, hold),
-        (PersistentData::Unused, _) if is_new_cluster && is_empty(consumer.last_ledger) => false,
-        (PersistentData::Unused | PersistentData::Used, _) => !is_level,
+    if consumer.data == PersistentData::Nothing {
+        return false;
     }
+
+    // A stopped consumer no longer reports its ledger, so keep the result from the time when it was stopped.
+    if let Some(hold) = consumer.hold()
+        && (hold.needs_reset || hold.ledger == newest.into())
+    {
+        return awaits_reset(consumer, hold);
+    }
+
+    if consumer.data == PersistentData::Unused && is_new_cluster(group) && is_empty(consumer.last_ledger) {
+        return false;
+    }
+
+    // A captive core that starts during a halt stays at a checkpoint, whatever the consumer's database contains. Its
+    // ledger therefore proves nothing if it may be the last one of a checkpoint.
+    let may_be_checkpoint = newest.number % MIN_CHECKPOINT_LENGTH == MIN_CHECKPOINT_LENGTH - 1;
+    let is_at_plan_ledger = consumer.current_ledger == Some(newest) && !may_be_checkpoint && !newest.is_genesis();
+    !is_at_plan_ledger
 }
 
+/// Returns `true` if no local validator has reported a ledger that a consumer could have ingested.
+fn is_new_cluster(group: &RecoveryGroup<'_>) -> bool {
+    group
+        .local()
+        .all(|member| is_empty(member.ledger()) && is_empty(member.last_live_ledger()))
+}
+
+fn is_empty(ledger: Option<Ledger>) -> bool {
+    ledger.is_none_or(Ledger::is_genesis)
+}
+
+/// Returns `true` if the hold requires a reset that the user has not yet performed.
 fn awaits_reset(consumer: &Consumer, hold: &ServerHold) -> bool {
     hold.needs_reset && consumer.reset_for_plan.as_ref() != Some(&hold.plan) && Clause::ResetBeforeStart.applies()
 }
 
-/// Stops them for a confirmed plan. Returns one that may still run.
+/// Puts the group's consumers on hold for a confirmed plan. Returns a consumer that may still be running, if any.
 pub(super) fn stop<'a>(
     group: &RecoveryGroup<'a>,
     plan: &Plan<'_, '_>,
@@ -50,7 +77,8 @@ pub(super) fn stop<'a>(
     if plan.is_lossless || group.waiting().next().is_none() || !Clause::ConsumersStop.applies() {
         return None;
     }
-    let mut late = None;
+
+    let mut still_running = None;
     for consumer in in_group(group) {
         let hold = ServerHold {
             plan: plan.status.hash.clone(),
@@ -58,48 +86,52 @@ pub(super) fn stop<'a>(
             needs_reset: needs_reset(group, consumer, plan.newest),
         };
         if consumer.hold() != Some(&hold) || !consumer.pods.is_empty() {
-            late = Some(consumer);
+            still_running = Some(consumer);
         }
-        report(consumer, hold, recovery);
+        set_hold(consumer, hold, recovery);
     }
-    late
+
+    still_running
 }
 
-/// Keeps each stored hold until new ledgers close and nothing is left to reset. It outlasts the plan and the validators.
+/// Renews each stored hold until the network votes again and any required reset is done.
+///
+/// This does not depend on a group, so a hold survives the end of its plan and the deletion of the validators.
 pub(super) fn keep_holds(input: Input<'_>, recovery: &mut Recovery) {
-    for (consumer, hold) in input.consumers.iter().filter_map(|one| Some((one, one.hold()?))) {
+    for consumer in input.consumers {
+        let Some(hold) = consumer.hold() else { continue };
+
         let has_voter = input.snapshot.validators.iter().any(|validator| {
             validator.id.namespace == consumer.node.namespace
                 && validator.network.short_hash() == consumer.network
                 && validator.is_voting()
         });
         if !has_voter || awaits_reset(consumer, hold) {
-            report(consumer, hold.clone(), recovery);
+            set_hold(consumer, hold.clone(), recovery);
         }
     }
 }
 
-fn report(consumer: &Consumer, hold: ServerHold, recovery: &mut Recovery) {
+/// Records the hold in the consumer's status, with a `Ledger` condition that explains it.
+fn set_hold(consumer: &Consumer, hold: ServerHold, recovery: &mut Recovery) {
     let stopped = format!(
         "it is stopped, because its network goes on from ledger {}",
         hold.ledger.number
     );
-    let note = match awaits_reset(consumer, &hold) {
-        true => {
-            let command = format!("stellar-operator reset --namespace {}", consumer.node.namespace);
-            let message =
-                format!("{stopped} and its data may hold lost ledgers. To delete that data and start it: {command}");
-            LedgerCondition::new(LedgerReason::NeedsReset, &message)
-        }
-        false => LedgerCondition::new(
-            LedgerReason::Recovering,
-            &format!("{stopped}; that ends once a validator votes"),
-        ),
+    let condition = if awaits_reset(consumer, &hold) {
+        let command = format!("stellar-operator reset --namespace {}", consumer.node.namespace);
+        let message =
+            format!("{stopped} and its data may hold lost ledgers. To delete that data and start it: {command}");
+        LedgerCondition::new(LedgerReason::NeedsReset, &message)
+    } else {
+        let message = format!("{stopped}; that ends once a validator votes");
+        LedgerCondition::new(LedgerReason::Recovering, &message)
     };
+    recovery.conditions.insert(consumer.node.clone(), condition);
+
     let status = RecoveryStatus {
         hold: Some(hold),
         ..RecoveryStatus::default()
     };
-    recovery.conditions.insert(consumer.node.clone(), note);
     recovery.statuses.insert(consumer.node.clone(), status);
 }

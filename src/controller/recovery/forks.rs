@@ -1,7 +1,8 @@
-//! Which validators hold different histories.
+//! Detects forks: validators that have different hashes for the same ledger number.
 //!
-//! A volume tells only its last ledger, and a running pod remembers only what it has seen. So the status keeps the
-//! ledger on which a validator was seen to differ, until one side has given its history up.
+//! The evidence is short-lived. A stopped validator reports only the last ledger on its volume, and a running pod
+//! remembers only the ledgers that it has seen. The ledger at which a validator was found to differ is therefore stored
+//! in `status.recovery.fork`. It identifies the validator's *side* of the fork until one side gives up its history.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,82 +12,153 @@ use crate::ledger::Ledger;
 use crate::ledger::live::{Report, find_forks};
 use crate::peers::NodeId;
 
-/// For each validator that differs from another: its own ledger, and that other validator.
-pub(super) type Forks<'a> = BTreeMap<&'a NodeId, (Ledger, &'a Participant<'a>)>;
+/// A fork, as seen from one validator.
+pub(super) struct Fork<'a> {
+    /// This validator's version of the disputed ledger.
+    pub(super) ledger: Ledger,
+    /// A validator with a different version.
+    pub(super) other: &'a Participant<'a>,
+}
 
-pub(super) fn detect<'a>(group: &'a RecoveryGroup<'a>) -> Forks<'a> {
-    let reports = group.participants.iter().enumerate();
-    let seen = find_forks(reports.filter_map(|(index, member)| Some((index, member.live_report()?))));
-    let stored: Vec<_> = group
-        .participants
-        .iter()
-        .filter_map(|member| Some((member, remembered(member)?)))
-        .collect();
-    let own = |(index, member): (usize, &'a Participant<'a>)| {
-        let now = seen.get(&index).and_then(|(_, number)| {
-            let mut ledgers = member.live_report()?.ledgers();
-            ledgers.find(|ledger| ledger.number == *number)
-        });
-        // Sides are compared at one number. So one that sees the fork late takes the ledger that its side has stored.
-        let of_its_side = || {
-            stored
-                .iter()
-                .find(|(other, ledger)| agree(member, other, ledger.number))
-        };
-        Some((member, remembered(member).or_else(|| Some(of_its_side()?.1)).or(now)?))
-    };
-    let known: Vec<_> = group.participants.iter().enumerate().filter_map(own).collect();
-    // A pod misses ledgers that close between two of its looks. A later ledger in common shows the side as well.
-    let side = |member: &'a Participant<'a>| {
-        let own = known
+/// A validator, and the version of the disputed ledger that is in its history.
+#[derive(Clone, Copy)]
+struct Side<'a> {
+    member: &'a Participant<'a>,
+    ledger: Ledger,
+}
+
+/// Returns an entry for each validator whose history differs from that of another validator in the group.
+pub(super) fn detect<'a>(group: &'a RecoveryGroup<'a>) -> BTreeMap<&'a NodeId, Fork<'a>> {
+    let known = known_sides(group);
+
+    // A sidecar misses ledgers that close between two of its polls, possibly including the disputed one. Sharing a
+    // later ledger with another validator reveals its side just as well.
+    let mut sides = Vec::new();
+    for member in &group.participants {
+        let known_ledger = known
             .iter()
-            .find(|(other, _)| other.validator.id == member.validator.id);
-        let shared = || known.iter().find(|(other, ledger)| agree(member, other, ledger.number));
-        own.or_else(shared).map(|(_, ledger)| (member, *ledger))
+            .find(|side| side.member.id() == member.id())
+            .map(|side| side.ledger);
+        if let Some(ledger) = known_ledger.or_else(|| infer_fork_ledger(member, &known)) {
+            sides.push(Side { member, ledger });
+        }
+    }
+
+    let mut forks = BTreeMap::new();
+    for &Side { member, ledger } in &sides {
+        // Prefer an active validator, because a fork affects the network only if both sides are meant to run.
+        let other = sides
+            .iter()
+            .filter(|side| {
+                side.ledger.conflicts_with(ledger) && !share_ledger_since(member, side.member, ledger.number)
+            })
+            .map(|side| side.member)
+            .min_by_key(|other| !other.is_active());
+        if let Some(other) = other {
+            forks.insert(member.id(), Fork { ledger, other });
+        }
+    }
+
+    forks
+}
+
+/// Returns the sides that follow from the stored statuses and from conflicts between the running pods' reports.
+fn known_sides<'a>(group: &'a RecoveryGroup<'a>) -> Vec<Side<'a>> {
+    let members = group.participants.iter().enumerate();
+    let live_forks = find_forks(members.filter_map(|(index, member)| Some((index, member.live_report()?))));
+
+    let mut stored = Vec::new();
+    for member in &group.participants {
+        if let Some(ledger) = stored_fork_ledger(member) {
+            stored.push(Side { member, ledger });
+        }
+    }
+
+    let mut sides = Vec::new();
+    for (index, member) in group.participants.iter().enumerate() {
+        let live_ledger = live_forks
+            .get(&index)
+            .and_then(|(_, number)| member.live_report()?.ledgers().find(|ledger| ledger.number == *number));
+
+        // Sides can only be compared at the same ledger number. A validator that notices the fork late therefore adopts
+        // the ledger that its side has already stored.
+        let ledger = stored_fork_ledger(member)
+            .or_else(|| infer_fork_ledger(member, &stored))
+            .or(live_ledger);
+        if let Some(ledger) = ledger {
+            sides.push(Side { member, ledger });
+        }
+    }
+
+    sides
+}
+
+/// Returns the ledger of the first side whose history `member` is shown to share.
+fn infer_fork_ledger(member: &Participant<'_>, sides: &[Side<'_>]) -> Option<Ledger> {
+    sides
+        .iter()
+        .find(|side| share_ledger_since(member, side.member, side.ledger.number))
+        .map(|side| side.ledger)
+}
+
+/// Returns the ledger in `status.recovery.fork`, unless the volume has been wiped, replaced or rolled back past it.
+fn stored_fork_ledger(member: &Participant<'_>) -> Option<Ledger> {
+    let fork_ledger = Ledger::from_status(member.stored_status()?.fork.as_ref()?)?;
+    let Some(volume_ledger) = member.startup_ledger() else {
+        return Some(fork_ledger);
     };
-    let sides: Vec<_> = group.participants.iter().filter_map(side).collect();
-    let with_other = |(member, ledger): &(&'a Participant<'a>, Ledger)| {
-        let differs = |(other, theirs): &&(&Participant<'_>, Ledger)| {
-            theirs.conflicts_with(*ledger) && !agree(member, other, ledger.number)
-        };
-        // One that is to run first: only then is the fork a matter of the network.
-        let others = sides.iter().filter(differs);
-        let (other, _) = others.min_by_key(|(other, _)| !other.validator.is_wanted())?;
-        Some((&member.validator.id, (*ledger, *other)))
-    };
-    sides.iter().filter_map(with_other).collect()
+
+    // The volume reports the PVC for which it last received a start permit. A mismatch alone does not show a recent
+    // replacement, because the validator may since have started on the current PVC without a permit.
+    let names_other_pvc =
+        member.volume_report().is_some_and(|report| report.claim.is_some()) && !member.has_original_pvc();
+    let is_replaced = names_other_pvc && member.volume.is_some_and(|volume| !volume.has_voted());
+    if is_replaced || volume_ledger.number < fork_ledger.number {
+        return None;
+    }
+
+    Some(fork_ledger)
 }
 
-/// The ledger in its status, unless its volume was wiped, replaced or rolled back to before it.
-fn remembered(member: &Participant<'_>) -> Option<Ledger> {
-    let stored = Ledger::from_status(member.stored_status()?.fork.as_ref()?)?;
-    // A marker keeps the name of another claim if its volume started unaided on this one.
-    let is_new = member.volume.is_some_and(|volume| !volume.has_voted());
-    let is_replaced = is_new && member.volume_report().is_some_and(|report| report.claim.is_some());
-    let is_gone = |own: Ledger| own.number < stored.number || (is_replaced && !member.has_original_pvc());
-    (!member.startup_ledger().is_some_and(is_gone)).then_some(stored)
+/// Returns `true` if both validators have reported an identical ledger with a number of at least `min_number`.
+fn share_ledger_since(first: &Participant<'_>, second: &Participant<'_>, min_number: u32) -> bool {
+    reported_ledgers(first)
+        .filter(|ledger| ledger.number >= min_number)
+        .any(|ledger| reported_ledgers(second).any(|other| other == ledger))
 }
 
-/// Whether two validators share a ledger from this number on.
-fn agree(first: &Participant<'_>, second: &Participant<'_>, from: u32) -> bool {
-    let mut later = history(first).filter(|ledger| ledger.number >= from);
-    later.any(|ledger| history(second).any(|other| other == ledger))
-}
-
-/// The ledgers that its pod has told of: while it runs, and before its start.
-fn history<'a>(member: &Participant<'a>) -> impl Iterator<Item = Ledger> + use<'a> {
+/// Returns the ledgers that the validator's pod has reported, both while running and before it started.
+fn reported_ledgers<'a>(member: &Participant<'a>) -> impl Iterator<Item = Ledger> + use<'a> {
     let live = member.live_report().into_iter().flat_map(Report::ledgers);
     live.chain(member.startup_ledger())
 }
 
-/// Two validators that are to run and whose volumes hold different histories, and the number of a ledger that shows it.
-pub(super) fn among_volumes(group: &RecoveryGroup<'_>) -> Option<(String, u32)> {
-    let ledgers = group.active().flat_map(|member| {
-        let ledgers = member.ledger().into_iter().chain(remembered(member));
-        ledgers.map(|ledger| (ledger, &member.validator.id))
-    });
-    let ledgers: Vec<_> = ledgers.collect::<BTreeSet<_>>().into_iter().collect();
-    let mut pairs = ledgers.iter().zip(ledgers.iter().skip(1));
-    let ((ledger, first), (_, second)) = pairs.find(|(first, second)| first.0.conflicts_with(second.0))?;
-    Some((format!("{first} and on {second}"), ledger.number))
+/// Two validators whose volumes have different hashes for one ledger.
+pub(super) struct VolumeFork<'a> {
+    pub(super) first: &'a NodeId,
+    pub(super) second: &'a NodeId,
+    pub(super) ledger_number: u32,
+}
+
+/// Finds two active validators whose volumes contain different histories.
+pub(super) fn among_volumes<'a>(group: &RecoveryGroup<'a>) -> Option<VolumeFork<'a>> {
+    let mut ledgers = BTreeSet::new();
+    for member in group.active() {
+        for ledger in member.ledger().into_iter().chain(stored_fork_ledger(member)) {
+            ledgers.insert((ledger, member.id()));
+        }
+    }
+
+    // The set is sorted by ledger number, so it is enough to compare neighbours.
+    for (&(ledger, first), &(next_ledger, second)) in ledgers.iter().zip(ledgers.iter().skip(1)) {
+        if ledger.conflicts_with(next_ledger) {
+            return Some(VolumeFork {
+                first,
+                second,
+                ledger_number: ledger.number,
+            });
+        }
+    }
+
+    None
 }

@@ -1,57 +1,70 @@
-//! Whether a network never began.
+//! Decides whether a private network is new, so that its validators may start from the genesis ledger.
+//!
+//! Empty volumes are not enough, because an existing network may have lost its data. Starting it from genesis again
+//! would create a second history (rule R13). Any trace of an earlier ledger therefore prevents an automatic start.
+//!
+//! [`Clause::applies`] is always true in production. Tests disable one clause at a time to prove that it is needed.
 
 use super::group::RecoveryGroup;
 use super::participant::Participant;
 use super::start_gate::Clause;
 use super::{archives, backup, user_managed};
+use crate::controller::model::volumes::Volume;
 use crate::ledger::Ledger;
 
-/// Whether no volume, archive, claim, StatefulSet or status says that this network has closed a ledger.
+/// Returns `true` if no volume, archive, backup, PVC, StatefulSet or status shows that the network has closed a ledger.
 pub(super) fn is_new_network(group: &RecoveryGroup<'_>) -> bool {
-    let Some(kept) = group.volumes_with_history() else {
+    let Some(volumes) = group.volumes_with_history() else {
         return false;
     };
     if !Clause::NeverBegan.applies() {
-        return group.waiting().all(is_empty);
+        return group.waiting().all(has_empty_volume);
     }
-    let has_reported_none = |node: &str| group.local().any(|own| own.validator.id.name == node && is_empty(own));
+
     user_managed::allow_genesis(group)
-        && kept
-            .iter()
-            .all(|volume| volume.record.is_none() && has_reported_none(&volume.node))
-        && group
-            .participants
-            .iter()
-            .all(|member| is_blank(group, member) && archives::allow_genesis(member) && backup::allows_genesis(member))
+        && volumes.iter().all(|volume| is_proven_empty(group, volume))
+        && group.participants.iter().all(|member| {
+            has_no_history(group, member) && archives::allow_genesis(member) && backup::allows_genesis(member)
+        })
 }
 
-fn is_empty(member: &Participant<'_>) -> bool {
+/// Returns `true` if no vote is recorded on the PVC, and its validator has reported it as empty.
+fn is_proven_empty(group: &RecoveryGroup<'_>, volume: &Volume) -> bool {
+    volume.record.is_none()
+        && group
+            .local()
+            .any(|member| member.id().name == volume.node && has_empty_volume(member))
+}
+
+fn has_empty_volume(member: &Participant<'_>) -> bool {
     member.startup_ledger().is_some_and(Ledger::is_genesis)
 }
 
-fn is_blank(group: &RecoveryGroup<'_>, member: &Participant<'_>) -> bool {
-    let has_reported = member.waiting_report().is_some() || member.startup_ledger().is_some();
+/// Returns `true` if nothing suggests that the validator has, or once had, a ledger after genesis.
+fn has_no_history(group: &RecoveryGroup<'_>, member: &Participant<'_>) -> bool {
+    let has_reported = member.is_waiting() || member.startup_ledger().is_some();
+
+    // Ephemeral data is meant to disappear with its pod, so only the current pod matters.
     if member.is_ephemeral() {
-        // Ephemeral data is meant to end with the last pod.
-        let may_hold_ledgers = has_reported || (member.is_running() && member.has_voted());
-        return is_empty(member) || !may_hold_ledgers;
+        let may_have_ledgers = has_reported || (member.is_running() && member.has_voted());
+        return has_empty_volume(member) || !may_have_ledgers;
     }
-    let has_closed = member.last_live_ledger().is_some_and(|last| !last.is_genesis());
-    if member.has_ever_voted() || has_closed || member.volume.is_some_and(|volume| volume.record.is_some()) {
+
+    let has_closed_ledgers = member.last_live_ledger().is_some_and(|ledger| !ledger.is_genesis());
+    let pvc_records_vote = member.volume.is_some_and(|volume| volume.record.is_some());
+    if member.has_ever_voted() || has_closed_ledgers || pvc_records_vote {
         return false;
     }
+
     if has_reported {
-        return is_empty(member);
+        return has_empty_volume(member);
     }
-    let are_claims_read = group
-        .input
-        .volumes
-        .in_namespace(&member.validator.id.namespace)
-        .is_some();
-    // A claim that is older than its StellarNode may hold a ledger without a record.
-    let is_new = |created| member.validator.created <= created;
-    are_claims_read
+
+    // Without a report, the PVC must be absent or have been created for this StellarNode. An older PVC may contain a
+    // ledger even though no vote is recorded on it.
+    let pvcs_are_known = group.input.volumes.in_namespace(&member.id().namespace).is_some();
+    pvcs_are_known
         && member
             .volume
-            .is_none_or(|volume| is_new(volume.created) && volume.is_labelled)
+            .is_none_or(|volume| member.validator.created <= volume.created && volume.is_labelled)
 }

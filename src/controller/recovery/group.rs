@@ -1,4 +1,10 @@
-//! The validators of one group and network, whose volumes are compared with each other.
+//! The validators that recovery treats as a unit: those of one group and one private network.
+//!
+//! A [`RecoveryGroup`] is built in each planning cycle from the viewpoint of one namespace. The validators in that
+//! namespace are *local*, and those in joined namespaces are *remote*. Most methods are queries. Those that take a
+//! [`Recovery`] add an action to it, which the operator carries out after planning.
+//!
+//! [`Clause::applies`] is always true in production. Tests disable one clause at a time to prove that it is needed.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -22,24 +28,29 @@ use crate::core_config::quorum::generated::MAX_GENERATED_VALIDATORS;
 use crate::crd::{Network, QuorumStatus};
 use crate::peers::{PeerList, PeerRecord};
 
-/// Time in which the containers after `await-ledger` start. The first process of a container ignores SIGTERM until it
-/// has a handler, so a pod that is deleted meanwhile can last its whole grace period.
-const CONTAINERS_START: Duration = Duration::from_secs(30);
-/// The same for `await-ledger`, which starts after the report.
-const WAIT_BEGINS: Duration = Duration::from_secs(5);
+/// How long the containers after `await-ledger` are given to start before their pod may be replaced.
+///
+/// A container's first process ignores SIGTERM until it has installed a handler. A pod that is deleted too early can
+/// therefore linger for its whole grace period.
+const CONTAINER_START_DELAY: Duration = Duration::from_secs(30);
 
+/// Like [`CONTAINER_START_DELAY`], but for `await-ledger` itself, which starts after the pod has reported its volume.
+const AWAIT_LEDGER_START_DELAY: Duration = Duration::from_secs(5);
+
+/// The validators whose volumes are compared with each other.
 #[derive(Debug)]
 pub(super) struct RecoveryGroup<'a> {
     pub(super) input: Input<'a>,
+    /// The peer list of the local validators.
     pub(super) list: &'a ListId,
     pub(super) network: &'a Network,
-    /// The validators of this namespace. Only they get writes, and only they can confirm (rule R10).
+    /// The local StellarNodes. Only these are written to, and only they can confirm a plan (rule R10).
     pub(super) validators: &'a [&'a Validator],
-    /// Those of joined namespaces.
+    /// All validators of joined namespaces.
     remote: &'a [&'a Validator],
-    /// The validators of this namespace, and then the remote ones that their quorum sets name.
+    /// The local StellarNodes, followed by the remote ones that their quorum sets name.
     pub(super) participants: Vec<Participant<'a>>,
-    /// The same of guests, which are not among `all`, with the watchers and those whose network is not known.
+    /// The user-managed nodes, selected like `participants`, plus watchers and nodes whose network is not known yet.
     pub(super) user_managed: Vec<Participant<'a>>,
 }
 
@@ -49,61 +60,69 @@ impl<'a> RecoveryGroup<'a> {
         list: &'a ListId,
         network: &'a Network,
         validators: &'a [&'a Validator],
-        guests: &[&'a Validator],
+        local_user_managed: &[&'a Validator],
         remote: &'a [&'a Validator],
     ) -> Self {
-        let everybody = validators
-            .iter()
-            .chain(guests)
-            .copied()
-            .chain(named(validators, remote));
-        let (guests, members): (Vec<_>, Vec<_>) = everybody.partition(|one| input.roster.is_user_managed(one));
-        let unlisted = input.roster.unlisted.iter().filter(|one| {
-            one.validator.list == *list && (one.validator.network == *network || one.validator.public_key.is_none())
-        });
-        let guests = guests.into_iter().map(|one| Participant::new(one, input.roster));
-        let guests = guests.chain(unlisted.map(|one| Participant::with_details(&one.validator, &one.details)));
-        let mut claims: BTreeMap<&str, BTreeMap<&str, &Volume>> = BTreeMap::new();
-        let participant = |validator: &'a Validator| {
+        let mut participants = Vec::with_capacity(validators.len());
+        let mut user_managed = Vec::new();
+        let mut pvcs_by_namespace: BTreeMap<&str, BTreeMap<&str, &Volume>> = BTreeMap::new();
+
+        let local = validators.iter().chain(local_user_managed).copied();
+        for validator in local.chain(trusted_remote_validators(validators, remote)) {
+            let mut participant = Participant::new(validator, input.roster);
+            if input.roster.is_user_managed(validator) {
+                user_managed.push(participant);
+                continue;
+            }
+
             let namespace = validator.id.namespace.as_str();
-            let claims = claims.entry(namespace).or_insert_with(|| {
+            let pvcs = pvcs_by_namespace.entry(namespace).or_insert_with(|| {
                 let volumes = input.volumes.in_namespace(namespace).unwrap_or_default();
                 volumes.iter().map(|volume| (volume.node.as_str(), volume)).collect()
             });
-            let mut participant = Participant::new(validator, input.roster);
-            participant.volume = claims.get(validator.id.name.as_str()).copied();
-            participant
-        };
+            participant.volume = pvcs.get(validator.id.name.as_str()).copied();
+            participants.push(participant);
+        }
+
+        for node in &input.roster.unlisted {
+            let validator = &node.validator;
+            if validator.list == *list && (validator.network == *network || validator.public_key.is_none()) {
+                user_managed.push(Participant::with_details(validator, &node.details));
+            }
+        }
+
         Self {
             input,
             list,
             network,
             validators,
             remote,
-            participants: members.into_iter().map(participant).collect(),
-            user_managed: guests.collect(),
+            participants,
+            user_managed,
         }
     }
 
+    /// Returns the participants in this namespace.
     pub(super) fn local(&self) -> impl Iterator<Item = &Participant<'a>> + Clone {
         self.participants.iter().take(self.validators.len())
     }
 
+    /// Returns the local and remote participants that should be running.
     pub(super) fn active(&self) -> impl Iterator<Item = &Participant<'a>> + Clone {
-        self.participants.iter().filter(|member| member.validator.is_wanted())
+        self.participants.iter().filter(|member| member.is_active())
     }
 
-    /// Those of this namespace that wait for an order.
+    /// Returns the local participants whose pods are waiting for a start permit.
     pub(super) fn waiting(&self) -> impl Iterator<Item = &Participant<'a>> + Clone {
-        self.local().filter(|member| member.waiting_report().is_some())
+        self.local().filter(|member| member.is_waiting())
     }
 
-    /// Whether any pod is Ready. That can be stale: see [`Voters`](super::voters::Voters).
+    /// Returns `true` if any pod is Ready. Readiness can be stale: see [`Voters`](super::voters::Voters).
     pub(super) fn has_ready_pod(&self) -> bool {
         self.voting().next().is_some()
     }
 
-    /// Those with such a pod, guests included.
+    /// Returns the participants and user-managed nodes whose pods are Ready.
     pub(super) fn voting(&self) -> impl Iterator<Item = &Participant<'a>> {
         self.participants
             .iter()
@@ -111,71 +130,92 @@ impl<'a> RecoveryGroup<'a> {
             .filter(|member| member.validator.is_voting())
     }
 
-    /// Whether a person waits for a comparison. It stops Ready pods only if that person said so.
+    /// Returns `true` if the user has requested a comparison. By itself, a request does not stop Ready pods.
     pub(super) fn is_comparison_requested(&self) -> bool {
         self.local().any(Participant::is_comparison_requested)
     }
 
+    /// Returns `true` if the user has agreed to stop validators even though they may be closing ledgers.
     pub(super) fn is_forced_stop_requested(&self) -> bool {
         self.local().any(Participant::is_forced_stop_requested)
     }
 
-    /// The quorum set of all, if the operator generates it.
+    /// Returns the group's newest generated quorum set, or `None` if any active validator has a written set.
     pub(super) fn generated_set(&self) -> Option<&'a QuorumStatus> {
-        let is_generated = self.active().all(|member| member.validator.made_quorum.is_some());
-        tally::newest_set(self.validators).filter(|_| is_generated)
+        if self.active().any(Participant::has_written_set) {
+            return None;
+        }
+
+        tally::newest_set(self.validators)
     }
 
-    /// Whether its own generated set names it, and the newest no longer does. Started with the set that they have, such
-    /// validators could be a quorum beside the others.
+    /// Returns `true` if the validator is in the generated set in its own status, but not in the group's newest set.
+    ///
+    /// If such validators were started with their old set, they could form a second quorum.
     pub(super) fn has_left_generated_set(&self, member: &Participant<'_>) -> bool {
-        let is_named = |set: &QuorumStatus| set.validators.iter().any(|key| Some(key.as_str()) == member.key());
-        tally::recorded_set(member.validator).is_some_and(is_named)
-            && self.generated_set().is_some_and(|set| !is_named(set))
+        let validator = member.validator;
+        tally::recorded_set(validator).is_some_and(|set| tally::is_in_set(validator, set))
+            && self
+                .generated_set()
+                .is_some_and(|set| !tally::is_in_set(validator, set))
     }
 
-    /// Whether the operator may stop these validators, and let them follow one, without a person.
+    /// Returns `true` if the operator may stop validators and turn them into followers without asking the user.
     pub(super) fn may_recover_automatically(&self) -> bool {
-        self.generated_set().is_some() && self.is_left_to_operator()
+        self.generated_set().is_some() && self.allows_automatic_restarts()
     }
 
-    /// Whether the operator may stop these validators without a person. With written sets it does so only where the plan
-    /// promises to need none, as after a suspension: all that wait are intact, and no set lacks a validator.
+    /// Returns `true` if the operator may stop validators for a comparison without asking the user.
+    ///
+    /// With written quorum sets, it does so only if the resulting plan is expected to need no confirmation.
     pub(super) fn may_stop_automatically(&self) -> bool {
-        let present = self.keys_where(|member| member.validator.is_wanted());
-        let is_unchanged = |member: &Participant<'_>| member.is_intact() && !member.has_edited_set();
-        let resumes = self.waiting().next().is_some()
-            && self.waiting().all(is_unchanged)
+        (self.is_plain_resume() || self.generated_set().is_some()) && self.allows_automatic_restarts()
+    }
+
+    /// Returns `true` if the waiting validators are returning unchanged, and every quorum set can be satisfied.
+    fn is_plain_resume(&self) -> bool {
+        let active_keys = self.keys_where(Participant::is_active);
+
+        self.waiting().next().is_some()
+            && self
+                .waiting()
+                .all(|member| member.is_intact() && !member.has_edited_set())
             && self
                 .quorum_sets()
                 .iter()
-                .all(|set| is_satisfied(set, |key| present.contains(key)));
-        (resumes || self.generated_set().is_some()) && self.is_left_to_operator()
+                .all(|set| is_satisfied(set, |key| active_keys.contains(key)))
     }
 
-    fn is_left_to_operator(&self) -> bool {
-        let is_held = |member: &Participant<'_>| {
+    /// Returns `true` if all participants are local, and their restarts are neither paused nor manual.
+    fn allows_automatic_restarts(&self) -> bool {
+        let has_remote_participants = self.participants.len() != self.validators.len();
+        if has_remote_participants || self.input.options.restart == RestartMode::Manual {
+            return false;
+        }
+
+        !self.active().any(|member| {
             let workload = member.validator.workload.as_ref();
             wait_if_paused(self.input.snapshot, member.validator).is_some()
-                || workload.is_some_and(|set| set.waits_for_person)
-        };
-        self.participants.len() == self.validators.len()
-            && self.input.options.restart != RestartMode::Manual
-            && !self.active().any(is_held)
+                || workload.is_some_and(|workload| workload.waits_for_person)
+        })
     }
 
-    /// The different quorum sets of the validators of this namespace that are to run.
+    /// Returns the distinct quorum sets of the active local validators.
     pub(super) fn quorum_sets(&self) -> BTreeSet<&'a QuorumSet> {
-        let wanted = self.validators.iter().filter(|validator| validator.is_wanted());
-        wanted.filter_map(|validator| validator.quorum_set.as_deref()).collect()
+        let active = self.validators.iter().filter(|validator| validator.is_wanted());
+        active.filter_map(|validator| validator.quorum_set.as_deref()).collect()
     }
 
-    pub(super) fn keys_where(&self, counts: impl Fn(&Participant<'a>) -> bool) -> BTreeSet<&'a str> {
-        let counted = self.participants.iter().filter(|member| counts(member));
-        counted.filter_map(Participant::key).collect()
+    /// Returns the public keys of the participants that match `predicate`.
+    pub(super) fn keys_where(&self, predicate: impl Fn(&Participant<'a>) -> bool) -> BTreeSet<&'a str> {
+        self.participants
+            .iter()
+            .filter(|member| predicate(member))
+            .filter_map(Participant::key)
+            .collect()
     }
 
-    /// The claims of this namespace that may hold a ledger of this network; `None` while they are not read.
+    /// Returns the local PVCs that may contain a ledger of this network, or `None` if the PVCs have not been read yet.
     pub(super) fn volumes_with_history(&self) -> Option<Vec<&'a Volume>> {
         let Input { snapshot, volumes, .. } = self.input;
         let volumes = volumes.in_namespace(&self.list.namespace)?;
@@ -188,163 +228,225 @@ impl<'a> RecoveryGroup<'a> {
         ))
     }
 
-    /// Whether a pod outside of the group runs with the key of a member, on the same network. That is a claim of another
-    /// namespace, so it only makes a restored copy wait for a person.
+    /// Returns `true` if a pod in another namespace runs on the same network with the key of a local validator.
+    ///
+    /// This suggests that the group is a restored copy of a running network. The other namespace is untrusted, so the
+    /// only effect is that the copy waits for the user.
     pub(super) fn is_running_elsewhere(&self) -> bool {
-        let own: BTreeSet<&str> = self.local().filter_map(Participant::key).collect();
+        let local_keys: BTreeSet<&str> = self.local().filter_map(Participant::key).collect();
         self.input.snapshot.validators.iter().any(|other| {
             other.id.namespace != self.list.namespace
                 && other.network == *self.network
                 && other.pod.as_ref().is_some_and(|pod| pod.running)
-                && other.public_key.as_deref().is_some_and(|key| own.contains(key))
+                && other.public_key.as_deref().is_some_and(|key| local_keys.contains(key))
         })
     }
 
+    /// Returns the `stellar-operator recover` command line for this group.
     pub(super) fn recover_command(&self) -> String {
         ledger_condition::recover_command(&self.list.namespace, &self.list.name)
     }
 
-    /// Whether this span since a time is over. Otherwise the next decision is due when it is.
-    pub(super) fn elapsed_or_requeue(&self, since: Timestamp, span: Duration, recovery: &mut Recovery) -> bool {
-        let (end, now) = (later(since, span), self.input.snapshot.now);
-        let is_over = end <= now || !is_credible(since, now);
-        if !is_over {
-            recovery.requeue_at = Some(recovery.requeue_at.map_or(end, |wake| wake.min(end)));
+    /// Returns `true` if `delay` has elapsed since `since`. Otherwise, schedules a planning cycle for that time.
+    ///
+    /// A timestamp that is implausibly far in the future counts as elapsed.
+    pub(super) fn elapsed_or_requeue(&self, since: Timestamp, delay: Duration, recovery: &mut Recovery) -> bool {
+        let now = self.input.snapshot.now;
+        let deadline = later(since, delay);
+        if deadline <= now || !is_credible(since, now) {
+            return true;
         }
-        is_over
+
+        recovery.requeue_at = Some(recovery.requeue_at.map_or(deadline, |earlier| earlier.min(deadline)));
+        false
     }
 
-    /// Gives a condition to each validator of this namespace that is to run and is not Ready, unless it has one.
-    pub(super) fn set_conditions(&self, recovery: &mut Recovery, note: impl Fn(&Participant<'a>) -> LedgerCondition) {
-        let silent = self.local().filter(|member| !member.validator.is_voting());
-        for member in silent.filter(|member| member.validator.is_wanted()) {
-            let id = member.validator.id.clone();
-            // A new seed is told once, and then makes way.
-            let is_first = member.details.volume.ledger_condition.is_none();
-            let stays = |note: &&LedgerCondition| match note.reason {
-                LedgerReason::NewSeed => is_first,
-                reason => reason == LedgerReason::Forked,
+    /// Sets the `Ledger` condition of each active local validator that is not Ready.
+    ///
+    /// This replaces a condition set earlier in the same cycle, unless that reports a fork or announces a new seed.
+    pub(super) fn set_conditions(
+        &self,
+        recovery: &mut Recovery,
+        condition_for: impl Fn(&Participant<'a>) -> LedgerCondition,
+    ) {
+        for member in self.local() {
+            if member.validator.is_voting() || !member.is_active() {
+                continue;
+            }
+
+            let keep_existing = match recovery.conditions.get(member.id()).map(|condition| condition.reason) {
+                Some(LedgerReason::Forked) => true,
+                // A new seed is announced once, and then gives way to other conditions.
+                Some(LedgerReason::NewSeed) => member.details.volume.ledger_condition.is_none(),
+                _ => false,
             };
-            if recovery.conditions.get(&id).filter(stays).is_none() {
-                recovery.conditions.insert(id, note(member));
+            if !keep_existing {
+                recovery.conditions.insert(member.id().clone(), condition_for(member));
             }
         }
     }
 
-    /// The validators that start together, each at the address that the list will have for it. They dial each other from
-    /// their start, and need no restart for it.
+    /// Returns the peer list to send with start permits, or `None` if the group is too large for that.
+    ///
+    /// Each validator has the address that the published list will give it. Validators that start together can then
+    /// connect at once, and need no restart when that list appears.
     pub(super) fn starting_peers(&self) -> Option<PeerList> {
-        let Input { snapshot, options, .. } = self.input;
-        let record = |validator: &&Validator| {
-            let member = Participant::new(validator, self.input.roster);
-            let pod = member.pod.filter(|_| validator.is_wanted())?;
-            let port = pod.port.unwrap_or(validator.spec_port);
-            let address = match address_mode(validator, self.input.roster, options) {
-                AddressMode::PodIp => format!("{}:{port}", pod.ip.as_ref()?),
-                AddressMode::Dns => dns_address(validator, &options.cluster_domain, port),
-            };
-            (member.waiting_report().is_some() || member.is_running()).then(|| PeerRecord {
-                node: validator.id.clone(),
-                port,
-                address: Some(address),
-                since: snapshot.now,
-                history: None,
-            })
-        };
-        let guests = self
+        if !self.fits_in_permit() {
+            return None;
+        }
+
+        let user_managed = self
             .user_managed
             .iter()
             .map(|member| &member.validator)
-            .filter(|one| self.input.roster.is_user_managed(one));
+            .filter(|validator| self.input.roster.is_user_managed(validator));
         let records = self
             .validators
             .iter()
-            .chain(guests)
+            .chain(user_managed)
             .chain(self.remote)
-            .filter_map(record);
-        self.fits_in_permit()
-            .then(|| PeerList::new(snapshot.now, records.collect()))
+            .filter_map(|validator| self.peer_record(validator));
+        Some(PeerList::new(self.input.snapshot.now, records.collect()))
     }
 
-    /// Whether an order can name all its validators.
+    /// Returns the peer list entry of an active validator whose pod is running or waiting for a permit.
+    fn peer_record(&self, validator: &Validator) -> Option<PeerRecord> {
+        let Input {
+            snapshot,
+            options,
+            roster,
+            ..
+        } = self.input;
+        let member = Participant::new(validator, roster);
+        let pod = member.pod?;
+        let is_starting_or_running = member.is_waiting() || member.is_running();
+        if !member.is_active() || !is_starting_or_running {
+            return None;
+        }
+
+        let port = pod.port.unwrap_or(validator.spec_port);
+        let address = match address_mode(validator, roster, options) {
+            AddressMode::PodIp => format!("{}:{port}", pod.ip.as_ref()?),
+            AddressMode::Dns => dns_address(validator, &options.cluster_domain, port),
+        };
+        Some(PeerRecord {
+            node: validator.id.clone(),
+            port,
+            address: Some(address),
+            since: snapshot.now,
+            history: None,
+        })
+    }
+
+    /// Returns `true` if the group is small enough for a start permit to list all of its validators.
     pub(super) fn fits_in_permit(&self) -> bool {
         self.validators.len() + self.user_managed.len() + self.remote.len() <= MAX_GENERATED_VALIDATORS
     }
 
-    /// The validators of joined namespaces, whether or not a quorum set names them.
+    /// Returns all validators of joined namespaces, whether or not a local quorum set names them.
     pub(super) fn remote_participants(&self) -> impl Iterator<Item = Participant<'a>> {
         let remote = self.remote.iter();
         remote.map(|validator| Participant::new(validator, self.input.roster))
     }
 
-    /// Replaces a waiting pod, because only a new one can report again.
+    /// Replaces a waiting local pod to get a fresh report. Each pod reports only once.
     pub(super) fn request_new_report(&self, member: &Participant<'_>, recovery: &mut Recovery) {
-        let is_own = member.validator.list == *self.list && member.is_replaceable();
-        let Some((pod, start)) = member.pod.zip(member.start).filter(|_| is_own) else {
+        if member.validator.list != *self.list || !member.is_replaceable() {
+            return;
+        }
+        let (Some(pod), Some(start)) = (member.pod, member.start) else {
             return;
         };
-        let volume = match start.is_for_inspection() {
-            true => inspected_volume_name(&pod.uid),
-            false => volume_name(&pod.uid),
+
+        // The volume name is part of the pod template, so changing it replaces the pod.
+        let volume = if start.is_for_inspection() {
+            inspected_volume_name(&pod.uid)
+        } else {
+            volume_name(&pod.uid)
         };
-        let node = member.validator.id.clone();
-        // That stop would put the old name back.
+
+        // A stop that was planned earlier in this cycle would restore the old volume name.
+        let node = member.id().clone();
         recovery.stops.retain(|stop| stop.node != node);
         recovery.stops.push(StopForInspection { node, volume });
     }
 
-    /// Replaces a pod by one that waits.
+    /// Replaces the validator's pod with one that has the current spec, reports its volume and waits for a permit.
     pub(super) fn stop_for_inspection(&self, member: &Participant<'_>, recovery: &mut Recovery) {
-        let Some(pod) = member.pod.filter(|_| member.is_replaceable()) else {
-            return;
-        };
-        let starting = member.started().filter(|_| !pod.ready);
-        let starting = starting.map(|(_, at)| (*at, CONTAINERS_START));
-        let starting = starting.or_else(|| Some((member.waiting_report()?.1, WAIT_BEGINS)));
-        if starting.is_some_and(|(since, span)| !self.elapsed_or_requeue(since, span, recovery)) {
+        let Some(pod) = member.pod else { return };
+        if !member.is_replaceable() || !self.can_stop_promptly(member, recovery) {
             return;
         }
-        let volume = match member.start.filter(|_| !member.is_running()) {
-            // Its template has the identity of the present one, so only another name replaces the pod.
-            Some(start) if start.is_legacy => format!("{}.4", start.volume_name),
-            Some(start) => start.volume_name.clone(),
-            None => inspected_volume_name(&pod.uid),
+
+        let volume = match member.start {
+            // A legacy template (format 3) counts as up to date, so only a new volume name replaces its pod.
+            Some(start) if !member.is_running() && start.is_legacy => format!("{}.4", start.volume_name),
+            Some(start) if !member.is_running() => start.volume_name.clone(),
+            // The next pod will find a different name in the volume's marker file, which makes it wait.
+            _ => inspected_volume_name(&pod.uid),
         };
-        let node = member.validator.id.clone();
+        let node = member.id().clone();
         recovery.stops.push(StopForInspection { node, volume });
+    }
+
+    /// Returns `false`, and requeues the group, if one of the pod's containers may be too young to handle SIGTERM.
+    fn can_stop_promptly(&self, member: &Participant<'_>, recovery: &mut Recovery) -> bool {
+        if let Some((_, started_at)) = member.started()
+            && !member.is_serving()
+        {
+            return self.elapsed_or_requeue(*started_at, CONTAINER_START_DELAY, recovery);
+        }
+        if let Some((_, reported_at)) = member.waiting_report() {
+            return self.elapsed_or_requeue(*reported_at, AWAIT_LEDGER_START_DELAY, recovery);
+        }
+
+        true
     }
 }
 
-/// The remote validators that stand for a key in the quorum set of an own one. No other has a say here (rule R10).
-fn named<'a>(own: &[&'a Validator], remote: &[&'a Validator]) -> Vec<&'a Validator> {
+/// Returns the remote validators that a local quorum set names. No others may influence a recovery (rule R10).
+fn trusted_remote_validators<'a>(local: &[&'a Validator], remote: &[&'a Validator]) -> Vec<&'a Validator> {
     if remote.is_empty() || !Clause::OwnKeysOnly.applies() {
         return remote.to_vec();
     }
-    let sets: BTreeSet<&QuorumSet> = own.iter().filter_map(|own| own.quorum_set.as_deref()).collect();
-    let mut open: BTreeSet<&str> = sets.into_iter().flat_map(QuorumSet::keys).collect();
-    for key in own.iter().filter_map(|own| own.public_key.as_deref()) {
-        open.remove(key);
+
+    let sets: BTreeSet<&QuorumSet> = local
+        .iter()
+        .filter_map(|validator| validator.quorum_set.as_deref())
+        .collect();
+    let mut non_local_keys: BTreeSet<&str> = sets.into_iter().flat_map(QuorumSet::keys).collect();
+    for key in local.iter().filter_map(|validator| validator.public_key.as_deref()) {
+        non_local_keys.remove(key);
     }
-    let (known, unknown): (Vec<&Validator>, Vec<_>) = remote.iter().partition(|other| other.public_key.is_some());
-    let has_open_key = |other: &&Validator| other.public_key.as_deref().is_some_and(|key| open.contains(key));
-    let mut named: Vec<&Validator> = known.into_iter().filter(has_open_key).collect();
-    if named.len() < open.len() {
-        named.extend(unknown);
+
+    let mut trusted = Vec::new();
+    let mut unidentified = Vec::new();
+    for &validator in remote {
+        match validator.public_key.as_deref() {
+            Some(key) if non_local_keys.contains(key) => trusted.push(validator),
+            Some(_) => {}
+            None => unidentified.push(validator),
+        }
     }
-    named
+
+    // A key that is still unaccounted for may belong to a validator that has not reported its key yet.
+    if trusted.len() < non_local_keys.len() {
+        trusted.extend(unidentified);
+    }
+    trusted
 }
 
-/// The keys of a set that meet a condition.
-pub(super) fn matching_keys(set: &QuorumSet, counts: impl Fn(&str) -> bool) -> BTreeSet<&str> {
-    set.keys().into_iter().filter(|key| counts(key)).collect()
+/// Returns the public keys in `set` that match `predicate`.
+pub(super) fn matching_keys(set: &QuorumSet, predicate: impl Fn(&str) -> bool) -> BTreeSet<&str> {
+    set.keys().into_iter().filter(|key| predicate(key)).collect()
 }
 
-/// Whether the validators that meet a condition satisfy a set.
-pub(super) fn is_satisfied(set: &QuorumSet, counts: impl Fn(&str) -> bool) -> bool {
-    !set.is_blocked_by(&matching_keys(set, |key| !counts(key)))
+/// Returns `true` if the validators whose keys match `predicate` are enough to satisfy `set`.
+pub(super) fn is_satisfied(set: &QuorumSet, predicate: impl Fn(&str) -> bool) -> bool {
+    !set.is_blocked_by(&matching_keys(set, |key| !predicate(key)))
 }
 
-/// Whether each slice of a set has a validator that meets a condition.
-pub(super) fn is_blocked(set: &QuorumSet, counts: impl Fn(&str) -> bool) -> bool {
-    set.is_blocked_by(&matching_keys(set, counts))
+/// Returns `true` if every slice of `set` (every way to satisfy it) includes a key that matches `predicate`.
+pub(super) fn every_slice_has(set: &QuorumSet, predicate: impl Fn(&str) -> bool) -> bool {
+    set.is_blocked_by(&matching_keys(set, predicate))
 }

@@ -1,8 +1,10 @@
-//! Restarts a validator that was away, and would need up to 37 minutes to return by itself.
+//! Restarts a validator that is stuck behind its network after an absence, and would take up to 37 minutes to recover.
 //!
-//! Peers send their oldest slots first. stellar-core 27 latches onto one that does not follow its own ledger, and then takes
-//! one more in 35 s, until it passes a checkpoint (`HerderImpl::herderOutOfSync`). The restart makes its volume doubted, so
-//! that its next pod fetches the last checkpoint first.
+//! Peers send their oldest consensus messages first. stellar-core 27 latches onto a ledger that does not follow its own,
+//! and then advances by only one ledger every 35 s until it passes a checkpoint (`HerderImpl::herderOutOfSync`). The
+//! restart marks the volume as unverified, which makes the next pod fetch the latest checkpoint before it starts.
+
+use std::cell::LazyCell;
 
 use super::group::{RecoveryGroup, is_satisfied};
 use super::participant::Participant;
@@ -15,60 +17,82 @@ use crate::controller::rollout::wait::{Need, Wait, link_hash, restartable, wait_
 use crate::core_config::recovery::is_too_far_behind;
 use crate::labels;
 
-/// Ledgers by which the answers of pods that hear the same network may differ.
-const SKEW: u32 = 16;
+/// By how many ledgers the reports of pods that track the same network may differ.
+const MAX_LEDGER_SKEW: u32 = 16;
 
+/// Explains the restart to the user.
 pub(crate) const RESTART_MESSAGE: &str = "it was away, and its stellar-core hears only old ledgers";
 
+/// Records in `recovery` the lagging validators that a restart would help.
 pub(super) fn find(group: &RecoveryGroup<'_>, recovery: &mut Recovery) {
-    let voters = std::cell::LazyCell::new(|| Voters::new(group));
-    let voting = group.local().filter(|member| member.validator.is_voting());
-    let Some(reached) = voting
-        .filter_map(|member| Some(member.live_report()?.ledger.number))
-        .min()
-    else {
+    if group.input.options.restart == RestartMode::Never {
         return;
-    };
-    for member in group.local().filter(|member| crawls(member, reached)) {
-        // Otherwise the start gate would hold its next pod.
-        let can_join = |set| is_satisfied(set, |key| voters.is_proven(key));
-        if let Some((_, pod)) = restartable(member.validator)
-            && member.validator.quorum_set.as_deref().is_some_and(can_join)
-            && !pod.has_older_quorum_set
-            && group.input.options.restart != RestartMode::Never
-        {
+    }
+
+    let network_ledger = group
+        .local()
+        .filter(|member| member.validator.is_voting())
+        .filter_map(|member| Some(member.live_report()?.ledger.number))
+        .min();
+    let Some(network_ledger) = network_ledger else { return };
+
+    let voters = LazyCell::new(|| Voters::new(group));
+    for member in group.local().filter(|member| is_lagging(member, network_ledger)) {
+        let Some((_, pod)) = restartable(member.validator) else {
+            continue;
+        };
+
+        // Restart only if the next pod would get a start permit.
+        let set = member.validator.quorum_set.as_deref();
+        let can_rejoin = set.is_some_and(|set| is_satisfied(set, |key| voters.is_proven(key)));
+        if can_rejoin && !pod.has_older_quorum_set {
             recovery
                 .lagging
-                .insert(member.validator.id.clone(), inspected_volume_name(&pod.uid));
+                .insert(member.id().clone(), inspected_volume_name(&pod.uid));
         }
     }
 }
 
-fn crawls(member: &Participant<'_>, reached: u32) -> bool {
+fn is_lagging(member: &Participant<'_>, network_ledger: u32) -> bool {
     let (Some(live), Some((started, _))) = (member.live_report(), member.started()) else {
         return false;
     };
-    // A pod that had an order and gained nothing finds no checkpoint, and neither would the next one (rule R2).
-    let was_in_vain = started.ledger == Some(live.ledger);
-    live.heard.is_some_and(|heard| heard.saturating_add(SKEW) < reached)
-        && is_too_far_behind(live.ledger, reached)
-        && member.validator.is_wanted()
+
+    // A pod that started with a permit and has made no progress found no checkpoint. Its successor would not find one
+    // either, so restarting it would only cause a loop (rule R2).
+    if started.ledger == Some(live.ledger) {
+        return false;
+    }
+
+    // `heard` is the ledger that this stellar-core believes the network to be at.
+    let tracks_old_ledger = live
+        .heard
+        .is_some_and(|heard| heard.saturating_add(MAX_LEDGER_SKEW) < network_ledger);
+    tracks_old_ledger
+        && is_too_far_behind(live.ledger, network_ledger)
+        && member.is_active()
         && !member.may_close_ledgers()
         && !member.is_ephemeral()
-        && !was_in_vain
 }
 
-/// It has the cause of the other restart that lets a validator hear its network again.
+/// Returns the pending restart of a validator that [`find`] has recorded as lagging.
 pub(super) fn restart_need(input: Input<'_>, validator: &Validator, recovery: &Recovery) -> Option<Need> {
-    recovery.lagging.get(&validator.id)?;
+    if !recovery.lagging.contains_key(&validator.id) {
+        return None;
+    }
+
     let hash = link_hash(validator);
-    let is_unapproved = input.options.restart == RestartMode::Manual && validator.approved.as_ref() != Some(&hash);
-    let approval = || Wait::ForPerson(format!("it waits for the annotation {}={hash}", labels::APPROVE_RESTART).into());
+    let needs_approval = input.options.restart == RestartMode::Manual && validator.approved.as_ref() != Some(&hash);
+    let mut wait = wait_if_paused(input.snapshot, validator).or_else(|| wait_if_manual_strategy(validator));
+    if wait.is_none() && needs_approval {
+        let message = format!("it waits for the annotation {}={hash}", labels::APPROVE_RESTART);
+        wait = Some(Wait::ForPerson(message.into()));
+    }
+
     Some(Need {
+        // This cause covers all restarts that reconnect a validator to its network.
         cause: Cause::NotLinked,
-        wait: wait_if_paused(input.snapshot, validator)
-            .or_else(|| wait_if_manual_strategy(validator))
-            .or_else(|| is_unapproved.then(approval)),
+        wait,
         hash,
     })
 }

@@ -1,26 +1,30 @@
-//! One ledger for each private network: no fork, no second genesis, no halt without a way out (rules R13, R14). Pure.
+//! Prevents private networks from forking (rule R13), and recovers them when they halt (rule R14).
 //!
-//! A pod on a doubted volume waits before its stellar-core starts, and only `start_gate` lets it go on. While a quorum
-//! of the others votes, it joins them. Otherwise all volumes are compared, and the network goes on from the newest.
+//! stellar-core proposes the next ledger from whatever its volume contains, so validators with empty or restored volumes
+//! can begin a second history. A pod with such an *unverified* volume therefore reports its last ledger and waits for a
+//! start permit. If a quorum of the other validators is voting, the pod joins them. Otherwise, the operator compares all
+//! volumes and resumes the network from the newest ledger.
 //!
-//! | module | what it is for |
+//! This module performs no I/O. [`plan()`] returns a [`Recovery`], which peer discovery carries out.
+//!
+//! | module | purpose |
 //! |---|---|
-//! | `waiting` | the next step for a group in which pods wait |
-//! | `comparison` | stops a halted network, and has its plan confirmed |
-//! | `start_gate` | the one rule by which a doubted volume starts |
-//! | `plan` | from which ledger a halted network goes on, and what that may lose |
-//! | `genesis` | whether a network never began |
-//! | `archives` | whether a start would overwrite an external archive |
-//! | `backup` | what the backup offers to a plan, and when it holds one up |
-//! | `voters` | which validators are proven to close ledgers |
-//! | `guests` | what users' own StatefulSets prove, and what they hold up |
-//! | `consumers` | stops Horizon and RPC for a plan, and starts them again |
-//! | `split` | whether a written quorum set would split its network |
-//! | `stragglers` | which validators need a restart after an absence |
-//! | `restarts` | what all that changes for restarts |
-//! | `notes`, `status` | the condition `Ledger`, and `status.recovery` |
-//! | `forks` | which validators hold different histories |
-//! | `group`, `participant` | the validators whose volumes are compared, each with what its pod and its claim say |
+//! | `waiting` | chooses the next step for a group |
+//! | `comparison` | stops a halted network, gets its plan confirmed and carries it out |
+//! | `start_gate` | issues start permits |
+//! | `plan` | chooses the ledger to resume from, and works out what may be lost |
+//! | `genesis` | decides whether a network is new |
+//! | `archives` | prevents a start from overwriting an external archive |
+//! | `backup` | decides when a backup is restored, and when it blocks a plan |
+//! | `voters` | finds the validators that are proven to close ledgers |
+//! | `user_managed` | takes user-managed nodes into account |
+//! | `consumers` | stops Horizon and RPC nodes for a plan, and restarts them |
+//! | `split` | detects written quorum sets that would split the network |
+//! | `lagging` | restarts validators that are stuck behind the network |
+//! | `restarts` | adds, delays and cancels ordinary restarts |
+//! | `conditions`, `status` | build the `Ledger` condition and `status.recovery` |
+//! | `forks` | detects validators with different histories |
+//! | `group`, `participant` | describe the validators whose volumes are compared |
 
 mod archives;
 mod backup;
@@ -54,16 +58,16 @@ use super::model::roster::{Details, Roster};
 use super::model::snapshot::{ListId, Snapshot, Validator};
 use super::model::volumes::Volumes;
 use super::peering::groups::Group;
-use crate::crd::RecoveryStatus;
+use crate::crd::{Network, RecoveryStatus};
 use crate::ledger::start::StartPermit;
 use crate::peers::{NodeId, PeerList};
 use group::RecoveryGroup;
 use participant::Participant;
 
-/// Time between two reminders of an order.
+/// How often a pod is updated again while it has not acted on its start permit.
 pub(crate) const REMINDER_INTERVAL: std::time::Duration = std::time::Duration::from_secs(3);
 
-/// What a decision knows.
+/// The observed state on which a planning cycle is based.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Input<'a> {
     pub(crate) snapshot: &'a Snapshot,
@@ -73,106 +77,151 @@ pub(crate) struct Input<'a> {
     pub(crate) options: &'a Options,
 }
 
-/// What one cycle does about ledgers.
+/// The recovery actions and status updates of one planning cycle.
 #[derive(Debug, Default, PartialEq)]
 pub(crate) struct Recovery {
     pub(crate) permits: Vec<IssuedPermit>,
-    /// The validators whose pods have not obeyed their orders yet.
+    /// The validators whose pods have not acted on their start permits yet.
     pub(crate) reminders: Vec<NodeId>,
     pub(crate) stops: Vec<StopForInspection>,
-    /// The condition `Ledger` of each validator that is to have one.
+    /// The desired `Ledger` conditions. A node without an entry has no such condition.
     pub(crate) conditions: BTreeMap<NodeId, LedgerCondition>,
-    /// The `status.recovery` of each validator that is to have one.
+    /// The desired values of `status.recovery`. A node without an entry has no such field.
     pub(crate) statuses: BTreeMap<NodeId, RecoveryStatus>,
-    /// The groups whose generated quorum set is to consist of those that remain.
+    /// The groups whose volumes have been compared, and whose generated set may now shrink to the remaining validators.
     pub(crate) compared: BTreeSet<ListId>,
-    /// The validators that restart to fetch a checkpoint, each with the next name of its volume.
+    /// The validators that need a restart to fetch a checkpoint, each with the volume name for its next pod.
     pub(crate) lagging: BTreeMap<NodeId, String>,
-    /// The validators whose pods are replaced here, and so not in a slot.
+    /// The validators whose pods recovery replaces directly, without a restart slot.
     without_slot: BTreeSet<NodeId>,
-    /// The followers that are not to get their own quorum sets yet, and why.
+    /// The followers that must not restart with their own quorum sets yet, each with a status message.
     keeps_following: BTreeMap<NodeId, String>,
-    /// The voters whose new quorum sets need validators that are about to join them.
+    /// The voters that must not restart yet, because their new quorum sets need validators that are still joining.
     keeps_voting: BTreeSet<NodeId>,
+    /// When to plan again if nothing changes before then.
     pub(crate) requeue_at: Option<Timestamp>,
 }
 
-/// An order for a waiting pod.
+/// A start permit to deliver to a waiting pod.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct IssuedPermit {
     pub(crate) node: NodeId,
     pub(crate) permit: StartPermit,
-    /// The validators that start together.
+    /// The addresses of the validators that start together, if the network is not running yet.
     pub(crate) peers: Option<PeerList>,
 }
 
-/// Replaces a pod by one of the present spec, which waits for an order.
+/// A request to replace a pod with one that has the current spec and waits for a start permit.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct StopForInspection {
     pub(crate) node: NodeId,
-    /// The name of the volume in the new template.
+    /// The volume name for the new pod template. The pod waits unless the marker file on its volume has this name.
     pub(crate) volume: String,
 }
 
+/// Plans the next recovery step for every private network.
 pub(crate) fn plan(input: Input<'_>, groups: &[Group<'_>]) -> Recovery {
     let mut recovery = Recovery::default();
     consumers::keep_holds(input, &mut recovery);
+
     for group in groups {
-        // Validators that name the list of another network have a ledger, too.
-        let mut others: BTreeMap<_, Vec<&Validator>> = BTreeMap::new();
+        plan_network(
+            input,
+            &group.id,
+            &group.network,
+            &group.validators,
+            &group.remote_members,
+            &mut recovery,
+        );
+
+        // Validators that refer to another network's peer list are not in the group, but still have a ledger to protect.
+        let mut other_networks: BTreeMap<_, Vec<&Validator>> = BTreeMap::new();
         for validator in &group.other_network {
-            others.entry(&validator.network).or_default().push(validator);
+            other_networks.entry(&validator.network).or_default().push(validator);
         }
-        let others = others.iter().map(|(network, own)| (*network, &own[..], &[][..]));
-        let all = std::iter::once((&group.network, &group.validators[..], &group.remote_members[..])).chain(others);
-        for (network, own, remote) in all.filter(|(network, ..)| network.is_private()) {
-            if own
-                .iter()
-                .any(|one| !input.roster.is_user_managed(one) && takes_part(one, input.roster))
-            {
-                let (guests, nodes): (Vec<_>, Vec<_>) = own.iter().partition(|one| input.roster.is_user_managed(one));
-                let group = RecoveryGroup::new(input, &group.id, network, &nodes, &guests, remote);
-                conditions::report_running(&group, &mut recovery);
-                waiting::plan(&group, &mut recovery);
-                archives::report_foreign(&group, &mut recovery);
-                restarts::hold_for_quorum(&group, &mut recovery);
-                lagging::find(&group, &mut recovery);
-                status::report(&group, &mut recovery);
-            }
+        for (network, validators) in other_networks {
+            plan_network(input, &group.id, network, &validators, &[], &mut recovery);
         }
     }
+
     recovery
 }
 
-fn takes_part(validator: &Validator, roster: &Roster) -> bool {
-    let Details {
-        volume,
-        polled: answers,
-        ..
-    } = roster.get(&validator.id);
+/// Plans for the `local` validators, which share a peer list and a network. `remote` are those of joined namespaces.
+fn plan_network(
+    input: Input<'_>,
+    peer_list: &ListId,
+    network: &Network,
+    local: &[&Validator],
+    remote: &[&Validator],
+    recovery: &mut Recovery,
+) {
+    if !network.is_private()
+        || !local
+            .iter()
+            .any(|validator| has_recovery_state(validator, input.roster))
+    {
+        return;
+    }
+
+    let (user_managed, nodes): (Vec<_>, Vec<_>) = local
+        .iter()
+        .partition(|validator| input.roster.is_user_managed(validator));
+    let group = RecoveryGroup::new(input, peer_list, network, &nodes, &user_managed, remote);
+
+    // The order matters: later steps may replace a condition, and the status is derived from the final one.
+    conditions::report_running(&group, recovery);
+    waiting::plan(&group, recovery);
+    archives::report_foreign(&group, recovery);
+    restarts::hold_for_quorum(&group, recovery);
+    lagging::find(&group, recovery);
+    status::report(&group, recovery);
+}
+
+/// Returns `true` if the validator is a StellarNode with any state that recovery acts on or has to record.
+fn has_recovery_state(validator: &Validator, roster: &Roster) -> bool {
+    if roster.is_user_managed(validator) {
+        return false;
+    }
+
+    let Details { volume, polled, .. } = roster.get(&validator.id);
     validator.made_quorum.is_some()
         || volume.start.is_some()
         || volume.comparison_request.is_some()
         || volume.recovery_status.is_some()
         || (validator.suspended && Participant::new(validator, roster).has_voted())
-        || answers.last_ledger.is_some()
+        || polled.last_ledger.is_some()
 }
 
-/// The namespaces whose volume claims a decision needs.
+/// Returns the namespaces whose PVCs must be read before planning.
 pub(crate) fn pvc_namespaces<'a>(snapshot: &'a Snapshot, roster: &Roster) -> BTreeSet<&'a str> {
-    let needs_claims = |participant: &Participant<'_>| {
-        let is_silent = !participant.validator.is_voting();
-        // A suspended validator waits too, while its generated set cannot spare it.
-        let waits = participant.volume_report().is_some() && !participant.is_running();
-        participant.is_comparison_requested() || (is_silent && (waits || !participant.earlier_keys().is_empty()))
-    };
-    let validators = snapshot.validators.iter();
-    let needy = validators
-        .filter(|validator| !validator.is_voting() || roster.get(&validator.id).volume.comparison_request.is_some());
-    let needy = needy.filter(|validator| needs_claims(&Participant::new(validator, roster)));
-    let namespaces = needy.map(|validator| validator.id.namespace.clone()).collect();
+    let namespaces = snapshot
+        .validators
+        .iter()
+        .filter(|validator| needs_pvcs(validator, roster))
+        .map(|validator| validator.id.namespace.clone())
+        .collect();
     let namespaces = snapshot.with_joined_namespaces(namespaces);
-    let all = snapshot.validators.iter().filter(|_| !namespaces.is_empty());
-    let all = all.map(|validator| validator.id.namespace.as_str());
-    all.filter(|namespace| namespaces.contains(*namespace)).collect()
+    if namespaces.is_empty() {
+        return BTreeSet::new();
+    }
+
+    snapshot
+        .validators
+        .iter()
+        .map(|validator| validator.id.namespace.as_str())
+        .filter(|namespace| namespaces.contains(*namespace))
+        .collect()
+}
+
+/// Returns `true` if the validator may need a start permit or a comparison, both of which depend on PVCs.
+fn needs_pvcs(validator: &Validator, roster: &Roster) -> bool {
+    let member = Participant::new(validator, roster);
+    if validator.is_voting() {
+        return member.details.volume.comparison_request.is_some() && member.is_comparison_requested();
+    }
+
+    // Unlike `Participant::is_waiting`, this includes a suspended validator that its generated set cannot spare yet.
+    let is_waiting = member.volume_report().is_some() && !member.is_running();
+    member.is_comparison_requested() || is_waiting || !member.earlier_keys().is_empty()
 }

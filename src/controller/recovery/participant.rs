@@ -1,4 +1,15 @@
-//! One validator, with what its pod, its volume claim and its status say about its ledger.
+//! Combines what a validator's pod, PVC and status say about its ledger.
+//!
+//! A pod with an unverified volume goes through these stages:
+//!
+//! 1. It sends a *volume report* with the last ledger on its volume, and *waits*.
+//! 2. The operator gives it a start permit. From then on it counts as *running*.
+//! 3. Its `await-ledger` container exits, and says how the pod has *started*.
+//! 4. stellar-core runs, and the operator polls the sidecar for *live reports*.
+//!
+//! A pod with a verified volume begins at stage 3. Facts that must outlive the pod are *stored* in `status.recovery`.
+//!
+//! [`Clause::applies`] is always true in production. Tests disable one clause at a time to prove that it is needed.
 
 use jiff::Timestamp;
 
@@ -7,22 +18,33 @@ use crate::controller::model::roster::{Details, Roster};
 use crate::controller::model::snapshot::{Pod, Validator};
 use crate::controller::model::starts::{ComparisonRequest, LedgerProgress, StartState};
 use crate::controller::model::volumes::{Volume, quorum_set_digest};
+use crate::core_config::QuorumSet;
 use crate::crd::RecoveryStatus;
 use crate::ledger::Ledger;
 use crate::ledger::backup::BackupContents;
 use crate::ledger::live::Report;
 use crate::ledger::start::{Archives, Role, Started, VolumeReport};
+use crate::peers::NodeId;
 
+/// A validator, as recovery sees it.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Participant<'a> {
     pub(super) validator: &'a Validator,
-    /// Its pod, unless that terminates.
+    /// The validator's pod, unless it is terminating.
     pub(super) pod: Option<&'a Pod>,
-    /// `None` without such a pod, and for a pod without `await-ledger`.
+    /// The pod's startup progress. `None` if there is no pod, or if it has no `await-ledger` container.
     pub(super) start: Option<&'a StartState>,
-    /// Its claim; `None` without one, and where the claims were not read.
+    /// The validator's PVC. `None` if it has none, or if the namespace's PVCs have not been read.
     pub(super) volume: Option<&'a Volume>,
     pub(super) details: &'a Details,
+}
+
+/// The state of a user's request for a comparison.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct RequestState<'a> {
+    /// A digest of the `stellar.org/recover` annotation, which tells requests apart.
+    pub(super) digest: &'a str,
+    pub(super) is_open: bool,
 }
 
 impl<'a> Participant<'a> {
@@ -41,10 +63,50 @@ impl<'a> Participant<'a> {
         }
     }
 
+    pub(super) fn id(&self) -> &'a NodeId {
+        &self.validator.id
+    }
+
+    /// Returns the validator's public key, if it is known.
     pub(super) fn key(&self) -> Option<&'a str> {
         self.validator.public_key.as_deref()
     }
 
+    /// Returns `true` if the validator should be running.
+    pub(super) fn is_active(&self) -> bool {
+        self.validator.is_wanted()
+    }
+
+    /// Returns `true` if stellar-core is serving its peer port. It may not be voting yet.
+    pub(super) fn is_serving(&self) -> bool {
+        self.pod.is_some_and(|pod| pod.ready)
+    }
+
+    /// Returns `true` if the pod is blocked by a problem that is not expected to resolve itself.
+    pub(super) fn is_stuck(&self) -> bool {
+        self.validator.blocked().is_some_and(|blocked| !blocked.passes)
+    }
+
+    /// Returns `true` if the quorum set comes from the spec instead of being generated.
+    pub(super) fn has_written_set(&self) -> bool {
+        self.validator.made_quorum.is_none()
+    }
+
+    /// Returns `true` if the pod uses a different quorum set from the one that the validator should have.
+    pub(super) fn has_older_quorum_set(&self) -> bool {
+        self.pod.is_some_and(|pod| pod.has_older_quorum_set)
+    }
+
+    /// Returns the quorum set that the pod uses. It is known only if it is the validator's current set.
+    pub(super) fn pod_quorum_set(&self) -> Option<&'a QuorumSet> {
+        if self.pod?.has_older_quorum_set {
+            return None;
+        }
+
+        self.validator.quorum_set.as_deref()
+    }
+
+    /// Returns `true` if the validator's data is deleted with its pod.
     pub(super) fn is_ephemeral(&self) -> bool {
         self.details.volume.is_ephemeral
     }
@@ -61,35 +123,39 @@ impl<'a> Participant<'a> {
         self.pod.and(self.details.polled.progress)
     }
 
-    /// Whether its stellar-core serves its peers, and the leader has not asked it yet.
+    /// Returns `true` if the pod could provide a live report, but the leader has not polled it yet.
     pub(super) fn awaits_first_poll(&self) -> bool {
-        let can_answer = |pod: &Pod| pod.ready && self.details.has_sidecar;
-        self.start.is_some() && self.pod.is_some_and(can_answer) && self.progress().is_none()
+        self.start.is_some() && self.is_serving() && self.details.has_sidecar && self.progress().is_none()
     }
 
-    /// Whether a stop could halt a network that works. A kubelet can lose Ready while ledgers close.
+    /// Returns `true` if stopping the validator could halt a working network.
+    ///
+    /// Readiness alone is not enough, because a kubelet can mark a pod as not Ready while it is closing ledgers.
     pub(super) fn may_close_ledgers(&self) -> bool {
-        self.validator.is_voting() || self.progress().is_some_and(|pace| pace != LedgerProgress::Stalled)
+        self.validator.is_voting()
+            || self
+                .progress()
+                .is_some_and(|progress| progress != LedgerProgress::Stalled)
     }
 
-    /// What its pod has said of its volume, whether or not it has started since.
+    /// Returns the pod's volume report, whether or not the pod has started since.
     pub(super) fn volume_report(&self) -> Option<&'a VolumeReport> {
         self.start?.report.as_ref().map(|(report, _)| report)
     }
 
-    /// What its external archives held then.
+    /// Returns the state of the external archives at the time of the volume report.
     pub(super) fn archives(&self) -> Archives {
         self.volume_report()
             .and_then(|report| report.archives)
             .unwrap_or_default()
     }
 
-    /// What its backup held then.
+    /// Returns the state of the backup at the time of the volume report.
     pub(super) fn backup(&self) -> Option<BackupContents> {
         self.volume_report()?.backup
     }
 
-    /// The ledger that its pod was told to take from the backup.
+    /// Returns the ledger that the pod's permit tells it to restore from the backup.
     pub(super) fn restore_target(&self) -> Option<Ledger> {
         match self.start?.permit.as_ref()?.role {
             Role::Restore(ledger) => Some(ledger),
@@ -97,23 +163,32 @@ impl<'a> Participant<'a> {
         }
     }
 
-    /// The report of a pod that waits for an order, and its time.
+    /// Returns the volume report and its time, if the validator is active and waiting for a start permit.
     pub(super) fn waiting_report(&self) -> Option<&'a (VolumeReport, Timestamp)> {
-        let report = self.start?.report.as_ref();
-        report.filter(|_| self.validator.is_wanted() && !self.is_running())
+        let report = self.start?.report.as_ref()?;
+        if !self.is_active() || self.is_running() {
+            return None;
+        }
+
+        Some(report)
     }
 
-    /// Whether its pod has an order that it has not obeyed yet.
+    pub(super) fn is_waiting(&self) -> bool {
+        self.waiting_report().is_some()
+    }
+
+    /// Returns `true` if the pod has a start permit but has not acted on it yet.
     pub(super) fn has_unused_permit(&self) -> bool {
         let start = self.start;
         start.is_some_and(|start| start.permit.is_some() && start.started.is_none())
     }
 
+    /// Returns how and when the `await-ledger` container let the pod start.
     pub(super) fn started(&self) -> Option<&'a (Started, Timestamp)> {
         self.start?.started.as_ref()
     }
 
-    /// Whether its pod runs stellar-core, or is about to.
+    /// Returns `true` if the pod is running stellar-core, or is about to.
     pub(super) fn is_running(&self) -> bool {
         match self.start {
             Some(start) => start.started.is_some() || start.permit.is_some(),
@@ -121,186 +196,222 @@ impl<'a> Participant<'a> {
         }
     }
 
-    /// The ledger that its pod reported before its start, as long as the pod has not voted since.
+    /// Returns the ledger that the pod reported before it started. Once the pod has voted, this is `None`.
     pub(super) fn startup_ledger(&self) -> Option<Ledger> {
-        let Some((pod, (started, at))) = self.pod.zip(self.started()) else {
+        let (Some(pod), Some((started, started_at))) = (self.pod, self.started()) else {
             return self.volume_report()?.ledger;
         };
-        let has_voted = pod.voting_since.is_some() || pod.silent_since.is_some_and(|since| since > *at);
-        started.ledger.filter(|_| !has_voted)
+
+        let stopped_voting_after_start = pod.silent_since.is_some_and(|since| since > *started_at);
+        if pod.voting_since.is_some() || stopped_voting_after_start {
+            return None;
+        }
+
+        started.ledger
     }
 
-    /// The ledger that counts in a comparison. A restart would delete ephemeral data, so there the running pod tells.
+    /// Returns the ledger that represents the validator in a comparison.
     pub(super) fn ledger(&self) -> Option<Ledger> {
-        let live = self.live_report().filter(|_| self.is_ephemeral());
-        self.startup_ledger().or(live.map(|live| live.ledger))
+        match self.startup_ledger() {
+            // Restarting the pod to get a volume report would delete ephemeral data, so use the live report instead.
+            None if self.is_ephemeral() => Some(self.live_report()?.ledger),
+            ledger => ledger,
+        }
     }
 
-    /// The highest ledger that a stellar-core of this validator has reported since it last voted, or before it stopped.
+    /// Returns the highest ledger that is remembered from live reports, including those of a pod that has stopped.
     pub(super) fn last_live_ledger(&self) -> Option<Ledger> {
         self.stored_live_ledger().max(self.details.polled.last_ledger)
     }
 
+    /// Returns the live ledger that was saved in the status when stellar-core stopped.
     pub(super) fn stored_live_ledger(&self) -> Option<Ledger> {
         Ledger::from_status(self.stored_status()?.last_reported.as_ref()?)
     }
 
-    /// The public key of the only validator that its pod trusts.
+    /// Returns the public key of the validator's source, if the pod is a follower or has a permit to become one.
     pub(super) fn followed_key(&self) -> Option<&'a str> {
-        match (self.started(), &self.start?.permit) {
-            (Some((started, _)), _) => started.follows.as_deref(),
-            (None, Some(order)) => match &order.role {
-                Role::Follow(source) => Some(&source.key),
-                Role::Start | Role::Resume | Role::Restore(_) => None,
-            },
-            (None, None) => None,
+        if let Some((started, _)) = self.started() {
+            return started.follows.as_deref();
+        }
+
+        match &self.start?.permit.as_ref()?.role {
+            Role::Follow(source) => Some(&source.key),
+            Role::Start | Role::Resume | Role::Restore(_) => None,
         }
     }
 
-    /// Whether it follows a validator that went on meanwhile. Its next pod needs an order then.
+    pub(super) fn is_follower(&self) -> bool {
+        self.followed_key().is_some()
+    }
+
+    /// Returns `true` if the pod follows a source that was already closing ledgers, as opposed to the source of a plan.
+    ///
+    /// Such a pod cannot tell when it has caught up, so its successor needs another start permit.
     pub(super) fn follows_a_voter(&self) -> bool {
-        let role = self
-            .start
-            .and_then(|start| start.permit.as_ref())
-            .map(|order| &order.role);
-        matches!(role, Some(Role::Follow(source)) if source.ledger.is_none())
+        let permit = self.start.and_then(|start| start.permit.as_ref());
+        permit.is_some_and(|permit| matches!(&permit.role, Role::Follow(source) if source.ledger.is_none()))
     }
 
-    /// The other public keys that ran with its volume.
+    /// Returns the public keys that used the validator's volume before its current key.
     pub(super) fn earlier_keys(&self) -> &'a [String] {
-        let started = self.started().map(|(started, _)| &started.earlier_keys);
-        let keys = started.or_else(|| Some(&self.volume_report()?.earlier_keys));
-        keys.map_or(&[], Vec::as_slice)
+        if let Some((started, _)) = self.started() {
+            &started.earlier_keys
+        } else if let Some(report) = self.volume_report() {
+            &report.earlier_keys
+        } else {
+            &[]
+        }
     }
 
-    /// Whether it has the claim with which it last ran with its own quorum set.
+    /// Returns `true` if the data is still on the PVC on which the validator last ran with its own quorum set.
     pub(super) fn has_original_pvc(&self) -> bool {
-        let marked = self.volume_report().and_then(|report| report.claim.as_ref());
-        marked.is_some() && marked == self.volume.map(|volume| &volume.uid)
+        let reported_uid = self.volume_report().and_then(|report| report.claim.as_ref());
+        reported_uid.is_some() && reported_uid == self.volume.map(|volume| &volume.uid)
     }
 
-    /// Whether it remembers all its votes, as far as anything shows: it has the claim with which it voted, and no less
-    /// than the ledger that it last reported. A request for a validator that does not run is how a person tells of a
-    /// rollback, which that ledger may be too old to show.
+    /// Returns `true` if the validator remembers all of its votes, as far as the operator can tell.
+    ///
+    /// It must still have the PVC with which it voted, and that must contain at least the last live ledger.
     pub(super) fn is_intact(&self) -> bool {
         if self.is_ephemeral() {
             return self.is_running() && self.startup_ledger().is_none();
         }
-        let is_complete = |own: Ledger| {
-            let last = self
-                .last_live_ledger()
-                .filter(|_| !self.is_running())
-                .or(self.stored_live_ledger());
-            last.is_none_or(|last| last.number < own.number || last == own)
-        };
-        let was_stopped = self.start.is_some_and(|start| !start.is_for_inspection());
-        if self.is_comparison_requested() && was_stopped && Clause::RequestShowsRollback.applies() {
+
+        // Requesting a comparison while a validator is stopped is how the user declares a rollback. The last live ledger
+        // may be too old to reveal it.
+        let was_already_stopped = self.start.is_some_and(|start| !start.is_for_inspection());
+        if self.is_comparison_requested() && was_already_stopped && Clause::RequestShowsRollback.applies() {
             return false;
         }
-        self.has_original_pvc()
-            && self.volume.is_some_and(Volume::has_voted)
-            && self.startup_ledger().is_some_and(is_complete)
+
+        if !self.has_original_pvc() || !self.volume.is_some_and(Volume::has_voted) {
+            return false;
+        }
+        let Some(volume_ledger) = self.startup_ledger() else {
+            return false;
+        };
+
+        // Once the new pod is running, its live reports say nothing about the time before the stop.
+        let ledger_before_stop = if self.is_running() {
+            self.stored_live_ledger()
+        } else {
+            self.last_live_ledger()
+        };
+        ledger_before_stop.is_none_or(|ledger| ledger.number < volume_ledger.number || ledger == volume_ledger)
     }
 
     fn request(&self) -> Option<&'a ComparisonRequest> {
         self.details.volume.comparison_request.as_ref()
     }
 
-    /// The digest of a person's request for a comparison, and whether it is open. An order answers it, and so does a vote.
-    /// The removal of its annotation does not.
-    pub(super) fn last_request(&self) -> Option<(&'a str, bool)> {
-        let stored = self.stored_status().and_then(|stored| stored.request.as_ref());
+    /// Returns the user's latest request for a comparison, or `None` once it is closed and its annotation is gone.
+    ///
+    /// A request is closed by a start permit, or by the validator voting. Removing the annotation does not close it.
+    pub(super) fn last_request(&self) -> Option<RequestState<'a>> {
+        let stored = self.stored_status().and_then(|status| status.request.as_ref());
         let digest = match self.request() {
             Some(request) => &request.digest,
-            None => &stored.filter(|_| Clause::RequestLasts.applies())?.digest,
+            None if Clause::RequestLasts.applies() => &stored?.digest,
+            None => return None,
         };
-        let order = self.start.and_then(|start| start.permit.as_ref());
-        let is_answered = stored.is_some_and(|stored| stored.digest == *digest && !stored.open)
-            || order.is_some_and(|order| order.request.as_ref() == Some(digest))
-            || (self.validator.is_wanted() && self.validator.is_voting() && !self.names_voter());
-        (self.request().is_some() || !is_answered).then_some((digest, !is_answered))
+
+        let permit = self.start.and_then(|start| start.permit.as_ref());
+        let closed_earlier = stored.is_some_and(|stored| stored.digest == *digest && !stored.open);
+        let closed_by_permit = permit.is_some_and(|permit| permit.request.as_ref() == Some(digest));
+        let closed_by_vote = self.is_active() && self.validator.is_voting() && !self.request_forces_stop();
+        let is_open = !(closed_earlier || closed_by_permit || closed_by_vote);
+        if !is_open && self.request().is_none() {
+            return None;
+        }
+
+        Some(RequestState { digest, is_open })
     }
 
     fn has_open_request(&self) -> bool {
-        self.validator.is_wanted() && self.last_request().is_some_and(|(_, is_open)| is_open)
+        self.is_active() && self.last_request().is_some_and(|request| request.is_open)
     }
 
-    fn names_its_pod(&self) -> bool {
-        let both = self.request().zip(self.pod);
-        both.is_some_and(|(request, pod)| request.pod_uid == pod.uid)
+    fn request_names_current_pod(&self) -> bool {
+        match (self.request(), self.pod) {
+            (Some(request), Some(pod)) => request.pod_uid == pod.uid,
+            _ => false,
+        }
     }
 
-    fn names_voter(&self) -> bool {
-        self.names_its_pod() && self.request().is_some_and(|request| request.stops_voters)
+    fn request_forces_stop(&self) -> bool {
+        self.request_names_current_pod() && self.request().is_some_and(|request| request.stops_voters)
     }
 
-    /// Whether a person asked to stop exactly this pod.
+    /// Returns `true` if the user has asked to stop this particular pod.
     pub(super) fn is_stop_requested(&self) -> bool {
-        self.is_running() && self.names_its_pod() && self.has_open_request()
+        self.is_running() && self.request_names_current_pod() && self.has_open_request()
     }
 
-    /// The same, even if it closes ledgers.
+    /// Returns `true` if the user has asked to stop this pod even if it is closing ledgers.
     pub(super) fn is_forced_stop_requested(&self) -> bool {
-        self.names_voter() && self.is_stop_requested()
+        self.request_forces_stop() && self.is_stop_requested()
     }
 
-    /// Whether a person waits for a comparison of its volume. A request that comes back from a backup stops no pod.
+    /// Returns `true` if the user is waiting for the validator's volume to be compared.
+    ///
+    /// A running pod must be named in the request, so that an old annotation restored from a backup cannot stop it.
     pub(super) fn is_comparison_requested(&self) -> bool {
-        self.has_open_request() && (!self.is_running() || self.names_its_pod())
+        self.has_open_request() && (!self.is_running() || self.request_names_current_pod())
     }
 
-    /// Whether its StatefulSet records that it has voted. A suspension clears that.
+    /// Returns `true` if the StatefulSet records that the validator has voted. Suspending it clears that record.
     pub(super) fn has_voted(&self) -> bool {
         let workload = self.validator.workload.as_ref();
         let record = workload.and_then(|workload| workload.member.as_ref());
         record.is_some_and(|record| !record.never_voted)
     }
 
-    /// The same, or its status says so.
+    /// Like [`Self::has_voted`], but also consults the status, which survives a suspension.
     pub(super) fn has_ever_voted(&self) -> bool {
         let is_stored = self.stored_status().is_some_and(|stored| stored.has_voted);
         self.has_voted() || (is_stored && Clause::TraceLasts.applies())
     }
 
-    /// Whether a person has changed its written quorum set since it last voted.
+    /// Returns `true` if the user has changed the written quorum set since the validator last voted.
     pub(super) fn has_edited_set(&self) -> bool {
-        let recorded = self.volume.and_then(|volume| volume.record.as_ref()?.written.as_ref());
-        let both = recorded.zip(self.validator.quorum_set.as_deref());
-        both.is_some_and(|(recorded, set)| *recorded != quorum_set_digest(set))
+        let recorded_digest = self.volume.and_then(|volume| volume.record.as_ref()?.written.as_ref());
+        match (recorded_digest, self.validator.quorum_set.as_deref()) {
+            (Some(digest), Some(set)) => *digest != quorum_set_digest(set),
+            _ => false,
+        }
     }
 
-    /// Whether its pod is not that of its spec, and a new one would be. The kubelet may forget the report of a waiting
-    /// pod of format 3, so that is outdated as well.
+    /// Returns `true` if the pod does not match the spec, and the operator can replace it with one that does.
     pub(super) fn is_outdated(&self) -> bool {
-        let Validator {
-            workload: Some(workload),
-            spec_hash: wanted @ Some(_),
-            ..
-        } = self.validator
-        else {
+        let Some(workload) = &self.validator.workload else {
             return false;
         };
-        let differs = workload.spec_hash != *wanted || self.pod.is_some_and(|pod| workload.is_outdated(pod));
-        (differs || self.waits_in_legacy_pod()) && self.is_replaceable() && !workload.waits_for_person
+
+        let differs_from_spec =
+            workload.spec_hash != self.validator.spec_hash || self.pod.is_some_and(|pod| workload.is_outdated(pod));
+        // The kubelet may forget the report of a waiting pod from an older release (format 3).
+        let may_lose_report = self.is_waiting() && self.start.is_some_and(|start| start.is_legacy);
+
+        (differs_from_spec || may_lose_report) && self.is_replaceable() && !workload.waits_for_person
     }
 
-    /// The same, or Kubernetes has not yet said whether its pod has the stored template.
+    /// Like [`Self::is_outdated`], but also `true` until Kubernetes has observed the StatefulSet's latest template.
     pub(super) fn may_be_outdated(&self) -> bool {
         let workload = self.validator.workload.as_ref();
         self.is_outdated() || workload.is_some_and(|workload| !workload.observed)
     }
 
-    pub(super) fn waits_in_legacy_pod(&self) -> bool {
-        self.waiting_report().is_some() && self.start.is_some_and(|start| start.is_legacy)
-    }
-
-    /// Whether the operator can give it the template of its spec.
+    /// Returns `true` if the operator can update the StatefulSet's pod template to the current spec.
     pub(super) fn is_replaceable(&self) -> bool {
         let validator = self.validator;
         let workload = validator.workload.as_ref();
         workload.is_some_and(|workload| workload.ours && workload.convertible)
             && validator.spec_hash.is_some()
             && validator.seed_held_by.is_none()
-            && validator.made_quorum.as_ref().is_none_or(|made| made.present.is_some())
+            && validator
+                .made_quorum
+                .as_ref()
+                .is_none_or(|generated| generated.present.is_some())
     }
 }

@@ -1,8 +1,21 @@
-//! From which ledger a halted network goes on, who follows, and what that may lose.
+//! Works out how a halted network can resume, and whether that may lose ledgers.
+//!
+//! The network resumes from the newest ledger on any volume or in the backup. Validators that have this ledger
+//! *continue* from it. If they are too few for a quorum, others *follow* one of them. The rest catch up afterwards.
+//!
+//! A plan is *lossless* if it provably closes no ledger number for a second time. Any other plan needs the user's
+//! confirmation (rule R13). The proof uses two ideas:
+//!
+//! - A *slice* of a quorum set is any combination of validators that satisfies it. If every slice contains a validator
+//!   with an intact volume, no ledger can have closed without one of those validators voting for it.
+//! - stellar-core saves its vote for the ledger in progress, and repeats it after a restart. These *saved votes* can
+//!   reproduce a ledger that was decided just before the halt but is not on any remaining volume.
+//!
+//! [`Clause::applies`] is always true in production. Tests disable one clause at a time to prove that it is needed.
 
 use std::collections::BTreeSet;
 
-use super::group::{RecoveryGroup, is_blocked, is_satisfied, matching_keys};
+use super::group::{RecoveryGroup, every_slice_has, is_satisfied, matching_keys};
 use super::participant::Participant;
 use super::start_gate::Clause;
 use super::{backup, consumers};
@@ -14,271 +27,370 @@ use crate::crd::{RecoveryPlan, RecoveryRole};
 use crate::labels;
 use crate::ledger::Ledger;
 
-/// Most names in a list of the status.
+/// Maximum length of each list of names in the status.
 const MAX_NAMES: usize = 10;
 
+/// How a halted network resumes.
 #[derive(Debug)]
 pub(super) struct Plan<'a, 'b> {
-    /// A validator with the newest ledger.
+    /// The validator that followers trust. It has the newest ledger, or will restore it.
     pub(super) source: &'b Participant<'a>,
+    /// The ledger to resume from.
     pub(super) newest: Ledger,
-    /// That ledger, if validators take it from their backup.
+    /// The same ledger, if validators restore it from their backup.
     backup: Option<Ledger>,
-    /// Whether the saved votes for the open ledger are dropped. They may name a quorum set that cannot be met any more,
-    /// and then no ledger closes.
+    /// Whether the saved votes are discarded. They may refer to a quorum set that can no longer be satisfied, which
+    /// would keep the network halted.
     pub(super) drops_votes: bool,
-    /// The keys of the validators that follow the source, because those that continue are no quorum.
+    /// The public keys of the validators that follow the source.
     followers: BTreeSet<&'a str>,
-    /// Whether it is proven that no number of a closed ledger is used again.
     pub(super) is_lossless: bool,
-    pub(super) needs_confirmation: bool,
+    needs_confirmation: bool,
     pub(super) is_confirmed: bool,
-    /// What all its validators show in their status.
+    /// The plan as the status shows it, apart from each validator's role. See [`Self::status_for`].
     pub(super) status: RecoveryPlan,
 }
 
 impl<'a, 'b> Plan<'a, 'b> {
-    /// The plan for the ledgers that are known so far; `None` without any. `kept` are the claims that may hold one.
-    pub(super) fn new(group: &'b RecoveryGroup<'a>, kept: &[&Volume]) -> Option<Self> {
-        let unaided = Self::with(group, kept, has_lost_its_quorum(group), None)?;
-        let backup = backup::restore_point(group).filter(|backup| backup.number >= unaided.newest.number);
-        // A person is asked where nothing else helps, and so gets the cure for any saved vote.
-        match unaided.needs_confirmation || backup > Some(unaided.newest) {
-            true => Self::with(group, kept, true, backup).map(|plan| Self {
-                needs_confirmation: true,
-                ..plan
-            }),
-            false => Some(unaided),
+    /// Builds a plan from the ledgers reported so far, or returns `None` if there are none.
+    ///
+    /// `volumes` are the PVCs that may contain a ledger of this network.
+    pub(super) fn new(group: &'b RecoveryGroup<'a>, volumes: &[&Volume]) -> Option<Self> {
+        let from_volumes = Self::build(group, volumes, has_lost_quorum(group), None)?;
+        let backup = backup::restore_point(group).filter(|backup| backup.number >= from_volumes.newest.number);
+        let backup_is_ahead = backup > Some(from_volumes.newest);
+        if !from_volumes.needs_confirmation && !backup_is_ahead {
+            return Some(from_volumes);
         }
+
+        // A confirmed plan is the last resort, so it also drops the saved votes in case they are causing the halt.
+        let mut plan = Self::build(group, volumes, true, backup)?;
+        plan.needs_confirmation = true;
+        Some(plan)
     }
 
-    fn with(
+    fn build(
         group: &'b RecoveryGroup<'a>,
-        kept: &[&Volume],
-        forgets_votes: bool,
+        volumes: &[&Volume],
+        drops_votes: bool,
         backup: Option<Ledger>,
     ) -> Option<Self> {
-        let on_volumes = group.active().filter_map(Participant::ledger).max()?;
-        let newest = backup.unwrap_or(on_volumes);
-        let from_backup = newest != on_volumes;
-        let (source, sets) = (source(group, newest)?, group.quorum_sets());
-        let present = group.keys_where(|member| member.validator.is_wanted());
-        let goes_on = |member: &Participant<'_>| continues(member, newest, forgets_votes) || restores(member, backup);
-        let continuing = group.keys_where(|member| member.validator.is_wanted() && goes_on(member));
+        let newest_on_volumes = group.active().filter_map(Participant::ledger).max()?;
+        let newest = backup.unwrap_or(newest_on_volumes);
+        let from_backup = newest != newest_on_volumes;
+        let source = choose_source(group, newest)?;
 
-        // 1. Each closed ledger is on an intact volume, or is the saved vote of one.
-        let is_intact = |member: &Participant<'_>| member.is_intact() || !Clause::IntactInEachQuorum.applies();
-        let intact = keys_ever(group, is_intact);
-        let is_edited = |member: &Participant<'_>| member.is_intact() && member.has_edited_set();
-        let is_certain = !newest.is_genesis()
+        let sets = group.quorum_sets();
+        let active = group.keys_where(Participant::is_active);
+        let continuing = group.keys_where(|member| {
+            member.is_active() && (can_continue(member, newest, drops_votes) || can_restore(member, backup))
+        });
+        let intact = current_and_earlier_keys(group, counts_as_intact);
+
+        // Proof, step 1: every closed ledger is on an intact volume, or is in the saved vote of one.
+        let history_is_complete = !newest.is_genesis()
             && !from_backup
-            && sets.iter().all(|set| is_blocked(set, |key| intact.contains(key)))
-            && (!group.local().any(is_edited) || !Clause::UneditedSets.applies());
-        // 2. A saved vote decides the next ledger as before, unless it is dropped or a quorum can do without it.
-        let has_votes = is_certain && !forgets_votes;
-        let followers = followers(&sets, &present, &continuing, has_votes);
-        let starts = |key: &str| continuing.contains(key) || followers.contains(key);
-        let keeps_next = has_votes && !sets.iter().any(|set| can_bypass(set, &starts, &intact));
-        let safe = newest.number.saturating_add(keeps_next.into());
-        // 3. Nothing shows a ledger beyond that, and no volume that is lost or left out can have applied a vote that is not kept.
-        let consumers = consumers::in_group(group).filter_map(|consumer| Some(consumer.last_ledger?.number));
-        let validators = group
-            .participants
-            .iter()
-            .chain(&group.user_managed)
-            .filter_map(|member| Some(member.last_live_ledger()?.number));
-        let highest = validators.chain(consumers).max();
-        let lost_up_to = highest.filter(|highest| *highest > safe && Clause::NothingHigherReported.applies());
-        let not_compared = not_compared(group, kept, is_certain);
-        let are_all_intact = group.active().all(is_intact) || !Clause::NextLedgerKept.applies();
-        let is_lossless =
-            is_certain && lost_up_to.is_none() && (keeps_next || (not_compared.is_empty() && are_all_intact));
+            && sets.iter().all(|set| every_slice_has(set, |key| intact.contains(key)))
+            && !has_edited_quorum_set(group);
 
-        let to_reset =
-            consumers::in_group(group).filter(|one| !is_lossless && consumers::needs_reset(group, one, newest));
-        let generated = group.generated_set();
+        // Step 2: the saved votes reproduce the next ledger, unless they are dropped or a quorum can do without them.
+        let uses_saved_votes = history_is_complete && !drops_votes;
+        let followers = choose_followers(&sets, &active, &continuing, uses_saved_votes);
+        let starting: BTreeSet<&str> = continuing.union(&followers).copied().collect();
+        let keeps_next_ledger =
+            uses_saved_votes && !sets.iter().any(|set| can_bypass_saved_votes(set, &starting, &intact));
+        let last_kept_number = newest.number.saturating_add(keeps_next_ledger.into());
+
+        // Step 3: no node has reported a later ledger. And if the next ledger is not kept, there must be no lost or
+        // absent volume that could have applied it.
+        let lost_up_to = highest_live_ledger(group)
+            .filter(|number| *number > last_kept_number && Clause::NothingHigherReported.applies());
+        let not_compared = not_compared(group, volumes, history_is_complete);
+        let all_intact = group.active().all(counts_as_intact) || !Clause::NextLedgerKept.applies();
+        let next_ledger_is_safe = keeps_next_ledger || (not_compared.is_empty() && all_intact);
+        let is_lossless = history_is_complete && lost_up_to.is_none() && next_ledger_is_safe;
+
+        // If too few validators remain, the operator can replace a generated set. Only the user can fix a written one.
+        let generated_set = group.generated_set();
         let replaces_quorum_set =
-            generated.is_some_and(|set| !tally::is_quorum(group.validators, set, tally::is_staying));
-        let unmet = sets
-            .iter()
-            .filter(|set| !is_satisfied(set, |key| present.contains(key)));
-        let unmet = unmet.filter(|_| generated.is_none());
-        let lacks = names(
-            group,
-            unmet.flat_map(|set| matching_keys(set, |key| !present.contains(key))),
-        );
-        let (hash, has_followers) = (hash(group, backup), !followers.is_empty());
+            generated_set.is_some_and(|set| !tally::is_quorum(group.validators, set, tally::is_staying));
+        let missing = match generated_set {
+            Some(_) => BTreeSet::new(),
+            None => missing_validators(group, &sets, &active),
+        };
+
+        let changes_trust = !followers.is_empty() || replaces_quorum_set;
+        let needs_confirmation = !is_lossless
+            || group.is_comparison_requested()
+            || !missing.is_empty()
+            || (changes_trust && !group.may_recover_automatically());
+
+        let status = RecoveryPlan {
+            hash: confirmation_hash(group, backup),
+            source: source.id().to_string(),
+            ledger: newest.number,
+            from_backup,
+            role: RecoveryRole::Continue,
+            lossless: is_lossless,
+            lost_up_to,
+            not_compared: not_compared.into_iter().take(MAX_NAMES).collect(),
+            needs_reset: consumers::in_group(group)
+                .filter(|consumer| !is_lossless && consumers::needs_reset(group, consumer, newest))
+                .map(|consumer| consumer.node.to_string())
+                .take(MAX_NAMES)
+                .collect(),
+            lacks: missing.into_iter().take(MAX_NAMES).collect(),
+            replaces_quorum_set,
+            original_runs: group.is_running_elsewhere(),
+        };
+
         Some(Self {
             source,
             newest,
             backup,
-            drops_votes: forgets_votes,
+            drops_votes,
             followers,
             is_lossless,
-            needs_confirmation: !is_lossless
-                || group.is_comparison_requested()
-                || !lacks.is_empty()
-                || ((has_followers || replaces_quorum_set) && !group.may_recover_automatically()),
-            is_confirmed: approval::is_given(group.validators, &hash),
-            status: RecoveryPlan {
-                hash,
-                source: source.validator.id.to_string(),
-                ledger: newest.number,
-                from_backup,
-                role: RecoveryRole::Continue,
-                lossless: is_lossless,
-                lost_up_to,
-                not_compared: not_compared.into_iter().take(MAX_NAMES).collect(),
-                needs_reset: to_reset
-                    .map(|consumer| consumer.node.to_string())
-                    .take(MAX_NAMES)
-                    .collect(),
-                lacks: lacks.into_iter().take(MAX_NAMES).collect(),
-                replaces_quorum_set,
-                original_runs: group.is_running_elsewhere(),
-            },
+            needs_confirmation,
+            is_confirmed: approval::is_given(group.validators, &status.hash),
+            status,
         })
     }
 
+    pub(super) fn awaits_confirmation(&self) -> bool {
+        self.needs_confirmation && !self.is_confirmed
+    }
+
+    /// Returns what the validator does in this plan.
     pub(super) fn role(&self, member: &Participant<'_>) -> RecoveryRole {
-        match continues(member, self.newest, self.drops_votes) {
-            true => RecoveryRole::Continue,
-            false if restores(member, self.backup) => RecoveryRole::Restore,
-            false if member.key().is_some_and(|key| self.followers.contains(key)) => RecoveryRole::Follow,
-            false => RecoveryRole::CatchUp,
+        if can_continue(member, self.newest, self.drops_votes) {
+            RecoveryRole::Continue
+        } else if can_restore(member, self.backup) {
+            RecoveryRole::Restore
+        } else if member.key().is_some_and(|key| self.followers.contains(key)) {
+            RecoveryRole::Follow
+        } else {
+            RecoveryRole::CatchUp
+        }
+    }
+
+    /// Returns the validator's `status.recovery.plan`.
+    pub(super) fn status_for(&self, member: &Participant<'_>) -> RecoveryPlan {
+        RecoveryPlan {
+            role: self.role(member),
+            ..self.status.clone()
         }
     }
 }
 
-/// Whether a validator goes on from its own ledger. Validators that stop together can be one ledger apart, and their saved
-/// votes then close the same one again.
-fn continues(member: &Participant<'_>, newest: Ledger, forgets_votes: bool) -> bool {
-    let is_one_behind = |own: Ledger| own.number.saturating_add(1) == newest.number;
-    let own = member.ledger();
-    own == Some(newest) || (!forgets_votes && member.is_intact() && own.is_some_and(is_one_behind))
+/// Returns `true` if the validator can resume from the ledger on its own volume.
+fn can_continue(member: &Participant<'_>, newest: Ledger, drops_votes: bool) -> bool {
+    let Some(ledger) = member.ledger() else {
+        return false;
+    };
+
+    // Validators that stop together can be one ledger apart. Their saved votes then close the same ledger again.
+    let is_one_behind = ledger.number.saturating_add(1) == newest.number;
+    ledger == newest || (is_one_behind && !drops_votes && member.is_intact())
 }
 
-fn restores(member: &Participant<'_>, backup: Option<Ledger>) -> bool {
+fn can_restore(member: &Participant<'_>, backup: Option<Ledger>) -> bool {
     backup.is_some() && backup::restorable_ledger(member) == backup
 }
 
-/// The present validators that have to follow for a quorum. Each is one more that knows nothing of the saved votes, so
-/// where those count, no more follow than a quorum needs.
-fn followers<'a>(
+fn counts_as_intact(member: &Participant<'_>) -> bool {
+    member.is_intact() || !Clause::IntactInEachQuorum.applies()
+}
+
+/// Returns `true` if an intact validator voted with another quorum set, so that its current slices prove nothing.
+fn has_edited_quorum_set(group: &RecoveryGroup<'_>) -> bool {
+    group
+        .local()
+        .any(|member| member.is_intact() && member.has_edited_set())
+        && Clause::UneditedSets.applies()
+}
+
+/// Returns the highest ledger number that a validator, Horizon or RPC node has reported while running.
+fn highest_live_ledger(group: &RecoveryGroup<'_>) -> Option<u32> {
+    let from_validators = group
+        .participants
+        .iter()
+        .chain(&group.user_managed)
+        .filter_map(Participant::last_live_ledger);
+    let from_consumers = consumers::in_group(group).filter_map(|consumer| consumer.last_ledger);
+    from_validators.chain(from_consumers).map(|ledger| ledger.number).max()
+}
+
+/// Returns the keys of the active validators that must follow the source for the network to have a quorum.
+fn choose_followers<'a>(
     sets: &BTreeSet<&QuorumSet>,
-    present: &BTreeSet<&'a str>,
+    active: &BTreeSet<&'a str>,
     continuing: &BTreeSet<&'a str>,
-    has_votes: bool,
+    uses_saved_votes: bool,
 ) -> BTreeSet<&'a str> {
-    let are_enough = |followers: &BTreeSet<&str>| {
-        let starts = |key: &str| continuing.contains(key) || followers.contains(key);
-        sets.iter().all(|set| is_satisfied(set, starts))
-    };
     let mut followers = BTreeSet::new();
-    if are_enough(&followers) {
+    if satisfy_all_sets(sets, continuing, &followers) {
         return followers;
     }
-    followers.extend(present.difference(continuing));
-    // The bounds are those of a generated set. With any other a person confirms, and the votes are dropped.
-    if has_votes && sets.len() == 1 && present.len() <= MAX_GENERATED_VALIDATORS {
+    followers.extend(active.difference(continuing));
+
+    // Followers know nothing of the saved votes, so use as few as possible. The limits are those of a generated set:
+    // with any other set, followers need the user's confirmation, which drops the votes anyway.
+    if uses_saved_votes && sets.len() == 1 && active.len() <= MAX_GENERATED_VALIDATORS {
         for key in followers.clone().into_iter().rev() {
             followers.remove(key);
-            if !are_enough(&followers) {
+            if !satisfy_all_sets(sets, continuing, &followers) {
                 followers.insert(key);
             }
         }
     }
+
     followers
 }
 
-/// Whether the validators that start have a slice of this set that shares no intact validator with some other slice.
-/// That other one may have decided the next ledger.
-fn can_bypass(set: &QuorumSet, starts: &impl Fn(&str) -> bool, intact: &BTreeSet<&str>) -> bool {
+fn satisfy_all_sets(sets: &BTreeSet<&QuorumSet>, continuing: &BTreeSet<&str>, followers: &BTreeSet<&str>) -> bool {
+    sets.iter()
+        .all(|set| is_satisfied(set, |key| continuing.contains(key) || followers.contains(key)))
+}
+
+/// Returns `true` if the starting validators contain a slice of `set` that shares no intact validator with some other
+/// slice. That other slice may have decided the next ledger, and no validator in the new slice would remember it.
+fn can_bypass_saved_votes(set: &QuorumSet, starting: &BTreeSet<&str>, intact: &BTreeSet<&str>) -> bool {
     let keys = set.validators.iter().map(String::as_str);
-    let in_both = keys.filter(|key| starts(key) && !intact.contains(key)).count()
-        + (set.inner.iter().filter(|inner| can_bypass(inner, starts, intact))).count();
-    is_satisfied(set, starts) && 2 * set.threshold <= set.entry_count() + in_both.min(set.threshold)
+    let forgetful_validators = keys
+        .filter(|key| starting.contains(key) && !intact.contains(key))
+        .count();
+    let forgetful_inner_sets = set
+        .inner
+        .iter()
+        .filter(|inner| can_bypass_saved_votes(inner, starting, intact))
+        .count();
+
+    // Both slices need `threshold` entries, and may overlap only in entries that have forgotten their vote.
+    let max_overlap = (forgetful_validators + forgetful_inner_sets).min(set.threshold);
+    is_satisfied(set, |key| starting.contains(key)) && 2 * set.threshold <= set.entry_count() + max_overlap
 }
 
-/// Whether the present validators cannot meet the generated set with which one of them voted last.
-fn has_lost_its_quorum(group: &RecoveryGroup<'_>) -> bool {
-    let records = group.active().filter_map(|member| member.volume?.record.as_ref());
-    let mut sets = records
-        .filter_map(|record| record.quorum.as_ref())
-        .chain(group.generated_set());
-    sets.any(|set| !tally::is_quorum(group.validators, set, tally::is_staying))
-}
-
-/// If there is a choice, one that has the ledger on its volume, stays in the quorum set and has an archive of its own.
-fn source<'a, 'b>(group: &'b RecoveryGroup<'a>, newest: Ledger) -> Option<&'b Participant<'a>> {
-    let candidates = group
+/// Returns `true` if the remaining validators cannot satisfy the generated set, or one with which any of them last voted.
+fn has_lost_quorum(group: &RecoveryGroup<'_>) -> bool {
+    group
         .active()
-        .filter(|member| member.ledger() == Some(newest) || restores(member, Some(newest)));
-    candidates.min_by_key(|member| {
-        let Participant { validator, .. } = member;
-        let history = validator.workload.as_ref().and_then(|workload| workload.history);
-        (
-            member.ledger() != Some(newest),
-            group.has_left_generated_set(member),
-            history.is_none(),
-            &validator.id,
-        )
-    })
+        .filter_map(|member| member.volume?.record.as_ref()?.quorum.as_ref())
+        .chain(group.generated_set())
+        .any(|set| !tally::is_quorum(group.validators, set, tally::is_staying))
 }
 
-/// The present and earlier keys of the validators that are to run and meet a condition. A volume that was copied from
-/// another validator does not stand for that one.
-fn keys_ever<'a>(group: &RecoveryGroup<'a>, counts: impl Fn(&Participant<'a>) -> bool) -> BTreeSet<&'a str> {
-    let in_use = group.keys_where(|_| true);
-    let counted = || group.active().filter(|member| counts(member));
-    let earlier = counted().flat_map(Participant::earlier_keys).map(String::as_str);
-    let earlier = earlier.filter(|key| !in_use.contains(key));
-    earlier.chain(counted().filter_map(Participant::key)).collect()
+/// Chooses the best source among the validators that have the `newest` ledger or can restore it.
+fn choose_source<'a, 'b>(group: &'b RecoveryGroup<'a>, newest: Ledger) -> Option<&'b Participant<'a>> {
+    group
+        .active()
+        .filter(|member| member.ledger() == Some(newest) || can_restore(member, Some(newest)))
+        .min_by_key(|member| {
+            let needs_restore = member.ledger() != Some(newest);
+            let is_departing = group.has_left_generated_set(member);
+            let serves_no_archive = member
+                .validator
+                .workload
+                .as_ref()
+                .is_none_or(|workload| workload.history.is_none());
+            (needs_restore, is_departing, serves_no_archive, member.id())
+        })
 }
 
-/// The members of the quorum sets whose volumes have not reported. Unless the newest ledger is certain, also each other
-/// claim that may hold one.
-fn not_compared(group: &RecoveryGroup<'_>, kept: &[&Volume], is_certain: bool) -> BTreeSet<String> {
-    let compared = keys_ever(group, |_| true);
-    let sets = group.quorum_sets().into_iter();
-    let missing: BTreeSet<&str> = sets
-        .flat_map(|set| matching_keys(set, |key| !compared.contains(key)))
+/// Returns all public keys that have used the volumes of the active validators that match `predicate`.
+fn current_and_earlier_keys<'a>(
+    group: &RecoveryGroup<'a>,
+    predicate: impl Fn(&Participant<'a>) -> bool,
+) -> BTreeSet<&'a str> {
+    let keys_in_use = group.keys_where(|_| true);
+
+    let mut keys = BTreeSet::new();
+    for member in group.active().filter(|member| predicate(member)) {
+        keys.extend(member.key());
+
+        // A volume that was copied from another validator does not represent that validator.
+        let earlier_keys = member.earlier_keys().iter().map(String::as_str);
+        keys.extend(earlier_keys.filter(|key| !keys_in_use.contains(key)));
+    }
+
+    keys
+}
+
+/// Names the validators in the quorum sets whose volumes are not part of the comparison.
+///
+/// Unless the history is known to be complete, this also names every other PVC that may contain a ledger.
+fn not_compared(group: &RecoveryGroup<'_>, volumes: &[&Volume], history_is_complete: bool) -> BTreeSet<String> {
+    let compared_keys = current_and_earlier_keys(group, |_| true);
+    let absent_keys: BTreeSet<&str> = group
+        .quorum_sets()
+        .into_iter()
+        .flat_map(|set| matching_keys(set, |key| !compared_keys.contains(key)))
         .collect();
-    let is_unread = |volume: &&&Volume| {
-        let owner = group.local().find(|member| member.validator.id.name == volume.node);
-        let is_named = |key: &str| missing.contains(key);
-        !is_certain && !owner.is_some_and(|owner| owner.validator.is_wanted() || owner.key().is_some_and(is_named))
-    };
-    let unread = kept.iter().filter(is_unread);
-    let unread = unread.map(|volume| format!("the claim {}", labels::pod_claim_name(&volume.node)));
-    unread.chain(names(group, missing.iter().copied())).collect()
+
+    let mut names: BTreeSet<String> = absent_keys.iter().map(|key| display_name(group, key)).collect();
+    if history_is_complete {
+        return names;
+    }
+
+    for volume in volumes {
+        let owner = group.local().find(|member| member.id().name == volume.node);
+        let is_compared = owner.is_some_and(Participant::is_active);
+        let is_already_named = owner
+            .and_then(Participant::key)
+            .is_some_and(|key| absent_keys.contains(key));
+        if !is_compared && !is_already_named {
+            names.insert(format!("the claim {}", labels::pod_claim_name(&volume.node)));
+        }
+    }
+
+    names
 }
 
-/// Each key as the name of its validator, if that is known.
-fn names<'k>(group: &RecoveryGroup<'_>, keys: impl Iterator<Item = &'k str>) -> BTreeSet<String> {
-    let name = |key: &str| {
-        let owner = group
-            .participants
-            .iter()
-            .chain(&group.user_managed)
-            .find(|member| member.key() == Some(key));
-        owner.map_or_else(|| key.to_owned(), |owner| owner.validator.id.to_string())
-    };
-    keys.collect::<BTreeSet<_>>().into_iter().map(name).collect()
+/// Names the absent validators of each quorum set that the `active` keys cannot satisfy.
+fn missing_validators(
+    group: &RecoveryGroup<'_>,
+    sets: &BTreeSet<&QuorumSet>,
+    active: &BTreeSet<&str>,
+) -> BTreeSet<String> {
+    let keys: BTreeSet<&str> = sets
+        .iter()
+        .filter(|set| !is_satisfied(set, |key| active.contains(key)))
+        .flat_map(|set| matching_keys(set, |key| !active.contains(key)))
+        .collect();
+
+    keys.into_iter().map(|key| display_name(group, key)).collect()
 }
 
-/// Identifies who goes on, on which claim and from which ledger. A new pod or a new quorum set keeps it. A resume
-/// changes the name of the volume, so a second restore of one snapshot needs a second confirmation.
-fn hash(group: &RecoveryGroup<'_>, backup: Option<Ledger>) -> String {
-    let state = |member: &Participant<'_>| {
-        let (claim, name) = (
-            member.volume.map(|volume| &volume.uid),
-            member.start.map(|start| &start.volume_name),
-        );
-        // A restore that was cut short keeps the hash.
-        let ledger = backup.filter(|_| restores(member, backup)).or(member.ledger());
-        format!("{:?} {claim:?} {name:?} {ledger:?}", member.key())
-    };
-    let validators: Vec<_> = group.active().map(|member| member.validator).collect();
-    approval::hash(&validators, &group.active().map(state).collect::<Vec<_>>())
+/// Returns the name of the validator with this public key, or the key itself if no such validator is known.
+fn display_name(group: &RecoveryGroup<'_>, key: &str) -> String {
+    let mut members = group.participants.iter().chain(&group.user_managed);
+    match members.find(|member| member.key() == Some(key)) {
+        Some(member) => member.id().to_string(),
+        None => key.to_owned(),
+    }
+}
+
+/// Returns the hash with which the user confirms the plan. It covers each active validator's key, PVC and ledger.
+///
+/// A new pod or quorum set leaves the hash unchanged. Resuming a suspended validator changes its volume name, so
+/// restoring the same snapshot again needs another confirmation.
+fn confirmation_hash(group: &RecoveryGroup<'_>, backup: Option<Ledger>) -> String {
+    let mut validators = Vec::new();
+    let mut states = Vec::new();
+
+    for member in group.active() {
+        let pvc_uid = member.volume.map(|volume| &volume.uid);
+        let volume_name = member.start.map(|start| &start.volume_name);
+        // Using the target of a restore keeps the hash stable if the restore is interrupted.
+        let ledger = if can_restore(member, backup) {
+            backup
+        } else {
+            member.ledger()
+        };
+
+        validators.push(member.validator);
+        states.push(format!("{:?} {pvc_uid:?} {volume_name:?} {ledger:?}", member.key()));
+    }
+
+    approval::hash(&validators, &states)
 }

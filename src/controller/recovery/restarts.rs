@@ -1,10 +1,19 @@
-//! What the ledger changes for restarts: a follower needs one, a halted network needs no slots, a forked one can spare no
-//! validator, and ephemeral data must not go while the network depends on it.
+//! Adjusts ordinary restarts to the state of a private network's ledger.
+//!
+//! The rollout planner gives each validator a list of [`Need`]s: reasons to restart, each of which may have to [`Wait`].
+//! Recovery changes that list in these cases:
+//!
+//! - A follower needs a restart to get its own quorum set back, and a lagging validator to fetch a checkpoint.
+//! - No active validator restarts while the network is forked.
+//! - A validator does not restart into a quorum set with which it could not vote yet.
+//! - A validator with ephemeral storage does not restart while the network depends on it.
+//! - A validator that is waiting to start or being compared needs no slot, because recovery replaces its pod directly.
 
 use std::borrow::Cow;
+use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::group::{RecoveryGroup, is_blocked, is_satisfied};
+use super::group::{RecoveryGroup, every_slice_has, is_satisfied};
 use super::participant::Participant;
 use super::voters::Voters;
 use super::waiting::is_starting;
@@ -15,124 +24,173 @@ use crate::controller::peering::groups::Group;
 use crate::controller::rollout::wait::{
     Need, Wait, pending_hash, restartable, wait_if_manual_strategy, wait_if_paused,
 };
+use crate::core_config::QuorumSet;
 use crate::labels;
 use crate::peers::NodeId;
 
+/// Adds, delays and removes entries of `needs`, as described in the module documentation.
 pub(crate) fn adjust(
     input: Input<'_>,
     groups: &[Group<'_>],
     recovery: &Recovery,
     needs: &mut BTreeMap<NodeId, Vec<Need>>,
 ) {
-    let is_quiet = recovery.without_slot.is_empty() && recovery.conditions.is_empty();
-    if is_quiet
-        && !input
+    let has_work = !recovery.without_slot.is_empty()
+        || !recovery.conditions.is_empty()
+        || input
             .roster
-            .any(|one| one.volume.start.is_some() || one.volume.is_ephemeral)
-    {
+            .any(|details| details.volume.start.is_some() || details.volume.is_ephemeral);
+    if !has_work {
         return;
     }
-    let is_forked = |validator: &&&Validator| {
-        let note = recovery.conditions.get(&validator.id);
-        note.is_some_and(|note| note.reason == LedgerReason::Forked)
-    };
+
     for group in groups {
-        let own = group.validators.iter().chain(&group.other_network);
-        let forked: BTreeSet<_> = own.clone().filter(is_forked).map(|it| &it.network).collect();
-        for validator in own {
+        let validators = group.validators.iter().chain(&group.other_network);
+        let forked_networks: BTreeSet<_> = validators
+            .clone()
+            .filter(|validator| is_forked(validator, recovery))
+            .map(|validator| &validator.network)
+            .collect();
+
+        for validator in validators {
             let member = Participant::new(validator, input.roster);
-            if let Some(need) =
-                lagging::restart_need(input, validator, recovery).or_else(|| for_its_own_set(input, &member, recovery))
-            {
-                let all = needs.entry(validator.id.clone()).or_default();
-                all.retain(|other| other.cause != need.cause);
-                all.push(need);
+            let new_need =
+                lagging::restart_need(input, validator, recovery).or_else(|| follower_need(input, &member, recovery));
+            if let Some(need) = new_need {
+                let pending = needs.entry(validator.id.clone()).or_default();
+                pending.retain(|other| other.cause != need.cause);
+                pending.push(need);
             }
-            // In a fork, Ready proves nothing. A validator of the other history may be Ready, and a voter that took
-            // that history's old close times is not.
-            if forked.contains(&validator.network) && validator.is_wanted() {
-                let why = "the network has forked: the condition Ledger says what to do";
-                for need in needs.get_mut(&validator.id).into_iter().flatten() {
-                    need.wait = Some(Wait::ForPerson(why.into()));
-                }
-            }
-            if recovery.keeps_voting.contains(&validator.id) {
-                let why = "its new quorum set needs validators that can join only while it votes";
-                for need in needs.get_mut(&validator.id).into_iter().flatten() {
-                    need.wait.get_or_insert(Wait::For(why.into()));
-                }
-            }
-            if let Some(all) = needs.get_mut(&validator.id).filter(|_| member.is_ephemeral())
-                && member.has_voted()
-                && member.is_running()
-                && is_needed(group, validator)
-            {
-                all.iter_mut().for_each(|need| hold(need, validator));
+
+            if let Some(pending) = needs.get_mut(&validator.id) {
+                let network_is_forked = forked_networks.contains(&validator.network);
+                delay_unsafe_restarts(group, &member, network_is_forked, recovery, pending);
             }
         }
     }
+
     needs.retain(|node, _| !recovery.without_slot.contains(node));
 }
 
-/// Notes the validators that could not vote after a restart, and will be able to later.
-pub(super) fn hold_for_quorum(group: &RecoveryGroup<'_>, recovery: &mut Recovery) {
-    let voters = std::cell::LazyCell::new(|| Voters::new(group));
-    let joins = |member: &Participant<'_>| member.waiting_report().is_some() || is_starting(group, member);
-    let has_joiners = std::cell::LazyCell::new(|| group.active().any(joins));
-    for member in group.local() {
-        let Participant { validator, pod, .. } = member;
-        let Some(set) = validator.quorum_set.as_deref() else {
-            continue;
-        };
-        let is_other = |key: &str| voters.is_ready(key) && member.key() != Some(key);
-        if member.followed_key().is_some() {
-            // Where the gate would only let it follow again, the restarts would never end.
-            let can_vote = match member.follows_a_voter() {
-                true => is_satisfied(set, is_other),
-                false => set.keys().len() == 1 || is_blocked(set, is_other),
-            };
-            let alone = || (!can_vote).then(|| "too few validators of its own quorum set vote".to_owned());
-            let why = split::explain(group, member).or_else(alone);
-            recovery
-                .keeps_following
-                .extend(why.map(|why| (validator.id.clone(), why)));
-        } else if validator.made_quorum.is_none()
-            && validator.is_voting()
-            && pod.is_some_and(|pod| pod.has_older_quorum_set)
-            && *has_joiners
-            && !is_satisfied(set, |key| voters.is_ready(key))
-        {
-            recovery.keeps_voting.insert(validator.id.clone());
+fn is_forked(validator: &Validator, recovery: &Recovery) -> bool {
+    let condition = recovery.conditions.get(&validator.id);
+    condition.is_some_and(|condition| condition.reason == LedgerReason::Forked)
+}
+
+fn delay_unsafe_restarts(
+    group: &Group<'_>,
+    member: &Participant<'_>,
+    network_is_forked: bool,
+    recovery: &Recovery,
+    pending: &mut [Need],
+) {
+    let would_lose_needed_data =
+        member.is_ephemeral() && member.has_voted() && member.is_running() && is_indispensable(group, member.validator);
+
+    for need in pending {
+        // Readiness proves nothing during a fork. A validator on the other history may be Ready, and a voter that has
+        // adopted that history's old close times is not.
+        if network_is_forked && member.is_active() {
+            let message = "the network has forked: the condition Ledger says what to do";
+            need.wait = Some(Wait::ForPerson(message.into()));
+        }
+
+        if recovery.keeps_voting.contains(member.id()) {
+            let message = "its new quorum set needs validators that can join only while it votes";
+            need.wait.get_or_insert(Wait::For(message.into()));
+        }
+
+        if would_lose_needed_data {
+            require_data_loss_approval(need, member.validator);
         }
     }
 }
 
-/// The restart that gives a follower its quorum set back. It has the cause of any restart with the same template.
-fn for_its_own_set(input: Input<'_>, member: &Participant<'_>, recovery: &Recovery) -> Option<Need> {
+/// Records the validators that could not vote if they restarted now with their own quorum sets, for [`adjust`] to delay.
+pub(super) fn hold_for_quorum(group: &RecoveryGroup<'_>, recovery: &mut Recovery) {
+    let voters = LazyCell::new(|| Voters::new(group));
+    let has_joining_validators = LazyCell::new(|| {
+        group
+            .active()
+            .any(|member| member.is_waiting() || is_starting(group, member))
+    });
+
+    for member in group.local() {
+        let Some(set) = member.validator.quorum_set.as_deref() else {
+            continue;
+        };
+
+        if member.is_follower() {
+            if let Some(message) = split::explain(group, member) {
+                recovery.keeps_following.insert(member.id().clone(), message);
+            } else if !can_stop_following(member, set, &voters) {
+                let message = "too few validators of its own quorum set vote".to_owned();
+                recovery.keeps_following.insert(member.id().clone(), message);
+            }
+            continue;
+        }
+
+        let votes_with_old_set =
+            member.has_written_set() && member.validator.is_voting() && member.has_older_quorum_set();
+        if votes_with_old_set && *has_joining_validators && !is_satisfied(set, |key| voters.is_ready(key)) {
+            recovery.keeps_voting.insert(member.id().clone());
+        }
+    }
+}
+
+/// Returns `true` if enough other validators are Ready for the follower to restart with `set`.
+///
+/// If its next pod would only be allowed to follow again, the restarts would never end.
+fn can_stop_following(member: &Participant<'_>, set: &QuorumSet, voters: &Voters<'_>) -> bool {
+    if member.follows_a_voter() {
+        return is_satisfied(set, |key| voters.is_ready(key) && member.key() != Some(key));
+    }
+
+    set.keys().len() == 1 || every_slice_has(set, |key| voters.is_ready(key) && member.key() != Some(key))
+}
+
+/// Returns the restart that gives a follower its own quorum set back.
+fn follower_need(input: Input<'_>, member: &Participant<'_>, recovery: &Recovery) -> Option<Need> {
+    if !member.is_follower() {
+        return None;
+    }
     let validator = member.validator;
-    let (_, pod) = member.followed_key().and(restartable(validator))?;
-    let behind = || Wait::For("it has not caught up with the validator that it follows".into());
-    let held = recovery.keeps_following.get(&validator.id);
+    let (_, pod) = restartable(validator)?;
+
+    let mut wait = wait_if_paused(input.snapshot, validator).or_else(|| wait_if_manual_strategy(validator));
+    if wait.is_none() {
+        if !validator.is_voting() {
+            wait = Some(Wait::For(
+                "it has not caught up with the validator that it follows".into(),
+            ));
+        } else if let Some(message) = recovery.keeps_following.get(&validator.id) {
+            wait = Some(Wait::For(message.clone().into()));
+        }
+    }
+
     Some(Need {
+        // This is the general cause for a restart that leaves the pod template unchanged.
         cause: Cause::PeersChanged,
         hash: pending_hash("follower", &pod.uid),
-        wait: wait_if_paused(input.snapshot, validator)
-            .or_else(|| wait_if_manual_strategy(validator))
-            .or_else(|| (!validator.is_voting()).then(behind))
-            .or_else(|| held.map(|why| Wait::For(why.clone().into()))),
+        wait,
     })
 }
 
-/// Whether a private network stops without this validator. It could then not catch up from an empty volume.
-fn is_needed(group: &Group<'_>, validator: &Validator) -> bool {
-    let all = group.validators.iter().chain(&group.remote_members);
-    let gone = all.filter(|other| !other.is_wanted() || other.uid == validator.uid);
-    let gone: BTreeSet<&str> = gone.filter_map(|other| other.public_key.as_deref()).collect();
+/// Returns `true` if a private network halts without the validator, which could then not catch up from an empty volume.
+fn is_indispensable(group: &Group<'_>, validator: &Validator) -> bool {
+    let absent_keys: BTreeSet<&str> = group
+        .validators
+        .iter()
+        .chain(&group.remote_members)
+        .filter(|other| !other.is_wanted() || other.uid == validator.uid)
+        .filter_map(|other| other.public_key.as_deref())
+        .collect();
+
     let set = validator.quorum_set.as_ref();
-    validator.network.is_private() && set.is_some_and(|set| set.is_blocked_by(&gone))
+    validator.network.is_private() && set.is_some_and(|set| set.is_blocked_by(&absent_keys))
 }
 
-fn hold(need: &mut Need, validator: &Validator) {
+fn require_data_loss_approval(need: &mut Need, validator: &Validator) {
     if validator.approved.as_ref() != Some(&need.hash) {
         let NodeId { namespace, name } = &validator.id;
         let reason = format!(
@@ -145,20 +203,25 @@ fn hold(need: &mut Need, validator: &Validator) {
     }
 }
 
-/// A Lease without the slots that would wait for a vote that cannot come: the network is halted, and is being compared.
+/// Returns the Lease without the slots of validators that are being recovered in a halted network.
+///
+/// A slot is normally released when its validator votes again, which cannot happen during the halt.
 pub(crate) fn without_stuck_slots<'a>(
     lease: &'a SlotLease,
     groups: &[Group<'_>],
     recovery: &Recovery,
 ) -> Cow<'a, SlotLease> {
-    let is_void = |slot: &Slot| {
-        let own = groups.iter().filter(|group| group.id == slot.group);
-        let mut all = own.flat_map(|group| &group.members);
-        recovery.without_slot.contains(&slot.node) && !all.any(|member| member.validator.is_voting())
-    };
     let mut lease = Cow::Borrowed(lease);
-    if lease.slots.iter().any(is_void) {
-        lease.to_mut().slots.retain(|slot| !is_void(slot));
+    if lease.slots.iter().any(|slot| is_stuck(slot, groups, recovery)) {
+        lease.to_mut().slots.retain(|slot| !is_stuck(slot, groups, recovery));
     }
     lease
+}
+
+fn is_stuck(slot: &Slot, groups: &[Group<'_>], recovery: &Recovery) -> bool {
+    let mut members = groups
+        .iter()
+        .filter(|group| group.id == slot.group)
+        .flat_map(|group| &group.members);
+    recovery.without_slot.contains(&slot.node) && !members.any(|member| member.validator.is_voting())
 }

@@ -1,7 +1,8 @@
-//! Whether a written quorum set would split its network.
+//! Detects written quorum sets that would split a network into two independent quorums.
 //!
-//! A validator that trusts only itself waits for nobody. Three newcomers that need three of the four do not wait for it
-//! either, and stellar-core then closes two histories.
+//! For example, a network begins with one validator that trusts only itself. The user then adds three validators that
+//! each require three of the four. The first validator does not need the new ones, and they do not need it, so the two
+//! sides would close different ledgers. Recovery uses this check to keep the new validators as followers instead.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -9,66 +10,89 @@ use std::sync::Arc;
 use super::group::{RecoveryGroup, is_satisfied};
 use super::participant::Participant;
 use super::voters::MAX_ROUNDS;
-use crate::core_config::QuorumSet;
 use crate::core_config::quorum::generated::MAX_GENERATED_VALIDATORS;
 
-/// The validators that this one names, that are a quorum by other sets, and that it would not need. Empty if there are
-/// none. A pod with an older set may be such a quorum, as long as this validator follows it.
+/// The advice for quorum sets that would split the network.
+pub(super) const SAME_SET_HINT: &str = "Give all validators the same spec.validatorConfig.quorumSet";
+
+/// Finds validators in `member`'s written quorum set that form a quorum of their own, and that `member` can do without.
+///
+/// Returns an empty list if there are none. Tenants choose the quorum sets and this runs for every waiting validator, so
+/// the number of candidates and of rounds is limited.
 pub(super) fn independent_quorum<'a, 'b>(
     group: &'b RecoveryGroup<'a>,
     member: &Participant<'a>,
 ) -> Vec<&'b Participant<'a>> {
-    let is_written = member.validator.made_quorum.is_none();
-    let Some(set) = member.validator.quorum_set.as_ref().filter(|_| is_written) else {
-        return Vec::new();
+    let set = match &member.validator.quorum_set {
+        Some(set) if member.has_written_set() => set,
+        _ => return Vec::new(),
     };
-    let named: BTreeSet<&str> = set.keys().into_iter().collect();
-    let is_unknown = |other: &Participant<'_>| {
-        let is_older = other.pod.is_some_and(|pod| pod.has_older_quorum_set);
-        is_older && member.follows_a_voter() && other.key() == member.followed_key()
-    };
-    let differs = |other: &Participant<'_>| other.validator.quorum_set.as_ref().is_some_and(|it| it != set);
-    let is_candidate = |other: &&Participant<'_>| {
-        other.validator.is_wanted()
-            && other.followed_key().is_none()
-            && (is_unknown(other) || differs(other))
-            && other.key().is_some_and(|key| named.contains(key))
-    };
-    // A tenant chooses the sets, and each waiting validator has them judged.
-    let mut quorum: Vec<&Participant<'a>> = group
+
+    let trusted_keys: BTreeSet<&str> = set.keys().into_iter().collect();
+    let mut candidates: Vec<&Participant<'a>> = group
         .local()
-        .filter(is_candidate)
+        .filter(|other| other.is_active() && !other.is_follower())
+        .filter(|other| {
+            is_source_with_unknown_set(other, member)
+                || other
+                    .validator
+                    .quorum_set
+                    .as_ref()
+                    .is_some_and(|other_set| other_set != set)
+        })
+        .filter(|other| other.key().is_some_and(|key| trusted_keys.contains(key)))
         .take(MAX_GENERATED_VALIDATORS)
         .collect();
+
+    // Repeatedly drop the candidates whose sets the candidates cannot satisfy. What remains is a quorum.
     for _ in 0..MAX_ROUNDS {
-        let keys: BTreeSet<&str> = quorum.iter().filter_map(|other| other.key()).collect();
-        // Validators with equal sets share one, so each is judged once.
-        let (mut judged, before) = (BTreeMap::new(), quorum.len());
-        let mut is_inside = |set: &Arc<QuorumSet>| {
-            *(judged.entry(Arc::as_ptr(set))).or_insert_with(|| is_satisfied(set, |key| keys.contains(key)))
-        };
-        quorum.retain(|other| is_unknown(other) || other.validator.quorum_set.as_ref().is_some_and(&mut is_inside));
-        if quorum.len() == before {
-            return if is_satisfied(set, |key| !keys.contains(key)) {
-                quorum
-            } else {
-                Vec::new()
+        let keys: BTreeSet<&str> = candidates.iter().filter_map(|other| other.key()).collect();
+        let previous_count = candidates.len();
+
+        // Validators with equal sets share an `Arc`, so caching by pointer evaluates each set once.
+        let mut cache = BTreeMap::new();
+        candidates.retain(|other| {
+            if is_source_with_unknown_set(other, member) {
+                return true;
+            }
+            let Some(other_set) = &other.validator.quorum_set else {
+                return false;
             };
+            *cache
+                .entry(Arc::as_ptr(other_set))
+                .or_insert_with(|| is_satisfied(other_set, |key| keys.contains(key)))
+        });
+
+        if candidates.len() == previous_count {
+            let can_do_without_them = is_satisfied(set, |key| !keys.contains(key));
+            return if can_do_without_them { candidates } else { Vec::new() };
         }
     }
+
     Vec::new()
 }
 
-/// Why a validator does not get its own set, and what ends that; `None` if that set splits nothing.
+/// Returns `true` if `follower` follows `other`, whose pod still runs with an older quorum set.
+///
+/// The operator does not know that set, and so assumes that `other` may be a quorum by itself.
+fn is_source_with_unknown_set(other: &Participant<'_>, follower: &Participant<'_>) -> bool {
+    other.has_older_quorum_set() && follower.follows_a_voter() && other.key() == follower.followed_key()
+}
+
+/// Returns a status message if running the validator with its own quorum set could split the network.
 pub(super) fn explain<'a>(group: &RecoveryGroup<'a>, member: &Participant<'a>) -> Option<String> {
     let quorum = independent_quorum(group, member);
-    let first = quorum.first()?;
-    let (own, other) = (&member.validator.id, &first.validator.id);
-    Some(match first.pod.is_some_and(|pod| pod.has_older_quorum_set) {
-        true => format!("{other} still runs with an older quorum set, which may not need {own}"),
-        false => format!(
-            "the quorum sets of {own} and {other} need no validator in common, so the network could fork. Give all \
-             validators the same spec.validatorConfig.quorumSet"
-        ),
-    })
+    let other = quorum.first()?;
+
+    let id = member.id();
+    let other_id = other.id();
+    if other.has_older_quorum_set() {
+        return Some(format!(
+            "{other_id} still runs with an older quorum set, which may not need {id}"
+        ));
+    }
+
+    Some(format!(
+        "the quorum sets of {id} and {other_id} need no validator in common, so the network could fork. {SAME_SET_HINT}"
+    ))
 }

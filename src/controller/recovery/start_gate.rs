@@ -1,6 +1,21 @@
-//! The one way by which a doubted volume starts. Only [`issue_permits`] gives orders.
+//! Issues start permits, which are the only way for a pod with an unverified volume to start.
+//!
+//! A volume is unverified if it is empty, restored or resumed, or if the user has requested a comparison. Validators
+//! with such volumes may have forgotten a ledger, and would fork the network if they formed a quorum among themselves.
+//!
+//! **A validator with an unverified volume starts with its own quorum set only if every slice of that set (every way to
+//! satisfy it) contains a validator that is voting now.** This is safe no matter which other validators are running or
+//! can start without a permit. If too few are voting, or if its set would split the network, the validator follows one
+//! voter instead, which puts that voter in all of its quorums. Otherwise it waits.
+//!
+//! Being Ready is not enough to count as voting. There must be evidence that the validator does not depend on the
+//! waiting ones, because they may have closed a ledger without it, and would now close that number again with it.
+//!
+//! There are two exceptions: the first start of a new network, and a recovery plan that is lossless or confirmed.
 
-use super::group::{RecoveryGroup, is_blocked, is_satisfied};
+use std::cell::LazyCell;
+
+use super::group::{RecoveryGroup, every_slice_has, is_satisfied};
 use super::participant::Participant;
 use super::plan::Plan;
 use super::voters::Voters;
@@ -10,198 +25,221 @@ use crate::ledger::Ledger;
 use crate::ledger::backup::BackupContents;
 use crate::ledger::start::{Role, Source, StartPermit};
 
-/// Why waiting validators might start.
+/// The justification for starting waiting validators.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum StartBasis<'a, 'b> {
+    /// They join validators that are already voting.
     Voters(&'b Voters<'a>),
-    /// Nothing says that the network has closed a ledger.
+    /// The network has never closed a ledger.
     Genesis,
+    /// They carry out a recovery plan.
     Plan(&'b Plan<'a, 'b>),
 }
 
-/// Gives an order to each of these validators that may start.
-///
-/// A volume is doubted if it is empty, restored or resumed, or if a person asked for a comparison. **It starts with its
-/// own quorum set only if it can be in no quorum without a validator that votes now**: each slice of its set has one.
-/// That holds whoever else runs or can start unaided. Where too few vote for that, it follows one of them, which is then
-/// in each of its quorums. So it does where its own set would split the network. Otherwise it waits.
-///
-/// A validator votes now if it is Ready, and something shows that it does not depend on the waiting ones. They may have
-/// forgotten a ledger that they closed without it, and would close that number again with it.
-///
-/// The exceptions are the genesis of a network that never began, and a plan that provably loses no ledger or that a
-/// person confirmed.
+/// Issues a permit to each validator in `waiting` that can safely start on the given basis.
 pub(super) fn issue_permits<'a>(
     group: &RecoveryGroup<'a>,
     waiting: &[&Participant<'a>],
-    grounds: StartBasis<'a, '_>,
+    basis: StartBasis<'a, '_>,
     recovery: &mut Recovery,
 ) {
-    let peers = std::cell::LazyCell::new(|| group.starting_peers().filter(|_| !group.has_ready_pod()));
-    let mut has_unproven = group
+    let peers = LazyCell::new(|| {
+        if group.has_ready_pod() {
+            None
+        } else {
+            group.starting_peers()
+        }
+    });
+    let reached = group
+        .voting()
+        .filter(|member| member.validator.list == *group.list)
+        .filter_map(|member| Some(member.live_report()?.ledger.number))
+        .min();
+    let mut another_is_joining = group
         .participants
         .iter()
         .any(|member| member.is_running() && !member.validator.is_voting());
-    let voting = group.voting().filter(|member| member.validator.list == *group.list);
-    let reached = voting
-        .filter_map(|member| Some(member.live_report()?.ledger.number))
-        .min();
+
     for member in waiting {
-        let role = match grounds {
+        let role = match basis {
             StartBasis::Voters(_) if !archives::allow_join(group, member) => None,
-            StartBasis::Voters(_) if is_of_format_2(member) => Some(Role::Start),
-            StartBasis::Voters(voters) => beside_voters(group, member, voters, has_unproven),
+            StartBasis::Voters(_) if predates_markers(member) => Some(Role::Start),
+            StartBasis::Voters(voters) => role_for_join(group, member, voters, another_is_joining),
             StartBasis::Genesis => Some(Role::Start),
-            StartBasis::Plan(plan) if plan.is_lossless || plan.is_confirmed => by_plan(group, member, plan),
+            StartBasis::Plan(plan) if plan.is_lossless || plan.is_confirmed => role_in_plan(group, member, plan),
             StartBasis::Plan(_) => None,
         };
         let (Some(role), Some(pod), Some((report, _))) = (role, member.pod, member.waiting_report()) else {
             continue;
         };
-        has_unproven = true;
+
+        another_is_joining = true;
         recovery.permits.push(IssuedPermit {
-            node: member.validator.id.clone(),
+            node: member.id().clone(),
             permit: StartPermit {
                 pod: pod.uid.clone(),
                 ledger: report.ledger,
                 claim: member.volume.map(|volume| volume.uid.clone()),
                 role,
                 reached,
-                request: member.last_request().map(|(digest, _)| digest.to_owned()),
+                request: member.last_request().map(|request| request.digest.to_owned()),
             },
             peers: (*peers).clone(),
         });
     }
 }
 
-/// `has_unproven` says whether a validator runs that does not vote.
-fn beside_voters<'a>(
+/// Returns the role in which the validator may join the voters, or `None` if it has to wait.
+///
+/// `another_is_joining` is whether some validator is running but not voting.
+fn role_for_join<'a>(
     group: &RecoveryGroup<'a>,
     member: &Participant<'a>,
     voters: &Voters<'_>,
-    has_unproven: bool,
+    another_is_joining: bool,
 ) -> Option<Role> {
-    let is_current = member.pod.is_some_and(|pod| !pod.has_older_quorum_set);
-    let set = member.validator.quorum_set.as_deref().filter(|_| is_current)?;
-    // Outsiders say nothing, so they neither answer a person's request nor tell a copy from its original.
+    let set = member.pod_quorum_set()?;
+
+    // Without a Ready pod, the only voters are external validators, which are merely assumed to vote. That is not enough
+    // to dismiss the user's request, or to start what may be a restored copy of a running validator.
     if !group.has_ready_pod()
-        && (group.is_comparison_requested() || (!is_newcomer(member) && group.is_running_elsewhere()))
+        && (group.is_comparison_requested() || (!is_new_validator(member) && group.is_running_elsewhere()))
     {
         return None;
     }
-    // Written sets name a newcomer before it votes. One alone cannot be all that two quorums have in common.
-    let completes = is_newcomer(member) && (!has_unproven || !Clause::OneNewcomer.applies());
-    let is_spared = is_satisfied(set, |key| {
-        voters.is_ready(key) || (completes && member.key() == Some(key))
+
+    // Ready pods count as voting if they satisfy the set without the waiting validators. Written sets name a new
+    // validator before it votes, so one at a time may count itself: it cannot be all that two quorums have in common.
+    let counts_itself = is_new_validator(member) && (!another_is_joining || !Clause::OneNewcomer.applies());
+    let ready_pods_satisfy_set = is_satisfied(set, |key| {
+        voters.is_ready(key) || (counts_itself && member.key() == Some(key))
     });
-    let votes = |key: &str| voters.is_proven(key) || (is_spared && voters.is_ready(key));
-    let independent = split::independent_quorum(group, member);
-    if (is_blocked(set, votes) && independent.is_empty())
-        || (voters.has_proven_voter() && !Clause::VoterInEachSlice.applies())
-    {
+    let has_voter_in_every_slice = every_slice_has(set, |key| {
+        voters.is_proven(key) || (ready_pods_satisfy_set && voters.is_ready(key))
+    });
+
+    let independent_quorum = split::independent_quorum(group, member);
+    let is_safe = has_voter_in_every_slice && independent_quorum.is_empty();
+    if is_safe || (voters.has_proven_voter() && !Clause::VoterInEachSlice.applies()) {
         return Some(Role::Start);
     }
-    let named = set.keys();
-    let is_source = |key: &str| voters.is_proven(key) && named.contains(&key);
-    let mut sources = (independent.into_iter().chain(group.local())).filter(|other| other.followed_key().is_none());
-    let source = sources.find(|other| other.key().is_some_and(is_source))?;
-    source_of(source, None).map(Role::Follow)
+
+    // Follow a proven voter from the validator's own set, preferably one in the quorum that it would have split from.
+    let trusted_keys = set.keys();
+    let source = independent_quorum
+        .into_iter()
+        .chain(group.local())
+        .filter(|other| !other.is_follower())
+        .find(|other| {
+            other
+                .key()
+                .is_some_and(|key| voters.is_proven(key) && trusted_keys.contains(&key))
+        })?;
+    follow(source, None)
 }
 
-fn by_plan(group: &RecoveryGroup<'_>, member: &Participant<'_>, plan: &Plan<'_, '_>) -> Option<Role> {
-    if group.has_left_generated_set(member) && member.validator.id != plan.source.validator.id {
+/// Returns the role in which `plan` starts the validator, or `None` if it has to wait.
+fn role_in_plan(group: &RecoveryGroup<'_>, member: &Participant<'_>, plan: &Plan<'_, '_>) -> Option<Role> {
+    if group.has_left_generated_set(member) && member.id() != plan.source.id() {
         return None;
     }
+
     match plan.role(member) {
         RecoveryRole::Continue if plan.drops_votes => Some(Role::Resume),
         RecoveryRole::Continue => Some(Role::Start),
         RecoveryRole::Restore => Some(Role::Restore(plan.newest)),
-        // A follower fetches from the archive of its source at once.
-        RecoveryRole::Follow if plan.source.pod.is_some_and(|pod| pod.ready) => {
-            source_of(plan.source, Some(plan.newest.number)).map(Role::Follow)
-        }
+        // A follower downloads from its source's archive as soon as it starts, so the source must be up first.
+        RecoveryRole::Follow if plan.source.is_serving() => follow(plan.source, Some(plan.newest.number)),
         RecoveryRole::Follow | RecoveryRole::CatchUp => None,
     }
 }
 
-fn source_of(source: &Participant<'_>, ledger: Option<u32>) -> Option<Source> {
-    Some(Source {
-        node: source.validator.id.clone(),
+/// Returns the role of a follower of `source`. `halted_at` is the source's ledger, unless it is still closing ledgers.
+fn follow(source: &Participant<'_>, halted_at: Option<u32>) -> Option<Role> {
+    let backup_ledger = source.backup().and_then(BackupContents::ledger);
+    Some(Role::Follow(Source {
+        node: source.id().clone(),
         key: source.key()?.to_owned(),
-        ledger,
-        restored: ledger.is_some()
-            && source.backup().and_then(BackupContents::ledger).map(|held| held.number) == ledger,
+        ledger: halted_at,
+        restored: backup_ledger.is_some_and(|ledger| Some(ledger.number) == halted_at),
         history: source.validator.workload.as_ref().and_then(|workload| workload.history),
-    })
+    }))
 }
 
-/// Whether nothing says that this validator has voted.
-fn is_newcomer(member: &Participant<'_>) -> bool {
+/// Returns `true` if the validator has an empty volume, and nothing shows that it has ever voted.
+fn is_new_validator(member: &Participant<'_>) -> bool {
     member.startup_ledger().is_some_and(Ledger::is_genesis)
         && !member.has_ever_voted()
         && member.stored_live_ledger().is_none()
 }
 
-/// Whether its volume is not doubted, and only lacks the marker: a release without markers ran it without a pause.
-fn is_of_format_2(member: &Participant<'_>) -> bool {
-    let has_ledger = |ledger: Ledger| !ledger.is_genesis();
-    let report = member.volume_report();
-    report.is_some_and(|report| !report.is_marked && report.ledger.is_some_and(has_ledger))
+/// Returns `true` if the pod waits only because an older release (format 2) did not mark its volume as verified.
+///
+/// The validator has not been suspended since it voted, so its volume can be trusted.
+fn predates_markers(member: &Participant<'_>) -> bool {
+    let Some(report) = member.volume_report() else {
+        return false;
+    };
+
+    !report.is_marked
+        && report.ledger.is_some_and(|ledger| !ledger.is_genesis())
         && member.has_voted()
         && !member.is_comparison_requested()
         && member.start.is_some_and(|start| !start.is_for_inspection())
 }
 
-/// The parts of the rule. A test removes each in turn, and expects the search to find a fault.
+/// The individual safety checks of recovery. All of them apply in production.
+///
+/// A test disables each clause in turn and expects the simulator to find a violation, which proves that it is needed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, strum::VariantArray)]
 pub(super) enum Clause {
-    /// A voter must be in each slice of the set, and not just somewhere in the group.
+    /// Every slice of the quorum set must contain a voter. A voter elsewhere in the group is not enough.
     VoterInEachSlice,
-    /// A Ready pod counts only with a quorum, or with rising ledgers.
+    /// A Ready pod counts as voting only if it has a quorum or its ledger is advancing.
     ReadyIsNoProof,
-    /// Only one newcomer at a time counts towards its own quorum.
+    /// Only one new validator at a time counts towards its own quorum.
     OneNewcomer,
-    /// A validator of a joined namespace counts only if an own set names it.
+    /// A validator in a joined namespace counts only if a local quorum set names it.
     OwnKeysOnly,
-    /// A genesis needs a network without any trace of a ledger.
+    /// A network starts from genesis only if there is no trace of an earlier ledger.
     NeverBegan,
-    /// The status keeps such a trace when the volume or the member record is gone.
+    /// The status remembers that a validator has voted after its volume or member record is gone.
     TraceLasts,
-    /// A plan is lossless only if each quorum has an intact volume.
+    /// A plan is lossless only if every quorum has an intact volume.
     IntactInEachQuorum,
-    /// That proves nothing for a written set other than the one with which the validator voted.
+    /// A plan is lossless only if no intact validator's written set has changed since it voted.
     UneditedSets,
-    /// A plan is lossless only if no lost volume can have held the ledger after the newest.
+    /// A plan is lossless only if no lost volume can have contained the ledger after the newest.
     NextLedgerKept,
     /// A plan is lossless only if no higher ledger was reported.
     NothingHigherReported,
-    /// A request for a comparison outlasts its annotation.
+    /// A request for a comparison stays open after its annotation is removed.
     RequestLasts,
-    /// A volume that was stopped when a person asked for a comparison may have been rolled back.
+    /// A validator that was already stopped when the user requested a comparison may have been rolled back.
     RequestShowsRollback,
-    /// A genesis needs external archives without a checkpoint.
+    /// A network starts from genesis only if its external archives are empty.
     GenesisOnEmptyArchives,
-    /// No plan goes on below a checkpoint of such an archive.
+    /// No plan resumes below a checkpoint in an external archive.
     PlanBeyondArchives,
-    /// No validator joins a network that is behind its archive.
+    /// No validator joins a network that is behind its external archive.
     JoinBeyondArchives,
-    /// A genesis needs an empty backup.
+    /// A network starts from genesis only if its backup is empty.
     GenesisOnEmptyBackup,
-    /// A plan goes on from the backup if that is ahead of all volumes.
+    /// A plan resumes from the backup if that is ahead of all volumes.
     PlanFromBackup,
-    /// A plan that may lose ledgers waits until the backup was read.
+    /// A plan that may lose ledgers waits until the backup has been read.
     BackupIsRead,
-    /// A restore waits until the backup stands still.
+    /// A restore waits until the backup has stopped growing.
     BackupAtRest,
-    /// Horizon and RPC stop before a plan that may lose ledgers.
+    /// Horizon and RPC nodes stop before a plan that may lose ledgers.
     ConsumersStop,
-    /// One that may hold a lost ledger starts only after a reset.
+    /// A Horizon or RPC node that may have a lost ledger restarts only after a reset.
     ResetBeforeStart,
 }
 
 #[cfg(test)]
 thread_local! {
-    /// The clause that does not apply in this thread.
+    /// The clause that is disabled in this thread.
     pub(super) static REMOVED: std::cell::Cell<Option<Clause>> = const { std::cell::Cell::new(None) };
 }
 

@@ -1,4 +1,7 @@
-//! Completes `status.recovery`. The next decision reads the last ledger and the request back from it.
+//! Builds each validator's `status.recovery`.
+//!
+//! Besides informing users and tools, this field is the operator's persistent memory. Later planning cycles read back
+//! the last live ledger, the state of the user's request, and whether the validator has ever voted.
 
 use super::Recovery;
 use super::group::RecoveryGroup;
@@ -8,19 +11,25 @@ use crate::crd::{RecoveryPhase, RecoveryRequest, RecoveryStatus};
 use crate::ledger::Ledger;
 use crate::ledger::backup::BackupContents;
 
+/// Completes the status of each local validator, keeping the plan and the fork that earlier steps have recorded.
 pub(super) fn report(group: &RecoveryGroup<'_>, recovery: &mut Recovery) {
     for member in group.local() {
-        let id = &member.validator.id;
-        let phase = recovery.conditions.get(id).and_then(|note| phase(note.reason));
-        let request = member.last_request().map(|(digest, open)| RecoveryRequest {
-            digest: digest.to_owned(),
-            open,
+        let id = member.id();
+        let phase = recovery
+            .conditions
+            .get(id)
+            .and_then(|condition| phase(condition.reason));
+        let volume_ledger = if phase.is_some() { member.ledger() } else { None };
+        let request = member.last_request().map(|request| RecoveryRequest {
+            digest: request.digest.to_owned(),
+            open: request.is_open,
         });
+
         let status = RecoveryStatus {
             phase,
-            volume: member.ledger().filter(|_| phase.is_some()).map(Into::into),
-            last_reported: last_reported(member).map(Into::into),
-            has_voted: has_voted(member),
+            volume: volume_ledger.map(Into::into),
+            last_reported: ledger_to_remember(member).map(Into::into),
+            has_voted: must_remember_history(member),
             follows: member.followed_key().map(str::to_owned),
             may_close_ledgers: member.may_close_ledgers() && !member.validator.is_voting(),
             request,
@@ -32,28 +41,34 @@ pub(super) fn report(group: &RecoveryGroup<'_>, recovery: &mut Recovery) {
     }
 }
 
-/// It is recorded when stellar-core stops, and kept until the validator votes again. So nothing is written at rest.
-fn last_reported(member: &Participant<'_>) -> Option<Ledger> {
-    match (
-        member.validator.is_wanted() && member.is_running(),
-        member.validator.is_voting(),
-    ) {
-        (true, true) => None,
-        (true, false) => member.stored_live_ledger(),
-        (false, _) => member.last_live_ledger(),
+/// Returns the ledger against which the volume is later checked for a rollback.
+///
+/// It is recorded when stellar-core stops and kept until the validator votes again, so a healthy validator causes no
+/// status writes.
+fn ledger_to_remember(member: &Participant<'_>) -> Option<Ledger> {
+    if !member.is_active() || !member.is_running() {
+        member.last_live_ledger()
+    } else if member.validator.is_voting() {
+        None
+    } else {
+        member.stored_live_ledger()
     }
 }
 
-/// A suspension clears the member record of the StatefulSet, and a restored volume or an archive may be gone before it
-/// votes. So the status keeps what they showed, until the validator votes again.
-fn has_voted(member: &Participant<'_>) -> bool {
-    let is_wanted = member.validator.is_wanted();
-    let is_shown = (!is_wanted && member.has_voted())
-        || member.startup_ledger().is_some_and(|own| !own.is_genesis())
+/// Returns `true` if the status must record that the network is not new, until the validator votes again.
+///
+/// The other evidence can disappear: a suspension clears the StatefulSet's member record, and a restored volume or an
+/// archive may be deleted before the validator votes.
+fn must_remember_history(member: &Participant<'_>) -> bool {
+    if member.is_active() && member.validator.is_voting() {
+        return false;
+    }
+
+    (!member.is_active() && member.has_voted())
+        || member.startup_ledger().is_some_and(|ledger| !ledger.is_genesis())
         || member.archives().checkpoint > 0
-        || member.backup().and_then(BackupContents::ledger).is_some();
-    (is_shown || member.stored_status().is_some_and(|stored| stored.has_voted))
-        && !(is_wanted && member.validator.is_voting())
+        || member.backup().and_then(BackupContents::ledger).is_some()
+        || member.stored_status().is_some_and(|status| status.has_voted)
 }
 
 fn phase(reason: LedgerReason) -> Option<RecoveryPhase> {

@@ -1,4 +1,8 @@
-//! What guests mean for the start of a doubted volume. The operator can neither hold their pods nor read their volumes.
+//! Decides how user-managed nodes affect the start and the recovery of the StellarNodes in their network.
+//!
+//! The operator can neither delay the start of a user-managed pod nor read its volume, so such a node cannot take part
+//! in a comparison. Its sidecar's reports can still show that the network is running, or that it is not new. Before a
+//! recovery that may lose ledgers, the user has to stop these nodes.
 
 use std::collections::BTreeSet;
 
@@ -9,69 +13,89 @@ use crate::controller::model::snapshot::Validator;
 use crate::controller::model::starts::LedgerProgress;
 use crate::controller::model::user_managed::UserManagedNode;
 
-/// Most guests that a message names.
+/// Maximum number of StatefulSets that a message names.
 const MAX_NAMES: usize = 10;
 
-fn all<'a, 'b>(group: &'b RecoveryGroup<'a>) -> impl Iterator<Item = (&'b Participant<'a>, &'a UserManagedNode)> {
+fn nodes<'a, 'b>(group: &'b RecoveryGroup<'a>) -> impl Iterator<Item = (&'b Participant<'a>, &'a UserManagedNode)> {
     group
         .user_managed
         .iter()
         .filter_map(|member| Some((member, member.details.user_managed.as_deref()?)))
 }
 
-/// The keys of the guests that vote. Their quorum sets are not known, so only a rising ledger shows that.
+/// Returns the public keys of the user-managed nodes that are voting, except keys that a StellarNode also has.
+///
+/// The quorum sets of these nodes are unknown, so an advancing ledger is the only proof that they vote.
 pub(super) fn voting_keys<'a>(group: &RecoveryGroup<'a>) -> Vec<&'a str> {
-    let rises = |member: &&Participant<'_>| match member.progress() {
-        Some(LedgerProgress::AdvancedSinceWait) => true,
-        Some(LedgerProgress::Advancing) => group.waiting().next().is_none(),
-        Some(LedgerProgress::Stalled) | None => false,
-    };
-    let voting = group
+    group
         .user_managed
         .iter()
-        .filter(|member| member.validator.is_voting())
-        .filter(rises);
-    let keys = voting.filter_map(Participant::key);
-    keys.filter(|key| group.participants.iter().all(|member| member.key() != Some(key)))
+        .filter(|member| member.validator.is_voting() && is_advancing(group, member))
+        .filter_map(Participant::key)
+        .filter(|key| group.participants.iter().all(|member| member.key() != Some(key)))
         .collect()
 }
 
-/// Whether a guest runs that has not told its key. Any key of a quorum set may then be its key, and no outsider's.
-pub(super) fn has_unidentified_node(group: &RecoveryGroup<'_>) -> bool {
-    all(group).any(|(_, guest)| guest.is_active && guest.identity().is_none())
+/// Returns `true` if the node is closing ledgers. If pods are waiting, it must have done so since they began to wait.
+fn is_advancing(group: &RecoveryGroup<'_>, member: &Participant<'_>) -> bool {
+    match member.progress() {
+        Some(LedgerProgress::AdvancedSinceWait) => true,
+        Some(LedgerProgress::Advancing) => group.waiting().next().is_none(),
+        Some(LedgerProgress::Stalled) | None => false,
+    }
 }
 
-/// Whether no guest has had a ledger, and each one that runs says so now.
+/// Returns `true` if an active user-managed node has not reported its public key.
+///
+/// An unknown key in a quorum set may then belong to that node, and cannot be assumed to be an external validator.
+pub(super) fn has_unidentified_node(group: &RecoveryGroup<'_>) -> bool {
+    nodes(group).any(|(_, node)| node.is_active && node.identity().is_none())
+}
+
+/// Returns `true` if no user-managed node is known to have a ledger, and every active one confirms this when polled.
 pub(super) fn allow_genesis(group: &RecoveryGroup<'_>) -> bool {
-    all(group).all(|(member, guest)| {
-        let now = member
-            .details
-            .polled
-            .identity_report
-            .as_ref()
-            .and_then(|answer| answer.core.as_ref());
-        (now.is_some() || !guest.is_active) && now.into_iter().chain(guest.identity()).all(|core| !core.has_ledgers)
+    nodes(group).all(|(member, node)| {
+        let report = member.details.polled.identity_report.as_ref();
+        let polled_identity = report.and_then(|report| report.core.as_ref());
+        if node.is_active && polled_identity.is_none() {
+            return false;
+        }
+
+        polled_identity
+            .into_iter()
+            .chain(node.identity())
+            .all(|identity| !identity.has_ledgers)
     })
 }
 
-/// A guest whose stellar-core will answer in a moment.
+/// Finds an active user-managed node whose stellar-core is not serving yet.
 pub(super) fn find_starting<'a, 'b>(group: &'b RecoveryGroup<'a>) -> Option<&'b Participant<'a>> {
-    let mut wanted = group.user_managed.iter().filter(|member| member.validator.is_wanted());
-    wanted.find(|member| !member.pod.is_some_and(|pod| pod.ready))
+    group
+        .user_managed
+        .iter()
+        .find(|member| member.is_active() && !member.is_serving())
 }
 
-/// Why guests stop a plan, and the way on. They would hand the ledgers and votes that it gives up back to the others.
+/// Returns a status message if user-managed nodes must be stopped before `plan` can begin.
+///
+/// They would otherwise relay the ledgers and votes that the plan gives up back to the other validators.
 pub(super) fn find_blocker(group: &RecoveryGroup<'_>, plan: &Plan<'_, '_>) -> Option<String> {
     let has_begun = plan.is_confirmed && plan.source.is_running() && plan.source.startup_ledger().is_some();
-    let mut running = all(group)
-        .filter(|(_, guest)| guest.is_active)
+    if plan.is_lossless || has_begun {
+        return None;
+    }
+
+    // A kubectl command covers one namespace, so the message names only the StatefulSets in the first.
+    let mut running = nodes(group)
+        .filter(|(_, node)| node.is_active)
         .map(|(member, _)| member.validator)
         .peekable();
-    let namespace = &running.peek().filter(|_| !plan.is_lossless && !has_begun)?.id.namespace;
+    let namespace = &running.peek()?.id.namespace;
     let names: BTreeSet<&str> = running
-        .filter(|one| one.id.namespace == *namespace)
+        .filter(|validator| validator.id.namespace == *namespace)
         .map(Validator::stateful_set)
         .collect();
+
     Some(format!(
         "no quorum votes, and StatefulSets of this network may hold later ledgers: `stellar-operator peers` shows what they \
          lack. To go on from ledger {} and lose any later one, stop them: kubectl scale statefulset {} --namespace \

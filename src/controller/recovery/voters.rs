@@ -1,7 +1,13 @@
-//! Which validators of a group vote now.
+//! Determines which validators of a group are really voting, so that waiting validators can safely join them.
 //!
-//! Ready alone does not tell. A pod stays Ready for 45 s after its last ledger, and without limit on a machine that was
-//! lost in the wrong moment (kubernetes/kubernetes#125618).
+//! Readiness alone is not proof. A pod stays Ready for 45 s after its last ledger, and indefinitely if its machine is
+//! lost at the wrong moment (kubernetes/kubernetes#125618). A Ready validator is therefore *proven* only if other proven
+//! validators give it a quorum, or if its ledger has advanced since the waiting pods began to wait.
+//!
+//! A written quorum set may also name *external* validators, for example on machines outside Kubernetes. The operator
+//! cannot observe them, and assumes that they vote.
+//!
+//! [`Clause::applies`] is always true in production. Tests disable one clause at a time to prove that it is needed.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,61 +18,72 @@ use super::user_managed;
 use crate::controller::model::starts::LedgerProgress;
 use crate::core_config::QuorumSet;
 
-/// Rounds in which validators may drop out of a quorum. A tenant chooses the sets, and with them the cost.
+/// Maximum number of elimination rounds in the search for a quorum. This bounds the cost of tenants' quorum sets.
 pub(super) const MAX_ROUNDS: usize = 8;
 
+/// The voting validators of a group, by public key.
 #[derive(Debug)]
 pub(super) struct Voters<'a> {
-    /// The keys of the Ready pods.
     ready: BTreeSet<&'a str>,
-    /// Those of them that are a quorum by the sets that they run with, or whose ledgers have risen since the wait began.
+    /// The subset of `ready` that is proven to vote.
     proven: BTreeSet<&'a str>,
-    /// The keys that this namespace or a joined one has a trace of; `None` where no other key counts. A written set may
-    /// also name outsiders, such as validators on plain machines. They count as voting.
+    /// The keys that are not external, or `None` if no key may be treated as external.
     known: Option<BTreeSet<&'a str>>,
 }
 
 impl<'a> Voters<'a> {
     pub(super) fn new(group: &RecoveryGroup<'a>) -> Self {
-        let is_ready = |member: &Participant<'_>| member.validator.is_voting() && !member.is_forced_stop_requested();
-        let mut ready = group.keys_where(is_ready);
+        let mut ready = group.keys_where(|member| member.validator.is_voting() && !member.is_forced_stop_requested());
         ready.extend(user_managed::voting_keys(group));
+
         let mut voters = Self {
             proven: ready.clone(),
             known: known_keys(group),
             ready,
         };
         if Clause::ReadyIsNoProof.applies() {
-            voters.keep_proven(group);
+            voters.remove_unproven(group);
         }
         voters
     }
 
-    fn keep_proven(&mut self, group: &RecoveryGroup<'a>) {
-        let risen = group.keys_where(|member| member.progress() == Some(LedgerProgress::AdvancedSinceWait));
+    /// Removes validators that are not advancing and lack a quorum. Each removal can cost others their quorum, so this
+    /// repeats until nothing changes.
+    fn remove_unproven(&mut self, group: &RecoveryGroup<'a>) {
+        let advancing = group.keys_where(|member| member.progress() == Some(LedgerProgress::AdvancedSinceWait));
+
         for _ in 0..MAX_ROUNDS {
-            let mut judged: BTreeMap<&QuorumSet, bool> = BTreeMap::new();
-            let mut has_quorum = |member: &Participant<'a>| {
-                let is_current = member.pod.is_some_and(|pod| !pod.has_older_quorum_set);
-                match (member.followed_key(), member.validator.quorum_set.as_deref()) {
-                    (Some(source), _) => self.proven.contains(source),
-                    (None, Some(set)) if is_current => {
-                        *(judged.entry(set)).or_insert_with(|| is_satisfied(set, |key| self.is_proven(key)))
-                    }
-                    (None, _) => false,
+            let mut cache = BTreeMap::new();
+            let mut unproven = BTreeSet::new();
+            for member in &group.participants {
+                let Some(key) = member.key() else { continue };
+                if self.proven.contains(key) && !advancing.contains(key) && !self.has_quorum(member, &mut cache) {
+                    unproven.insert(key);
                 }
-            };
-            let doubted = group.participants.iter().filter_map(|member| {
-                let key = member.key().filter(|key| self.proven.contains(key))?;
-                (!risen.contains(key) && !has_quorum(member)).then_some(key)
-            });
-            let doubted: BTreeSet<&str> = doubted.collect();
-            if doubted.is_empty() {
+            }
+
+            if unproven.is_empty() {
                 return;
             }
-            self.proven.retain(|key| !doubted.contains(key));
+            self.proven.retain(|key| !unproven.contains(key));
         }
-        self.proven.retain(|key| risen.contains(key));
+
+        // The search did not settle, so rely on direct evidence only.
+        self.proven.retain(|key| advancing.contains(key));
+    }
+
+    /// Returns `true` if the validators that still count as proven satisfy the quorum set of `member`'s pod.
+    fn has_quorum(&self, member: &Participant<'a>, cache: &mut BTreeMap<&'a QuorumSet, bool>) -> bool {
+        if let Some(source) = member.followed_key() {
+            return self.proven.contains(source);
+        }
+        let Some(set) = member.pod_quorum_set() else {
+            return false;
+        };
+
+        *cache
+            .entry(set)
+            .or_insert_with(|| is_satisfied(set, |key| self.is_proven(key)))
     }
 
     pub(super) fn is_external(&self, key: &str) -> bool {
@@ -81,28 +98,37 @@ impl<'a> Voters<'a> {
         self.proven.contains(key) || self.is_external(key)
     }
 
-    /// Whether any member of the group is proven to vote.
+    /// Returns `true` if any validator in the group is proven to vote. External validators do not count.
     pub(super) fn has_proven_voter(&self) -> bool {
         !self.proven.is_empty()
     }
 }
 
+/// Returns every public key of which the group has a trace: on a node, a volume, a PVC or an orphaned pod.
+///
+/// Returns `None` if other keys cannot be assumed to be external. A generated set never names external validators, and
+/// an unidentified user-managed node could have any key.
 fn known_keys<'a>(group: &RecoveryGroup<'a>) -> Option<BTreeSet<&'a str>> {
     if group.generated_set().is_some() || user_managed::has_unidentified_node(group) {
         return None;
     }
+
     let mut known = group.keys_where(|_| true);
     known.extend(group.user_managed.iter().filter_map(Participant::key));
-    let earlier = group.participants.iter().flat_map(Participant::earlier_keys);
-    known.extend(earlier.map(String::as_str));
-    let records = group
-        .volumes_with_history()
-        .into_iter()
-        .flatten()
-        .filter_map(|kept| kept.record.as_ref());
-    known.extend(records.map(|record| record.public_key.as_str()));
-    let without_node = group.input.snapshot.keys_without_node.iter();
-    let without_node = without_node.filter(|(namespace, _)| *namespace == group.list.namespace);
-    known.extend(without_node.map(|(_, key)| key.as_str()));
+    let earlier_keys = group.participants.iter().flat_map(Participant::earlier_keys);
+    known.extend(earlier_keys.map(String::as_str));
+
+    for volume in group.volumes_with_history().unwrap_or_default() {
+        if let Some(record) = &volume.record {
+            known.insert(record.public_key.as_str());
+        }
+    }
+
+    for (namespace, key) in &group.input.snapshot.keys_without_node {
+        if *namespace == group.list.namespace {
+            known.insert(key.as_str());
+        }
+    }
+
     Some(known)
 }

@@ -1,6 +1,8 @@
-//! The next step for a group: it finds the grounds on which waiting pods may start, or hands over to a comparison.
+//! Chooses the next recovery step for a group, in particular when pods are waiting for start permits.
 //!
-//! The times here decide only when the operator speaks or compares. None of them starts a volume.
+//! The options are tried in order: start a new network from genesis, join validators that are already voting, wait for
+//! them to vote, or compare all volumes. The timeouts here only decide when the operator reports a wait or moves on to
+//! the next option. No timeout makes it safe to start a pod: that is always up to [`start_gate`].
 
 use std::time::Duration;
 
@@ -11,145 +13,188 @@ use super::voters::Voters;
 use super::{Recovery, comparison, conditions, genesis, user_managed};
 use crate::controller::model::ledger_condition::{LedgerCondition, LedgerReason};
 use crate::controller::model::times::is_past;
+use crate::peers::NodeId;
 
-/// How long a pod waits for others to report or to vote. Validators that can vote by themselves have begun to by then.
-const WAIT_FOR_OTHERS: Duration = Duration::from_secs(60);
+/// How long to wait for other pods to report or vote. Validators that can vote without help have begun to by then.
+const PEER_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// How long a pod waits before its condition says so. Most wait for a moment.
-const QUIET_WAIT: Duration = Duration::from_secs(10);
+/// How long a pod waits before its condition says so. Most waits are too short to be worth reporting.
+const REPORT_DELAY: Duration = Duration::from_secs(10);
 
-/// The least time that the controller gets to make the StatefulSet of a new validator. It makes them one by one.
-const TO_BE_MADE: Duration = Duration::from_secs(10);
+/// The minimum time allowed for creating a new validator's StatefulSet. The controller creates them one by one.
+const MIN_CREATION_TIMEOUT: Duration = Duration::from_secs(10);
 
+/// Adds the group's next step to `recovery`.
 pub(super) fn plan(group: &RecoveryGroup<'_>, recovery: &mut Recovery) {
-    remind(group, recovery);
-    let has_ready_pod = group.has_ready_pod();
-    let is_asked = group.is_forced_stop_requested() || (!has_ready_pod && group.is_comparison_requested());
-    if group.waiting().next().is_none() {
-        if is_asked || (!has_ready_pod && group.may_recover_automatically() && has_new_seed(group)) {
-            comparison::plan(group, recovery);
-        } else if conditions::is_halted(group, recovery) {
-            conditions::report_halt(group, recovery);
-        }
-        return;
-    }
-    let mut waiting = Vec::new();
-    let mut is_impatient = false;
-    for member in group.waiting() {
-        recovery.without_slot.insert(member.validator.id.clone());
-        let has_waited = has_waited(group, member, WAIT_FOR_OTHERS, recovery);
-        is_impatient |= has_waited;
-        if member.is_outdated() {
-            // No stellar-core runs in it, so it needs no slot.
-            group.stop_for_inspection(member, recovery);
-        } else if member.volume.is_some() || member.is_ephemeral() || has_waited {
-            waiting.push(member);
-        }
-    }
-    // Without a Ready pod they start all at once, or the first would lack the addresses of the others.
-    if !has_ready_pod && !is_impatient && group.fits_in_permit() {
-        let all = group.local().copied().chain(group.remote_participants());
-        let mut late = all.filter(|member| member.validator.is_wanted() && is_starting(group, member));
-        let late = late
-            .next()
-            .or_else(|| user_managed::find_starting(group).copied())
-            .map(|late| late.validator);
-        let replaced = group.waiting().find(|member| member.is_outdated());
-        if let Some(late) = late.or(replaced.map(|member| member.validator)) {
-            return report_if_still_waiting(group, &format!("it waits for {}", late.id), recovery);
-        }
-        if waiting.len() < group.waiting().count() {
-            return report_if_still_waiting(group, "it waits until its volume claim is read", recovery);
-        }
-    }
-    if !has_ready_pod && !is_asked && genesis::is_new_network(group) {
-        return start_gate::issue_permits(group, &waiting, StartBasis::Genesis, recovery);
-    }
-    let (voters, before) = (Voters::new(group), recovery.permits.len());
-    start_gate::issue_permits(group, &waiting, StartBasis::Voters(&voters), recovery);
-    if recovery.permits.len() > before {
-        return;
-    }
-    if is_asked {
+    send_reminders(group, recovery);
+
+    if group.waiting().next().is_some() {
+        plan_waiting_pods(group, recovery);
+    } else if must_compare_on_request(group) || must_compare_for_new_seed(group) {
         comparison::plan(group, recovery);
-    } else if has_ready_pod && is_impatient {
+    } else if conditions::is_halted(group, recovery) {
+        conditions::report_halt(group, recovery);
+    }
+}
+
+fn plan_waiting_pods(group: &RecoveryGroup<'_>, recovery: &mut Recovery) {
+    let has_ready_pod = group.has_ready_pod();
+    let is_requested = must_compare_on_request(group);
+
+    let mut candidates = Vec::new();
+    let mut any_timed_out = false;
+    for member in group.waiting() {
+        // stellar-core is not running in a waiting pod, so replacing the pod needs no restart slot.
+        recovery.without_slot.insert(member.id().clone());
+
+        let timed_out = has_waited(group, member, PEER_TIMEOUT, recovery);
+        any_timed_out |= timed_out;
+        if member.is_outdated() {
+            group.stop_for_inspection(member, recovery);
+        } else if member.volume.is_some() || member.is_ephemeral() || timed_out {
+            candidates.push(member);
+        }
+    }
+
+    // If the network is down, start all pods together. Otherwise the first would not know the others' addresses.
+    if !has_ready_pod && !any_timed_out && group.fits_in_permit() {
+        if let Some(id) = find_pending_validator(group) {
+            report_after_delay(group, &format!("it waits for {id}"), recovery);
+            return;
+        }
+        if candidates.len() < group.waiting().count() {
+            report_after_delay(group, "it waits until its volume claim is read", recovery);
+            return;
+        }
+    }
+
+    if !has_ready_pod && !is_requested && genesis::is_new_network(group) {
+        start_gate::issue_permits(group, &candidates, StartBasis::Genesis, recovery);
+        return;
+    }
+
+    let voters = Voters::new(group);
+    let permits_before = recovery.permits.len();
+    start_gate::issue_permits(group, &candidates, StartBasis::Voters(&voters), recovery);
+    if recovery.permits.len() > permits_before {
+        return;
+    }
+
+    // No pod can join. A comparison stops every validator, so avoid it while the network may still be working.
+    if is_requested {
+        comparison::plan(group, recovery);
+    } else if has_ready_pod && any_timed_out {
         conditions::report_unrelated_sets(group, &voters, recovery);
-        let why = format!(
+        let message = format!(
             "too few of its quorum set are proven to vote, although pods are Ready. To stop all validators and compare \
              their volumes: {}",
             group.recover_command()
         );
-        report(group, LedgerReason::Halted, &why, recovery);
+        report(group, LedgerReason::Halted, &message, recovery);
     } else if has_ready_pod {
-        report_if_still_waiting(group, "it waits until enough of its quorum set vote", recovery);
-    } else if !is_impatient && may_vote_soon(group, &voters) {
-        report_if_still_waiting(group, "it waits for the others to vote", recovery);
+        report_after_delay(group, "it waits until enough of its quorum set vote", recovery);
+    } else if !any_timed_out && may_vote_soon(group, &voters) {
+        report_after_delay(group, "it waits for the others to vote", recovery);
     } else {
         comparison::plan(group, recovery);
     }
 }
 
-/// A kubelet can miss an annotation until its next periodic sync, up to 90 s later. Each change of the pod is another
-/// chance.
-fn remind(group: &RecoveryGroup<'_>, recovery: &mut Recovery) {
+/// Returns `true` if the user has requested a comparison. While a pod is Ready, only a forced request counts.
+fn must_compare_on_request(group: &RecoveryGroup<'_>) -> bool {
+    group.is_forced_stop_requested() || (!group.has_ready_pod() && group.is_comparison_requested())
+}
+
+/// Returns `true` if the network is down, and its generated set still names a key that a validator has replaced.
+fn must_compare_for_new_seed(group: &RecoveryGroup<'_>) -> bool {
+    if group.has_ready_pod() || !group.may_recover_automatically() {
+        return false;
+    }
+    let Some(set) = group.generated_set() else {
+        return false;
+    };
+
+    let current_keys = group.keys_where(|_| true);
+    group
+        .active()
+        .flat_map(Participant::earlier_keys)
+        .any(|key| set.validators.contains(key) && !current_keys.contains(key.as_str()))
+}
+
+/// Schedules an update of each pod that has not acted on its permit, and requeues the group to check again.
+///
+/// The permit is an annotation, which a kubelet can miss until its next periodic sync, up to 90 s later. Every change to
+/// the pod gives the kubelet another chance to notice it.
+fn send_reminders(group: &RecoveryGroup<'_>, recovery: &mut Recovery) {
     for member in group.local().filter(|member| member.has_unused_permit()) {
-        recovery.reminders.push(member.validator.id.clone());
+        recovery.reminders.push(member.id().clone());
         group.elapsed_or_requeue(group.input.snapshot.now, super::REMINDER_INTERVAL, recovery);
     }
 }
 
-fn has_waited(group: &RecoveryGroup<'_>, member: &Participant<'_>, span: Duration, recovery: &mut Recovery) -> bool {
-    let waiting = member.waiting_report();
-    waiting.is_some_and(|(_, since)| group.elapsed_or_requeue(*since, span, recovery))
+/// Returns `true` if the pod has been waiting for `delay`. Otherwise, requeues the group for that time.
+fn has_waited(group: &RecoveryGroup<'_>, member: &Participant<'_>, delay: Duration, recovery: &mut Recovery) -> bool {
+    member
+        .waiting_report()
+        .is_some_and(|(_, reported_at)| group.elapsed_or_requeue(*reported_at, delay, recovery))
 }
 
-fn report_if_still_waiting(group: &RecoveryGroup<'_>, why: &str, recovery: &mut Recovery) {
-    let mut waiting = group.waiting();
-    if waiting.any(|member| has_waited(group, member, QUIET_WAIT, recovery)) {
-        report(group, LedgerReason::Comparing, why, recovery);
+fn report_after_delay(group: &RecoveryGroup<'_>, message: &str, recovery: &mut Recovery) {
+    if group
+        .waiting()
+        .any(|member| has_waited(group, member, REPORT_DELAY, recovery))
+    {
+        report(group, LedgerReason::Comparing, message, recovery);
     }
 }
 
-fn report(group: &RecoveryGroup<'_>, reason: LedgerReason, why: &str, recovery: &mut Recovery) {
+/// Sets the `Ledger` condition of each waiting validator that has not been given one in this cycle.
+fn report(group: &RecoveryGroup<'_>, reason: LedgerReason, message: &str, recovery: &mut Recovery) {
     for member in group.waiting() {
-        let note = LedgerCondition::new(reason, &format!("{}; {why}", conditions::describe_volume(member)));
-        recovery.conditions.entry(member.validator.id.clone()).or_insert(note);
+        let condition = LedgerCondition::new(reason, &format!("{}; {message}", conditions::describe_volume(member)));
+        recovery.conditions.entry(member.id().clone()).or_insert(condition);
     }
 }
 
-/// Whether its pod will report or start in a moment.
+/// Finds a validator whose pod is still starting up, or is about to be replaced.
+fn find_pending_validator<'a>(group: &RecoveryGroup<'a>) -> Option<&'a NodeId> {
+    let mut members = group.local().copied().chain(group.remote_participants());
+    if let Some(member) = members.find(|member| member.is_active() && is_starting(group, member)) {
+        return Some(member.id());
+    }
+
+    user_managed::find_starting(group)
+        .or_else(|| group.waiting().find(|member| member.is_outdated()))
+        .map(Participant::id)
+}
+
+/// Returns `true` if the validator's pod is expected to report its volume or to start shortly.
 pub(super) fn is_starting(group: &RecoveryGroup<'_>, member: &Participant<'_>) -> bool {
-    let (validator, input) = (member.validator, group.input);
-    let is_made = match &validator.workload {
+    let expects_pod = match &member.validator.workload {
         Some(workload) => workload.ours,
-        None => !is_past(
-            validator.created,
-            input.options.quiet.max(TO_BE_MADE),
-            input.snapshot.now,
-        ),
+        None => {
+            let timeout = group.input.options.quiet.max(MIN_CREATION_TIMEOUT);
+            !is_past(member.validator.created, timeout, group.input.snapshot.now)
+        }
     };
-    is_made
-        && member.volume_report().is_none()
-        && !member.is_running()
-        && validator.blocked().is_none_or(|blocked| blocked.passes)
+
+    expects_pod && member.volume_report().is_none() && !member.is_running() && !member.is_stuck()
 }
 
-/// Whether the validators that run unaided may be a quorum by themselves, as after a power cut.
+/// Returns `true` if the validators that need no permit could form a quorum by themselves, as after a power cut.
 fn may_vote_soon(group: &RecoveryGroup<'_>, voters: &Voters<'_>) -> bool {
-    let mut coming = group
-        .keys_where(|member| member.validator.is_wanted() && member.is_running() && member.startup_ledger().is_none());
-    let guests = group.user_managed.iter().filter(|member| member.validator.is_wanted());
-    coming.extend(guests.filter_map(Participant::key));
-    let counts = |key: &str| coming.contains(key) || voters.is_external(key);
-    !coming.is_empty() && group.quorum_sets().iter().any(|set| is_satisfied(set, counts))
-}
+    let mut expected_keys =
+        group.keys_where(|member| member.is_active() && member.is_running() && member.startup_ledger().is_none());
+    let user_managed = group.user_managed.iter().filter(|member| member.is_active());
+    expected_keys.extend(user_managed.filter_map(Participant::key));
+    if expected_keys.is_empty() {
+        return false;
+    }
 
-/// Whether the generated set still names a key that a validator has replaced.
-fn has_new_seed(group: &RecoveryGroup<'_>) -> bool {
-    let present = group.keys_where(|_| true);
-    let mut earlier = group.active().flat_map(Participant::earlier_keys);
-    let set = group.generated_set();
-    set.is_some_and(|set| earlier.any(|key| set.validators.contains(key) && !present.contains(key.as_str())))
+    group
+        .quorum_sets()
+        .iter()
+        .any(|set| is_satisfied(set, |key| expected_keys.contains(key) || voters.is_external(key)))
 }
 
 #[cfg(test)]
