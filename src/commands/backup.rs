@@ -1,4 +1,6 @@
-//! `stellar-operator backup`: checks a backup, or copies one checkpoint of it. It contacts no cluster.
+//! `stellar-operator backup`: verifies a backup, or copies one of its checkpoints to a new prefix.
+//!
+//! The command talks directly to object storage, so it also works after the cluster has been lost.
 
 use std::cell::Cell;
 use std::io::{self, Write};
@@ -8,6 +10,7 @@ use std::time::{Duration, SystemTime};
 
 use jiff::SignedDuration;
 
+use super::check::placeholders::FILL_IN;
 use crate::crd::BackupUrl;
 use crate::pod::backup::extract::Extract;
 use crate::pod::backup::settings::Settings;
@@ -16,14 +19,16 @@ use crate::pod::backup::{Archive, BackupError};
 use crate::util::clock;
 use crate::util::text::plain;
 
-/// Where `init` writes the variables of the Secret.
+/// The file in which `init` stores the variables of the backup's Secret.
 const ENV_FILE: &str = "secrets/backup.env";
-/// Most bytes of that file, as of a Secret.
-const LARGEST_ENV_FILE: usize = 1024 * 1024;
-/// Maximum number of unchecked files that are named. After a change of format, each checkpoint has some.
-const NAMED: usize = 8;
-/// Time between two lines of progress.
-const PERIOD: Duration = Duration::from_secs(5);
+
+/// The size limit for an env file, which is the same as for a Secret.
+const MAX_ENV_FILE_BYTES: usize = 1024 * 1024;
+
+/// How many unverified files are listed by name. After a change of format, every checkpoint has some.
+const MAX_UNVERIFIED_LISTED: usize = 8;
+
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Arguments of `backup`.
 #[derive(Clone, Debug, clap::Args)]
@@ -83,124 +88,157 @@ pub(crate) enum BackupCommandError {
 }
 
 impl BackupArgs {
-    /// Progress goes to `err`.
+    /// Prints results to `out`, and progress and warnings to `err`.
     pub(crate) async fn run(&self, out: &mut dyn Write, err: &mut dyn Write) -> Result<ExitCode, BackupCommandError> {
-        let settings = self.settings(err)?;
+        let settings = self.load_settings(err)?;
+
         match &self.action {
             Action::Verify { url, all } => {
-                let (archive, reached) = (Archive::in_store(url, &settings)?, Cell::new(None));
-                let verifying = Box::pin(archive.verify(*all, |number| reached.set(Some(number))));
-                let verdict = with_progress(verifying, &archive, &reached, err).await?;
+                let archive = Archive::in_store(url, &settings)?;
+                let current_ledger = Cell::new(None);
+                let verification = Box::pin(archive.verify(*all, |number| current_ledger.set(Some(number))));
+
+                let verdict = with_progress(verification, &archive, &current_ledger, err).await?;
                 Ok(show_verdict(&verdict, url, clock::now().into(), out)?)
             }
             Action::Copy { from, to, .. } if from == to => Err(BackupCommandError::SamePrefix),
             Action::Copy { from, to, to_ledger } => {
-                let (source, target) = (Archive::in_store(from, &settings)?, Archive::in_store(to, &settings)?);
-                let copying = Box::pin(target.extract(&source, *to_ledger));
-                match with_progress(copying, &source, &Cell::new(None), err).await {
+                let source = Archive::in_store(from, &settings)?;
+                let target = Archive::in_store(to, &settings)?;
+                let copy = Box::pin(target.extract(&source, *to_ledger));
+
+                match with_progress(copy, &source, &Cell::new(None), err).await {
+                    Ok(extract) => show_next_steps(&extract, to, out)?,
                     Err(BackupError::Damaged(path)) => return Err(BackupCommandError::Damaged(path)),
-                    extract => show_next_steps(&extract?, to, out)?,
+                    Err(error) => return Err(error.into()),
                 }
                 Ok(ExitCode::SUCCESS)
             }
         }
     }
 
-    /// One source gives the keys and the endpoint, so that the keys of one store never go to the endpoint of another.
-    fn settings(&self, err: &mut dyn Write) -> Result<Settings, BackupCommandError> {
+    /// Loads the store's settings from `--env-file`, the environment or [`ENV_FILE`], in that order of preference.
+    ///
+    /// Credentials and endpoint come from the same source, so that one store's keys are never sent to another store.
+    fn load_settings(&self, err: &mut dyn Write) -> Result<Settings, BackupCommandError> {
         let environment = Settings::from_env();
-        let usual = Some(Path::new(ENV_FILE)).filter(|file| !environment.has_credentials() && file.exists());
-        let (settings, source) = match self.env_file.as_deref().or(usual) {
+        let default_file = Path::new(ENV_FILE);
+        let file = match self.env_file.as_deref() {
+            Some(file) => Some(file),
+            None if !environment.has_credentials() && default_file.exists() => Some(default_file),
+            None => None,
+        };
+
+        let (settings, source) = match file {
             Some(file) => {
-                let read = std::fs::File::open(file).and_then(parse_env_file);
-                let settings = read.map_err(|error| BackupCommandError::EnvFile(file.to_owned(), error))?;
-                for key in settings.unused_variables() {
-                    writeln!(
-                        err,
-                        "warning: nothing reads the key {key:?}: use one that docs/backup.md lists"
-                    )?;
-                }
-                (settings.with_fallback_certificates(environment), file.to_string_lossy())
+                let settings = load_env_file(file, err)?.with_fallback_certificates(environment);
+                (settings, file.to_string_lossy())
             }
             None => (environment, "the environment".into()),
         };
-        // Without any, object_store would ask the metadata service of a cloud.
+
+        // Without credentials, `object_store` would query a cloud metadata service.
         if !settings.has_credentials() {
             return Err(BackupCommandError::NoCredentials);
         }
+
         writeln!(err, "The credentials come from {}.", plain(&source))?;
         Ok(settings)
     }
 }
 
-/// Reads the lines `KEY=VALUE` as kustomize does, so that the command sees what the pods see.
-fn parse_env_file(file: impl io::Read) -> io::Result<Settings> {
-    let text = io::read_to_string(file.take(LARGEST_ENV_FILE as u64 + 1))?;
-    if text.len() > LARGEST_ENV_FILE {
-        return Err(io::ErrorKind::FileTooLarge.into());
+fn load_env_file(path: &Path, err: &mut dyn Write) -> Result<Settings, BackupCommandError> {
+    let settings = std::fs::File::open(path)
+        .and_then(parse_env_file)
+        .map_err(|error| BackupCommandError::EnvFile(path.to_owned(), error))?;
+
+    for key in settings.unused_variables() {
+        writeln!(
+            err,
+            "warning: nothing reads the key {key:?}: use one that docs/backup.md lists"
+        )?;
     }
-    let lines = text.trim_start_matches('\u{feff}').lines();
-    let pairs = lines
-        .filter(|line| !line.trim_start().starts_with('#'))
-        .filter_map(|line| line.split_once('='));
-    Ok(Settings::new(pairs.filter(|(_, value)| {
-        value.trim() != super::check::placeholders::FILL_IN
-    })))
+    Ok(settings)
 }
 
+/// Parses `KEY=VALUE` lines as kustomize does, so that the command sees the same values as the pods. Placeholders that
+/// the user has not filled in are skipped.
+fn parse_env_file(file: impl io::Read) -> io::Result<Settings> {
+    let text = io::read_to_string(file.take(MAX_ENV_FILE_BYTES as u64 + 1))?;
+    if text.len() > MAX_ENV_FILE_BYTES {
+        return Err(io::ErrorKind::FileTooLarge.into());
+    }
+
+    let variables = text
+        .trim_start_matches('\u{feff}')
+        .lines()
+        .filter(|line| !line.trim_start().starts_with('#'))
+        .filter_map(|line| line.split_once('='))
+        .filter(|(_, value)| value.trim() != FILL_IN);
+    Ok(Settings::new(variables))
+}
+
+/// Runs `work`, and periodically prints how much of `source` it has read.
 async fn with_progress<T>(
     mut work: impl Future<Output = T> + Unpin,
     source: &Archive,
-    reached: &Cell<Option<u32>>,
+    current_ledger: &Cell<Option<u32>>,
     err: &mut dyn Write,
 ) -> T {
     loop {
-        if let Ok(result) = tokio::time::timeout(PERIOD, &mut work).await {
+        if let Ok(result) = tokio::time::timeout(PROGRESS_INTERVAL, &mut work).await {
             return result;
         }
-        let place = reached.get().map(|number| format!(", back to ledger {number}"));
-        let _ = writeln!(
-            err,
-            "  {:.1} MB read{}",
-            source.bytes_read() as f64 / 1e6,
-            place.unwrap_or_default()
-        );
+
+        let megabytes = source.bytes_read() as f64 / 1e6;
+        let position = match current_ledger.get() {
+            Some(number) => format!(", back to ledger {number}"),
+            None => String::new(),
+        };
+        let _ = writeln!(err, "  {megabytes:.1} MB read{position}");
     }
 }
 
+/// Prints the result of `backup verify`, and returns its exit code.
 fn show_verdict(verdict: &Verdict, url: &BackupUrl, now: SystemTime, out: &mut dyn Write) -> io::Result<ExitCode> {
     let Verdict {
         passphrase,
         end,
         oldest,
         restorable,
-        damaged_files: faults,
-        unverified_files: unproved,
+        damaged_files,
+        unverified_files,
     } = verdict;
     writeln!(out, "Network: {}", plain(passphrase.as_deref().unwrap_or("unknown")))?;
     writeln!(out, "Checked: the checkpoints from {oldest} to {end}")?;
-    for path in unproved.iter().take(NAMED) {
+
+    for path in unverified_files.iter().take(MAX_UNVERIFIED_LISTED) {
         writeln!(out, "Not compared with its hash: {path}")?;
     }
-    if !unproved.is_empty() {
+    if !unverified_files.is_empty() {
         writeln!(
             out,
             "Files of a format that this release cannot check fully: {}. Use a newer stellar-operator.",
-            unproved.len()
+            unverified_files.len()
         )?;
     }
-    for path in faults {
+    for path in damaged_files {
         writeln!(out, "Missing or damaged: {path}")?;
     }
+
     let Some(restorable) = restorable else {
         writeln!(out, "No ledger can be restored until these files are repaired.")?;
         return Ok(ExitCode::FAILURE);
     };
-    let age = restorable
-        .closed_at
-        .map(|closed| now.duration_since(closed).unwrap_or_default().as_secs());
-    let age = age.map(|seconds| format!(", closed {:#} ago", SignedDuration::from_secs(seconds.cast_signed())));
-    writeln!(out, "Can be restored: {}{}", restorable.ledger, age.unwrap_or_default())?;
+    let age = match restorable.closed_at {
+        Some(closed_at) => {
+            let seconds = now.duration_since(closed_at).unwrap_or_default().as_secs();
+            format!(", closed {:#} ago", SignedDuration::from_secs(seconds.cast_signed()))
+        }
+        None => String::new(),
+    };
+    writeln!(out, "Can be restored: {}{age}", restorable.ledger)?;
+
     let number = restorable.ledger.number;
     if number < *end {
         writeln!(
@@ -210,13 +248,15 @@ fn show_verdict(verdict: &Verdict, url: &BackupUrl, now: SystemTime, out: &mut d
             url.bucket
         )?;
     }
-    Ok(if faults.is_empty() {
+
+    Ok(if damaged_files.is_empty() {
         ExitCode::SUCCESS
     } else {
         ExitCode::FAILURE
     })
 }
 
+/// Prints the result of `backup copy`, and how to restore from the new prefix.
 fn show_next_steps(extract: &Extract, to: &BackupUrl, out: &mut dyn Write) -> io::Result<()> {
     writeln!(
         out,
@@ -224,9 +264,13 @@ fn show_next_steps(extract: &Extract, to: &BackupUrl, out: &mut dyn Write) -> io
         plain(extract.passphrase.as_deref().unwrap_or("unknown"))
     )?;
     writeln!(out, "{to} holds {}.", extract.ledger)?;
-    if let Some(why) = &extract.previous_checkpoint_error {
-        writeln!(out, "Stellar RPC can start only at the next checkpoint, because {why}.")?;
+    if let Some(cause) = &extract.previous_checkpoint_error {
+        writeln!(
+            out,
+            "Stellar RPC can start only at the next checkpoint, because {cause}."
+        )?;
     }
+
     writeln!(
         out,
         "Next, as docs/backup.md shows:\n  \
@@ -263,7 +307,7 @@ mod tests {
 
     #[test]
     fn any_fault_fails_the_verification() {
-        for (number, fault, code, said) in [
+        for (number, fault, code, expected) in [
             (Some(127), None, ExitCode::SUCCESS, "closed 1m 30s ago\n"),
             (Some(127), Some("file"), ExitCode::FAILURE, "Missing or damaged: file\n"),
             (
@@ -293,7 +337,7 @@ mod tests {
                 code
             );
             let out = String::from_utf8(out).unwrap();
-            assert!(out.contains(said) && !out.contains('\u{1b}'), "{out}");
+            assert!(out.contains(expected) && !out.contains('\u{1b}'), "{out}");
         }
     }
 }

@@ -1,7 +1,7 @@
-//! The subcommand `config`: prints the `stellar-core.cfg` that a validator's pod would write now, without secrets.
+//! `stellar-operator config`: prints the `stellar-core.cfg` that a validator's pod would write now, without secrets.
 //!
-//! It uses the rights of the caller's kubeconfig, writes nothing, and needs no operator. It reads no Secret: in place
-//! of a secret value, it names the source.
+//! The real file is rendered inside the pod and contains the seed. This command renders a preview from the same inputs,
+//! using the caller's kubeconfig. It reads no Secret, writes nothing, and does not need a running operator.
 
 use std::io::Write;
 use std::net::Ipv4Addr;
@@ -56,7 +56,7 @@ pub enum ShowError {
     Write(#[from] std::io::Error),
 }
 
-/// The stored objects of one validator.
+/// The Kubernetes objects that determine a validator's config.
 struct StoredObjects {
     id: NodeId,
     cluster_domain: String,
@@ -70,8 +70,9 @@ impl ShowConfig {
     pub async fn run(&self, out: &mut dyn Write, err: &mut dyn Write) -> Result<(), ShowError> {
         let (client, namespace) = self.connection.open().await?;
         let id = NodeId::new(namespace, &self.node);
-        let found = StoredObjects::read(client, id, self.cluster_domain.clone()).await?;
-        let text = found.config(self.public_key.as_deref(), err)?;
+        let objects = StoredObjects::read(client, id, self.cluster_domain.clone()).await?;
+
+        let text = objects.render(self.public_key.as_deref(), err)?;
         out.write_all(text.as_bytes())?;
         Ok(())
     }
@@ -81,12 +82,15 @@ impl StoredObjects {
     async fn read(client: Client, id: NodeId, cluster_domain: String) -> Result<Self, ShowError> {
         let node: Option<StellarNode> = get(&client, &id, "the StellarNode of", &id.name).await?;
         let mut node = node.ok_or_else(|| ShowError::NoNode(id.clone()))?;
+        // Use the generated quorum set if the spec has none.
         node.fill_made_quorum();
+
         let list = match &node.spec.validator_config {
             Some(config) => get(&client, &id, "the list of peers of", config.known_peers_config_map()).await?,
             None => None,
         };
         let pod = get(&client, &id, "the pod of", &labels::pod_name(&node.name_any())).await?;
+
         Ok(Self {
             id,
             cluster_domain,
@@ -96,68 +100,83 @@ impl StoredObjects {
         })
     }
 
-    fn config(&self, public_key: Option<&str>, err: &mut dyn Write) -> Result<String, ShowError> {
-        let refused = |source| ShowError::Refused {
-            node: self.id.clone(),
-            source,
+    fn render(&self, public_key: Option<&str>, err: &mut dyn Write) -> Result<String, ShowError> {
+        let spec = &self.node.spec;
+        let base = base_config(spec).map_err(|error| self.config_error(error))?;
+        let Some(config) = &spec.validator_config else {
+            return Err(self.config_error(ConfigError::NoValidator));
         };
-        let base = base_config(&self.node.spec).map_err(refused)?;
-        let config = self.node.spec.validator_config.as_ref();
-        let config = config.ok_or_else(|| refused(ConfigError::NoValidator))?;
+
         let public_key = public_key.or_else(|| self.reported_key());
-        let list = self.list(network_passphrase(&base).as_deref(), err)?;
+        let peer_list = self.parse_peer_list(network_passphrase(&base).as_deref(), err)?;
+        let database = match config.database {
+            Some(_) => Database::Withheld,
+            None => Database::OnVolume,
+        };
+        let archives = if publishes(config, &Network::parse(&spec.network)) == Publish::Volume {
+            Some(GroupArchives {
+                dir: pod_paths::HISTORY_DIR,
+                cluster_domain: &self.cluster_domain,
+            })
+        } else {
+            None
+        };
+
         let sources = Sources {
             base: &base,
             node: &self.id,
             own_peers: &config.known_peers,
-            list: list.as_ref(),
+            list: peer_list.as_ref(),
             pod_ip: self.pod_ip(),
             peers_as: config.peers_as(),
-            database: config
-                .database
-                .as_ref()
-                .map_or(Database::OnVolume, |_| Database::Withheld),
-            keys: Keys::of(&self.node.spec.version),
-            archives: (publishes(config, &Network::parse(&self.node.spec.network)) == Publish::Volume).then_some(
-                GroupArchives {
-                    dir: pod_paths::HISTORY_DIR,
-                    cluster_domain: &self.cluster_domain,
-                },
-            ),
+            database,
+            keys: Keys::of(&spec.version),
+            archives,
         };
-        let file = preview_with(&sources, PeerArchives::BySidecar, public_key).map_err(refused)?;
-        Ok(without_seeds(left_out(&self.id, config, public_key) + &file))
+        let file =
+            preview_with(&sources, PeerArchives::BySidecar, public_key).map_err(|error| self.config_error(error))?;
+
+        Ok(without_seeds(header_comment(&self.id, config, public_key) + &file))
     }
 
-    /// The list as `render-config` reads it: an unusable list causes a warning, not a failure.
-    fn list(&self, network: Option<&str>, err: &mut dyn Write) -> std::io::Result<Option<PeerList>> {
+    fn config_error(&self, source: ConfigError) -> ShowError {
+        ShowError::Refused {
+            node: self.id.clone(),
+            source,
+        }
+    }
+
+    /// Parses the peer list as `render-config` does: an unusable list causes a warning rather than a failure.
+    fn parse_peer_list(&self, network: Option<&str>, err: &mut dyn Write) -> std::io::Result<Option<PeerList>> {
         let data = self.list.as_ref().and_then(|list| list.data.as_ref());
         let Some(text) = data.and_then(|data| data.get(labels::PEERS_JSON)) else {
             return Ok(None);
         };
-        let usable = PeerList::parse_noting(text)
-            .map_err(|error| error.to_string())
-            .and_then(|read| {
-                network_mismatch(&read.0, network).map_or(Ok(read), |problem| Err(format!("it {problem}")))
-            });
-        match usable {
-            Ok((list, left_out)) => {
-                for what in left_out {
-                    writeln!(err, "warning: {what} is left out: not what the operator writes")?;
-                }
-                Ok(Some(list))
+
+        let (peer_list, ignored_entries) = match PeerList::parse_noting(text) {
+            Ok(parsed) => parsed,
+            Err(error) => {
+                warn_about_peer_list(&error.to_string(), err)?;
+                return Ok(None);
             }
-            Err(problem) => {
-                writeln!(err, "warning: the list of peers is left out: {}", plain(&problem))?;
-                Ok(None)
-            }
+        };
+        if let Some(problem) = network_mismatch(&peer_list, network) {
+            warn_about_peer_list(&format!("it {problem}"), err)?;
+            return Ok(None);
         }
+
+        for entry in ignored_entries {
+            writeln!(err, "warning: {entry} is left out: not what the operator writes")?;
+        }
+        Ok(Some(peer_list))
     }
 
+    /// Returns the public key from the termination message of the pod's `render-config` container.
     fn reported_key(&self) -> Option<&str> {
         let statuses = self.pod.as_ref()?.status.as_ref()?.init_container_statuses.as_ref()?;
         let status = statuses.iter().find(|status| status.name == labels::RENDER_CONTAINER)?;
-        reported_public_key(status.state.as_ref()?.terminated.as_ref()?.message.as_deref()?)
+        let terminated = status.state.as_ref()?.terminated.as_ref()?;
+        reported_public_key(terminated.message.as_deref()?)
     }
 
     fn pod_ip(&self) -> Option<Ipv4Addr> {
@@ -165,6 +184,11 @@ impl StoredObjects {
     }
 }
 
+fn warn_about_peer_list(problem: &str, err: &mut dyn Write) -> std::io::Result<()> {
+    writeln!(err, "warning: the list of peers is left out: {}", plain(problem))
+}
+
+/// Reads an object from the validator's namespace. `kind` describes the object in the error message.
 async fn get<K>(client: &Client, id: &NodeId, kind: &'static str, name: &str) -> Result<Option<K>, ShowError>
 where
     K: kube::Resource<Scope = k8s_openapi::NamespaceResourceScope, DynamicType = ()>
@@ -180,8 +204,8 @@ where
     })
 }
 
-/// The comment at the top of the file.
-fn left_out(id: &NodeId, config: &ValidatorConfig, public_key: Option<&str>) -> String {
+/// Returns the comment that explains how the preview differs from the real file.
+fn header_comment(id: &NodeId, config: &ValidatorConfig, public_key: Option<&str>) -> String {
     let mut text = format!("# stellar-core.cfg of {id}, as its pod would write it now, except for:\n");
     match (config.key_source, &config.kms_config) {
         (KeySource::Kms, Some(kms)) => text.push_str(&format!("# NODE_SEED, from the file {}\n", kms.seed_path)),
@@ -190,6 +214,7 @@ fn left_out(id: &NodeId, config: &ValidatorConfig, public_key: Option<&str>) -> 
             text.push_str(&format!("# NODE_SEED, from key {key} of Secret {name}\n"));
         }
     }
+
     if let Some(database) = &config.database {
         let reference = &database.secret_key_ref;
         text.push_str(&format!(
@@ -197,12 +222,14 @@ fn left_out(id: &NodeId, config: &ValidatorConfig, public_key: Option<&str>) -> 
             reference.key, reference.name
         ));
     }
+
     if public_key.is_none() {
         text.push_str(
             "# its own [[VALIDATORS]] entry, if any, which is still included: no pod has reported the public key; \
              pass --public-key\n",
         );
     }
+
     text
 }
 

@@ -1,5 +1,7 @@
-//! `stellar-operator manifests`: prints `manifests/install.yaml` for another image and namespace, so that an installed
-//! program needs no checkout.
+//! `stellar-operator manifests`: prints the manifests that install the operator.
+//!
+//! `manifests/install.yaml` is embedded in the binary, so that installing needs no source checkout. The command
+//! substitutes the user's image and namespace for the defaults.
 
 use std::io::{self, Write};
 use std::process::ExitCode;
@@ -8,36 +10,46 @@ use crate::controller::DEFAULT_OPERATOR_IMAGE;
 use crate::kubernetes::names::{is_image, parse_namespace};
 
 const INSTALL: &str = include_str!("../../manifests/install.yaml");
-/// The namespace in that file.
+
+/// The namespace that the embedded manifests use.
 pub(super) const NAMESPACE: &str = "stellar";
 
 /// Arguments of `manifests`.
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct ManifestsArgs {
     /// The operator's image, by a name that the cluster can pull
-    #[arg(long, default_value = DEFAULT_OPERATOR_IMAGE, value_parser = image)]
+    #[arg(long, default_value = DEFAULT_OPERATOR_IMAGE, value_parser = parse_image)]
     image: String,
     /// The operator's own namespace
     #[arg(short, long, default_value = NAMESPACE, value_parser = parse_namespace)]
     namespace: String,
 }
 
-fn image(text: &str) -> Result<String, &'static str> {
-    let advice = "write the name of an image, such as example.org/stellar-operator:0.1.0";
-    is_image(text).then(|| text.to_owned()).ok_or(advice)
+fn parse_image(text: &str) -> Result<String, &'static str> {
+    if !is_image(text) {
+        return Err("write the name of an image, such as example.org/stellar-operator:0.1.0");
+    }
+    Ok(text.to_owned())
+}
+
+fn service_account_prefix(namespace: &str) -> String {
+    format!("system:serviceaccount:{namespace}:")
 }
 
 impl ManifestsArgs {
     pub(crate) fn run(&self, out: &mut dyn Write) -> io::Result<ExitCode> {
-        let account = |namespace: &str| format!("system:serviceaccount:{namespace}:");
+        let default_prefix = service_account_prefix(NAMESPACE);
+        let new_prefix = service_account_prefix(&self.namespace);
+
         for line in INSTALL.lines().skip_while(|line| line.starts_with('#')) {
-            // In quotes: YAML reads a namespace such as 123 or no as another type.
+            // Quote the values, or YAML would parse a namespace such as `123` or `no` as another type.
             match line.split_once(": ") {
                 Some((key, NAMESPACE)) => writeln!(out, "{key}: \"{}\"", self.namespace)?,
                 Some((key, DEFAULT_OPERATOR_IMAGE)) => writeln!(out, "{key}: \"{}\"", self.image)?,
-                _ => writeln!(out, "{}", line.replace(&account(NAMESPACE), &account(&self.namespace)))?,
+                _ => writeln!(out, "{}", line.replace(&default_prefix, &new_prefix))?,
             }
         }
+
         Ok(ExitCode::SUCCESS)
     }
 }

@@ -1,4 +1,4 @@
-//! The subcommands that people type.
+//! The subcommands that users run from a terminal. The subcommands that run inside a node's pod are in `pod`.
 
 pub(crate) mod backup;
 pub mod check;
@@ -18,5 +18,6 @@ pub mod restart;
 pub(crate) mod soroban_limits;
 pub(crate) mod wait;
 
+// These paths are part of the released API.
 #[doc(hidden)]
 pub use crate::pod::{health, history, render_config};

@@ -1,23 +1,27 @@
-//! Which objects of a namespace form one network, and which one `--name` or `--group` means. Pure.
+//! Groups the objects in a namespace into networks, and resolves the `--name` and `--group` flags.
 //!
-//! Nodes belong together by their passphrase, as they do for the operator. Friendbot has its passphrase in a Secret, so
-//! it belongs to them by its name. Labels do not tell: kustomize's `namePrefix` leaves them as they are.
+//! A namespace can contain several networks. StellarNodes belong to the same network if they have the same passphrase,
+//! which is also the operator's rule. Friendbot keeps its passphrase in a Secret, so it is matched by *network name*:
+//! the text that `init --name` or kustomize added to the default object name, such as `dev` in `dev-friendbot`.
+//! Labels cannot be used, because kustomize's `namePrefix` does not change them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use kube::ResourceExt as _;
 use kube::core::DeserializeGuard;
 
+use crate::controller::model::conditions::ConditionType;
 use crate::crd::{CompleteNode, Network, NodeType, StellarNode};
 use crate::kubernetes::watched::Pod;
 use crate::labels;
 
-/// The label by which a Deployment tells its ReplicaSets apart, and the end of their names.
-const TEMPLATE_HASH: &str = "pod-template-hash";
-/// The variable with the passphrase in a pod of Horizon or RPC.
-const PASSPHRASE: &str = "NETWORK_PASSPHRASE";
+/// The label that distinguishes the ReplicaSets of a Deployment. Its value is also the suffix of their names.
+const TEMPLATE_HASH_LABEL: &str = "pod-template-hash";
 
-/// What a program does in a network. They start in this order.
+/// The environment variable that contains the passphrase in a Horizon or RPC pod.
+const PASSPHRASE_VARIABLE: &str = "NETWORK_PASSPHRASE";
+
+/// The role of a component in a network, in start-up order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, strum::Display, strum::VariantArray)]
 pub(super) enum Role {
     #[strum(to_string = "validator")]
@@ -30,8 +34,8 @@ pub(super) enum Role {
 }
 
 impl Role {
-    /// What `init` calls it.
-    fn word(self) -> &'static str {
+    /// Returns the name that `init` gives to objects with this role.
+    fn base_name(self) -> &'static str {
         match self {
             Self::Validator => "validator",
             Self::Rpc => "rpc",
@@ -40,44 +44,51 @@ impl Role {
         }
     }
 
-    /// The name of the network, by that of a StellarNode or Deployment: `b-rpc` and `b-validator-1` are of `b`.
-    pub(super) fn network_name(self, object: &str) -> String {
-        let (before, mut after) = object.rsplit_once(self.word()).unwrap_or((object, ""));
+    /// Derives the network name from a StellarNode or Deployment name. Both `b-rpc` and `b-validator-1` yield `b`.
+    pub(super) fn network_name(self, object_name: &str) -> String {
+        let (prefix, mut suffix) = object_name.rsplit_once(self.base_name()).unwrap_or((object_name, ""));
         if self == Self::Validator {
-            after = after.trim_start_matches('-');
-            after = after.trim_start_matches(|sign: char| sign.is_ascii_digit());
+            // Skip the validator's number.
+            suffix = suffix.trim_start_matches('-');
+            suffix = suffix.trim_start_matches(|c: char| c.is_ascii_digit());
         }
-        let name = [before, after.trim_start_matches('-')].concat();
+
+        let name = [prefix, suffix.trim_start_matches('-')].concat();
         name.trim_matches('-').to_owned()
     }
 }
 
-/// A StellarNode or a friendbot.
+/// A StellarNode or a friendbot, reduced to the facts that identify its network.
 #[derive(Clone, Debug)]
 pub(super) struct Component {
     pub(super) role: Role,
-    /// The name of its network; empty for that of a plain `init`.
+    /// The network name, which is empty if `init` ran without `--name`.
     name: String,
     passphrase: Option<Network>,
-    /// The name of a validator's peer list.
+    /// The name of the peer list. Only validators have one.
     group: Option<String>,
 }
 
 impl Component {
-    fn new(role: Role, object: &str, passphrase: Option<&str>) -> Self {
+    fn new(role: Role, object_name: &str, passphrase: Option<&str>) -> Self {
         Self {
             role,
-            name: role.network_name(object),
+            name: role.network_name(object_name),
             passphrase: passphrase.map(Network::parse),
             group: None,
         }
     }
 
-    fn is_of(&self, name: &str, passphrase: Option<&Network>) -> bool {
-        match self.passphrase.as_ref().zip(passphrase) {
-            Some((own, passphrase)) => own == passphrase,
-            None => self.name == name,
+    /// Compares passphrases if both are known, and network names otherwise.
+    fn belongs_to(&self, name: &str, passphrase: Option<&Network>) -> bool {
+        match (&self.passphrase, passphrase) {
+            (Some(actual), Some(expected)) => actual == expected,
+            _ => self.name == name,
         }
+    }
+
+    fn is_in_group(&self, peer_list: &str) -> bool {
+        self.group.as_deref() == Some(peer_list)
     }
 
     pub(super) fn from_node(node: &StellarNode) -> Self {
@@ -86,69 +97,93 @@ impl Component {
             NodeType::SorobanRpc => Role::Rpc,
             NodeType::Horizon => Role::Horizon,
         };
-        let config = node.spec.validator_config.as_ref().filter(|_| role == Role::Validator);
-        Self {
-            group: config.map(|config| config.known_peers_config_map().to_owned()),
-            ..Self::new(role, &node.name_any(), Some(&node.spec.network))
+
+        let mut component = Self::new(role, &node.name_any(), Some(&node.spec.network));
+        if role == Role::Validator
+            && let Some(config) = &node.spec.validator_config
+        {
+            component.group = Some(config.known_peers_config_map().to_owned());
         }
+        component
     }
 
-    /// `None` unless the Deployment with this name and these labels of its pods is a friendbot.
+    /// Returns `None` unless the pod labels identify the Deployment as a friendbot.
     pub(super) fn from_friendbot(deployment: &str, pod_labels: &BTreeMap<String, String>) -> Option<Self> {
-        let is_friendbot = pod_labels.get(labels::NAME)?.ends_with(Role::Friendbot.word());
-        is_friendbot.then(|| Self::new(Role::Friendbot, deployment, None))
+        if !pod_labels.get(labels::NAME)?.ends_with(Role::Friendbot.base_name()) {
+            return None;
+        }
+
+        Some(Self::new(Role::Friendbot, deployment, None))
     }
 
-    /// `None` unless it is a pod of RPC, Horizon or friendbot.
+    /// Returns `None` unless the pod runs RPC, Horizon or friendbot.
     pub(super) fn from_pod(pod: &Pod) -> Option<Self> {
-        let label = |name| pod.labels().get(name).map(String::as_str);
-        let role = match (label(labels::NAME)?, label(labels::COMPONENT)) {
+        let application = pod.labels().get(labels::NAME)?.as_str();
+        let component = pod.labels().get(labels::COMPONENT).map(String::as_str);
+        let role = match (application, component) {
             (labels::STELLAR_NODE, Some(labels::SOROBAN_RPC)) => Role::Rpc,
             (labels::STELLAR_NODE, Some(labels::HORIZON)) => Role::Horizon,
             _ => return Self::from_friendbot(deployment_name(pod)?, pod.labels()),
         };
+
         let containers = &pod.spec.as_ref()?.containers;
-        let mut variables = containers.iter().flat_map(|container| container.env.iter().flatten());
-        let passphrase = variables.find(|variable| variable.name == PASSPHRASE);
-        let passphrase = passphrase.and_then(|variable| variable.value.as_deref());
-        Some(Self::new(role, label(labels::INSTANCE)?, passphrase))
+        let passphrase = containers
+            .iter()
+            .flat_map(|container| container.env.iter().flatten())
+            .find(|variable| variable.name == PASSPHRASE_VARIABLE)
+            .and_then(|variable| variable.value.as_deref());
+
+        Some(Self::new(role, pod.labels().get(labels::INSTANCE)?, passphrase))
     }
 }
 
-/// The network of each validator with this peer list.
-pub(super) fn networks_in_group(members: &[Component], group: &str) -> Vec<Network> {
-    let validators = members.iter().filter(|one| one.group.as_deref() == Some(group));
-    validators.filter_map(|one| one.passphrase.clone()).collect()
+/// Returns the network of each validator that uses the given peer list.
+pub(super) fn networks_in_group(components: &[Component], peer_list: &str) -> Vec<Network> {
+    components
+        .iter()
+        .filter(|component| component.is_in_group(peer_list))
+        .filter_map(|validator| validator.passphrase.clone())
+        .collect()
 }
 
-/// The StellarNodes of a list that can be parsed.
+/// Converts StellarNodes to components, skipping those that cannot be parsed.
 pub(super) fn components(nodes: &[DeserializeGuard<CompleteNode>]) -> Vec<Component> {
-    let parsed = nodes.iter().flat_map(|node| &node.0);
-    parsed.map(|node| Component::from_node(&node.base)).collect()
+    nodes
+        .iter()
+        .filter_map(|node| node.0.as_ref().ok())
+        .map(|node| Component::from_node(&node.base))
+        .collect()
 }
 
-/// The name of the Deployment that a pod belongs to.
+/// Returns the name of the Deployment that a pod belongs to.
 pub(super) fn deployment_name(pod: &Pod) -> Option<&str> {
     let replica_set = &pod.owner_references().first()?.name;
-    let hash = pod.labels().get(TEMPLATE_HASH)?;
+    let hash = pod.labels().get(TEMPLATE_HASH_LABEL)?;
     replica_set.strip_suffix(hash.as_str())?.strip_suffix('-')
 }
 
-/// Whether no operator has ever written its status.
+pub(super) fn is_condition_true(node: &StellarNode, condition_type: ConditionType) -> bool {
+    node.status
+        .iter()
+        .flat_map(|status| &status.conditions)
+        .any(|condition| condition.r#type == condition_type.as_str() && condition.status == "True")
+}
+
+/// Returns `true` if no operator has ever written the node's status.
 pub(super) fn is_unseen(node: &StellarNode) -> bool {
     node.status.as_ref().is_none_or(|status| status.conditions.is_empty())
 }
 
-/// What to say of such a node.
+/// Returns the message for a node that [`is_unseen`].
 pub(super) fn unseen_message(namespace: &str) -> String {
     format!("no operator has seen it: an operator must watch the namespace {namespace}")
 }
 
-/// One network of a namespace.
+/// The network that a command acts on.
 #[derive(Debug)]
 pub(super) struct SelectedNetwork {
     pub(super) name: String,
-    /// `None` stands for that of the objects with this name, which may not exist yet.
+    /// If this is `None`, the passphrase is looked up by name on each use, because the objects may not exist yet.
     passphrase: Option<Network>,
 }
 
@@ -160,18 +195,22 @@ impl SelectedNetwork {
         }
     }
 
-    /// Keeps its objects.
-    pub(super) fn filter<T>(&self, mut all: Vec<(Component, T)>) -> Vec<(Component, T)> {
-        let by_name = || passphrase_of(&self.name, all.iter().map(|(member, _)| member));
-        let passphrase = self.passphrase.clone().or_else(by_name);
-        all.retain(|(member, _)| member.is_of(&self.name, passphrase.as_ref()));
-        all
+    /// Returns the objects that belong to this network.
+    pub(super) fn filter<T>(&self, mut objects: Vec<(Component, T)>) -> Vec<(Component, T)> {
+        let passphrase = match &self.passphrase {
+            Some(passphrase) => Some(passphrase.clone()),
+            None => find_passphrase(&self.name, objects.iter().map(|(component, _)| component)),
+        };
+
+        objects.retain(|(component, _)| component.belongs_to(&self.name, passphrase.as_ref()));
+        objects
     }
 }
 
-fn passphrase_of<'a>(name: &str, members: impl Iterator<Item = &'a Component>) -> Option<Network> {
-    let mut named = members.filter(|member| member.name == name);
-    named.find_map(|member| member.passphrase.clone())
+fn find_passphrase<'a>(name: &str, components: impl Iterator<Item = &'a Component>) -> Option<Network> {
+    components
+        .filter(|component| component.name == name)
+        .find_map(|component| component.passphrase.clone())
 }
 
 /// The flags that select a network.
@@ -185,7 +224,7 @@ pub(super) struct NetworkSelector {
     pub(super) group: Option<String>,
 }
 
-/// The same flags for a command that changes validators, and so never guesses which.
+/// The flags that select a group. Commands that modify validators use these, because they must not guess a default.
 #[derive(Clone, Debug, clap::Args)]
 pub(super) struct GroupSelector {
     /// The network, if the namespace has several: what you gave to `init --name`, after any namePrefix
@@ -197,47 +236,62 @@ pub(super) struct GroupSelector {
 }
 
 impl GroupSelector {
-    /// The name of the peer list.
-    pub(super) fn select(&self, members: &[Component], namespace: &str) -> Result<String, SelectionError> {
+    /// Returns the name of the selected peer list. With `--name`, all matching validators must share one list.
+    pub(super) fn select(&self, components: &[Component], namespace: &str) -> Result<String, SelectionError> {
         let Some(name) = self.name.as_deref().map(|name| name.trim_matches('-')) else {
             return Ok(self.group.clone());
         };
-        let namespace = namespace.to_owned();
-        let named = members.iter().filter(|member| member.name == name);
-        let mut groups = named.clone().filter_map(|member| member.group.clone());
+
+        let matching = components.iter().filter(|component| component.name == name);
+        let mut groups = matching.clone().filter_map(|component| component.group.clone());
         match groups.next() {
             Some(first) if groups.all(|other| other == first) => Ok(first),
             Some(_) => Err(SelectionError::Several {
-                namespace,
-                choices: group_flags(named),
+                namespace: namespace.to_owned(),
+                choices: suggest_group_flags(matching),
             }),
-            None => Err(no_validators(name, members, namespace)),
+            None => Err(no_validators_error(name, components, namespace.to_owned())),
         }
     }
 }
 
-fn group_flags<'a>(members: impl Iterator<Item = &'a Component>) -> String {
-    let groups: BTreeSet<&String> = members.flat_map(|member| &member.group).collect();
+fn suggest_group_flags<'a>(components: impl Iterator<Item = &'a Component>) -> String {
+    let groups: BTreeSet<&String> = components.flat_map(|component| &component.group).collect();
     let flags: Vec<String> = groups.iter().map(|group| format!("--group {group}")).collect();
     flags.join(", or ")
 }
 
-fn no_validators(name: &str, members: &[Component], namespace: String) -> SelectionError {
-    let (name, choices, lacks) = (name.to_owned(), group_flags(members.iter()), "validator");
-    match choices.is_empty() {
-        true => SelectionError::Empty { namespace, lacks },
-        false => SelectionError::Unknown {
+fn suggest_name_flags(names: &BTreeSet<&str>) -> String {
+    let flags: Vec<String> = names
+        .iter()
+        .map(|name| match *name {
+            "" => "no --name".to_owned(),
+            name => format!("--name {name}"),
+        })
+        .collect();
+    flags.join(", or ")
+}
+
+fn no_validators_error(name: &str, components: &[Component], namespace: String) -> SelectionError {
+    let choices = suggest_group_flags(components.iter());
+    if choices.is_empty() {
+        return SelectionError::Empty {
             namespace,
-            name,
-            choices,
-        },
+            kind: "validator",
+        };
+    }
+
+    SelectionError::Unknown {
+        namespace,
+        name: name.to_owned(),
+        choices,
     }
 }
 
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum SelectionError {
-    #[error("namespace {namespace} has no {lacks}: apply the network first, or give --namespace")]
-    Empty { namespace: String, lacks: &'static str },
+    #[error("namespace {namespace} has no {kind}: apply the network first, or give --namespace")]
+    Empty { namespace: String, kind: &'static str },
     #[error("namespace {namespace} has no network called {name}: give {choices}")]
     Unknown {
         namespace: String,
@@ -249,57 +303,71 @@ pub(crate) enum SelectionError {
 }
 
 impl NetworkSelector {
-    /// Whether the guests of this peer list are meant. Without a flag all are.
-    pub(super) fn includes(&self, list: &str, members: &[Component]) -> bool {
-        let reads_it = |name: &str| {
-            members
-                .iter()
-                .any(|one| one.name == name.trim_matches('-') && one.group.as_deref() == Some(list))
+    /// Returns `true` if the flags select the user-managed nodes of this peer list. By default, all are selected.
+    pub(super) fn includes(&self, peer_list: &str, components: &[Component]) -> bool {
+        if self.group.as_deref().is_some_and(|group| group != peer_list) {
+            return false;
+        }
+        let Some(name) = &self.name else {
+            return true;
         };
-        self.group.as_deref().is_none_or(|group| group == list) && self.name.as_deref().is_none_or(reads_it)
+
+        components
+            .iter()
+            .any(|component| component.name == name.trim_matches('-') && component.is_in_group(peer_list))
     }
 
-    /// The network: the given one, or else that of a plain `init`, or else the only one. `lacks` names what
-    /// the members were read from.
+    /// Returns the network that the flags select. The default is the unnamed network, or else the only network.
+    ///
+    /// `kind` names the type of object that `components` were read from, for the error message.
     pub(super) fn select(
         &self,
-        members: &[Component],
+        components: &[Component],
         namespace: &str,
-        lacks: &'static str,
+        kind: &'static str,
     ) -> Result<SelectedNetwork, SelectionError> {
         let namespace = namespace.to_owned();
         if let Some(group) = &self.group {
-            let validator = members.iter().find(|member| member.group == self.group).cloned();
-            let Component { name, passphrase, .. } =
-                validator.ok_or_else(|| no_validators(group, members, namespace))?;
-            return Ok(SelectedNetwork { name, passphrase });
+            let Some(validator) = components.iter().find(|component| component.is_in_group(group)) else {
+                return Err(no_validators_error(group, components, namespace));
+            };
+            return Ok(SelectedNetwork {
+                name: validator.name.clone(),
+                passphrase: validator.passphrase.clone(),
+            });
         }
-        let names: BTreeSet<&str> = members.iter().map(|member| member.name.as_str()).collect();
+
+        let names: BTreeSet<&str> = components.iter().map(|component| component.name.as_str()).collect();
         if names.is_empty() {
-            return Err(SelectionError::Empty { namespace, lacks });
+            return Err(SelectionError::Empty { namespace, kind });
         }
-        let choices = names.iter().map(|name| match *name {
-            "" => "no --name".to_owned(),
-            name => format!("--name {name}"),
-        });
-        let choices = choices.collect::<Vec<_>>().join(", or ");
-        let is_default = |name: &&str| {
-            let passphrase = passphrase_of(name, members.iter());
-            name.is_empty() || members.iter().all(|member| member.is_of(name, passphrase.as_ref()))
-        };
-        match self.name.as_deref().map(|name| name.trim_matches('-').to_owned()) {
-            Some(name) if names.contains(name.as_str()) => Ok(SelectedNetwork::named(&name)),
-            Some(name) => Err(SelectionError::Unknown {
-                namespace,
-                name,
-                choices,
-            }),
-            None => {
-                let name = names.iter().copied().find(is_default).map(SelectedNetwork::named);
-                name.ok_or(SelectionError::Several { namespace, choices })
+
+        let choices = suggest_name_flags(&names);
+        if let Some(name) = &self.name {
+            let name = name.trim_matches('-');
+            if !names.contains(name) {
+                return Err(SelectionError::Unknown {
+                    namespace,
+                    name: name.to_owned(),
+                    choices,
+                });
             }
+            return Ok(SelectedNetwork::named(name));
         }
+
+        names
+            .into_iter()
+            .find(|name| name.is_empty() || is_only_network(name, components))
+            .map(SelectedNetwork::named)
+            .ok_or(SelectionError::Several { namespace, choices })
     }
+}
+
+fn is_only_network(name: &str, components: &[Component]) -> bool {
+    let passphrase = find_passphrase(name, components.iter());
+    components
+        .iter()
+        .all(|component| component.belongs_to(name, passphrase.as_ref()))
 }
 
 #[cfg(test)]
@@ -421,10 +489,10 @@ mod tests {
                 "metadata": {
                     "ownerReferences": [{ "apiVersion": "apps/v1", "kind": "ReplicaSet", "name": owner, "uid": "1" }],
                     "labels": {
-                        labels::NAME: name, labels::COMPONENT: component, labels::INSTANCE: "dev-rpc", TEMPLATE_HASH: "5d",
+                        labels::NAME: name, labels::COMPONENT: component, labels::INSTANCE: "dev-rpc", TEMPLATE_HASH_LABEL: "5d",
                     },
                 },
-                "spec": { "containers": [{ "env": [{ "name": PASSPHRASE, "value": "A b" }] }] },
+                "spec": { "containers": [{ "env": [{ "name": PASSPHRASE_VARIABLE, "value": "A b" }] }] },
             });
             let member = Component::from_pod(&serde_json::from_value(pod).unwrap())?;
             Some((member.role, member.name, member.passphrase.is_some()))

@@ -1,6 +1,6 @@
-//! `stellar-operator probe`: asks what listens at an address whether it is a stellar-core, whose, and on which network.
+//! `stellar-operator probe`: checks that a stellar-core listens at an address, and prints its key and network.
 //!
-//! It needs no cluster and no key.
+//! The command performs the peer handshake with a throwaway key, so it needs neither a cluster nor a seed.
 
 use std::io::{self, Write};
 use std::process::ExitCode;
@@ -12,9 +12,10 @@ use crate::overlay::{HandshakeError, PeerInfo, handshake};
 use crate::util::error_chain;
 use crate::util::text::plain;
 
-/// The port of an address without one: stellar-core's default `PEER_PORT`.
+/// stellar-core's default `PEER_PORT`.
 const DEFAULT_PORT: u16 = 11625;
-/// Exit code if an address has no stellar-core of the network.
+
+/// The exit code if any probe fails.
 const FAILED: u8 = 1;
 
 /// Arguments of `probe`.
@@ -28,27 +29,27 @@ pub struct ProbeArgs {
     network: Option<String>,
 }
 
-/// None of the stellar-cores of these networks listens there.
 #[derive(Debug, thiserror::Error)]
 enum ProbeError {
     #[error("it closed the connection: it is not on {networks}, or it has no room for a peer{hint}")]
     Closed { networks: String, hint: &'static str },
     #[error(transparent)]
-    Greet(#[from] HandshakeError),
+    Handshake(#[from] HandshakeError),
 }
 
 impl ProbeArgs {
-    /// Prints one line for each address. The exit code is 0 if each has a stellar-core of the network, or else 1.
+    /// Probes all addresses concurrently and prints a line for each. The exit code is 1 if any probe fails.
     pub async fn run(&self, out: &mut dyn Write) -> io::Result<ExitCode> {
         let networks: Vec<Network> = match &self.network {
             Some(network) => vec![Network::parse(network)],
             None => ["mainnet", "testnet", "futurenet"].map(Network::parse).into(),
         };
-        let answers = self.addresses.iter().map(|address| self.ask(address, &networks));
+        let results = join_all(self.addresses.iter().map(|address| self.probe(address, &networks))).await;
+
         let mut has_failed = false;
-        for (address, answer) in self.addresses.iter().zip(join_all(answers).await) {
-            let line = match answer {
-                Ok((network, answer)) => describe(&network, &answer),
+        for (address, result) in self.addresses.iter().zip(results) {
+            let line = match result {
+                Ok((network, peer)) => describe(&network, &peer),
                 Err(error) => {
                     has_failed = true;
                     error_chain::on_one_line(&error)
@@ -56,25 +57,29 @@ impl ProbeArgs {
             };
             writeln!(out, "{}: {}", plain(address), plain(&line))?;
         }
+
         Ok(ExitCode::from(if has_failed { FAILED } else { 0 }))
     }
 
-    /// Asks for one network after the other: a stellar-core answers only those of its own.
-    async fn ask(&self, address: &str, networks: &[Network]) -> Result<(Network, PeerInfo), ProbeError> {
+    /// Tries each network in turn, because stellar-core closes connections from peers on other networks.
+    async fn probe(&self, address: &str, networks: &[Network]) -> Result<(Network, PeerInfo), ProbeError> {
         let has_port = address
             .rsplit_once(':')
             .is_some_and(|(_, port)| port.parse::<u16>().is_ok());
-        let address = match has_port {
-            true => address.to_owned(),
-            false => format!("{address}:{DEFAULT_PORT}"),
+        let address = if has_port {
+            address.to_owned()
+        } else {
+            format!("{address}:{DEFAULT_PORT}")
         };
+
         for network in networks {
             match handshake(&address, network).await {
-                Ok(answer) => return Ok((network.clone(), answer)),
+                Ok(peer) => return Ok((network.clone(), peer)),
                 Err(HandshakeError::Closed(_)) => {}
                 Err(error) => return Err(error.into()),
             }
         }
+
         let names: Vec<String> = networks.iter().map(Network::display_name).collect();
         let hint = match self.network {
             Some(_) => "",
@@ -87,7 +92,7 @@ impl ProbeArgs {
     }
 }
 
-fn describe(network: &Network, answer: &PeerInfo) -> String {
+fn describe(network: &Network, peer: &PeerInfo) -> String {
     let PeerInfo {
         key,
         version,
@@ -96,7 +101,8 @@ fn describe(network: &Network, answer: &PeerInfo) -> String {
         port,
         network_id: _,
         expires: _,
-    } = answer;
+    } = peer;
+
     let name = network.display_name();
     format!("{key} on {name}, PEER_PORT {port}, version {version}, protocol {protocol}, overlay {oldest} to {newest}")
 }
@@ -123,25 +129,25 @@ mod tests {
     #[tokio::test]
     async fn the_network_of_a_stellar_core_is_found() {
         let address = stellar_core("futurenet").await;
-        let (code, said) = probe(&[&address]).await;
-        assert_eq!(code, ExitCode::SUCCESS, "{said}");
+        let (code, output) = probe(&[&address]).await;
+        assert_eq!(code, ExitCode::SUCCESS, "{output}");
         assert!(
-            said.starts_with(&format!("{address}: G")) && said.contains(" on futurenet, "),
-            "{said}"
+            output.starts_with(&format!("{address}: G")) && output.contains(" on futurenet, "),
+            "{output}"
         );
-        let (code, said) = probe(&[&address, "--network", "testnet"]).await;
-        assert_eq!(code, ExitCode::from(FAILED), "{said}");
-        assert!(said.contains("it is not on testnet, or"), "{said}");
+        let (code, output) = probe(&[&address, "--network", "testnet"]).await;
+        assert_eq!(code, ExitCode::from(FAILED), "{output}");
+        assert!(output.contains("it is not on testnet, or"), "{output}");
     }
 
     #[tokio::test]
     async fn a_private_network_needs_its_passphrase() {
         let address = stellar_core("My Network ; 2026").await;
-        let (code, said) = probe(&[&address]).await;
-        assert_eq!(code, ExitCode::from(FAILED), "{said}");
-        assert!(said.contains("give its passphrase with --network"), "{said}");
-        let (code, said) = probe(&[&address, "--network", "My Network ; 2026"]).await;
-        assert_eq!(code, ExitCode::SUCCESS, "{said}");
+        let (code, output) = probe(&[&address]).await;
+        assert_eq!(code, ExitCode::from(FAILED), "{output}");
+        assert!(output.contains("give its passphrase with --network"), "{output}");
+        let (code, output) = probe(&[&address, "--network", "My Network ; 2026"]).await;
+        assert_eq!(code, ExitCode::SUCCESS, "{output}");
     }
 
     #[tokio::test]
@@ -149,8 +155,8 @@ mod tests {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap().to_string();
         drop(listener);
-        let (code, said) = probe(&[&address]).await;
+        let (code, output) = probe(&[&address]).await;
         assert_eq!(code, ExitCode::from(FAILED));
-        assert!(said.contains("no connection: "), "{said}");
+        assert!(output.contains("no connection: "), "{output}");
     }
 }

@@ -1,10 +1,13 @@
-//! `stellar-operator restart`: asks for one restart of validators, each in its slot.
+//! `stellar-operator restart`: requests a restart of validators.
+//!
+//! Deleting a pod directly could cost the network its quorum. This command only sets an annotation, and the operator
+//! restarts each validator once it gets a slot.
 
 use std::io::{self, Write};
 
 use kube::api::{ListParams, Patch, PatchParams};
 use kube::{Api, Client, ResourceExt as _};
-use serde_json::json;
+use serde_json::{Value, json};
 
 use crate::crd::{GuardedNode, NodeType, StellarNode};
 use crate::kubernetes::api::{ApiError, deadline};
@@ -38,7 +41,7 @@ pub enum RestartError {
         #[source]
         source: ApiError,
     },
-    /// A Horizon or SorobanRpc has no slot to wait for.
+    /// The node runs Horizon or RPC, which restart without a slot.
     #[error("{0} is no validator: use `kubectl rollout restart deployment/{0}`")]
     NotValidator(String),
     #[error("the result cannot be written")]
@@ -46,99 +49,161 @@ pub enum RestartError {
 }
 
 impl RestartArgs {
-    /// Changes the annotation [`RESTART`](labels::RESTART) of each validator. The operator then restarts them one by
-    /// one. Stops at the first that cannot be asked for.
+    /// Sets the [`RESTART`](labels::RESTART) annotation on each validator, stopping at the first failure.
     pub async fn run(&self, out: &mut dyn Write) -> Result<(), RestartError> {
         let (client, namespace) = self.connection.open().await?;
-        let sets: Api<StatefulSet> = Api::namespaced(client.clone(), &namespace);
-        let guests = guests(&sets).await?;
-        let mut names = self.names.clone();
-        if self.all {
-            names = running_validators(client.clone(), &namespace).await?;
-            let running = guests
-                .iter()
-                .filter(|set| set.spec.as_ref().is_some_and(|spec| spec.replicas != Some(0)));
-            names.extend(running.filter_map(|set| set.metadata.name.clone()));
-        }
+        let stateful_sets = Api::namespaced(client.clone(), &namespace);
+        let user_managed = list_user_managed(&stateful_sets).await?;
+
+        let names = if self.all {
+            list_active_validators(client.clone(), &namespace, &user_managed).await?
+        } else {
+            self.names.clone()
+        };
         if names.is_empty() {
             writeln!(out, "no validator runs in the namespace {namespace}")?;
         }
-        let pods: Api<Pod> = Api::namespaced(client.clone(), &namespace);
-        let api: Api<StellarNode> = Api::namespaced(client, &namespace);
-        let patch = json!({ "metadata": { "annotations": { labels::RESTART: clock::now().to_string() } } });
-        let (parameters, patch) = (PatchParams::default(), Patch::Merge(&patch));
+
+        let restarter = Restarter {
+            nodes: Api::namespaced(client.clone(), &namespace),
+            pods: Api::namespaced(client, &namespace),
+            stateful_sets,
+            user_managed,
+            requested_at: clock::now().to_string(),
+        };
         for name in &names {
-            let failed = |source| RestartError::Api {
-                name: name.clone(),
-                source,
-            };
-            let node = deadline(api.get(name)).await;
-            let is_missing = node.as_ref().is_err_and(|error| error.code() == Some(404));
-            match guest_named(&guests, name).filter(|_| is_missing) {
-                Some((set, Some(ordinal))) => {
-                    let pod = deadline(pods.get_metadata(&format!("{set}-{ordinal}")))
-                        .await
-                        .map_err(failed)?;
-                    let request =
-                        json!({ "metadata": { "annotations": { record_name(labels::REPLACE, ordinal): pod.uid() } } });
-                    deadline(sets.patch_metadata(set, &parameters, &Patch::Merge(request)))
-                        .await
-                        .map_err(failed)?;
-                    writeln!(out, "pod/{set}-{ordinal} restarts once, in its slot")?;
-                    continue;
-                }
-                Some((set, None)) => {
-                    deadline(sets.patch_metadata(set, &parameters, &patch))
-                        .await
-                        .map_err(failed)?;
-                    writeln!(out, "statefulset/{set} restarts once, in its slot")?;
-                    continue;
-                }
-                None => {}
-            }
-            let node = node.map_err(failed)?;
-            if node.spec.node_type != NodeType::Validator {
-                return Err(RestartError::NotValidator(name.clone()));
-            }
-            deadline(api.patch_metadata(name, &parameters, &patch))
+            let target = restarter.resolve(name).await?;
+            let object = restarter
+                .request(target)
                 .await
-                .map_err(failed)?;
-            writeln!(out, "stellarnode/{name} restarts once, in its slot")?;
+                .map_err(|error| api_error(name, error))?;
+            writeln!(out, "{object} restarts once, in its slot")?;
         }
+
         Ok(())
     }
 }
 
-/// The StatefulSet that a name means, and the ordinal if it means one of several pods.
-fn guest_named<'a>(guests: &[StatefulSet], name: &'a str) -> Option<(&'a str, Option<u32>)> {
-    let find = |name: &str| guests.iter().find(|set| set.name_any() == name);
-    find(name).map(|_| (name, None)).or_else(|| {
-        let (set, ordinal) = split_pod_name(name)?;
-        let has_several = find(set)?.has_distinct_seeds();
-        (has_several || ordinal == 0).then_some((set, has_several.then_some(ordinal)))
-    })
+/// The object that a name on the command line refers to.
+#[derive(Clone, Copy)]
+enum Target<'a> {
+    StellarNode(&'a str),
+    /// All pods of a user-managed StatefulSet.
+    StatefulSet(&'a str),
+    /// One pod of a user-managed StatefulSet that may have several.
+    Pod {
+        stateful_set: &'a str,
+        ordinal: u32,
+    },
 }
 
-/// An account that may restart StellarNodes needs no permission for StatefulSets.
-async fn guests(sets: &Api<StatefulSet>) -> Result<Vec<StatefulSet>, RestartError> {
-    match deadline(sets.list(&ListParams::default())).await {
-        Ok(all) => Ok(all.into_iter().filter(|set| set.joined_peer_list().is_some()).collect()),
-        Err(error) if error.code() == Some(403) => Ok(Vec::new()),
-        Err(source) => Err(RestartError::Api {
-            name: "*".to_owned(),
-            source,
-        }),
+struct Restarter {
+    nodes: Api<StellarNode>,
+    pods: Api<Pod>,
+    stateful_sets: Api<StatefulSet>,
+    user_managed: Vec<StatefulSet>,
+    /// The new value of the annotation. Any change to it triggers one restart.
+    requested_at: String,
+}
+
+impl Restarter {
+    /// Looks up a name. A StellarNode takes precedence over a user-managed node with the same name.
+    async fn resolve<'a>(&self, name: &'a str) -> Result<Target<'a>, RestartError> {
+        match deadline(self.nodes.get(name)).await {
+            Ok(node) if node.spec.node_type == NodeType::Validator => Ok(Target::StellarNode(name)),
+            Ok(_) => Err(RestartError::NotValidator(name.to_owned())),
+            Err(error) if error.code() == Some(404) => {
+                self.resolve_user_managed(name).ok_or_else(|| api_error(name, error))
+            }
+            Err(error) => Err(api_error(name, error)),
+        }
+    }
+
+    fn resolve_user_managed<'a>(&self, name: &'a str) -> Option<Target<'a>> {
+        if self.user_managed.iter().any(|set| set.name_any() == name) {
+            return Some(Target::StatefulSet(name));
+        }
+
+        let (stateful_set, ordinal) = split_pod_name(name)?;
+        let owner = self.user_managed.iter().find(|set| set.name_any() == stateful_set)?;
+        if owner.has_distinct_seeds() {
+            Some(Target::Pod { stateful_set, ordinal })
+        } else if ordinal == 0 {
+            // Without distinct seeds, this is the only pod.
+            Some(Target::StatefulSet(stateful_set))
+        } else {
+            None
+        }
+    }
+
+    /// Requests the restart, and returns the target's `kind/name`.
+    async fn request(&self, target: Target<'_>) -> Result<String, ApiError> {
+        let params = PatchParams::default();
+        let restart = annotation_patch(labels::RESTART, Some(&self.requested_at));
+
+        match target {
+            Target::StellarNode(name) => {
+                deadline(self.nodes.patch_metadata(name, &params, &restart)).await?;
+                Ok(format!("stellarnode/{name}"))
+            }
+            Target::StatefulSet(name) => {
+                deadline(self.stateful_sets.patch_metadata(name, &params, &restart)).await?;
+                Ok(format!("statefulset/{name}"))
+            }
+            Target::Pod { stateful_set, ordinal } => {
+                let name = format!("{stateful_set}-{ordinal}");
+                let uid = deadline(self.pods.get_metadata(&name)).await?.uid();
+                let replace = annotation_patch(&record_name(labels::REPLACE, ordinal), uid.as_deref());
+                deadline(self.stateful_sets.patch_metadata(stateful_set, &params, &replace)).await?;
+                Ok(format!("pod/{name}"))
+            }
+        }
     }
 }
 
-async fn running_validators(client: Client, namespace: &str) -> Result<Vec<String>, RestartError> {
-    let api: Api<GuardedNode> = Api::namespaced(client, namespace);
-    let nodes = deadline(api.list(&ListParams::default())).await;
-    let nodes = nodes.map_err(|source| RestartError::Api {
-        name: "*".to_owned(),
+fn annotation_patch(name: &str, value: Option<&str>) -> Patch<Value> {
+    Patch::Merge(json!({ "metadata": { "annotations": { name: value } } }))
+}
+
+fn api_error(name: &str, source: ApiError) -> RestartError {
+    RestartError::Api {
+        name: name.to_owned(),
         source,
-    })?;
-    let nodes = nodes.into_iter().filter_map(|node| node.0.ok());
-    let running = nodes.filter(|node| node.spec.node_type == NodeType::Validator && !node.spec.suspended);
-    Ok(running.filter_map(|node| node.metadata.name).collect())
+    }
+}
+
+async fn list_user_managed(api: &Api<StatefulSet>) -> Result<Vec<StatefulSet>, RestartError> {
+    match deadline(api.list(&ListParams::default())).await {
+        Ok(sets) => Ok(sets
+            .into_iter()
+            .filter(|set| set.joined_peer_list().is_some())
+            .collect()),
+        // Restarting StellarNodes must not require access to StatefulSets.
+        Err(error) if error.code() == Some(403) => Ok(Vec::new()),
+        Err(error) => Err(api_error("*", error)),
+    }
+}
+
+/// Returns the names that `--all` stands for.
+async fn list_active_validators(
+    client: Client,
+    namespace: &str,
+    user_managed: &[StatefulSet],
+) -> Result<Vec<String>, RestartError> {
+    let api: Api<GuardedNode> = Api::namespaced(client, namespace);
+    let nodes = deadline(api.list(&ListParams::default()))
+        .await
+        .map_err(|error| api_error("*", error))?;
+
+    let node_names = nodes
+        .into_iter()
+        .filter_map(|node| node.0.ok())
+        .filter(|node| node.spec.node_type == NodeType::Validator && !node.spec.suspended)
+        .filter_map(|node| node.metadata.name);
+    let set_names = user_managed
+        .iter()
+        .filter(|set| set.spec.as_ref().is_some_and(|spec| spec.replicas != Some(0)))
+        .filter_map(|set| set.metadata.name.clone());
+
+    Ok(node_names.chain(set_names).collect())
 }

@@ -99,9 +99,9 @@ impl Network {
     }
 
     /// Serves it at a free port.
-    fn forward(self: &Arc<Self>, patience: Duration) -> u16 {
+    fn forward(self: &Arc<Self>, connect_timeout: Duration) -> u16 {
         let (port, listeners) = listen(0).unwrap();
-        let routes = proxy::router(Tunnels::new(Arc::clone(self), patience));
+        let routes = proxy::router(Tunnels::new(Arc::clone(self), connect_timeout));
         tokio::spawn(serve(listeners, routes));
         port
     }
@@ -136,7 +136,7 @@ async fn ask(port: u16, path: &str, body: &str) -> (StatusCode, String) {
 #[tokio::test]
 async fn each_server_gets_its_requests_with_query_body_and_host() {
     let network = Arc::<Network>::default();
-    let port = network.forward(PATIENCE);
+    let port = network.forward(CONNECT_TIMEOUT);
     for (server, path, body, line) in [
         (Server::Horizon, "/ledgers?order=desc", "", "GET /ledgers?order=desc"),
         (Server::Rpc, "/rpc", r#"{"method":"getHealth"}"#, "POST /"),
@@ -159,7 +159,7 @@ async fn each_port_advertises_its_own_friendbot() {
     let root = r#"{"_links":{"friendbot":{"href":"URL{?addr}"}}}"#;
     network.start(Server::Rpc, &ok(rpc)).await;
     network.start(Server::Horizon, &ok(root)).await;
-    let ports = [network.forward(PATIENCE), network.forward(PATIENCE)];
+    let ports = [network.forward(CONNECT_TIMEOUT), network.forward(CONNECT_TIMEOUT)];
     assert_eq!(ask(ports[0], "/rpc", call).await.1, rpc, "it has no friendbot");
 
     network.start(Server::Friendbot, &ok("")).await;
@@ -176,7 +176,7 @@ async fn an_event_arrives_before_its_stream_ends_and_the_stream_ends_with_its_cl
     let network = Arc::<Network>::default();
     let endless = "HTTP/1.1 200 OK\r\ntransfer-encoding: chunked\r\n\r\n9\r\ndata: 1\n\n\r\n";
     network.start(Server::Horizon, endless).await;
-    let mut stream = send(network.forward(PATIENCE), "localhost", "/ledgers", "").await;
+    let mut stream = send(network.forward(CONNECT_TIMEOUT), "localhost", "/ledgers", "").await;
     let event = stream.frame().await.unwrap().unwrap();
     assert_eq!(event.into_data().unwrap(), "data: 1\n\n");
     drop(stream);
@@ -187,7 +187,7 @@ async fn an_event_arrives_before_its_stream_ends_and_the_stream_ends_with_its_cl
 async fn a_request_waits_for_the_next_pod() {
     let network = Arc::<Network>::default();
     let first = network.start(Server::Rpc, &ok("first")).await;
-    let port = network.forward(PATIENCE);
+    let port = network.forward(CONNECT_TIMEOUT);
     for _ in 0..3 {
         assert_eq!(ask(port, "/rpc", "a").await.1, "first");
     }
@@ -213,7 +213,7 @@ async fn a_request_waits_for_the_next_pod() {
 async fn a_request_that_may_have_arrived_is_not_sent_again() {
     let network = Arc::<Network>::default();
     network.start(Server::Friendbot, "").await;
-    let (status, problem) = ask(network.forward(PATIENCE), "/friendbot?addr=G", "").await;
+    let (status, problem) = ask(network.forward(CONNECT_TIMEOUT), "/friendbot?addr=G", "").await;
     assert_eq!((status, network.arrived().len()), (StatusCode::BAD_GATEWAY, 1));
     assert!(problem.contains("may have arrived"), "{problem}");
 }
@@ -222,11 +222,15 @@ async fn a_request_that_may_have_arrived_is_not_sent_again() {
 async fn a_request_that_was_not_sent_says_why() {
     let network = Arc::<Network>::default();
     network.pods.lock().unwrap().insert(Server::Rpc, None);
-    for (patience, path, why) in [
+    for (connect_timeout, path, why) in [
         (Duration::ZERO, "/rpc", "not sent to RPC: it has no ready pod"),
-        (PATIENCE, "/", "not sent to Horizon: this network has no pod of it"),
+        (
+            CONNECT_TIMEOUT,
+            "/",
+            "not sent to Horizon: this network has no pod of it",
+        ),
     ] {
-        let (status, problem) = ask(network.forward(patience), path, "").await;
+        let (status, problem) = ask(network.forward(connect_timeout), path, "").await;
         let problem: Value = serde_json::from_str(&problem).unwrap();
         assert_eq!(status, StatusCode::SERVICE_UNAVAILABLE);
         assert!(problem["detail"].as_str().unwrap().contains(why), "{problem}");
@@ -238,7 +242,7 @@ async fn a_request_that_was_not_sent_says_why() {
 async fn a_foreign_host_and_a_huge_request_reach_no_server() {
     let network = Arc::<Network>::default();
     network.start(Server::Rpc, &ok("")).await;
-    let port = network.forward(PATIENCE);
+    let port = network.forward(CONNECT_TIMEOUT);
     let foreign = send(port, "example.org", "/rpc", "a").await;
     assert_eq!(foreign.status(), StatusCode::MISDIRECTED_REQUEST);
     let (status, _) = ask(port, "/rpc", &"a".repeat(proxy::MAX_BODY_BYTES + 1)).await;

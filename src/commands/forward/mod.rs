@@ -1,11 +1,13 @@
-//! `stellar-operator forward`: serves a network at one local port, with the paths of stellar/quickstart.
+//! `stellar-operator forward`: serves a network on one local port, using the same paths as stellar/quickstart.
 //!
-//! | module | what it is for |
+//! The command is an HTTP reverse proxy on top of Kubernetes port-forwards. It reconnects when a pod is replaced.
+//!
+//! | module | purpose |
 //! |---|---|
-//! | `routes` | which server gets a request, and which answers name friendbot |
-//! | `proxy` | passes a request on, and its answer back |
-//! | `tunnels` | connections that were just seen to work, and the wait for one |
-//! | `pods` | finds a ready pod, and opens a port-forward to it |
+//! | `routes` | maps request paths to servers, and rewrites friendbot's URL |
+//! | `proxy` | forwards requests and responses |
+//! | `tunnels` | pools connections, and checks each before use |
+//! | `pods` | finds a ready pod and opens a port-forward to it |
 
 #[cfg(test)]
 mod forward_tests;
@@ -30,8 +32,8 @@ use crate::util::http::{self, PlainLimits};
 use pods::Pods;
 use tunnels::{Servers as _, Tunnels};
 
-/// How long a request waits for a pod. With the real programs, a deleted RPC pod was replaced in 22 s.
-const PATIENCE: Duration = Duration::from_secs(60);
+/// How long a request waits for a ready pod. Replacing a deleted RPC pod took 22 s in a measurement.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Arguments of `forward`.
 #[derive(Clone, Debug, clap::Args)]
@@ -71,25 +73,30 @@ impl ForwardArgs {
         let (port, listeners) = listen(self.port)?;
         let (client, namespace) = self.connection.open().await?;
         let pods = Pods::find(client, &namespace, &self.network).await?;
+
         for (path, server) in routes::ADVERTISED {
             let note = if pods.has(server) { "" } else { "  (it has no pod)" };
             writeln!(out, "{server:<9}  http://localhost:{port}{path}{note}")?;
         }
         writeln!(out, "Ctrl-C stops it.")?;
+
         tokio::select! {
-            served = serve(listeners, proxy::router(Tunnels::new(pods, PATIENCE))) => served?,
+            served = serve(listeners, proxy::router(Tunnels::new(pods, CONNECT_TIMEOUT))) => served?,
             stopped = tokio::signal::ctrl_c() => stopped?,
         }
         Ok(ExitCode::SUCCESS)
     }
 }
 
-/// Opens the port on both addresses of `localhost`. If another program had one of them, it would get some clients.
+/// Binds both addresses of `localhost`, and returns the actual port with the listeners.
+///
+/// Fails if another program uses the port on either address, because some clients would then reach that program.
 fn listen(port: u16) -> Result<(u16, Vec<TcpListener>), ForwardError> {
     let ipv4 = http::listen((Ipv4Addr::LOCALHOST, port).into()).map_err(|error| match error.kind() {
         io::ErrorKind::AddrInUse => ForwardError::PortInUse(port),
         _ => ForwardError::Port(port, error),
     })?;
+
     let port = ipv4.local_addr()?.port();
     match http::listen((Ipv6Addr::LOCALHOST, port).into()) {
         Ok(ipv6) => Ok((port, vec![ipv4, ipv6])),
@@ -100,14 +107,18 @@ fn listen(port: u16) -> Result<(u16, Vec<TcpListener>), ForwardError> {
 }
 
 async fn serve(listeners: Vec<TcpListener>, routes: Router) -> io::Result<()> {
-    let usual = PlainLimits::default();
+    let defaults = PlainLimits::default();
     let limits = PlainLimits {
-        // All clients have one address.
-        per_client: usual.connections,
-        // A browser sends the cookies of all ports of localhost.
+        // All clients connect from the loopback address.
+        per_client: defaults.connections,
+        // A browser sends the cookies of every application on localhost, so headers can be large.
         buffer: 64 << 10,
-        ..usual
+        ..defaults
     };
-    let serve = |listener| http::serve_within(listener, routes.clone(), Handle::new(), limits);
-    try_join_all(listeners.into_iter().map(serve)).await.map(drop)
+
+    let servers = listeners
+        .into_iter()
+        .map(|listener| http::serve_within(listener, routes.clone(), Handle::new(), limits));
+    try_join_all(servers).await?;
+    Ok(())
 }

@@ -1,6 +1,6 @@
 //! Finds the pods of a network, and opens port-forwards to them.
 //!
-//! It lists the pods whenever it needs a new connection. A watch would be stale after a laptop has slept.
+//! The pods are listed whenever a new connection is needed. A watch would be stale after a laptop wakes from sleep.
 
 use std::collections::BTreeSet;
 use std::sync::PoisonError;
@@ -20,77 +20,99 @@ use crate::kubernetes::api::{ApiError, DEADLINE, deadline};
 use crate::kubernetes::watched::Pod;
 use crate::labels;
 
-const FORBIDDEN: Option<u16> = Some(403);
+const FORBIDDEN: u16 = 403;
 
-/// The pods of one network.
+/// The Horizon, RPC and friendbot pods of one network.
 #[derive(Debug)]
 pub(super) struct Pods {
-    lists: Api<Pod>,
-    forwards: Api<core::Pod>,
+    /// Lists pods with a reduced set of fields.
+    list_api: Api<Pod>,
+    forward_api: Api<core::Pod>,
     network: SelectedNetwork,
-    /// The last list and its time. Requests that wait together share it.
-    listed: Mutex<(Instant, Vec<(Component, Pod)>)>,
-    /// The servers that ever had a pod: one that is replaced has none for a moment.
-    seen: std::sync::Mutex<BTreeSet<Server>>,
+    /// The latest list, which concurrent requests share.
+    cache: Mutex<PodCache>,
+    /// Every server that has had a pod. Entries are never removed, because a pod is briefly absent when it is replaced.
+    known_servers: std::sync::Mutex<BTreeSet<Server>>,
+}
+
+#[derive(Debug)]
+struct PodCache {
+    listed_at: Instant,
+    pods: Vec<(Component, Pod)>,
 }
 
 impl Pods {
-    /// Fails if there is no such network, or the account lacks a right.
-    pub(super) async fn find(client: Client, namespace: &str, choice: &NetworkSelector) -> Result<Self, ForwardError> {
-        let lists = Api::namespaced(client.clone(), namespace);
-        let failed = |error: ApiError| match error.code() {
-            FORBIDDEN => ForwardError::Forbidden(error),
-            _ => ForwardError::Api(error),
-        };
-        let all = list(&lists).await.map_err(failed)?;
-        let members = if choice.group.is_some() {
-            let nodes = Api::namespaced(client.clone(), namespace);
-            network::components(
-                &deadline(nodes.list(&ListParams::default()))
-                    .await
-                    .map_err(failed)?
-                    .items,
-            )
+    /// Finds the selected network. Fails if it does not exist, or if the user lacks a required permission.
+    pub(super) async fn find(
+        client: Client,
+        namespace: &str,
+        selector: &NetworkSelector,
+    ) -> Result<Self, ForwardError> {
+        let list_api = Api::namespaced(client.clone(), namespace);
+        let all_pods = list_pods(&list_api).await.map_err(list_error)?;
+
+        let components = if selector.group.is_some() {
+            // Only validators have a group, and their pods are not listed.
+            let api = Api::namespaced(client.clone(), namespace);
+            let nodes = deadline(api.list(&ListParams::default())).await.map_err(list_error)?;
+            network::components(&nodes.items)
         } else {
-            all.iter().map(|(member, _)| member.clone()).collect()
+            all_pods.iter().map(|(component, _)| component.clone()).collect()
         };
-        let network = choice.select(&members, namespace, "pod of RPC, Horizon or friendbot")?;
-        let own = network.filter(all);
+        let network = selector.select(&components, namespace, "pod of RPC, Horizon or friendbot")?;
+
+        let selected = network.filter(all_pods);
         let pods = Self {
-            lists,
-            forwards: Api::namespaced(client, namespace),
+            list_api,
+            forward_api: Api::namespaced(client, namespace),
             network,
-            seen: std::sync::Mutex::new(own.iter().flat_map(servers_in).collect()),
-            listed: Mutex::new((Instant::now(), own.clone())),
+            known_servers: std::sync::Mutex::new(all_servers(&selected).collect()),
+            cache: Mutex::new(PodCache {
+                listed_at: Instant::now(),
+                pods: selected.clone(),
+            }),
         };
-        // The API server checks the right first, so a pod that does not run yet will do.
-        if let Some((_, pod)) = own.first()
-            && let Err(ConnectError::Api(error)) = pods.forward(pod, port_of(pod)).await
-            && error.code() == FORBIDDEN
+
+        // Report a missing permission at start-up. The API server checks it first, so the pod need not be running.
+        if let Some((_, pod)) = selected.first()
+            && let Err(ConnectError::Api(error)) = pods.forward(pod, api_port(pod)).await
+            && error.code() == Some(FORBIDDEN)
         {
             return Err(ForwardError::Forbidden(error));
         }
+
         Ok(pods)
     }
 
-    async fn ready(&self, server: Server) -> Result<Pod, ConnectError> {
-        let mut listed = self.listed.lock().await;
-        if listed.0.elapsed() >= RETRY_INTERVAL {
-            let own = self.network.filter(list(&self.lists).await?);
-            let servers = own.iter().flat_map(servers_in);
-            self.seen.lock().unwrap_or_else(PoisonError::into_inner).extend(servers);
-            *listed = (Instant::now(), own);
+    async fn find_ready_pod(&self, server: Server) -> Result<Pod, ConnectError> {
+        let mut cache = self.cache.lock().await;
+        if cache.listed_at.elapsed() >= RETRY_INTERVAL {
+            let pods = self.network.filter(list_pods(&self.list_api).await?);
+            self.known_servers
+                .lock()
+                .unwrap_or_else(PoisonError::into_inner)
+                .extend(all_servers(&pods));
+            *cache = PodCache {
+                listed_at: Instant::now(),
+                pods,
+            };
         }
-        let mut own = listed.1.iter();
-        match own.find(|one| servers_in(one).contains(&server) && serves(&one.1)) {
-            Some((_, pod)) => Ok(pod.clone()),
-            None if self.has(server) => Err(ConnectError::NotReady),
-            None => Err(ConnectError::Absent),
+
+        for (component, pod) in &cache.pods {
+            if servers_in_pod(component, pod).contains(&server) && is_ready(pod) {
+                return Ok(pod.clone());
+            }
+        }
+
+        if self.has(server) {
+            Err(ConnectError::NotReady)
+        } else {
+            Err(ConnectError::Absent)
         }
     }
 
     async fn forward(&self, pod: &Pod, port: u16) -> Result<DuplexStream, ConnectError> {
-        let mut forward = Box::pin(deadline(self.forwards.portforward(&pod.name_any(), &[port]))).await?;
+        let mut forward = Box::pin(deadline(self.forward_api.portforward(&pod.name_any(), &[port]))).await?;
         forward.take_stream(port).ok_or(ConnectError::Unresponsive)
     }
 }
@@ -99,57 +121,77 @@ impl Servers for Pods {
     type Stream = DuplexStream;
 
     fn has(&self, server: Server) -> bool {
-        self.seen
+        self.known_servers
             .lock()
             .unwrap_or_else(PoisonError::into_inner)
             .contains(&server)
     }
 
     async fn open(&self, server: Server) -> Result<DuplexStream, ConnectError> {
-        // Requests queue for the list, so the limit of each call alone would not bound their wait.
-        let pod = timeout(DEADLINE, self.ready(server)).await;
-        let pod = pod.map_err(|_| ApiError::Deadline)??;
+        // Requests queue for the cache's lock, so the deadline on each API call does not bound the total wait.
+        let pod = timeout(DEADLINE, self.find_ready_pod(server))
+            .await
+            .map_err(|_| ApiError::Deadline)??;
+
         let port = if server == Server::Archive {
             labels::HISTORY_PORT
         } else {
-            port_of(&pod)
+            api_port(&pod)
         };
         self.forward(&pod, port).await
     }
 }
 
-/// The pods of RPC, Horizon and friendbot, of all networks.
-async fn list(pods: &Api<Pod>) -> Result<Vec<(Component, Pod)>, ApiError> {
+fn list_error(error: ApiError) -> ForwardError {
+    match error.code() {
+        Some(FORBIDDEN) => ForwardError::Forbidden(error),
+        _ => ForwardError::Api(error),
+    }
+}
+
+/// Lists the RPC, Horizon and friendbot pods of all networks in the namespace.
+async fn list_pods(api: &Api<Pod>) -> Result<Vec<(Component, Pod)>, ApiError> {
     let selector = format!("{},{}!={}", labels::NAME, labels::COMPONENT, labels::VALIDATOR);
-    let pods = deadline(pods.list(&ListParams::default().labels(&selector))).await?;
-    let members = pods
+    let pods = deadline(api.list(&ListParams::default().labels(&selector))).await?;
+
+    Ok(pods
         .into_iter()
-        .filter_map(|pod| Some((Component::from_pod(&pod)?, pod)));
-    Ok(members.collect())
+        .filter_map(|pod| Some((Component::from_pod(&pod)?, pod)))
+        .collect())
 }
 
-fn servers_in((member, pod): &(Component, Pod)) -> Vec<Server> {
-    let main = match member.role {
-        Role::Horizon => Some(Server::Horizon),
-        Role::Rpc => Some(Server::Rpc),
-        Role::Friendbot => Some(Server::Friendbot),
-        Role::Validator => None,
+fn all_servers(pods: &[(Component, Pod)]) -> impl Iterator<Item = Server> {
+    pods.iter().flat_map(|(component, pod)| servers_in_pod(component, pod))
+}
+
+fn servers_in_pod(component: &Component, pod: &Pod) -> Vec<Server> {
+    let mut servers = match component.role {
+        Role::Horizon => vec![Server::Horizon],
+        Role::Rpc => vec![Server::Rpc],
+        Role::Friendbot => vec![Server::Friendbot],
+        Role::Validator => Vec::new(),
     };
+
     let mut sidecars = pod.spec.iter().flat_map(|spec| &spec.init_containers).flatten();
-    let has_archive = sidecars.any(|sidecar| sidecar.name == labels::HISTORY_CONTAINER);
-    main.into_iter().chain(has_archive.then_some(Server::Archive)).collect()
+    if sidecars.any(|sidecar| sidecar.name == labels::HISTORY_CONTAINER) {
+        servers.push(Server::Archive);
+    }
+    servers
 }
 
-/// Whether a Service would send it a request.
-fn serves(pod: &Pod) -> bool {
+/// Returns `true` if a Service would route requests to the pod.
+fn is_ready(pod: &Pod) -> bool {
     let mut conditions = pod.status.iter().flat_map(|status| &status.conditions).flatten();
-    pod.metadata.deletion_timestamp.is_none() && conditions.any(|one| one.type_ == "Ready" && one.status == "True")
+    pod.metadata.deletion_timestamp.is_none()
+        && conditions.any(|condition| condition.type_ == "Ready" && condition.status == "True")
 }
 
-fn port_of(pod: &Pod) -> u16 {
-    let containers = pod.spec.iter().flat_map(|spec| &spec.containers);
-    let mut ports = containers.flat_map(|container| &container.ports).flatten();
-    let port = ports.find(|port| port.name.as_deref() == Some(labels::API_PORT_NAME));
-    let port = port.and_then(|port| port.container_port.try_into().ok());
-    port.unwrap_or(labels::API_PORT)
+fn api_port(pod: &Pod) -> u16 {
+    pod.spec
+        .iter()
+        .flat_map(|spec| &spec.containers)
+        .flat_map(|container| container.ports.iter().flatten())
+        .find(|port| port.name.as_deref() == Some(labels::API_PORT_NAME))
+        .and_then(|port| port.container_port.try_into().ok())
+        .unwrap_or(labels::API_PORT)
 }

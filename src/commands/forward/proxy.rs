@@ -1,6 +1,6 @@
-//! Passes each request on to its server, at most once, and streams the answer back.
+//! Forwards each request to its server at most once, and streams the response back.
 //!
-//! `Host` stays as the client sent it, because Horizon builds its links from it. The servers answer CORS themselves.
+//! The `Host` header is passed on unchanged, because Horizon builds its links from it. The servers handle CORS.
 
 use std::sync::Arc;
 
@@ -16,18 +16,18 @@ use super::routes::{self, Advertisement, Server};
 use super::tunnels::{ConnectError, Servers, Tunnels};
 use crate::util::error_chain::on_one_line;
 
-/// Largest request, and largest answer in which friendbot's URL is replaced. quickstart takes requests of 1 MiB.
+/// The size limit for requests, and for responses that are rewritten. quickstart accepts requests of up to 1 MiB.
 pub(super) const MAX_BODY_BYTES: usize = 4 << 20;
 
-/// The headers that concern one connection (RFC 9110, 7.6.1), and `Expect`: the body is read here.
+/// The hop-by-hop headers (RFC 9110, 7.6.1), and `Expect`, because the proxy has already read the body.
 #[rustfmt::skip]
-const OF_THE_CONNECTION: [&str; 7] = [
+const HOP_BY_HOP_HEADERS: [&str; 7] = [
     "connection", "proxy-connection", "keep-alive", "te", "transfer-encoding", "upgrade", "expect",
 ];
 
-/// Why a client gets no answer of a server.
+/// The reason why the proxy has no server response to return.
 #[derive(Debug, thiserror::Error)]
-enum Failure {
+enum ProxyError {
     #[error("the header Host must name localhost or an IP address")]
     Host,
     #[error("the path cannot be read")]
@@ -37,21 +37,22 @@ enum Failure {
     #[error("the request was not sent to {0}")]
     NotSent(Server, #[source] ConnectError),
     #[error("the answer of {0} broke off. The request may have arrived, so it was not sent again")]
-    BrokeOff(Server, #[source] axum::BoxError),
+    Interrupted(Server, #[source] axum::BoxError),
 }
 
-impl Failure {
-    /// A problem as Horizon and friendbot write it (RFC 9457): stellar-cli shows its `detail`.
-    fn answer(&self) -> Response {
+impl ProxyError {
+    /// Logs the error and formats it as Horizon and friendbot would (RFC 9457), so that stellar-cli shows its `detail`.
+    fn to_response(&self) -> Response {
         let status = match self {
             Self::Host => StatusCode::MISDIRECTED_REQUEST,
             Self::Path(_) => StatusCode::BAD_REQUEST,
             Self::Body => StatusCode::PAYLOAD_TOO_LARGE,
             Self::NotSent(..) => StatusCode::SERVICE_UNAVAILABLE,
-            Self::BrokeOff(..) => StatusCode::BAD_GATEWAY,
+            Self::Interrupted(..) => StatusCode::BAD_GATEWAY,
         };
         let detail = on_one_line(self);
         tracing::warn!("{detail}");
+
         let problem = json!({ "status": status.as_u16(), "title": status.canonical_reason(), "detail": detail });
         let headers = [
             (header::CONTENT_TYPE, "application/problem+json"),
@@ -62,63 +63,78 @@ impl Failure {
 }
 
 pub(super) fn router<S: Servers>(tunnels: Tunnels<S>) -> Router {
-    let handler = |State(tunnels): State<Arc<Tunnels<S>>>, request: Request| async move {
-        let answer = pass_on(&tunnels, request).await;
-        answer.unwrap_or_else(|failure| failure.answer())
-    };
-    Router::new().fallback(handler).with_state(Arc::new(tunnels))
+    Router::new().fallback(handle::<S>).with_state(Arc::new(tunnels))
 }
 
-async fn pass_on<S: Servers>(tunnels: &Arc<Tunnels<S>>, request: Request) -> Result<Response, Failure> {
+async fn handle<S: Servers>(State(tunnels): State<Arc<Tunnels<S>>>, request: Request) -> Response {
+    forward(&tunnels, request)
+        .await
+        .unwrap_or_else(|error| error.to_response())
+}
+
+async fn forward<S: Servers>(tunnels: &Arc<Tunnels<S>>, request: Request) -> Result<Response, ProxyError> {
     let (mut head, body) = request.into_parts();
-    let host = local_host(&head.headers).ok_or(Failure::Host)?;
-    let body = to_bytes(body, MAX_BODY_BYTES).await.map_err(|_| Failure::Body)?;
+    let host = local_host(&head.headers).ok_or(ProxyError::Host)?;
+    let body = to_bytes(body, MAX_BODY_BYTES).await.map_err(|_| ProxyError::Body)?;
+
     let (server, path) = routes::route(head.uri.path());
     let advertisement = Advertisement::for_request(server, &head.method, &path, &body);
     let query = head.uri.query().map(|query| format!("?{query}")).unwrap_or_default();
     head.uri = format!("{path}{query}").parse()?;
     head.version = Version::HTTP_11;
-    end_to_end(&mut head.headers);
+    remove_hop_by_hop_headers(&mut head.headers);
     if advertisement.is_some() {
+        // The response must be uncompressed, so that friendbot's URL can be rewritten.
         head.headers.remove(header::ACCEPT_ENCODING);
     }
 
     let mut tunnel = tunnels
         .acquire(server)
         .await
-        .map_err(|why| Failure::NotSent(server, why))?;
-    let answer = tunnel.send_request(Request::from_parts(head, body.into())).await;
-    let answer = answer.map_err(|error| Failure::BrokeOff(server, error.into()))?;
+        .map_err(|error| ProxyError::NotSent(server, error))?;
+    let response = tunnel.send_request(Request::from_parts(head, body.into())).await;
+    let response = response.map_err(|error| ProxyError::Interrupted(server, error.into()))?;
     tunnels.release(server, tunnel);
 
-    let mut answer = answer.map(Body::new);
-    end_to_end(answer.headers_mut());
-    // A server of testnet names the friendbot of testnet, and is right.
-    match advertisement.filter(|_| tunnels.servers.has(Server::Friendbot)) {
-        None => Ok(answer),
-        Some(advertisement) => {
-            let answer = with_own_friendbot(answer, advertisement, &host).await;
-            answer.map_err(|error| Failure::BrokeOff(server, error.into_inner()))
-        }
+    let mut response = response.map(Body::new);
+    remove_hop_by_hop_headers(response.headers_mut());
+
+    // Without a local friendbot, the advertised URL is already correct. On testnet, for example, it is the public one.
+    if let Some(advertisement) = advertisement
+        && tunnels.servers.has(Server::Friendbot)
+    {
+        return rewrite_friendbot_url(response, advertisement, &host)
+            .await
+            .map_err(|error| ProxyError::Interrupted(server, error.into_inner()));
     }
+
+    Ok(response)
 }
 
-async fn with_own_friendbot(answer: Response, kind: Advertisement, host: &Authority) -> Result<Response, axum::Error> {
-    let (mut head, body) = answer.into_parts();
-    let body = to_bytes(body, MAX_BODY_BYTES).await?;
-    let body = kind.rewrite(host, &body).map_or(body, Into::into);
+async fn rewrite_friendbot_url(
+    response: Response,
+    advertisement: Advertisement,
+    host: &Authority,
+) -> Result<Response, axum::Error> {
+    let (mut head, body) = response.into_parts();
+    let mut body = to_bytes(body, MAX_BODY_BYTES).await?;
+    if let Some(rewritten) = advertisement.rewrite(host, &body) {
+        body = rewritten.into();
+    }
+
     let length = HeaderValue::from(body.len());
     head.headers.insert(header::CONTENT_LENGTH, length);
     Ok(Response::from_parts(head, body.into()))
 }
 
+/// Returns the `Host` header, unless it could be the result of DNS rebinding.
 fn local_host(headers: &HeaderMap) -> Option<Authority> {
     let host = Authority::try_from(headers.get(header::HOST)?.as_bytes());
     host.ok().filter(routes::is_local)
 }
 
-fn end_to_end(headers: &mut HeaderMap) {
-    for name in OF_THE_CONNECTION {
+fn remove_hop_by_hop_headers(headers: &mut HeaderMap) {
+    for name in HOP_BY_HOP_HEADERS {
         headers.remove(name);
     }
 }

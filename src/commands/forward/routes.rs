@@ -1,4 +1,4 @@
-//! The paths of stellar/quickstart, and the two answers that tell a client where friendbot is. Pure.
+//! Maps request paths to servers as stellar/quickstart does, and rewrites the responses that contain friendbot's URL.
 //!
 //! The paths are those of `common/nginx/etc/conf.d` and `local/nginx/etc/conf.d` in stellar/quickstart.
 
@@ -11,12 +11,12 @@ use serde_json::Value;
 use crate::core_config::pod_paths::PEERS_ARCHIVE_PATH;
 
 const RPC: &str = "/rpc";
-/// quickstart keeps it for older clients.
+/// quickstart keeps this path for older clients.
 const OLD_RPC: &str = "/soroban/rpc";
 const FRIENDBOT: &str = "/friendbot";
 const ARCHIVE: &str = "/archive";
 
-/// What answers a path.
+/// A server that requests can be routed to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, strum::Display)]
 pub(super) enum Server {
     Horizon,
@@ -24,12 +24,12 @@ pub(super) enum Server {
     Rpc,
     #[strum(to_string = "friendbot")]
     Friendbot,
-    /// The `history` sidecar of Horizon or RPC. It joins the archives of all validators, each of which may have holes.
+    /// The `history` sidecar of Horizon or RPC. It merges the archives of all validators, each of which may have gaps.
     #[strum(to_string = "archive")]
     Archive,
 }
 
-/// The paths that a user is told.
+/// The paths that the command prints at start-up.
 pub(super) const ADVERTISED: [(&str, Server); 4] = [
     ("", Server::Horizon),
     (RPC, Server::Rpc),
@@ -37,79 +37,97 @@ pub(super) const ADVERTISED: [(&str, Server); 4] = [
     (ARCHIVE, Server::Archive),
 ];
 
-/// The server of a path, and the path there. Horizon never sees `/friendbot`, which it would redirect to a fixed port.
+/// Returns the server that handles `path`, and the path to request from that server.
 pub(super) fn route(path: &str) -> (Server, String) {
-    let below = |start: &str| {
-        let rest = path.strip_prefix(start);
-        rest.filter(|rest| rest.is_empty() || rest.starts_with('/'))
-    };
-    if below(RPC).or_else(|| below(OLD_RPC)).is_some() {
-        (Server::Rpc, "/".to_owned())
-    } else if below(FRIENDBOT).is_some() {
-        (Server::Friendbot, "/".to_owned())
-    } else if let Some(file) = below(ARCHIVE) {
-        // stellar-cli adds a slash also to a URL that ends with one.
-        (
-            Server::Archive,
-            format!("{PEERS_ARCHIVE_PATH}/{}", file.trim_start_matches('/')),
-        )
-    } else {
-        (Server::Horizon, path.to_owned())
+    if strip_route(path, RPC).is_some() || strip_route(path, OLD_RPC).is_some() {
+        return (Server::Rpc, "/".to_owned());
     }
+
+    // Horizon also handles this path, but would redirect it to a fixed port.
+    if strip_route(path, FRIENDBOT).is_some() {
+        return (Server::Friendbot, "/".to_owned());
+    }
+
+    if let Some(file) = strip_route(path, ARCHIVE) {
+        // stellar-cli appends a slash even if the URL already ends with one.
+        let file = file.trim_start_matches('/');
+        return (Server::Archive, format!("{PEERS_ARCHIVE_PATH}/{file}"));
+    }
+
+    (Server::Horizon, path.to_owned())
 }
 
-/// Whether no name server decides what this `Host` means. Otherwise a web page could point its own name at the
-/// loopback (DNS rebinding). RFC 6761 reserves `localhost` and the names below it.
+/// Strips `prefix` from `path` if it matches whole path segments.
+fn strip_route<'a>(path: &'a str, prefix: &str) -> Option<&'a str> {
+    path.strip_prefix(prefix)
+        .filter(|rest| rest.is_empty() || rest.starts_with('/'))
+}
+
+/// Returns `true` for an IP address, and for `localhost` and its subdomains, which RFC 6761 reserves.
+///
+/// Any other name could belong to a web page that has pointed it at the loopback address (DNS rebinding).
 pub(super) fn is_local(host: &Authority) -> bool {
     let name = host.host().to_ascii_lowercase();
     let is_address = name.trim_matches(['[', ']']).parse::<IpAddr>().is_ok();
-    !host.as_str().contains('@') && (is_address || name.rsplit('.').next() == Some("localhost"))
+    let is_localhost = name.rsplit('.').next() == Some("localhost");
+    let has_user_info = host.as_str().contains('@');
+
+    !has_user_info && (is_address || is_localhost)
 }
 
-/// An answer with the URL of friendbot. The cluster cannot know the local port, so the URL is replaced on its way.
+/// A kind of response that contains friendbot's URL. The cluster cannot know the local port, so the proxy fills it in.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Advertisement {
-    /// RPC's `getNetwork`, which the SDKs and stellar-cli ask.
+    /// The result of RPC's `getNetwork`, which the SDKs and stellar-cli call.
     GetNetwork,
-    /// The links of Horizon's root.
+    /// The links in Horizon's root document.
     Root,
 }
 
 impl Advertisement {
-    /// The one that this request asks for.
+    /// Returns `None` if the response to this request needs no rewriting.
     pub(super) fn for_request(server: Server, method: &Method, path: &str, body: &[u8]) -> Option<Self> {
         match server {
-            Server::Horizon => (method == Method::GET && path == "/").then_some(Self::Root),
-            Server::Rpc => {
-                let mut calls = serde_json::from_slice(body).ok()?;
-                let is_asked = batch(&mut calls).iter().any(|call| call["method"] == "getNetwork");
-                is_asked.then_some(Self::GetNetwork)
-            }
-            Server::Friendbot | Server::Archive => None,
+            Server::Horizon if method == Method::GET && path == "/" => Some(Self::Root),
+            Server::Rpc if calls_get_network(body) => Some(Self::GetNetwork),
+            _ => None,
         }
     }
 
-    /// The answer with the friendbot at `host`; `None` if it names no friendbot.
-    pub(super) fn rewrite(self, host: &Authority, answer: &[u8]) -> Option<String> {
-        let (field, template) = match self {
+    /// Returns the response with friendbot's URL pointing at `host`, or `None` if it contains no such URL.
+    pub(super) fn rewrite(self, host: &Authority, response: &[u8]) -> Option<String> {
+        let (pointer, query_template) = match self {
             Self::GetNetwork => ("/result/friendbotUrl", ""),
             Self::Root => ("/_links/friendbot/href", "{?addr}"),
         };
-        let mut answer = serde_json::from_slice(answer).ok()?;
+
+        let mut response = serde_json::from_slice(response).ok()?;
         let mut is_changed = false;
-        for url in batch(&mut answer).iter_mut().filter_map(|one| one.pointer_mut(field)) {
-            *url = format!("http://{host}{FRIENDBOT}{template}").into();
-            is_changed = true;
+        for item in batch_items(&mut response) {
+            if let Some(url) = item.pointer_mut(pointer) {
+                *url = format!("http://{host}{FRIENDBOT}{query_template}").into();
+                is_changed = true;
+            }
         }
-        is_changed.then(|| answer.to_string())
+
+        if is_changed { Some(response.to_string()) } else { None }
     }
 }
 
-/// The calls or answers of a JSON-RPC message.
-fn batch(message: &mut Value) -> &mut [Value] {
+fn calls_get_network(body: &[u8]) -> bool {
+    let Ok(mut request) = serde_json::from_slice(body) else {
+        return false;
+    };
+    batch_items(&mut request)
+        .iter()
+        .any(|call| call["method"] == "getNetwork")
+}
+
+/// Returns the items of a JSON-RPC batch. A single message counts as a batch of one.
+fn batch_items(message: &mut Value) -> &mut [Value] {
     match message {
-        Value::Array(all) => all,
-        one => std::slice::from_mut(one),
+        Value::Array(items) => items,
+        single => std::slice::from_mut(single),
     }
 }
 

@@ -1,7 +1,7 @@
-//! Connections to the servers of a network, each handed out only after it has answered a harmless question.
+//! A pool of HTTP connections that pings each connection before handing it out.
 //!
-//! A port-forward succeeds before anything has connected to the pod, and one to a pod that is gone may look open. A
-//! request that fails there cannot be told from one that arrived, so it must not be repeated. The question can.
+//! A port-forward reports success before it has reached the pod, and may look open after the pod is gone. A request that
+//! fails on such a connection might still have arrived, so it must not be retried. A ping is safe to retry.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -19,27 +19,28 @@ use tokio::time::{Instant, sleep, timeout};
 use super::routes::Server;
 use crate::kubernetes::api::ApiError;
 
-/// Time between two attempts to reach a server.
+/// The delay between attempts to reach a server.
 pub(super) const RETRY_INTERVAL: Duration = Duration::from_millis(500);
-/// Time limit for the answer to the question.
-const QUESTION: Duration = Duration::from_secs(5);
-/// Most unused connections to a server. A new one costs handshakes with the API server and the kubelet.
-const MOST_IDLE: usize = 16;
 
+const PING_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// How many idle connections are kept per server. A new connection needs handshakes with the API server and kubelet.
+const MAX_IDLE_CONNECTIONS: usize = 16;
+
+/// An HTTP connection through a port-forward.
 pub(super) type Tunnel = SendRequest<Body>;
 
-/// The way to the servers: pods in the program, listeners on the loopback in its tests.
+/// Opens streams to a network's servers, which are pods in production and loopback listeners in tests.
 pub(super) trait Servers: Send + Sync + 'static {
     type Stream: AsyncRead + AsyncWrite + Send + Unpin + 'static;
 
-    /// Whether the network has such a server, ready or not.
+    /// Returns `true` if the network has this server, whether or not it is ready.
     fn has(&self, server: Server) -> bool;
 
-    /// Tries once to open a stream to one.
+    /// Makes one attempt to connect to the server.
     fn open(&self, server: Server) -> impl Future<Output = Result<Self::Stream, ConnectError>> + Send;
 }
 
-/// Why there is no connection to a server.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum ConnectError {
     #[error(
@@ -55,8 +56,8 @@ pub(super) enum ConnectError {
 }
 
 impl ConnectError {
-    /// Whether a new pod would change nothing.
-    fn is_final(&self) -> bool {
+    /// Returns `true` if waiting for a new pod would not help.
+    fn is_permanent(&self) -> bool {
         match self {
             Self::Absent => true,
             Self::Api(error) => matches!(error.code(), Some(401 | 403)),
@@ -68,48 +69,49 @@ impl ConnectError {
 #[derive(Debug)]
 pub(super) struct Tunnels<S> {
     pub(super) servers: S,
-    /// How long [`Self::acquire`] tries.
-    patience: Duration,
+    /// How long [`Self::acquire`] keeps retrying.
+    connect_timeout: Duration,
     idle: Mutex<BTreeMap<Server, Vec<Tunnel>>>,
 }
 
 impl<S: Servers> Tunnels<S> {
-    pub(super) fn new(servers: S, patience: Duration) -> Self {
-        let idle = Mutex::default();
+    pub(super) fn new(servers: S, connect_timeout: Duration) -> Self {
         Self {
             servers,
-            patience,
-            idle,
+            connect_timeout,
+            idle: Mutex::default(),
         }
     }
 
-    /// A connection that has just answered. Waits for the next pod if there is none.
+    /// Returns a connection that has just responded to a ping, waiting for a ready pod if necessary.
     pub(super) async fn acquire(&self, server: Server) -> Result<Tunnel, ConnectError> {
-        let end = Instant::now() + self.patience;
+        let deadline = Instant::now() + self.connect_timeout;
+
         let idle = self.idle.lock().await.get_mut(&server).and_then(Vec::pop);
         if let Some(tunnel) = idle {
-            if let Some(tunnel) = answering(tunnel).await {
+            if let Some(tunnel) = ping(tunnel).await {
                 return Ok(tunnel);
             }
-            // The others are older, and each could cost the time limit.
+            // The remaining connections are even older, and each could take a full timeout to fail.
             self.idle.lock().await.remove(&server);
         }
+
         loop {
             match self.open(server).await {
-                Err(why) if !why.is_final() && Instant::now() < end => sleep(RETRY_INTERVAL).await,
+                Err(error) if !error.is_permanent() && Instant::now() < deadline => sleep(RETRY_INTERVAL).await,
                 result => return result,
             }
         }
     }
 
-    /// Keeps a connection for another request, once the answer on it has been read to its end.
+    /// Returns a connection to the pool once its current response has been read completely.
     pub(super) fn release(self: &Arc<Self>, server: Server, mut tunnel: Tunnel) {
         let tunnels = Arc::clone(self);
         tokio::spawn(async move {
             if tunnel.ready().await.is_ok() {
                 let mut idle = tunnels.idle.lock().await;
                 let idle = idle.entry(server).or_default();
-                if idle.len() < MOST_IDLE {
+                if idle.len() < MAX_IDLE_CONNECTIONS {
                     idle.push(tunnel);
                 }
             }
@@ -119,24 +121,31 @@ impl<S: Servers> Tunnels<S> {
     async fn open(&self, server: Server) -> Result<Tunnel, ConnectError> {
         let stream = TokioIo::new(self.servers.open(server).await?);
         let (tunnel, connection) = http1::handshake(stream).await.map_err(|_| ConnectError::Unresponsive)?;
-        // It ends with the tunnel, whose requests get its errors.
+
+        // This task ends when the tunnel is dropped. Its errors are reported through the tunnel's requests.
         tokio::spawn(connection);
-        answering(tunnel).await.ok_or(ConnectError::Unresponsive)
+        ping(tunnel).await.ok_or(ConnectError::Unresponsive)
     }
 }
 
-/// Asks `OPTIONS *`, the ping of HTTP (RFC 9110, 9.3.7). Go's library answers it without calling or logging a handler,
-/// and any status will do.
-async fn answering(mut tunnel: Tunnel) -> Option<Tunnel> {
-    let question = Request::options("*").header(header::HOST, "localhost");
-    let question = question.body(Body::empty()).ok()?;
+/// Sends `OPTIONS *` (RFC 9110, 9.3.7), and returns the tunnel if the server responds with any status.
+///
+/// Go's HTTP server responds to this request without calling a handler, so pings do not appear in the server's log.
+async fn ping(mut tunnel: Tunnel) -> Option<Tunnel> {
+    let request = Request::options("*")
+        .header(header::HOST, "localhost")
+        .body(Body::empty())
+        .ok()?;
+
     let exchange = async {
         tunnel.ready().await?;
-        let mut answer = tunnel.send_request(question).await?.into_body();
-        while answer.frame().await.transpose()?.is_some() {}
+        let mut body = tunnel.send_request(request).await?.into_body();
+        while body.frame().await.transpose()?.is_some() {}
+
         // A server that is shutting down closes the connection now.
         tunnel.ready().await
     };
-    timeout(QUESTION, exchange).await.ok()?.ok()?;
+
+    timeout(PING_TIMEOUT, exchange).await.ok()?.ok()?;
     Some(tunnel)
 }

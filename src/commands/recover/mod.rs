@@ -1,7 +1,12 @@
-//! `stellar-operator recover`: has the operator bring a halted private network back, and confirms its plan.
+//! `stellar-operator recover`: guides the user through the recovery of a halted private network.
 //!
-//! The operator decides and acts. This command sets two annotations on StellarNodes, and shows their
-//! `status.recovery`. So it can be interrupted and repeated at any time.
+//! The operator makes every decision and does the work. This command only talks to it through the StellarNodes:
+//!
+//! 1. The [`labels::RECOVER`] annotation requests a comparison, in which all validators stop and report their ledgers.
+//! 2. The operator publishes a plan in `status.recovery`, which the command shows to the user.
+//! 3. The [`labels::APPROVE_RESTART`] annotation confirms the plan, and the command waits for the network to vote.
+//!
+//! All state is in the cluster, so the command can be interrupted and repeated at any time.
 
 mod progress;
 mod timer;
@@ -19,10 +24,10 @@ use tokio::time::Instant;
 
 use super::network::{self, GroupSelector, SelectionError};
 use super::prompt::confirm;
-use super::reset::{Reset, ResetError};
+use super::reset::{Confirmation, Reset, ResetError};
 use crate::controller::model::plan_text;
 use crate::controller::model::starts::ComparisonRequest;
-use crate::crd::{CompleteNode, Network};
+use crate::crd::{CompleteNode, Network, RecoveryPlan, StellarNode};
 use crate::kubernetes::api::{ApiError, deadline};
 use crate::labels;
 use crate::run::connection::{Connection, ConnectionError};
@@ -32,10 +37,11 @@ use crate::util::text::plain;
 use progress::{ChangePrinter, Progress, Row};
 use timer::RecoveryTimer;
 
-/// Interval between two looks at the StellarNodes.
-const PERIOD: Duration = Duration::from_secs(1);
-/// How long a halt must show after a confirmation. Pods that waited long look halted until they have started and voted.
-const LASTING_HALT: Duration = Duration::from_secs(30);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+
+/// How long a halt must last after a confirmation to count as a failure. Pods that have waited for a long time look
+/// halted until they have started and voted.
+const HALT_GRACE_PERIOD: Duration = Duration::from_secs(30);
 
 /// Arguments of `recover`.
 #[derive(Clone, Debug, clap::Args)]
@@ -70,7 +76,7 @@ pub(crate) enum RecoverError {
     )]
     NoGroup { namespace: String, group: String },
     #[error("the network has not recovered within --timeout: the lines above say what it waits for")]
-    Late,
+    Timeout,
     #[error(
         "the operator writes no status.recovery: upgrade it and its CustomResourceDefinition, or use its own version of this command"
     )]
@@ -91,100 +97,157 @@ impl From<ApiError> for RecoverError {
 }
 
 impl RecoverArgs {
+    /// Recovers the network, then offers to reset the Horizon and RPC nodes that may contain lost ledgers.
     pub(crate) async fn run(&self, out: &mut dyn Write) -> Result<ExitCode, RecoverError> {
         let (client, namespace) = self.connection.open().await?;
         let nodes = Api::namespaced(client.clone(), &namespace);
-        let members = network::components(&deadline(nodes.list(&ListParams::default())).await?.items);
-        let name = self.network.select(&members, &namespace)?;
+        let components = network::components(&deadline(nodes.list(&ListParams::default())).await?.items);
+        let peer_list = self.network.select(&components, &namespace)?;
         let group = Group {
             nodes,
             pods: Api::namespaced(client.clone(), &namespace),
             namespace: namespace.clone(),
-            name: &name,
+            peer_list: &peer_list,
         };
+
         let code = self.recover(&group, out).await?;
-        if code == ExitCode::SUCCESS {
-            let reset = Reset {
-                client,
-                namespace,
-                networks: Some(network::networks_in_group(&members, &name)),
-                psql_image: None,
-                timeout: self.timeout.unwrap_or(timer::DEFAULT_TIMEOUT),
-            };
-            // `--yes` confirms a plan, and never a deletion.
-            Box::pin(reset.offer(self.yes.then_some(false), out)).await?;
+        if code != ExitCode::SUCCESS {
+            return Ok(code);
         }
+
+        let reset = Reset {
+            client,
+            namespace,
+            networks: Some(network::networks_in_group(&components, &peer_list)),
+            psql_image: None,
+            timeout: self.timeout.unwrap_or(timer::DEFAULT_TIMEOUT),
+        };
+        // `--yes` confirms the recovery plan, but never the deletion of data.
+        let confirmation = if self.yes {
+            Confirmation::AssumeNo
+        } else {
+            Confirmation::Prompt
+        };
+        Box::pin(reset.offer(confirmation, out)).await?;
+
         Ok(code)
     }
 
+    /// Requests a comparison if the network needs one, and follows the recovery to its end.
     async fn recover(&self, group: &Group<'_>, out: &mut dyn Write) -> Result<ExitCode, RecoverError> {
         let rows = group.rows().await?;
         if rows.iter().any(Row::is_from_old_operator) {
             return Err(RecoverError::OldOperator);
         }
-        let is_live = rows.iter().any(Row::may_close_ledgers);
+
         if Progress::from_rows(&rows) == Progress::Recovering {
             writeln!(out, "A recovery is under way.")?;
-        } else if is_live && !progress::needs_comparison(&rows) {
+            return self.follow(group, out).await;
+        }
+
+        let may_close_ledgers = rows.iter().any(Row::may_close_ledgers);
+        if may_close_ledgers && !progress::needs_comparison(&rows) {
             progress::show(&rows, out)?;
-            group.withdraw(&rows).await?;
+            group.remove_requests(&rows).await?;
             writeln!(
                 out,
                 "Validators are Ready, so nothing was changed. A halt shows within 45 s."
             )?;
+
             let is_done = Progress::from_rows(&rows) == Progress::Done;
             return Ok(if is_done { ExitCode::SUCCESS } else { ExitCode::FAILURE });
-        } else if is_live && !self.may_stop_voters(&rows, out)? {
+        }
+
+        if may_close_ledgers && !self.confirm_stopping_voters(&rows, out)? {
             writeln!(
                 out,
                 "Nothing was changed. To stop them without a question: --stop-voters"
             )?;
             return Ok(ExitCode::FAILURE);
-        } else {
-            group.request(&rows, is_live).await?;
-            let next = match rows.iter().all(|row| row.is_suspended) {
-                true => "All validators are suspended. Resume them now: they will wait for the plan.",
-                false => "The validators stop, and report their volumes.",
-            };
-            writeln!(out, "{next}")?;
         }
+
+        group.request_comparison(&rows, may_close_ledgers).await?;
+        if rows.iter().all(|row| row.is_suspended) {
+            writeln!(
+                out,
+                "All validators are suspended. Resume them now: they will wait for the plan."
+            )?;
+        } else {
+            writeln!(out, "The validators stop, and report their volumes.")?;
+        }
+
         self.follow(group, out).await
     }
 
-    /// `--yes` does not cover this: scripts rely on it to leave a network alone that votes.
-    fn may_stop_voters(&self, rows: &[Row], out: &mut dyn Write) -> io::Result<bool> {
+    /// Returns `true` if the user agrees to stop validators that may still be closing ledgers.
+    fn confirm_stopping_voters(&self, rows: &[Row], out: &mut dyn Write) -> io::Result<bool> {
         progress::show(rows, out)?;
-        let live = rows.iter().filter(|row| row.may_close_ledgers());
-        let names: Vec<&str> = live.map(|row| row.name.as_str()).collect();
+        let names: Vec<&str> = rows
+            .iter()
+            .filter(|row| row.may_close_ledgers())
+            .map(|row| row.name.as_str())
+            .collect();
         writeln!(
             out,
             "These may still close ledgers: {}. A comparison stops all validators until you confirm a plan.",
             names.join(", ")
         )?;
-        Ok(self.stop_voters || (!self.yes && confirm("Stop them?", out)?))
+
+        if self.stop_voters {
+            return Ok(true);
+        }
+        // Scripts rely on `--yes` to leave a voting network alone.
+        if self.yes {
+            return Ok(false);
+        }
+        confirm("Stop them?", out)
     }
 
-    /// Shows what the operator does, and confirms its plans, until the network votes or a person has to act.
+    /// Prints the plan, and returns `true` if it can be carried out and the user agrees.
+    fn confirm_plan(&self, rows: &[Row], plan: &RecoveryPlan, out: &mut dyn Write) -> io::Result<bool> {
+        progress::show_plan(rows, plan, out)?;
+        if let Some(problem) = plan_text::describe_missing_validators(plan) {
+            writeln!(out, "Refused. {} Then run this command again.", plain(&problem))?;
+            return Ok(false);
+        }
+
+        let is_confirmed = self.yes || confirm("Go on?", out)?;
+        if !is_confirmed {
+            writeln!(
+                out,
+                "Not confirmed. No volume was changed. The validators wait until you confirm a plan."
+            )?;
+        }
+        Ok(is_confirmed)
+    }
+
+    /// Prints progress and confirms each new plan, until the network votes or the user has to intervene.
     async fn follow(&self, group: &Group<'_>, out: &mut dyn Write) -> Result<ExitCode, RecoverError> {
-        let (mut patience, mut confirmed) = (RecoveryTimer::new(self.timeout, Instant::now()), None);
-        let (mut changes, mut unhalted) = (ChangePrinter::default(), Instant::now());
-        while !patience.has_expired(Instant::now()) {
-            tokio::time::sleep(PERIOD).await;
+        let mut timer = RecoveryTimer::new(self.timeout, Instant::now());
+        let mut confirmed_hash = None;
+        let mut printer = ChangePrinter::default();
+        let mut last_not_halted = Instant::now();
+
+        while !timer.has_expired(Instant::now()) {
+            tokio::time::sleep(POLL_INTERVAL).await;
             let rows = match group.rows().await {
-                // The operator goes on while the API server is slow or away.
-                Err(RecoverError::Api(_)) if !patience.has_expired(Instant::now() + PERIOD) => continue,
-                rows => rows?,
+                // The recovery survives an outage of the API server, so keep polling.
+                Err(RecoverError::Api(_)) if !timer.has_expired(Instant::now() + POLL_INTERVAL) => continue,
+                result => result?,
             };
-            if rows.iter().all(|row| row.is_from_old_operator() || row.is_suspended)
-                && rows.iter().any(Row::is_from_old_operator)
-            {
+
+            let is_old_operator = rows.iter().all(|row| row.is_from_old_operator() || row.is_suspended)
+                && rows.iter().any(Row::is_from_old_operator);
+            if is_old_operator {
                 return Err(RecoverError::OldOperator);
             }
-            patience.record_progress(&rows, Instant::now());
+
+            timer.record_progress(&rows, Instant::now());
             let progress = Progress::from_rows(&rows);
             if progress != Progress::Halted {
-                unhalted = Instant::now();
+                last_not_halted = Instant::now();
             }
+
             let code = match progress {
                 Progress::Done => {
                     writeln!(out, "The network votes.")?;
@@ -199,91 +262,93 @@ impl RecoverArgs {
                     writeln!(out, "Refused. The validators stay stopped.")?;
                     ExitCode::FAILURE
                 }
-                // Before the confirmation the status may still show the old halt.
-                Progress::Halted if confirmed.is_some() && unhalted.elapsed() >= LASTING_HALT => {
+                // Until a plan is confirmed, the status may still show the original halt.
+                Progress::Halted if confirmed_hash.is_some() && last_not_halted.elapsed() >= HALT_GRACE_PERIOD => {
                     progress::show(&rows, out)?;
                     ExitCode::FAILURE
                 }
-                Progress::NeedsConfirmation(plan) if confirmed.as_ref() != Some(&plan.hash) => {
-                    progress::show_plan(&rows, plan, out)?;
-                    if let Some(lack) = plan_text::describe_missing_validators(plan) {
-                        writeln!(out, "Refused. {} Then run this command again.", plain(&lack))?;
-                    } else if self.yes || confirm("Go on?", out)? {
-                        group.confirm(&rows, &plan.hash).await?;
-                        (patience, confirmed) = (
-                            RecoveryTimer::new(self.timeout, Instant::now()),
-                            Some(plan.hash.clone()),
-                        );
-                        unhalted = Instant::now();
+                Progress::NeedsConfirmation(plan) if confirmed_hash.as_ref() != Some(&plan.hash) => {
+                    if self.confirm_plan(&rows, plan, out)? {
+                        group.approve_plan(&rows, &plan.hash).await?;
+                        confirmed_hash = Some(plan.hash.clone());
+
+                        // Time spent at the prompt does not count.
+                        timer = RecoveryTimer::new(self.timeout, Instant::now());
+                        last_not_halted = Instant::now();
                         continue;
-                    } else {
-                        writeln!(
-                            out,
-                            "Not confirmed. No volume was changed. The validators wait until you confirm a plan."
-                        )?;
                     }
                     ExitCode::FAILURE
                 }
                 Progress::NeedsConfirmation(_) | Progress::Recovering | Progress::Halted | Progress::Waiting => {
-                    changes.show(&rows, out)?;
+                    printer.show(&rows, out)?;
                     continue;
                 }
             };
-            group.withdraw(&rows).await?;
+
+            group.remove_requests(&rows).await?;
             return Ok(code);
         }
-        Err(RecoverError::Late)
+
+        Err(RecoverError::Timeout)
     }
 }
 
-/// The validators of one group.
+/// API access to the validators that are being recovered.
 struct Group<'a> {
     nodes: Api<DeserializeGuard<CompleteNode>>,
     pods: Api<Pod>,
     namespace: String,
-    name: &'a str,
+    peer_list: &'a str,
 }
 
 impl Group<'_> {
+    /// Reads the current state of each validator. Fails if the group is empty.
     async fn rows(&self) -> Result<Vec<Row>, RecoverError> {
-        let is_member = |node: &&CompleteNode| {
-            let node = &node.base;
-            let config = node.spec.validator_config.as_ref();
-            config.is_some_and(|config| config.known_peers_config_map() == self.name)
-                && Network::parse(&node.spec.network).is_private()
-                && node.metadata.deletion_timestamp.is_none()
-        };
-        let all = deadline(self.nodes.list(&ListParams::default())).await?;
-        let parsed = all.iter().filter_map(|node| node.0.as_ref().ok());
-        let mut rows: Vec<Row> = parsed.filter(is_member).map(Row::from_node).collect();
-        // The status follows a suspension later than the pod does.
-        for row in rows
-            .iter_mut()
-            .filter(|row| row.is_suspended && row.may_close_ledgers())
-        {
-            if self.pod_of(row).await?.is_none() {
+        let nodes = deadline(self.nodes.list(&ListParams::default())).await?;
+        let mut rows: Vec<Row> = nodes
+            .iter()
+            .filter_map(|node| node.0.as_ref().ok())
+            .filter(|node| self.contains(&node.base))
+            .map(Row::from_node)
+            .collect();
+        if rows.is_empty() {
+            return Err(RecoverError::NoGroup {
+                namespace: plain(&self.namespace),
+                group: plain(self.peer_list),
+            });
+        }
+
+        // The status of a suspended validator can still show it voting after its pod is gone.
+        for row in &mut rows {
+            if row.is_suspended && row.may_close_ledgers() && self.pod_uid(row).await?.is_none() {
                 row.mark_stopped();
             }
         }
-        let none = || RecoverError::NoGroup {
-            namespace: plain(&self.namespace),
-            group: plain(self.name),
-        };
-        Some(rows).filter(|rows| !rows.is_empty()).ok_or_else(none)
+
+        Ok(rows)
     }
 
-    /// The uid of a validator's pod.
-    async fn pod_of(&self, row: &Row) -> Result<Option<String>, ApiError> {
+    fn contains(&self, node: &StellarNode) -> bool {
+        let Some(config) = &node.spec.validator_config else {
+            return false;
+        };
+
+        config.known_peers_config_map() == self.peer_list
+            && Network::parse(&node.spec.network).is_private()
+            && node.metadata.deletion_timestamp.is_none()
+    }
+
+    async fn pod_uid(&self, row: &Row) -> Result<Option<String>, ApiError> {
         let pod = deadline(self.pods.get_metadata_opt(&labels::pod_name(&row.name))).await?;
         Ok(pod.and_then(|pod| pod.uid()))
     }
 
-    /// Asks to stop exactly the pods that exist now, so that the request stops no later one.
-    async fn request(&self, rows: &[Row], stops_voters: bool) -> Result<(), ApiError> {
+    /// Requests a comparison. Each request names the current pod by UID, so that it cannot stop a later pod.
+    async fn request_comparison(&self, rows: &[Row], stop_voters: bool) -> Result<(), ApiError> {
         for row in rows {
-            let pod = self.pod_of(row).await?.unwrap_or_else(|| "none".to_owned());
-            let mut request = format!("{pod} {}", clock::now());
-            if stops_voters {
+            let pod_uid = self.pod_uid(row).await?.unwrap_or_else(|| "none".to_owned());
+            let mut request = format!("{pod_uid} {}", clock::now());
+            if stop_voters {
                 request = format!("{request} {}", ComparisonRequest::STOPS_VOTERS);
             }
             self.annotate(row, labels::RECOVER, Some(&request)).await?;
@@ -291,15 +356,16 @@ impl Group<'_> {
         Ok(())
     }
 
-    async fn confirm(&self, rows: &[Row], plan: &str) -> Result<(), ApiError> {
+    /// Approves a plan for the whole group by annotating its first active validator.
+    async fn approve_plan(&self, rows: &[Row], plan_hash: &str) -> Result<(), ApiError> {
         match rows.iter().find(|row| !row.is_suspended) {
-            Some(row) => self.annotate(row, labels::APPROVE_RESTART, Some(plan)).await,
+            Some(row) => self.annotate(row, labels::APPROVE_RESTART, Some(plan_hash)).await,
             None => Ok(()),
         }
     }
 
-    /// Removes the annotations. The operator keeps a request that is still open.
-    async fn withdraw(&self, rows: &[Row]) -> Result<(), ApiError> {
+    /// Removes the request annotations. This cancels nothing, because the operator remembers an open request.
+    async fn remove_requests(&self, rows: &[Row]) -> Result<(), ApiError> {
         for row in rows.iter().filter(|row| row.request.is_some()) {
             self.annotate(row, labels::RECOVER, None).await?;
         }

@@ -1,10 +1,14 @@
-//! How far a recovery is, by `status.recovery` of the validators, and what `recover` prints of it. Pure.
+//! Interprets and prints the progress of a recovery.
+//!
+//! The operator writes `status.recovery` on each validator separately, so the statuses can disagree for a moment.
+//! [`Row`] holds the state of one validator, and [`Progress`] combines the rows into the state of the group.
 
 use std::collections::BTreeMap;
 use std::io::{self, Write};
 
 use kube::ResourceExt as _;
 
+use crate::commands::network::is_condition_true;
 use crate::controller::model::conditions::ConditionType;
 use crate::controller::model::ledger_condition::{LedgerCondition, LedgerReason};
 use crate::controller::model::plan_text;
@@ -14,91 +18,97 @@ use crate::crd::{CompleteNode, RecoveryPhase, RecoveryPlan, RecoveryStatus, Rest
 use crate::labels;
 use crate::util::text::plain;
 
-/// How many polls in a row must see a wait before it is printed.
-const LASTING: u32 = 45;
+/// How many consecutive polls must see a waiting state before it is printed.
+const POLLS_BEFORE_PRINTING: u32 = 45;
 
-/// One validator.
+/// The recovery state of one validator, read from its StellarNode.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct Row {
     pub(super) name: String,
     pub(super) is_suspended: bool,
+    /// The value of the [`labels::RECOVER`] annotation.
     pub(super) request: Option<ComparisonRequest>,
-    votes: bool,
-    waits_for_archive: bool,
+    is_voting: bool,
+    is_blocked_by_archive: bool,
     status: RecoveryStatus,
-    /// The message of its condition `Ledger`. It is only shown.
+    /// The message of the `Ledger` condition, for display.
     message: Option<String>,
-    /// How far its restore is; `None` while that waits for a repair.
-    pub(super) restored: Option<RestoreStatus>,
-    /// What to say of its restore.
-    restore: Option<String>,
+    /// The progress of a restore from backup. This is `None` while a damaged file blocks the download.
+    pub(super) restore_progress: Option<RestoreStatus>,
+    restore_message: Option<String>,
 }
 
 impl Row {
     pub(super) fn from_node(CompleteNode { base, added }: &CompleteNode) -> Self {
-        let mut conditions = base.status.iter().flat_map(|status| &status.conditions);
-        let note = LedgerCondition::from_node(base).filter(|note| note.reason != LedgerReason::NewSeed);
+        let ledger_condition =
+            LedgerCondition::from_node(base).filter(|condition| condition.reason != LedgerReason::NewSeed);
+        let request = base.annotations().get(labels::RECOVER);
+
         let restore = added.status.restore;
         let damage = Problem::all_from_node(base)
             .into_iter()
-            .find(|one| one.reason == ProblemReason::BackupDamaged);
+            .find(|problem| problem.reason == ProblemReason::BackupDamaged);
+
         Self {
-            restored: restore.filter(|restore| damage.is_none() || restore.replayed_ledger.is_some()),
-            restore: restore.and_then(|restore| match (restore.replayed_ledger, damage) {
-                (Some(ledger), _) => Some(format!(
-                    "its stellar-core applies the backup, and is at ledger {ledger}"
-                )),
-                (None, Some(damage)) => Some(damage.message),
-                (None, None) => restore
-                    .fetched_bytes
-                    .map(|bytes| format!("it has fetched {:.1} MB of the backup", bytes as f64 / 1e6)),
-            }),
             name: base.name_any(),
             is_suspended: base.spec.suspended,
-            request: base
-                .annotations()
-                .get(labels::RECOVER)
-                .map(|text| ComparisonRequest::parse(text)),
-            votes: conditions.any(|found| found.r#type == ConditionType::Voting.as_str() && found.status == "True"),
-            waits_for_archive: note.as_ref().is_some_and(|note| note.reason.is_about_archive()),
+            request: request.map(|text| ComparisonRequest::parse(text)),
+            is_voting: is_condition_true(base, ConditionType::Voting),
+            is_blocked_by_archive: ledger_condition
+                .as_ref()
+                .is_some_and(|condition| condition.reason.is_about_archive()),
             status: added.status.recovery.clone().unwrap_or_default(),
-            message: note.map(|note| plain(&note.message)),
+            message: ledger_condition.map(|condition| plain(&condition.message)),
+            restore_progress: restore.filter(|restore| damage.is_none() || restore.replayed_ledger.is_some()),
+            restore_message: restore.and_then(|restore| describe_restore(restore, damage)),
         }
     }
 
-    /// Whether an operator without `status.recovery` wrote its status.
+    /// Returns `true` if the status was written by an operator that predates `status.recovery`.
     pub(super) fn is_from_old_operator(&self) -> bool {
         self.message.is_some() && self.status.phase.is_none()
     }
 
     pub(super) fn may_close_ledgers(&self) -> bool {
-        self.votes || self.status.may_close_ledgers
+        self.is_voting || self.status.may_close_ledgers
     }
 
+    /// Overrides a stale status once the validator is known to have no pod.
     pub(super) fn mark_stopped(&mut self) {
-        (self.votes, self.status.may_close_ledgers) = (false, false);
+        self.is_voting = false;
+        self.status.may_close_ledgers = false;
     }
 
-    fn has(&self, phase: RecoveryPhase) -> bool {
+    fn has_phase(&self, phase: RecoveryPhase) -> bool {
         self.status.phase == Some(phase)
     }
 
-    /// Whether the operator has seen its request, so that its status is not from before that.
-    fn is_current(&self) -> bool {
-        let seen = self.status.request.as_ref().map(|seen| &seen.digest);
-        self.request.as_ref().is_none_or(|own| seen == Some(&own.digest))
+    fn has_plan(&self, hash: &str) -> bool {
+        self.status.plan.as_ref().is_some_and(|plan| plan.hash == hash)
     }
 
-    fn state(&self) -> &str {
-        match self.restore.as_ref().or(self.message.as_ref()) {
+    /// Returns `false` if the status was written before the operator saw the latest comparison request.
+    fn is_current(&self) -> bool {
+        let Some(request) = &self.request else {
+            return true;
+        };
+
+        self.status
+            .request
+            .as_ref()
+            .is_some_and(|observed| observed.digest == request.digest)
+    }
+
+    fn describe_state(&self) -> &str {
+        match self.restore_message.as_ref().or(self.message.as_ref()) {
             Some(message) => message,
             None if self.is_suspended => "it is suspended",
-            None if self.votes => "it votes",
+            None if self.is_voting => "it votes",
             None => "it does not vote yet",
         }
     }
 
-    fn holds(&self) -> String {
+    fn describe_volume(&self) -> String {
         match &self.status.volume {
             Some(ledger) if ledger.number <= 1 => "its volume is empty".to_owned(),
             Some(ledger) => format!(
@@ -106,54 +116,81 @@ impl Row {
                 ledger.number,
                 plain(&ledger.hash)
             ),
-            None => self.state().to_owned(),
+            None => self.describe_state().to_owned(),
         }
     }
 }
 
+fn describe_restore(restore: RestoreStatus, damage: Option<Problem>) -> Option<String> {
+    if let Some(ledger) = restore.replayed_ledger {
+        return Some(format!(
+            "its stellar-core applies the backup, and is at ledger {ledger}"
+        ));
+    }
+    if let Some(damage) = damage {
+        return Some(damage.message);
+    }
+
+    let megabytes = restore.fetched_bytes? as f64 / 1e6;
+    Some(format!("it has fetched {megabytes:.1} MB of the backup"))
+}
+
+/// The recovery state of a group. Suspended validators are ignored.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Progress<'a> {
+    /// The statuses are incomplete, out of date or inconsistent.
     Waiting,
-    /// All show this plan, and it waits for a person.
+    /// All validators show this plan, which the user has to confirm.
     NeedsConfirmation(&'a RecoveryPlan),
-    /// The operator carries out a plan.
+    /// The operator is carrying out a plan.
     Recovering,
-    /// No quorum votes, and the operator does nothing.
+    /// No quorum is voting, and the operator is taking no action.
     Halted,
-    /// All have stopped, on volumes of different histories.
+    /// All validators have stopped, and their volumes contain different histories.
     Forked,
-    /// A start would overwrite an archive, which no confirmation allows.
+    /// Starting would overwrite an archive. No confirmation can allow that.
     Refused,
+    /// All validators are voting.
     Done,
 }
 
 impl<'a> Progress<'a> {
     pub(super) fn from_rows(rows: &'a [Row]) -> Self {
-        let wanted = || rows.iter().filter(|row| !row.is_suspended);
-        let any = |phase| wanted().any(|row| row.has(phase));
-        let Some(first) = wanted().next().filter(|_| wanted().all(Row::is_current)) else {
+        let active: Vec<&Row> = rows.iter().filter(|row| !row.is_suspended).collect();
+        let Some(&first) = active.first() else {
             return Self::Waiting;
         };
-        let is_agreed = |plan: &&RecoveryPlan| {
-            wanted().all(|row| row.status.plan.as_ref().is_some_and(|own| own.hash == plan.hash))
-        };
-        if any(RecoveryPhase::Forked) {
-            // Statuses are written one by one, so one may still show a fork that a wiped volume has ended.
-            match wanted().all(|row| row.has(RecoveryPhase::Forked) && row.status.volume.is_some()) {
-                true => Self::Forked,
-                false => Self::Waiting,
-            }
-        } else if wanted().all(|row| row.waits_for_archive) {
-            Self::Refused
-        } else if wanted().all(|row| row.votes && row.status.phase.is_none()) {
-            Self::Done
-        } else if let Some(plan) = first.status.plan.as_ref().filter(is_agreed)
-            && !any(RecoveryPhase::Recovering)
+        if !active.iter().all(|row| row.is_current()) {
+            return Self::Waiting;
+        }
+
+        let phases: Vec<RecoveryPhase> = active.iter().filter_map(|row| row.status.phase).collect();
+        if phases.contains(&RecoveryPhase::Forked) {
+            // A stale status may still show a fork that the user has resolved by wiping a volume.
+            let all_report_fork = active
+                .iter()
+                .all(|row| row.has_phase(RecoveryPhase::Forked) && row.status.volume.is_some());
+            return if all_report_fork { Self::Forked } else { Self::Waiting };
+        }
+
+        if active.iter().all(|row| row.is_blocked_by_archive) {
+            return Self::Refused;
+        }
+        if phases.is_empty() && active.iter().all(|row| row.is_voting) {
+            return Self::Done;
+        }
+
+        let is_recovering = phases.contains(&RecoveryPhase::Recovering);
+        if let Some(plan) = &first.status.plan
+            && active.iter().all(|row| row.has_plan(&plan.hash))
+            && !is_recovering
         {
-            Self::NeedsConfirmation(plan)
-        } else if any(RecoveryPhase::Halted) {
+            return Self::NeedsConfirmation(plan);
+        }
+
+        if phases.contains(&RecoveryPhase::Halted) {
             Self::Halted
-        } else if any(RecoveryPhase::Recovering) || any(RecoveryPhase::Following) {
+        } else if is_recovering || phases.contains(&RecoveryPhase::Following) {
             Self::Recovering
         } else {
             Self::Waiting
@@ -161,42 +198,62 @@ impl<'a> Progress<'a> {
     }
 }
 
-/// Whether only a comparison helps, although validators may close ledgers.
+/// Returns `true` if only a comparison can help the network, even though some validators may be closing ledgers.
 pub(super) fn needs_comparison(rows: &[Row]) -> bool {
-    let is_stuck = |row: &Row| row.has(RecoveryPhase::Halted) || row.has(RecoveryPhase::Forked);
-    rows.iter().any(is_stuck) || !rows.iter().any(|row| row.votes)
+    let is_stuck = rows
+        .iter()
+        .any(|row| row.has_phase(RecoveryPhase::Halted) || row.has_phase(RecoveryPhase::Forked));
+    let has_voter = rows.iter().any(|row| row.is_voting);
+
+    is_stuck || !has_voter
 }
 
 /// Prints the state of each validator.
 pub(super) fn show(rows: &[Row], out: &mut dyn Write) -> io::Result<()> {
-    rows.iter()
-        .try_for_each(|row| writeln!(out, "  {}: {}", row.name, row.state()))
+    for row in rows {
+        writeln!(out, "  {}: {}", row.name, row.describe_state())?;
+    }
+    Ok(())
 }
 
-/// Prints the changes of a recovery. A pod that is replaced passes through states whose advice is only right if they last.
+/// Prints a validator's state whenever it changes.
+///
+/// Progress is printed at once. Other states are printed only if they persist, because a pod that is being replaced
+/// briefly passes through states whose advice would mislead the user.
 #[derive(Debug, Default)]
-pub(super) struct ChangePrinter(BTreeMap<String, Seen>);
+pub(super) struct ChangePrinter {
+    by_validator: BTreeMap<String, StateHistory>,
+}
 
 #[derive(Debug, Default)]
-struct Seen {
-    shown: String,
-    state: String,
-    looks: u32,
+struct StateHistory {
+    last_printed: String,
+    current: String,
+    /// The number of consecutive polls that have seen `current`.
+    polls: u32,
 }
 
 impl ChangePrinter {
+    /// Records the result of one poll, and prints the states that are due.
     pub(super) fn show(&mut self, rows: &[Row], out: &mut dyn Write) -> io::Result<()> {
         for row in rows.iter().filter(|row| !row.is_suspended) {
-            let (seen, state) = (self.0.entry(row.name.clone()).or_default(), row.state());
-            seen.looks = if seen.state == state { seen.looks + 1 } else { 1 };
-            state.clone_into(&mut seen.state);
-            let is_news = match row.status.phase {
-                _ if row.restore.is_some() => true,
+            let history = self.by_validator.entry(row.name.clone()).or_default();
+            let state = row.describe_state();
+            if history.current != state {
+                history.current = state.to_owned();
+                history.polls = 0;
+            }
+            history.polls += 1;
+
+            let is_progress = match row.status.phase {
                 Some(phase) => matches!(phase, RecoveryPhase::Recovering | RecoveryPhase::Following),
-                None => row.votes && row.request.is_some() && !seen.shown.is_empty(),
+                // A validator that is voting again has finished its recovery.
+                None => row.is_voting && row.request.is_some() && !history.last_printed.is_empty(),
             };
-            if seen.shown != seen.state && (is_news || seen.looks >= LASTING) {
-                seen.shown.clone_from(&seen.state);
+            let is_due = is_progress || row.restore_message.is_some() || history.polls >= POLLS_BEFORE_PRINTING;
+
+            if is_due && history.last_printed != state {
+                history.last_printed = state.to_owned();
                 show(std::slice::from_ref(row), out)?;
             }
         }
@@ -204,34 +261,43 @@ impl ChangePrinter {
     }
 }
 
-/// Prints what each validator holds and does, and what that may cost.
+/// Prints each validator's last ledger and its role in the plan, followed by the plan's risks.
 pub(super) fn show_plan(rows: &[Row], plan: &RecoveryPlan, out: &mut dyn Write) -> io::Result<()> {
     writeln!(out, "The plan:")?;
     for row in rows {
-        let step = row.status.plan.as_ref().map(plan_text::describe_role);
-        let step = step.map(|step| format!("; {}", plain(&step))).unwrap_or_default();
-        writeln!(out, "  {}: {}{step}", row.name, row.holds())?;
+        let role = match &row.status.plan {
+            Some(plan) => format!("; {}", plain(&plan_text::describe_role(plan))),
+            None => String::new(),
+        };
+        writeln!(out, "  {}: {}{role}", row.name, row.describe_volume())?;
     }
+
     if plan.lossless {
         writeln!(out, "No ledger is lost.")?;
     }
-    let mut risks = plan_text::describe_risks(plan).into_iter();
-    risks.try_for_each(|risk| writeln!(out, "{}", plain(&risk)))
+    for risk in plan_text::describe_risks(plan) {
+        writeln!(out, "{}", plain(&risk))?;
+    }
+    Ok(())
 }
 
-/// Prints the sides of a fork, and how to give one up.
+/// Prints which side of a fork each volume is on, and how to discard a side.
 pub(super) fn show_fork(rows: &[Row], namespace: &str, out: &mut dyn Write) -> io::Result<()> {
     writeln!(out, "The volumes hold different histories:")?;
     for row in rows {
-        let side = row.status.fork.as_ref();
-        let side = side.map(|side| format!("; its ledger {} has hash {}", side.number, plain(&side.hash)));
-        writeln!(out, "  {}: {}{}", row.name, row.holds(), side.unwrap_or_default())?;
+        let side = match &row.status.fork {
+            Some(ledger) => format!("; its ledger {} has hash {}", ledger.number, plain(&ledger.hash)),
+            None => String::new(),
+        };
+        writeln!(out, "  {}: {}{side}", row.name, row.describe_volume())?;
     }
-    let (claim, pod) = (labels::pod_claim_name("NAME"), labels::pod_name("NAME"));
+
+    let pvc = labels::pod_claim_name("NAME");
+    let pod = labels::pod_name("NAME");
     writeln!(
         out,
         "The validators stay stopped. Take snapshots, wipe each volume that does not show the hash that you keep, and run \
-         this command again:\n  kubectl delete pvc/{claim} pod/{pod} --namespace {}",
+         this command again:\n  kubectl delete pvc/{pvc} pod/{pod} --namespace {}",
         plain(namespace)
     )
 }
@@ -242,10 +308,10 @@ mod tests {
 
     use super::*;
 
-    fn row(votes: bool, status: Value) -> Row {
+    fn row(is_voting: bool, status: Value) -> Row {
         Row {
             name: "a".to_owned(),
-            votes,
+            is_voting,
             status: serde_json::from_value(status).unwrap(),
             ..Row::default()
         }
@@ -264,13 +330,13 @@ mod tests {
             [row]
         };
         let (mut changes, mut out) = (ChangePrinter::default(), Vec::new());
-        for (rows, looks) in [
+        for (rows, polls) in [
             (told("Recovering", "it follows"), 2),
-            (told("Comparing", "it waits for b"), LASTING - 1),
+            (told("Comparing", "it waits for b"), POLLS_BEFORE_PRINTING - 1),
             (told("Recovering", "it follows"), 1),
-            (told("Comparing", "it waits for c"), 2 * LASTING),
+            (told("Comparing", "it waits for c"), 2 * POLLS_BEFORE_PRINTING),
         ] {
-            (0..looks).for_each(|_| changes.show(&rows, &mut out).unwrap());
+            (0..polls).for_each(|_| changes.show(&rows, &mut out).unwrap());
         }
         assert_eq!(
             String::from_utf8(out).unwrap(),
@@ -281,7 +347,7 @@ mod tests {
     #[test]
     fn a_plan_is_confirmed_only_when_all_show_the_same_after_the_request() {
         let asking = |hash: &str| planned("NeedsConfirmation", &json!({ "hash": hash }));
-        let in_phase = |votes, phase: &str| row(votes, json!({ "phase": phase }));
+        let in_phase = |is_voting, phase: &str| row(is_voting, json!({ "phase": phase }));
         let (voting, plan) = (row(true, json!({})), asking("1").status.plan.unwrap());
         let suspended = Row {
             is_suspended: true,
@@ -314,7 +380,7 @@ mod tests {
 
     #[test]
     fn no_loss_is_promised_only_where_it_is_proven() {
-        for (facts, said) in [
+        for (facts, expected) in [
             (json!({ "lossless": true }), "No ledger is lost.\n"),
             (json!({}), "Ledgers from 339 on may have been closed."),
             (
@@ -334,7 +400,7 @@ mod tests {
             show_plan(&rows, rows[0].status.plan.as_ref().unwrap(), &mut out).unwrap();
             let printed = String::from_utf8(out).unwrap();
             let first = "The plan:\n  a: its volume holds ledger 338 (hash ab); it goes on from there\n";
-            assert!(printed.starts_with(first) && printed.contains(said), "{printed}");
+            assert!(printed.starts_with(first) && printed.contains(expected), "{printed}");
             assert_eq!(printed.contains("No ledger is lost"), facts["lossless"] == true);
             assert!(!printed.contains('\u{1b}'));
         }
@@ -347,7 +413,7 @@ mod tests {
             "lastTransitionTime": "2026-01-01T00:00:00Z",
         });
         let (fetching, replaying) = (json!({ "fetchedBytes": 2_500_000 }), json!({ "replayedLedger": 70 }));
-        for (conditions, restore, counts, said) in [
+        for (conditions, restore, counts, expected) in [
             (json!([]), &fetching, true, "  a: it has fetched 2.5 MB of the backup\n"),
             (json!([damage]), &fetching, false, "  a: a file is damaged\n"),
             (
@@ -365,8 +431,8 @@ mod tests {
             let (rows, mut out) = ([Row::from_node(&serde_json::from_value(node).unwrap())], Vec::new());
             ChangePrinter::default().show(&rows, &mut out).unwrap();
             assert_eq!(
-                (rows[0].restored.is_some(), &*String::from_utf8(out).unwrap()),
-                (counts, said)
+                (rows[0].restore_progress.is_some(), &*String::from_utf8(out).unwrap()),
+                (counts, expected)
             );
         }
     }

@@ -1,4 +1,7 @@
-//! When `recover` gives up. Pure.
+//! Decides when `recover` stops waiting.
+//!
+//! Restoring a large backup can take longer than any fixed limit, so the default timeout restarts whenever a restore
+//! makes progress. An explicit `--timeout` is not extended by progress.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -8,38 +11,48 @@ use tokio::time::Instant;
 use super::progress::Row;
 use crate::crd::RestoreStatus;
 
-/// The default of `--timeout`, which counts from the last progress of a restore.
 pub(super) const DEFAULT_TIMEOUT: Duration = Duration::from_secs(15 * 60);
 
 pub(super) struct RecoveryTimer {
+    /// The value of `--timeout`, if the user set one.
     timeout: Option<Duration>,
-    since: Instant,
-    /// What each validator that restores has said last.
-    seen: BTreeMap<String, RestoreStatus>,
+    started_at: Instant,
+    /// The last reported restore progress, by validator name.
+    last_progress: BTreeMap<String, RestoreStatus>,
 }
 
 impl RecoveryTimer {
     pub(super) fn new(timeout: Option<Duration>, now: Instant) -> Self {
         Self {
             timeout,
-            since: now,
-            seen: BTreeMap::new(),
+            started_at: now,
+            last_progress: BTreeMap::new(),
         }
     }
 
     pub(super) fn has_expired(&self, now: Instant) -> bool {
-        now.duration_since(self.since) >= self.timeout.unwrap_or(DEFAULT_TIMEOUT)
+        now.duration_since(self.started_at) >= self.timeout.unwrap_or(DEFAULT_TIMEOUT)
     }
 
+    /// Restarts the default timeout if any restore has advanced since its previous report.
     pub(super) fn record_progress(&mut self, rows: &[Row], now: Instant) {
-        let rank = |status: RestoreStatus| (status.replayed_ledger, status.fetched_bytes);
-        for (name, status) in rows.iter().filter_map(|row| Some((&row.name, row.restored?))) {
-            let before = self.seen.insert(name.clone(), status);
-            if self.timeout.is_none() && before.map(rank) < Some(rank(status)) {
-                self.since = now;
+        for row in rows {
+            let Some(current) = row.restore_progress else {
+                continue;
+            };
+
+            let previous = self.last_progress.insert(row.name.clone(), current);
+            let has_advanced = previous.is_none_or(|previous| is_ahead(current, previous));
+            if has_advanced && self.timeout.is_none() {
+                self.started_at = now;
             }
         }
     }
+}
+
+/// A restore downloads files and then replays ledgers, so the replayed ledger is compared first.
+fn is_ahead(current: RestoreStatus, previous: RestoreStatus) -> bool {
+    (current.replayed_ledger, current.fetched_bytes) > (previous.replayed_ledger, previous.fetched_bytes)
 }
 
 #[cfg(test)]
@@ -68,12 +81,12 @@ mod tests {
         for (restore, by_default) in cases {
             for (timeout, expected) in [(None, by_default), (Some(5 * minute), 5)] {
                 let begin = Instant::now();
-                let mut patience = RecoveryTimer::new(timeout, begin);
+                let mut timer = RecoveryTimer::new(timeout, begin);
                 let end = (0..100).find(|&now| {
                     let mut row = Row::default();
-                    row.restored = serde_json::from_value(restore(now)).unwrap();
-                    patience.record_progress(&[Row::default(), row], begin + now * minute);
-                    patience.has_expired(begin + now * minute)
+                    row.restore_progress = serde_json::from_value(restore(now)).unwrap();
+                    timer.record_progress(&[Row::default(), row], begin + now * minute);
+                    timer.has_expired(begin + now * minute)
                 });
                 assert_eq!(end, Some(expected));
             }

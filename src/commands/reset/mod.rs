@@ -1,7 +1,9 @@
-//! `stellar-operator reset`: deletes the data of each Horizon and RPC that a recovery has left stopped, and starts them.
+//! `stellar-operator reset`: deletes the data of Horizon and RPC nodes after a recovery, and lets them start again.
 //!
-//! It deletes with the user's permissions; the operator has none for that. A node stays stopped until the last step, so
-//! the command can be interrupted and repeated.
+//! A recovery can lose ledgers that these nodes have already ingested, so the operator keeps them stopped. This command
+//! deletes their data with the user's permissions, which the operator lacks, and then sets [`labels::RESET`].
+//!
+//! A node stays stopped until that annotation is set, so the command can be interrupted and repeated.
 
 mod target;
 
@@ -11,7 +13,7 @@ use std::time::Duration;
 
 use k8s_openapi::api::apps::v1::Deployment;
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
-use kube::api::{DeleteParams, ListParams, Patch, PatchParams, PostParams, Preconditions};
+use kube::api::{ListParams, Patch, PatchParams, PostParams};
 use kube::core::{DeserializeGuard, NamespaceResourceScope};
 use kube::{Api, Client, Resource, ResourceExt as _};
 use serde::de::DeserializeOwned;
@@ -19,17 +21,18 @@ use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 
 use super::init::images::Images;
+use super::network::is_condition_true;
 use super::prompt::confirm;
 use crate::controller::model::conditions::ConditionType;
 use crate::crd::{CompleteNode, Network};
-use crate::kubernetes::api::{ApiError, deadline};
+use crate::kubernetes::api::{ApiError, deadline, delete_params_for_uid};
 use crate::labels;
 use crate::run::connection::{Connection, ConnectionError};
 use crate::util::durations::duration;
 use crate::util::text::plain;
 use target::{Data, Target};
 
-const PERIOD: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Arguments of `reset`.
 #[derive(Clone, Debug, clap::Args)]
@@ -64,7 +67,7 @@ pub(crate) enum ResetError {
     )]
     InUse(String),
     #[error("--timeout is over, and it still waits for {0}")]
-    Late(String),
+    Timeout(String),
     #[error("psql has failed: see `kubectl logs {pod} --namespace {namespace}`. docs/backup.md has the steps by hand")]
     Psql { pod: String, namespace: String },
     #[error("the pod {0} belongs to something else, and reset needs that name. docs/backup.md has the steps by hand")]
@@ -87,7 +90,13 @@ impl ResetArgs {
             psql_image: self.psql_image.clone(),
             timeout: self.timeout,
         };
-        match Box::pin(reset.offer(self.yes.then_some(true), out)).await? {
+
+        let confirmation = if self.yes {
+            Confirmation::AssumeYes
+        } else {
+            Confirmation::Prompt
+        };
+        match Box::pin(reset.offer(confirmation, out)).await? {
             Outcome::NotNeeded => writeln!(out, "No Horizon or RPC of this namespace waits for a reset.")?,
             Outcome::Declined => return Ok(ExitCode::FAILURE),
             Outcome::Done => {}
@@ -96,28 +105,39 @@ impl ResetArgs {
     }
 }
 
+/// How to obtain the user's consent to delete data.
+#[derive(Clone, Copy)]
+pub(super) enum Confirmation {
+    Prompt,
+    AssumeYes,
+    AssumeNo,
+}
+
 pub(super) enum Outcome {
     NotNeeded,
     Declined,
     Done,
 }
 
+/// A reset in one namespace. `recover` also uses this as its last step.
 pub(super) struct Reset {
     pub(super) client: Client,
     pub(super) namespace: String,
-    /// `None` for all networks of the namespace.
+    /// The networks to reset, or `None` for all networks in the namespace.
     pub(super) networks: Option<Vec<Network>>,
     pub(super) psql_image: Option<String>,
+    /// The time limit for each step.
     pub(super) timeout: Duration,
 }
 
 impl Reset {
-    /// Lists what it would delete, and asks unless it has the answer.
-    pub(super) async fn offer(&self, answer: Option<bool>, out: &mut dyn Write) -> Result<Outcome, ResetError> {
+    /// Lists the data that a reset would delete, and performs the reset if it is confirmed.
+    pub(super) async fn offer(&self, confirmation: Confirmation, out: &mut dyn Write) -> Result<Outcome, ResetError> {
         let targets = self.targets().await?;
         if targets.is_empty() {
             return Ok(Outcome::NotNeeded);
         }
+
         writeln!(
             out,
             "These are stopped, because they may hold lost ledgers. A reset deletes:"
@@ -129,7 +149,13 @@ impl Reset {
             out,
             "They begin again at the last checkpoint, without earlier transactions and events."
         )?;
-        if !answer.map_or_else(|| confirm("Delete that?", out), Ok)? {
+
+        let is_confirmed = match confirmation {
+            Confirmation::Prompt => confirm("Delete that?", out)?,
+            Confirmation::AssumeYes => true,
+            Confirmation::AssumeNo => false,
+        };
+        if !is_confirmed {
             let namespace = plain(&self.namespace);
             writeln!(
                 out,
@@ -137,123 +163,146 @@ impl Reset {
             )?;
             return Ok(Outcome::Declined);
         }
-        self.carry_out(&targets, out).await?;
+
+        self.execute(&targets, out).await?;
         Ok(Outcome::Done)
     }
 
-    async fn carry_out(&self, targets: &[Target], out: &mut dyn Write) -> Result<(), ResetError> {
-        // The answer may have taken hours.
+    /// Completes each step for all targets before the next step, because several Horizon nodes can share a database.
+    async fn execute(&self, targets: &[Target], out: &mut dyn Write) -> Result<(), ResetError> {
+        // The prompt may have been open for hours. Delete only what the user has seen.
         if self.targets().await? != targets {
             return Err(ResetError::Changed);
         }
-        let (left, targets): (Vec<_>, Vec<_>) = targets.iter().partition(|one| matches!(one.data, Data::InUse(_)));
-        let targets = &targets;
-        for Target { name, .. } in targets {
-            let own = format!("{}={},{}={name}", labels::NAME, labels::STELLAR_NODE, labels::INSTANCE);
-            let running = ListParams::default()
-                .labels(&own)
-                .fields("status.phase!=Failed,status.phase!=Succeeded");
-            self.until(format!("the pods of {name} to end"), async || {
-                let pods = deadline(self.api::<Pod>().list_metadata(&running)).await?;
-                Ok(pods.items.is_empty().then_some(()))
-            })
-            .await?;
+
+        let (blocked, resettable): (Vec<_>, Vec<_>) =
+            targets.iter().partition(|target| matches!(target.data, Data::InUse(_)));
+
+        for target in &resettable {
+            self.wait_for_pods_to_end(&target.name).await?;
         }
-        for Target { name, data, .. } in targets {
+
+        for Target { name, data, .. } in &resettable {
             match data {
-                Data::Pvc(claim) => self.delete::<PersistentVolumeClaim>(claim).await?,
+                Data::Pvc(pvc) => self.delete::<PersistentVolumeClaim>(pvc).await?,
                 Data::Database { .. } => Box::pin(self.empty_database(name, data, out)).await?,
                 Data::Shared(_) | Data::InUse(_) => continue,
             }
             writeln!(out, "  {name}: its data is deleted")?;
         }
-        for Target { name, plan, .. } in targets {
-            let patch = Patch::Merge(json!({ "metadata": { "annotations": { labels::RESET: plan } } }));
-            deadline(
-                self.api::<CompleteNode>()
-                    .patch_metadata(name, &PatchParams::default(), &patch),
-            )
-            .await?;
+
+        let nodes = self.api::<CompleteNode>();
+        for Target { name, plan_hash, .. } in &resettable {
+            let patch = Patch::Merge(json!({ "metadata": { "annotations": { labels::RESET: plan_hash } } }));
+            deadline(nodes.patch_metadata(name, &PatchParams::default(), &patch)).await?;
         }
-        for Target { name, .. } in targets {
-            let state = self.until(
-                format!("{name} to serve: `stellar-operator wait` says why"),
-                async || {
-                    Ok(self
-                        .nodes()
-                        .await?
-                        .iter()
-                        .find(|node| node.name_any() == *name)
-                        .and_then(final_state))
-                },
-            );
-            writeln!(out, "  {name}: {}", state.await?)?;
+
+        for Target { name, .. } in &resettable {
+            let state = self.wait_for_final_state(name).await?;
+            writeln!(out, "  {name}: {state}")?;
         }
-        left.first()
-            .map_or(Ok(()), |one| Err(ResetError::InUse(one.name.clone())))
+
+        match blocked.first() {
+            Some(target) => Err(ResetError::InUse(target.name.clone())),
+            None => Ok(()),
+        }
     }
 
-    async fn empty_database(&self, node: &str, listed: &Data, out: &mut dyn Write) -> Result<(), ResetError> {
-        let (pods, name) = (self.api::<Pod>(), labels::reset_pod_name(node));
+    async fn wait_for_pods_to_end(&self, name: &str) -> Result<(), ResetError> {
+        let running = ListParams::default()
+            .labels(&labels::pod_selector(name))
+            .fields("status.phase!=Failed,status.phase!=Succeeded");
+
+        self.wait_for(format!("the pods of {name} to end"), async || {
+            let pods = deadline(self.api::<Pod>().list_metadata(&running)).await?;
+            if pods.items.is_empty() { Ok(Some(())) } else { Ok(None) }
+        })
+        .await
+    }
+
+    async fn wait_for_final_state(&self, name: &str) -> Result<&'static str, ResetError> {
+        let description = format!("{name} to serve: `stellar-operator wait` says why");
+        self.wait_for(description, async || {
+            let nodes = self.nodes().await?;
+            let node = nodes.iter().find(|node| node.name_any() == name);
+            Ok(node.and_then(describe_final_state))
+        })
+        .await
+    }
+
+    /// Runs psql in a pod to empty a Horizon database, provided that it is the database that the user confirmed.
+    async fn empty_database(&self, node: &str, confirmed: &Data, out: &mut dyn Write) -> Result<(), ResetError> {
         let deployment: Value = serde_json::to_value(deadline(self.api::<Deployment>().get(node)).await?)?;
-        if target::deployed_database(&deployment).as_ref() != Some(listed) {
+        if target::deployed_database(&deployment).as_ref() != Some(confirmed) {
             return Err(ResetError::OtherDatabase(node.to_owned()));
         }
-        let image = Images::read()?.fill("{private.postgres.image}:{private.postgres.tag}");
-        let image = self.psql_image.as_ref().unwrap_or(&image);
+
+        let name = labels::reset_pod_name(node);
+        let default_image = Images::read()?.fill("{private.postgres.image}:{private.postgres.tag}");
+        let image = self.psql_image.as_ref().unwrap_or(&default_image);
         let pod: Box<Pod> = serde_json::from_value(target::psql_pod(&deployment, &name, image))?;
-        // The pod of an interrupted run must not empty the database once Horizon has started.
-        match deadline(pods.get_metadata_opt(&name)).await? {
-            Some(old) if old.owner_references() != pod.owner_references() => return Err(ResetError::NameTaken(name)),
-            Some(_) => self.delete::<Pod>(&name).await?,
-            None => {}
+
+        // A pod left by an interrupted run must not empty the database after Horizon has started.
+        let pods = self.api::<Pod>();
+        if let Some(existing) = deadline(pods.get_metadata_opt(&name)).await? {
+            if existing.owner_references() != pod.owner_references() {
+                return Err(ResetError::NameTaken(name));
+            }
+            self.delete::<Pod>(&name).await?;
         }
+
         deadline(pods.create(&PostParams::default(), &pod)).await?;
         writeln!(out, "  {node}: the pod {name} empties its database")?;
-        let phase = self.until(format!("the pod {name}: `kubectl describe` says why"), async || {
-            let phase = deadline(pods.get(&name)).await?.status.and_then(|status| status.phase);
-            Ok(phase.filter(|phase| phase == "Succeeded" || phase == "Failed"))
-        });
-        if phase.await? == "Failed" {
-            let namespace = self.namespace.clone();
-            return Err(ResetError::Psql { pod: name, namespace });
+
+        let final_phase = self
+            .wait_for(format!("the pod {name}: `kubectl describe` says why"), async || {
+                let phase = deadline(pods.get(&name)).await?.status.and_then(|status| status.phase);
+                Ok(phase.filter(|phase| phase == "Succeeded" || phase == "Failed"))
+            })
+            .await?;
+        if final_phase == "Failed" {
+            // Keep the pod, so that the user can read its log.
+            return Err(ResetError::Psql {
+                pod: name,
+                namespace: self.namespace.clone(),
+            });
         }
+
         self.delete::<Pod>(&name).await
     }
 
-    /// Deletes an object, and waits until it is gone. The operator may have made the next one by then.
+    /// Deletes an object and waits until it is gone. The operator may recreate it at once, so UIDs are compared.
     async fn delete<K>(&self, name: &str) -> Result<(), ResetError>
     where
         K: Resource<Scope = NamespaceResourceScope, DynamicType = ()> + Clone + DeserializeOwned + std::fmt::Debug,
     {
         let api = self.api::<K>();
-        let read = async || {
-            deadline(api.get_metadata_opt(name))
-                .await
-                .map(|found| found?.metadata.uid)
+        let Some(uid) = read_uid(&api, name).await? else {
+            return Ok(());
         };
-        let uid @ Some(_) = read().await? else { return Ok(()) };
-        let only = DeleteParams::default().preconditions(Preconditions {
-            uid: uid.clone(),
-            resource_version: None,
-        });
-        deadline(api.delete(name, &only)).await?;
-        let what = format!("the deletion of {} {name}", K::kind(&()));
-        self.until(what, async || Ok((read().await? != uid).then_some(())))
-            .await
+
+        deadline(api.delete(name, &delete_params_for_uid(&uid))).await?;
+
+        let description = format!("the deletion of {} {name}", K::kind(&()));
+        self.wait_for(description, async || {
+            let is_gone = read_uid(&api, name).await?.as_ref() != Some(&uid);
+            if is_gone { Ok(Some(())) } else { Ok(None) }
+        })
+        .await
     }
 
-    async fn until<T>(
+    /// Calls `poll` until it returns a value. `description` names the awaited event in the timeout error.
+    async fn wait_for<T>(
         &self,
-        what: String,
-        look: impl AsyncFn() -> Result<Option<T>, ApiError>,
+        description: String,
+        poll: impl AsyncFn() -> Result<Option<T>, ApiError>,
     ) -> Result<T, ResetError> {
-        let began = Instant::now();
+        let started_at = Instant::now();
         loop {
-            match look().await? {
-                Some(found) => return Ok(found),
-                None if began.elapsed() >= self.timeout => return Err(ResetError::Late(what)),
-                None => sleep(PERIOD).await,
+            match poll().await? {
+                Some(value) => return Ok(value),
+                None if started_at.elapsed() >= self.timeout => return Err(ResetError::Timeout(description)),
+                None => sleep(POLL_INTERVAL).await,
             }
         }
     }
@@ -263,12 +312,9 @@ impl Reset {
     }
 
     async fn nodes(&self) -> Result<Vec<CompleteNode>, ApiError> {
-        let all = deadline(
-            self.api::<DeserializeGuard<CompleteNode>>()
-                .list(&ListParams::default()),
-        )
-        .await?;
-        Ok(all.into_iter().filter_map(|node| node.0.ok()).collect())
+        let api = self.api::<DeserializeGuard<CompleteNode>>();
+        let nodes = deadline(api.list(&ListParams::default())).await?;
+        Ok(nodes.into_iter().filter_map(|node| node.0.ok()).collect())
     }
 
     fn api<K: Resource<Scope = NamespaceResourceScope, DynamicType = ()>>(&self) -> Api<K> {
@@ -276,12 +322,21 @@ impl Reset {
     }
 }
 
-/// What to say of a node for which there is no more to wait.
-fn final_state(CompleteNode { base, added }: &CompleteNode) -> Option<&'static str> {
+async fn read_uid<K>(api: &Api<K>, name: &str) -> Result<Option<String>, ApiError>
+where
+    K: Resource + Clone + DeserializeOwned + std::fmt::Debug,
+{
+    let object = deadline(api.get_metadata_opt(name)).await?;
+    Ok(object.and_then(|object| object.metadata.uid))
+}
+
+/// Describes the state of a node after its reset. Returns `None` while the node is still starting.
+fn describe_final_state(CompleteNode { base, added }: &CompleteNode) -> Option<&'static str> {
     if base.spec.suspended || base.spec.replicas == 0 {
-        return Some("it stays stopped, as its spec says");
+        Some("it stays stopped, as its spec says")
+    } else if is_condition_true(base, ConditionType::Ready) && added.status.recovery.is_none() {
+        Some("it serves")
+    } else {
+        None
     }
-    let mut conditions = base.status.iter().flat_map(|status| &status.conditions);
-    let is_ready = conditions.any(|one| one.r#type == ConditionType::Ready.as_str() && one.status == "True");
-    (is_ready && added.status.recovery.is_none()).then_some("it serves")
 }

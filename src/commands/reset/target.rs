@@ -1,36 +1,43 @@
-//! Which data `reset` deletes, and the pod that empties a database. Pure.
+//! Decides which data `reset` deletes, and builds the pod that empties a Horizon database.
+//!
+//! After a recovery, `status.recovery.hold` of a Horizon or RPC node says whether its data may contain ledgers that the
+//! recovery plan lost. An RPC node keeps that data on its PVC. Horizon keeps it in a database, which is emptied only
+//! if every Horizon node that refers to it is waiting for a reset.
 
 use std::fmt;
 
 use kube::ResourceExt as _;
 use serde_json::{Value, json};
 
-use crate::crd::{CompleteNode, HorizonConfig, Network, NodeType};
+use crate::crd::{CompleteNode, Network, NodeType};
 use crate::labels;
 
-/// Both statements are one transaction. `$(…)` would have the kubelet write the password into the container's spec.
-const EMPTY: &str =
+/// Empties the database in a single transaction. The shell expands the URL, because with Kubernetes' `$(…)` syntax the
+/// kubelet would write the password into the container's spec.
+const EMPTY_DATABASE_SCRIPT: &str =
     r#"exec psql --no-psqlrc --no-password "$DATABASE_URL" -c 'DROP SCHEMA public CASCADE; CREATE SCHEMA public'"#;
 
-/// A Horizon or RPC that waits for a reset.
+/// A Horizon or RPC node that is waiting for a reset.
 #[derive(Debug, PartialEq)]
 pub(super) struct Target {
     pub(super) name: String,
-    /// The value of the annotation that lets it start.
-    pub(super) plan: String,
+    /// The hash of the recovery plan. Writing it to [`labels::RESET`] lets the node start.
+    pub(super) plan_hash: String,
     pub(super) data: Data,
 }
 
+/// The data that a reset deletes, or the reason why nothing is deleted.
 #[derive(Debug, PartialEq)]
 pub(super) enum Data {
     Pvc(String),
+    /// The database whose URL is stored under this key of this Secret.
     Database {
         secret: String,
         key: String,
     },
-    /// A database that was emptied or compared for this other Horizon, under the same plan.
+    /// The database was already emptied or verified for the named Horizon node, under the same plan.
     Shared(String),
-    /// A database that may hold lost ledgers, and that this other Horizon uses. The node stays stopped.
+    /// The database may contain lost ledgers, but the named Horizon node is using it. The target stays stopped.
     InUse(String),
 }
 
@@ -47,86 +54,109 @@ impl fmt::Display for Data {
     }
 }
 
-/// The plan for which a node needs a reset that it has not had.
-fn plan_of(node: &CompleteNode) -> Option<&String> {
-    let hold = node.added.status.recovery.as_ref()?.hold.as_ref()?;
-    (hold.needs_reset && node.annotations().get(labels::RESET) != Some(&hold.plan)).then_some(&hold.plan)
-}
-
-/// Whether the data of a node is known to hold no ledger that this plan lost.
-fn is_cleared(node: &CompleteNode, plan: &String) -> bool {
-    let hold = node
-        .added
-        .status
-        .recovery
-        .as_ref()
-        .and_then(|status| status.hold.as_ref());
-    node.annotations().get(labels::RESET) == Some(plan)
-        || hold.is_some_and(|hold| hold.plan == *plan && !hold.needs_reset)
-}
-
-fn database(node: &CompleteNode) -> Option<(&str, &str)> {
-    let HorizonConfig {
-        database_secret_ref,
-        database_secret_key,
-        ..
-    } = node.base.spec.horizon_config.as_ref()?;
-    Some((
-        database_secret_ref,
-        database_secret_key.as_deref().unwrap_or(labels::DATABASE_URL_KEY),
-    ))
-}
-
-/// With `networks`, only the nodes of those.
+/// Returns the nodes that are waiting for a reset, optionally limited to the given networks.
 pub(super) fn find(nodes: &[CompleteNode], networks: Option<&[Network]>) -> Vec<Target> {
-    let target = |node: &CompleteNode| {
-        let (name, plan) = (node.name_any(), plan_of(node)?.clone());
-        let keeps_it = |other: &&CompleteNode| database(other) == database(node) && plan_of(other).is_none();
-        let other = nodes
-            .iter()
-            .filter(keeps_it)
-            .max_by_key(|other| is_cleared(other, &plan));
-        let data = match (node.base.spec.node_type, other) {
-            (NodeType::Validator, _) => return None,
-            (NodeType::SorobanRpc, _) => Data::Pvc(labels::claim_name(&name)),
-            (NodeType::Horizon, Some(other)) if is_cleared(other, &plan) => Data::Shared(other.name_any()),
-            (NodeType::Horizon, Some(other)) => Data::InUse(other.name_any()),
-            (NodeType::Horizon, None) => database(node).map(|(secret, key)| Data::Database {
-                secret: secret.to_owned(),
-                key: key.to_owned(),
-            })?,
-        };
-        Some(Target { name, plan, data })
-    };
-    let is_chosen =
-        |node: &&CompleteNode| networks.is_none_or(|all| all.contains(&Network::parse(&node.base.spec.network)));
-    nodes.iter().filter(is_chosen).filter_map(target).collect()
+    nodes
+        .iter()
+        .filter(|node| networks.is_none_or(|networks| networks.contains(&Network::parse(&node.base.spec.network))))
+        .filter_map(|node| target_for_node(node, nodes))
+        .collect()
 }
 
-/// The database that the [`psql_pod`] of a Deployment would empty. A Deployment can lag behind its spec.
+fn target_for_node(node: &CompleteNode, all_nodes: &[CompleteNode]) -> Option<Target> {
+    let plan_hash = pending_reset(node)?.clone();
+    let name = node.name_any();
+    let data = match node.base.spec.node_type {
+        NodeType::Validator => return None,
+        NodeType::SorobanRpc => Data::Pvc(labels::claim_name(&name)),
+        NodeType::Horizon => horizon_data(node, all_nodes, &plan_hash)?,
+    };
+
+    Some(Target { name, plan_hash, data })
+}
+
+fn horizon_data(node: &CompleteNode, all_nodes: &[CompleteNode], plan_hash: &String) -> Option<Data> {
+    let database = desired_database(node);
+
+    // Look for a node that shares the database and is not being reset. Prefer a node that shows the data to be clean.
+    let other_user = all_nodes
+        .iter()
+        .filter(|other| desired_database(other) == database && pending_reset(other).is_none())
+        .max_by_key(|other| has_clean_data(other, plan_hash));
+
+    match other_user {
+        Some(other) if has_clean_data(other, plan_hash) => Some(Data::Shared(other.name_any())),
+        Some(other) => Some(Data::InUse(other.name_any())),
+        None => database,
+    }
+}
+
+/// Returns the hash of the plan for which the node still needs a reset.
+fn pending_reset(node: &CompleteNode) -> Option<&String> {
+    let hold = node.added.status.recovery.as_ref()?.hold.as_ref()?;
+    if !hold.needs_reset || was_reset(node, &hold.plan) {
+        return None;
+    }
+
+    Some(&hold.plan)
+}
+
+fn was_reset(node: &CompleteNode, plan_hash: &String) -> bool {
+    node.annotations().get(labels::RESET) == Some(plan_hash)
+}
+
+/// Returns `true` if the node's data is known to contain none of the ledgers that the plan lost.
+fn has_clean_data(node: &CompleteNode, plan_hash: &String) -> bool {
+    let recovery = node.added.status.recovery.as_ref();
+    let hold = recovery.and_then(|recovery| recovery.hold.as_ref());
+    let was_verified = hold.is_some_and(|hold| hold.plan == *plan_hash && !hold.needs_reset);
+
+    was_reset(node, plan_hash) || was_verified
+}
+
+/// Returns the database in the spec of a Horizon node.
+fn desired_database(node: &CompleteNode) -> Option<Data> {
+    let config = node.base.spec.horizon_config.as_ref()?;
+    let key = config
+        .database_secret_key
+        .as_deref()
+        .unwrap_or(labels::DATABASE_URL_KEY);
+
+    Some(Data::Database {
+        secret: config.database_secret_ref.clone(),
+        key: key.to_owned(),
+    })
+}
+
+/// Returns the database that [`psql_pod`] would empty. A Deployment can lag behind the StellarNode's spec.
 pub(super) fn deployed_database(deployment: &Value) -> Option<Data> {
     let env = deployment["spec"]["template"]["spec"]["containers"][0]["env"].as_array()?;
-    let source = &env.iter().rfind(|one| one["name"] == "DATABASE_URL")?["valueFrom"]["secretKeyRef"];
+    let variable = env.iter().rfind(|variable| variable["name"] == "DATABASE_URL")?;
+    let source = &variable["valueFrom"]["secretKeyRef"];
+
     Some(Data::Database {
         secret: source["name"].as_str()?.to_owned(),
         key: source["key"].as_str()?.to_owned(),
     })
 }
 
-/// A pod like those of this Deployment of Horizon, with psql in its place. So the credentials stay in the cluster.
+/// Builds a pod from Horizon's template that runs psql instead, so that the credentials never leave the cluster.
 pub(super) fn psql_pod(deployment: &Value, name: &str, image: &str) -> Value {
     let mut spec = deployment["spec"]["template"]["spec"].clone();
     let mut horizon = spec["containers"][0].take();
+
+    // psql does not need Horizon's data volume.
     for list in [&mut spec["volumes"], &mut horizon["volumeMounts"]] {
         if let Some(list) = list.as_array_mut() {
-            list.retain(|one| one["name"] != labels::DATA_VOLUME);
+            list.retain(|entry| entry["name"] != labels::DATA_VOLUME);
         }
     }
+
     let resources = json!({ "cpu": "50m", "memory": "64Mi" });
     let container = json!({
         "name": "psql",
         "image": image,
-        "command": ["sh", "-c", EMPTY],
+        "command": ["sh", "-c", EMPTY_DATABASE_SCRIPT],
         "env": horizon["env"],
         "volumeMounts": horizon["volumeMounts"],
         "securityContext": horizon["securityContext"],
@@ -136,6 +166,7 @@ pub(super) fn psql_pod(deployment: &Value, name: &str, image: &str) -> Value {
         &mut spec,
         &json!({ "containers": [container], "initContainers": null, "restartPolicy": "Never" }),
     );
+
     let metadata = json!({ "name": name, "ownerReferences": deployment["metadata"]["ownerReferences"] });
     json!({ "apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": spec })
 }
@@ -203,7 +234,7 @@ mod tests {
     fn a_deployment_that_lags_has_another_database_than_the_listed_one() {
         let listed = find(&[node("horizon", Some("new"), true, "")], None)
             .pop()
-            .map(|one| one.data);
+            .map(|target| target.data);
         let usual = labels::DATABASE_URL_KEY;
         for (name, key, is_same) in [("new", usual, true), ("old", usual, false), ("new", "other", false)] {
             let env =

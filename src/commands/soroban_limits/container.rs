@@ -1,4 +1,6 @@
-//! Runs programs in the core container of a validator's pod, where stellar-core's HTTP port can be reached.
+//! Executes commands in a validator's stellar-core container.
+//!
+//! stellar-core's HTTP port listens only on localhost, so requests are made by running `curl` inside the pod.
 
 use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Status;
@@ -11,9 +13,9 @@ use crate::kubernetes::api::deadline;
 use crate::labels;
 use crate::util::text::{plain, truncate};
 
-/// Most bytes of a program's output.
-const LARGEST: u64 = 1 << 20;
+const MAX_OUTPUT_BYTES: u64 = 1 << 20;
 
+/// The stellar-core container of the named pod.
 #[derive(Debug)]
 pub(super) struct Container {
     pub(super) pods: Api<Pod>,
@@ -21,27 +23,32 @@ pub(super) struct Container {
 }
 
 impl Container {
-    /// The output of a program. A secret goes into `input`: the API server logs the arguments.
+    /// Runs a command and returns its output. Pass secrets as `input`, because the API server logs the arguments.
     pub(super) async fn run(&self, command: &[&str], input: Option<&str>) -> Result<String, LimitsError> {
         let params = AttachParams::default()
             .container(labels::CORE_CONTAINER)
             .stdin(input.is_some())
             .stderr(false);
         let mut process = Box::pin(deadline(self.pods.exec(&self.pod, command.iter().copied(), &params))).await?;
-        // It stays open until the output has ended: older API servers end the whole stream with it.
+
+        // Keep stdin open until the output has been read. Older API servers end the whole stream when it is closed.
         let mut stdin = process.stdin();
-        if let Some((stdin, input)) = stdin.as_mut().zip(input) {
+        if let Some(stdin) = &mut stdin
+            && let Some(input) = input
+        {
             stdin.write_all(format!("{input}\n").as_bytes()).await?;
         }
+
         let mut output = String::new();
         if let Some(stdout) = process.stdout() {
-            stdout.take(LARGEST).read_to_string(&mut output).await?;
+            stdout.take(MAX_OUTPUT_BYTES).read_to_string(&mut output).await?;
         }
+
         let status = match process.take_status() {
             Some(status) => status.await,
             None => None,
         };
-        match failure(status) {
+        match failure_reason(status) {
             None => Ok(output),
             Some(reason) => Err(self.command_error(command.first().copied().unwrap_or_default(), &reason)),
         }
@@ -59,15 +66,15 @@ impl Container {
         self.run(&[&["curl", "-s", "-m", "10"], arguments].concat(), None).await
     }
 
-    /// The answer of an HTTP command of stellar-core.
+    /// Sends a command to stellar-core's HTTP port, and returns the response body.
     pub(super) async fn http_command(&self, command: &str) -> Result<String, LimitsError> {
         self.curl(&[&format!("http://127.0.0.1:{}/{command}", labels::HTTP_PORT)])
             .await
     }
 }
 
-/// Why a command failed, by the status at the end of its stream; `None` if it succeeded.
-fn failure(status: Option<Status>) -> Option<String> {
+/// Interprets the status at the end of an exec stream. Returns `None` if the command succeeded.
+fn failure_reason(status: Option<Status>) -> Option<String> {
     match status {
         Some(status) if status.status.as_deref() == Some("Success") => None,
         Some(status) => Some(
@@ -86,9 +93,9 @@ mod tests {
     #[test]
     fn only_the_status_success_is_no_failure() {
         let status = |text: &str| serde_json::from_str::<Status>(text).ok();
-        assert_eq!(failure(status(r#"{"status":"Success"}"#)), None);
+        assert_eq!(failure_reason(status(r#"{"status":"Success"}"#)), None);
         let exited = status(r#"{"status":"Failure","message":"exit code 7"}"#);
-        assert_eq!(failure(exited).as_deref(), Some("exit code 7"));
-        assert!(failure(status(r#"{"status":"Failure"}"#)).is_some() && failure(None).is_some());
+        assert_eq!(failure_reason(exited).as_deref(), Some("exit code 7"));
+        assert!(failure_reason(status(r#"{"status":"Failure"}"#)).is_some() && failure_reason(None).is_some());
     }
 }

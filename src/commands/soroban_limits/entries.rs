@@ -1,35 +1,42 @@
-//! The entries of the Soroban settings that hold a limit, and testnet's values.
+//! The layout of the Soroban settings that contain limits, with testnet's values.
+//!
+//! An upgrade replaces a whole `ConfigSettingEntry`, so raising one limit needs a value for every field of its entry.
+//! [`ENTRIES`] gives the XDR type of each field and the source of its value: either the network's current settings, as
+//! reported by stellar-core's `sorobaninfo` command, or the *target* (testnet, or the user's settings file).
 
-use Source::{Kept, Limit, Unshown};
+use Source::{Kept, Limit, Unreported};
 use Width::{I64, U32};
 
 /// The date of `soroban-settings/testnet_settings_upgrade.json` in stellar/stellar-core, which has the values below.
 pub(super) const TESTNET_DATE: &str = "2026-07-28";
 
-/// Where a field of an upgrade gets its value.
+/// Where a field of an upgrade gets its value. The number in a variant is testnet's value.
 #[derive(Clone, Copy)]
 pub(super) enum Source {
-    /// The network's value, or the target's if that is higher.
+    /// The higher of the network's value and the target's value.
     Limit(Pointer, Name, i64),
-    /// The network's value.
+    /// The network's value, unchanged.
     Kept(Pointer),
-    /// The target's value, because the answer lacks the network's.
-    Unshown(Name, i64),
+    /// The target's value, because `sorobaninfo` does not report the network's value.
+    Unreported(Name, i64),
 }
 
-/// A JSON pointer into the answer of `sorobaninfo`.
+/// A JSON pointer into the response to `sorobaninfo`.
 pub(super) type Pointer = &'static str;
-/// A name in a settings file. An entry with a single value shares its name with that.
-pub(super) type Name = &'static str;
-type Field = (Width, Source);
 
+/// The name of an entry or a field in a settings file. If an entry is a bare number, both names are the same.
+pub(super) type Name = &'static str;
+
+pub(super) type Field = (Width, Source);
+
+/// The XDR type of a field.
 #[derive(Clone, Copy)]
 pub(super) enum Width {
     U32,
     I64,
 }
 
-/// Each `ConfigSettingEntry` that has a limit: its ID, and its fields in the order of `Stellar-contract-config-setting.x`.
+/// The ID, name and fields of each entry that has a limit, in the order of `Stellar-contract-config-setting.x`.
 #[rustfmt::skip]
 pub(super) const ENTRIES: [(u32, Name, &[Field]); 10] = [
     (0, "contract_max_size_bytes", &[(U32, Limit("/max_contract_size", "contract_max_size_bytes", 131_072))]),
@@ -51,10 +58,10 @@ pub(super) const ENTRIES: [(u32, Name, &[Field]); 10] = [
         (I64, Kept("/fee_read_ledger_entry")),
         (I64, Kept("/fee_write_ledger_entry")),
         (I64, Kept("/fee_read_1kb")),
-        (I64, Unshown("soroban_state_target_size_bytes", 4_000_000_000)),
-        (I64, Unshown("rent_fee1_kb_soroban_state_size_low", -17_000)),
-        (I64, Unshown("rent_fee1_kb_soroban_state_size_high", 10_000)),
-        (U32, Unshown("soroban_state_rent_fee_growth_factor", 5_000)),
+        (I64, Unreported("soroban_state_target_size_bytes", 4_000_000_000)),
+        (I64, Unreported("rent_fee1_kb_soroban_state_size_low", -17_000)),
+        (I64, Unreported("rent_fee1_kb_soroban_state_size_high", 10_000)),
+        (U32, Unreported("soroban_state_rent_fee_growth_factor", 5_000)),
     ]),
     (4, "contract_events_v0", &[
         (U32, Limit("/tx/max_contract_events_size_bytes", "tx_max_contract_events_size_bytes", 16_384)),
@@ -79,21 +86,22 @@ pub(super) const ENTRIES: [(u32, Name, &[Field]); 10] = [
         (I64, Kept("/state_archival/temp_rent_rate_denominator")),
         (U32, Kept("/state_archival/max_entries_to_archive")),
         (U32, Kept("/state_archival/bucketlist_size_window_sample_size")),
-        // `bucket_list_size_snapshot_period` repeats the number of samples.
-        (U32, Unshown("live_soroban_state_size_window_sample_period", 64)),
+        // `sorobaninfo` has a `bucket_list_size_snapshot_period`, but it only repeats the number of samples.
+        (U32, Unreported("live_soroban_state_size_window_sample_period", 64)),
         (U32, Kept("/state_archival/eviction_scan_size")),
         (U32, Kept("/state_archival/starting_eviction_scan_level")),
     ]),
     (11, "contract_execution_lanes", &[(U32, Limit("/ledger/max_tx_count", "ledger_max_tx_count", 2_000))]),
     (15, "contract_ledger_cost_ext_v0", &[
         (U32, Limit("/tx/max_footprint_size", "tx_max_footprint_entries", 400)),
-        // `fee_write_1kb` of the answer is the rent.
-        (I64, Unshown("fee_write1_kb", 875)),
+        // The `fee_write_1kb` in `sorobaninfo` is the rent, not this fee.
+        (I64, Unreported("fee_write1_kb", 875)),
     ]),
 ];
 
-/// The first of each pair must exceed the second by at least this (`SorobanNetworkConfig::isValidConfigSettingEntry`).
-pub(super) const ORDERED: [(Name, Name, i64); 8] = [
+/// Constraints `(high, low, gap)` that require `high >= low + gap`. stellar-core enforces them in
+/// `SorobanNetworkConfig::isValidConfigSettingEntry`.
+pub(super) const ORDER_CONSTRAINTS: [(Name, Name, i64); 8] = [
     ("ledger_max_instructions", "tx_max_instructions", 0),
     ("ledger_max_disk_read_entries", "tx_max_disk_read_entries", 0),
     ("ledger_max_disk_read_bytes", "tx_max_disk_read_bytes", 0),

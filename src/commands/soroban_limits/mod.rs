@@ -1,9 +1,13 @@
 //! `stellar-operator soroban-limits`: raises the Soroban limits of a private network to those of testnet, or of a file.
 //!
-//! Validators vote on settings that a contract has written into the ledger (stellar-core,
-//! `docs/software/soroban-settings.md`). So the command submits those transactions, and then names their key in
-//! `upgrades`. It keeps no state: after an interruption it proposes what is still too low, and removes the key that
-//! it left.
+//! Validators vote on settings that a contract has written to the ledger (see `docs/software/soroban-settings.md` in
+//! stellar-core). The command therefore:
+//!
+//! 1. Submits the transactions that store the proposed settings under a key.
+//! 2. Sets that key as `upgrades.sorobanSettingsKey` on every validator, which starts the vote.
+//! 3. Waits for the new limits, and removes the key again.
+//!
+//! The command keeps no state. After an interruption, it proposes whatever is still too low and removes its old key.
 
 mod container;
 mod entries;
@@ -22,7 +26,7 @@ use kube::core::DeserializeGuard;
 use kube::{Api, ResourceExt as _};
 use serde_json::{Value, json};
 
-use super::network::{self, GroupSelector, SelectionError};
+use super::network::{self, GroupSelector, SelectionError, is_condition_true};
 use crate::controller::model::conditions::ConditionType;
 use crate::controller::resources::horizon_rpc::endpoint;
 use crate::core_config::{ConfigError, Seed};
@@ -39,9 +43,10 @@ use responses::{MIN_PROTOCOL, Proposal, SubmitStatus};
 use settings::Settings;
 use target::{FileError, Target};
 
-const PERIOD: Duration = Duration::from_secs(1);
-/// Most sequence numbers that are tried. Without a Horizon or Stellar RPC, nothing tells an account's number.
-const MOST_GUESSES: i64 = 50;
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+
+/// How many sequence numbers are tried. An account's number cannot be looked up without a Horizon or RPC node.
+const MAX_SEQUENCE_GUESSES: i64 = 50;
 
 /// Arguments of `soroban-limits`.
 #[derive(Clone, Debug, clap::Args)]
@@ -104,7 +109,7 @@ pub(crate) enum LimitsError {
     #[error(
         "the limits have not changed within --timeout: see the condition Upgraded of the validators, and repeat the command"
     )]
-    Late,
+    Timeout,
     #[error("the terminal or the connection to the pod failed")]
     Io(#[from] io::Error),
 }
@@ -120,12 +125,13 @@ impl From<ApiError> for LimitsError {
 
 impl SorobanLimitsArgs {
     pub(crate) async fn run(&self, out: &mut dyn Write) -> Result<ExitCode, LimitsError> {
-        let raised = tokio::time::timeout(self.timeout, Box::pin(self.raise(out))).await;
-        raised.unwrap_or(Err(LimitsError::Late))?;
+        tokio::time::timeout(self.timeout, Box::pin(self.raise(out)))
+            .await
+            .map_err(|_| LimitsError::Timeout)??;
         Ok(ExitCode::SUCCESS)
     }
 
-    /// The limits to reach, and what to call them.
+    /// Returns the desired limits, and a description of their origin for messages.
     fn target(&self) -> Result<(Target, String), FileError> {
         Ok(match &self.settings_file {
             Some(file) => (Target::read(File::open(file)?)?, "the file's".to_owned()),
@@ -134,7 +140,7 @@ impl SorobanLimitsArgs {
     }
 
     async fn raise(&self, out: &mut dyn Write) -> Result<(), LimitsError> {
-        let (target, whose) = self.target()?;
+        let (target, origin) = self.target()?;
         if !target.skipped.is_empty() {
             writeln!(
                 out,
@@ -142,22 +148,21 @@ impl SorobanLimitsArgs {
                 truncate(target.skipped.join(", "), 400)
             )?;
         }
+
         let group = Group::read(&self.connection, &self.network).await?;
         let settings = group.settings(&target).await?;
         let Some(upgrade) = settings.upgrade() else {
-            writeln!(out, "No Soroban limit is below {whose}.")?;
-            for validator in &group.validators {
-                if key_of(validator).is_some_and(|key| settings.is_own_key(&key)) {
-                    group.patch(validator, without_key(upgrades_of(validator))).await?;
-                    writeln!(out, "Removed the key of an earlier run from {}.", validator.name_any())?;
-                }
-            }
-            return Ok(());
+            writeln!(out, "No Soroban limit is below {origin}.")?;
+            return group.remove_leftover_keys(&settings, out).await;
         };
-        let has_other_key = |node: &&CompleteNode| key_of(node).is_some_and(|key| !settings.is_own_key(&key));
-        if let Some(validator) = group.validators.iter().find(has_other_key) {
-            return Err(LimitsError::OtherKey(validator.name_any()));
+
+        // Do not replace a vote that the user has configured.
+        for validator in &group.validators {
+            if settings_key(validator).is_some_and(|key| !settings.is_own_key(&key)) {
+                return Err(LimitsError::OtherKey(validator.name_any()));
+            }
         }
+
         let seed = match &self.seed_file {
             Some(file) => Seed::parse(&std::fs::read_to_string(file).map_err(LimitsError::SeedFile)?)?,
             None => Seed::for_root_account(&group.network)?,
@@ -168,194 +173,249 @@ impl SorobanLimitsArgs {
             seed.public_key()
         )?;
         let key = group.propose(&seed, &upgrade).await?;
+
         writeln!(out, "The validators vote for the key {key}.")?;
         for validator in &group.validators {
-            group.patch(validator, json!({ "sorobanSettingsKey": key })).await?;
+            group
+                .patch_upgrades(validator, json!({ "sorobanSettingsKey": key }))
+                .await?;
         }
-        let is_raised = |answer: &str| Settings::parse(answer, &target).is_some_and(|now| now.upgrade().is_none());
-        group.poll("sorobaninfo", is_raised).await?;
-        writeln!(out, "The Soroban limits are raised to {whose}:")?;
+        group
+            .poll_until("sorobaninfo", |response| meets_target(response, &target))
+            .await?;
+
+        writeln!(out, "The Soroban limits are raised to {origin}:")?;
         for limit in settings.low_limits() {
             writeln!(out, "  {limit}")?;
         }
-        // The proposal expires in the ledger, and stellar-core then refuses its key.
+
+        // The proposal's ledger entry eventually expires, and stellar-core would then reject the key.
         for validator in &group.validators {
-            group.patch(validator, without_key(upgrades_of(validator))).await?;
+            group.remove_key(validator).await?;
         }
         Ok(())
     }
 }
 
-/// The `upgrades` of a validator. An invalid field counts as empty, so that it is never removed.
-fn upgrades_of(validator: &CompleteNode) -> Option<Upgrades> {
-    let given = validator.added.spec.validator_config.upgrades.as_ref()?;
-    Some(given.read().unwrap_or_default())
+fn meets_target(soroban_info: &str, target: &Target) -> bool {
+    Settings::parse(soroban_info, target).is_some_and(|settings| settings.upgrade().is_none())
 }
 
-fn key_of(validator: &CompleteNode) -> Option<String> {
-    upgrades_of(validator)?.soroban_settings_key
+/// Returns the validator's `upgrades` field. An invalid field counts as empty, so that it is never removed.
+fn configured_upgrades(validator: &CompleteNode) -> Option<Upgrades> {
+    let upgrades = validator.added.spec.validator_config.upgrades.as_ref()?;
+    Some(upgrades.read().unwrap_or_default())
 }
 
-/// The merge patch that removes the key from `upgrades`, given the field as it was read. A field that exists only for
-/// the key goes with it, which leaves the validator's votes to its owner again.
-fn without_key(read: Option<Upgrades>) -> Value {
-    let is_for_key =
-        read.is_none_or(|mut rest| rest.soroban_settings_key.take().is_some() && rest == Upgrades::default());
-    match is_for_key {
-        true => Value::Null,
-        false => json!({ "sorobanSettingsKey": null }),
+fn settings_key(validator: &CompleteNode) -> Option<String> {
+    configured_upgrades(validator)?.soroban_settings_key
+}
+
+/// Returns the merge patch that removes the key from `upgrades`, given that field's value when the command started.
+///
+/// If the field exists only for the key, the whole field is removed. That returns control of the votes to the user.
+fn key_removal_patch(original: Option<Upgrades>) -> Value {
+    let Some(mut upgrades) = original else {
+        return Value::Null;
+    };
+
+    let had_key = upgrades.soroban_settings_key.take().is_some();
+    if had_key && upgrades == Upgrades::default() {
+        return Value::Null;
     }
+
+    json!({ "sorobanSettingsKey": null })
 }
 
-/// The nodes of one private network.
+/// The nodes of one private network, as they were when the command started.
 struct Group {
-    nodes: Api<DeserializeGuard<CompleteNode>>,
+    api: Api<DeserializeGuard<CompleteNode>>,
     network: Network,
     validators: Vec<CompleteNode>,
-    /// Its Horizon and SorobanRpc nodes that are ready.
-    servers: Vec<CompleteNode>,
+    /// The Horizon and RPC nodes that are ready.
+    consumers: Vec<CompleteNode>,
+    /// The container of a voting validator, in which all commands run.
     container: Container,
 }
 
 impl Group {
-    async fn read(connection: &Connection, choice: &GroupSelector) -> Result<Self, LimitsError> {
+    async fn read(connection: &Connection, selector: &GroupSelector) -> Result<Self, LimitsError> {
         let (client, namespace) = connection.open().await?;
-        let nodes: Api<DeserializeGuard<CompleteNode>> = Api::namespaced(client.clone(), &namespace);
-        let listed = deadline(nodes.list(&ListParams::default())).await?;
-        let name = choice.select(&network::components(&listed.items), &namespace)?;
-        let all: Vec<CompleteNode> = listed.into_iter().filter_map(|node| node.0.ok()).collect();
-        let network_of = |node: &CompleteNode| Network::parse(&node.base.spec.network);
-        let is_member = |node: &CompleteNode| {
-            let config = node.base.spec.validator_config.as_ref();
-            config.is_some_and(|config| config.known_peers_config_map() == name)
+        let api: Api<DeserializeGuard<CompleteNode>> = Api::namespaced(client.clone(), &namespace);
+        let listed = deadline(api.list(&ListParams::default())).await?;
+        let peer_list = selector.select(&network::components(&listed.items), &namespace)?;
+        let nodes: Vec<CompleteNode> = listed.into_iter().filter_map(|node| node.0.ok()).collect();
+
+        let voter = nodes
+            .iter()
+            .filter(|node| uses_peer_list(node, &peer_list) && node_network(node).is_private())
+            .find(|node| is_condition_true(&node.base, ConditionType::Voting))
+            .ok_or(LimitsError::NoGroup)?;
+        let network = node_network(voter);
+        let container = Container {
+            pods: Api::namespaced(client, &namespace),
+            pod: labels::pod_name(&voter.name_any()),
         };
-        let votes =
-            |node: &&CompleteNode| is_member(node) && network_of(node).is_private() && has(node, ConditionType::Voting);
-        let voter = all.iter().find(votes).ok_or(LimitsError::NoGroup)?;
-        let (network, pod) = (network_of(voter), labels::pod_name(&voter.name_any()));
-        let on_network = all.into_iter().filter(|node| network_of(node) == network);
-        let (validators, mut servers): (Vec<_>, Vec<_>) = on_network.partition(is_member);
-        servers.retain(|node| node.base.spec.node_type != NodeType::Validator && has(node, ConditionType::Ready));
-        let pods = Api::namespaced(client, &namespace);
+
+        let mut validators = Vec::new();
+        let mut consumers = Vec::new();
+        for node in nodes.into_iter().filter(|node| node_network(node) == network) {
+            let is_consumer = node.base.spec.node_type != NodeType::Validator;
+            if uses_peer_list(&node, &peer_list) {
+                validators.push(node);
+            } else if is_consumer && is_condition_true(&node.base, ConditionType::Ready) {
+                consumers.push(node);
+            }
+        }
+
         Ok(Self {
-            nodes,
+            api,
             network,
             validators,
-            servers,
-            container: Container { pods, pod },
+            consumers,
+            container,
         })
     }
 
+    /// Reads the network's current settings and compares them with `target`.
     async fn settings(&self, target: &Target) -> Result<Settings, LimitsError> {
-        let unexpected = |answer: &str| {
-            self.container
-                .command_error("curl", &format!("stellar-core answers {answer:?}"))
-        };
         let info = self.container.http_command("info").await?;
-        if responses::protocol(&info).ok_or_else(|| unexpected(&info))? < MIN_PROTOCOL {
+        let protocol = responses::protocol(&info).ok_or_else(|| self.unexpected_response(&info))?;
+        if protocol < MIN_PROTOCOL {
             return Err(LimitsError::Protocol);
         }
-        let answer = self.container.http_command("sorobaninfo").await?;
-        Settings::parse(&answer, target).ok_or_else(|| unexpected(&answer))
+
+        let response = self.container.http_command("sorobaninfo").await?;
+        Settings::parse(&response, target).ok_or_else(|| self.unexpected_response(&response))
     }
 
-    /// Repeats an HTTP command until its answer passes. A busy stellar-core may miss one.
-    async fn poll(&self, command: &str, passes: impl Fn(&str) -> bool) -> Result<(), LimitsError> {
+    fn unexpected_response(&self, response: &str) -> LimitsError {
+        self.container
+            .command_error("curl", &format!("stellar-core answers {response:?}"))
+    }
+
+    /// Repeats an HTTP command until `is_done` accepts the response. A busy stellar-core may fail some requests.
+    async fn poll_until(&self, command: &str, is_done: impl Fn(&str) -> bool) -> Result<(), LimitsError> {
         loop {
             match self.container.http_command(command).await {
-                Ok(answer) if passes(&answer) => return Ok(()),
+                Ok(response) if is_done(&response) => return Ok(()),
                 Ok(_) | Err(LimitsError::Command { .. }) => {}
                 Err(error) => return Err(error),
             }
-            tokio::time::sleep(PERIOD).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 
-    /// Writes an upgrade into the ledger, and returns its key.
+    /// Writes an upgrade to the ledger, and returns its key.
     async fn propose(&self, seed: &Seed, upgrade: &str) -> Result<String, LimitsError> {
-        let Proposal { rest, key, .. } = self.begin(seed, upgrade).await?;
+        let Proposal { rest, key, .. } = self.start_proposal(seed, upgrade).await?;
         for transaction in &rest {
+            // Each sequence number becomes valid only after the previous transaction has been applied.
             while self.submit(transaction).await? != SubmitStatus::Accepted {
-                tokio::time::sleep(PERIOD).await;
+                tokio::time::sleep(POLL_INTERVAL).await;
             }
         }
-        let question = format!("dumpproposedsettings?blob={}", encode_query_value(&key));
-        self.poll(&question, |answer| answer.contains("ConfigSettingsEntries"))
+
+        let command = format!("dumpproposedsettings?blob={}", encode_query_value(&key));
+        self.poll_until(&command, |response| response.contains("ConfigSettingsEntries"))
             .await?;
         Ok(key)
     }
 
-    /// Makes the transactions, and submits the first one.
-    async fn begin(&self, seed: &Seed, upgrade: &str) -> Result<Proposal, LimitsError> {
-        let known = self.sequence(seed.public_key()).await?;
-        for sequence in known..known.saturating_add(MOST_GUESSES) {
+    /// Builds the transactions and submits the first, trying higher sequence numbers until stellar-core accepts it.
+    async fn start_proposal(&self, seed: &Seed, upgrade: &str) -> Result<Proposal, LimitsError> {
+        let last_known = self.last_known_sequence(seed.public_key()).await;
+
+        for sequence in last_known..last_known.saturating_add(MAX_SEQUENCE_GUESSES) {
             let command = [
                 "stellar-core",
                 "get-settings-upgrade-txs",
                 seed.public_key(),
                 &sequence.to_string(),
+                self.network.passphrase(),
+                "--xdr",
+                upgrade,
+                "--signtxs",
             ];
-            let command = [
-                &command[..],
-                &[self.network.passphrase(), "--xdr", upgrade, "--signtxs"],
-            ]
-            .concat();
             let output = self.container.run(&command, Some(seed.expose())).await?;
+
             let proposal = Proposal::parse(&output).ok_or(LimitsError::NoProposal)?;
             if self.submit(&proposal.first).await? == SubmitStatus::Accepted {
                 return Ok(proposal);
             }
         }
+
         Err(LimitsError::Sequence(seed.public_key().to_owned()))
     }
 
-    /// Waits while the account has another transaction in the next ledger.
+    /// Submits a transaction, retrying while the account has another transaction pending.
     async fn submit(&self, transaction: &str) -> Result<SubmitStatus, LimitsError> {
+        let command = format!("tx?blob={}", encode_query_value(transaction));
         loop {
-            let answer = self
-                .container
-                .http_command(&format!("tx?blob={}", encode_query_value(transaction)))
-                .await?;
-            match SubmitStatus::parse(&answer) {
-                SubmitStatus::TryAgainLater => tokio::time::sleep(PERIOD).await,
-                SubmitStatus::Refused => return Err(LimitsError::Refused(truncate(answer.trim().to_owned(), 300))),
-                answer => return Ok(answer),
+            let response = self.container.http_command(&command).await?;
+            match SubmitStatus::parse(&response) {
+                SubmitStatus::TryAgainLater => tokio::time::sleep(POLL_INTERVAL).await,
+                SubmitStatus::Refused => return Err(LimitsError::Refused(truncate(response.trim().to_owned(), 300))),
+                status => return Ok(status),
             }
         }
     }
 
-    /// The last sequence number of an account that a server knows, or that of a new root account.
-    async fn sequence(&self, account: &str) -> Result<i64, LimitsError> {
-        for server in &self.servers {
-            let url = endpoint(&server.name_any(), &server.namespace().unwrap_or_default());
-            let answer =
-                match responses::account_request(account).filter(|_| server.base.spec.node_type != NodeType::Horizon) {
-                    Some(request) => {
-                        self.container
-                            .curl(&["-H", "Content-Type: application/json", "-d", &request, &url])
-                            .await
-                    }
-                    None => self.container.curl(&[&format!("{url}/accounts/{account}")]).await,
-                };
-            // Another server may answer, and without any the number is guessed.
-            if let Some(sequence) = answer.ok().as_deref().and_then(responses::sequence) {
-                return Ok(sequence);
+    /// Looks up the account's sequence number in Horizon or RPC. Falls back to 0, the number of a new root account.
+    async fn last_known_sequence(&self, account: &str) -> i64 {
+        for consumer in &self.consumers {
+            if let Ok(response) = self.fetch_account(consumer, account).await
+                && let Some(sequence) = responses::sequence(&response)
+            {
+                return sequence;
             }
         }
-        Ok(0)
+        0
     }
 
-    /// Merges a value into `upgrades` of a validator.
-    async fn patch(&self, validator: &CompleteNode, upgrades: Value) -> Result<(), LimitsError> {
+    async fn fetch_account(&self, consumer: &CompleteNode, account: &str) -> Result<String, LimitsError> {
+        let url = endpoint(&consumer.name_any(), &consumer.namespace().unwrap_or_default());
+
+        if consumer.base.spec.node_type != NodeType::Horizon
+            && let Some(request) = responses::account_request(account)
+        {
+            let arguments = ["-H", "Content-Type: application/json", "-d", &request, &url];
+            return self.container.curl(&arguments).await;
+        }
+
+        self.container.curl(&[&format!("{url}/accounts/{account}")]).await
+    }
+
+    /// Removes the keys that an interrupted run of this command left behind.
+    async fn remove_leftover_keys(&self, settings: &Settings, out: &mut dyn Write) -> Result<(), LimitsError> {
+        for validator in &self.validators {
+            if settings_key(validator).is_some_and(|key| settings.is_own_key(&key)) {
+                self.remove_key(validator).await?;
+                writeln!(out, "Removed the key of an earlier run from {}.", validator.name_any())?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn remove_key(&self, validator: &CompleteNode) -> Result<(), LimitsError> {
+        let patch = key_removal_patch(configured_upgrades(validator));
+        self.patch_upgrades(validator, patch).await
+    }
+
+    async fn patch_upgrades(&self, validator: &CompleteNode, upgrades: Value) -> Result<(), LimitsError> {
         let patch = Patch::Merge(json!({ "spec": { "validatorConfig": { "upgrades": upgrades } } }));
-        deadline(self.nodes.patch(&validator.name_any(), &PatchParams::default(), &patch)).await?;
+        deadline(self.api.patch(&validator.name_any(), &PatchParams::default(), &patch)).await?;
         Ok(())
     }
 }
 
-fn has(node: &CompleteNode, condition: ConditionType) -> bool {
-    let mut conditions = node.base.status.iter().flat_map(|status| &status.conditions);
-    conditions.any(|stored| stored.r#type == condition.as_str() && stored.status == "True")
+fn node_network(node: &CompleteNode) -> Network {
+    Network::parse(&node.base.spec.network)
+}
+
+fn uses_peer_list(node: &CompleteNode, peer_list: &str) -> bool {
+    let config = node.base.spec.validator_config.as_ref();
+    config.is_some_and(|config| config.known_peers_config_map() == peer_list)
 }
 
 #[cfg(test)]
@@ -385,7 +445,7 @@ mod tests {
         ] {
             let mut stored = read.clone();
             json_patch::merge(&mut stored, &json!({ "sorobanSettingsKey": "key" }));
-            json_patch::merge(&mut stored, &without_key(serde_json::from_value(read).unwrap()));
+            json_patch::merge(&mut stored, &key_removal_patch(serde_json::from_value(read).unwrap()));
             assert_eq!(stored, left);
         }
     }

@@ -1,37 +1,50 @@
-//! Reads what stellar-core, Horizon and Stellar RPC answer. Pure.
+//! Parses the output of stellar-core, Horizon and Stellar RPC for `soroban-limits`.
+//!
+//! The few XDR values that the command needs are at fixed offsets, so they are read without an XDR library.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::{Value, json};
 use stellar_strkey::ed25519::PublicKey;
 
-/// The first protocol that has all the settings of an upgrade.
+/// The first protocol version that supports all the settings that the command upgrades.
 pub(super) const MIN_PROTOCOL: u64 = 23;
 
-/// The protocol in the answer of `info`.
-pub(super) fn protocol(answer: &str) -> Option<u64> {
-    parsed(answer)["info"]["ledger"]["version"].as_u64()
+/// The length of a settings key, which is a contract ID followed by a hash.
+const KEY_BYTES: usize = 64;
+
+/// The XDR encoding of the result code `txBAD_SEQ`.
+const BAD_SEQUENCE: [u8; 4] = (-5_i32).to_be_bytes();
+
+/// Returns the protocol version from the response to stellar-core's `info` command.
+pub(super) fn protocol(response: &str) -> Option<u64> {
+    parse_json(response)["info"]["ledger"]["version"].as_u64()
 }
 
-fn parsed(answer: &str) -> Value {
-    serde_json::from_str(answer).unwrap_or_default()
+fn parse_json(response: &str) -> Value {
+    serde_json::from_str(response).unwrap_or_default()
 }
 
-/// The output of `get-settings-upgrade-txs`: four transactions, each with its hash, and the key of the settings.
+/// The four signed transactions that write proposed settings to the ledger, and the key that identifies the settings.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Proposal {
+    /// The first transaction, which also tests whether the sequence number is correct.
     pub(super) first: String,
     pub(super) rest: [String; 3],
     pub(super) key: String,
 }
 
 impl Proposal {
+    /// Parses the output of `get-settings-upgrade-txs`, in which each transaction is followed by its hash.
     pub(super) fn parse(output: &str) -> Option<Self> {
         let lines: Vec<&str> = output.lines().collect();
         let [.., restore, _, upload, _, create, _, invoke, _, key] = lines[..] else {
             return None;
         };
-        STANDARD.decode(key).ok().filter(|bytes| bytes.len() == 64)?;
+        if STANDARD.decode(key).ok()?.len() != KEY_BYTES {
+            return None;
+        }
+
         Some(Self {
             first: restore.to_owned(),
             rest: [upload, create, invoke].map(str::to_owned),
@@ -40,45 +53,53 @@ impl Proposal {
     }
 }
 
-/// The answer of `tx`, which has the status 200 in each case.
+/// The result of stellar-core's `tx` command. The HTTP status is always 200, so the result is read from the body.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum SubmitStatus {
     Accepted,
-    /// The account has a transaction in the next ledger already.
+    /// The account already has a transaction pending for the next ledger.
     TryAgainLater,
     WrongSequence,
     Refused,
 }
 
 impl SubmitStatus {
-    pub(super) fn parse(answer: &str) -> Self {
-        /// `txBAD_SEQ`, which follows the fee in a `TransactionResult`.
-        const BAD_SEQUENCE: [u8; 4] = (-5_i32).to_be_bytes();
-        let answer = parsed(answer);
-        let result = answer["error"].as_str().and_then(|text| STANDARD.decode(text).ok());
-        match answer["status"].as_str() {
+    pub(super) fn parse(response: &str) -> Self {
+        let response = parse_json(response);
+        let result = response["error"].as_str().and_then(|text| STANDARD.decode(text).ok());
+        // A `TransactionResult` starts with an 8-byte fee, followed by the result code.
+        let is_bad_sequence = result.is_some_and(|result| result.get(8..12) == Some(&BAD_SEQUENCE));
+
+        match response["status"].as_str() {
             Some("PENDING" | "DUPLICATE") => Self::Accepted,
             Some("TRY_AGAIN_LATER") => Self::TryAgainLater,
-            _ if result.is_some_and(|result| result.get(8..12) == Some(&BAD_SEQUENCE)) => Self::WrongSequence,
+            _ if is_bad_sequence => Self::WrongSequence,
             _ => Self::Refused,
         }
     }
 }
 
-/// The request for an account at Stellar RPC. Its `LedgerKey` is two discriminants of 0, and the public key.
+/// Builds the Stellar RPC request that fetches an account. Returns `None` if the public key is invalid.
 pub(super) fn account_request(public_key: &str) -> Option<String> {
-    let key = [&[0; 8][..], &PublicKey::from_string(public_key).ok()?.0].concat();
+    // An account's `LedgerKey` is two zero discriminants, followed by the public key.
+    let mut key = vec![0_u8; 8];
+    key.extend(PublicKey::from_string(public_key).ok()?.0);
+
     let params = json!({ "keys": [STANDARD.encode(key)] });
     Some(json!({ "jsonrpc": "2.0", "id": 1, "method": "getLedgerEntries", "params": params }).to_string())
 }
 
-/// The sequence number in an account of Horizon or of Stellar RPC. In the latter it follows that key and the balance.
-pub(super) fn sequence(answer: &str) -> Option<i64> {
-    let answer = parsed(answer);
-    if let Some(sequence) = answer["sequence"].as_str() {
+/// Returns the account's sequence number from a Horizon or Stellar RPC response.
+pub(super) fn sequence(response: &str) -> Option<i64> {
+    let response = parse_json(response);
+    if let Some(sequence) = response["sequence"].as_str() {
         return sequence.parse().ok();
     }
-    let entry = STANDARD.decode(answer["result"]["entries"][0]["xdr"].as_str()?).ok()?;
+
+    // RPC returns XDR, in which the number follows the 40-byte key and the 8-byte balance.
+    let entry = STANDARD
+        .decode(response["result"]["entries"][0]["xdr"].as_str()?)
+        .ok()?;
     Some(i64::from_be_bytes(entry.get(48..56)?.try_into().ok()?))
 }
 

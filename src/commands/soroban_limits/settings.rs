@@ -1,4 +1,6 @@
-//! The Soroban settings of a network, and the upgrade that raises its limits to those of a target. Pure.
+//! Compares a network's Soroban settings with the desired limits, and encodes the upgrade that raises them.
+//!
+//! A limit is never lowered, and the upgrade contains only the entries in which some limit is too low.
 
 use std::fmt;
 
@@ -6,27 +8,27 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::Value;
 
-use super::entries::Source::{Kept, Limit, Unshown};
+use super::entries::Source::{Kept, Limit, Unreported};
 use super::entries::Width::{I64, U32};
-use super::entries::{ENTRIES, Pointer};
+use super::entries::{ENTRIES, Field, Pointer};
 use super::target::Target;
 use crate::util::digest;
 
-/// The hash of the one upgrade that earlier releases proposed, in base64.
-const EARLIER_HASH: &str = "XHiSkF1fPmrWLopruUVyrieQLIjH6sJYSn4+4T+fHM8=";
+/// The base64 hash of the fixed upgrade that earlier releases proposed.
+const LEGACY_UPGRADE_HASH: &str = "XHiSkF1fPmrWLopruUVyrieQLIjH6sJYSn4+4T+fHM8=";
 
 /// A limit that is below its target.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct LowLimit {
     pointer: Pointer,
-    present: i64,
-    wanted: i64,
+    current: i64,
+    desired: i64,
 }
 
 impl fmt::Display for LowLimit {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let name = self.pointer.trim_start_matches('/').replace('/', ".");
-        write!(f, "{name} from {} to {}", self.present, self.wanted)
+        write!(f, "{name} from {} to {}", self.current, self.desired)
     }
 }
 
@@ -34,73 +36,102 @@ impl fmt::Display for LowLimit {
 #[derive(Debug)]
 struct Entry {
     xdr: Vec<u8>,
-    low: Vec<LowLimit>,
+    low_limits: Vec<LowLimit>,
 }
 
+impl Entry {
+    /// Returns `None` if a field is missing from `soroban_info` or out of range.
+    fn encode(id: u32, fields: &[Field], soroban_info: &Value, target: &Target) -> Option<Self> {
+        let mut xdr = id.to_be_bytes().to_vec();
+        let mut low_limits = Vec::new();
+
+        for &(width, source) in fields {
+            let value = match source {
+                Limit(pointer, name, _) => {
+                    let current = soroban_info.pointer(pointer)?.as_i64()?;
+                    let desired = *target.values.get(name).unwrap_or(&current);
+                    if current < desired {
+                        low_limits.push(LowLimit {
+                            pointer,
+                            current,
+                            desired,
+                        });
+                    }
+                    current.max(desired)
+                }
+                Kept(pointer) => soroban_info.pointer(pointer)?.as_i64()?,
+                Unreported(name, testnet) => *target.values.get(name).unwrap_or(&testnet),
+            };
+
+            match width {
+                U32 => xdr.extend(u32::try_from(value).ok()?.to_be_bytes()),
+                I64 => xdr.extend(value.to_be_bytes()),
+            }
+        }
+
+        Some(Self { xdr, low_limits })
+    }
+}
+
+/// The network's settings as they will be after the upgrade, in the order of [`ENTRIES`].
 #[derive(Debug)]
 pub(super) struct Settings(Vec<Entry>);
 
 impl Settings {
-    /// Parses the answer of `sorobaninfo`; `None` if it lacks a setting.
-    pub(super) fn parse(answer: &str, target: &Target) -> Option<Self> {
-        let answer: Value = serde_json::from_str(answer).ok()?;
-        let read = |pointer: &str| answer.pointer(pointer)?.as_i64();
-        let entries = ENTRIES.iter().map(|(id, _, fields)| {
-            let (mut xdr, mut low) = (id.to_be_bytes().to_vec(), Vec::new());
-            for &(width, source) in *fields {
-                let value = match source {
-                    Limit(pointer, name, _) => {
-                        let present = read(pointer)?;
-                        let wanted = *target.values.get(name).unwrap_or(&present);
-                        low.extend((present < wanted).then_some(LowLimit {
-                            pointer,
-                            present,
-                            wanted,
-                        }));
-                        present.max(wanted)
-                    }
-                    Kept(pointer) => read(pointer)?,
-                    Unshown(name, testnet) => *target.values.get(name).unwrap_or(&testnet),
-                };
-                match width {
-                    U32 => xdr.extend(u32::try_from(value).ok()?.to_be_bytes()),
-                    I64 => xdr.extend(value.to_be_bytes()),
-                }
-            }
-            Some(Entry { xdr, low })
-        });
-        entries.collect::<Option<_>>().map(Self)
+    /// Parses the response to stellar-core's `sorobaninfo` command. Returns `None` if a setting is missing.
+    pub(super) fn parse(response: &str, target: &Target) -> Option<Self> {
+        let soroban_info: Value = serde_json::from_str(response).ok()?;
+
+        let mut entries = Vec::new();
+        for (id, _, fields) in ENTRIES {
+            entries.push(Entry::encode(id, fields, &soroban_info, target)?);
+        }
+        Some(Self(entries))
     }
 
     pub(super) fn low_limits(&self) -> impl Iterator<Item = &LowLimit> {
-        self.0.iter().flat_map(|entry| &entry.low)
+        self.0.iter().flat_map(|entry| &entry.low_limits)
     }
 
-    /// The `ConfigUpgradeSet` that raises the low limits, in base64; `None` if there are none.
+    /// Returns the base64 `ConfigUpgradeSet` that raises the low limits, or `None` if no limit is too low.
     pub(super) fn upgrade(&self) -> Option<String> {
-        let entries: Vec<&Entry> = self.0.iter().filter(|entry| !entry.low.is_empty()).collect();
-        (!entries.is_empty()).then(|| STANDARD.encode(upgrade_set(&entries)))
+        let entries: Vec<&Entry> = self.0.iter().filter(|entry| !entry.low_limits.is_empty()).collect();
+        if entries.is_empty() {
+            return None;
+        }
+
+        Some(STANDARD.encode(encode_upgrade_set(&entries)))
     }
 
-    /// Whether a `sorobanSettingsKey` is that of an [`upgrade`](Self::upgrade), before or after its vote. The key ends with
-    /// the hash of the upgrade. After the vote nothing tells which entries were low, so this tries each choice.
+    /// Returns `true` if a `sorobanSettingsKey` refers to this command's upgrade, whether or not the vote has passed.
     pub(super) fn is_own_key(&self, key: &str) -> bool {
+        // The key is a 32-byte contract ID, followed by the hash of the upgrade.
         let key = STANDARD.decode(key).unwrap_or_default();
         let hash = key.get(32..).unwrap_or_default();
-        let is_hash_of = |choice: u32| {
-            let chosen = self
-                .0
-                .iter()
-                .enumerate()
-                .filter(|(place, _)| (choice >> place) & 1 == 1);
-            let chosen: Vec<&Entry> = chosen.map(|(_, entry)| entry).collect();
-            digest::sha256(&upgrade_set(&chosen)).as_slice() == hash
-        };
-        STANDARD.encode(hash) == EARLIER_HASH || (1..1_u32 << self.0.len()).any(is_hash_of)
+        if STANDARD.encode(hash) == LEGACY_UPGRADE_HASH {
+            return true;
+        }
+
+        // After the vote there is no way to tell which entries were too low, so try every non-empty subset.
+        let subset_count = 1_u32 << self.0.len();
+        (1..subset_count).any(|mask| self.hash_subset(mask).as_slice() == hash)
+    }
+
+    /// Hashes the upgrade that consists of the entries whose bits are set in `mask`.
+    fn hash_subset(&self, mask: u32) -> [u8; 32] {
+        let entries: Vec<&Entry> = self
+            .0
+            .iter()
+            .enumerate()
+            .filter(|(index, _)| (mask >> index) & 1 == 1)
+            .map(|(_, entry)| entry)
+            .collect();
+        digest::sha256(&encode_upgrade_set(&entries))
     }
 }
 
-fn upgrade_set(entries: &[&Entry]) -> Vec<u8> {
+/// Encodes the entries as an XDR array, which is prefixed with its length.
+fn encode_upgrade_set(entries: &[&Entry]) -> Vec<u8> {
     let count = u32::try_from(entries.len()).unwrap_or(u32::MAX);
     let entries = entries.iter().flat_map(|entry| entry.xdr.iter().copied());
     count.to_be_bytes().into_iter().chain(entries).collect()
@@ -120,12 +151,12 @@ mod tests {
     const RECORDED_KEY: &str =
         "45NamETDG+/Jh212Ndb2C8d3PhfABLCMWm3n0ybGNxRceJKQXV8+atYuimu5RXKuJ5AsiMfqwlhKfj7hP58czw==";
 
-    fn answer(name: &str) -> Value {
+    fn response(name: &str) -> Value {
         serde_json::from_str(&recorded(&format!("core-sorobaninfo-{name}.json"))).unwrap()
     }
 
     fn settings(name: &str) -> Settings {
-        Settings::parse(&answer(name).to_string(), &Target::testnet()).unwrap()
+        Settings::parse(&response(name).to_string(), &Target::testnet()).unwrap()
     }
 
     #[test]
@@ -138,7 +169,7 @@ mod tests {
             values: unshown.into(),
             ..Target::default()
         };
-        let raised = Settings::parse(&answer("raised").to_string(), &target).unwrap();
+        let raised = Settings::parse(&response("raised").to_string(), &target).unwrap();
         let taken = STANDARD.decode(RECORDED_UPGRADE).unwrap();
         assert_eq!(raised.upgrade(), None);
         // The recorded upgrade also has the entries 3, 14 and 16, which hold no limit.
@@ -150,7 +181,7 @@ mod tests {
             &taken[264..280],
         ]
         .concat();
-        assert_eq!(upgrade_set(&ours), expected);
+        assert_eq!(encode_upgrade_set(&ours), expected);
         assert_eq!(settings("initial").low_limits().count(), 22);
     }
 
@@ -182,9 +213,9 @@ mod tests {
     #[test]
     fn its_own_key_is_known_before_and_after_the_vote() {
         for name in ["initial", "high-limit-override"] {
-            let (before, mut voted) = (settings(name), answer(name));
+            let (before, mut voted) = (settings(name), response(name));
             for limit in before.low_limits() {
-                *voted.pointer_mut(limit.pointer).unwrap() = limit.wanted.into();
+                *voted.pointer_mut(limit.pointer).unwrap() = limit.desired.into();
             }
             let after = Settings::parse(&voted.to_string(), &Target::testnet()).unwrap();
             assert_eq!(after.upgrade(), None);
@@ -199,12 +230,12 @@ mod tests {
 
     #[test]
     fn an_answer_without_all_settings_is_none() {
-        for answer in [
+        for response in [
             "",
             "Soroban is not active in current ledger version",
             r#"{"max_contract_size":1}"#,
         ] {
-            assert!(Settings::parse(answer, &Target::testnet()).is_none(), "{answer}");
+            assert!(Settings::parse(response, &Target::testnet()).is_none(), "{response}");
         }
     }
 }

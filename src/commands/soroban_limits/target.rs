@@ -1,4 +1,6 @@
-//! The limits to reach: testnet's, or those of a settings file, which is a `ConfigUpgradeSet` in JSON.
+//! Loads the limits that `soroban-limits` should reach: testnet's values, or those in the user's settings file.
+//!
+//! A settings file is a `ConfigUpgradeSet` in JSON. It is validated here, before any transaction is submitted.
 
 use std::collections::BTreeMap;
 use std::io::{self, Read};
@@ -6,22 +8,22 @@ use std::io::{self, Read};
 use serde::Deserialize;
 use serde_json::Value;
 
-use super::entries::{ENTRIES, Name, ORDERED, Source, Width};
+use super::entries::{ENTRIES, Name, ORDER_CONSTRAINTS, Source, Width};
 use crate::util::text::{plain, truncate};
 
-/// Testnet's file has some 21,000 bytes.
-const LARGEST: u64 = 1 << 20;
+/// The size limit for a settings file. Testnet's file is about 21 kB.
+const MAX_FILE_BYTES: u64 = 1 << 20;
 
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum FileError {
     #[error(transparent)]
     Read(#[from] io::Error),
-    #[error("it has more than {LARGEST} bytes")]
-    Large,
+    #[error("it has more than {MAX_FILE_BYTES} bytes")]
+    TooLarge,
     #[error("line {0} does not fit: give JSON like soroban-settings/testnet_settings_upgrade.json of stellar-core")]
     Format(usize),
     #[error("it has {0} twice: remove one")]
-    Twice(Name),
+    Duplicate(Name),
     #[error("{0} needs a whole number from {1} to {2}")]
     Number(Name, i64, i64),
     #[error("{0} is too low for {1}, and stellar-core would refuse that: raise it")]
@@ -37,6 +39,7 @@ struct UpgradeSet {
 
 #[derive(Debug, Default)]
 pub(super) struct Target {
+    /// The desired value of each field.
     pub(super) values: BTreeMap<Name, i64>,
     /// The entries of the file that the command does not change.
     pub(super) skipped: Vec<String>,
@@ -46,62 +49,89 @@ impl Target {
     pub(super) fn testnet() -> Self {
         let fields = ENTRIES.iter().flat_map(|(_, _, fields)| *fields);
         Self {
-            values: fields.filter_map(|(_, source)| of_testnet(*source)).collect(),
+            values: fields.filter_map(|(_, source)| testnet_value(*source)).collect(),
             skipped: Vec::new(),
         }
     }
 
+    /// Parses and validates a settings file. A byte order mark selects the encoding, which defaults to UTF-8.
     pub(super) fn read(file: impl Read) -> Result<Self, FileError> {
         let mut bytes = Vec::new();
-        if file.take(LARGEST + 1).read_to_end(&mut bytes)? as u64 > LARGEST {
-            return Err(FileError::Large);
+        file.take(MAX_FILE_BYTES + 1).read_to_end(&mut bytes)?;
+        if bytes.len() as u64 > MAX_FILE_BYTES {
+            return Err(FileError::TooLarge);
         }
-        // The parser's message may quote the file, and that of --seed-file is easily given in its place.
-        let set: UpgradeSet = serde_json::from_str(&encoding_rs::UTF_8.decode(&bytes).0)
-            .map_err(|error| FileError::Format(error.line()))?;
+
+        // Report only the line number. The parser's message may quote the file, which could be the seed file by mistake.
+        let (text, _, _) = encoding_rs::UTF_8.decode(&bytes);
+        let set: UpgradeSet = serde_json::from_str(&text).map_err(|error| FileError::Format(error.line()))?;
+
         let mut target = Self::default();
         for (name, entry) in set.updated_entry.iter().flatten() {
-            target.add(name, entry)?;
+            target.add_entry(name, entry)?;
         }
-        for (high, low, gap) in ORDERED {
-            let pair = target.values.get(high).zip(target.values.get(low));
-            if pair.is_some_and(|(high, low)| high - low < gap) {
-                return Err(FileError::Order(high, low));
-            }
-        }
-        (!target.values.is_empty()).then_some(target).ok_or(FileError::NoLimit)
+
+        target.validate()?;
+        Ok(target)
     }
 
-    fn add(&mut self, name: &str, entry: &Value) -> Result<(), FileError> {
+    fn validate(&self) -> Result<(), FileError> {
+        for (high_name, low_name, min_gap) in ORDER_CONSTRAINTS {
+            if let Some(high) = self.values.get(high_name)
+                && let Some(low) = self.values.get(low_name)
+                && high - low < min_gap
+            {
+                return Err(FileError::Order(high_name, low_name));
+            }
+        }
+
+        if self.values.is_empty() {
+            return Err(FileError::NoLimit);
+        }
+        Ok(())
+    }
+
+    fn add_entry(&mut self, name: &str, entry: &Value) -> Result<(), FileError> {
         let Some(&(_, name, fields)) = ENTRIES.iter().find(|(_, known, _)| *known == name) else {
             self.skipped.push(truncate(plain(name), 64));
             return Ok(());
         };
+
         for &(width, source) in fields {
-            let Some((field, testnet)) = of_testnet(source) else {
+            let Some((field, testnet)) = testnet_value(source) else {
                 continue;
             };
-            let least = if testnet < 0 { i64::MIN } else { 0 };
-            let most = match width {
+
+            // A field may be negative only if it is negative on testnet.
+            let min = if testnet < 0 { i64::MIN } else { 0 };
+            let max = match width {
                 Width::U32 => u32::MAX.into(),
                 Width::I64 => i64::MAX,
             };
-            let given = if field == name { entry } else { &entry[field] };
-            // stellar-xdr writes numbers of 64 bits as strings.
-            let number = given.as_i64().or_else(|| given.as_str()?.parse().ok());
-            let number = number.filter(|number| (least..=most).contains(number));
-            let number = number.ok_or(FileError::Number(field, least, most))?;
+
+            // An entry that is a bare number has the same name as its field.
+            let value = if field == name { entry } else { &entry[field] };
+            let number = parse_integer(value)
+                .filter(|number| (min..=max).contains(number))
+                .ok_or(FileError::Number(field, min, max))?;
             if self.values.insert(field, number).is_some() {
-                return Err(FileError::Twice(name));
+                return Err(FileError::Duplicate(name));
             }
         }
+
         Ok(())
     }
 }
 
-fn of_testnet(source: Source) -> Option<(Name, i64)> {
+/// Accepts a string as well as a number, because stellar-xdr writes 64-bit integers as strings.
+fn parse_integer(value: &Value) -> Option<i64> {
+    value.as_i64().or_else(|| value.as_str()?.parse().ok())
+}
+
+/// Returns a field's name and its value on testnet, or `None` if the field always keeps the network's value.
+fn testnet_value(source: Source) -> Option<(Name, i64)> {
     match source {
-        Source::Limit(_, name, value) | Source::Unshown(name, value) => Some((name, value)),
+        Source::Limit(_, name, value) | Source::Unreported(name, value) => Some((name, value)),
         Source::Kept(_) => None,
     }
 }
@@ -145,6 +175,6 @@ mod tests {
             let error = Target::read(FILE.replace(old, new).as_bytes()).unwrap_err();
             assert!(error.to_string().contains(words), "{new}: {error}");
         }
-        assert!(matches!(Target::read(io::repeat(b' ')), Err(FileError::Large)));
+        assert!(matches!(Target::read(io::repeat(b' ')), Err(FileError::TooLarge)));
     }
 }

@@ -1,6 +1,7 @@
 //! `stellar-operator wait`: waits until a network is usable, and shows each stage with its time.
 //!
-//! It reads statuses, and asks no pod. So it needs only the role `view`, and knows no more than the operator.
+//! The command first waits for any user-managed nodes, then polls the StellarNodes and friendbot. It only reads objects
+//! from the API server and contacts no pod, so the `view` role is sufficient.
 
 mod report;
 mod stages;
@@ -30,8 +31,7 @@ use crate::util::durations::duration;
 use report::Report;
 use stages::Namespace;
 
-/// Interval between two looks at the namespace.
-const PERIOD: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Arguments of `wait`.
 #[derive(Clone, Debug, clap::Args)]
@@ -57,62 +57,86 @@ pub(crate) enum WaitError {
     #[error("this cluster does not know {}: install the operator", labels::CRD_NAME)]
     NotInstalled,
     #[error(transparent)]
-    Guests(#[from] PeersCommandError),
+    UserManaged(#[from] PeersCommandError),
     #[error("a StatefulSet needs you: {0}")]
-    NeedsPerson(String),
+    NeedsUser(String),
     #[error("the network cannot be read")]
     Api(#[source] ApiError),
     #[error("the network is not usable within --timeout: {0}")]
-    Late(String),
+    Timeout(String),
     #[error("the stages cannot be printed")]
     Output(#[from] io::Error),
 }
 
 impl WaitArgs {
     pub(crate) async fn run(&self, out: &mut dyn Write) -> Result<ExitCode, WaitError> {
-        let began = Instant::now();
+        let started_at = Instant::now();
         let (client, namespace) = self.connection.open().await?;
-        let mut seen = read(&client, &namespace).await?;
-        let (members, mut lists) = (seen.components(), joined_lists(&client, &namespace, out).await?);
-        lists.retain(|list| self.network.includes(list, &members));
-        let network = self.network.select(&members, &namespace, "StellarNode");
-        if !lists.is_empty() {
-            Box::pin(user_managed::wait(&self.connection, &lists, self.timeout, began, out)).await?;
-            let is_theirs_alone = self.network.group.is_some() && network.is_err();
-            if is_theirs_alone || (seen.nodes.is_empty() && seen.unreadable.is_empty()) {
+        let mut objects = read_namespace(&client, &namespace).await?;
+        let components = objects.components();
+
+        let mut peer_lists = joined_peer_lists(&client, &namespace, out).await?;
+        peer_lists.retain(|peer_list| self.network.includes(peer_list, &components));
+
+        // Finding no StellarNode is not an error yet, because the network may consist of user-managed nodes.
+        let selection = self.network.select(&components, &namespace, "StellarNode");
+        if !peer_lists.is_empty() {
+            Box::pin(user_managed::wait(
+                &self.connection,
+                &peer_lists,
+                self.timeout,
+                started_at,
+                out,
+            ))
+            .await?;
+
+            let group_has_no_stellar_nodes = self.network.group.is_some() && selection.is_err();
+            let namespace_has_no_stellar_nodes = objects.nodes.is_empty() && objects.unreadable.is_empty();
+            if group_has_no_stellar_nodes || namespace_has_no_stellar_nodes {
                 return Ok(ExitCode::SUCCESS);
             }
-            seen = read(&client, &namespace).await?;
+            objects = read_namespace(&client, &namespace).await?;
         }
-        let network = network?;
+
+        let network = selection?;
         let mut report = Report::default();
         loop {
-            let (stages, elapsed) = (stages::for_network(&seen, &network), began.elapsed());
-            let is_late = elapsed >= self.timeout;
-            out.write_all(report.update(&stages, elapsed, is_late).as_bytes())?;
-            match stages.iter().find_map(|stage| stage.blocker.as_ref()) {
-                None => return Ok(ExitCode::SUCCESS),
-                Some(wait) if is_late => return Err(WaitError::Late(wait.message.clone())),
-                Some(_) => {}
+            let stages = stages::for_network(&objects, &network);
+            let elapsed = started_at.elapsed();
+            let has_timed_out = elapsed >= self.timeout;
+            out.write_all(report.update(&stages, elapsed, has_timed_out).as_bytes())?;
+
+            let Some(blocker) = stages.iter().find_map(|stage| stage.blocker.as_ref()) else {
+                return Ok(ExitCode::SUCCESS);
+            };
+            if has_timed_out {
+                return Err(WaitError::Timeout(blocker.message.clone()));
             }
-            seen = self.read_again(&client, &namespace, began).await?;
+
+            objects = self.poll(&client, &namespace, started_at).await?;
         }
     }
 
-    /// Outlasts an API server that is away for a while.
-    async fn read_again(&self, client: &Client, namespace: &str, began: Instant) -> Result<Namespace, WaitError> {
+    /// Sleeps and reads the namespace again. Transient API errors are retried until the timeout.
+    async fn poll(&self, client: &Client, namespace: &str, started_at: Instant) -> Result<Namespace, WaitError> {
         loop {
-            sleep(PERIOD).await;
-            match read(client, namespace).await {
-                Err(WaitError::Api(error)) if began.elapsed() < self.timeout => tracing::warn!("{error}"),
+            sleep(POLL_INTERVAL).await;
+            match read_namespace(client, namespace).await {
+                Err(WaitError::Api(error)) if started_at.elapsed() < self.timeout => tracing::warn!("{error}"),
                 result => return result,
             }
         }
     }
 }
 
-/// The lists that guests join. An account that waits for StellarNodes needs no permission for StatefulSets.
-async fn joined_lists(client: &Client, namespace: &str, out: &mut dyn Write) -> Result<BTreeSet<String>, WaitError> {
+/// Returns the peer lists that user-managed nodes have joined.
+///
+/// A missing permission causes only a warning, because waiting for StellarNodes must not require access to StatefulSets.
+async fn joined_peer_lists(
+    client: &Client,
+    namespace: &str,
+    out: &mut dyn Write,
+) -> Result<BTreeSet<String>, WaitError> {
     let sets: Api<StatefulSet> = Api::namespaced(client.clone(), namespace);
     match deadline(sets.list(&ListParams::default())).await {
         Ok(sets) => Ok(sets.iter().filter_map(StatefulSet::joined_peer_list).cloned().collect()),
@@ -129,17 +153,20 @@ async fn joined_lists(client: &Client, namespace: &str, out: &mut dyn Write) -> 
     }
 }
 
-async fn read(client: &Client, name: &str) -> Result<Namespace, WaitError> {
+async fn read_namespace(client: &Client, name: &str) -> Result<Namespace, WaitError> {
     let nodes: Api<DeserializeGuard<CompleteNode>> = Api::namespaced(client.clone(), name);
     let deployments: Api<Deployment> = Api::namespaced(client.clone(), name);
     let pods: Api<Pod> = Api::namespaced(client.clone(), name);
-    let (all, named) = (ListParams::default(), ListParams::default().labels(labels::NAME));
-    let lists = futures::future::try_join3(nodes.list(&all), deployments.list(&all), pods.list(&named));
+
+    let all = ListParams::default();
+    let with_name_label = ListParams::default().labels(labels::NAME);
+    let lists = futures::future::try_join3(nodes.list(&all), deployments.list(&all), pods.list(&with_name_label));
     let (nodes, deployments, pods) = deadline(lists).await.map_err(|error| match error.code() {
         Some(403) => WaitError::Forbidden(error),
         Some(404) => WaitError::NotInstalled,
         _ => WaitError::Api(error),
     })?;
+
     let unreadable = nodes.iter().filter(|node| node.0.is_err());
     Ok(Namespace {
         name: name.to_owned(),
@@ -159,7 +186,7 @@ mod tests {
     async fn it_says_when_it_may_not_list_stateful_sets() {
         let mut out = Vec::new();
         assert!(
-            joined_lists(&refusing(403), "stellar", &mut out)
+            joined_peer_lists(&refusing(403), "stellar", &mut out)
                 .await
                 .unwrap()
                 .is_empty()

@@ -1,91 +1,141 @@
-//! The lines of `wait`: each stage once it is done, and why one takes long. Pure.
+//! Decides what `wait` prints after each poll.
+//!
+//! A quick start prints one line per completed stage. If a stage takes longer, the report explains what blocks it, and
+//! eventually suggests a log to read. All times are measured from the start of the command.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use super::stages::{Goal, Stage};
+use super::stages::{Blocker, Goal, Stage};
 use crate::util::text::plain;
 
-/// A stage says why it waits after this time, and no more often. A quick start thus shows only its stages.
-const QUIET: Duration = Duration::from_secs(10);
-/// No container of a healthy start takes this long.
-const LONG: Duration = Duration::from_secs(120);
+/// The minimum time before the first explanation of a blocked stage, and between explanations.
+const EXPLANATION_INTERVAL: Duration = Duration::from_secs(10);
 
-/// What was printed so far.
+/// How long after the last explanation a log is suggested. No container takes this long in a healthy start.
+const LOG_HINT_DELAY: Duration = Duration::from_secs(120);
+
+/// Tracks what has been printed, so that nothing is repeated.
 #[derive(Debug, Default)]
 pub(super) struct Report {
-    done: BTreeSet<Goal>,
-    advised: BTreeSet<String>,
-    /// Since when each waiting stage is silent, and what it last said.
-    silent: BTreeMap<Goal, (Duration, String)>,
+    completed: BTreeSet<Goal>,
+    blocked: BTreeMap<Goal, BlockedStage>,
+    suggested_commands: BTreeSet<String>,
+}
+
+#[derive(Debug)]
+struct BlockedStage {
+    /// When the stage was last explained, or else first found to be blocked.
+    quiet_since: Duration,
+    last_message: String,
 }
 
 impl Report {
-    /// The lines to print now. The first stage that waits says why, and a later one only if it has a fault of its own.
+    /// Returns the text to print for one poll. On the last poll, explanations are printed without delay.
     pub(super) fn update(&mut self, stages: &[Stage], now: Duration, is_last: bool) -> String {
         let mut lines = Vec::new();
-        let mut is_first = true;
-        for Stage { goal, blocker: waits } in stages {
-            let (done, awaited) = words(*goal);
-            let Some(wait) = waits else {
-                self.silent.remove(goal);
-                lines.extend(self.done.insert(*goal).then_some(done));
+        let mut is_blocked = false;
+
+        for Stage { goal, blocker } in stages {
+            let Some(blocker) = blocker else {
+                self.blocked.remove(goal);
+                if self.completed.insert(*goal) {
+                    lines.push(describe_completed(*goal));
+                }
                 continue;
             };
-            self.done.remove(goal);
-            if std::mem::take(&mut is_first) || wait.is_fault {
-                let (since, said) = self.silent.entry(*goal).or_insert((now, String::new()));
-                if *said != wait.message && (is_last || now >= *since + QUIET) {
-                    (*since, *said) = (now, wait.message.clone());
-                    lines.push(format!("waiting for {awaited}: {}", plain(&wait.message)));
-                }
-                let logs = wait.logs.as_ref().filter(|_| is_last || now >= *since + LONG);
-                let logs = logs.filter(|logs| self.advised.insert((*logs).clone()));
-                lines.extend(logs.map(|logs| format!("its log may say why: {}", plain(logs))));
+            self.completed.remove(goal);
+
+            // Later stages normally wait for the first blocked stage, so only their own faults need explaining.
+            if !is_blocked || blocker.is_fault {
+                lines.extend(self.explain(*goal, blocker, now, is_last));
             }
+            is_blocked = true;
         }
-        lines.extend(is_first.then(|| "the network is usable".to_owned()));
-        let timed = lines.iter().map(|line| format!("{:>4} s  {line}\n", now.as_secs()));
-        timed.collect()
+
+        if !is_blocked {
+            lines.push("the network is usable".to_owned());
+        }
+
+        lines
+            .iter()
+            .map(|line| format!("{:>4} s  {line}\n", now.as_secs()))
+            .collect()
+    }
+
+    /// Returns the lines that are due for a blocked stage.
+    fn explain(&mut self, goal: Goal, blocker: &Blocker, now: Duration, is_last: bool) -> Vec<String> {
+        let mut lines = Vec::new();
+        let stage = self.blocked.entry(goal).or_insert(BlockedStage {
+            quiet_since: now,
+            last_message: String::new(),
+        });
+
+        let is_explanation_due = is_last || now >= stage.quiet_since + EXPLANATION_INTERVAL;
+        if is_explanation_due && stage.last_message != blocker.message {
+            stage.quiet_since = now;
+            stage.last_message.clone_from(&blocker.message);
+            lines.push(format!(
+                "waiting for {}: {}",
+                describe_awaited(goal),
+                plain(&blocker.message)
+            ));
+        }
+
+        let is_hint_due = is_last || now >= stage.quiet_since + LOG_HINT_DELAY;
+        if is_hint_due
+            && let Some(command) = &blocker.logs_command
+            && self.suggested_commands.insert(command.clone())
+        {
+            lines.push(format!("its log may say why: {}", plain(command)));
+        }
+
+        lines
     }
 }
 
-/// What to say once a goal is reached, and what is awaited until then.
-fn words(goal: Goal) -> (String, String) {
-    let (done, awaited) = match goal {
-        Goal::Operator => ("the operator has seen the network", "the operator"),
-        Goal::Consensus => ("the validators vote", "the validators"),
-        Goal::Protocol => ("the ledger has a protocol", "the first upgrade"),
-        Goal::Serves(role) => return (format!("{role} serves"), role.to_string()),
-    };
-    (done.to_owned(), awaited.to_owned())
+fn describe_completed(goal: Goal) -> String {
+    match goal {
+        Goal::Operator => "the operator has seen the network".to_owned(),
+        Goal::Consensus => "the validators vote".to_owned(),
+        Goal::Protocol => "the ledger has a protocol".to_owned(),
+        Goal::Serves(role) => format!("{role} serves"),
+    }
+}
+
+fn describe_awaited(goal: Goal) -> String {
+    match goal {
+        Goal::Operator => "the operator".to_owned(),
+        Goal::Consensus => "the validators".to_owned(),
+        Goal::Protocol => "the first upgrade".to_owned(),
+        Goal::Serves(role) => role.to_string(),
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::commands::network::Role;
-    use crate::commands::wait::stages::Blocker;
 
     /// The validators and RPC, each with what it waits for. A fault ends with `!`.
-    fn stages(whys: [&str; 2]) -> Vec<Stage> {
+    fn stages(messages: [&str; 2]) -> Vec<Stage> {
         let stage = |(goal, why): (Goal, &str)| {
             let (is_fault, why) = (why.ends_with('!'), why.to_owned());
             let waits = (!why.is_empty()).then_some(Blocker {
-                logs: None,
+                logs_command: None,
                 message: why,
                 is_fault,
             });
             Stage { goal, blocker: waits }
         };
         let goals = [Goal::Consensus, Goal::Serves(Role::Rpc)];
-        goals.into_iter().zip(whys).map(stage).collect()
+        goals.into_iter().zip(messages).map(stage).collect()
     }
 
     #[test]
     fn a_stage_is_shown_when_it_is_done_or_takes_long() {
         let mut report = Report::default();
-        for (second, whys, expected) in [
+        for (second, messages, expected) in [
             (0, ["a", "x"], ""),
             (9, ["b", "x"], ""),
             (10, ["b", "x"], "  10 s  waiting for the validators: b\n"),
@@ -95,16 +145,16 @@ mod tests {
             (41, ["", "x"], "  41 s  the validators vote\n"),
             (42, ["", ""], "  42 s  RPC serves\n  42 s  the network is usable\n"),
         ] {
-            let news = report.update(&stages(whys), Duration::from_secs(second), false);
-            assert_eq!(news, expected, "at {second} s");
+            let output = report.update(&stages(messages), Duration::from_secs(second), false);
+            assert_eq!(output, expected, "at {second} s");
         }
     }
 
     #[test]
     fn the_last_look_says_why_at_once() {
-        let news = Report::default().update(&stages(["a", "x!"]), Duration::ZERO, true);
+        let output = Report::default().update(&stages(["a", "x!"]), Duration::ZERO, true);
         let expected = "   0 s  waiting for the validators: a\n   0 s  waiting for RPC: x!\n";
-        assert_eq!(news, expected);
+        assert_eq!(output, expected);
     }
 
     #[test]
@@ -112,7 +162,7 @@ mod tests {
         let wait = Blocker {
             message: "it starts".to_owned(),
             is_fault: false,
-            logs: Some("kubectl logs".to_owned()),
+            logs_command: Some("kubectl logs".to_owned()),
         };
         let stages = [Stage {
             goal: Goal::Consensus,

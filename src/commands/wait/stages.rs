@@ -1,4 +1,7 @@
-//! The stages of a network's start, and what each waits for. Pure.
+//! Determines how far a network's start-up has come, for `stellar-operator wait`.
+//!
+//! Start-up is divided into stages, each with a [`Goal`]. The `check_*` functions return `None` once their goal is
+//! reached, and otherwise the most informative [`Blocker`] that the objects' statuses reveal.
 
 use k8s_openapi::api::apps::v1::Deployment;
 use kube::ResourceExt as _;
@@ -16,7 +19,7 @@ use crate::labels;
 
 const NO_POD: &str = "it has no ready pod yet";
 
-/// What was read of a namespace, which may have several networks.
+/// The objects in a namespace, which may contain several networks.
 #[derive(Debug, Default)]
 pub(super) struct Namespace {
     pub(super) name: String,
@@ -27,12 +30,16 @@ pub(super) struct Namespace {
     pub(super) pods: Vec<Pod>,
 }
 
-/// What must become true. A network has only the goals of its parts.
+/// The goal of a stage. A network has only the goals that apply to its components.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Goal {
+    /// The operator has observed the latest spec of every node.
     Operator,
+    /// The validators are voting.
     Consensus,
+    /// The network has upgraded from protocol 0.
     Protocol,
+    /// At least one component with this role is serving requests.
     Serves(Role),
 }
 
@@ -43,31 +50,30 @@ pub(super) struct Stage {
     pub(super) blocker: Option<Blocker>,
 }
 
+/// The reason why a stage is not complete.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Blocker {
     pub(super) message: String,
-    /// Whether it would wait even if the earlier stages were done.
+    /// Whether the stage would remain blocked even if all earlier stages were complete.
     pub(super) is_fault: bool,
-    /// The command that says more, for a wait that lasts.
-    pub(super) logs: Option<String>,
+    /// A `kubectl logs` command to suggest if the blocker persists.
+    pub(super) logs_command: Option<String>,
 }
 
 impl Blocker {
-    fn usual(object: &str, why: &str) -> Self {
-        let why = format!("{object}: {why}");
+    /// Creates a blocker that is expected during a normal start.
+    fn pending(object: &str, message: &str) -> Self {
         Self {
-            message: why,
+            message: format!("{object}: {message}"),
             is_fault: false,
-            logs: None,
+            logs_command: None,
         }
     }
 
-    fn fault(object: &str, why: &str) -> Self {
-        let why = format!("{object}: {why}");
+    fn fault(object: &str, message: &str) -> Self {
         Self {
-            message: why,
             is_fault: true,
-            logs: None,
+            ..Self::pending(object, message)
         }
     }
 }
@@ -84,191 +90,275 @@ fn as_friendbot(deployment: &Deployment) -> Option<Component> {
     Component::from_friendbot(&deployment.name_any(), pod.labels.as_ref()?)
 }
 
-/// The stages of a network, in the order of a start. It is usable when none waits.
-pub(super) fn for_network(namespace: &Namespace, chosen: &SelectedNetwork) -> Vec<Stage> {
-    let nodes = namespace
+/// Returns the network's stages in start-up order. The network is usable when no stage is blocked.
+pub(super) fn for_network(namespace: &Namespace, network: &SelectedNetwork) -> Vec<Stage> {
+    let all_nodes = namespace
         .nodes
         .iter()
-        .map(|node| (Component::from_node(&node.base), node));
-    let nodes = chosen.filter(nodes.collect());
-    let friendbots = namespace.deployments.iter();
-    let friendbots = friendbots.filter_map(|deployment| Some((as_friendbot(deployment)?, deployment)));
-    let friendbots = chosen.filter(friendbots.collect());
-    let with = |role: Role| -> Vec<&CompleteNode> {
-        let nodes = nodes.iter().filter(|(member, _)| member.role == role);
-        nodes.map(|(_, node)| *node).collect()
-    };
+        .map(|node| (Component::from_node(&node.base), node))
+        .collect();
+    let components = network.filter(all_nodes);
 
-    let mut stages = Vec::new();
-    let mut add = |goal, waits| stages.push(Stage { goal, blocker: waits });
-    let all: Vec<&CompleteNode> = nodes.iter().map(|(_, node)| *node).collect();
-    add(Goal::Operator, operator(namespace, &chosen.name, &all));
-    let validators = with(Role::Validator);
+    let nodes: Vec<&CompleteNode> = components.iter().map(|(_, node)| *node).collect();
+    let mut stages = vec![Stage {
+        goal: Goal::Operator,
+        blocker: check_operator(namespace, &network.name, &nodes),
+    }];
+
+    let validators = nodes_with_role(&components, Role::Validator);
     if !validators.is_empty() {
-        add(Goal::Consensus, consensus(&validators, &namespace.pods));
+        stages.push(Stage {
+            goal: Goal::Consensus,
+            blocker: check_consensus(&validators, &namespace.pods),
+        });
     }
-    if validators.iter().any(|node| tells_protocol(node)) {
-        add(Goal::Protocol, protocol(&validators));
+    if validators.iter().any(|node| reports_protocol(node)) {
+        stages.push(Stage {
+            goal: Goal::Protocol,
+            blocker: check_protocol(&validators),
+        });
     }
+
     for role in [Role::Rpc, Role::Horizon] {
-        let servers = with(role);
-        if !servers.is_empty() {
-            add(Goal::Serves(role), unless_any(&servers, &namespace.pods, serves));
+        let consumers = nodes_with_role(&components, role);
+        if !consumers.is_empty() {
+            stages.push(Stage {
+                goal: Goal::Serves(role),
+                blocker: check_any_node(&consumers, &namespace.pods, is_serving),
+            });
         }
     }
-    if let Some((_, deployment)) = friendbots.first() {
-        add(Goal::Serves(Role::Friendbot), friendbot(deployment, &namespace.pods));
+
+    let all_friendbots = namespace
+        .deployments
+        .iter()
+        .filter_map(|deployment| Some((as_friendbot(deployment)?, deployment)))
+        .collect();
+    if let Some((_, deployment)) = network.filter(all_friendbots).first() {
+        stages.push(Stage {
+            goal: Goal::Serves(Role::Friendbot),
+            blocker: check_friendbot(deployment, &namespace.pods),
+        });
     }
+
     stages
 }
 
-/// The status of a node says nothing of a spec that the operator has not seen.
-fn operator(namespace: &Namespace, name: &str, nodes: &[&CompleteNode]) -> Option<Blocker> {
-    let is_own = |node: &&String| Role::VARIANTS.iter().any(|role| role.network_name(node) == name);
-    if let Some(node) = namespace.unreadable.iter().find(is_own) {
-        let why = "it cannot be parsed, and its condition ConfigInvalid says why";
-        return Some(Blocker::fault(node, why));
+fn nodes_with_role<'a>(components: &[(Component, &'a CompleteNode)], role: Role) -> Vec<&'a CompleteNode> {
+    components
+        .iter()
+        .filter(|(component, _)| component.role == role)
+        .map(|(_, node)| *node)
+        .collect()
+}
+
+/// Checks that every status describes the current spec, which the later stages rely on.
+fn check_operator(namespace: &Namespace, network_name: &str, nodes: &[&CompleteNode]) -> Option<Blocker> {
+    // An unparsable node has no known role or passphrase, so only its name can link it to the network.
+    for name in &namespace.unreadable {
+        if Role::VARIANTS
+            .iter()
+            .any(|role| role.network_name(name) == network_name)
+        {
+            let message = "it cannot be parsed, and its condition ConfigInvalid says why";
+            return Some(Blocker::fault(name, message));
+        }
     }
+
     let Some(first) = nodes.first() else {
         return Some(Blocker::fault(&namespace.name, "the network has no StellarNode there"));
     };
     if nodes.iter().all(|node| network::is_unseen(&node.base)) {
-        return Some(Blocker::fault(
-            &first.name_any(),
-            &network::unseen_message(&namespace.name),
-        ));
+        let message = network::unseen_message(&namespace.name);
+        return Some(Blocker::fault(&first.name_any(), &message));
     }
-    let observed = |node: &CompleteNode| node.base.status.as_ref()?.observed_generation;
-    let behind = nodes
-        .iter()
-        .find(|node| observed(node) < node.base.metadata.generation)?;
-    let why = "no operator has seen its last change: check that one runs";
-    Some(Blocker::usual(&behind.name_any(), why))
+
+    let stale_node = nodes.iter().find(|node| has_stale_status(node))?;
+    let message = "no operator has seen its last change: check that one runs";
+    Some(Blocker::pending(&stale_node.name_any(), message))
 }
 
-/// One validator that votes shows that a quorum does, so a network that lacks a spare one is usable.
-fn consensus(validators: &[&CompleteNode], pods: &[Pod]) -> Option<Blocker> {
-    let broken = validators.iter().find_map(|node| {
-        let note = LedgerCondition::from_node(&node.base)?;
-        // In these states a validator may still be Ready.
-        let is_broken = matches!(note.reason, LedgerReason::Halted | LedgerReason::Forked);
-        is_broken.then(|| Blocker::fault(&node.name_any(), &note.message))
-    });
-    let votes = |node: &CompleteNode| holds(node, ConditionType::Voting.as_str(), "True").is_some();
-    broken.or_else(|| unless_any(validators, pods, votes))
+fn has_stale_status(node: &CompleteNode) -> bool {
+    let observed_generation = node.base.status.as_ref().and_then(|status| status.observed_generation);
+    observed_generation < node.base.metadata.generation
 }
 
-fn tells_protocol(node: &CompleteNode) -> bool {
-    node.added.spec.validator_config.upgrades.is_some() || condition(node, upgrade_votes::CONDITION).is_some()
+/// Checks that a quorum is voting. One voting validator proves that, so the others do not have to be up.
+fn check_consensus(validators: &[&CompleteNode], pods: &[Pod]) -> Option<Blocker> {
+    // A validator can still be Ready during a halt or a fork.
+    for node in validators {
+        if let Some(condition) = LedgerCondition::from_node(&node.base)
+            && matches!(condition.reason, LedgerReason::Halted | LedgerReason::Forked)
+        {
+            return Some(Blocker::fault(&node.name_any(), &condition.message));
+        }
+    }
+
+    check_any_node(validators, pods, |node| is_true(node, ConditionType::Voting.as_str()))
 }
 
-/// A new network has protocol 0, which takes no transaction of an SDK. A vote for a later upgrade is no reason to wait.
-fn protocol(validators: &[&CompleteNode]) -> Option<Blocker> {
-    let has_protocol = |node: &&CompleteNode| match &node.added.status.ledger {
+fn reports_protocol(node: &CompleteNode) -> bool {
+    node.added.spec.validator_config.upgrades.is_some() || find_condition(node, upgrade_votes::CONDITION).is_some()
+}
+
+/// Checks that the network has left protocol 0, which rejects the SDKs' transactions. Later upgrades are not awaited.
+fn check_protocol(validators: &[&CompleteNode]) -> Option<Blocker> {
+    let is_upgraded = validators.iter().any(|node| match &node.added.status.ledger {
         Some(ledger) => ledger.protocol_version > 0,
-        None => holds(node, upgrade_votes::CONDITION, "True").is_some(),
-    };
-    if validators.iter().any(has_protocol) {
+        None => is_true(node, upgrade_votes::CONDITION),
+    });
+    if is_upgraded {
         return None;
     }
-    let node = validators.iter().find(|node| tells_protocol(node))?;
-    let said = condition(node, upgrade_votes::CONDITION).map(|upgraded| upgraded.message.as_str());
-    let why = said.unwrap_or("it has not reported its protocol yet");
-    Some(Blocker::usual(&node.name_any(), why))
+
+    let node = validators.iter().find(|node| reports_protocol(node))?;
+    let message = match find_condition(node, upgrade_votes::CONDITION) {
+        Some(condition) => condition.message.as_str(),
+        None => "it has not reported its protocol yet",
+    };
+    Some(Blocker::pending(&node.name_any(), message))
 }
 
-/// `Ready` alone would also be true of a server that is suspended.
-fn serves(node: &CompleteNode) -> bool {
-    let pods = node.base.status.as_ref().and_then(|status| status.ready_replicas);
-    pods > Some(0) && holds(node, ConditionType::Ready.as_str(), "True").is_some()
+fn is_serving(node: &CompleteNode) -> bool {
+    // A suspended node is also `Ready`, so the condition alone is not enough.
+    let ready_replicas = node.base.status.as_ref().and_then(|status| status.ready_replicas);
+    ready_replicas.unwrap_or(0) > 0 && is_true(node, ConditionType::Ready.as_str())
 }
 
-/// `None` if one of the nodes is done. Otherwise what one waits for; a fault comes first.
-fn unless_any(nodes: &[&CompleteNode], pods: &[Pod], is_done: impl Fn(&CompleteNode) -> bool) -> Option<Blocker> {
+/// Checks that at least one node is done. When choosing a blocker, this prefers active nodes, and among those a fault.
+fn check_any_node(nodes: &[&CompleteNode], pods: &[Pod], is_done: impl Fn(&CompleteNode) -> bool) -> Option<Blocker> {
     if nodes.iter().any(|node| is_done(node)) {
         return None;
     }
-    let waits = nodes.iter().map(|node| (node.base.spec.suspended, cause(node, pods)));
-    let first = waits.min_by_key(|(is_suspended, wait)| (*is_suspended, !wait.is_fault));
-    first.map(|(_, wait)| wait)
+
+    nodes
+        .iter()
+        .map(|node| (node, diagnose_node(node, pods)))
+        .min_by_key(|(node, blocker)| (node.base.spec.suspended, !blocker.is_fault))
+        .map(|(_, blocker)| blocker)
 }
 
-/// Why a node does not vote or serve, in the words of its most telling condition.
-fn cause(node: &CompleteNode, pods: &[Pod]) -> Blocker {
-    let (name, spec) = (node.name_any(), &node.base.spec);
+/// Explains why a node is not voting or serving, from its spec, its conditions or its pods.
+fn diagnose_node(node: &CompleteNode, pods: &[Pod]) -> Blocker {
+    let name = node.name_any();
+    let spec = &node.base.spec;
     if spec.suspended {
         return Blocker::fault(&name, "spec.suspended is true");
     }
     if spec.node_type != NodeType::Validator && spec.replicas == 0 {
         return Blocker::fault(&name, "spec.replicas is 0");
     }
-    let stored = Condition::stored(&node.base).map(|(one, _)| one);
-    // Of those that only wait, these two say more than the pod does.
-    let telling = stored.filter(|one| match one.severity {
-        Severity::Healthy => false,
-        Severity::Waiting => one.has_type(ConditionType::PodBlocked) || one.r#type == ledger_condition::CONDITION,
-        Severity::NeedsUser => true,
-    });
-    if let Some(one) = telling.max_by_key(|one| {
-        (
-            one.severity,
-            one.has_type(ConditionType::Stalled),
-            one.has_type(ConditionType::PodBlocked),
-        )
-    }) {
-        // The reason of `Stalled` is the condition that says more.
-        let why = condition(node, one.reason).map_or(one.message, |cause| &cause.message);
+
+    if let Some(condition) = most_relevant_condition(node) {
+        // The reason of `Stalled` is the type of another condition, which has the details.
+        let message = find_condition(node, condition.reason).map_or(condition.message, |cause| &cause.message);
         return Blocker {
-            is_fault: one.severity == Severity::NeedsUser,
-            ..Blocker::usual(&name, why)
+            is_fault: condition.severity == Severity::NeedsUser,
+            ..Blocker::pending(&name, message)
         };
     }
-    let is_own = |pod: &&Pod| pod.labels().get(labels::INSTANCE) == Some(&name);
-    let container = pods.iter().filter(is_own).find_map(|pod| unready_container(&name, pod));
-    let ready = holds(node, ConditionType::Ready.as_str(), "False").map(|ready| ready.message.as_str());
-    container.unwrap_or_else(|| Blocker::usual(&name, ready.unwrap_or(NO_POD)))
+
+    for pod in pods {
+        if pod.labels().get(labels::INSTANCE) == Some(&name)
+            && let Some(blocker) = find_unready_container(&name, pod)
+        {
+            return blocker;
+        }
+    }
+
+    match find_condition(node, ConditionType::Ready.as_str()) {
+        Some(ready) if ready.status == "False" => Blocker::pending(&name, &ready.message),
+        _ => Blocker::pending(&name, NO_POD),
+    }
 }
 
-/// Names the container that a pod waits for. `health` comes last: it is not ready while any other one is not.
-fn unready_container(object: &str, pod: &Pod) -> Option<Blocker> {
-    let status = pod.status.as_ref().filter(|_| !pod.has_ended())?;
-    let all = status.init_container_statuses.iter().chain(&status.container_statuses);
-    let unready = all.flatten().filter(|one| !one.ready).map(|one| one.name.as_str());
-    let container = unready.min_by_key(|name| *name == labels::HEALTH_CONTAINER)?;
-    let (namespace, pod) = (pod.namespace()?, pod.name_any());
+/// Returns the most severe condition that explains more than the pod's status does.
+fn most_relevant_condition(node: &CompleteNode) -> Option<Condition<'_>> {
+    Condition::stored(&node.base)
+        .map(|(condition, _)| condition)
+        .filter(|condition| match condition.severity {
+            Severity::Healthy => false,
+            Severity::Waiting => {
+                condition.has_type(ConditionType::PodBlocked) || condition.r#type == ledger_condition::CONDITION
+            }
+            Severity::NeedsUser => true,
+        })
+        .max_by_key(|condition| {
+            (
+                condition.severity,
+                condition.has_type(ConditionType::Stalled),
+                condition.has_type(ConditionType::PodBlocked),
+            )
+        })
+}
+
+fn find_unready_container(object: &str, pod: &Pod) -> Option<Blocker> {
+    if pod.has_ended() {
+        return None;
+    }
+
+    // Report `health` last, because it is unready whenever another container is.
+    let status = pod.status.as_ref()?;
+    let container = status
+        .init_container_statuses
+        .iter()
+        .chain(&status.container_statuses)
+        .flatten()
+        .filter(|container| !container.ready)
+        .map(|container| container.name.as_str())
+        .min_by_key(|name| *name == labels::HEALTH_CONTAINER)?;
+
+    let namespace = pod.namespace()?;
+    let pod_name = pod.name_any();
     Some(Blocker {
-        logs: Some(format!("kubectl logs -n {namespace} {pod} -c {container}")),
-        ..Blocker::usual(object, &format!("container {container} is not ready yet"))
+        logs_command: Some(format!("kubectl logs -n {namespace} {pod_name} -c {container}")),
+        ..Blocker::pending(object, &format!("container {container} is not ready yet"))
     })
 }
 
-fn friendbot(deployment: &Deployment, pods: &[Pod]) -> Option<Blocker> {
-    let (name, status) = (deployment.name_any(), deployment.status.as_ref());
-    if status.and_then(|status| status.available_replicas) > Some(0) {
+fn check_friendbot(deployment: &Deployment, pods: &[Pod]) -> Option<Blocker> {
+    let available_replicas = deployment.status.as_ref().and_then(|status| status.available_replicas);
+    if available_replicas.unwrap_or(0) > 0 {
         return None;
     }
+
+    let name = deployment.name_any();
     if deployment.spec.as_ref().and_then(|spec| spec.replicas) == Some(0) {
         return Some(Blocker::fault(&name, "spec.replicas is 0"));
     }
-    let mut conditions = status.iter().flat_map(|status| &status.conditions).flatten();
-    let refused = conditions.find(|one| one.type_ == "ReplicaFailure" && one.status == "True");
-    let is_own = |pod: &&Pod| !pod.has_ended() && network::deployment_name(pod) == Some(name.as_str());
-    let pod = pods.iter().find(is_own);
-    let refused = refused.and_then(|one| one.message.clone());
-    Some(match refused.or_else(|| Some(find_blocker(pod?)?.message)) {
-        Some(fault) => Blocker::fault(&name, &fault),
-        None => pod
-            .and_then(|pod| unready_container(&name, pod))
-            .unwrap_or_else(|| Blocker::usual(&name, NO_POD)),
-    })
+    if let Some(message) = replica_failure(deployment) {
+        return Some(Blocker::fault(&name, message));
+    }
+
+    let pod = pods
+        .iter()
+        .find(|pod| !pod.has_ended() && network::deployment_name(pod) == Some(name.as_str()));
+    if let Some(pod) = pod {
+        if let Some(problem) = find_blocker(pod) {
+            return Some(Blocker::fault(&name, &problem.message));
+        }
+        if let Some(blocker) = find_unready_container(&name, pod) {
+            return Some(blocker);
+        }
+    }
+
+    Some(Blocker::pending(&name, NO_POD))
 }
 
-fn condition<'a>(node: &'a CompleteNode, r#type: &str) -> Option<&'a crd::Condition> {
+/// Returns the reason why Kubernetes cannot create the Deployment's pods.
+fn replica_failure(deployment: &Deployment) -> Option<&str> {
+    let conditions = deployment.status.as_ref()?.conditions.as_ref()?;
+    let failure = conditions
+        .iter()
+        .find(|condition| condition.type_ == "ReplicaFailure" && condition.status == "True")?;
+    failure.message.as_deref()
+}
+
+fn find_condition<'a>(node: &'a CompleteNode, condition_type: &str) -> Option<&'a crd::Condition> {
     let conditions = &node.base.status.as_ref()?.conditions;
-    conditions.iter().find(|one| one.r#type == r#type)
+    conditions.iter().find(|condition| condition.r#type == condition_type)
 }
 
-/// The condition, if it has this status.
-fn holds<'a>(node: &'a CompleteNode, r#type: &str, status: &str) -> Option<&'a crd::Condition> {
-    condition(node, r#type).filter(|one| one.status == status)
+fn is_true(node: &CompleteNode, condition_type: &str) -> bool {
+    find_condition(node, condition_type).is_some_and(|condition| condition.status == "True")
 }

@@ -1,5 +1,7 @@
-//! Waits until each guest runs its newest template and follows the ledger. A StatefulSet has no status for that, so this
-//! makes the operator's decision, as `peers` does.
+//! Waits until every user-managed node runs its newest pod template and is in sync with the network.
+//!
+//! A StatefulSet's status does not show this, so the command runs the operator's planning code locally, as `peers` does.
+//! Pods are replaced one at a time, so the timeout restarts whenever a node begins or finishes its restart.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
@@ -7,7 +9,7 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 
-use super::{PERIOD, WaitError};
+use super::{POLL_INTERVAL, WaitError};
 use crate::commands::peers::settings::OperatorState;
 use crate::commands::peers::view::ViewArgs;
 use crate::controller::discovery::decide::Plan;
@@ -16,126 +18,150 @@ use crate::controller::model::severity::Severity;
 use crate::controller::user_managed::condition::NOT_IN_SYNC;
 use crate::run::connection::Connection;
 
-/// A need for a person counts once it has lasted so long: Kubernetes and the operator may not have seen a rollback yet.
-const PATIENCE: Duration = Duration::from_secs(10);
+/// How long a failure must persist to end the wait. Kubernetes and the operator may not have seen a rollback yet.
+const FAILURE_GRACE_PERIOD: Duration = Duration::from_secs(10);
 
-/// How one guest is.
+/// The state of one user-managed node.
 #[derive(Debug)]
-struct State {
+struct NodeState {
     name: String,
     severity: Severity,
     reason: &'static str,
-    why: String,
+    message: String,
 }
 
-impl State {
+impl NodeState {
+    /// Returns `true` if the node's pod is being replaced.
     fn is_rolling(&self) -> bool {
         self.reason == <&str>::from(UpdatePending::Rolling)
     }
 
-    fn line(&self) -> String {
-        format!("{}: {}", self.name, self.why)
+    fn describe(&self) -> String {
+        format!("{}: {}", self.name, self.message)
     }
 }
 
+/// Waits for the user-managed nodes of `peer_lists`, and prints each change in their state.
 pub(super) async fn wait(
     connection: &Connection,
-    lists: &BTreeSet<String>,
+    peer_lists: &BTreeSet<String>,
     timeout: Duration,
-    began: Instant,
+    started_at: Instant,
     out: &mut dyn Write,
 ) -> Result<(), WaitError> {
-    let source = ViewArgs::from_connection(connection.clone());
-    let view = source.open(|_| false).await?;
+    let view_args = ViewArgs::from_connection(connection.clone());
+    // Do not warn about optional permissions.
+    let view = view_args.open(|_| false).await?;
     let mut progress = Progress::default();
+
     loop {
-        let (states, now) = (states(&view.plans().await, lists), began.elapsed());
-        for line in progress.news(&states, now) {
+        let states = node_states(&view.plans().await, peer_lists);
+        let now = started_at.elapsed();
+        for line in progress.update(&states, now) {
             writeln!(out, "{:>4} s  {line}", now.as_secs())?;
         }
+
         if progress.is_done(&states, now, timeout)? {
-            return Ok(writeln!(
-                out,
-                "{:>4} s  the StatefulSets are up to date",
-                now.as_secs()
-            )?);
+            writeln!(out, "{:>4} s  the StatefulSets are up to date", now.as_secs())?;
+            return Ok(());
         }
-        sleep(PERIOD).await;
+        sleep(POLL_INTERVAL).await;
     }
 }
 
-fn states(parts: &[(OperatorState, Plan)], lists: &BTreeSet<String>) -> Vec<State> {
-    let guests = parts
-        .iter()
-        .flat_map(|(part, plan)| part.observed.user_managed_nodes().map(move |guest| (guest, plan)));
-    let states = guests.filter_map(|((validator, _, guest), plan)| {
-        let (condition, _) = plan
-            .user_managed
-            .statuses
-            .get(&validator.id)
-            .filter(|_| lists.contains(&validator.list.name))?;
-        let is_observed = validator.workload.as_ref().is_some_and(|workload| workload.observed);
-        let is_current = is_observed && !validator.is_outdated() && guest.stateful_set.requested_restart.is_none();
-        let (severity, why) = match condition.severity {
-            Severity::Healthy if validator.is_wanted() && !is_current => {
-                (Severity::Waiting, "its pod is still to be replaced")
+fn node_states(plans: &[(OperatorState, Plan)], peer_lists: &BTreeSet<String>) -> Vec<NodeState> {
+    let mut states = Vec::new();
+    for (operator, plan) in plans {
+        for (validator, _, node) in operator.observed.user_managed_nodes() {
+            if !peer_lists.contains(&validator.list.name) {
+                continue;
             }
-            severity => (severity, &*condition.message),
-        };
-        Some(State {
-            name: validator.id.name.clone(),
-            severity,
-            reason: condition.reason,
-            why: why.to_owned(),
-        })
-    });
-    states.collect()
+            let Some((condition, _)) = plan.user_managed.statuses.get(&validator.id) else {
+                continue;
+            };
+
+            let mut state = NodeState {
+                name: validator.id.name.clone(),
+                severity: condition.severity,
+                reason: condition.reason,
+                message: condition.message.clone(),
+            };
+
+            // Right after a change, the old pod is still healthy.
+            let is_spec_observed = validator.workload.as_ref().is_some_and(|workload| workload.observed);
+            let is_current =
+                is_spec_observed && !validator.is_outdated() && node.stateful_set.requested_restart.is_none();
+            if state.severity == Severity::Healthy && validator.is_wanted() && !is_current {
+                state.severity = Severity::Waiting;
+                state.message = "its pod is still to be replaced".to_owned();
+            }
+
+            states.push(state);
+        }
+    }
+    states
 }
 
-/// What was seen so far. Pure.
+/// Tracks a rollout across polls. All times are measured from the start of the command.
 #[derive(Debug, Default)]
 struct Progress {
-    /// The reason that was last printed for each guest.
-    said: BTreeMap<String, &'static str>,
-    /// Each guest that has begun its slot, or is done. Each counts once, so that a crash loop is no progress.
-    steps: BTreeSet<(String, bool)>,
-    last_step: Duration,
+    /// The reason that was last printed, by node name.
+    printed_reasons: BTreeMap<String, &'static str>,
+    /// The nodes that have begun a restart.
+    started: BTreeSet<String>,
+    /// The nodes that have been healthy and up to date.
+    finished: BTreeSet<String>,
+    last_progress_at: Duration,
     failing_since: Option<Duration>,
 }
 
 impl Progress {
-    fn news(&mut self, states: &[State], now: Duration) -> Vec<String> {
-        for state in states
-            .iter()
-            .filter(|state| state.severity == Severity::Healthy || state.is_rolling())
-        {
-            if self.steps.insert((state.name.clone(), state.is_rolling())) {
-                self.last_step = now;
+    /// Records one poll, and returns a line for each node whose reason has changed.
+    fn update(&mut self, states: &[NodeState], now: Duration) -> Vec<String> {
+        let mut lines = Vec::new();
+        for state in states {
+            // Each milestone counts once per node, so that a crash loop does not extend the timeout.
+            let is_progress = if state.is_rolling() {
+                self.started.insert(state.name.clone())
+            } else {
+                state.severity == Severity::Healthy && self.finished.insert(state.name.clone())
+            };
+            if is_progress {
+                self.last_progress_at = now;
+            }
+
+            let previous_reason = self.printed_reasons.insert(state.name.clone(), state.reason);
+            if previous_reason != Some(state.reason) {
+                lines.push(state.describe());
             }
         }
-        let changed = states
-            .iter()
-            .filter(|state| self.said.insert(state.name.clone(), state.reason) != Some(state.reason));
-        changed.map(State::line).collect()
+        lines
     }
 
-    fn is_done(&mut self, states: &[State], now: Duration, timeout: Duration) -> Result<bool, WaitError> {
+    /// Returns `true` once all nodes are healthy. Fails on a timeout, or if a node needs the user's attention.
+    fn is_done(&mut self, states: &[NodeState], now: Duration, timeout: Duration) -> Result<bool, WaitError> {
+        let has_timed_out = now.saturating_sub(self.last_progress_at) >= timeout;
         let rolling = states.iter().find(|state| state.is_rolling());
-        // In a halted network, the pod that is being replaced may bring the quorum back.
-        let may_pass = |state: &State| rolling.is_some() && state.reason == NOT_IN_SYNC;
-        let failing = states
-            .iter()
-            .find(|state| state.severity == Severity::NeedsUser && !may_pass(state));
-        self.failing_since = failing.map(|_| self.failing_since.unwrap_or(now));
-        let is_late = now.saturating_sub(self.last_step) >= timeout;
-        let lasts = self.failing_since.is_some_and(|since| now >= since + PATIENCE);
-        match (
-            failing,
-            rolling.or_else(|| states.iter().find(|state| state.severity != Severity::Healthy)),
-        ) {
-            (Some(state), _) if lasts || is_late => Err(WaitError::NeedsPerson(state.line())),
-            (_, Some(state)) if is_late => Err(WaitError::Late(state.line())),
-            (_, awaited) => Ok(awaited.is_none()),
+
+        let failing = states.iter().find(|state| {
+            // In a halted network, the pod that is being replaced may restore the quorum.
+            let may_recover = rolling.is_some() && state.reason == NOT_IN_SYNC;
+            state.severity == Severity::NeedsUser && !may_recover
+        });
+        if let Some(state) = failing {
+            let failing_since = *self.failing_since.get_or_insert(now);
+            if has_timed_out || now >= failing_since + FAILURE_GRACE_PERIOD {
+                return Err(WaitError::NeedsUser(state.describe()));
+            }
+        } else {
+            self.failing_since = None;
+        }
+
+        let pending = rolling.or_else(|| states.iter().find(|state| state.severity != Severity::Healthy));
+        match pending {
+            Some(state) if has_timed_out => Err(WaitError::Timeout(state.describe())),
+            Some(_) => Ok(false),
+            None => Ok(true),
         }
     }
 }
@@ -144,7 +170,7 @@ impl Progress {
 mod tests {
     use super::*;
 
-    /// The second at which it ends with a timeout of 100 s, and how. Each letter is the state of a guest.
+    /// The second at which it ends with a timeout of 100 s, and how. Each letter is the state of a node.
     fn end(history: &[(u64, &str)]) -> (u64, String) {
         let mut progress = Progress::default();
         let ends = (0..1000).find_map(|second| {
@@ -157,15 +183,15 @@ mod tests {
                     'n' => (Severity::NeedsUser, NOT_IN_SYNC),
                     _ => (Severity::NeedsUser, "IdentityChanged"),
                 };
-                State {
+                NodeState {
                     name: index.to_string(),
                     severity,
                     reason,
-                    why: reason.to_owned(),
+                    message: reason.to_owned(),
                 }
             });
             let (states, now) = (states.collect::<Vec<_>>(), Duration::from_secs(second));
-            progress.news(&states, now);
+            progress.update(&states, now);
             match progress.is_done(&states, now, Duration::from_secs(100)) {
                 Ok(is_done) => is_done.then(|| (second, "done".to_owned())),
                 Err(error) => Some((second, error.to_string())),
