@@ -1,8 +1,11 @@
-//! The writes of discovery, each with a deadline and a precondition: records, lists, slots, restarts, orders.
+//! The Kubernetes API calls that carry out a discovery [`Plan`].
 //!
-//! Nothing is decided here. Annotations, lists and slots are merge patches of our fields with a resourceVersion. A
-//! server-side apply of one annotation would remove the other fields of its manager. A conflict means that the object
-//! changed, came or went since the snapshot.
+//! Every call has a deadline, and a precondition that ties it to the snapshot on which the plan was based. A conflict
+//! means that the object was changed, created or deleted since then. Parameters named `seen` hold the object as it was
+//! in that snapshot, or `None` if it did not exist.
+//!
+//! Annotations, peer lists and slots are written as merge patches with a `resourceVersion`. A server-side apply of a
+//! single annotation would remove all other fields of the same field manager.
 
 use std::collections::BTreeMap;
 
@@ -23,7 +26,7 @@ use crate::controller::model::rollout::RolloutRecord;
 use crate::controller::model::snapshot::{
     self, LastRestart, ListId, PublishedList, Slot, SlotLease, Snapshot, Validator, Workload,
 };
-use crate::controller::model::template::{self, wanted};
+use crate::controller::model::template;
 use crate::controller::peering::budgets::BudgetStep;
 use crate::controller::recovery::{IssuedPermit, REMINDER_INTERVAL};
 use crate::controller::resources::{self, BuildSettings};
@@ -33,9 +36,12 @@ use crate::crd::StellarNode;
 use crate::kubernetes::api::{apply_params, create_params, deadline, delete_params_for_uid, patch_params};
 use crate::labels;
 
-/// JSON in an annotation; `null` clears it.
-fn annotation<T: Serialize>(value: Option<&T>) -> Result<Value, serde_json::Error> {
-    value.map_or(Ok(Value::Null), |value| serde_json::to_string(value).map(Value::String))
+/// Encodes `value` as a JSON string. `None` becomes `null`, which removes the annotation in a merge patch.
+fn json_annotation<T: Serialize>(value: Option<&T>) -> Result<Value, serde_json::Error> {
+    match value {
+        Some(value) => serde_json::to_string(value).map(Value::String),
+        None => Ok(Value::Null),
+    }
 }
 
 /// Records the membership of a validator on its StatefulSet.
@@ -43,8 +49,8 @@ pub async fn record(client: &Client, write: &RecordWrite) -> Result<(), ApplyErr
     let patch = json!({ "metadata": {
         "resourceVersion": write.resource_version,
         "annotations": {
-            labels::MEMBER: annotation(write.member.as_ref())?,
-            labels::LOADED_PEERS: annotation(write.assumed.as_ref())?,
+            labels::MEMBER: json_annotation(write.member.as_ref())?,
+            labels::LOADED_PEERS: json_annotation(write.assumed.as_ref())?,
         },
     } });
     annotate_stateful_set(
@@ -57,7 +63,7 @@ pub async fn record(client: &Client, write: &RecordWrite) -> Result<(), ApplyErr
     .await
 }
 
-/// Writes a list: creates its ConfigMap, or changes the one that was seen. `settings` are those of the operator.
+/// Creates or updates the ConfigMap of a peer list. A new ConfigMap is annotated with the operator's `settings`.
 pub async fn list(
     client: &Client,
     write: &ListWrite,
@@ -70,8 +76,9 @@ pub async fn list(
         labels::MANAGED_BY: labels::OPERATOR,
         labels::NETWORK: write.network.short_hash(),
     });
+
     let Some(seen) = seen else {
-        // A create and no apply: an apply would write into a ConfigMap of another owner.
+        // Unlike an apply, a create fails if somebody else has a ConfigMap with this name.
         let annotations = settings.map(|settings| json!({ labels::SETTINGS: settings }));
         let object: ConfigMap = serde_json::from_value(json!({
             "metadata": { "name": write.id.name, "labels": labels, "annotations": annotations },
@@ -80,50 +87,52 @@ pub async fn list(
         deadline(api.create(&create_params(labels::MANAGER), &object)).await?;
         return Ok(());
     };
+
+    // The cache drops data that is too large to be a peer list, so the keys to remove may be unknown.
     if seen.list.is_none() && seen.data.is_empty() {
-        return whole_list(&api, write, seen, &labels).await;
+        return replace_list_data(&api, write, seen, &labels).await;
     }
-    let gone = seen
-        .data
-        .keys()
-        .filter(|key| !write.data.contains_key(*key))
-        .map(|key| (key.clone(), Value::Null));
-    let kept = write
-        .data
-        .iter()
-        .map(|(key, text)| (key.clone(), Value::String(text.clone())));
-    let data: BTreeMap<String, Value> = gone.chain(kept).collect();
+
+    // Old keys that get no new value stay `null`, which removes them.
+    let mut data: BTreeMap<String, Value> = seen.data.keys().map(|key| (key.clone(), Value::Null)).collect();
+    for (key, text) in &write.data {
+        data.insert(key.clone(), Value::String(text.clone()));
+    }
     let patch = json!({
         "metadata": { "resourceVersion": seen.resource_version, "labels": labels },
         "data": data,
         "binaryData": null,
     });
-    // The answer is the metadata alone: the data may be large.
+
+    // `patch_metadata` applies the whole patch, but keeps the possibly large data out of the response.
     deadline(api.patch_metadata(&write.id.name, &patch_params(labels::MANAGER), &Patch::Merge(&patch))).await?;
     Ok(())
 }
 
-/// Replaces all data of a ConfigMap whose present data is unknown: the caches drop data that is too large for a list.
-async fn whole_list(
+/// Replaces all data of a ConfigMap with a JSON patch, which works without knowing the existing keys.
+async fn replace_list_data(
     api: &Api<ConfigMap>,
     write: &ListWrite,
     seen: &PublishedList,
-    own: &Value,
+    operator_labels: &Value,
 ) -> Result<(), ApplyError> {
-    let label = |(name, value): (&String, &Value)| json!({ "op": "add", "path": format!("/metadata/labels/{}", name.replace('/', "~1")), "value": value });
-    let mut steps = vec![
-        // A replaced version that is out of date is a conflict; a failed `test` would not be.
+    let mut operations = vec![
+        // The API server reports a stale version in `replace` as a conflict. A failed `test` would be another error.
         json!({ "op": "replace", "path": "/metadata/resourceVersion", "value": seen.resource_version }),
         json!({ "op": "add", "path": "/data", "value": write.data }),
         json!({ "op": "add", "path": "/binaryData", "value": null }),
     ];
-    steps.extend(own.as_object().into_iter().flatten().map(label));
-    let patch: Patch<()> = Patch::Json(serde_json::from_value(Value::Array(steps))?);
+    for (name, value) in operator_labels.as_object().into_iter().flatten() {
+        let path = format!("/metadata/labels/{}", name.replace('/', "~1"));
+        operations.push(json!({ "op": "add", "path": path, "value": value }));
+    }
+
+    let patch: Patch<()> = Patch::Json(serde_json::from_value(Value::Array(operations))?);
     deadline(api.patch_metadata(&write.id.name, &patch_params(labels::MANAGER), &patch)).await?;
     Ok(())
 }
 
-/// Writes the settings of the operator on a list.
+/// Publishes the operator's settings as an annotation on a peer list.
 pub async fn settings(client: &Client, id: &ListId, seen: &PublishedList, settings: &str) -> Result<(), ApplyError> {
     let api: Api<ConfigMap> = Api::namespaced(client.clone(), &id.namespace);
     let patch = json!({ "metadata": {
@@ -134,7 +143,7 @@ pub async fn settings(client: &Client, id: &ListId, seen: &PublishedList, settin
     Ok(())
 }
 
-/// Removes the list of a group that is gone.
+/// Deletes the peer list of a group that no longer exists.
 pub async fn remove_list(client: &Client, removal: &ListRemoval) -> Result<(), ApplyError> {
     let api: Api<ConfigMap> = Api::namespaced(client.clone(), &removal.id.namespace);
     deadline(api.delete(&removal.id.name, &delete_params_for_uid(&removal.uid))).await?;
@@ -146,7 +155,7 @@ pub async fn budget(client: &Client, step: &BudgetStep) -> Result<(), ApplyError
     write_budget_with(client, step, resources::disruption_budget).await
 }
 
-/// The same, with what builds the budget from its name and its evictions.
+/// Like [`budget`], but calls `build` with the budget's name and the number of allowed evictions to build the object.
 pub(super) async fn write_budget_with(
     client: &Client,
     step: &BudgetStep,
@@ -162,13 +171,7 @@ pub(super) async fn write_budget_with(
             let mut body = build(&id.name, *max_unavailable);
             if let Some(version) = seen {
                 body["metadata"]["resourceVersion"] = json!(version);
-                // The two exclude each other: a null removes the one that we do not set.
-                for limit in ["minAvailable", "maxUnavailable"] {
-                    body["spec"][limit] = body["spec"][limit].take();
-                }
-                // The same for the label that guests lack.
-                let selector = &mut body["spec"]["selector"]["matchLabels"];
-                selector[labels::NAME] = selector[labels::NAME].take();
+                nullify_unset_budget_fields(&mut body);
                 deadline(api.patch(&id.name, &patch_params(labels::MANAGER), &Patch::Merge(&body))).await?;
             } else {
                 let object = serde_json::from_value(body)?;
@@ -183,33 +186,45 @@ pub(super) async fn write_budget_with(
     Ok(())
 }
 
-/// Writes the slots of a network, and what belongs to them, into its Lease. Fails when the API server refuses. A
-/// conflict means that the Lease changed since the snapshot; so two replicas that both lead for a moment never give two
-/// slots.
+/// Sets the optional fields that `budget` omits to `null`, so that a merge patch removes their old values.
+fn nullify_unset_budget_fields(budget: &mut Value) {
+    // Mutable indexing inserts `null` for a missing key. These two fields are mutually exclusive.
+    for limit in ["minAvailable", "maxUnavailable"] {
+        budget["spec"][limit] = budget["spec"][limit].take();
+    }
+
+    // User-managed pods lack this label, so a budget that covers them does not select it.
+    let selector = &mut budget["spec"]["selector"]["matchLabels"];
+    selector[labels::NAME] = selector[labels::NAME].take();
+}
+
+/// Stores the restart slots of a network in its Lease.
+///
+/// Fails with a conflict if the Lease changed since the snapshot. Two replicas that briefly both act as leader
+/// therefore cannot each grant a slot.
 pub async fn slots(
     client: &Client,
-    own_namespace: &str,
+    operator_namespace: &str,
     network: &str,
     seen: Option<&SlotLease>,
     planned: &PlannedSlots,
 ) -> Result<(), ApplyError> {
-    write_slots_with_record(client, own_namespace, network, seen, planned, None).await
+    write_slots_with_record(client, operator_namespace, network, seen, planned, None).await
 }
 
-/// The same, with the record of its rollouts. Without one, the stored record stays.
+/// Like [`slots`], but also writes the rollout record. If `record` is `None`, the stored record is kept.
 pub(super) async fn write_slots_with_record(
     client: &Client,
-    own_namespace: &str,
+    operator_namespace: &str,
     network: &str,
     seen: Option<&SlotLease>,
     planned: &PlannedSlots,
     record: Option<&RolloutRecord>,
 ) -> Result<(), ApplyError> {
-    let api: Api<Lease> = Api::namespaced(client.clone(), own_namespace);
-    let (name, body) = (
-        labels::slots_lease_name(network),
-        lease_body(network, seen, planned, record)?,
-    );
+    let api: Api<Lease> = Api::namespaced(client.clone(), operator_namespace);
+    let name = labels::slots_lease_name(network);
+    let body = lease_body(network, seen, planned, record)?;
+
     if seen.is_some() {
         deadline(api.patch(&name, &patch_params(labels::MANAGER_ROLLOUT), &Patch::Merge(&body))).await?;
     } else {
@@ -219,7 +234,7 @@ pub(super) async fn write_slots_with_record(
     Ok(())
 }
 
-/// A new Lease, or the merge patch for the one that was seen.
+/// Builds a new Lease, or a merge patch if the Lease already exists.
 pub(crate) fn lease_body(
     network: &str,
     seen: Option<&SlotLease>,
@@ -229,20 +244,6 @@ pub(crate) fn lease_body(
     let PlannedSlots { slots, served, joined } = planned;
     let name = labels::slots_lease_name(network);
     let holders: Vec<String> = slots.iter().map(|slot| slot.node.to_string()).collect();
-    let remembered = [
-        (
-            labels::SLOTS_SERVED,
-            annotation(Some(served).filter(|served| !served.is_empty()))?,
-        ),
-        (
-            labels::JOINED_LISTS,
-            annotation(Some(joined).filter(|joined| !joined.is_empty()))?,
-        ),
-    ];
-    // A null clears an annotation of the present Lease. A new Lease has none.
-    let remembered = remembered
-        .into_iter()
-        .filter(|(_, value)| seen.is_some() || !value.is_null());
     let mut body = json!({
         "metadata": {
             "name": name,
@@ -252,46 +253,62 @@ pub(crate) fn lease_body(
         },
         "spec": { "holderIdentity": if holders.is_empty() { Value::Null } else { holders.join(",").into() } },
     });
-    for (name, value) in remembered {
-        body["metadata"]["annotations"][name] = value;
+
+    let annotations = &mut body["metadata"]["annotations"];
+    if seen.is_some() {
+        // Remove the old values, unless they are replaced below.
+        annotations[labels::SLOTS_SERVED] = Value::Null;
+        annotations[labels::JOINED_LISTS] = Value::Null;
+    }
+    if !served.is_empty() {
+        annotations[labels::SLOTS_SERVED] = json_annotation(Some(served))?;
+    }
+    if !joined.is_empty() {
+        annotations[labels::JOINED_LISTS] = json_annotation(Some(joined))?;
     }
     if record.is_some() {
-        body["metadata"]["annotations"][labels::ROLLOUT] = annotation(record)?;
+        annotations[labels::ROLLOUT] = json_annotation(record)?;
     }
+
     Ok(body)
 }
 
-/// Restarts the holder of a slot with its present template, in one write.
+/// Restarts the validator that holds `slot`, without rolling out any pending spec change.
 pub async fn restart(client: &Client, snapshot: &Snapshot, plan: &Plan, slot: &Slot) -> Result<(), ApplyError> {
-    let (name, patch) = (&workload_of(snapshot, slot)?.name, restart_patch(snapshot, plan, slot)?);
+    let name = &holder_workload(snapshot, slot)?.name;
+    let patch = restart_patch(snapshot, plan, slot)?;
+
     let api: Api<StatefulSet> = Api::namespaced(client.clone(), &slot.node.namespace);
     deadline(api.patch(name, &patch_params(labels::MANAGER_ROLLOUT), &Patch::Merge(&patch))).await?;
     Ok(())
 }
 
+/// Builds a StatefulSet patch that triggers the restart and records it in a single write.
 pub(crate) fn restart_patch(snapshot: &Snapshot, plan: &Plan, slot: &Slot) -> Result<Value, ApplyError> {
-    let holder = holder_of(snapshot, slot)?;
+    let holder = slot_holder(snapshot, slot)?;
     let view = plan.view(holder).ok_or(ApplyError::Outdated)?;
     let workload = holder.workload.as_ref().ok_or(ApplyError::Outdated)?;
-    let last = LastRestart {
+    let last_restart = LastRestart {
         at: slot.since,
         view: view.clone(),
         pod_uid: slot.pod_uid.clone(),
     };
+
     let mut annotations = json!({ labels::RESTARTS: slot.since.to_string() });
     if let Some(volume) = plan.recovery.lagging.get(&slot.node) {
         annotations[labels::VOLUME] = json!(volume);
     }
+
     Ok(json!({
         "metadata": {
             "resourceVersion": workload.resource_version,
-            "annotations": { labels::LAST_RESTART: annotation(Some(&last))? },
+            "annotations": { labels::LAST_RESTART: json_annotation(Some(&last_restart))? },
         },
         "spec": { "template": { "metadata": { "annotations": annotations } } },
     }))
 }
 
-/// Patches the StatefulSet or the pod of a guest.
+/// Patches the StatefulSet or the pod of a user-managed node.
 pub(super) async fn patch_user_managed(client: &Client, write: &UserManagedWrite) -> Result<(), ApplyError> {
     let UserManagedWrite {
         node,
@@ -299,23 +316,29 @@ pub(super) async fn patch_user_managed(client: &Client, write: &UserManagedWrite
         object,
         patch,
     } = write;
-    let (namespace, params) = (&node.namespace, patch_params(labels::MANAGER_ROLLOUT));
+    let namespace = &node.namespace;
+    let params = patch_params(labels::MANAGER_ROLLOUT);
     let pods: Api<Pod> = Api::namespaced(client.clone(), namespace);
+
     match change {
         Change::Records => annotate_stateful_set(client, namespace, object, labels::MANAGER_ROLLOUT, patch).await?,
         Change::Restart | Change::Release => {
             let sets: Api<StatefulSet> = Api::namespaced(client.clone(), namespace);
             deadline(sets.patch_metadata(object, &params, &Patch::Merge(patch))).await?;
         }
-        Change::Pod => _ = deadline(pods.patch_metadata(object, &params, &Patch::Merge(patch))).await?,
-        Change::Watch(owner) => {
-            let found = deadline(pods.get_metadata_opt(object)).await?;
-            let unwatched = found.filter(|pod| {
-                let mut owners = pod.owner_references().iter();
-                !pod.labels().contains_key(labels::JOINED)
-                    && owners.any(|one| one.controller == Some(true) && one.uid == *owner)
-            });
-            if let Some(pod) = unwatched {
+        Change::Pod => {
+            deadline(pods.patch_metadata(object, &params, &Patch::Merge(patch))).await?;
+        }
+        Change::Watch(stateful_set_uid) => {
+            // The pod is not cached until it has the label that this patch adds, so it has to be read first.
+            let Some(pod) = deadline(pods.get_metadata_opt(object)).await? else {
+                return Ok(());
+            };
+            let belongs_to_set = pod
+                .owner_references()
+                .iter()
+                .any(|owner| owner.controller == Some(true) && owner.uid == *stateful_set_uid);
+            if belongs_to_set && !pod.labels().contains_key(labels::JOINED) {
                 let mut patch = patch.clone();
                 patch["metadata"]["resourceVersion"] = json!(pod.resource_version());
                 deadline(pods.patch_metadata(object, &params, &Patch::Merge(patch))).await?;
@@ -325,9 +348,9 @@ pub(super) async fn patch_user_managed(client: &Client, write: &UserManagedWrite
     Ok(())
 }
 
-/// Marks a slot as given back unused. A replica that still sees the slot then fails to use it.
+/// Marks a slot as returned unused. This changes the StatefulSet, so a replica with a stale cache cannot use the slot.
 pub async fn give_back(client: &Client, snapshot: &Snapshot, slot: &Slot) -> Result<(), ApplyError> {
-    let workload = workload_of(snapshot, slot)?;
+    let workload = holder_workload(snapshot, slot)?;
     let patch = json!({ "metadata": {
         "resourceVersion": workload.resource_version,
         "annotations": { labels::SLOT_GIVEN_BACK: slot.since.to_string() },
@@ -342,8 +365,7 @@ pub async fn give_back(client: &Client, snapshot: &Snapshot, slot: &Slot) -> Res
     .await
 }
 
-/// Applies a changed template, which restarts the pod. Its base config goes first, after a dry run of the template: a
-/// pod of the old template that starts in between would load the new config.
+/// Applies the node's new pod template, which restarts the pod. Fails if the spec changed since the slot was granted.
 pub(crate) async fn roll_out(
     client: &Client,
     snapshot: &Snapshot,
@@ -351,16 +373,18 @@ pub(crate) async fn roll_out(
     node: Node<'_>,
     settings: &BuildSettings,
 ) -> Result<(), ApplyError> {
-    let workload = workload_of(snapshot, slot)?;
+    let workload = holder_workload(snapshot, slot)?;
     let api: Api<StatefulSet> = Api::namespaced(client.clone(), &slot.node.namespace);
     let stored = deadline(api.get(&workload.name)).await?;
-    if slot.spec_hash != Some(wanted(node.base, &node.spec_hash(), Some(&stored))) {
+
+    if slot.spec_hash != Some(template::wanted(node.base, &node.spec_hash(), Some(&stored))) {
         return Err(ApplyError::Outdated);
     }
+
     apply_template(client, workload, &stored, node, None, settings).await
 }
 
-/// The same for a released node. It refuses a slot that is for a spec with added fields.
+/// Applies the node's new pod template. Fails if the slot is for a spec with fields that [`StellarNode`] cannot hold.
 pub async fn template(
     client: &Client,
     snapshot: &Snapshot,
@@ -371,7 +395,9 @@ pub async fn template(
     roll_out(client, snapshot, slot, Node::from_base(node), settings).await
 }
 
-/// Applies the template of a node's spec, with another name for its volume or the stored one.
+/// Applies the base config and the StatefulSet built from the node's spec.
+///
+/// `volume` is a new volume name for the pod template, which makes the next pod report its ledger before it starts.
 async fn apply_template(
     client: &Client,
     workload: &Workload,
@@ -382,32 +408,37 @@ async fn apply_template(
 ) -> Result<(), ApplyError> {
     let namespace = node.base.metadata.namespace.as_deref().unwrap_or_default();
     let api: Api<StatefulSet> = Api::namespaced(client.clone(), namespace);
+
     let mut objects = resources::build_validator(node, settings)?;
     resources::keep_what_never_changes(&mut objects.stateful_set, stored);
     if let Some(volume) = volume {
         resources::set_volume_name(&mut objects.stateful_set, volume);
     }
-    // This never stops a validator: one that is suspended restarts here only while its quorum set needs it.
+    // Never scale down here. A suspended validator is only restarted while its quorum set still needs it.
     objects.stateful_set["spec"]["replicas"] = json!(objects.replicas.max(workload.replicas.min(1)));
+
     let seen = Preconditions {
         uid: stored.metadata.uid.clone(),
         resource_version: Some(workload.resource_version.clone()),
     };
-    let write = async |dry_run: bool| {
-        let params = PatchParams {
-            dry_run,
-            ..apply_params(labels::MANAGER)
-        };
-        apply_object_with(&api, &objects.stateful_set, &params, Some(&seen)).await
+    let params = apply_params(labels::MANAGER);
+    let dry_run = PatchParams {
+        dry_run: true,
+        ..params.clone()
     };
-    write(true).await?;
+
+    // The config must be in place before the new pod starts, but a pod of the old template would load it too. The dry
+    // run keeps the old config if the API server is going to reject the template.
+    apply_object_with(&api, &objects.stateful_set, &dry_run, Some(&seen)).await?;
     let config_maps = Api::namespaced(client.clone(), namespace);
     ensure_config_map(&config_maps, &objects.config_map).await?;
-    write(false).await
+    apply_object_with(&api, &objects.stateful_set, &params, Some(&seen)).await
 }
 
-/// Takes the next step to replace a pod that does not vote: its template, and then the pod itself, which Kubernetes may
-/// keep. Returns whether it wrote the template. Fails with a conflict if the pod changed since the snapshot.
+/// Takes the next step to replace a non-voting pod with a pod that reports its ledger for a comparison.
+///
+/// The first step writes the pod template, and returns `true`. The second deletes the old pod, because Kubernetes may
+/// not replace a pod that is not Ready. Fails with a conflict if the pod or the spec changed since the snapshot.
 pub(super) async fn stop_for_inspection(
     client: &Client,
     validator: &Validator,
@@ -416,30 +447,36 @@ pub(super) async fn stop_for_inspection(
     settings: &BuildSettings,
 ) -> Result<bool, ApplyError> {
     let namespace = &validator.id.namespace;
-    let objects = validator.workload.as_ref().zip(validator.pod.as_ref());
-    let (workload, pod) = objects.ok_or(ApplyError::Outdated)?;
+    let workload = validator.workload.as_ref().ok_or(ApplyError::Outdated)?;
+    let pod = validator.pod.as_ref().ok_or(ApplyError::Outdated)?;
+
     let pods: Api<Pod> = Api::namespaced(client.clone(), namespace);
-    let present = deadline(pods.get_metadata_opt(&pod.name)).await?;
-    let is_unchanged = present.is_some_and(|one| one.metadata.resource_version.as_ref() == Some(&pod.resource_version));
-    let api: Api<StatefulSet> = Api::namespaced(client.clone(), namespace);
-    let stored = deadline(api.get(&workload.name)).await?;
-    if !is_unchanged || validator.spec_hash != Some(wanted(node.base, &node.spec_hash(), Some(&stored))) {
+    let is_pod_unchanged = deadline(pods.get_metadata_opt(&pod.name))
+        .await?
+        .is_some_and(|current| current.metadata.resource_version.as_ref() == Some(&pod.resource_version));
+    let stateful_sets: Api<StatefulSet> = Api::namespaced(client.clone(), namespace);
+    let stored = deadline(stateful_sets.get(&workload.name)).await?;
+    if !is_pod_unchanged || validator.spec_hash != Some(template::wanted(node.base, &node.spec_hash(), Some(&stored))) {
         return Err(ApplyError::Outdated);
     }
-    let is_applied = resources::stored_volume_name(&stored).unwrap_or_default() == volume
+
+    let is_template_applied = resources::stored_volume_name(&stored).unwrap_or_default() == volume
         && template::of_stored(&stored) == validator.spec_hash;
-    if !is_applied {
+    if !is_template_applied {
         apply_template(client, workload, &stored, node, Some(volume), settings).await?;
-    } else if stored.metadata.resource_version.as_ref() == Some(&workload.resource_version)
-        && workload.is_outdated(pod)
-        && !workload.waits_for_person
-    {
+        return Ok(true);
+    }
+
+    let is_workload_unchanged = stored.metadata.resource_version.as_ref() == Some(&workload.resource_version);
+    if is_workload_unchanged && workload.is_outdated(pod) && !workload.waits_for_person {
         delete_pod(client, namespace, &pod.name, &pod.uid, &pod.resource_version).await?;
     }
-    Ok(!is_applied)
+    Ok(false)
 }
 
-/// Changes a pod, so that its kubelet looks at its order again. Within one period that is no further change.
+/// Touches a pod so that the kubelet refreshes the annotations that it mounts as files, such as the start permit.
+///
+/// Further calls within the same [`REMINDER_INTERVAL`] write the same value, and so have no effect.
 pub(super) async fn remind_pod(
     client: &Client,
     namespace: &str,
@@ -456,20 +493,20 @@ pub(super) async fn remind_pod(
     .await
 }
 
-/// Writes an order on a waiting pod.
+/// Annotates a waiting pod with its permission to start.
 pub(super) async fn write_start_permit(
     client: &Client,
     pod: &snapshot::Pod,
     permit: &IssuedPermit,
 ) -> Result<(), ApplyError> {
     let annotations = json!({
-        labels::START: annotation(Some(&permit.permit))?,
-        labels::START_PEERS: annotation(permit.peers.as_ref())?,
+        labels::START: json_annotation(Some(&permit.permit))?,
+        labels::START_PEERS: json_annotation(permit.peers.as_ref())?,
     });
     annotate_pod(client, &permit.node.namespace, pod, annotations).await
 }
 
-/// Changes annotations of the pod that was seen.
+/// Patches a pod's annotations, provided that the pod has not changed since the snapshot.
 pub(super) async fn annotate_pod(
     client: &Client,
     namespace: &str,
@@ -500,15 +537,15 @@ pub async fn delete_pod(
     Ok(())
 }
 
-/// The holder of a slot, in the snapshot.
-fn holder_of<'a>(snapshot: &'a Snapshot, slot: &Slot) -> Result<&'a Validator, ApplyError> {
-    let mut all = snapshot.validators.iter();
-    let holder = all.find(|validator| validator.uid == slot.uid);
-    holder.map(|holder| &**holder).ok_or(ApplyError::Outdated)
+fn slot_holder<'a>(snapshot: &'a Snapshot, slot: &Slot) -> Result<&'a Validator, ApplyError> {
+    match snapshot.validators.iter().find(|validator| validator.uid == slot.uid) {
+        Some(holder) => Ok(holder),
+        None => Err(ApplyError::Outdated),
+    }
 }
 
-/// The StatefulSet of the holder of a slot, in the snapshot.
-fn workload_of<'a>(snapshot: &'a Snapshot, slot: &Slot) -> Result<&'a Workload, ApplyError> {
-    let workload = holder_of(snapshot, slot)?.workload.as_ref();
+/// Returns the StatefulSet of the validator that holds `slot`.
+fn holder_workload<'a>(snapshot: &'a Snapshot, slot: &Slot) -> Result<&'a Workload, ApplyError> {
+    let workload = slot_holder(snapshot, slot)?.workload.as_ref();
     workload.ok_or(ApplyError::Outdated)
 }

@@ -1,4 +1,7 @@
-//! Decides `status.backup`, `status.restore` and the condition `BackupCurrent`. Pure.
+//! Reports the state of a validator's backup (a copy of its history archive in object storage).
+//!
+//! The pod uploads and restores the backup, and includes its [`Progress`] in the diagnostics that the operator polls.
+//! This module turns that progress into `status.backup`, `status.restore` and the `BackupCurrent` condition.
 
 use crate::controller::model::problems::{Problem, ProblemReason};
 use crate::controller::model::snapshot::Validator;
@@ -9,40 +12,53 @@ use crate::labels;
 use crate::ledger::backup::{Progress, STALE_AFTER, UploadError};
 use crate::peers::NodeId;
 
-const NEW_PATH: &str = "give all validators a new path in validatorConfig.history.backup.url";
+const NEW_PATH_HINT: &str = "give all validators a new path in validatorConfig.history.backup.url";
 
+/// Returns `status.backup`, or `None` if the pod does not report any backed-up ledger.
 pub(super) fn backup_status(validator: &Validator, observed: &Observed) -> Option<BackupStatus> {
-    let Some(answer) = observed.diagnostics.get(&validator.pod.as_ref()?.uid) else {
-        // A new leader has not asked yet.
+    let pod = validator.pod.as_ref()?;
+    let Some(diagnostics) = observed.diagnostics.get(&pod.uid) else {
+        // Keep the stored status until the pod has been polled, for example after a change of leader.
         return observed.roster.get(&validator.id).volume.backup_status;
     };
-    let Progress {
-        ledger,
-        first,
-        uncopied,
-        ..
-    } = answer.as_ref()?.backup?;
-    (ledger > 0).then_some(BackupStatus {
-        ledger,
-        first_ledger: first,
-        uncopied_checkpoints: Some(uncopied).filter(|count| *count > 0),
+
+    let progress = diagnostics.as_ref()?.backup?;
+    if progress.ledger == 0 {
+        return None;
+    }
+
+    Some(BackupStatus {
+        ledger: progress.ledger,
+        first_ledger: progress.first,
+        uncopied_checkpoints: Some(progress.uncopied).filter(|count| *count > 0),
     })
 }
 
+/// Returns `status.restore` while the pod is downloading or replaying its backup.
 pub(super) fn restore_status(validator: &Validator, observed: &Observed) -> Option<RestoreStatus> {
-    let answer = observed.diagnostics.get(&validator.pod.as_ref()?.uid)?.as_ref()?;
-    let Progress { fetched, replayed, .. } = answer.backup?;
-    (fetched.is_some() || replayed.is_some()).then_some(RestoreStatus {
+    let pod = validator.pod.as_ref()?;
+    let diagnostics = observed.diagnostics.get(&pod.uid)?.as_ref()?;
+    let Progress { fetched, replayed, .. } = diagnostics.backup?;
+    if fetched.is_none() && replayed.is_none() {
+        return None;
+    }
+
+    Some(RestoreStatus {
         fetched_bytes: fetched.and_then(|bytes| bytes.try_into().ok()),
         replayed_ledger: replayed,
     })
 }
 
+/// Returns the problem to show in the `BackupCurrent` condition, if any.
+///
+/// Permanent errors are reported at once. Errors that may be temporary are reported only when the backup is stale.
 pub(super) fn find_problem(node: &NodeId, progress: Progress) -> Option<Problem> {
+    // The Secret key or the file that caused the error.
     let culprit = progress.culprit.map(String::from).unwrap_or_default();
+
     let remedy = match progress.obstacle {
         Some(UploadError::Foreign) => {
-            let message = format!("the backup holds another history, so nothing is copied: {NEW_PATH}");
+            let message = format!("the backup holds another history, so nothing is copied: {NEW_PATH_HINT}");
             return Some(Problem::new(ProblemReason::ForeignBackup, &message));
         }
         Some(UploadError::Misconfigured) => {
@@ -53,24 +69,16 @@ pub(super) fn find_problem(node: &NodeId, progress: Progress) -> Option<Problem>
             return Some(Problem::new(ProblemReason::BackupMisconfigured, &message));
         }
         Some(UploadError::Damaged) => {
-            let (effect, repair) = match progress.fetched {
-                Some(_) => ("the restore goes on once it is repaired", None),
-                None => ("in this validator's archive", packing_command(node, &culprit)),
-            };
-            let advice = match repair {
-                Some(command) => format!("Pack stellar-core's own copy with `{command}`"),
-                None => "`stellar-operator backup verify` says what can be restored".to_owned(),
-            };
-            let message = format!(
-                "{culprit} is missing or damaged in the backup, and {effect}. {advice}; see docs/backup.md, \"A damaged file\""
-            );
+            let is_restoring = progress.fetched.is_some();
+            let message = describe_damaged_file(node, &culprit, is_restoring);
             return Some(Problem::new(ProblemReason::BackupDamaged, &message));
         }
         _ if !progress.is_stale => return None,
-        Some(UploadError::Gap) => &format!("its archive lacks the next checkpoint. If all say so, {NEW_PATH}"),
+        Some(UploadError::Gap) => &format!("its archive lacks the next checkpoint. If all say so, {NEW_PATH_HINT}"),
         Some(UploadError::Failure) => "the log of container history says why",
         None => "unless status.backup.ledger rises, check that its stellar-core closes ledgers and publishes them",
     };
+
     let message = format!(
         "the backup lacks the ledgers of the last {} minutes or more: {remedy}",
         STALE_AFTER.as_secs() / 60
@@ -78,14 +86,33 @@ pub(super) fn find_problem(node: &NodeId, progress: Progress) -> Option<Problem>
     Some(Problem::new(ProblemReason::BackupStale, &message))
 }
 
-/// stellar-core keeps each current bucket unpacked, and never publishes one again (`StateSnapshot.cpp`).
+fn describe_damaged_file(node: &NodeId, path: &str, is_restoring: bool) -> String {
+    let detail = if is_restoring {
+        "the restore goes on once it is repaired"
+    } else {
+        "in this validator's archive"
+    };
+    let advice = if !is_restoring && let Some(command) = packing_command(node, path) {
+        format!("Pack stellar-core's own copy with `{command}`")
+    } else {
+        "`stellar-operator backup verify` says what can be restored".to_owned()
+    };
+
+    format!(
+        "{path} is missing or damaged in the backup, and {detail}. {advice}; see docs/backup.md, \"A damaged file\""
+    )
+}
+
+/// Returns a command that recreates a lost bucket file in the validator's archive, or `None` for any other file.
 ///
-/// `None` for any other file. The path is a pod's claim, so only its hash gets into the command.
+/// stellar-core never publishes a bucket twice (`StateSnapshot.cpp`), but keeps an uncompressed copy of each current
+/// bucket. `path` comes from the pod and is untrusted, so only a validated hash goes into the command.
 fn packing_command(node: &NodeId, path: &str) -> Option<String> {
     let (_, hash) = path.strip_suffix(".xdr.gz")?.rsplit_once("/bucket-")?;
     if hash.len() != 64 || !hash.bytes().all(|digit| digit.is_ascii_hexdigit()) {
         return None;
     }
+
     Some(format!(
         "kubectl exec {pod} --namespace {namespace} -c {container} -- sh -c \
          'f=bucket-{hash}.xdr d={HISTORY_DIR}/bucket/{directory}; mkdir -p $d && gzip <{BUCKET_DIR}/$f >$d/$f.gz'",
@@ -103,16 +130,16 @@ mod tests {
     use crate::controller::samples::{member, snapshot};
     use crate::ledger::from_text;
 
-    /// For a node with the longest names.
-    fn trouble(progress: Progress) -> Option<Problem> {
+    /// Uses the longest possible names, to check that messages are not truncated.
+    fn problem(progress: Progress) -> Option<Problem> {
         super::find_problem(&NodeId::new("n".repeat(63), "a".repeat(63)), progress)
     }
 
     #[test]
     fn the_command_for_a_lost_bucket_file_packs_it_into_the_archive() {
         let message = |path: &str| {
-            let answer = format!(r#"{{"obstacle":"damaged","culprit":"{path}"}}"#);
-            from_text(&answer).and_then(trouble).unwrap().message
+            let response = format!(r#"{{"obstacle":"damaged","culprit":"{path}"}}"#);
+            from_text(&response).and_then(problem).unwrap().message
         };
         let name = format!("bucket-{}.xdr", "0a1b2c3d".repeat(8));
         let (path, pod) = (format!("bucket/0a/1b/2c/{name}.gz"), tempfile::tempdir().unwrap());
@@ -133,7 +160,7 @@ mod tests {
 
     #[test]
     fn a_short_outage_is_no_trouble_and_another_history_is_at_once() {
-        for (answer, expected) in [
+        for (response, expected) in [
             (r#"{"ledger":63}"#, None),
             (r#"{"obstacle":"failure"}"#, None),
             (
@@ -145,9 +172,9 @@ mod tests {
             (r#"{"obstacle":"foreign"}"#, Some(ProblemReason::ForeignBackup)),
         ] {
             assert_eq!(
-                trouble(from_text(answer).unwrap()).map(|found| found.reason),
+                problem(from_text(response).unwrap()).map(|found| found.reason),
                 expected,
-                "{answer}"
+                "{response}"
             );
         }
     }
@@ -164,14 +191,14 @@ mod tests {
             backup_status(&validator, &observed).map(|status| status.ledger),
             Some(63)
         );
-        for (answer, expected) in [
+        for (response, expected) in [
             (r#"{"backup":{"ledger":127}}"#, Some(127)),
             (r#"{"backup":{}}"#, None),
             ("", None),
         ] {
             observed
                 .diagnostics
-                .insert(validator.pod.clone().unwrap().uid, from_text(answer));
+                .insert(validator.pod.clone().unwrap().uid, from_text(response));
             assert_eq!(
                 backup_status(&validator, &observed).map(|status| status.ledger),
                 expected
@@ -181,24 +208,24 @@ mod tests {
 
     #[test]
     fn a_culprit_is_named_at_once_if_it_is_plain() {
-        let answer = |name: &str| from_text(&format!(r#"{{"obstacle":"misconfigured","culprit":"{name}"}}"#));
-        let found = answer("AWS_REGION").and_then(trouble).unwrap();
+        let response = |name: &str| from_text(&format!(r#"{{"obstacle":"misconfigured","culprit":"{name}"}}"#));
+        let found = response("AWS_REGION").and_then(problem).unwrap();
         assert!(found.message.starts_with("key AWS_REGION of"), "{found:?}");
-        assert_eq!([answer("run this"), answer(&"A".repeat(96))], [None, None]);
+        assert_eq!([response("run this"), response(&"A".repeat(96))], [None, None]);
     }
 
     #[test]
     fn a_restore_has_a_status_during_its_download_and_its_replay() {
         let validator = member("a", "10.0.0.1");
         let mut observed = Observed::new(snapshot(Vec::new()), Roster::default());
-        for (answer, expected) in [
+        for (response, expected) in [
             (r#"{"backup":{"fetched":5}}"#, r#"{"fetchedBytes":5}"#),
             (r#"{"backup":{"ledger":127,"replayed":70}}"#, r#"{"replayedLedger":70}"#),
             (r#"{"backup":{"ledger":127}}"#, "null"),
         ] {
             observed
                 .diagnostics
-                .insert(validator.pod.clone().unwrap().uid, from_text(answer));
+                .insert(validator.pod.clone().unwrap().uid, from_text(response));
             assert_eq!(
                 serde_json::to_string(&restore_status(&validator, &observed)).unwrap(),
                 expected

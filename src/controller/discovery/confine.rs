@@ -1,23 +1,28 @@
-//! Keeps a plan away from the namespaces whose caches may be old or incomplete. Pure.
+//! Removes the parts of a plan that rest on stale or incomplete caches.
 //!
-//! The other namespaces go on. Only what they share with such a namespace waits with it: a joined group, and the slots
-//! of a network, because a validator there may be down.
+//! A new leader starts planning as soon as the caches of one namespace are in sync, so that a slow namespace does not
+//! block the rest. It must not act on the unsynced namespaces, nor on anything that they share with others:
+//!
+//! - A peer group that spans namespaces.
+//! - The restart slots of a network, because a validator in an unsynced namespace may already be down.
 
 use std::collections::BTreeSet;
 
 use super::decide::Plan;
 use crate::controller::model::snapshot::Snapshot;
 use crate::controller::peering::budgets::BudgetStep;
+use crate::controller::rollout::plan::SlotPlan;
 use crate::controller::upgrades::UpgradePlan;
 use crate::peers::NodeId;
 
-pub(super) fn exclude_unsynced_namespaces(plan: &mut Plan, snapshot: &Snapshot, awaited: &BTreeSet<String>) {
-    if awaited.is_empty() {
+/// Drops every write and status report that depends on one of the `unsynced` namespaces.
+pub(super) fn exclude_unsynced_namespaces(plan: &mut Plan, snapshot: &Snapshot, unsynced: &BTreeSet<String>) {
+    if unsynced.is_empty() {
         return;
     }
-    let held = snapshot.with_joined_namespaces(awaited.clone());
-    let is_free = |node: &NodeId| !held.contains(&node.namespace);
-    // Without `..`, so that a new field does not compile until it is confined.
+    let excluded = snapshot.with_joined_namespaces(unsynced.clone());
+
+    // These patterns list every field, so that adding one fails to compile until it is handled here.
     let Plan {
         records,
         lists,
@@ -26,12 +31,12 @@ pub(super) fn exclude_unsynced_namespaces(plan: &mut Plan, snapshot: &Snapshot, 
         slots,
         rollout,
         recovery,
-        user_managed: guests,
+        user_managed,
         upgrades,
         reports,
         problems: _,
         views: _,
-        // The reports and the budgets carry these two.
+        // These two take effect only through `reports` and `budgets`.
         organisations: _,
         strict_budgets: _,
         group_metrics: _,
@@ -42,34 +47,55 @@ pub(super) fn exclude_unsynced_namespaces(plan: &mut Plan, snapshot: &Snapshot, 
         reminders,
         statuses,
     } = upgrades;
-    records.retain(|write| is_free(&write.node));
-    lists.retain(|write| !held.contains(&write.id.namespace));
-    removals.retain(|removal| !held.contains(&removal.id.namespace));
-    budgets.retain(|(BudgetStep::Write { id, .. } | BudgetStep::Remove { id, .. })| !held.contains(&id.namespace));
-    reports.retain(|node, _| is_free(node));
-    slots.retain(|network, planned| {
-        let validators = snapshot
-            .validators
-            .iter()
-            .filter(|one| one.network.short_hash() == network);
-        let holders = snapshot.slots.get(network).into_iter().flat_map(|lease| &lease.slots);
-        let holders = holders.chain(planned.write.iter().flat_map(|write| &write.slots));
-        validators
-            .map(|one| &one.id)
-            .chain(holders.map(|slot| &slot.node))
-            .all(is_free)
+
+    records.retain(|write| !excluded.contains(&write.node.namespace));
+    lists.retain(|write| !excluded.contains(&write.id.namespace));
+    removals.retain(|removal| !excluded.contains(&removal.id.namespace));
+    budgets.retain(|(BudgetStep::Write { id, .. } | BudgetStep::Remove { id, .. })| !excluded.contains(&id.namespace));
+    reports.retain(|node, _| !excluded.contains(&node.namespace));
+
+    slots.retain(|network, slot_plan| {
+        nodes_sharing_slots(snapshot, network, slot_plan).all(|node| !excluded.contains(&node.namespace))
     });
-    rollout.vetoes.retain(|write| is_free(&write.node));
-    guests.writes.retain(|write| is_free(&write.node));
-    guests.statuses.retain(|node, _| is_free(node));
-    recovery.permits.retain(|order| is_free(&order.node));
-    recovery.stops.retain(|stop| is_free(&stop.node));
-    recovery.reminders.retain(is_free);
-    recovery.statuses.retain(|node, _| is_free(node));
-    recovery.conditions.retain(|node, _| is_free(node));
-    parameters.retain(|(node, _)| is_free(node));
-    statuses.retain(|node, _| is_free(node));
-    reminders.retain(is_free);
+    rollout.vetoes.retain(|write| !excluded.contains(&write.node.namespace));
+
+    user_managed
+        .writes
+        .retain(|write| !excluded.contains(&write.node.namespace));
+    user_managed
+        .statuses
+        .retain(|node, _| !excluded.contains(&node.namespace));
+
+    recovery
+        .permits
+        .retain(|permit| !excluded.contains(&permit.node.namespace));
+    recovery.stops.retain(|stop| !excluded.contains(&stop.node.namespace));
+    recovery.reminders.retain(|node| !excluded.contains(&node.namespace));
+    recovery.statuses.retain(|node, _| !excluded.contains(&node.namespace));
+    recovery
+        .conditions
+        .retain(|node, _| !excluded.contains(&node.namespace));
+
+    parameters.retain(|(node, _)| !excluded.contains(&node.namespace));
+    statuses.retain(|node, _| !excluded.contains(&node.namespace));
+    reminders.retain(|node| !excluded.contains(&node.namespace));
+}
+
+/// Returns the validators of a network, and the current and planned holders of its slots.
+fn nodes_sharing_slots<'a>(
+    snapshot: &'a Snapshot,
+    network: &'a str,
+    slot_plan: &'a SlotPlan,
+) -> impl Iterator<Item = &'a NodeId> {
+    let validators = snapshot
+        .validators
+        .iter()
+        .filter(move |validator| validator.network.short_hash() == network)
+        .map(|validator| &validator.id);
+    let current_slots = snapshot.slots.get(network).into_iter().flat_map(|lease| &lease.slots);
+    let planned_slots = slot_plan.write.iter().flat_map(|write| &write.slots);
+
+    validators.chain(current_slots.chain(planned_slots).map(|slot| &slot.node))
 }
 
 #[cfg(test)]

@@ -1,7 +1,8 @@
-//! The decision of one cycle: what was observed → plan.
+//! Turns the observed state of the cluster into the [`Plan`] for one discovery cycle.
 //!
-//! Pure: no client, no clock, no memory (rule R1). It combines `peering`, `recovery`, `rollout`, `organisation`,
-//! `upgrades` and `status::peers`.
+//! Planning is a pure function: it calls no API, reads no clock and keeps no state between cycles (rule R1). The rules
+//! themselves live in `peering`, `recovery`, `rollout`, `organisation`, `upgrades` and `status::peers`. This module
+//! calls them in the right order and combines their results.
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
@@ -11,7 +12,7 @@ use ahash::AHashMap;
 use jiff::Timestamp;
 
 use super::rollouts::RolloutPlanner;
-use super::voting::{self, QuorumHolds};
+use super::voting::{self, QuorumBlockers};
 use super::{backup, confine, group_metrics, horizon_rpc, probing, problems, shared_seeds, starting};
 use crate::controller::model::budget::ExpectedPods;
 use crate::controller::model::conditions::{PeersReady, PodBlocked};
@@ -49,69 +50,74 @@ use crate::util::retry::INITIAL_RETRY_DELAY;
 
 pub use crate::released::decide;
 
-/// Everything that one cycle writes, in order.
+/// Everything that one discovery cycle writes or reports.
 #[derive(Debug, Default, PartialEq)]
 pub struct Plan {
+    /// Membership annotations to update.
     pub records: Vec<RecordWrite>,
+    /// Peer lists to create or update.
     pub lists: Vec<ListWrite>,
+    /// Peer lists to delete.
     pub removals: Vec<ListRemoval>,
+    /// PodDisruptionBudgets to write or delete.
     pub budgets: Vec<BudgetStep>,
-    /// The budgets that protect pods that are not Ready, too.
+    /// The budgets that also protect pods that are not Ready.
     pub(crate) strict_budgets: BTreeSet<ListId>,
-    /// Slots and what their holders need, by the network's short hash.
+    /// The restart slots and the next steps for their holders, keyed by the network's short hash.
     pub slots: BTreeMap<String, SlotPlan>,
     pub(crate) rollout: RolloutPlan,
-    /// The views of the members of each list.
+    /// For each peer list, the peers that each member would load if it started now.
     pub(super) views: BTreeMap<ListId, Arc<Views>>,
     pub(crate) recovery: Recovery,
     pub(crate) user_managed: UserManagedPlan,
     pub(crate) upgrades: UpgradePlan,
     pub(crate) organisations: OrganisationPlan,
-    /// They are written with `reports`.
+    /// Storage, protocol and backup problems, which are written to the status along with `reports`.
     pub(crate) problems: BTreeMap<NodeId, Vec<Problem>>,
+    /// Discovery's part of each node's status.
     pub reports: BTreeMap<NodeId, PeersReport>,
     pub group_metrics: Vec<GroupMetrics>,
-    /// When something may change without an event.
+    /// When to plan again even if no watched object changes, because a timer expires.
     pub wake: Option<Timestamp>,
 }
 
-/// Annotations of a validator's StatefulSet to write.
+/// An update to the membership annotations on a validator's StatefulSet.
 #[derive(Clone, Debug, PartialEq)]
 pub struct RecordWrite {
     pub node: NodeId,
-    /// Name of its StatefulSet.
+    /// The name of the StatefulSet.
     pub workload: String,
     pub resource_version: String,
-    /// Its membership; `None` clears it.
+    /// The validator's membership. `None` removes the annotation.
     pub member: Option<MemberRecord>,
-    /// What its pod is assumed to have loaded, if the pod does not report it; `None` clears it.
+    /// The peers that the pod is assumed to have loaded, if it does not report them. `None` removes the annotation.
     pub assumed: Option<AssumedLoad>,
 }
 
-/// A ConfigMap to write.
+/// A peer list ConfigMap to create or update.
 #[derive(Clone, Debug, PartialEq)]
 pub struct ListWrite {
     pub id: ListId,
     pub network: Network,
-    /// Its complete data.
+    /// The complete data of the ConfigMap.
     pub data: BTreeMap<String, String>,
-    /// Number of peers in it.
+    /// The number of peers in the list.
     pub peers: usize,
-    /// Whether this repairs a change by another program.
+    /// Whether this write reverts a change by another program.
     pub repair: bool,
-    /// The members; each gets an Event of a repair.
+    /// The validators that get an Event if this write is a repair.
     pub members: Vec<NodeId>,
 }
 
-/// A ConfigMap to remove.
+/// A peer list ConfigMap to delete.
 #[derive(Clone, Debug, PartialEq)]
 pub struct ListRemoval {
     pub id: ListId,
-    /// For the precondition.
+    /// The UID of the ConfigMap, used as a precondition.
     pub uid: String,
 }
 
-/// Makes the whole plan of one cycle.
+/// Builds the plan for one discovery cycle.
 pub fn make_plan(observed: &Observed, options: &Options) -> Plan {
     let Observed {
         snapshot,
@@ -125,44 +131,49 @@ pub fn make_plan(observed: &Observed, options: &Options) -> Plan {
         programs,
         probes,
         shared_keys,
-        consumer_pods: servers,
+        consumer_pods,
         consumers_to_diagnose: _,
-        diagnostics: checkups,
-        unsynced_namespaces: awaited,
+        diagnostics,
+        unsynced_namespaces,
         spacing: _,
     } = observed;
-    let (mut plan, decided, quorum_holds) = plan_groups(observed, options);
+
+    let (mut plan, group_decisions, quorum_blockers) = plan_groups(observed, options);
     plan.upgrades = upgrades::plan(snapshot, roster, programs);
+
+    // Add what the pods have reported to each node's status.
     shared_seeds::report(shared_keys, snapshot, &mut plan.reports, &mut plan.group_metrics);
-    let starts = starting::find(observed.nodes_to_diagnose(), checkups);
-    starting::report(&starts, &mut plan.reports);
+    let startup_messages = starting::find(observed.nodes_to_diagnose(), diagnostics);
+    starting::report(&startup_messages, &mut plan.reports);
     if let Some(probes) = probes {
         probing::report(probes, snapshot, &mut plan);
     }
-    horizon_rpc::report(servers, &mut plan);
-    plan.problems = problems::find(observed.nodes_to_diagnose(), checkups);
+    horizon_rpc::report(consumer_pods, &mut plan);
+    plan.problems = problems::find(observed.nodes_to_diagnose(), diagnostics);
     voting::explain(
         &plan.problems,
         &plan.recovery.conditions,
-        &quorum_holds,
-        &starts,
+        &quorum_blockers,
+        &startup_messages,
         &mut plan.reports,
     );
-    plan.user_managed = user_managed::plan(observed, options, decided, &mut plan.reports);
-    plan.wake = plan.wake.into_iter().chain(plan.user_managed.wake).min();
-    confine::exclude_unsynced_namespaces(&mut plan, snapshot, awaited);
-    if !plan.upgrades.parameters.is_empty() || !plan.upgrades.reminders.is_empty() {
-        // No event tells whether a pod has read its parameters.
-        plan.wake = plan
-            .wake
-            .into_iter()
-            .chain([times::later(snapshot.now, INITIAL_RETRY_DELAY)])
-            .min();
+
+    plan.user_managed = user_managed::plan(observed, options, group_decisions, &mut plan.reports);
+    if let Some(time) = plan.user_managed.wake {
+        plan.wake_no_later_than(time);
     }
+
+    confine::exclude_unsynced_namespaces(&mut plan, snapshot, unsynced_namespaces);
+
+    if !plan.upgrades.parameters.is_empty() || !plan.upgrades.reminders.is_empty() {
+        // No watch event shows whether a pod has read its upgrade parameters, so check again soon.
+        plan.wake_no_later_than(times::later(snapshot.now, INITIAL_RETRY_DELAY));
+    }
+
     plan
 }
 
-/// The namespaces whose volume claims [`make_plan`] needs.
+/// Returns the namespaces whose PVCs [`make_plan`] needs.
 pub(crate) fn pvc_namespaces<'a>(observed: &'a Observed, options: &Options) -> BTreeSet<&'a str> {
     let mut namespaces = first_quorum::pvc_namespaces(&observed.snapshot);
     namespaces.extend(recovery::pvc_namespaces(&observed.snapshot, &observed.roster));
@@ -170,8 +181,10 @@ pub(crate) fn pvc_namespaces<'a>(observed: &'a Observed, options: &Options) -> B
     namespaces
 }
 
-/// Plans the lists, ledgers, quorum sets and restarts of all groups.
-fn plan_groups(observed: &Observed, options: &Options) -> (Plan, GroupDecisions, QuorumHolds) {
+/// Plans the peer lists, recoveries, restarts and quorum sets of all groups.
+///
+/// Also returns the intermediate results that [`make_plan`] needs for user-managed nodes and the `Voting` condition.
+fn plan_groups(observed: &Observed, options: &Options) -> (Plan, GroupDecisions, QuorumBlockers) {
     let Observed {
         snapshot,
         roster,
@@ -179,36 +192,41 @@ fn plan_groups(observed: &Observed, options: &Options) -> (Plan, GroupDecisions,
         consumers,
         ..
     } = observed;
-    let leavers = DepartingValidators::new(snapshot, roster);
-    let snapshot = &*leavers.still_running_in(snapshot);
+
+    // A suspended validator that a generated quorum set still needs is treated as running.
+    let departing = DepartingValidators::new(snapshot, roster);
+    let snapshot = &*departing.still_running_in(snapshot);
     let groups = groups::form_with(snapshot, roster, options);
+
+    // Plan membership and peer lists, and collect the reasons why each validator needs a restart.
     let mut plan = Plan::default();
     let mut needs: BTreeMap<NodeId, Vec<Need>> = BTreeMap::new();
     for group in &groups {
         needs.extend(needs::for_stellar_nodes(snapshot, roster, options, group));
         user_managed::restarts::add_template_needs(snapshot, roster, options, group, &mut needs);
-        plan.records.extend(records(snapshot, roster, options, group));
-        if let ListAction::Write { data, repair } = &group.action {
-            plan.lists.push(ListWrite {
-                id: group.id.clone(),
-                network: group.network.clone(),
-                data: data.clone(),
-                peers: group.list.peer_count(),
-                repair: *repair,
-                members: group.own_members().map(|member| member.validator.id.clone()).collect(),
-            });
+        for validator in group.validators.iter().chain(&group.other_network) {
+            plan.records
+                .extend(record_update(snapshot, roster, options, group, validator));
         }
+        plan.lists.extend(list_update(group));
     }
-    let of_guests = plan
+    plan.removals = list_removals(snapshot);
+
+    // The membership of a user-managed node is written together with its other annotations.
+    let user_managed_members = plan
         .records
-        .extract_if(.., |write| roster.get(&write.node).user_managed.is_some());
-    let members = of_guests.map(|write| (write.node, write.member)).collect();
+        .extract_if(.., |write| roster.get(&write.node).user_managed.is_some())
+        .map(|write| (write.node, write.member))
+        .collect();
+
     let gate = Gate::new(observed, snapshot, options, &groups);
     needs.extend(user_managed::restarts::pod_replacement_needs(
         snapshot,
         options,
         &gate.user_managed,
     ));
+
+    // Recovery changes which restarts are needed, so it is planned before any slot is granted.
     let input = Input {
         snapshot,
         roster,
@@ -218,14 +236,8 @@ fn plan_groups(observed: &Observed, options: &Options) -> (Plan, GroupDecisions,
     };
     let recovery = recovery::plan(input, &groups);
     restarts::adjust(input, &groups, &recovery, &mut needs);
-    needs.retain(|node, _| !leavers.has_left_the_set(node));
-    let abandoned = groups::abandoned(snapshot).into_iter();
-    plan.removals = abandoned
-        .map(|(id, list)| ListRemoval {
-            id: id.clone(),
-            uid: list.uid.clone(),
-        })
-        .collect();
+    needs.retain(|node, _| !departing.has_left_the_set(node));
+
     let rollouts = RolloutPlanner {
         gate: &gate,
         observed,
@@ -235,6 +247,7 @@ fn plan_groups(observed: &Observed, options: &Options) -> (Plan, GroupDecisions,
     };
     rollouts.plan_slots(&recovery, &needs, &mut plan);
     let drains = rollouts.plan_budgets(&mut plan);
+
     let mut reports = Vec::with_capacity(snapshot.validators.len());
     for group in &groups {
         let metrics = group_metrics::of_group(snapshot, group, &needs, &plan.slots, &gate.quorums);
@@ -249,38 +262,65 @@ fn plan_groups(observed: &Observed, options: &Options) -> (Plan, GroupDecisions,
         ));
         plan.group_metrics.push(metrics);
     }
-    // All at once: they are nearly sorted, and each insert would search the map.
+    // The reports are nearly sorted, so building the map at once is faster than inserting them one by one.
     plan.reports = reports.into_iter().collect();
-    let generator = Generator::new(snapshot, volumes, &leavers, &recovery.compared, options);
-    let mut quorum_holds = QuorumHolds::new();
+
+    let generator = Generator::new(snapshot, volumes, &departing, &recovery.compared, options);
+    let mut quorum_blockers = QuorumBlockers::new();
     for group in &groups {
+        let outcome = generator.generate(group);
         report_quorum(
             group,
-            generator.generate(group).as_ref(),
-            &leavers,
+            outcome.as_ref(),
+            &departing,
             &mut plan.reports,
-            &mut quorum_holds,
+            &mut quorum_blockers,
         );
     }
     report_followers(&recovery, observed, &mut plan.reports);
+
     plan.recovery = recovery;
-    plan.wake = wake(snapshot, options, &groups, &plan);
-    let turns = user_managed::restart_status::plan(snapshot, options, &gate.user_managed, &needs, &plan.rollout);
+    plan.wake = next_timer(snapshot, options, &groups, &plan);
+    let restart_statuses =
+        user_managed::restart_status::plan(snapshot, options, &gate.user_managed, &needs, &plan.rollout);
     plan.organisations = gate.into_organisation_plan();
     plan.views = groups.into_iter().map(|group| (group.id, group.views)).collect();
-    (
-        plan,
-        GroupDecisions {
-            members,
-            restart_statuses: turns,
-            drains,
-        },
-        quorum_holds,
-    )
+
+    let decisions = GroupDecisions {
+        members: user_managed_members,
+        restart_statuses,
+        drains,
+    };
+    (plan, decisions, quorum_blockers)
+}
+
+fn list_update(group: &Group<'_>) -> Option<ListWrite> {
+    let ListAction::Write { data, repair } = &group.action else {
+        return None;
+    };
+
+    Some(ListWrite {
+        id: group.id.clone(),
+        network: group.network.clone(),
+        data: data.clone(),
+        peers: group.list.peer_count(),
+        repair: *repair,
+        members: group.own_members().map(|member| member.validator.id.clone()).collect(),
+    })
+}
+
+fn list_removals(snapshot: &Snapshot) -> Vec<ListRemoval> {
+    groups::abandoned(snapshot)
+        .into_iter()
+        .map(|(id, list)| ListRemoval {
+            id: id.clone(),
+            uid: list.uid.clone(),
+        })
+        .collect()
 }
 
 impl Plan {
-    /// Completes one of `reports` with what the plan says about the ledger and the upgrades of that node.
+    /// Extends an entry of `reports` with the rest of the node's status, such as its recovery, upgrades and backup.
     pub(crate) fn complete_report(
         &self,
         node: &NodeId,
@@ -291,8 +331,8 @@ impl Plan {
         let upgrades = self.upgrades.statuses.get(node).cloned().unwrap_or_default();
         Report {
             is_pod_being_replaced: validator
-                .is_some_and(|one| !one.is_wanted() || !pod_matches_spec(one, &base.conditions)),
-            // Another operator answers for the probes of its own pods.
+                .is_some_and(|validator| !validator.is_wanted() || !pod_matches_spec(validator, &base.conditions)),
+            // If another operator manages the StellarNodes, the readiness probes are its responsibility.
             has_foreign_probe: base.tells_progress && validator.is_some_and(Validator::has_foreign_pod),
             base,
             ledger: self.recovery.conditions.get(node).cloned(),
@@ -311,17 +351,23 @@ impl Plan {
 
     /// Takes the complete report of each node out of the plan.
     pub(crate) fn take_reports(&mut self, observed: &Observed) -> BTreeMap<NodeId, Report> {
-        let reports = std::mem::take(&mut self.reports).into_iter();
-        let validators = observed.snapshot.validators.iter();
-        let validators: AHashMap<&NodeId, &Validator> = validators.map(|one| (&one.id, &**one)).collect();
-        let complete = reports.map(|(node, base)| {
-            let report = self.complete_report(&node, validators.get(&node).copied(), base, observed);
-            (node, report)
-        });
-        complete.collect()
+        let validators: AHashMap<&NodeId, &Validator> = observed
+            .snapshot
+            .validators
+            .iter()
+            .map(|validator| (&validator.id, &**validator))
+            .collect();
+
+        std::mem::take(&mut self.reports)
+            .into_iter()
+            .map(|(node, base)| {
+                let report = self.complete_report(&node, validators.get(&node).copied(), base, observed);
+                (node, report)
+            })
+            .collect()
     }
 
-    /// The PodDisruptionBudget that one of `budgets` writes.
+    /// Builds the PodDisruptionBudget for an entry of `budgets`.
     pub(crate) fn build_budget(&self, snapshot: &Snapshot, list: &ListId, evictions: u32) -> serde_json::Value {
         let pods = ExpectedPods::new(&snapshot.validators).count(list);
         match self.user_managed.drains.budgets.get(list) {
@@ -333,71 +379,97 @@ impl Plan {
         }
     }
 
-    /// The view that a validator would load after a restart; `None` if it is no member.
+    /// Returns the peers that the validator would load after a restart, or `None` if it is not a member.
     pub fn view(&self, validator: &Validator) -> Option<&View> {
         self.views.get(&validator.list)?.get(&validator.id)
     }
+
+    fn wake_no_later_than(&mut self, time: Timestamp) {
+        if self.wake.is_none_or(|wake| time < wake) {
+            self.wake = Some(time);
+        }
+    }
+
+    fn changes_list(&self, id: &ListId) -> bool {
+        self.lists.iter().any(|write| write.id == *id) || self.removals.iter().any(|removal| removal.id == *id)
+    }
 }
 
-/// The lists that do not carry these settings of the operator. The next cycle sees those that this plan writes. Where
-/// another operator watches the same namespace, its settings stay until the list changes: otherwise both would write
-/// all the time.
+/// Returns the peer lists whose settings annotation should be set to `settings`.
+///
+/// Lists that this plan changes are left for the next cycle. Settings published by an operator in another namespace
+/// are kept, because two operators that watch the same list would otherwise overwrite each other forever.
 pub(super) fn lists_with_outdated_settings<'a>(
     snapshot: &'a Snapshot,
     plan: &Plan,
     settings: &str,
 ) -> Vec<(&'a ListId, &'a PublishedList)> {
-    let is_written = |id: &ListId| {
-        let mut written = plan.lists.iter().map(|write| &write.id);
-        written.any(|other| other == id) || plan.removals.iter().any(|removal| removal.id == *id)
-    };
-    let namespace = |text: &str| PublishedSettings::parse(text).map(|settings| settings.operator_namespace);
-    let own = namespace(settings);
-    let is_due = |list: &PublishedList| match list.settings.as_deref() {
-        None => true,
-        Some(published) => published != settings && namespace(published).is_none_or(|other| Some(other) == own),
-    };
-    let lists = snapshot.lists.iter();
-    lists
-        .map(|(id, list)| (id, &**list))
-        .filter(|(id, list)| list.ours && list.list.is_some() && is_due(list) && !is_written(id))
-        .collect()
+    let local_operator = operator_namespace(settings);
+
+    let mut outdated = Vec::new();
+    for (id, list) in &snapshot.lists {
+        if !list.ours || list.list.is_none() || list.settings.as_deref() == Some(settings) {
+            continue;
+        }
+
+        let publisher = list.settings.as_deref().and_then(operator_namespace);
+        let is_from_other_operator = publisher.is_some() && publisher != local_operator;
+        if !is_from_other_operator && !plan.changes_list(id) {
+            outdated.push((id, &**list));
+        }
+    }
+
+    outdated
 }
 
-/// Adds the quorum set that the operator makes for a group to the reports of its validators, or why there is none yet.
+fn operator_namespace(annotation: &str) -> Option<String> {
+    PublishedSettings::parse(annotation).map(|settings| settings.operator_namespace)
+}
+
+/// Adds the group's generated quorum set, or the reason why there is none yet, to each validator that requests one.
 fn report_quorum(
     group: &Group<'_>,
-    made: Option<&Result<GeneratedSet, String>>,
-    leavers: &DepartingValidators,
+    outcome: Option<&Result<GeneratedSet, String>>,
+    departing: &DepartingValidators,
     reports: &mut BTreeMap<NodeId, PeersReport>,
-    holds: &mut QuorumHolds,
+    blockers: &mut QuorumBlockers,
 ) {
     for validator in group.validators.iter().chain(&group.other_network) {
-        let Some(wish) = &validator.made_quorum else { continue };
+        let Some(requested) = &validator.made_quorum else {
+            continue;
+        };
         let Some(report) = reports.get_mut(&validator.id) else {
             continue;
         };
-        report.peers.quorum.clone_from(&wish.present);
-        match made.filter(|_| validator.network == group.network) {
-            Some(Ok(made)) => {
-                let is_leaver = leavers.contains(&validator.id);
-                // The others need a leaver as it runs now: a set without it would only restart it.
-                if !is_leaver || is_in_set(validator, &made.set) {
-                    report.peers.quorum = Some(made.set.clone());
+
+        // The validator keeps its current set unless a new one is assigned below.
+        report.peers.quorum.clone_from(&requested.present);
+        if validator.network != group.network {
+            continue;
+        }
+
+        match outcome {
+            Some(Ok(generated)) => {
+                // The others still need a departing validator. Giving it a set that excludes it would only restart it.
+                let is_departing = departing.contains(&validator.id);
+                if !is_departing || is_in_set(validator, &generated.set) {
+                    report.peers.quorum = Some(generated.set.clone());
                 }
-                report.peers.quorum_held = match is_leaver {
-                    true => Some(departing::status_message(validator)),
-                    false => made.blocker.as_ref().map(|held| held.message().to_owned()),
+
+                report.peers.quorum_held = if is_departing {
+                    Some(departing::status_message(validator))
+                } else {
+                    generated.blocker.as_ref().map(|blocker| blocker.message().to_owned())
                 };
-                if let Some(Blocker::NeedsUser(why)) = &made.blocker {
-                    holds.insert(validator.id.clone(), why.clone());
+                if let Some(Blocker::NeedsUser(message)) = &generated.blocker {
+                    blockers.insert(validator.id.clone(), message.clone());
                 }
             }
-            Some(Err(why)) => {
-                report.peers.quorum_held = Some(why.clone());
-                for one in &mut report.conditions {
-                    if one.reason == PodBlocked::AwaitsQuorumSet.into() {
-                        one.message = format!("the quorum set of its group is not made yet: {why}").into();
+            Some(Err(message)) => {
+                report.peers.quorum_held = Some(message.clone());
+                for finding in &mut report.conditions {
+                    if finding.reason == PodBlocked::AwaitsQuorumSet.into() {
+                        finding.message = format!("the quorum set of its group is not made yet: {message}").into();
                     }
                 }
             }
@@ -406,31 +478,27 @@ fn report_quorum(
     }
 }
 
-/// Lets the pending restart of a follower say what its condition `Ledger` says.
+/// Explains the pending restart of each follower with the message of its `Ledger` condition.
 fn report_followers(recovery: &Recovery, observed: &Observed, reports: &mut BTreeMap<NodeId, PeersReport>) {
-    for (node, note) in &recovery.conditions {
-        // A restart may wait for the organisation, and that message names a command.
-        if note.reason != LedgerReason::Following || observed.roster.get(node).organisation.is_some() {
+    for (node, condition) in &recovery.conditions {
+        // If the restart may be waiting for the organisation, keep the original message, which names a command to run.
+        if condition.reason != LedgerReason::Following || observed.roster.get(node).organisation.is_some() {
             continue;
         }
-        let conditions = reports
-            .get_mut(node)
-            .into_iter()
-            .flat_map(|report| &mut report.conditions);
-        for finding in conditions.filter(|one| one.reason == PeersReady::RestartPending.into()) {
-            finding.message = note.message.clone().into();
+        let Some(report) = reports.get_mut(node) else {
+            continue;
+        };
+
+        for finding in &mut report.conditions {
+            if finding.reason == PeersReady::RestartPending.into() {
+                finding.message = condition.message.clone().into();
+            }
         }
     }
 }
 
-fn records(snapshot: &Snapshot, roster: &Roster, options: &Options, group: &Group<'_>) -> Vec<RecordWrite> {
-    let everybody = group.validators.iter().chain(&group.other_network).copied();
-    everybody
-        .filter_map(|validator| record(snapshot, roster, options, group, validator))
-        .collect()
-}
-
-fn record(
+/// Returns the update for the validator's membership annotations, or `None` if they need no change.
+fn record_update(
     snapshot: &Snapshot,
     roster: &Roster,
     options: &Options,
@@ -440,16 +508,20 @@ fn record(
     let workload = validator.workload.as_ref().filter(|workload| workload.ours)?;
     let member = match group.member(validator) {
         Some(member) => Some(Cow::Borrowed(&member.record)),
-        // A validator of another network is no member of this group, and keeps its record.
+        // A validator on a different network is not a member of this group, but keeps its record.
         None => groups::membership_with(validator, roster, snapshot.now, options).map(Cow::Owned),
     };
     let assumed = if workload.reports || roster.is_user_managed(validator) {
         None
     } else {
-        assume(snapshot, options, group, validator)
+        assumed_load(snapshot, options, group, validator)
     };
-    let changed = member.as_deref() != workload.member.as_ref() || assumed != workload.assumed;
-    changed.then(|| RecordWrite {
+
+    if member.as_deref() == workload.member.as_ref() && assumed == workload.assumed {
+        return None;
+    }
+
+    Some(RecordWrite {
         node: validator.id.clone(),
         workload: workload.name.clone(),
         resource_version: workload.resource_version.clone(),
@@ -458,66 +530,71 @@ fn record(
     })
 }
 
-/// What a pod without a report has loaded: the present view, if the pod started after the last change of the list or
-/// after a restart for that view; else nothing. The answer stays for the life of the pod.
-fn assume(snapshot: &Snapshot, options: &Options, group: &Group<'_>, validator: &Validator) -> Option<AssumedLoad> {
+/// Infers which peers a pod loaded at startup, for pods that do not report this themselves.
+///
+/// The pod is assumed to have the current view if it started after the peer list last changed, or was restarted to load
+/// that view. Otherwise it is assumed to know no peers. The result is kept for the lifetime of the pod.
+fn assumed_load(
+    snapshot: &Snapshot,
+    options: &Options,
+    group: &Group<'_>,
+    validator: &Validator,
+) -> Option<AssumedLoad> {
     let workload = validator.workload.as_ref()?;
-    let Some((pod, started)) = validator.pod.as_ref().and_then(|pod| Some((pod, pod.started?))) else {
-        return workload.assumed.clone();
+    let recorded = workload.assumed.as_ref();
+    let Some(pod) = &validator.pod else {
+        return recorded.cloned();
     };
-    if workload
-        .assumed
-        .as_ref()
-        .is_some_and(|assumed| assumed.pod_uid == pod.uid)
-    {
-        return workload.assumed.clone();
+    let Some(started) = pod.started else {
+        return recorded.cloned();
+    };
+    if recorded.is_some_and(|recorded| recorded.pod_uid == pod.uid) {
+        return recorded.cloned();
     }
+
     let view = group.views.get(&validator.id)?;
-    let published = snapshot
-        .lists
-        .get(&group.id)
-        .and_then(|published| published.list.as_ref());
-    let after_change = published.is_some_and(|list| {
+    let peer_list = snapshot.list(&group.id).and_then(|published| published.list.as_ref());
+    let started_after_change = peer_list.is_some_and(|list| {
         times::is_past(list.version, options.propagation, started) && list.view_of(&validator.id) == *view
     });
-    let restarted_for_it = workload
+    let was_restarted_for_view = workload
         .last_restart
         .as_ref()
-        .is_some_and(|last| last.view == *view && last.at <= started);
-    let view = if after_change || restarted_for_it {
-        view.clone()
-    } else {
-        View::empty()
-    };
+        .is_some_and(|restart| restart.view == *view && restart.at <= started);
+    let has_current_view = started_after_change || was_restarted_for_view;
+
     Some(AssumedLoad {
         pod_uid: pod.uid.clone(),
-        view,
+        view: if has_current_view { view.clone() } else { View::empty() },
     })
 }
 
-fn wake(snapshot: &Snapshot, options: &Options, groups: &[Group<'_>], plan: &Plan) -> Option<Timestamp> {
-    let grace_ends = groups
-        .iter()
-        .flat_map(|group| &group.members)
+/// Returns the earliest future time at which a grace period, a timeout or another wait ends.
+fn next_timer(snapshot: &Snapshot, options: &Options, groups: &[Group<'_>], plan: &Plan) -> Option<Timestamp> {
+    let members = groups.iter().flat_map(|group| &group.members);
+    let address_expiries = members
+        .clone()
         .filter(|member| member.address.is_some())
         .filter_map(|member| Some(times::later(member.record.lost?, options.grace)));
-    let slots = plan.slots.values().filter_map(|slots| slots.wake);
-    let members = groups.iter().flat_map(|group| &group.members);
-    let votes_at_last = members.filter_map(|member| member.awaited_until(options.join_wait));
-    let catch_up = snapshot.validators.iter();
-    let caught_up = catch_up.flat_map(|validator| {
-        let end = validator.catches_up_until(snapshot.now, options.catch_up);
-        let behind = validator.left_behind_from(snapshot.now, options.catch_up);
-        end.into_iter().chain(behind)
+    let join_deadlines = members.filter_map(|member| member.awaited_until(options.join_wait));
+
+    let catch_up_deadlines = snapshot.validators.iter().flat_map(|validator| {
+        let expected_by = validator.catches_up_until(snapshot.now, options.catch_up);
+        let left_behind_from = validator.left_behind_from(snapshot.now, options.catch_up);
+        expected_by.into_iter().chain(left_behind_from)
     });
-    let first_sets = first_quorum::requeue_at(snapshot, options);
-    let changes_end = |group: &Group<'_>| change_window_end(snapshot, options, &group.validators);
-    let all = grace_ends
-        .chain(slots)
-        .chain(votes_at_last)
-        .chain(caught_up)
-        .chain(first_sets)
-        .chain(groups.iter().filter_map(changes_end))
-        .chain(plan.recovery.requeue_at);
-    all.filter(|time| *time > snapshot.now).min()
+    let slot_timers = plan.slots.values().filter_map(|slots| slots.wake);
+    let change_window_ends = groups
+        .iter()
+        .filter_map(|group| change_window_end(snapshot, options, &group.validators));
+
+    address_expiries
+        .chain(slot_timers)
+        .chain(join_deadlines)
+        .chain(catch_up_deadlines)
+        .chain(first_quorum::requeue_at(snapshot, options))
+        .chain(change_window_ends)
+        .chain(plan.recovery.requeue_at)
+        .filter(|time| *time > snapshot.now)
+        .min()
 }

@@ -1,4 +1,6 @@
-//! Asks the `health` container of each examined pod for its [`Diagnostics`], on any network.
+//! Polls the `health` sidecars for their [`Diagnostics`]: free space, protocol versions, and backup and startup progress.
+//!
+//! Pods on all networks are polled, public or private. The results only affect status conditions, never restarts.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -7,91 +9,99 @@ use super::sidecars::{self, Poller, SidecarAddress};
 use crate::controller::model::problems::{DiagnosticsByPod, DiagnosticsTarget};
 use crate::ledger::diagnostics::{Capacity, Diagnostics, PATH};
 
-/// Time between two rounds.
-const INTERVAL: Duration = Duration::from_secs(15);
-/// Rounds for which the last answer stands in for a missing one, so that a condition does not come and go.
-const KEPT_FOR: u32 = 4;
+const POLL_INTERVAL: Duration = Duration::from_secs(15);
 
-/// A pod to ask, and its uid.
+/// How many failed polls the last response outlives, so that a brief outage does not make a condition flap.
+const MAX_MISSED_POLLS: u32 = 4;
+
+/// The UID of a pod and the address of its sidecar.
 type Target = (String, SidecarAddress);
 
-pub(super) fn targets<'a>(examined: impl Iterator<Item = &'a DiagnosticsTarget>) -> Vec<Target> {
-    examined
-        .filter_map(|one| Some((one.pod_uid.clone(), one.sidecar.clone()?)))
+/// Returns the pods that have a sidecar to poll.
+pub(super) fn targets<'a>(pods: impl Iterator<Item = &'a DiagnosticsTarget>) -> Vec<Target> {
+    pods.filter_map(|pod| Some((pod.pod_uid.clone(), pod.sidecar.clone()?)))
         .collect()
 }
 
 #[derive(Default)]
-pub(super) struct DiagnosticsPoller(BTreeMap<String, Heard>);
+pub(super) struct DiagnosticsPoller {
+    by_pod_uid: BTreeMap<String, PollState>,
+}
+
+#[derive(Clone, Debug, Default)]
+struct PollState {
+    diagnostics: Option<Diagnostics>,
+    /// The number of failed polls since the last response.
+    missed_polls: u32,
+}
 
 impl Poller for DiagnosticsPoller {
     type Target = Target;
-    type Answers = DiagnosticsByPod;
+    type Results = DiagnosticsByPod;
 
     fn interval(_: &Target) -> Duration {
-        INTERVAL
+        POLL_INTERVAL
     }
 
-    async fn round(&mut self, asked: &[Target], before: &DiagnosticsByPod) -> (DiagnosticsByPod, bool) {
-        self.0 = round(asked.to_vec(), &self.0).await;
-        let after: DiagnosticsByPod = self
-            .0
+    async fn round(&mut self, targets: &[Target], previous: &DiagnosticsByPod) -> (DiagnosticsByPod, bool) {
+        self.by_pod_uid = poll_targets(targets.to_vec(), &self.by_pod_uid).await;
+
+        let current: DiagnosticsByPod = self
+            .by_pod_uid
             .iter()
-            .map(|(pod, heard)| (pod.clone(), heard.checkup.clone()))
+            .map(|(pod_uid, state)| (pod_uid.clone(), state.diagnostics.clone()))
             .collect();
-        let is_news = !before.iter().map(outline).eq(after.iter().map(outline));
-        (after, is_news)
+        let should_replan = previous
+            .iter()
+            .map(relevant_fields)
+            .ne(current.iter().map(relevant_fields));
+
+        (current, should_replan)
     }
 }
 
-/// An answer without the digits that change all the time.
-fn outline<'a>((pod, checkup): (&'a String, &Option<Diagnostics>)) -> impl PartialEq + use<'a> {
+/// Normalises a result for comparison. Free space changes constantly, so it is reduced to a whole percentage.
+fn relevant_fields<'a>((pod_uid, diagnostics): (&'a String, &Option<Diagnostics>)) -> impl PartialEq + use<'a> {
     let Diagnostics {
         bytes,
         inodes,
         protocols,
         backup,
         starting,
-    } = checkup.clone().unwrap_or_default();
-    (
-        pod,
-        [bytes, inodes].map(|room| room.and_then(Capacity::percent_free)),
-        protocols,
-        backup,
-        starting,
-    )
+    } = diagnostics.clone().unwrap_or_default();
+    let free_bytes = bytes.and_then(Capacity::percent_free);
+    let free_inodes = inodes.and_then(Capacity::percent_free);
+
+    (pod_uid, free_bytes, free_inodes, protocols, backup, starting)
 }
 
-#[derive(Clone, Debug, Default)]
-struct Heard {
-    checkup: Option<Diagnostics>,
-    /// Rounds without an answer since then.
-    missed: u32,
-}
-
-async fn round(targets: Vec<Target>, before: &BTreeMap<String, Heard>) -> BTreeMap<String, Heard> {
-    let questions = targets.into_iter().map(|(pod, server)| {
-        let before = before.get(&pod).cloned().unwrap_or_default();
-        async move { (pod, ask(server, before).await) }
-    });
-    sidecars::run_concurrently(questions.collect())
-        .await
-        .into_iter()
-        .collect()
-}
-
-async fn ask(server: SidecarAddress, before: Heard) -> Heard {
-    match sidecars::fetch(&server, PATH).await {
-        None => Heard {
-            // The container that told its step has ended.
-            checkup: before
-                .checkup
-                .filter(|_| before.missed < KEPT_FOR)
-                .map(|last| Diagnostics { starting: None, ..last }),
-            missed: before.missed.saturating_add(1),
-        },
-        checkup => Heard { checkup, missed: 0 },
+async fn poll_targets(targets: Vec<Target>, previous: &BTreeMap<String, PollState>) -> BTreeMap<String, PollState> {
+    let mut requests = Vec::with_capacity(targets.len());
+    for (pod_uid, address) in targets {
+        let state = previous.get(&pod_uid).cloned().unwrap_or_default();
+        requests.push(async move { (pod_uid, poll(address, state).await) });
     }
+
+    sidecars::run_concurrently(requests).await.into_iter().collect()
+}
+
+async fn poll(address: SidecarAddress, mut state: PollState) -> PollState {
+    if let Some(diagnostics) = sidecars::fetch(&address, PATH).await {
+        return PollState {
+            diagnostics: Some(diagnostics),
+            missed_polls: 0,
+        };
+    }
+
+    state.missed_polls = state.missed_polls.saturating_add(1);
+    if state.missed_polls > MAX_MISSED_POLLS {
+        state.diagnostics = None;
+    } else if let Some(diagnostics) = &mut state.diagnostics {
+        // The container that reported this startup step has exited.
+        diagnostics.starting = None;
+    }
+
+    state
 }
 
 #[cfg(test)]
@@ -102,33 +112,36 @@ mod tests {
 
     use super::*;
 
-    async fn sidecar(path: &str, answer: String) -> Vec<Target> {
-        let server = sidecars::fake_sidecar(path, get(move || ready(answer.clone()))).await;
+    async fn sidecar(path: &str, response: String) -> Vec<Target> {
+        let server = sidecars::fake_sidecar(path, get(move || ready(response.clone()))).await;
         Vec::from([("pod".to_owned(), server)])
     }
 
     #[tokio::test]
     async fn an_answer_outlasts_a_few_rounds_without_one() {
         let newer = r#"{"inodes":{"free":1,"total":9,"later":0},"ofALaterRelease":[]}"#;
-        let answered = round(sidecar(PATH, newer.to_owned()).await, &BTreeMap::new()).await;
+        let answered = poll_targets(sidecar(PATH, newer.to_owned()).await, &BTreeMap::new()).await;
         assert_eq!(
-            answered["pod"].checkup.as_ref().unwrap().inodes,
+            answered["pod"].diagnostics.as_ref().unwrap().inodes,
             Some(Capacity { free: 1, total: 9 })
         );
-        for silent in [
+        for unresponsive in [
             sidecar("/ledger", "{}".to_owned()).await,
             sidecar(PATH, r#"{"bytes":{"free":-1,"total":9}}"#.to_owned()).await,
             sidecar(PATH, format!("{{}}{}", " ".repeat(sidecars::MAX_RESPONSE_BYTES))).await,
         ] {
-            let mut heard = answered.clone();
-            for missed in 1..=KEPT_FOR + 1 {
-                heard = round(silent.clone(), &heard).await;
+            let mut states = answered.clone();
+            for missed in 1..=MAX_MISSED_POLLS + 1 {
+                states = poll_targets(unresponsive.clone(), &states).await;
                 assert_eq!(
-                    heard["pod"].checkup,
-                    answered["pod"].checkup.clone().filter(|_| missed <= KEPT_FOR)
+                    states["pod"].diagnostics,
+                    answered["pod"]
+                        .diagnostics
+                        .clone()
+                        .filter(|_| missed <= MAX_MISSED_POLLS)
                 );
             }
         }
-        assert!(round(Vec::new(), &answered).await.is_empty());
+        assert!(poll_targets(Vec::new(), &answered).await.is_empty());
     }
 }

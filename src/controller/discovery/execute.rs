@@ -1,7 +1,8 @@
-//! Executes the plan of one cycle and logs the results.
+//! Carries out the plan of a discovery cycle, and reports the results in logs, metrics and Events.
 //!
-//! `order` has their order, and nothing is decided here. Before a validator goes down, the same function decides a
-//! second time, on pods that were read just before.
+//! [`order`] sequences the writes and [`apply`] makes the API calls. A failed write is not retried here, because the
+//! next cycle plans it again. Restarts get an extra safety check: just before a validator is taken down, its group's
+//! pods are read from the API server and the plan is computed a second time.
 
 mod pods;
 mod user_managed;
@@ -37,20 +38,21 @@ use crate::controller::status::events::{EventReason, Events, Reporting};
 use crate::controller::user_managed::{UserManagedWrite, restart_status};
 use crate::labels;
 use crate::ledger::to_text;
+use crate::peers::NodeId;
 use crate::util::error_chain;
 use crate::util::retry::Failures;
 
-/// How long the other writes wait for the records.
-const RECORDS_FIRST: Duration = Duration::from_millis(300);
+/// How long the other writes wait for the membership records to be written.
+const RECORDS_TIMEOUT: Duration = Duration::from_millis(300);
 
-/// Makes the writes of discovery.
+/// The client, caches and configuration that the discovery loop runs with.
 pub struct Executor {
     pub(super) client: Client,
     pub(super) caches: Arc<Caches>,
     pub(super) config: ControllerConfig,
     pub(super) spacing: Spacing,
     pub(super) probe_results: Arc<ProbeResults>,
-    /// The annotation of each list with the settings in `config`.
+    /// The serialised settings that are published as an annotation on each peer list.
     settings: String,
 }
 
@@ -96,12 +98,13 @@ impl Executor {
     }
 }
 
+/// The execution of a single plan.
 pub(super) struct Execution<'a> {
     pub(super) executor: &'a Executor,
     pub(super) events: &'a Events,
     pub(super) failures: &'a Failures,
     pub(super) plan: &'a Plan,
-    /// What the plan was made from.
+    /// The state on which the plan is based.
     pub(super) observed: &'a Observed,
 }
 
@@ -111,44 +114,48 @@ impl Execution<'_> {
         if plan.lists.is_empty() {
             tracing::debug!(lists = self.observed.snapshot.lists.len(), "peers unchanged");
         }
-        let unpublished =
-            lists_with_outdated_settings(&self.observed.snapshot, plan, &self.executor.settings).into_iter();
-        let settings = unpublished.map(|(id, list)| self.publish(id, list));
-        let (patience, write) = (tokio::time::sleep(RECORDS_FIRST).boxed(), |write| self.write(write));
+
+        let settings_writes = lists_with_outdated_settings(&self.observed.snapshot, plan, &self.executor.settings)
+            .into_iter()
+            .map(|(id, list)| self.publish_settings(id, list));
+        let records_timeout = tokio::time::sleep(RECORDS_TIMEOUT).boxed();
+        let writer = |write| self.dispatch(write);
+
         tokio::join!(
-            order::execute(plan, patience, &write),
-            run_concurrently(settings.collect()),
-            Box::pin(self.upgrades())
+            order::execute(plan, records_timeout, &writer),
+            run_concurrently(settings_writes.collect()),
+            Box::pin(self.write_upgrades())
         );
     }
 
-    fn write<'w>(&'w self, write: Write<'w>) -> BoxFuture<'w, ()> {
+    fn dispatch<'w>(&'w self, write: Write<'w>) -> BoxFuture<'w, ()> {
         match write {
-            Write::Record(record) => self.record(record).boxed(),
-            Write::List(list) => self.list(list).boxed(),
-            Write::Removal(removal) => self.removal(removal).boxed(),
-            Write::Budget(step) => self.budget(step).boxed(),
-            Write::Step(step) => self.step(step).boxed(),
-            Write::Slots(network, slots) => self.slots(network, slots).boxed(),
-            Write::Order(permit) => self.permit(permit).boxed(),
-            Write::Reminder(node) => self.remind(node).boxed(),
-            Write::Guest(write) => self.guest(write).boxed(),
-            Write::Veto(write) => self.veto(write).boxed(),
+            Write::Record(record) => self.write_record(record).boxed(),
+            Write::List(list) => self.write_peer_list(list).boxed(),
+            Write::Removal(removal) => self.delete_peer_list(removal).boxed(),
+            Write::Budget(step) => self.write_budget(step).boxed(),
+            Write::Step(step) => self.run_rollout_step(step).boxed(),
+            Write::Slots(network, slots) => self.write_slots(network, slots).boxed(),
+            Write::Order(permit) => self.write_start_permit(permit).boxed(),
+            Write::Reminder(node) => self.remind_pod(node).boxed(),
+            Write::Guest(write) => self.patch_user_managed(write).boxed(),
+            Write::Veto(write) => self.write_veto(write).boxed(),
             Write::Recall(stop) => self.stop_for_inspection(stop).boxed(),
         }
     }
 
-    async fn record(&self, record: &RecordWrite) {
+    async fn write_record(&self, record: &RecordWrite) {
         if let Err(error) = apply::record(&self.executor.client, record).await {
             write_failures::log(self.failures, &error, Subject::Validator(&record.node), &lines::RECORD);
         }
     }
 
-    async fn list(&self, write: &ListWrite) {
+    async fn write_peer_list(&self, write: &ListWrite) {
         let ListId { namespace, name } = &write.id;
         let config_map = format!("{namespace}/{name}");
         let seen = self.observed.snapshot.list(&write.id);
         let result = apply::list(&self.executor.client, write, seen, Some(&self.executor.settings)).await;
+
         let metrics = &self.executor.config.metrics;
         if let Err(error) = result {
             let subject = Subject::ConfigMap(&config_map);
@@ -158,35 +165,36 @@ impl Execution<'_> {
             return;
         }
         metrics.list_written(true);
+
         if write.repair {
             tracing::info!(
                 config_map,
                 peers = write.peers,
                 "another program changed the list of peers; it was put right"
             );
-            let note = format!("another program changed ConfigMap {name}; it was put right");
+            let message = format!("another program changed ConfigMap {name}; it was put right");
             let reason = EventReason::PeersRepaired.as_str();
             for node in &write.members {
                 self.events
-                    .report(node, EventType::Warning, reason, "Repair", note.clone());
+                    .report(node, EventType::Warning, reason, "Repair", message.clone());
             }
         } else {
             tracing::info!(config_map, peers = write.peers, "list of peers written");
         }
     }
 
-    async fn publish(&self, id: &ListId, list: &PublishedList) {
+    async fn publish_settings(&self, id: &ListId, list: &PublishedList) {
         if let Err(error) = apply::settings(&self.executor.client, id, list, &self.executor.settings).await {
             let config_map = format!("{}/{}", id.namespace, id.name);
             write_failures::log(self.failures, &error, Subject::ConfigMap(&config_map), &lines::SETTINGS);
         }
     }
 
-    async fn removal(&self, removal: &ListRemoval) {
+    async fn delete_peer_list(&self, removal: &ListRemoval) {
         let config_map = format!("{}/{}", removal.id.namespace, removal.id.name);
         match apply::remove_list(&self.executor.client, removal).await {
             Ok(()) => tracing::info!(config_map, "no validator refers to the list of peers any more; removed"),
-            // Another ConfigMap of this name, or none.
+            // The ConfigMap has already been deleted or replaced.
             Err(error) if error.is_conflict() => {}
             Err(error) => {
                 write_failures::log(self.failures, &error, Subject::ConfigMap(&config_map), &lines::REMOVAL);
@@ -194,11 +202,15 @@ impl Execution<'_> {
         }
     }
 
-    async fn budget(&self, step: &BudgetStep) {
+    async fn write_budget(&self, step: &BudgetStep) {
         let (BudgetStep::Write { id, .. } | BudgetStep::Remove { id, .. }) = step;
         let budget = format!("{}/{}", id.namespace, id.name);
-        let build = |_: &str, evictions| self.plan.build_budget(&self.observed.snapshot, id, evictions);
-        match apply::write_budget_with(&self.executor.client, step, build).await {
+        let result = apply::write_budget_with(&self.executor.client, step, |_, evictions| {
+            self.plan.build_budget(&self.observed.snapshot, id, evictions)
+        })
+        .await;
+
+        match result {
             Ok(()) => {
                 if let Some(hold) = self.plan.rollout.drain_holds.get(id) {
                     tracing::info!(
@@ -209,7 +221,7 @@ impl Execution<'_> {
                     );
                 }
             }
-            // A user's own budget of this name protects the validators as well.
+            // This is not a failure: a user-supplied budget with the same name also protects the validators.
             Err(error) if error.is_conflict() => {
                 let error = &error as &dyn Error;
                 tracing::debug!(
@@ -224,32 +236,37 @@ impl Execution<'_> {
         }
     }
 
-    async fn slots(&self, network: &str, write: &PlannedSlots) {
+    async fn write_slots(&self, network: &str, write: &PlannedSlots) {
         let seen = self.observed.snapshot.slots.get(network);
         let Executor { client, config, .. } = self.executor;
         let record = self.plan.rollout.records.get(network);
+
         match apply::write_slots_with_record(client, &config.own_namespace, network, seen, write, record).await {
-            Ok(()) => log_slots(seen.map_or(&[], |lease| &lease.slots), &write.slots),
+            Ok(()) => log_slot_changes(seen.map_or(&[], |lease| &lease.slots), &write.slots),
             Err(error) => {
                 let lease = labels::slots_lease_name(network);
-                let lines = seen.map_or(&lines::FIRST_SLOTS, |_| &lines::SLOTS);
+                let lines = if seen.is_some() {
+                    &lines::SLOTS
+                } else {
+                    &lines::FIRST_SLOTS
+                };
                 write_failures::log(self.failures, &error, Subject::Lease(&lease), lines);
             }
         }
     }
 
-    async fn veto(&self, VetoWrite { node, pod, veto }: &VetoWrite) {
+    async fn write_veto(&self, VetoWrite { node, pod, veto }: &VetoWrite) {
         let annotations = serde_json::json!({ labels::VETO: veto.as_ref().map(to_text) });
         if let Err(error) = apply::annotate_pod(&self.executor.client, &node.namespace, pod, annotations).await {
             write_failures::log(self.failures, &error, Subject::Validator(node), &lines::VETO);
         }
     }
 
-    async fn step(&self, step: &Step) {
+    async fn run_rollout_step(&self, step: &Step) {
         let client = &self.executor.client;
         let (node, result) = match step {
             Step::Restart(slot) | Step::ApplyTemplate(slot) => (&slot.node, self.take_down(step, slot).await),
-            Step::GiveBack(slot) if slot.deletes_pod() => (&slot.node, self.keep_pod(slot).await),
+            Step::GiveBack(slot) if slot.deletes_pod() => (&slot.node, self.give_back_user_managed_slot(slot).await),
             Step::GiveBack(slot) => (
                 &slot.node,
                 apply::give_back(client, &self.observed.snapshot, slot).await,
@@ -264,88 +281,110 @@ impl Execution<'_> {
                 (node, deleted.await)
             }
         };
-        if let Err(error) = result {
-            if write_failures::log(self.failures, &error, Subject::Validator(node), &lines::STEP)
-                == FailureKind::NewFailure
-            {
-                let note = format!(
-                    "its restart could not be written and is tried again: {}",
-                    error_chain::on_one_line(&error)
-                );
-                let reason = EventReason::RestartFailed.as_str();
-                self.events.report(node, EventType::Warning, reason, "Restart", note);
-            }
+
+        match result {
+            Ok(()) => self.report_completed_step(node, step),
+            Err(error) => self.report_failed_step(node, &error),
+        }
+    }
+
+    fn report_failed_step(&self, node: &NodeId, error: &ApplyError) {
+        let kind = write_failures::log(self.failures, error, Subject::Validator(node), &lines::STEP);
+        if kind != FailureKind::NewFailure {
             return;
         }
+
+        let message = format!(
+            "its restart could not be written and is tried again: {}",
+            error_chain::on_one_line(error)
+        );
+        let reason = EventReason::RestartFailed.as_str();
+        self.events.report(node, EventType::Warning, reason, "Restart", message);
+    }
+
+    fn report_completed_step(&self, node: &NodeId, step: &Step) {
         if let Step::Restart(slot) | Step::ApplyTemplate(slot) = step {
             let ListId { namespace, name } = &slot.group;
             let metrics = &self.executor.config.metrics;
             metrics.restarted(namespace, name, slot.cause.as_str());
-        }
-        let mut plans = self.plan.slots.values();
-        if let Step::Restart(_) | Step::ApplyTemplate(_) = step
-            && let Some(halts) = plans.find_map(|slots| slots.halting.get(node))
-        {
-            let reason = EventReason::NetworkHalts.as_str();
-            tracing::warn!(validator = %node, reason, "rolling update: {halts}");
-            self.events
-                .report(node, EventType::Warning, reason, "Halt", halts.clone());
-        }
-        if let Some((reason, action, mut note)) = self.event_of(step) {
-            if let Step::Restart(slot) | Step::ApplyTemplate(slot) = step
-                && slot.voting
-                && quorum_reports::is_group_unresponsive(self.observed, self.plan, slot)
-            {
-                note.push_str("; no sidecar tells which votes it hears, so only pods and specs decided");
+
+            if let Some(warning) = self.plan.slots.values().find_map(|slots| slots.halting.get(node)) {
+                let reason = EventReason::NetworkHalts.as_str();
+                tracing::warn!(validator = %node, reason, "rolling update: {warning}");
+                self.events
+                    .report(node, EventType::Warning, reason, "Halt", warning.clone());
             }
-            let reason = reason.as_str();
-            tracing::info!(validator = %node, reason, "rolling update: {note}");
-            self.events.report(node, EventType::Normal, reason, action, note);
-        } else {
-            tracing::info!(validator = %node, "rolling update: its slot is given back, nothing was done in it");
         }
+
+        let Some(StepEvent {
+            reason,
+            action,
+            mut message,
+        }) = self.describe_step(step)
+        else {
+            tracing::info!(validator = %node, "rolling update: its slot is given back, nothing was done in it");
+            return;
+        };
+        if let Step::Restart(slot) | Step::ApplyTemplate(slot) = step
+            && slot.voting
+            && quorum_reports::is_group_unresponsive(self.observed, self.plan, slot)
+        {
+            message.push_str("; no sidecar tells which votes it hears, so only pods and specs decided");
+        }
+
+        let reason = reason.as_str();
+        tracing::info!(validator = %node, reason, "rolling update: {message}");
+        self.events.report(node, EventType::Normal, reason, action, message);
     }
 
-    /// Takes the holder of a slot down if a second decision, on pods and a report read now, agrees. The caches may be
-    /// old: while a watch is broken, a validator that went down still votes there.
+    /// Restarts the holder of `slot`, provided that a plan based on fresh pods and reports still contains `step`.
+    ///
+    /// The caches alone are not enough: while a watch is broken, a validator that went down still appears to vote.
     async fn take_down(&self, step: &Step, slot: &Slot) -> Result<(), ApplyError> {
         let Executor {
             client, caches, config, ..
         } = self.executor;
         let groups = groups::form(&self.observed.snapshot, &config.options);
-        let its = groups.iter().filter(|group| group.includes(&slot.group));
-        let namespaces = its
+        let namespaces = groups
+            .iter()
+            .filter(|group| group.includes(&slot.group))
             .map(|group| group.id.namespace.as_str())
             .chain([slot.node.namespace.as_str()])
             .collect();
         let now = self.observed.snapshot.now;
-        // Before the pods are read: a blocked port makes this take seconds.
-        let hearings = quorum_reports::refresh_group(self.observed, self.plan, slot).await;
-        let seen = caches.observe_with_fresh_pods(client, &namespaces, now).await?;
-        let mut seen = self.observed.with_objects_from(seen);
-        seen.quorum_reports = Some(hearings.into());
-        self.executor.probe_results.mark_reachable_pods(&mut seen.snapshot);
-        if !identity_reports::confirm_recorded_statuses(&seen, slot, &namespaces).await {
+
+        // Polling takes seconds if a port is blocked, so the pods are read afterwards to keep them fresh.
+        let quorum_reports = quorum_reports::refresh_group(self.observed, self.plan, slot).await;
+        let objects = caches.observe_with_fresh_pods(client, &namespaces, now).await?;
+        let mut fresh = self.observed.with_objects_from(objects);
+        fresh.quorum_reports = Some(quorum_reports.into());
+        self.executor.probe_results.mark_reachable_pods(&mut fresh.snapshot);
+        if !identity_reports::confirm_recorded_statuses(&fresh, slot, &namespaces).await {
             return Err(ApplyError::Outdated);
         }
-        let asked = Instant::now();
-        let has_answered = maintenance::refresh_report(&mut seen, &slot.uid).await;
-        let decided = make_plan(&seen, &config.options);
-        if !decided.slots.values().any(|slots| slots.steps.contains(step)) {
+
+        let requested_at = Instant::now();
+        let has_maintenance_report = maintenance::refresh_report(&mut fresh, &slot.uid).await;
+        let fresh_plan = make_plan(&fresh, &config.options);
+        if !fresh_plan.slots.values().any(|slots| slots.steps.contains(step)) {
             return Err(ApplyError::Outdated);
         }
+
         if slot.deletes_pod() {
-            return self.delete_pod(&seen, slot).await;
+            return self.delete_user_managed_pod(&fresh, slot).await;
         }
+
         let write = Box::pin(self.restart(slot));
-        if !has_answered || !decided.organisations.reporters.contains(&slot.node) {
+        let depends_on_report = has_maintenance_report && fresh_plan.organisations.reporters.contains(&slot.node);
+        if !depends_on_report {
             return write.await;
         }
-        maintenance::while_report_is_fresh(asked, write)
+        maintenance::while_report_is_fresh(requested_at, write)
             .await
             .unwrap_or(Err(ApplyError::Outdated))
     }
 
+    /// Restarts the holder of `slot` by updating its StatefulSet.
     async fn restart(&self, slot: &Slot) -> Result<(), ApplyError> {
         let Executor {
             client, caches, config, ..
@@ -353,26 +392,28 @@ impl Execution<'_> {
         if slot.cause != Cause::SpecChanged {
             return apply::restart(client, &self.observed.snapshot, self.plan, slot).await;
         }
-        if let Some((validator, guest)) = self.observed.find_user_managed(&slot.uid) {
-            return apply::patch_user_managed(
-                client,
-                &UserManagedWrite::restart(validator, guest).ok_or(ApplyError::Outdated)?,
-            )
-            .await;
+
+        if let Some((validator, user_managed)) = self.observed.find_user_managed(&slot.uid) {
+            let write = UserManagedWrite::restart(validator, user_managed).ok_or(ApplyError::Outdated)?;
+            return apply::patch_user_managed(client, &write).await;
         }
+
         let node = caches.cached_node(&slot.node).ok_or(ApplyError::Outdated)?;
         let node = node.as_node().map_err(|_| ApplyError::Outdated)?;
         apply::roll_out(client, &self.observed.snapshot, slot, node, &config.settings).await
     }
 
-    /// Reason, action and note of the Event for a step that took a pod down. The actions differ, because Events with
-    /// the same one within minutes show only the first note.
-    fn event_of(&self, step: &Step) -> Option<(EventReason, &'static str, String)> {
-        let (action, note) = match step {
+    /// Returns the Event for a step that took a pod down.
+    fn describe_step(&self, step: &Step) -> Option<StepEvent> {
+        let (action, message) = match step {
             Step::GiveBack(_) => return None,
             Step::DeletePod { name, .. } => {
-                let note = format!("pod {name} is not Ready and is replaced for its new template");
-                return Some((EventReason::PodDeleted, "DeletePod", note));
+                let message = format!("pod {name} is not Ready and is replaced for its new template");
+                return Some(StepEvent {
+                    reason: EventReason::PodDeleted,
+                    action: "DeletePod",
+                    message,
+                });
             }
             Step::Restart(slot) if self.plan.recovery.lagging.contains_key(&slot.node) => (
                 "RestartForCheckpoint",
@@ -403,20 +444,35 @@ impl Execution<'_> {
             Step::ApplyTemplate(slot) => {
                 let mut validators = self.observed.snapshot.validators.iter();
                 let holder = validators.find(|validator| validator.uid == slot.uid)?;
-                let note = format!("{}: rolling out the new pod template", template::reason(holder));
-                ("RestartForSpec", note)
+                let message = format!("{}: rolling out the new pod template", template::reason(holder));
+                ("RestartForSpec", message)
             }
         };
-        Some((EventReason::Restarting, action, note))
+
+        Some(StepEvent {
+            reason: EventReason::Restarting,
+            action,
+            message,
+        })
     }
 }
 
-fn log_slots(before: &[Slot], after: &[Slot]) {
-    let is_in = |slots: &[Slot], slot: &Slot| slots.iter().any(|other| other.uid == slot.uid);
-    for slot in after.iter().filter(|slot| !is_in(before, slot)) {
+struct StepEvent {
+    reason: EventReason,
+    /// Differs for each cause, because Events with the same action within minutes are merged under the first message.
+    action: &'static str,
+    message: String,
+}
+
+fn has_holder(slots: &[Slot], uid: &str) -> bool {
+    slots.iter().any(|slot| slot.uid == uid)
+}
+
+fn log_slot_changes(before: &[Slot], after: &[Slot]) {
+    for slot in after.iter().filter(|slot| !has_holder(before, &slot.uid)) {
         tracing::info!(validator = %slot.node, cause = slot.cause.as_str(), "rolling update: its slot begins");
     }
-    for slot in before.iter().filter(|slot| !is_in(after, slot)) {
+    for slot in before.iter().filter(|slot| !has_holder(after, &slot.uid)) {
         tracing::info!(validator = %slot.node, cause = slot.cause.as_str(), "rolling update: its slot is over");
     }
 }

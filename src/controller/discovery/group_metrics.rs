@@ -1,9 +1,9 @@
-//! The exported metrics of each group. Pure.
+//! Computes the Prometheus metrics that describe a peer group: its size, how many members vote, and pending restarts.
 
 use std::collections::BTreeMap;
 
 use crate::controller::model::snapshot::{Cause, Snapshot};
-use crate::controller::peering::groups::{Group, Member};
+use crate::controller::peering::groups::Group;
 use crate::controller::peering::lists::ListAction;
 use crate::controller::rollout::guard::Guard;
 use crate::controller::rollout::needs::Need;
@@ -11,6 +11,10 @@ use crate::controller::rollout::plan::SlotPlan;
 use crate::metrics::GroupMetrics;
 use crate::peers::NodeId;
 
+/// Returns the metrics of a group.
+///
+/// `needs` lists the reasons why each validator needs a restart. `guard` knows how many validators the quorum sets can
+/// spare. The fields `shared_seeds` and `unreachable` are filled in by later planning steps.
 pub fn of_group(
     snapshot: &Snapshot,
     group: &Group<'_>,
@@ -18,36 +22,49 @@ pub fn of_group(
     slots: &BTreeMap<String, SlotPlan>,
     guard: &Guard<'_>,
 ) -> GroupMetrics {
+    // A validator with several reasons to restart is counted once, under the first.
     let mut pending = BTreeMap::new();
-    let own = group.validators.iter().filter_map(|validator| needs.get(&validator.id));
-    for need in own.filter_map(|needs| needs.first()) {
-        *pending.entry(need.cause.as_str()).or_default() += 1;
+    for validator in &group.validators {
+        if let Some(need) = needs.get(&validator.id).and_then(|needs| needs.first()) {
+            *pending.entry(need.cause.as_str()).or_default() += 1;
+        }
     }
-    let network = group.network.short_hash();
-    let unreadable = snapshot.slots.get(network).is_some_and(|lease| !lease.readable);
-    let own_slots = slots.get(network);
-    let mut stalled = own_slots.into_iter().flat_map(|slots| slots.stalled.keys());
-    let votes = |member: &Member<'_>| member.validator.is_voting();
-    let named = group.validators.iter().chain(&group.other_network);
+
+    let all_validators = group.validators.iter().chain(&group.other_network);
     let mut blocked = BTreeMap::new();
-    for found in named.clone().filter_map(|validator| validator.blocked()) {
-        *blocked.entry(found.reason.into()).or_default() += 1;
+    for blocker in all_validators.clone().filter_map(|validator| validator.blocked()) {
+        *blocked.entry(blocker.reason.into()).or_default() += 1;
     }
+
+    let network = group.network.short_hash();
+    let is_lease_unreadable = snapshot.slots.get(network).is_some_and(|lease| !lease.readable);
+    let has_stalled_restart = slots
+        .get(network)
+        .is_some_and(|slots| slots.stalled.keys().any(|list| group.includes(list)));
+
     GroupMetrics {
         namespace: group.id.namespace.clone(),
         config_map: group.id.name.clone(),
         peers: group.list.peer_count(),
-        validators: named.filter(|validator| validator.is_wanted()).count(),
+        validators: all_validators.filter(|validator| validator.is_wanted()).count(),
         members: group.own_members().count(),
-        voting: group.own_members().filter(|member| votes(member)).count(),
+        voting: group
+            .own_members()
+            .filter(|member| member.validator.is_voting())
+            .count(),
+        // Unlike the two counts above, these include members in joined namespaces.
         group_members: group.members.len(),
-        group_voting: group.members.iter().filter(|member| votes(member)).count(),
+        group_voting: group
+            .members
+            .iter()
+            .filter(|member| member.validator.is_voting())
+            .count(),
         tolerated: guard.tolerated(&group.id),
         shared_seeds: 0,
         unreachable: None,
         not_ours: group.action == ListAction::NotOurs,
         connected: group.links.is_connected(),
-        stalled: unreadable || stalled.any(|list| group.includes(list)),
+        stalled: is_lease_unreadable || has_stalled_restart,
         pending,
         blocked,
         causes: Cause::ALL.map(Cause::as_str).to_vec(),

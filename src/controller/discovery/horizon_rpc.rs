@@ -1,4 +1,6 @@
-//! Reports what the pods of each Horizon and SorobanRpc wait for. Pure.
+//! Explains in the status of a Horizon or RPC node why its pods are not running.
+//!
+//! The StellarNode controller writes most of that status, but only discovery watches pods.
 
 use std::collections::BTreeMap;
 
@@ -13,24 +15,28 @@ use crate::peers::NodeId;
 const AWAITS_CHECKPOINT: &str = "it starts once it reaches a validator that has published a checkpoint: the first one comes \
                                  after 64 ledgers, some five minutes, or after 8 with accelerated time";
 
-pub(super) fn report(servers: &BTreeMap<NodeId, ConsumerPods>, plan: &mut Plan) {
-    for (id, server) in servers {
-        let blocked = server.blocked.iter().map(|(pod, why)| {
-            let finding = Finding::new(why.reason, true, format!("{pod}: {}", why.message));
-            if why.passes { finding } else { finding.warning() }
+/// Adds a `PodBlocked` condition for a blocked pod, and a `Ledger` condition while a node awaits its first checkpoint.
+pub(super) fn report(pods_by_node: &BTreeMap<NodeId, ConsumerPods>, plan: &mut Plan) {
+    for (id, pods) in pods_by_node {
+        let conditions = pods.blocked.iter().map(|(pod, blocker)| {
+            let finding = Finding::new(blocker.reason, true, format!("{pod}: {}", blocker.message));
+            let is_transient = blocker.passes;
+            if is_transient { finding } else { finding.warning() }
         });
         let report = PeersReport {
             peers: PeersStatus::default(),
-            conditions: blocked.collect(),
-            generation: server.generation,
-            // The controller says whether a server is done.
+            conditions: conditions.collect(),
+            generation: pods.generation,
+            // The StellarNode controller reports the rollout progress of these nodes.
             tells_progress: false,
             observed: None,
         };
         plan.reports.insert(id.clone(), report);
-        if server.awaits_checkpoint {
-            let note = LedgerCondition::new(LedgerReason::AwaitingCheckpoint, AWAITS_CHECKPOINT);
-            plan.recovery.conditions.entry(id.clone()).or_insert(note);
+
+        // A condition from an ongoing recovery takes precedence.
+        if pods.awaits_checkpoint {
+            let condition = LedgerCondition::new(LedgerReason::AwaitingCheckpoint, AWAITS_CHECKPOINT);
+            plan.recovery.conditions.entry(id.clone()).or_insert(condition);
         }
     }
 }

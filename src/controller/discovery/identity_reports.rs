@@ -1,4 +1,7 @@
-//! Asks the `health` container of each guest for its [`IdentityReport`].
+//! Polls the `health` sidecar of each user-managed node for its [`IdentityReport`].
+//!
+//! A user-managed node has no StellarNode spec, so the operator learns its network, public key and sync state from the
+//! sidecar. The last report is stored on the StatefulSet as the node's *recorded status*, which planning relies on.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -10,78 +13,120 @@ use crate::controller::observe::observed::Observed;
 use crate::labels;
 use crate::ledger::identity_report::{IdentityReport, PATH};
 
-/// Time between two rounds. They take the place of a readiness probe.
-const INTERVAL: Duration = Duration::from_secs(2);
-/// Rounds without an answer after which a pod counts as unreachable.
-const MISSED: u32 = 3;
+/// The delay between polls. It is short because polling takes the place of a readiness probe.
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
 
-/// A pod to ask, and its uid.
-type Target = (String, SidecarAddress);
+/// The number of consecutive failed polls after which a pod counts as unreachable.
+const FAILURE_THRESHOLD: u32 = 3;
 
-fn target(validator: &Validator, guest: &UserManagedNode) -> Option<Target> {
-    let pod = validator
-        .pod
-        .as_ref()
-        .filter(|pod| guest.is_sidecar_running && !pod.deleting)?;
-    Some((pod.uid.clone(), (pod.ip.clone()?, labels::HEALTH_PORT)))
+/// A pod to poll.
+#[derive(Clone, PartialEq, Eq)]
+pub(super) struct Target {
+    pod_uid: String,
+    address: SidecarAddress,
+}
+
+impl Target {
+    /// Returns `None` if the node has no running sidecar to poll.
+    fn for_node(validator: &Validator, node: &UserManagedNode) -> Option<Self> {
+        let pod = validator.pod.as_ref()?;
+        if !node.is_sidecar_running || pod.deleting {
+            return None;
+        }
+
+        Some(Self {
+            pod_uid: pod.uid.clone(),
+            address: (pod.ip.clone()?, labels::HEALTH_PORT),
+        })
+    }
 }
 
 pub(super) fn targets(observed: &Observed) -> Vec<Target> {
     observed
         .user_managed_nodes()
-        .filter_map(|(validator, _, guest)| target(validator, guest))
+        .filter_map(|(validator, _, node)| Target::for_node(validator, node))
         .collect()
 }
 
-/// Whether the restart in this slot rests on what the guests of its list and network say now, in these namespaces. A standing
-/// can be as old as the last leader.
+/// Polls the nodes that the restart in `slot` relies on. Returns `true` if all still match their recorded status.
+///
+/// A recorded status may date from the previous leader, so it is checked again just before a restart. The check covers
+/// the slot's holder, and each node that is recorded as up and shares its peer list or, within `namespaces`, its network.
 pub(super) async fn confirm_recorded_statuses(observed: &Observed, slot: &Slot, namespaces: &BTreeSet<&str>) -> bool {
-    let mut validators = observed.snapshot.validators.iter();
-    let network = validators.find(|one| one.uid == slot.uid).map(|one| &one.network);
-    let questions = observed.user_managed_nodes().filter_map(|(validator, _, guest)| {
-        let is_near = namespaces.contains(validator.id.namespace.as_str()) && Some(&validator.network) == network;
-        let is_up = guest.availability(validator.pod.as_ref()).is_up();
-        let counts = validator.uid == slot.uid || (is_up && (is_near || validator.list == slot.group));
-        let stored = guest.recorded_status_for(validator.pod.as_ref()).filter(|_| counts)?;
-        let answer = ask(target(validator, guest)?);
-        Some(async move { stored.agrees_with(&answer.await.1.unwrap_or_default()) })
-    });
-    let questions: Vec<_> = questions.collect();
-    !sidecars::run_concurrently(questions).await.contains(&false)
+    let validators = &observed.snapshot.validators;
+    let holder = validators.iter().find(|validator| validator.uid == slot.uid);
+    let network = holder.map(|holder| &holder.network);
+
+    let mut checks = Vec::new();
+    for (validator, _, node) in observed.user_managed_nodes() {
+        let pod = validator.pod.as_ref();
+        let shares_network =
+            namespaces.contains(validator.id.namespace.as_str()) && Some(&validator.network) == network;
+        let is_relied_on = node.availability(pod).is_up() && (shares_network || validator.list == slot.group);
+        if validator.uid != slot.uid && !is_relied_on {
+            continue;
+        }
+
+        if let Some(recorded) = node.recorded_status_for(pod)
+            && let Some(target) = Target::for_node(validator, node)
+        {
+            checks.push(async move {
+                let (_, report) = fetch_report(target).await;
+                recorded.agrees_with(&report.unwrap_or_default())
+            });
+        }
+    }
+
+    sidecars::run_concurrently(checks)
+        .await
+        .into_iter()
+        .all(|agrees| agrees)
 }
 
-/// The rounds that each pod has missed since its last answer.
 #[derive(Default)]
-pub(super) struct IdentityPoller(BTreeMap<String, u32>);
+pub(super) struct IdentityPoller {
+    /// The number of consecutive failed polls, keyed by pod UID.
+    failures: BTreeMap<String, u32>,
+}
 
 impl Poller for IdentityPoller {
     type Target = Target;
-    type Answers = BTreeMap<String, IdentityReport>;
+    type Results = BTreeMap<String, IdentityReport>;
 
     fn interval(_: &Target) -> Duration {
-        INTERVAL
+        POLL_INTERVAL
     }
 
-    async fn round(&mut self, asked: &[Target], before: &Self::Answers) -> (Self::Answers, bool) {
-        let (missed, mut after) = (std::mem::take(&mut self.0), BTreeMap::new());
-        let questions: Vec<_> = asked.iter().cloned().map(ask).collect();
-        for (pod, answer) in sidecars::run_concurrently(questions).await {
-            let answer = answer.or_else(|| {
-                let rounds = missed.get(&pod).map_or(1, |rounds| rounds.saturating_add(1));
-                self.0.insert(pod.clone(), rounds);
-                if rounds < MISSED {
-                    before.get(&pod).cloned()
-                } else {
-                    Some(IdentityReport::default())
-                }
-            });
-            after.extend(answer.map(|answer| (pod, answer)));
+    async fn round(&mut self, targets: &[Target], previous: &Self::Results) -> (Self::Results, bool) {
+        let previous_failures = std::mem::take(&mut self.failures);
+        let requests: Vec<_> = targets.iter().cloned().map(fetch_report).collect();
+
+        let mut current = BTreeMap::new();
+        for (pod_uid, report) in sidecars::run_concurrently(requests).await {
+            if let Some(report) = report {
+                current.insert(pod_uid, report);
+                continue;
+            }
+
+            let failures = previous_failures
+                .get(&pod_uid)
+                .map_or(1, |count| count.saturating_add(1));
+            self.failures.insert(pod_uid.clone(), failures);
+            if failures >= FAILURE_THRESHOLD {
+                // The default report stands for an unreachable pod.
+                current.insert(pod_uid, IdentityReport::default());
+            } else if let Some(last_report) = previous.get(&pod_uid) {
+                current.insert(pod_uid, last_report.clone());
+            }
         }
-        let is_news = after != *before;
-        (after, is_news)
+
+        let should_replan = current != *previous;
+        (current, should_replan)
     }
 }
 
-async fn ask((pod, sidecar): Target) -> (String, Option<IdentityReport>) {
-    (pod, sidecars::fetch(&sidecar, PATH).await)
+/// Returns the pod's UID and its report. The report is `None` if the request fails or the response is invalid.
+async fn fetch_report(target: Target) -> (String, Option<IdentityReport>) {
+    let report = sidecars::fetch(&target.address, PATH).await;
+    (target.pod_uid, report)
 }

@@ -1,6 +1,10 @@
-//! Turns rounds of answers into the pace of each pod, and the last ledger of each node. Pure.
+//! Tracks ledger reports over time to tell whether each pod is still closing ledgers.
 //!
-//! It uses the leader's own monotonic clock, so a wrong clock on another machine changes nothing.
+//! When a pod waits for a start permit, recovery needs to know whether the rest of its group is running or has halted.
+//! A single report cannot show that. So the tracker notes each running pod's ledger number when the wait begins (the
+//! *baseline*), and watches for it to advance. It also remembers each node's last ledger after its pod is gone.
+//!
+//! All times come from the leader's monotonic clock, so clock skew on other machines has no effect.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -11,90 +15,144 @@ use crate::controller::model::starts::{LedgerProgress, LiveLedgers};
 use crate::ledger::Ledger;
 use crate::ledger::live::{Report, STALL_TIMEOUT};
 
-/// How long the last ledger of a node is kept without an answer. The status of a validator has it long before that.
-const KEPT_FOR: Duration = Duration::from_secs(600);
+/// How long a node's last ledger is kept after its last report. It is saved to the validator's status well before then.
+const LAST_LEDGER_TTL: Duration = Duration::from_secs(600);
 
-/// Ledgers by which a pod must rise during a wait. The first may have been decided before the wait began.
-const PROOF: u32 = 2;
+/// How far a pod must advance past its baseline. The first ledger may have been agreed on before the wait began.
+const MIN_LEDGERS_SINCE_WAIT: u32 = 2;
 
 #[derive(Debug, Default)]
 pub(super) struct ProgressTracker {
-    pods: BTreeMap<String, Watched>,
-    last: BTreeMap<String, (Ledger, Instant)>,
+    /// Keyed by pod UID.
+    pods: BTreeMap<String, PodHistory>,
+    /// Keyed by node UID.
+    last_ledgers: BTreeMap<String, LastLedger>,
 }
 
 #[derive(Debug)]
-struct Watched {
-    number: u32,
-    changed: Instant,
-    /// The waiting pods of its group, and its first number since the last of them appeared.
-    waiting: Arc<BTreeSet<String>>,
+struct LastLedger {
+    ledger: Ledger,
+    reported_at: Instant,
+}
+
+#[derive(Debug)]
+struct PodHistory {
+    ledger_number: u32,
+    changed_at: Instant,
+    /// The pods of the same group that were waiting for a start permit at the time of the last report.
+    waiting_pods: Arc<BTreeSet<String>>,
+    /// The first ledger number that was reported after the newest of `waiting_pods` began to wait.
     baseline: u32,
 }
 
 impl ProgressTracker {
+    /// Records the reports of one polling round, keyed by pod UID, and returns the progress of all targets.
     pub(super) fn record_round(
         &mut self,
         targets: &[Target],
         reports: BTreeMap<String, Report>,
         now: Instant,
     ) -> LiveLedgers {
-        let mut before = std::mem::take(&mut self.pods);
-        let mut heard: BTreeMap<&String, Ledger> = BTreeMap::new();
-        for target in targets {
-            let before = before.remove(&target.pod_uid);
-            let watched = match reports.get(&target.pod_uid) {
-                Some(report) => {
-                    let highest = heard.entry(&target.node_uid).or_insert(report.ledger);
-                    *highest = report.ledger.max(*highest);
-                    Some(Watched::next(before.as_ref(), target, report.ledger.number, now))
-                }
-                None => before,
-            };
-            self.pods
-                .extend(watched.map(|watched| (target.pod_uid.clone(), watched)));
-        }
-        let heard = heard.into_iter().map(|(node, ledger)| (node.clone(), (ledger, now)));
-        self.last.extend(heard);
-        self.last.retain(|_, (_, at)| now.duration_since(*at) < KEPT_FOR);
-        let pace = |target: &Target| {
-            let watched = self.pods.get(&target.pod_uid);
-            let pace = watched.map_or(LedgerProgress::Stalled, |watched| watched.pace(target, now));
-            (target.pod_uid.clone(), pace)
-        };
+        self.update_pods(targets, &reports, now);
+        self.update_last_ledgers(targets, &reports, now);
+
+        let progress = targets
+            .iter()
+            .map(|target| (target.pod_uid.clone(), self.progress(target, now)))
+            .collect();
+        let last_ledgers = self
+            .last_ledgers
+            .iter()
+            .map(|(node_uid, last)| (node_uid.clone(), last.ledger))
+            .collect();
+
         LiveLedgers {
-            progress: targets.iter().map(pace).collect(),
-            last_ledgers: self.last.iter().map(|(node, last)| (node.clone(), last.0)).collect(),
             reports,
-        }
-    }
-}
-
-impl Watched {
-    fn next(before: Option<&Self>, target: &Target, number: u32, now: Instant) -> Self {
-        let same_wait = before.filter(|before| before.covers(target));
-        let same_ledger = before.filter(|before| before.number == number);
-        Self {
-            number,
-            changed: same_ledger.map_or(now, |before| before.changed),
-            waiting: Arc::clone(&target.waiting_pods),
-            baseline: same_wait.map_or(number, |before| before.baseline),
+            progress,
+            last_ledgers,
         }
     }
 
-    /// Whether each pod that waits now did so at the baseline.
-    fn covers(&self, target: &Target) -> bool {
-        !target.waiting_pods.is_empty() && target.waiting_pods.is_subset(&self.waiting)
+    /// Updates the pods that responded, and forgets the pods that are no longer polled.
+    fn update_pods(&mut self, targets: &[Target], reports: &BTreeMap<String, Report>, now: Instant) {
+        let mut previous = std::mem::take(&mut self.pods);
+
+        for target in targets {
+            let mut history = previous.remove(&target.pod_uid);
+            if let Some(report) = reports.get(&target.pod_uid) {
+                history = Some(PodHistory::after_report(
+                    history.as_ref(),
+                    target,
+                    report.ledger.number,
+                    now,
+                ));
+            }
+            if let Some(history) = history {
+                self.pods.insert(target.pod_uid.clone(), history);
+            }
+        }
     }
 
-    fn pace(&self, target: &Target, now: Instant) -> LedgerProgress {
-        if now.duration_since(self.changed) >= STALL_TIMEOUT {
-            LedgerProgress::Stalled
-        } else if self.covers(target) && self.number.saturating_sub(self.baseline) >= PROOF {
+    fn update_last_ledgers(&mut self, targets: &[Target], reports: &BTreeMap<String, Report>, now: Instant) {
+        // A Horizon or RPC node can have several pods.
+        let mut highest_by_node: BTreeMap<&String, Ledger> = BTreeMap::new();
+        for target in targets {
+            if let Some(report) = reports.get(&target.pod_uid) {
+                let highest = highest_by_node.entry(&target.node_uid).or_insert(report.ledger);
+                *highest = report.ledger.max(*highest);
+            }
+        }
+
+        for (node_uid, ledger) in highest_by_node {
+            let last = LastLedger {
+                ledger,
+                reported_at: now,
+            };
+            self.last_ledgers.insert(node_uid.clone(), last);
+        }
+        self.last_ledgers
+            .retain(|_, last| now.duration_since(last.reported_at) < LAST_LEDGER_TTL);
+    }
+
+    fn progress(&self, target: &Target, now: Instant) -> LedgerProgress {
+        let Some(history) = self.pods.get(&target.pod_uid) else {
+            return LedgerProgress::Stalled;
+        };
+        if now.duration_since(history.changed_at) >= STALL_TIMEOUT {
+            return LedgerProgress::Stalled;
+        }
+
+        let ledgers_since_wait = history.ledger_number.saturating_sub(history.baseline);
+        if history.is_baseline_valid(target) && ledgers_since_wait >= MIN_LEDGERS_SINCE_WAIT {
             LedgerProgress::AdvancedSinceWait
         } else {
             LedgerProgress::Advancing
         }
+    }
+}
+
+impl PodHistory {
+    fn after_report(previous: Option<&Self>, target: &Target, ledger_number: u32, now: Instant) -> Self {
+        let changed_at = match previous {
+            Some(previous) if previous.ledger_number == ledger_number => previous.changed_at,
+            _ => now,
+        };
+        let baseline = match previous {
+            Some(previous) if previous.is_baseline_valid(target) => previous.baseline,
+            _ => ledger_number,
+        };
+
+        Self {
+            ledger_number,
+            changed_at,
+            waiting_pods: Arc::clone(&target.waiting_pods),
+            baseline,
+        }
+    }
+
+    /// Returns `true` if some pods are waiting, and all of them were already waiting when the baseline was taken.
+    fn is_baseline_valid(&self, target: &Target) -> bool {
+        !target.waiting_pods.is_empty() && target.waiting_pods.is_subset(&self.waiting_pods)
     }
 }
 
@@ -105,8 +163,8 @@ mod tests {
 
     #[test]
     fn only_ledgers_after_the_last_waiting_pod_prove_that_a_pod_votes() {
-        let (mut memory, begin) = (ProgressTracker::default(), Instant::now());
-        for (second, waiting, number, pace, last) in [
+        let (mut tracker, begin) = (ProgressTracker::default(), Instant::now());
+        for (second, waiting, number, progress, last) in [
             (0, "", None, Stalled, None),
             (1, "", Some(10), Advancing, Some(10)),
             (10, "", Some(13), Advancing, Some(13)),
@@ -131,9 +189,9 @@ mod tests {
                 upgrades: Default::default(),
             });
             let reports = report.map(|report| (String::new(), report)).into_iter().collect();
-            let live = memory.record_round(&[target], reports, begin + Duration::from_secs(second));
+            let live = tracker.record_round(&[target], reports, begin + Duration::from_secs(second));
             let found = (live.progress[""], live.last_ledgers.get("").map(|last| last.number));
-            assert_eq!(found, (pace, last), "at {second} s");
+            assert_eq!(found, (progress, last), "at {second} s");
         }
     }
 }

@@ -1,4 +1,10 @@
-//! Asks the `health` container of a running node for its ledger: on a private network, or if it votes for upgrades.
+//! Polls the `health` sidecars for their last closed ledger.
+//!
+//! The reports show whether a private network is advancing, has halted or has forked, and whether a network upgrade
+//! has been applied. Nodes on a public network are polled only if they vote for upgrades.
+//!
+//! A fork shows up as two different hashes for the same ledger number. Pods are rarely at the same ledger, so each
+//! request also asks for the hashes at the lowest ledger numbers that the pod's group reported in the previous round.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -8,117 +14,185 @@ use tokio::time::Instant;
 
 use super::ledger_progress::ProgressTracker;
 use super::sidecars::{self, Poller, SidecarAddress};
+use crate::controller::model::consumer::Consumer;
+use crate::controller::model::roster::Details;
 use crate::controller::model::snapshot::Validator;
 use crate::controller::model::starts::{LiveLedgers, StartState};
 use crate::controller::observe::observed::Observed;
 use crate::labels;
 use crate::ledger::live::{MAX_REQUESTED_LEDGERS, PATH, Report, find_forks};
 
-/// Time between two questions to a pod.
-const INTERVAL: Duration = Duration::from_secs(10);
-/// The same while a decision waits for its answer.
-const SHORT_INTERVAL: Duration = Duration::from_secs(2);
+const POLL_INTERVAL: Duration = Duration::from_secs(10);
 
-/// The answers of one round, by the uid of the pod.
+/// The polling interval while a decision is waiting for the pod's report.
+const FAST_POLL_INTERVAL: Duration = Duration::from_secs(2);
+
+/// The reports of one round, keyed by pod UID.
 type Reports = BTreeMap<String, Report>;
 
-/// A pod to ask.
+/// The UIDs of a group's pods that are waiting for a start permit. Shared, because hundreds may start at once.
+type WaitingPods = Arc<BTreeSet<String>>;
+
+/// Identifies the pods whose ledgers are compared with each other.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+struct GroupKey {
+    /// The namespace of a validator, or the full name of a Horizon or RPC node. Reports are untrusted, so the ledger
+    /// numbers from one scope are never requested from another.
+    scope: String,
+    network: String,
+}
+
+impl GroupKey {
+    fn for_validator(validator: &Validator) -> Self {
+        Self {
+            scope: validator.id.namespace.clone(),
+            network: validator.network.short_hash().to_owned(),
+        }
+    }
+}
+
+/// A pod to poll.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Target {
     pub(super) pod_uid: String,
-    /// The uid of its StellarNode.
+    /// The UID of the pod's StellarNode.
     pub(super) node_uid: String,
-    server: SidecarAddress,
-    /// Namespace and network. The numbers that one namespace claims are not asked of another.
-    group: (String, String),
-    /// The uids of the pods of its group that wait for an order. Shared, because hundreds may start at once.
-    pub(super) waiting_pods: Arc<BTreeSet<String>>,
-    /// Whether it is about to stop, so that its next answer may be its last.
+    address: SidecarAddress,
+    group: GroupKey,
+    pub(super) waiting_pods: WaitingPods,
+    /// Whether the pod is about to stop, so that its next report may be its last.
     is_stopping: bool,
     awaits_upgrade: bool,
 }
 
 impl Target {
-    /// Whether a decision about ledgers waits for its answer.
+    /// Returns `true` if a recovery decision depends on the pod's next report.
     fn is_urgent(&self) -> bool {
         self.is_stopping || !self.waiting_pods.is_empty()
     }
+
+    fn is_consumer(&self) -> bool {
+        let (_, port) = &self.address;
+        *port == labels::CONSUMER_HEALTH_PORT
+    }
 }
 
-/// The pods that serve their peers, and the Horizon and RPC pods beside them.
+/// Returns the pods to poll.
+///
+/// User-managed, Horizon and RPC pods matter only for decisions about StellarNode validators. They are polled only if
+/// such a validator shares their namespace and network.
 pub(super) fn targets(observed: &Observed) -> Vec<Target> {
-    let group = |validator: &Validator| {
-        let network = validator.network.short_hash().to_owned();
-        (validator.id.namespace.clone(), network)
-    };
-    let able = observed.snapshot.validators.iter().filter_map(|validator| {
-        let details = Some(observed.roster.get(&validator.id)).filter(|details| {
-            details.has_sidecar || details.user_managed.as_ref().is_some_and(|guest| !guest.lacks_sidecar)
-        })?;
-        Some((validator, details, validator.pod.as_ref()?))
-    });
-    let waits = |start: Option<&StartState>| {
-        start.is_some_and(|start| start.report.is_some() && start.permit.is_none() && start.started.is_none())
-    };
-    let mut groups: BTreeMap<_, Arc<BTreeSet<String>>> = BTreeMap::new();
-    for (validator, details, pod) in able.clone().filter(|(_, details, _)| details.has_sidecar) {
-        let waiting = Arc::make_mut(groups.entry(group(validator)).or_default());
-        waiting.extend(waits(details.volume.start.as_ref()).then(|| pod.uid.clone()));
+    let groups = waiting_pods_by_group(observed);
+
+    let mut targets = Vec::new();
+    for validator in &observed.snapshot.validators {
+        targets.extend(validator_target(validator, observed.roster.get(&validator.id), &groups));
     }
-    let validators = able.filter_map(|(validator, details, pod)| {
-        // A guest is asked only beside a StellarNode, whose start may depend on it.
-        let is_asked = (details.user_managed.is_some() && validator.network.is_private())
-            || details.volume.start.is_some()
-            || details.upgrades.desired.is_some();
-        let is_stopping = pod.started.is_some() && (pod.deleting || !validator.is_wanted());
-        (is_asked && (pod.ready || is_stopping)).then_some(Target {
-            pod_uid: pod.uid.clone(),
-            node_uid: validator.uid.clone(),
-            server: (pod.ip.clone()?, labels::HEALTH_PORT),
-            waiting_pods: Arc::clone(groups.get(&group(validator))?),
-            group: group(validator),
-            is_stopping,
-            awaits_upgrade: details.upgrades.is_pending(),
-        })
-    });
-    // Their ledgers matter only to a decision about validators.
-    let consumers = observed.consumers.iter().flat_map(|consumer| {
-        let group = (consumer.node.namespace.clone(), consumer.network.clone());
-        let waiting = groups.get(&group);
-        consumer.pods.iter().filter_map(move |(pod, address)| {
-            Some(Target {
-                pod_uid: pod.clone(),
-                node_uid: consumer.uid.clone(),
-                server: (address.clone()?, labels::CONSUMER_HEALTH_PORT),
-                waiting_pods: Arc::clone(waiting?),
-                group: (consumer.node.to_string(), consumer.network.clone()),
-                ..Target::default()
-            })
-        })
-    });
-    validators.chain(consumers).collect()
+    for consumer in &observed.consumers {
+        add_consumer_targets(consumer, &groups, &mut targets);
+    }
+
+    targets
+}
+
+/// Returns an entry, possibly empty, for each group in which a StellarNode validator has a pod with a sidecar.
+fn waiting_pods_by_group(observed: &Observed) -> BTreeMap<GroupKey, WaitingPods> {
+    let mut groups: BTreeMap<GroupKey, WaitingPods> = BTreeMap::new();
+
+    for validator in &observed.snapshot.validators {
+        let details = observed.roster.get(&validator.id);
+        if details.has_sidecar
+            && let Some(pod) = &validator.pod
+        {
+            let waiting_pods = groups.entry(GroupKey::for_validator(validator)).or_default();
+            if details.volume.start.as_ref().is_some_and(is_waiting_for_permit) {
+                Arc::make_mut(waiting_pods).insert(pod.uid.clone());
+            }
+        }
+    }
+
+    groups
+}
+
+fn is_waiting_for_permit(start: &StartState) -> bool {
+    start.report.is_some() && start.permit.is_none() && start.started.is_none()
+}
+
+fn validator_target(
+    validator: &Validator,
+    details: &Details,
+    groups: &BTreeMap<GroupKey, WaitingPods>,
+) -> Option<Target> {
+    let has_sidecar = details.has_sidecar || details.user_managed.as_ref().is_some_and(|node| !node.lacks_sidecar);
+    let affects_recovery =
+        (details.user_managed.is_some() && validator.network.is_private()) || details.volume.start.is_some();
+    let needs_report = affects_recovery || details.upgrades.desired.is_some();
+    if !has_sidecar || !needs_report {
+        return None;
+    }
+
+    let pod = validator.pod.as_ref()?;
+    let is_stopping = pod.started.is_some() && (pod.deleting || !validator.is_wanted());
+    if !pod.ready && !is_stopping {
+        return None;
+    }
+
+    let group = GroupKey::for_validator(validator);
+    Some(Target {
+        pod_uid: pod.uid.clone(),
+        node_uid: validator.uid.clone(),
+        address: (pod.ip.clone()?, labels::HEALTH_PORT),
+        waiting_pods: Arc::clone(groups.get(&group)?),
+        group,
+        is_stopping,
+        awaits_upgrade: details.upgrades.is_pending(),
+    })
+}
+
+fn add_consumer_targets(consumer: &Consumer, groups: &BTreeMap<GroupKey, WaitingPods>, targets: &mut Vec<Target>) {
+    let validator_group = GroupKey {
+        scope: consumer.node.namespace.clone(),
+        network: consumer.network.clone(),
+    };
+    let Some(waiting_pods) = groups.get(&validator_group) else {
+        return;
+    };
+
+    for (pod_uid, ip) in &consumer.pods {
+        let Some(ip) = ip else { continue };
+        targets.push(Target {
+            pod_uid: pod_uid.clone(),
+            node_uid: consumer.uid.clone(),
+            address: (ip.clone(), labels::CONSUMER_HEALTH_PORT),
+            waiting_pods: Arc::clone(waiting_pods),
+            group: GroupKey {
+                scope: consumer.node.to_string(),
+                network: consumer.network.clone(),
+            },
+            ..Target::default()
+        });
+    }
 }
 
 #[derive(Default)]
 pub(super) struct LedgerPoller {
-    memory: ProgressTracker,
-    /// The number of pods in a fork.
-    forked: usize,
-    /// When all pods are asked again.
-    due: Option<Instant>,
-    /// The pods whose last answer stands until then, unless a decision begins to wait for them.
-    resting: BTreeSet<String>,
+    tracker: ProgressTracker,
+    /// The number of pods that were involved in a fork in the previous round.
+    forked_pods: usize,
+    next_full_poll: Option<Instant>,
+    /// The pods that keep their last report until the next full poll, unless a decision starts waiting for them.
+    skippable_pods: BTreeSet<String>,
 }
 
 impl Poller for LedgerPoller {
     type Target = Target;
-    type Answers = LiveLedgers;
+    type Results = LiveLedgers;
 
     fn interval(target: &Target) -> Duration {
         if Self::is_awaited(target) {
-            SHORT_INTERVAL
+            FAST_POLL_INTERVAL
         } else {
-            INTERVAL
+            POLL_INTERVAL
         }
     }
 
@@ -127,88 +201,121 @@ impl Poller for LedgerPoller {
     }
 
     fn next_due(&self) -> Option<Instant> {
-        self.due
+        self.next_full_poll
     }
 
-    async fn round(&mut self, asked: &[Target], before: &LiveLedgers) -> (LiveLedgers, bool) {
-        let mut resting = std::mem::take(&mut self.resting);
-        if self.due.take_if(|due| *due <= Instant::now()).is_some() {
-            resting.clear();
+    async fn round(&mut self, targets: &[Target], previous: &LiveLedgers) -> (LiveLedgers, bool) {
+        if self.next_full_poll.is_some_and(|due| due <= Instant::now()) {
+            self.next_full_poll = None;
+            self.skippable_pods.clear();
         }
-        let rests = |target: &Target| !Self::is_awaited(target) && resting.contains(&target.pod_uid);
-        let answers = round(asked, &before.reports, rests).await;
-        self.due.get_or_insert(Instant::now() + INTERVAL);
-        // A Horizon or RPC may stop with its validators, and its target does not tell.
-        let validators = asked
-            .iter()
-            .filter(|target| target.server.1 != labels::CONSUMER_HEALTH_PORT);
-        let calm = validators.filter(|target| !Self::is_awaited(target));
-        self.resting = calm.map(|target| target.pod_uid.clone()).collect();
-        let count = |group: &Vec<(&str, &Report)>| find_forks(group.iter().copied()).len();
-        let now = by_group(asked, &answers).values().map(count).sum();
-        let has_advanced = answers.iter().any(|(pod, new)| {
-            let old = before.reports.get(pod);
-            new.heard.is_some() || old.is_none_or(|old| (old.protocol, &old.upgrades) != (new.protocol, &new.upgrades))
-        });
-        let mut after = self.memory.record_round(asked, answers, Instant::now().into_std());
-        // An old answer does not show that a pod stands still.
-        for Target { pod_uid: pod, .. } in asked.iter().filter(|target| rests(target)) {
-            if let Some((pace, known)) = after.progress.get_mut(pod).zip(before.progress.get(pod)) {
-                *pace = *known;
+        let reports = poll_targets(targets, &previous.reports, |target| self.skips(target)).await;
+        self.next_full_poll.get_or_insert(Instant::now() + POLL_INTERVAL);
+
+        let mut current = self.tracker.record_round(targets, reports, Instant::now().into_std());
+        for target in targets {
+            // A reused report is no evidence that the pod has stalled.
+            if self.skips(target)
+                && let Some(progress) = current.progress.get_mut(&target.pod_uid)
+                && let Some(previous_progress) = previous.progress.get(&target.pod_uid)
+            {
+                *progress = *previous_progress;
             }
         }
-        let mut urgent = asked.iter().filter(|target| target.is_urgent());
-        let has_risen =
-            urgent.any(|target| before.last_ledgers.get(&target.node_uid) != after.last_ledgers.get(&target.node_uid));
-        let has_forked = std::mem::replace(&mut self.forked, now) != now;
-        let is_news = has_forked || has_advanced || has_risen || before.progress != after.progress;
-        (after, is_news)
+
+        // Horizon and RPC pods are never skipped. They may stop along with their validators, without `is_stopping`.
+        self.skippable_pods = targets
+            .iter()
+            .filter(|target| !target.is_consumer() && !Self::is_awaited(target))
+            .map(|target| target.pod_uid.clone())
+            .collect();
+
+        let forked_pods = count_forked_pods(targets, &current.reports);
+        let should_replan = forked_pods != self.forked_pods || has_relevant_change(targets, previous, &current);
+        self.forked_pods = forked_pods;
+
+        (current, should_replan)
     }
 }
 
-fn by_group<'a>(
+impl LedgerPoller {
+    fn skips(&self, target: &Target) -> bool {
+        !Self::is_awaited(target) && self.skippable_pods.contains(&target.pod_uid)
+    }
+}
+
+/// Returns `true` if the new results could affect the plan. A new ledger alone matters only for an urgent target.
+fn has_relevant_change(targets: &[Target], previous: &LiveLedgers, current: &LiveLedgers) -> bool {
+    let has_relevant_report = current.reports.iter().any(|(pod_uid, new)| {
+        let is_behind_network = new.heard.is_some();
+        let old = previous.reports.get(pod_uid);
+        is_behind_network || old.is_none_or(|old| old.protocol != new.protocol || old.upgrades != new.upgrades)
+    });
+    let has_urgent_ledger = targets
+        .iter()
+        .filter(|target| target.is_urgent())
+        .any(|target| previous.last_ledgers.get(&target.node_uid) != current.last_ledgers.get(&target.node_uid));
+
+    has_relevant_report || has_urgent_ledger || previous.progress != current.progress
+}
+
+fn count_forked_pods(targets: &[Target], reports: &Reports) -> usize {
+    reports_by_group(targets, reports)
+        .values()
+        .map(|group| find_forks(group.iter().copied()).len())
+        .sum()
+}
+
+/// Returns the pod UIDs and reports of each group.
+fn reports_by_group<'a>(
     targets: &'a [Target],
     reports: &'a Reports,
-) -> BTreeMap<&'a (String, String), Vec<(&'a str, &'a Report)>> {
+) -> BTreeMap<&'a GroupKey, Vec<(&'a str, &'a Report)>> {
     let mut groups: BTreeMap<_, Vec<_>> = BTreeMap::new();
     for target in targets {
-        let report = reports
-            .get(&target.pod_uid)
-            .map(|report| (target.pod_uid.as_str(), report));
-        groups.entry(&target.group).or_default().extend(report);
+        if let Some(report) = reports.get(&target.pod_uid) {
+            groups
+                .entry(&target.group)
+                .or_default()
+                .push((target.pod_uid.as_str(), report));
+        }
     }
     groups
 }
 
-/// Asks each for its last ledger, and for those at which the slowest of its group stood in the round before.
-/// A target that `rests` keeps its answer.
-async fn round(targets: &[Target], before: &Reports, rests: impl Fn(&Target) -> bool) -> Reports {
-    let slowest = by_group(targets, before).into_iter().map(|(group, reports)| {
+/// Returns the lowest ledger numbers that each group reported, separated by commas.
+fn lowest_ledgers<'a>(targets: &'a [Target], reports: &'a Reports) -> BTreeMap<&'a GroupKey, String> {
+    let mut by_group = BTreeMap::new();
+    for (group, reports) in reports_by_group(targets, reports) {
         let numbers: BTreeSet<u32> = reports.iter().map(|(_, report)| report.ledger.number).collect();
-        let numbers: Vec<String> = numbers.iter().take(MAX_REQUESTED_LEDGERS).map(u32::to_string).collect();
-        (group, numbers.join(","))
-    });
-    let slowest: BTreeMap<_, _> = slowest.collect();
-    let (resting, due): (Vec<&Target>, Vec<&Target>) = targets.iter().partition(|target| rests(target));
-    let questions = due.into_iter().map(|target| {
-        let numbers = slowest.get(&target.group).map_or("", String::as_str);
-        ask(target.clone(), format!("{PATH}?at={numbers}"))
-    });
-    let questions: Vec<_> = questions.collect();
-    let answers = sidecars::run_concurrently(questions).await;
-    let kept = resting
-        .into_iter()
-        .map(|target| Some((target.pod_uid.clone(), before.get(&target.pod_uid)?.clone())));
-    answers.into_iter().chain(kept).flatten().collect()
+        let lowest: Vec<String> = numbers.iter().take(MAX_REQUESTED_LEDGERS).map(u32::to_string).collect();
+        by_group.insert(group, lowest.join(","));
+    }
+    by_group
 }
 
-async fn ask(
-    Target {
-        pod_uid: pod, server, ..
-    }: Target,
-    path: String,
-) -> Option<(String, Report)> {
-    Some((pod, sidecars::fetch(&server, &path).await?))
+/// Polls the targets concurrently. A skipped target keeps its previous report.
+async fn poll_targets(targets: &[Target], previous: &Reports, should_skip: impl Fn(&Target) -> bool) -> Reports {
+    let ledgers_to_compare = lowest_ledgers(targets, previous);
+
+    let mut requests = Vec::new();
+    let mut reused = Vec::new();
+    for target in targets {
+        if !should_skip(target) {
+            let numbers = ledgers_to_compare.get(&target.group).map_or("", String::as_str);
+            requests.push(fetch_report(target.clone(), format!("{PATH}?at={numbers}")));
+        } else if let Some(report) = previous.get(&target.pod_uid) {
+            reused.push((target.pod_uid.clone(), report.clone()));
+        }
+    }
+
+    let responses = sidecars::run_concurrently(requests).await;
+    responses.into_iter().flatten().chain(reused).collect()
+}
+
+async fn fetch_report(target: Target, path: String) -> Option<(String, Report)> {
+    let report = sidecars::fetch(&target.address, &path).await?;
+    Some((target.pod_uid, report))
 }
 
 #[cfg(test)]
@@ -219,13 +326,13 @@ mod tests {
     use axum::routing::get;
 
     use super::*;
-    use crate::controller::model::consumer::{Consumer, PersistentData};
+    use crate::controller::model::consumer::PersistentData;
     use crate::controller::samples::{member, snapshot};
     use crate::ledger::live::SeenLedgers;
     use crate::ledger::{Ledger, to_text};
     use crate::peers::NodeId;
 
-    /// A pod on loopback that has closed ledgers up to `last`, all with this hash, and pads its answer.
+    /// Starts a fake sidecar that has closed the ledgers up to `last`, all with `hash`, and pads its response.
     async fn pod(name: &str, last: u32, hash: u64, padding: usize) -> Target {
         let answer = move |uri: Uri| {
             let mut seen = SeenLedgers::default();
@@ -241,7 +348,7 @@ mod tests {
         };
         Target {
             pod_uid: name.to_owned(),
-            server: sidecars::fake_sidecar(PATH, get(answer)).await,
+            address: sidecars::fake_sidecar(PATH, get(answer)).await,
             ..Target::default()
         }
     }
@@ -254,9 +361,12 @@ mod tests {
             pod("talkative", 38, 3, sidecars::MAX_RESPONSE_BYTES).await,
         ];
         let forked = |reports: &Reports| find_forks(reports.iter()).into_keys().cloned().collect::<Vec<_>>();
-        let first = round(&targets, &Reports::new(), |_| false).await;
+        let first = poll_targets(&targets, &Reports::new(), |_| false).await;
         assert_eq!((first.len(), forked(&first).len()), (2, 0));
-        assert_eq!(forked(&round(&targets, &first, |_| false).await), ["ahead", "stuck"]);
+        assert_eq!(
+            forked(&poll_targets(&targets, &first, |_| false).await),
+            ["ahead", "stuck"]
+        );
     }
 
     #[tokio::test]
@@ -273,7 +383,7 @@ mod tests {
             let mut targets = [pod("stopping", ledger, 1, 0).await, pod("other", ledger, 1, 0).await];
             targets[0].is_stopping = true;
             targets[1].waiting_pods = Arc::new(waiting.map(str::to_owned).into_iter().collect());
-            ledgers.due = Some(Instant::now() + INTERVAL * u32::from(!is_due));
+            ledgers.next_full_poll = Some(Instant::now() + POLL_INTERVAL * u32::from(!is_due));
             live = ledgers.round(&targets, &live).await.0;
             assert_eq!(
                 ["stopping", "other"].map(|pod| live.reports[pod].ledger.number),

@@ -1,8 +1,21 @@
-//! Asks the `health` containers of validators for their organisation and their uploads.
+//! Polls validator pods for the state that the operator needs to restart or evict them safely.
 //!
-//! An answer counts for its own validator alone.
+//! Each pod's `health` sidecar serves a [`MaintenanceReport`] over HTTP. The operator uses it to learn:
+//!
+//! - Whether the other validators in the pod's organisation (its home domain) are in consensus. They may run in other
+//!   clusters, where the operator cannot see them. Restarts and evictions wait while any of them is missing.
+//! - The current ledger number. Operators in different clusters use it as a shared clock: each validator may begin a
+//!   restart only during its own range of ledgers, called its *window*.
+//! - Whether checkpoints are waiting to be published. A validator needs a *slot* to restart, and normally keeps it until
+//!   its uploads have finished, which delays the next restart.
+//!
+//! After each planning cycle, [`targets`] selects the pods that [`MaintenancePoller`] polls in the background. Just
+//! before a restart, [`refresh_report`] polls the validator again and [`while_report_is_fresh`] limits how long that
+//! report is relied on.
+//!
+//! Reports are untrusted, so each applies only to the validator that sent it.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use tokio::time::Instant;
@@ -16,132 +29,193 @@ use crate::controller::organisation::window;
 use crate::labels;
 use crate::ledger::maintenance::{MaintenanceReport, PATH};
 
-/// Time between two questions to a validator that waits for a slot or has one.
-const PERIOD: Duration = Duration::from_secs(1);
+/// Delay between polling rounds. Urgent targets are polled in every round.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The others are asked in each fifth round, for their disruption budget.
-const CALM: u32 = 5;
+/// How often non-urgent targets are polled too. Their reports keep the status and the PodDisruptionBudget current.
+const ROUNDS_PER_FULL_POLL: u32 = 5;
 
-/// A pod to ask.
+/// A pod to poll.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Target {
-    pod: String,
-    server: SidecarAddress,
+    pod_uid: String,
+    address: SidecarAddress,
+    /// Whether a pending or ongoing restart depends on this pod's report.
     is_urgent: bool,
 }
 
-fn target(observed: &Observed, validator: &Validator, is_urgent: bool) -> Option<Target> {
-    let pod = validator.pod.as_ref()?;
-    let is_there = pod.running && !pod.deleting && observed.roster.get(&validator.id).has_sidecar;
-    Some(Target {
-        server: (pod.ip.clone().filter(|_| is_there)?, labels::HEALTH_PORT),
-        pod: pod.uid.clone(),
-        is_urgent,
-    })
-}
+impl Target {
+    /// Returns `None` if the validator has no running sidecar to poll.
+    fn for_validator(observed: &Observed, validator: &Validator, is_urgent: bool) -> Option<Self> {
+        let pod = validator.pod.as_ref()?;
+        let has_sidecar = observed.roster.get(&validator.id).has_sidecar;
+        if !has_sidecar || !pod.running || pod.deleting {
+            return None;
+        }
 
-fn reports_on_colleagues(observed: &Observed, validator: &Validator) -> bool {
-    let affiliation = observed.roster.get(&validator.id).organisation.as_ref();
-    affiliation.is_some_and(|affiliation| affiliation.monitored_keys.is_some())
-}
-
-/// The pods whose answers the next plan needs.
-pub(super) fn targets(observed: &Observed, plan: &Plan) -> Vec<Target> {
-    let slots = observed.snapshot.slots.values().flat_map(|lease| &lease.slots);
-    let holders: BTreeSet<&String> = slots.map(|slot| &slot.uid).collect();
-    let targets = observed.snapshot.validators.iter().filter_map(|validator| {
-        let waits = || {
-            plan.slots
-                .values()
-                .any(|slots| slots.waiting.contains_key(&validator.id))
-        };
-        let is_urgent = holders.contains(&validator.uid) || (reports_on_colleagues(observed, validator) && waits());
-        let is_asked = is_urgent || plan.organisations.reporters.contains(&validator.id);
-        is_asked.then(|| target(observed, validator, is_urgent))?
-    });
-    targets.collect()
-}
-
-/// Replaces the last answer of the validator with this uid by a new one. Returns whether the pod answered.
-pub(super) async fn refresh_report(observed: &mut Observed, uid: &str) -> bool {
-    let validator = observed.snapshot.validators.iter().find(|one| one.uid == uid);
-    let validator = validator.filter(|one| reports_on_colleagues(observed, one));
-    let Some((id, target)) = validator.and_then(|one| Some((one.id.clone(), target(observed, one, true)?))) else {
-        return false;
-    };
-    let (_, answer) = ask(target).await;
-    let has_answered = answer.is_some();
-    observed.roster.get_mut(&id).polled.maintenance = answer.into();
-    has_answered
-}
-
-/// Makes a write that rests on an answer to a question at `asked`; `None` if the answer got too old for that.
-pub(super) async fn while_report_is_fresh<T>(asked: Instant, write: impl Future<Output = T>) -> Option<T> {
-    tokio::select! {
-        // The time comes first, so that a late write does not even begin.
-        biased;
-        () = tokio::time::sleep_until(asked + window::MAX_REPORT_AGE) => None,
-        written = write => Some(written),
+        let ip = pod.ip.clone()?;
+        Some(Self {
+            pod_uid: pod.uid.clone(),
+            address: (ip, labels::HEALTH_PORT),
+            is_urgent,
+        })
     }
 }
 
+/// Returns the pods whose reports the next planning cycle needs.
+pub(super) fn targets(observed: &Observed, plan: &Plan) -> Vec<Target> {
+    let leases = observed.snapshot.slots.values();
+    let slot_holders: BTreeSet<&String> = leases.flat_map(|lease| &lease.slots).map(|slot| &slot.uid).collect();
+
+    let mut targets = Vec::new();
+    for validator in &observed.snapshot.validators {
+        let is_urgent = slot_holders.contains(&validator.uid)
+            || (monitors_organisation(observed, validator) && is_waiting_for_slot(plan, validator));
+        // If part of the organisation runs in another namespace or cluster, the operator relies on this pod to see it.
+        let monitors_remote_validators = plan.organisations.reporters.contains(&validator.id);
+        if !is_urgent && !monitors_remote_validators {
+            continue;
+        }
+
+        if let Some(target) = Target::for_validator(observed, validator, is_urgent) {
+            targets.push(target);
+        }
+    }
+
+    targets
+}
+
+/// Returns `true` if the validator's pod was started with a list of organisation members to report on.
+fn monitors_organisation(observed: &Observed, validator: &Validator) -> bool {
+    match &observed.roster.get(&validator.id).organisation {
+        Some(organisation) => organisation.monitored_keys.is_some(),
+        None => false,
+    }
+}
+
+fn is_waiting_for_slot(plan: &Plan, validator: &Validator) -> bool {
+    plan.slots
+        .values()
+        .any(|slots| slots.waiting.contains_key(&validator.id))
+}
+
+/// Refreshes the report of the validator with the given UID. Returns `true` if a new report was received.
+///
+/// A failed request clears the previous report, so that a restart is not approved on stale data. If the pod cannot be
+/// polled or does not monitor an organisation, `observed` is left unchanged.
+pub(super) async fn refresh_report(observed: &mut Observed, uid: &str) -> bool {
+    let validators = &observed.snapshot.validators;
+    let Some(validator) = validators.iter().find(|validator| validator.uid == uid) else {
+        return false;
+    };
+    if !monitors_organisation(observed, validator) {
+        return false;
+    }
+    let Some(target) = Target::for_validator(observed, validator, true) else {
+        return false;
+    };
+
+    let (_, report) = fetch_report(target).await;
+    let received_report = report.is_some();
+    observed.roster.get_mut(&validator.id).polled.maintenance = report.into();
+
+    received_report
+}
+
+/// Runs `write` with a deadline of [`window::MAX_REPORT_AGE`] after the report that it depends on was requested.
+///
+/// A late restart could overlap with the next validator's window and take both validators down at once.
+///
+/// Returns `None` on timeout. The write is dropped, but a request already sent to the API server may still take effect.
+pub(super) async fn while_report_is_fresh<T>(requested_at: Instant, write: impl Future<Output = T>) -> Option<T> {
+    let deadline = requested_at + window::MAX_REPORT_AGE;
+
+    // `timeout_at` would poll the write first, and so start it even if the deadline had already passed.
+    tokio::select! {
+        biased;
+        () = tokio::time::sleep_until(deadline) => None,
+        output = write => Some(output),
+    }
+}
+
+/// The background poller, driven by a [`sidecars::Scheduler`].
 #[derive(Default)]
 pub(super) struct MaintenancePoller {
-    round: u32,
+    rounds_since_full_poll: u32,
 }
 
 impl Poller for MaintenancePoller {
     type Target = Target;
-    type Answers = MaintenanceReports;
+    type Results = MaintenanceReports;
 
     fn interval(_: &Target) -> Duration {
-        PERIOD
+        POLL_INTERVAL
     }
 
-    async fn round(&mut self, asked: &[Target], before: &MaintenanceReports) -> (MaintenanceReports, bool) {
-        self.round = (self.round + 1) % CALM;
-        let after = answers(asked, before, self.round == 0).await;
-        let is_news = asked.iter().any(|target| gist(target, before) != gist(target, &after));
-        (after, is_news)
+    /// Runs one polling round. Returns the latest reports and whether they should trigger a new planning cycle.
+    async fn round(&mut self, targets: &[Target], previous: &MaintenanceReports) -> (MaintenanceReports, bool) {
+        self.rounds_since_full_poll = (self.rounds_since_full_poll + 1) % ROUNDS_PER_FULL_POLL;
+        let is_full_poll = self.rounds_since_full_poll == 0;
+
+        let current = poll_targets(targets, previous, is_full_poll).await;
+        let should_replan = targets
+            .iter()
+            .any(|target| has_relevant_change(target, previous, &current));
+
+        (current, should_replan)
     }
 }
 
-/// The answers after one round. Calm targets keep their last one, unless `all` are asked.
-async fn answers(targets: &[Target], before: &MaintenanceReports, all: bool) -> MaintenanceReports {
-    let (mut answers, mut questions) = (MaintenanceReports::new(), Vec::new());
+/// Concurrently polls the targets that are new or due. The remaining targets keep their previous result.
+async fn poll_targets(targets: &[Target], previous: &MaintenanceReports, is_full_poll: bool) -> MaintenanceReports {
+    let mut reports = MaintenanceReports::new();
+    let mut requests = Vec::new();
+
     for target in targets {
-        match before.get(&target.pod).filter(|_| !all && !target.is_urgent) {
-            Some(last) => _ = answers.insert(target.pod.clone(), last.clone()),
-            None => questions.push(ask(target.clone())),
+        let is_due = is_full_poll || target.is_urgent;
+        if !is_due && let Some(cached) = previous.get(&target.pod_uid) {
+            reports.insert(target.pod_uid.clone(), cached.clone());
+        } else {
+            requests.push(fetch_report(target.clone()));
         }
     }
-    answers.extend(sidecars::run_concurrently(questions).await);
-    answers
+
+    reports.extend(sidecars::run_concurrently(requests).await);
+    reports
 }
 
-/// An answer without what no decision depends on: the ledger counts only where a window opens or closes.
-fn gist(target: &Target, answers: &MaintenanceReports) -> Vec<Option<MaintenanceReport>> {
-    let coarse = |ledger: u32| {
-        if target.is_urgent {
-            ledger / window::OPEN_LEDGERS
-        } else {
-            0
-        }
-    };
-    let answer = answers.get(&target.pod).into_iter().cloned().map(|answer| {
-        answer.map(|report| MaintenanceReport {
-            ledger: report.ledger.map(coarse),
-            uploads: report.uploads && target.is_urgent,
-            // It moves only while a colleague is missing, which holds everything anyway.
-            missed: BTreeMap::new(),
-            ..report
-        })
-    });
-    answer.collect()
+/// Returns the pod's UID and its report. The report is `None` if the request fails or the response is invalid.
+async fn fetch_report(target: Target) -> (String, Option<MaintenanceReport>) {
+    let report = sidecars::fetch(&target.address, PATH).await;
+    (target.pod_uid, report)
 }
 
-async fn ask(Target { pod, server, .. }: Target) -> (String, Option<MaintenanceReport>) {
-    (pod, sidecars::fetch(&server, PATH).await)
+/// Returns `true` if the target's report changed in a way that could affect the plan.
+fn has_relevant_change(target: &Target, previous: &MaintenanceReports, current: &MaintenanceReports) -> bool {
+    match (previous.get(&target.pod_uid), current.get(&target.pod_uid)) {
+        (Some(Some(old)), Some(Some(new))) => relevant_fields(target, old) != relevant_fields(target, new),
+        // The first result always counts, as does a pod that starts or stops responding.
+        (old, new) => old != new,
+    }
+}
+
+/// Normalises a report for comparison, so that the operator does not replan every time a ledger closes.
+fn relevant_fields(target: &Target, report: &MaintenanceReport) -> MaintenanceReport {
+    let mut report = report.clone();
+
+    // `missed` changes only while another validator is missing, which already blocks restarts and evictions.
+    report.missed.clear();
+
+    if target.is_urgent {
+        // Windows open and close only at multiples of `window::OPEN_LEDGERS` (four ledgers).
+        report.ledger = report.ledger.map(|ledger| ledger / window::OPEN_LEDGERS);
+    } else {
+        // Evictions depend on whether the validator is voting (`Some`), but not on the ledger number or on uploads.
+        report.ledger = report.ledger.map(|_| 0);
+        report.uploads = false;
+    }
+
+    report
 }
 
 #[cfg(test)]
@@ -154,60 +228,98 @@ mod tests {
     use crate::controller::model::snapshot::SlotLease;
     use crate::controller::samples::{member, slot, snapshot};
 
-    async fn pod(name: &str, answer: String, is_urgent: bool) -> Target {
+    const LEDGER_9_RESPONSE: &str = r#"{"ledger":9}"#;
+
+    /// Starts a fake sidecar that always responds with `body`.
+    async fn non_urgent_target(pod_uid: &str, body: &str) -> Target {
+        let body = body.to_owned();
         Target {
-            pod: name.to_owned(),
-            server: sidecars::fake_sidecar(PATH, get(async move || answer.clone())).await,
-            is_urgent,
+            pod_uid: pod_uid.to_owned(),
+            address: sidecars::fake_sidecar(PATH, get(async move || body.clone())).await,
+            is_urgent: false,
         }
     }
 
-    fn at(ledger: u32) -> Option<MaintenanceReport> {
-        Some(MaintenanceReport {
-            ledger: Some(ledger),
-            ..MaintenanceReport::default()
-        })
+    async fn urgent_target(pod_uid: &str, body: &str) -> Target {
+        let mut target = non_urgent_target(pod_uid, body).await;
+        target.is_urgent = true;
+        target
+    }
+
+    /// Builds reports from pairs of pod UID and ledger number.
+    fn reports(ledgers: &[(&str, u32)]) -> MaintenanceReports {
+        let mut reports = MaintenanceReports::new();
+        for &(pod_uid, ledger) in ledgers {
+            let report = MaintenanceReport {
+                ledger: Some(ledger),
+                ..MaintenanceReport::default()
+            };
+            reports.insert(pod_uid.to_owned(), Some(report));
+        }
+        reports
+    }
+
+    fn triggers_replan(target: &Target, old_ledger: u32, new_ledger: u32) -> bool {
+        let previous = reports(&[(target.pod_uid.as_str(), old_ledger)]);
+        let current = reports(&[(target.pod_uid.as_str(), new_ledger)]);
+        has_relevant_change(target, &previous, &current)
     }
 
     #[tokio::test]
-    async fn an_answer_is_replaced_in_its_time_and_a_bad_one_is_none() {
-        let answer = r#"{"ledger":9}"#.to_owned();
+    async fn polls_due_targets_and_drops_removed_pods() {
         let targets = [
-            pod("calm", answer.clone(), false).await,
-            pod(
-                "talkative",
-                answer.clone() + &" ".repeat(sidecars::MAX_RESPONSE_BYTES),
-                true,
-            )
-            .await,
-            pod("urgent", answer, true).await,
+            urgent_target("urgent", LEDGER_9_RESPONSE).await,
+            non_urgent_target("non-urgent", LEDGER_9_RESPONSE).await,
         ];
-        let before: MaintenanceReports = ["calm", "gone", "talkative", "urgent"]
-            .map(|pod| (pod.to_owned(), at(1)))
-            .into();
-        let after = async |all| answers(&targets, &before, all).await.into_values().collect::<Vec<_>>();
-        assert_eq!(after(false).await, [at(1), None, at(9)]);
-        assert_eq!(after(true).await, [at(9), None, at(9)]);
-        let said = |target: &Target, ledger| gist(target, &[(target.pod.clone(), at(ledger))].into());
-        assert_eq!(said(&targets[0], 3), said(&targets[0], 4));
-        assert_eq!(said(&targets[2], 0), said(&targets[2], 3));
-        assert_ne!(said(&targets[2], 3), said(&targets[2], 4));
+        let previous = reports(&[("urgent", 1), ("non-urgent", 1), ("removed", 1)]);
+
+        let after_partial_poll = poll_targets(&targets, &previous, false).await;
+        assert_eq!(after_partial_poll, reports(&[("urgent", 9), ("non-urgent", 1)]));
+
+        let after_full_poll = poll_targets(&targets, &previous, true).await;
+        assert_eq!(after_full_poll, reports(&[("urgent", 9), ("non-urgent", 9)]));
+    }
+
+    #[tokio::test]
+    async fn oversized_response_clears_previous_report() {
+        let padding = " ".repeat(sidecars::MAX_RESPONSE_BYTES);
+        let target = urgent_target("pod", &format!("{LEDGER_9_RESPONSE}{padding}")).await;
+        let previous = reports(&[("pod", 1)]);
+
+        let current = poll_targets(&[target], &previous, false).await;
+
+        assert_eq!(current["pod"], None);
+    }
+
+    #[tokio::test]
+    async fn window_boundary_triggers_replan_only_for_urgent_targets() {
+        let urgent = urgent_target("urgent", LEDGER_9_RESPONSE).await;
+        assert!(!triggers_replan(&urgent, 0, 3), "window is still open");
+        assert!(triggers_replan(&urgent, 3, 4), "window has closed");
+
+        let non_urgent = non_urgent_target("non-urgent", LEDGER_9_RESPONSE).await;
+        assert!(!triggers_replan(&non_urgent, 3, 4), "no restart is pending");
     }
 
     #[tokio::test(start_paused = true)]
-    async fn nothing_is_written_on_an_old_answer() {
-        let asked = Instant::now();
-        assert_eq!(while_report_is_fresh(asked, async { "at once" }).await, Some("at once"));
-        assert_eq!(
-            while_report_is_fresh(asked, tokio::time::sleep(window::MAX_REPORT_AGE * 2)).await,
-            None
-        );
-        assert_eq!(while_report_is_fresh(asked, async { "late" }).await, None);
+    async fn write_times_out_when_report_is_stale() {
+        let requested_at = Instant::now();
+
+        let fast_write = async { "written" };
+        assert_eq!(while_report_is_fresh(requested_at, fast_write).await, Some("written"));
+
+        let slow_write = tokio::time::sleep(window::MAX_REPORT_AGE * 2);
+        assert_eq!(while_report_is_fresh(requested_at, slow_write).await, None);
+
+        // The deadline has now passed, so even a write that would finish immediately must not run.
+        let late_write = async { "written" };
+        assert_eq!(while_report_is_fresh(requested_at, late_write).await, None);
     }
 
     #[test]
-    fn the_holder_of_a_slot_is_asked_if_its_pod_has_a_sidecar() {
-        let (holder, other) = (member("a", "10.0.0.1"), member("b", "10.0.0.2"));
+    fn slot_holder_is_polled_only_if_it_has_a_sidecar() {
+        let holder = member("a", "10.0.0.1");
+        let other = member("b", "10.0.0.2");
         let lease = SlotLease {
             slots: vec![slot(&holder)],
             ..SlotLease::default()
@@ -215,11 +327,15 @@ mod tests {
         let mut observed = Observed::from(snapshot(vec![holder, other]));
         observed.snapshot.slots.insert("any".to_owned(), lease);
         let plan = make_plan(&observed, &Options::default());
-        assert_eq!(targets(&observed, &plan), []);
+
+        assert_eq!(targets(&observed, &plan), [], "no pod has a sidecar yet");
+
         for validator in &observed.snapshot.validators {
             observed.roster.get_mut(&validator.id).has_sidecar = true;
         }
-        let asked = targets(&observed, &plan);
-        assert_eq!(asked.iter().map(|one| &one.pod).collect::<Vec<_>>(), ["a-pod"]);
+
+        let polled = targets(&observed, &plan);
+        assert_eq!(polled.len(), 1);
+        assert_eq!(polled[0].pod_uid, "a-pod");
     }
 }

@@ -1,7 +1,14 @@
-//! The discovery loop: each cycle observes, decides, applies and reports.
+//! The discovery loop, which maintains the peer lists and coordinates restarts across all validators.
 //!
-//! The loop never blocks the StellarNode controller, and survives an error or a panic of a cycle. `decide` makes the
-//! plan of a cycle and `execute` carries it out; this file only calls them.
+//! Each cycle has four steps:
+//!
+//! 1. Observe: read the caches, and the latest results of the background tasks that poll the pods.
+//! 2. Decide: compute a plan with the pure function in [`decide`].
+//! 3. Apply: carry out the plan's writes.
+//! 4. Report: pass each node's new status to a background writer.
+//!
+//! A cycle starts when a watched object or a poll result changes, or when a timer expires. The loop survives errors and
+//! panics within a cycle, and never blocks the StellarNode controller.
 
 pub mod apply;
 mod backup;
@@ -55,7 +62,7 @@ use crate::peers::NodeId;
 use crate::util::clock;
 use crate::util::retry::{Failures, INITIAL_RETRY_DELAY, retry_after};
 use crate::util::survive::survive;
-use decide::{make_plan, pvc_namespaces};
+use decide::{Plan, make_plan, pvc_namespaces};
 use execute::Execution;
 pub use execute::Executor;
 use probing::Target;
@@ -64,259 +71,309 @@ use sidecars::Scheduler;
 #[doc(hidden)]
 pub use crate::aliases::controller_discovery::*;
 
-/// Runs the loop. Returns only after a panic in one of its tasks; the caller then restarts all of them.
-pub async fn run(executor: Executor) {
-    let (events, reporting) = executor.events();
-    let (decided, reports) = watch::channel(CompleteReports::default());
-    let caches = Arc::clone(&executor.caches);
-    let writer = StatusWriter::new(executor.status_patcher(), caches, events.clone());
-    // Their drop ends these tasks with the loop.
-    let mut reporters = JoinSet::new();
-    reporters.spawn(writer.write_each(reports, Arc::clone));
-    reporters.spawn(reporting.run());
-    let (probed, targets) = watch::channel(Vec::new());
-    let caches = Arc::clone(&executor.caches);
-    let changed = move || caches.decide_again();
-    if let Some(interval) = executor.config.options.probe_interval() {
-        reporters.spawn(probing::run(
-            Arc::clone(&executor.probe_results),
-            targets,
-            interval,
-            changed.clone(),
-        ));
-    }
-    let parts = executor.config.scope.parts();
-    let (caught_up, awaited) = watch::channel(parts.iter().map(name_of).collect());
-    let outputs = Outputs {
-        awaited,
-        ledgers: Scheduler::spawn(&mut reporters, changed.clone()),
-        maintenance: Scheduler::spawn(&mut reporters, changed.clone()),
-        introductions: Scheduler::spawn(&mut reporters, changed.clone()),
-        hearings: Scheduler::spawn(&mut reporters, changed.clone()),
-        checkups: Scheduler::spawn(&mut reporters, changed),
-        events,
-        decided,
-        probed,
-    };
-    tokio::select! {
-        () = run_cycles(&executor, &outputs) => {}
-        () = catch_up(&executor, &parts, &caught_up) => {}
-        Some(ended) = reporters.join_next() => tracing::error!(?ended, "a part of discovery ended"),
-    }
-}
-
-/// Stands for all namespaces where one watch covers them.
+/// The placeholder for a namespace name when a single watch covers the whole cluster.
 const ALL_NAMESPACES: &str = "*";
 
-fn name_of(part: &ScopePart) -> String {
-    part.name().unwrap_or(ALL_NAMESPACES).to_owned()
+/// How long status updates wait for the plan's writes. Without this head start, an operator that is killed repeatedly
+/// might only ever write statuses.
+const WRITES_HEAD_START: Duration = Duration::from_secs(1);
+
+/// Added to each timer, so that the wait is certain to be over when the next cycle starts.
+const TIMER_MARGIN: Duration = Duration::from_millis(20);
+
+/// How often a warning about a user-managed node is repeated. Such a node has no status, and Events expire after an hour.
+const WARNING_REPEAT_INTERVAL: Duration = Duration::from_secs(1800);
+
+/// The loop's connections to its background tasks.
+struct Background {
+    /// The namespaces whose caches have not caught up since this replica became the leader.
+    unsynced_namespaces: watch::Receiver<BTreeSet<String>>,
+    events: Events,
+    status_reports: watch::Sender<CompleteReports>,
+    probe_targets: watch::Sender<Vec<Target>>,
+    ledgers: Scheduler<ledger_reports::LedgerPoller>,
+    maintenance: Scheduler<maintenance::MaintenancePoller>,
+    identities: Scheduler<identity_reports::IdentityPoller>,
+    quorums: Scheduler<quorum_reports::QuorumReportPoller>,
+    diagnostics: Scheduler<diagnostics::DiagnosticsPoller>,
 }
 
-/// Takes each namespace out of `awaited` once its caches are up to date. It never returns.
-async fn catch_up(executor: &Executor, parts: &[ScopePart], awaited: &watch::Sender<BTreeSet<String>>) {
+/// What earlier cycles have already reported, so that it is not repeated in every cycle.
+#[derive(Debug, Default)]
+struct Logged {
+    failures: Failures,
+    unreadable_nodes: BTreeSet<NodeId>,
+    unreadable_leases: BTreeSet<String>,
+    user_managed_events: BTreeMap<NodeId, LastEvent>,
+}
+
+#[derive(Debug)]
+struct LastEvent {
+    reason: &'static str,
+    emitted_at: Timestamp,
+}
+
+/// Runs the discovery loop. Returns only if a background task panics, in which case the caller restarts it.
+pub async fn run(executor: Executor) {
+    // Dropping the set aborts the tasks, so they end together with the loop.
+    let mut tasks = JoinSet::new();
+
+    let (events, event_publisher) = executor.events();
+    let (reports_tx, reports_rx) = watch::channel(CompleteReports::default());
+    let status_writer = StatusWriter::new(executor.status_patcher(), Arc::clone(&executor.caches), events.clone());
+    tasks.spawn(status_writer.write_each(reports_rx, Arc::clone));
+    tasks.spawn(event_publisher.run());
+
+    let caches = Arc::clone(&executor.caches);
+    let replan = move || caches.decide_again();
+    let (probe_targets_tx, probe_targets_rx) = watch::channel(Vec::new());
+    if let Some(interval) = executor.config.options.probe_interval() {
+        let results = Arc::clone(&executor.probe_results);
+        tasks.spawn(probing::run(results, probe_targets_rx, interval, replan.clone()));
+    }
+
+    let scopes = executor.config.scope.parts();
+    let (unsynced_tx, unsynced_rx) = watch::channel(scopes.iter().map(scope_name).collect());
+    let background = Background {
+        unsynced_namespaces: unsynced_rx,
+        events,
+        status_reports: reports_tx,
+        probe_targets: probe_targets_tx,
+        ledgers: Scheduler::spawn(&mut tasks, replan.clone()),
+        maintenance: Scheduler::spawn(&mut tasks, replan.clone()),
+        identities: Scheduler::spawn(&mut tasks, replan.clone()),
+        quorums: Scheduler::spawn(&mut tasks, replan.clone()),
+        diagnostics: Scheduler::spawn(&mut tasks, replan),
+    };
+
+    tokio::select! {
+        () = run_cycles(&executor, &background) => {}
+        () = track_cache_sync(&executor, &scopes, &unsynced_tx) => {}
+        Some(ended) = tasks.join_next() => tracing::error!(?ended, "a part of discovery ended"),
+    }
+}
+
+fn scope_name(scope: &ScopePart) -> String {
+    scope.name().unwrap_or(ALL_NAMESPACES).to_owned()
+}
+
+/// Removes each namespace from `unsynced` once its caches are up to date. Never returns.
+async fn track_cache_sync(executor: &Executor, scopes: &[ScopePart], unsynced: &watch::Sender<BTreeSet<String>>) {
     let Executor { caches, config, .. } = executor;
-    config.metrics.set_awaited_namespaces(&awaited.borrow());
-    let each = parts.iter().map(async |part| {
-        caches.catch_up(part, &executor.client).await;
-        awaited.send_modify(|names| _ = names.remove(&name_of(part)));
-        config.metrics.set_awaited_namespaces(&awaited.borrow());
+    config.metrics.set_awaited_namespaces(&unsynced.borrow());
+
+    let syncs = scopes.iter().map(async |scope| {
+        caches.catch_up(scope, &executor.client).await;
+        unsynced.send_modify(|names| {
+            names.remove(&scope_name(scope));
+        });
+        config.metrics.set_awaited_namespaces(&unsynced.borrow());
         caches.decide_again();
     });
-    futures::future::join_all(each.collect::<Vec<_>>()).await;
+    futures::future::join_all(syncs.collect::<Vec<_>>()).await;
+
     std::future::pending::<()>().await;
 }
 
-async fn run_cycles(executor: &Executor, outputs: &Outputs) {
-    let (parts, mut awaited) = (executor.config.scope.parts().len(), outputs.awaited.clone());
-    // The sender outlives this function.
-    let _ = awaited.wait_for(|awaited| awaited.len() < parts).await.is_ok();
-    let interval = Duration::from_secs(executor.config.options.discovery_interval_secs);
+async fn run_cycles(executor: &Executor, background: &Background) {
+    // Wait until at least one namespace is in sync. This cannot fail, because the sender outlives this function.
+    let scope_count = executor.config.scope.parts().len();
+    let mut unsynced = background.unsynced_namespaces.clone();
+    let _ = unsynced.wait_for(|names| names.len() < scope_count).await.is_ok();
+
+    let max_delay = Duration::from_secs(executor.config.options.discovery_interval_secs);
     let mut logged = Logged::default();
     let mut volumes = VolumeReader::default();
-    let mut failed: u32 = 0;
+    let mut failed_cycles: u32 = 0;
+
     loop {
         let now = clock::now();
         let span = tracing::info_span!("discovery");
-        let begin = Instant::now();
-        let cycle = survive(run_cycle(executor, now, &mut volumes, &mut logged, outputs))
+        let started_at = Instant::now();
+        let outcome = survive(run_cycle(executor, now, &mut volumes, &mut logged, background))
             .instrument(span)
             .await;
-        let failures = &logged.failures;
-        let done = cycle.is_some() && !failures.has_failure() && !failures.has_lasting_conflict();
-        executor.config.metrics.discovered(begin.elapsed(), done);
-        failed = if cycle.is_none() || failures.has_failure() {
-            failed.saturating_add(1)
+
+        let has_panicked = outcome.is_none();
+        let has_failed = has_panicked || logged.failures.has_failure();
+        let is_complete = !has_failed && !logged.failures.has_lasting_conflict();
+        executor.config.metrics.discovered(started_at.elapsed(), is_complete);
+        failed_cycles = if has_failed { failed_cycles.saturating_add(1) } else { 0 };
+
+        let delay = if has_panicked {
+            tracing::error!(
+                "a discovery cycle panicked; nothing was removed, and the next cycle starts from the caches"
+            );
+            retry_after(failed_cycles)
+        } else if has_failed {
+            retry_after(failed_cycles).min(max_delay)
+        } else if logged.failures.has_conflict() {
+            INITIAL_RETRY_DELAY.min(max_delay)
+        } else if let Some(wake_at) = outcome.flatten() {
+            delay_until(now, wake_at).min(max_delay)
         } else {
-            0
+            max_delay
         };
-        let pause = match cycle {
-            Some(_) if failed > 0 => retry_after(failed).min(interval),
-            Some(_) if failures.has_conflict() => INITIAL_RETRY_DELAY.min(interval),
-            Some(Some(time)) => until(now, time).min(interval),
-            Some(None) => interval,
-            None => {
-                tracing::error!(
-                    "a discovery cycle panicked; nothing was removed, and the next cycle starts from the caches"
-                );
-                retry_after(failed)
-            }
-        };
+
         tokio::select! {
             () = executor.caches.changed() => tokio::time::sleep(executor.config.options.settle).await,
-            () = tokio::time::sleep(pause) => {}
+            () = tokio::time::sleep(delay) => {}
         }
     }
 }
 
-/// How long the reports of a cycle wait for its writes. An operator that is stopped again and again would otherwise
-/// write reports only.
-const WRITES_FIRST: Duration = Duration::from_secs(1);
+fn delay_until(now: Timestamp, time: Timestamp) -> Duration {
+    Duration::try_from(time.duration_since(now)).unwrap_or_default() + TIMER_MARGIN
+}
 
-/// Runs one cycle. Returns when something may change without an event.
+/// Runs one cycle. Returns the time at which the plan's next timer expires, if it has one.
 async fn run_cycle(
     executor: &Executor,
     now: Timestamp,
     volumes: &mut VolumeReader,
     logged: &mut Logged,
-    outputs: &Outputs,
+    background: &Background,
 ) -> Option<Timestamp> {
-    let observed = observe(executor, now, volumes, outputs);
+    let observed = observe(executor, now, volumes, background);
     log_observed(&observed.snapshot, logged);
+
     let mut plan = make_plan(&observed, &executor.config.options);
-    outputs.maintenance.set_targets(maintenance::targets(&observed, &plan));
-    outputs.hearings.set_targets(quorum_reports::targets(&observed, &plan));
+    background
+        .maintenance
+        .set_targets(maintenance::targets(&observed, &plan));
+    background
+        .quorums
+        .set_targets(quorum_reports::targets(&observed, &plan));
+
     let reports = Arc::new(plan.take_reports(&observed));
-    let (metrics, nodes) = (&executor.config.metrics, executor.caches.nodes());
-    let slots = observed.snapshot.slots.values().map(|lease| lease.slots.len()).sum();
-    metrics.groups(std::mem::take(&mut plan.group_metrics), slots);
-    let owners = nodes.clone();
-    metrics.set_pvcs(move || node_metrics::pvc_names(&owners));
-    let guests = node_metrics::count_user_managed_conditions(&plan.user_managed);
-    metrics.nodes(move || {
-        node_metrics::count_conditions(&nodes)
-            .into_iter()
-            .chain(guests)
-            .collect()
-    });
-    report_guests(&plan.user_managed, now, logged, &outputs.events);
+    publish_metrics(executor, &observed.snapshot, &mut plan);
+    emit_user_managed_events(&plan.user_managed, now, logged, &background.events);
+
     logged.failures.start_cycle();
     let execution = Execution {
         executor,
-        events: &outputs.events,
+        events: &background.events,
         failures: &logged.failures,
         plan: &plan,
         observed: &observed,
     };
     let mut writes = pin!(execution.run());
-    let done = tokio::time::timeout(WRITES_FIRST, &mut writes).await.is_ok();
-    outputs.decided.send_replace(reports);
-    if !done {
+    let writes_finished = tokio::time::timeout(WRITES_HEAD_START, &mut writes).await.is_ok();
+    background.status_reports.send_replace(reports);
+    if !writes_finished {
         writes.await;
     }
+
     plan.wake
 }
 
-/// Reads the caches and the latest answers, and tells the tasks that ask what to ask next.
-fn observe(executor: &Executor, now: Timestamp, claims: &mut VolumeReader, outputs: &Outputs) -> Observed {
-    let (caches, options) = (&executor.caches, &executor.config.options);
-    // Before the caches: a namespace that catches up meanwhile may be old in what they say.
-    let awaited = outputs.awaited.borrow().clone();
+/// Reads the caches and the latest poll results, and updates the poll targets that do not depend on the plan.
+fn observe(executor: &Executor, now: Timestamp, volume_reader: &mut VolumeReader, background: &Background) -> Observed {
+    let caches = &executor.caches;
+    let options = &executor.config.options;
+
+    // Read this before the caches. Otherwise a namespace could sync in between, and its stale data would be trusted.
+    let unsynced_namespaces = background.unsynced_namespaces.borrow().clone();
     let mut observed = caches.observe(now);
-    observed.unsynced_namespaces = awaited;
+    observed.unsynced_namespaces = unsynced_namespaces;
     observed.spacing = executor.spacing;
+
     observed.record_responses(
-        &outputs.ledgers.results(),
-        &outputs.maintenance.results(),
-        &outputs.introductions.results(),
+        &background.ledgers.results(),
+        &background.maintenance.results(),
+        &background.identities.results(),
     );
-    outputs.introductions.set_targets(identity_reports::targets(&observed));
-    observed.quorum_reports = Some(outputs.hearings.results());
-    observed.diagnostics = outputs.checkups.results();
-    outputs
-        .checkups
+    background.identities.set_targets(identity_reports::targets(&observed));
+    observed.quorum_reports = Some(background.quorums.results());
+    observed.diagnostics = background.diagnostics.results();
+    background
+        .diagnostics
         .set_targets(diagnostics::targets(observed.nodes_to_diagnose()));
+
     if options.probe_interval().is_some() {
-        executor.probe_results.mark_reachable_pods(&mut observed.snapshot);
-        observed.probes = Some(
-            executor
-                .probe_results
-                .findings(&observed.snapshot, |id| caches.guarded(id)),
-        );
-        outputs.probed.send_replace(probing::targets(&observed.snapshot));
+        let probe_results = &executor.probe_results;
+        probe_results.mark_reachable_pods(&mut observed.snapshot);
+        observed.probes = Some(probe_results.findings(&observed.snapshot, |id| caches.guarded(id)));
+        background
+            .probe_targets
+            .send_replace(probing::targets(&observed.snapshot));
     }
-    outputs.ledgers.set_targets(ledger_reports::targets(&observed));
-    let volumes = claims.follow(&pvc_namespaces(&observed, options), &executor.client, caches);
+    background.ledgers.set_targets(ledger_reports::targets(&observed));
+
+    let volumes = volume_reader.follow(&pvc_namespaces(&observed, options), &executor.client, caches);
     Observed { volumes, ..observed }
 }
 
-/// Where the loop sends Events and what it reports to each validator.
-struct Outputs {
-    /// The namespaces whose caches have not caught up since this replica began to lead.
-    awaited: watch::Receiver<BTreeSet<String>>,
-    events: Events,
-    decided: watch::Sender<CompleteReports>,
-    /// The stellar-cores to ask whether they answer.
-    probed: watch::Sender<Vec<Target>>,
-    ledgers: Scheduler<ledger_reports::LedgerPoller>,
-    maintenance: Scheduler<maintenance::MaintenancePoller>,
-    introductions: Scheduler<identity_reports::IdentityPoller>,
-    hearings: Scheduler<quorum_reports::QuorumReportPoller>,
-    checkups: Scheduler<diagnostics::DiagnosticsPoller>,
+/// Updates the exported metrics, taking the group metrics out of `plan`.
+fn publish_metrics(executor: &Executor, snapshot: &Snapshot, plan: &mut Plan) {
+    let metrics = &executor.config.metrics;
+    let nodes = executor.caches.nodes();
+
+    let slots_in_use = snapshot.slots.values().map(|lease| lease.slots.len()).sum();
+    metrics.groups(std::mem::take(&mut plan.group_metrics), slots_in_use);
+
+    let pvc_owners = nodes.clone();
+    metrics.set_pvcs(move || node_metrics::pvc_names(&pvc_owners));
+
+    let user_managed_counts = node_metrics::count_user_managed_conditions(&plan.user_managed);
+    metrics.nodes(move || {
+        node_metrics::count_conditions(&nodes)
+            .into_iter()
+            .chain(user_managed_counts)
+            .collect()
+    });
 }
 
-fn until(now: Timestamp, time: Timestamp) -> Duration {
-    // A little later, so that the waits that end at `time` are over.
-    Duration::try_from(time.duration_since(now)).unwrap_or_default() + Duration::from_millis(20)
-}
+/// Emits an Event when a user-managed node becomes healthy or needs the user's attention.
+fn emit_user_managed_events(plan: &UserManagedPlan, now: Timestamp, logged: &mut Logged, events: &Events) {
+    let last_events = &mut logged.user_managed_events;
+    last_events.retain(|id, _| plan.statuses.contains_key(id));
 
-/// Problems that are in the log already.
-#[derive(Debug, Default)]
-struct Logged {
-    failures: Failures,
-    unreadable: BTreeSet<NodeId>,
-    leases: BTreeSet<String>,
-    /// The reason of the last Event on each guest, and its time.
-    guests: BTreeMap<NodeId, (&'static str, Timestamp)>,
-}
-
-/// Kubernetes keeps an Event for an hour, and a guest has no status. So a warning that lasts is repeated.
-const WARN_AGAIN: Duration = Duration::from_secs(1800);
-
-/// Gives a guest an Event when it begins to need a person, and when it is fine.
-fn report_guests(plan: &UserManagedPlan, now: Timestamp, logged: &mut Logged, events: &Events) {
-    logged.guests.retain(|id, _| plan.statuses.contains_key(id));
-    for (id, (new, _)) in &plan.statuses {
-        let told = logged.guests.get(id).filter(|(reason, _)| *reason == new.reason);
-        let kind = match new.severity {
-            Severity::Healthy if told.is_none() => EventType::Normal,
-            Severity::NeedsUser if told.is_none_or(|(_, at)| is_past(*at, WARN_AGAIN, now)) => {
-                tracing::warn!(validator = %id, reason = new.reason, "{}", new.message);
+    for (id, (status, _)) in &plan.statuses {
+        let previous = last_events.get(id).filter(|event| event.reason == status.reason);
+        let is_warning_due = previous.is_none_or(|event| is_past(event.emitted_at, WARNING_REPEAT_INTERVAL, now));
+        let event_type = match status.severity {
+            Severity::Healthy if previous.is_none() => EventType::Normal,
+            Severity::NeedsUser if is_warning_due => {
+                tracing::warn!(validator = %id, reason = status.reason, "{}", status.message);
                 EventType::Warning
             }
             _ => continue,
         };
-        events.report_on_user_managed(id, kind, new.reason, condition::CONDITION, &new.message);
-        logged.guests.insert(id.clone(), (new.reason, now));
+
+        events.report_on_user_managed(id, event_type, status.reason, condition::CONDITION, &status.message);
+        let event = LastEvent {
+            reason: status.reason,
+            emitted_at: now,
+        };
+        last_events.insert(id.clone(), event);
     }
 }
 
+/// Logs the validators that are skipped, and warns once about each object that cannot be parsed.
 fn log_observed(snapshot: &Snapshot, logged: &mut Logged) {
     for validator in &snapshot.validators {
         if !validator.is_wanted() {
             tracing::debug!(validator = %validator.id, "skipped: suspended, scaled to 0 or being deleted");
         }
     }
-    let broken = snapshot.slots.iter().filter(|(_, lease)| !lease.readable);
-    let leases: BTreeSet<String> = broken.map(|(network, _)| labels::slots_lease_name(network)).collect();
-    for lease in leases.difference(&logged.leases) {
+
+    let unreadable_leases: BTreeSet<String> = snapshot
+        .slots
+        .iter()
+        .filter(|(_, lease)| !lease.readable)
+        .map(|(network, _)| labels::slots_lease_name(network))
+        .collect();
+    for lease in unreadable_leases.difference(&logged.unreadable_leases) {
         tracing::warn!(
             lease,
             "the Lease of the slots cannot be read; no validator gets a slot until it is deleted"
         );
     }
-    for node in snapshot.unreadable.difference(&logged.unreadable) {
+    logged.unreadable_leases = unreadable_leases;
+
+    for node in snapshot.unreadable.difference(&logged.unreadable_nodes) {
         tracing::warn!(node = %node, "StellarNode cannot be parsed; what is known of it stays as it is");
     }
-    logged.unreadable.clone_from(&snapshot.unreadable);
-    logged.leases = leases;
+    logged.unreadable_nodes.clone_from(&snapshot.unreadable);
 }

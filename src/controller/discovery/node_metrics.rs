@@ -1,4 +1,4 @@
-//! The exported conditions of all StellarNodes. Pure.
+//! Computes the Prometheus metrics about nodes: how many have each status condition, and which PVCs they use.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
@@ -13,67 +13,91 @@ use crate::kubernetes::names::SUBDOMAIN_LIMIT;
 use crate::metrics::NodeCondition;
 use crate::util::text::truncate;
 
-/// A condition and its reason as a status spells them.
-fn names(reason: Reason) -> (&'static str, &'static str) {
-    (ConditionType::from(reason).as_str(), reason.as_str())
-}
-
-/// Namespace and name of the volume claim of each node that has one. Two nodes must not give one series twice.
+/// Returns the namespace and name of each node's PVC. Duplicates are removed, because each series must be unique.
 pub(super) fn pvc_names(nodes: &[Arc<GuardedNode>]) -> Vec<(String, String)> {
-    let claims = nodes.iter().filter_map(|node| {
+    let pvcs = nodes.iter().filter_map(|node| {
         let node = node.0.as_ref().ok()?;
-        let claim = node.status.as_ref()?.storage.as_ref()?.claim.clone();
-        Some((node.metadata.namespace.clone()?, truncate(claim, SUBDOMAIN_LIMIT)))
+        let pvc = node.status.as_ref()?.storage.as_ref()?.claim.clone();
+        Some((node.metadata.namespace.clone()?, truncate(pvc, SUBDOMAIN_LIMIT)))
     });
-    claims.collect::<BTreeSet<_>>().into_iter().collect()
+    pvcs.collect::<BTreeSet<_>>().into_iter().collect()
 }
 
-/// Counts the guests with each reason.
+/// Counts the user-managed nodes by namespace and condition.
 pub(super) fn count_user_managed_conditions(plan: &UserManagedPlan) -> BTreeMap<NodeCondition, usize> {
     let mut counts = BTreeMap::new();
-    for (id, (one, _)) in &plan.statuses {
+    for (id, (status, _)) in &plan.statuses {
         let labels = NodeCondition {
             namespace: id.namespace.clone(),
             node_type: "StatefulSet",
             condition: condition::CONDITION,
-            status: one.status(),
-            reason: one.reason,
+            status: status.status(),
+            reason: status.reason,
         };
         *counts.entry(labels).or_default() += 1;
     }
     counts
 }
 
-/// Counts the StellarNodes with each condition. Anyone who may write a status can add conditions: only ours count.
+/// The labels of a [`NodeCondition`] with a borrowed namespace, so that counting does not allocate for every node.
+#[derive(PartialEq, Eq, Hash)]
+struct BorrowedLabels<'a> {
+    namespace: &'a str,
+    node_type: &'static str,
+    condition: &'static str,
+    status: &'static str,
+    reason: &'static str,
+}
+
+impl BorrowedLabels<'_> {
+    fn into_owned(self) -> NodeCondition {
+        NodeCondition {
+            namespace: self.namespace.to_owned(),
+            node_type: self.node_type,
+            condition: self.condition,
+            status: self.status,
+            reason: self.reason,
+        }
+    }
+}
+
+/// Counts the StellarNodes by namespace, node type and condition.
+///
+/// Anyone who may write a status can add conditions, so only those that the operator defines are counted.
 pub(super) fn count_conditions(nodes: &[Arc<GuardedNode>]) -> BTreeMap<NodeCondition, usize> {
-    let mut counts: HashMap<_, usize> = HashMap::new();
+    let mut counts: HashMap<BorrowedLabels<'_>, usize> = HashMap::new();
+
     for guarded in nodes {
         let namespace = guarded.meta().namespace.as_deref().unwrap_or_default();
         let Ok(node) = &guarded.0 else {
-            // Its status cannot be read either. The controller writes this condition.
-            let reason = Reason::from(ConfigInvalid::Unreadable);
-            *counts.entry((namespace, "unknown", names(reason), "True")).or_default() += 1;
+            // The status of an unparsable node is unavailable, so count the condition that the controller gives it.
+            let labels = BorrowedLabels {
+                namespace,
+                node_type: "unknown",
+                condition: ConditionType::ConfigInvalid.as_str(),
+                status: "True",
+                reason: Reason::from(ConfigInvalid::Unreadable).as_str(),
+            };
+            *counts.entry(labels).or_default() += 1;
             continue;
         };
-        for (one, _) in Condition::stored(node) {
-            let node_type = node.spec.node_type.into();
-            *counts
-                .entry((namespace, node_type, (one.r#type, one.reason), one.status))
-                .or_default() += 1;
+
+        for (condition, _) in Condition::stored(node) {
+            let labels = BorrowedLabels {
+                namespace,
+                node_type: node.spec.node_type.into(),
+                condition: condition.r#type,
+                status: condition.status,
+                reason: condition.reason,
+            };
+            *counts.entry(labels).or_default() += 1;
         }
     }
-    let counts = counts.into_iter();
-    let labelled = counts.map(|((namespace, node_type, (condition, reason), status), count)| {
-        let labels = NodeCondition {
-            namespace: namespace.to_owned(),
-            node_type,
-            condition,
-            status,
-            reason,
-        };
-        (labels, count)
-    });
-    labelled.collect()
+
+    counts
+        .into_iter()
+        .map(|(labels, count)| (labels.into_owned(), count))
+        .collect()
 }
 
 #[cfg(test)]

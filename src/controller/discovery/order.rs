@@ -1,9 +1,11 @@
-//! The order of the writes of a plan. The operator and its simulators all execute a plan with [`execute`].
+//! Defines the order in which a plan's writes are made. The operator and its simulators share [`execute`].
 //!
-//! The writes are independent, so one that is slow or fails delays no other. There are two exceptions:
-//! - A listed validator should be recorded as a member first. Otherwise a crash between the two writes could take a
-//!   newcomer off the list. But a slow StatefulSet must not hold up every list.
-//! - The steps of the slots come before their Lease, so that the next holder sees the effect of the steps.
+//! Most writes are independent and run concurrently, so that a slow or failed write does not delay the others. There
+//! are two exceptions:
+//!
+//! - Membership records go first. If a new validator were added to the peer list before its record was stored, a crash
+//!   in between could drop it from the list again. The wait is limited, so one slow StatefulSet cannot block every list.
+//! - A network's restart steps go before the update of its Lease, so that the next slot holder sees their effect.
 
 use std::future::ready;
 
@@ -17,71 +19,92 @@ use crate::controller::rollout::plan::{PlannedSlots, SlotPlan, Step, VetoWrite};
 use crate::controller::user_managed::UserManagedWrite;
 use crate::peers::NodeId;
 
-/// Concurrent writes of one kind.
-const AT_ONCE: usize = 16;
+/// The concurrency limit for each kind of write.
+const MAX_CONCURRENT_WRITES: usize = 16;
 
 /// One write of a plan.
 #[derive(Clone, Copy, Debug)]
 #[non_exhaustive]
 #[expect(private_interfaces, reason = "only this crate makes plans with ledgers")]
 pub enum Write<'a> {
+    /// Updates the membership annotations on a validator's StatefulSet.
     Record(&'a RecordWrite),
+    /// Creates or updates a peer list.
     List(&'a ListWrite),
+    /// Deletes a peer list.
     Removal(&'a ListRemoval),
+    /// Writes or deletes a PodDisruptionBudget.
     Budget(&'a BudgetStep),
+    /// Takes the next step for the holder of a restart slot.
     Step(&'a Step),
-    /// The Lease of the network with this short hash.
+    /// Updates the Lease of the network with this short hash.
     Slots(&'a str, &'a PlannedSlots),
+    /// Gives a waiting pod its start permit.
     Order(&'a IssuedPermit),
+    /// Prompts the kubelet to refresh the annotations that are mounted in a pod.
     Reminder(&'a NodeId),
+    /// Stops a validator so that its ledger can be compared.
     Recall(&'a StopForInspection),
+    /// Patches a user-managed StatefulSet or pod.
     Guest(&'a UserManagedWrite),
+    /// Records on a pod why quorum reports block its restart, or clears that record.
     Veto(&'a VetoWrite),
 }
 
-/// Makes one write. It handles its own failure.
+/// A callback that performs one write and handles any failure itself.
 pub type Writer<'a, 'w> = &'w (dyn Fn(Write<'a>) -> BoxFuture<'w, ()> + Sync);
 
-/// Makes the writes of a plan. The others wait for the records until `patience` ends.
-pub async fn execute<'a, 'w>(plan: &'a Plan, patience: BoxFuture<'w, ()>, write: Writer<'a, 'w>) {
-    let mut records = each(&plan.records, Write::Record, write);
-    records.extend(each(&plan.user_managed.writes, Write::Guest, write));
+/// Performs the writes of a plan. The membership records have a head start until `records_timeout` completes.
+pub async fn execute<'a, 'w>(plan: &'a Plan, records_timeout: BoxFuture<'w, ()>, write: Writer<'a, 'w>) {
+    let mut records = to_futures(&plan.records, Write::Record, write);
+    records.extend(to_futures(&plan.user_managed.writes, Write::Guest, write));
     let records = run_concurrently(records).boxed();
-    let late = match future::select(records, patience).await {
+    let unfinished_records = match future::select(records, records_timeout).await {
         Either::Left(_) => ready(()).boxed(),
         Either::Right(((), records)) => records,
     };
-    let slots = plan.slots.iter().map(|(network, plan)| slots(network, plan, write));
+
+    let slots = plan
+        .slots
+        .iter()
+        .map(|(network, plan)| write_steps_then_lease(network, plan, write));
     let slots = run_concurrently(slots.collect());
     tokio::join!(
-        late,
-        run_concurrently(each(&plan.lists, Write::List, write)),
-        run_concurrently(each(&plan.removals, Write::Removal, write)),
-        run_concurrently(each(&plan.budgets, Write::Budget, write)),
+        unfinished_records,
+        run_concurrently(to_futures(&plan.lists, Write::List, write)),
+        run_concurrently(to_futures(&plan.removals, Write::Removal, write)),
+        run_concurrently(to_futures(&plan.budgets, Write::Budget, write)),
         slots,
-        run_concurrently(each(&plan.rollout.vetoes, Write::Veto, write)),
-        run_concurrently(each(&plan.recovery.permits, Write::Order, write)),
-        run_concurrently(each(&plan.recovery.reminders, Write::Reminder, write)),
-        run_concurrently(each(&plan.recovery.stops, Write::Recall, write)),
+        run_concurrently(to_futures(&plan.rollout.vetoes, Write::Veto, write)),
+        run_concurrently(to_futures(&plan.recovery.permits, Write::Order, write)),
+        run_concurrently(to_futures(&plan.recovery.reminders, Write::Reminder, write)),
+        run_concurrently(to_futures(&plan.recovery.stops, Write::Recall, write)),
     );
 }
 
-fn each<'a, 'w, T>(items: &'a [T], kind: fn(&'a T) -> Write<'a>, write: Writer<'a, 'w>) -> Vec<BoxFuture<'w, ()>> {
+fn to_futures<'a, 'w, T>(
+    items: &'a [T],
+    kind: fn(&'a T) -> Write<'a>,
+    write: Writer<'a, 'w>,
+) -> Vec<BoxFuture<'w, ()>> {
     items.iter().map(kind).map(write).collect()
 }
 
-fn slots<'a, 'w>(network: &'a str, plan: &'a SlotPlan, write: Writer<'a, 'w>) -> BoxFuture<'w, ()> {
-    let mut writes = each(&plan.steps, Write::Step, write);
-    writes.extend(plan.write.as_ref().map(|slots| write(Write::Slots(network, slots))));
+fn write_steps_then_lease<'a, 'w>(network: &'a str, plan: &'a SlotPlan, write: Writer<'a, 'w>) -> BoxFuture<'w, ()> {
+    let mut writes = to_futures(&plan.steps, Write::Step, write);
+    if let Some(slots) = &plan.write {
+        writes.push(write(Write::Slots(network, slots)));
+    }
+
     Box::pin(async {
-        for one in writes {
-            one.await;
+        for write in writes {
+            write.await;
         }
     })
 }
 
-/// Makes these writes, some at once.
+/// Runs all `writes`, at most [`MAX_CONCURRENT_WRITES`] at a time.
 pub(super) async fn run_concurrently(writes: Vec<impl Future<Output = ()>>) {
-    let writes = stream::iter(writes).buffer_unordered(AT_ONCE);
+    let writes = stream::iter(writes).buffer_unordered(MAX_CONCURRENT_WRITES);
     writes.for_each(|()| ready(())).await;
 }

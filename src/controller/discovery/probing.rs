@@ -1,8 +1,8 @@
-//! Asks the stellar-core of each validator whether it answers as a peer: `--probe-peers`.
+//! Checks that each validator is reachable on its peer port (`--probe-peers`).
 //!
-//! It dials only the present addresses of running pods, and sends one HELLO to each. A validator that does not answer
-//! gets a condition; it never leaves a list for that. With `--probe-before-listing` a new one joins only once it has
-//! answered.
+//! A probe dials the current address of a running pod and sends one HELLO message of the Stellar overlay protocol. The
+//! result becomes the validator's `Reachable` condition. A failed probe never removes a validator from its peer list,
+//! but with `--probe-before-listing` a new validator is listed only after a successful probe.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -14,238 +14,299 @@ use tokio::sync::watch;
 
 use super::decide::Plan;
 use crate::controller::model::conditions::{ConditionType, Finding, Joined, Reachable, Reason};
-use crate::controller::model::snapshot::{Pod, Snapshot, Validator};
+use crate::controller::model::snapshot::{Snapshot, Validator};
 use crate::crd::{GuardedNode, Network};
 use crate::overlay::{HandshakeError, handshake};
 use crate::peers::NodeId;
 use crate::util::error_chain::on_one_line;
-use crate::util::shared::Shared;
 use crate::util::survive::survive;
 
-/// Validators that are asked at once.
-const AT_ONCE: usize = 16;
-/// How soon one that did not answer is asked again.
-const AGAIN: Duration = Duration::from_secs(10);
-/// Questions in a row without the right answer that make a condition: a stellar-core may be about to stop.
-const ENOUGH: u32 = 2;
+const MAX_CONCURRENT_PROBES: usize = 16;
 
-/// A stellar-core to ask.
+/// The delay before a failed probe is repeated.
+const RETRY_DELAY: Duration = Duration::from_secs(10);
+
+/// How many probes in a row must fail before this is reported. A single failure may just mean that the pod is stopping.
+const FAILURE_THRESHOLD: u32 = 2;
+
+/// A stellar-core to probe.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Target {
-    /// Uid of its pod.
-    pod: String,
+    pod_uid: String,
     address: String,
     network: Network,
-    /// The public key that its pod reports.
+    /// The public key that the pod reports, which stellar-core is expected to present.
     key: Option<String>,
 }
 
-/// Why a stellar-core is not what its pod says.
-type Trouble = (Reachable, String);
+impl Target {
+    /// Returns `None` unless the validator's pod is serving its peer port.
+    fn for_validator(validator: &Validator) -> Option<Self> {
+        let pod = validator.pod.as_ref().filter(|pod| pod.ready)?;
+        let (address, _) = pod.address(validator.spec_port)?;
 
-/// What is known of one pod.
-#[derive(Clone, Debug)]
-struct Heard {
-    asked: Instant,
-    failures: u32,
-    /// Whether it answered as expected, and has not failed [`ENOUGH`] times since.
-    answers: bool,
-    trouble: Option<Trouble>,
-}
-
-impl Heard {
-    /// The condition; `None` while nothing is certain.
-    fn finding(&self) -> Option<Finding> {
-        if let Some((reason, message)) = &self.trouble {
-            return Some(Finding::new(*reason, false, message.clone()).warning());
-        }
-        let message = "its stellar-core answers the operator as a peer";
-        self.answers.then(|| Finding::new(Reachable::Answers, true, message))
+        Some(Self {
+            pod_uid: pod.uid.clone(),
+            address,
+            network: validator.network.clone(),
+            key: validator.public_key.clone(),
+        })
     }
 }
 
-/// The condition that a node has already.
-fn stored(node: &GuardedNode) -> Option<Finding> {
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct ProbeFailure {
+    reason: Reachable,
+    message: String,
+}
+
+/// The probe history of one pod.
+#[derive(Clone, Debug)]
+struct ProbeState {
+    probed_at: Instant,
+    consecutive_failures: u32,
+    /// `None` until a probe has succeeded or [`FAILURE_THRESHOLD`] probes have failed.
+    confirmed_result: Option<Result<(), ProbeFailure>>,
+}
+
+impl ProbeState {
+    fn is_reachable(&self) -> bool {
+        matches!(self.confirmed_result, Some(Ok(())))
+    }
+
+    /// Returns the `Reachable` condition, once there is a confirmed result.
+    fn finding(&self) -> Option<Finding> {
+        let finding = match self.confirmed_result.as_ref()? {
+            Ok(()) => Finding::new(
+                Reachable::Answers,
+                true,
+                "its stellar-core answers the operator as a peer",
+            ),
+            Err(failure) => Finding::new(failure.reason, false, failure.message.clone()).warning(),
+        };
+        Some(finding)
+    }
+
+    fn time_until_due(&self, interval: Duration, now: Instant) -> Duration {
+        let delay = if self.consecutive_failures > 0 {
+            RETRY_DELAY.min(interval)
+        } else {
+            interval
+        };
+        delay.saturating_sub(now.saturating_duration_since(self.probed_at))
+    }
+}
+
+/// Returns the `Reachable` condition from the node's stored status.
+fn stored_finding(node: &GuardedNode) -> Option<Finding> {
     let conditions = &node.0.as_ref().ok()?.status.as_ref()?.conditions;
-    let about = ConditionType::Reachable.as_str();
-    let found = conditions.iter().find(|one| one.r#type == about)?;
-    let mut reasons = Reachable::VARIANTS.iter();
-    let reason = reasons.find(|reason| Reason::from(**reason).as_str() == found.reason)?;
-    let finding = Finding::new(*reason, found.status == "True", found.message.clone());
+    let stored = conditions
+        .iter()
+        .find(|condition| condition.r#type == ConditionType::Reachable.as_str())?;
+    let reason = Reachable::VARIANTS
+        .iter()
+        .find(|reason| Reason::from(**reason).as_str() == stored.reason)?;
+
+    let finding = Finding::new(*reason, stored.status == "True", stored.message.clone());
     Some(if finding.status { finding } else { finding.warning() })
 }
 
-/// The last answer of each stellar-core, by the uid of its pod.
+/// The probe results, keyed by pod UID. The probing task writes them and the discovery loop reads them.
 #[derive(Debug, Default)]
-pub(super) struct ProbeResults(Mutex<HashMap<String, Heard>>);
+pub(super) struct ProbeResults(Mutex<HashMap<String, ProbeState>>);
 
 impl ProbeResults {
-    fn all(&self) -> MutexGuard<'_, HashMap<String, Heard>> {
+    fn lock(&self) -> MutexGuard<'_, HashMap<String, ProbeState>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Sets `answers` of each pod in a snapshot.
+    /// Sets the `answers` flag of each pod in the snapshot to whether the pod is reachable.
     pub(super) fn mark_reachable_pods(&self, snapshot: &mut Snapshot) {
-        let all = self.all();
-        // A change copies the validator, so only pods whose answer differs are changed.
+        let states = self.lock();
+
         for validator in &mut snapshot.validators {
-            let answers = |pod: &Pod| all.get(&pod.uid).is_some_and(|heard| heard.answers);
-            let pod = validator.pod.as_ref();
-            if pod.is_some_and(|pod| pod.answers != answers(pod))
+            let Some(pod) = &validator.pod else { continue };
+            let is_reachable = states.get(&pod.uid).is_some_and(ProbeState::is_reachable);
+
+            // Validators are copy-on-write, so borrow mutably only if the flag changes.
+            if pod.answers != is_reachable
                 && let Some(pod) = &mut validator.pod
             {
-                pod.answers = !pod.answers;
+                pod.answers = is_reachable;
             }
         }
     }
 
-    /// The condition of each validator that serves its peers. What the stored `node` says stays until its stellar-core
-    /// was asked: a new leader knows nothing yet.
+    /// Returns the `Reachable` condition of each validator that serves its peer port.
+    ///
+    /// A validator without a confirmed result keeps its stored condition, so that a change of leader does not clear it.
     pub(super) fn findings(
         &self,
         snapshot: &Snapshot,
-        node: impl Fn(&NodeId) -> Option<Arc<GuardedNode>>,
+        get_node: impl Fn(&NodeId) -> Option<Arc<GuardedNode>>,
     ) -> BTreeMap<NodeId, Finding> {
-        let all = self.all();
+        let states = self.lock();
         let findings = snapshot.validators.iter().filter_map(|validator| {
             let pod = validator.pod.as_ref().filter(|pod| pod.ready)?;
-            let heard = all.get(&pod.uid).and_then(Heard::finding);
-            Some((validator.id.clone(), heard.or_else(|| stored(&*node(&validator.id)?))?))
+            let finding = match states.get(&pod.uid).and_then(ProbeState::finding) {
+                Some(finding) => finding,
+                None => stored_finding(&*get_node(&validator.id)?)?,
+            };
+            Some((validator.id.clone(), finding))
         });
         findings.collect()
     }
 
-    /// At most [`AT_ONCE`] targets whose turn it is, and the time until the next one's. Those that were never asked
-    /// come first, so that many silent ones do not delay a newcomer.
-    fn due(&self, targets: &[Target], interval: Duration, now: Instant) -> (Vec<Target>, Duration) {
-        let mut all = self.all();
-        let present: HashSet<&str> = targets.iter().map(|target| target.pod.as_str()).collect();
-        all.retain(|pod, _| present.contains(pod.as_str()));
-        let rest = |heard: &Heard| {
-            let pause = if heard.failures > 0 {
-                AGAIN.min(interval)
-            } else {
-                interval
-            };
-            pause.saturating_sub(now.saturating_duration_since(heard.asked))
-        };
-        let known = targets.iter().map(|target| (all.get(&target.pod), target));
-        let (mut due, later): (Vec<_>, Vec<_>) =
-            known.partition(|(heard, _)| heard.is_none_or(|heard| rest(heard).is_zero()));
-        due.sort_by_key(|(heard, _)| heard.map(|heard| heard.asked));
-        let next = later.into_iter().filter_map(|(heard, _)| heard.map(rest)).min();
-        let due = due.into_iter().take(AT_ONCE).map(|(_, target)| target.clone());
-        (due.collect(), next.unwrap_or(interval))
-    }
+    /// Returns the next batch to probe, and the time until another target becomes due. Forgets pods that are gone.
+    fn due_targets(&self, targets: &[Target], interval: Duration, now: Instant) -> (Vec<Target>, Duration) {
+        let mut states = self.lock();
+        let current_pods: HashSet<&str> = targets.iter().map(|target| target.pod_uid.as_str()).collect();
+        states.retain(|pod_uid, _| current_pods.contains(pod_uid.as_str()));
 
-    /// Remembers an answer, and returns whether anything follows from it.
-    fn note(&self, pod: &str, answer: Result<(), Trouble>, now: Instant) -> bool {
-        let mut all = self.all();
-        let heard = all.entry(pod.to_owned()).or_insert(Heard {
-            asked: now,
-            failures: 0,
-            answers: false,
-            trouble: None,
-        });
-        heard.asked = now;
-        let before = (heard.answers, heard.trouble.clone());
-        match answer {
-            Ok(()) => (heard.failures, heard.answers, heard.trouble) = (0, true, None),
-            Err(trouble) => {
-                heard.failures = heard.failures.saturating_add(1);
-                if heard.failures >= ENOUGH {
-                    (heard.answers, heard.trouble) = (false, Some(trouble));
-                }
+        let mut due = Vec::new();
+        let mut next_delay = interval;
+        for target in targets {
+            let state = states.get(&target.pod_uid);
+            let delay = state.map_or(Duration::ZERO, |state| state.time_until_due(interval, now));
+            if delay.is_zero() {
+                due.push((state.map(|state| state.probed_at), target));
+            } else {
+                next_delay = next_delay.min(delay);
             }
         }
-        before != (heard.answers, heard.trouble.clone())
+
+        // Pods that were never probed sort first, so that many unresponsive pods cannot delay a new validator.
+        due.sort_by_key(|(probed_at, _)| *probed_at);
+        let batch = due
+            .into_iter()
+            .take(MAX_CONCURRENT_PROBES)
+            .map(|(_, target)| target.clone())
+            .collect();
+
+        (batch, next_delay)
+    }
+
+    /// Records the result of a probe. Returns `true` if the pod's confirmed result changed.
+    fn record(&self, pod_uid: &str, result: Result<(), ProbeFailure>, now: Instant) -> bool {
+        let mut states = self.lock();
+        let state = states.entry(pod_uid.to_owned()).or_insert(ProbeState {
+            probed_at: now,
+            consecutive_failures: 0,
+            confirmed_result: None,
+        });
+        state.probed_at = now;
+
+        if result.is_ok() {
+            state.consecutive_failures = 0;
+        } else {
+            state.consecutive_failures = state.consecutive_failures.saturating_add(1);
+            if state.consecutive_failures < FAILURE_THRESHOLD {
+                return false;
+            }
+        }
+
+        let has_changed = state.confirmed_result.as_ref() != Some(&result);
+        state.confirmed_result = Some(result);
+        has_changed
     }
 }
 
-/// Adds to each report whether its validator answers, and the number of those that do not to the metrics. Pure.
+/// Adds the `Reachable` conditions to the plan's reports, and counts the unreachable validators of each peer list.
 pub(super) fn report(findings: &BTreeMap<NodeId, Finding>, snapshot: &Snapshot, plan: &mut Plan) {
-    let mut silent: HashMap<(&String, &String), usize> = HashMap::new();
+    let mut unreachable_by_list: HashMap<(&String, &String), usize> = HashMap::new();
+
     for validator in &snapshot.validators {
-        let serves = validator.pod.as_ref().is_some_and(|pod| pod.ready);
-        let Some(report) = plan.reports.get_mut(&validator.id).filter(|_| serves) else {
+        let serves_peer_port = validator.pod.as_ref().is_some_and(|pod| pod.ready);
+        if !serves_peer_port {
+            continue;
+        }
+        let Some(report) = plan.reports.get_mut(&validator.id) else {
             continue;
         };
+
+        // A validator that serves its peer port but has not joined is waiting for a successful probe.
         for finding in &mut report.conditions {
             if finding.reason == Joined::NeverReady.into() {
                 finding.message =
                     "its stellar-core has not answered the operator yet, see --probe-before-listing".into();
             }
         }
+
         if let Some(finding) = findings.get(&validator.id) {
-            let list = (&validator.list.namespace, &validator.list.name);
-            *silent.entry(list).or_default() += usize::from(!finding.status);
+            if !finding.status {
+                let list = (&validator.list.namespace, &validator.list.name);
+                *unreachable_by_list.entry(list).or_default() += 1;
+            }
             report.conditions.push(finding.clone());
         }
     }
+
     for group in &mut plan.group_metrics {
-        let count = silent.get(&(&group.namespace, &group.config_map)).copied();
+        let count = unreachable_by_list.get(&(&group.namespace, &group.config_map)).copied();
         group.unreachable = Some(count.unwrap_or_default());
     }
 }
 
-/// The stellar-cores that serve their peers.
 pub(super) fn targets(snapshot: &Snapshot) -> Vec<Target> {
-    let target = |validator: &Shared<Validator>| {
-        let pod = validator.pod.as_ref().filter(|pod| pod.ready)?;
-        let (address, _) = pod.address(validator.spec_port)?;
-        Some(Target {
-            pod: pod.uid.clone(),
-            address,
-            network: validator.network.clone(),
-            key: validator.public_key.clone(),
-        })
-    };
-    snapshot.validators.iter().filter_map(target).collect()
+    snapshot
+        .validators
+        .iter()
+        .filter_map(|validator| Target::for_validator(validator))
+        .collect()
 }
 
-/// Asks the newest targets again and again, and calls `changed` when something follows from an answer.
+/// Probes the latest targets until the channel closes. Calls `replan` whenever a confirmed result changes.
 pub(super) async fn run(
-    answers: Arc<ProbeResults>,
-    mut newest: watch::Receiver<Vec<Target>>,
+    results: Arc<ProbeResults>,
+    mut targets_rx: watch::Receiver<Vec<Target>>,
     interval: Duration,
-    changed: impl Fn(),
+    replan: impl Fn(),
 ) {
     loop {
-        let targets = newest.borrow_and_update().clone();
-        let (due, pause) = answers.due(&targets, interval, Instant::now());
-        let is_idle = due.is_empty();
-        let ask = |target: Target| {
-            let (answers, changed) = (&answers, &changed);
-            async move {
-                let answer = survive(ask(&target)).await;
-                if answer.is_some_and(|answer| answers.note(&target.pod, answer, Instant::now())) {
-                    changed();
-                }
-            }
-        };
-        stream::iter(due).for_each_concurrent(None, ask).await;
-        if is_idle {
+        let targets = targets_rx.borrow_and_update().clone();
+        let (batch, next_delay) = results.due_targets(&targets, interval, Instant::now());
+
+        if batch.is_empty() {
             tokio::select! {
-                newer = newest.changed() => if newer.is_err() { return },
-                () = tokio::time::sleep(pause) => {}
+                update = targets_rx.changed() => if update.is_err() { return },
+                () = tokio::time::sleep(next_delay) => {}
             }
+        } else {
+            stream::iter(batch)
+                .for_each_concurrent(None, |target| probe_and_record(target, &results, &replan))
+                .await;
         }
     }
 }
 
-/// Whether the right stellar-core answers.
-async fn ask(target: &Target) -> Result<(), Trouble> {
+async fn probe_and_record(target: Target, results: &ProbeResults, replan: &impl Fn()) {
+    // `survive` returns `None` if the probe panics.
+    let Some(result) = survive(probe(&target)).await else {
+        return;
+    };
+
+    if results.record(&target.pod_uid, result, Instant::now()) {
+        replan();
+    }
+}
+
+/// Checks that a stellar-core with the expected network and public key responds at the target's address.
+async fn probe(target: &Target) -> Result<(), ProbeFailure> {
     let Target {
         address, network, key, ..
     } = target;
+
     match handshake(address, network).await {
-        Ok(answer) if key.as_ref().is_none_or(|key| *key == answer.key) => Ok(()),
-        Ok(answer) => {
+        Ok(peer) if key.as_ref().is_none_or(|key| *key == peer.key) => Ok(()),
+        Ok(peer) => {
             let message = format!(
                 "the stellar-core at {address} has the public key {}, and its pod reports another one",
-                answer.key
+                peer.key
             );
-            Err((Reachable::OtherKey, message))
+            Err(ProbeFailure {
+                reason: Reachable::OtherKey,
+                message,
+            })
         }
         Err(error) => {
             let reason = match error {
@@ -254,8 +315,9 @@ async fn ask(target: &Target) -> Result<(), Trouble> {
                     Reachable::WrongAnswer
                 }
             };
-            let message = format!("its stellar-core does not answer the operator at {address}: ");
-            Err((reason, message + &on_one_line(&error)))
+            let cause = on_one_line(&error);
+            let message = format!("its stellar-core does not answer the operator at {address}: {cause}");
+            Err(ProbeFailure { reason, message })
         }
     }
 }
@@ -273,22 +335,25 @@ mod tests {
 
     fn target(pod: &str, address: &str) -> Target {
         Target {
-            pod: pod.to_owned(),
+            pod_uid: pod.to_owned(),
             address: address.to_owned(),
             network: Network::parse("testnet"),
             key: None,
         }
     }
 
-    fn silence() -> Result<(), Trouble> {
-        Err((Reachable::NoAnswer, "no connection".to_owned()))
+    fn no_response() -> Result<(), ProbeFailure> {
+        Err(ProbeFailure {
+            reason: Reachable::NoAnswer,
+            message: "no connection".to_owned(),
+        })
     }
 
     #[tokio::test]
     async fn the_right_stellar_core_has_to_answer() {
         let address = stellar_core("testnet").await;
-        assert_eq!(ask(&target("a", &address)).await, Ok(()));
-        let reason = async |target: Target| ask(&target).await.unwrap_err().0;
+        assert_eq!(probe(&target("a", &address)).await, Ok(()));
+        let reason = async |target: Target| probe(&target).await.unwrap_err().reason;
         let other_key = Target {
             key: Some("GOTHER".to_owned()),
             ..target("a", &address)
@@ -304,32 +369,32 @@ mod tests {
 
     #[test]
     fn one_silence_is_no_condition() {
-        let (answers, now) = (ProbeResults::default(), Instant::now());
-        assert!(answers.note("a-pod", Ok(()), now));
-        assert!(!answers.note("a-pod", silence(), now), "it may be about to stop");
+        let (results, now) = (ProbeResults::default(), Instant::now());
+        assert!(results.record("a-pod", Ok(()), now));
+        assert!(!results.record("a-pod", no_response(), now), "it may be about to stop");
         let mut snapshot = snapshot(vec![member("a", "10.0.0.1")]);
-        answers.mark_reachable_pods(&mut snapshot);
+        results.mark_reachable_pods(&mut snapshot);
         assert!(snapshot.validators[0].pod.as_ref().unwrap().answers);
-        assert!(answers.note("a-pod", silence(), now));
-        assert!(!answers.note("a-pod", silence(), now), "that is known");
-        answers.mark_reachable_pods(&mut snapshot);
+        assert!(results.record("a-pod", no_response(), now));
+        assert!(!results.record("a-pod", no_response(), now), "that is known");
+        results.mark_reachable_pods(&mut snapshot);
         assert!(!snapshot.validators[0].pod.as_ref().unwrap().answers);
-        assert!(answers.note("a-pod", Ok(()), now));
+        assert!(results.record("a-pod", Ok(()), now));
     }
 
     #[test]
     fn each_is_asked_in_its_time() {
-        let (answers, start) = (ProbeResults::default(), Instant::now());
+        let (results, start) = (ProbeResults::default(), Instant::now());
         let all = [target("a", "10.0.0.1:1"), target("b", "10.0.0.2:1")];
         let minute = Duration::from_secs(60);
         let due = |after: u64| {
-            let (due, next) = answers.due(&all, minute, start + Duration::from_secs(after));
-            let pods: String = due.into_iter().map(|target| target.pod).collect();
+            let (due, next) = results.due_targets(&all, minute, start + Duration::from_secs(after));
+            let pods: String = due.into_iter().map(|target| target.pod_uid).collect();
             (pods, next.as_secs())
         };
         assert_eq!(due(0), ("ab".to_owned(), 60));
-        answers.note("a", Ok(()), start);
-        answers.note("b", silence(), start);
+        results.record("a", Ok(()), start);
+        results.record("b", no_response(), start);
         assert_eq!(due(4), (String::new(), 6));
         assert_eq!(due(10), ("b".to_owned(), 50));
         assert_eq!(due(60), ("ab".to_owned(), 60));
@@ -337,21 +402,21 @@ mod tests {
 
     #[test]
     fn many_silent_ones_do_not_delay_a_newcomer() {
-        let (answers, now) = (ProbeResults::default(), Instant::now());
+        let (results, now) = (ProbeResults::default(), Instant::now());
         let names: Vec<String> = (0..50).map(|number| format!("p{number}")).collect();
         let mut all: Vec<Target> = names.iter().map(|name| target(name, "10.0.0.1:1")).collect();
         for name in &names {
-            answers.note(name, silence(), now);
+            results.record(name, no_response(), now);
         }
         all.push(target("new", "10.0.0.2:1"));
-        let (due, _) = answers.due(&all, Duration::from_secs(60), now + AGAIN);
-        assert_eq!((due.len(), due[0].pod.as_str()), (AT_ONCE, "new"));
+        let (due, _) = results.due_targets(&all, Duration::from_secs(60), now + RETRY_DELAY);
+        assert_eq!((due.len(), due[0].pod_uid.as_str()), (MAX_CONCURRENT_PROBES, "new"));
     }
 
     #[test]
     fn a_new_leader_keeps_what_the_last_one_heard() {
         let snapshot = snapshot(vec![member("a", "10.0.0.1")]);
-        let said = |answers: &ProbeResults| {
+        let said = |results: &ProbeResults| {
             let mut observed = Observed::from(snapshot.clone());
             let stored = json!({
                 "apiVersion": "stellar.org/v1alpha1", "kind": "StellarNode", "metadata": { "name": "a" },
@@ -361,17 +426,17 @@ mod tests {
                 ] },
             });
             let node = |_: &NodeId| serde_json::from_value(stored.clone()).ok().map(Arc::new);
-            observed.probes = Some(answers.findings(&snapshot, node));
+            observed.probes = Some(results.findings(&snapshot, node));
             let plan = make_plan(&observed, &Options::default());
             let report = plan.reports.into_values().next().unwrap();
-            let about = |one: &Finding| one.condition() == ConditionType::Reachable;
+            let about = |finding: &Finding| finding.condition() == ConditionType::Reachable;
             let found = report.conditions.into_iter().find(about).unwrap();
             (found.reason.as_str(), plan.group_metrics[0].unreachable)
         };
-        let answers = ProbeResults::default();
-        assert_eq!(said(&answers), ("OtherKey", Some(1)));
-        answers.note("a-pod", Ok(()), Instant::now());
-        assert_eq!(said(&answers), ("Answers", Some(0)));
+        let results = ProbeResults::default();
+        assert_eq!(said(&results), ("OtherKey", Some(1)));
+        results.record("a-pod", Ok(()), Instant::now());
+        assert_eq!(said(&results), ("Answers", Some(0)));
     }
 
     #[test]

@@ -1,6 +1,9 @@
-//! Decides the conditions `StorageHealthy`, `ProtocolSupported` and `BackupCurrent`. Pure.
+//! Diagnoses a full or corrupt volume, a stellar-core release that is too old, and a failing backup.
 //!
-//! No message has a number that changes by itself, so that a node at rest has a status at rest.
+//! The inputs are the diagnostics polled from each pod and the termination messages of its containers. The results
+//! become the `StorageHealthy`, `ProtocolSupported` and `BackupCurrent` conditions.
+//!
+//! Messages quote thresholds instead of live measurements, so that the status is not rewritten after every poll.
 
 use std::collections::BTreeMap;
 
@@ -9,15 +12,17 @@ use crate::controller::model::problems::{DiagnosticsByPod, DiagnosticsTarget, Pr
 use crate::ledger::diagnostics::{Capacity, Diagnostics, Protocols};
 use crate::peers::NodeId;
 
-/// Free part of a volume, in percent, below which the warning begins, and from which it ends. Buckets are merged in
-/// temporary files, so the free part goes up and down.
-const LOW: u128 = 20;
-const ENOUGH: u128 = 25;
-/// The same below which a volume counts as the reason why a pod is not Ready. A crash frees a few files.
-const FULL: u128 = 1;
+/// A warning is raised when the free space falls below this percentage.
+const LOW_PERCENT: u128 = 20;
 
-/// What stellar-core 27.1 passes on from the C library and SQLite, or says itself, when it ends for its volume.
-const LAST_WORDS: [(&str, ProblemReason); 8] = [
+/// The warning is cleared at this higher percentage. Free space fluctuates, because bucket merges use temporary files.
+const RECOVERED_PERCENT: u128 = 25;
+
+/// Below this percentage, the volume is blamed if the pod is not Ready. It is not zero because a crash frees a few files.
+const FULL_PERCENT: u128 = 1;
+
+/// The errors that stellar-core 27.1 prints when it exits because of its volume. Some come from libc or SQLite.
+const FATAL_VOLUME_ERRORS: [(&str, ProblemReason); 8] = [
     ("No space left on device", ProblemReason::VolumeFull),
     ("Disk quota exceeded", ProblemReason::VolumeFull),
     ("database or disk is full", ProblemReason::VolumeFull),
@@ -25,117 +30,184 @@ const LAST_WORDS: [(&str, ProblemReason); 8] = [
     ("file is not a database", ProblemReason::DataCorrupt),
     ("No DB schema version found", ProblemReason::DataCorrupt),
     ("Bucket directory is corrupt", ProblemReason::DataCorrupt),
-    // Its only assertion of this: a bucket cannot be read (`LedgerManagerImpl::loadLastKnownLedgerInternal`).
+    // The only assertion with this text fails on an unreadable bucket (`LedgerManagerImpl::loadLastKnownLedgerInternal`).
     ("mApp.isStopping()", ProblemReason::DataCorrupt),
 ];
 
-const MAKE_ROOM: &str = "raise spec.storage.size";
-const UPGRADE: &str = "raise spec.version";
+const RESIZE_HINT: &str = "raise spec.storage.size";
+const UPGRADE_HINT: &str = "raise spec.version";
 
-/// The troubles of each node that has some.
+/// Returns the problems of each node that has any.
 pub(super) fn find<'a>(
-    examined: impl IntoIterator<Item = &'a DiagnosticsTarget> + Clone,
-    checkups: &DiagnosticsByPod,
+    targets: impl IntoIterator<Item = &'a DiagnosticsTarget> + Clone,
+    polled: &DiagnosticsByPod,
 ) -> BTreeMap<NodeId, Vec<Problem>> {
-    let checkup = |one: &DiagnosticsTarget| checkups.get(&one.pod_uid).cloned().flatten().unwrap_or_default();
-    // What a pod claims counts only in its own namespace (rule R10).
-    let group = |one: &'a DiagnosticsTarget| (&one.node.namespace, one.network.short_hash());
-    let mut networks = BTreeMap::new();
-    let ready = examined.clone().into_iter().filter(|one| one.is_ready);
-    for (one, protocols) in ready.filter_map(|one| Some((one, checkup(one).protocols?))) {
-        let newest = networks.entry(group(one)).or_default();
-        *newest = protocols.ledger.max(*newest);
-    }
-    let found = examined.into_iter().filter_map(|one| {
-        let network = networks.get(&group(one)).copied();
-        let own = checkup(one);
-        let found = [
-            storage(one, &own),
-            release(one, own.protocols, network),
-            own.backup
-                .and_then(|progress| backup::find_problem(&one.node, progress)),
-        ];
-        let mut found: Vec<Problem> = found.into_iter().flatten().collect();
-        // A new leader has not asked yet.
-        if found.is_empty() && one.sidecar.is_some() && !checkups.contains_key(&one.pod_uid) {
-            let may_hold = |stored: &&Problem| !one.is_ready || stored.reason.not_ready_cause().is_none();
-            found.extend(one.stored_problems.iter().filter(may_hold).cloned());
+    // A network is taken to run the highest protocol found in the ledgers of its Ready pods.
+    let mut network_protocols: BTreeMap<_, u32> = BTreeMap::new();
+    for target in targets.clone() {
+        if target.is_ready
+            && let Some(Some(diagnostics)) = polled.get(&target.pod_uid)
+            && let Some(protocols) = diagnostics.protocols
+        {
+            let highest = network_protocols.entry(network_key(target)).or_default();
+            *highest = protocols.ledger.max(*highest);
         }
-        (!found.is_empty()).then(|| (one.node.clone(), found))
-    });
-    found.collect()
+    }
+
+    let mut by_node = BTreeMap::new();
+    for target in targets {
+        let network_protocol = network_protocols.get(&network_key(target)).copied();
+        let problems = diagnose(target, polled, network_protocol);
+        if !problems.is_empty() {
+            by_node.insert(target.node.clone(), problems);
+        }
+    }
+
+    by_node
 }
 
-fn storage(one: &DiagnosticsTarget, checkup: &Diagnostics) -> Option<Problem> {
-    let rooms = [
-        (ProblemReason::InodesLow, "inodes", checkup.inodes),
-        (
-            ProblemReason::BytesLow,
-            "bytes",
-            checkup.bytes.map(|bytes| within_size(one, bytes)),
-        ),
+/// The key includes the namespace, because a pod's report must not affect other namespaces (rule R10).
+fn network_key(target: &DiagnosticsTarget) -> (&str, &str) {
+    (&target.node.namespace, target.network.short_hash())
+}
+
+fn diagnose(target: &DiagnosticsTarget, polled: &DiagnosticsByPod, network_protocol: Option<u32>) -> Vec<Problem> {
+    let diagnostics = polled.get(&target.pod_uid).cloned().flatten().unwrap_or_default();
+
+    let mut problems = Vec::new();
+    problems.extend(storage_problem(target, &diagnostics));
+    problems.extend(protocol_problem(target, diagnostics.protocols, network_protocol));
+    if let Some(progress) = diagnostics.backup {
+        problems.extend(backup::find_problem(&target.node, progress));
+    }
+
+    // Keep the stored problems until the pod has been polled, for example after a change of leader.
+    if problems.is_empty() && target.sidecar.is_some() && !polled.contains_key(&target.pod_uid) {
+        for stored in &target.stored_problems {
+            let is_disproved = target.is_ready && stored.reason.not_ready_cause().is_some();
+            if !is_disproved {
+                problems.push(stored.clone());
+            }
+        }
+    }
+
+    problems
+}
+
+/// How much is left of a volume's bytes or inodes.
+struct FreeSpace {
+    unit: &'static str,
+    percent: Option<u128>,
+    warning_reason: ProblemReason,
+}
+
+impl FreeSpace {
+    fn is_below(&self, threshold: u128) -> bool {
+        self.percent.is_some_and(|percent| percent < threshold)
+    }
+
+    fn needs_warning(&self, stored: &[Problem]) -> bool {
+        let has_warning = stored.iter().any(|problem| problem.reason == self.warning_reason);
+        self.is_below(if has_warning { RECOVERED_PERCENT } else { LOW_PERCENT })
+    }
+}
+
+fn storage_problem(target: &DiagnosticsTarget, diagnostics: &Diagnostics) -> Option<Problem> {
+    let bytes = diagnostics.bytes.map(|bytes| limit_to_requested_size(target, bytes));
+    let measurements = [
+        FreeSpace {
+            unit: "inodes",
+            percent: diagnostics.inodes.and_then(Capacity::percent_free),
+            warning_reason: ProblemReason::InodesLow,
+        },
+        FreeSpace {
+            unit: "bytes",
+            percent: bytes.and_then(Capacity::percent_free),
+            warning_reason: ProblemReason::BytesLow,
+        },
     ];
-    let first_below = |limit: &dyn Fn(ProblemReason) -> u128| {
-        let is_below = |reason, room: Capacity| room.percent_free().is_some_and(|free| free < limit(reason));
-        rooms
-            .into_iter()
-            .find(|(reason, _, room)| room.is_some_and(|room| is_below(*reason, room)))
-    };
-    // First the measure: a volume without inodes has bytes to spare, and a write that fails can look like corruption.
-    if let Some((_, what, _)) = first_below(&|_| FULL).filter(|_| !one.is_ready) {
-        let message = format!("its volume is full, with less than {FULL} % of its {what} free: {MAKE_ROOM}");
+
+    // Measurements take precedence over the termination message, which does not distinguish inodes from bytes and may
+    // make a failed write look like corruption.
+    if !target.is_ready
+        && let Some(full) = measurements.iter().find(|free| free.is_below(FULL_PERCENT))
+    {
+        let unit = full.unit;
+        let message = format!("its volume is full, with less than {FULL_PERCENT} % of its {unit} free: {RESIZE_HINT}");
         return Some(Problem::new(ProblemReason::VolumeFull, &message));
     }
-    if let Some(failure) = one.termination_message.as_deref().and_then(failure) {
-        return Some(failure);
+
+    if let Some(problem) = target.termination_message.as_deref().and_then(diagnose_crash) {
+        return Some(problem);
     }
-    let was_warned = |reason| one.stored_problems.iter().any(|stored| stored.reason == reason);
-    let (reason, what, _) = first_below(&|reason| if was_warned(reason) { ENOUGH } else { LOW })?;
+
+    let low = measurements
+        .iter()
+        .find(|free| free.needs_warning(&target.stored_problems))?;
+    let unit = low.unit;
     let message = format!(
-        "the free {what} of its volume have fallen below {LOW} %, and stellar-core stops when they run out: {MAKE_ROOM}"
+        "the free {unit} of its volume have fallen below {LOW_PERCENT} %, and stellar-core stops when they run out: \
+         {RESIZE_HINT}"
     );
-    Some(Problem::new(reason, &message))
+    Some(Problem::new(low.warning_reason, &message))
 }
 
-/// A directory on the disk of a machine shows the total of that disk, a small part of which may be plenty.
-fn within_size(one: &DiagnosticsTarget, bytes: Capacity) -> Capacity {
-    let total = one
+/// Caps the total at the size in the spec. A volume that is a directory on the host reports the size of the whole disk,
+/// and a small percentage of that may be plenty.
+fn limit_to_requested_size(target: &DiagnosticsTarget, bytes: Capacity) -> Capacity {
+    let total = target
         .volume_size
         .map_or(bytes.total, |size| size.whole_units().min(bytes.total));
     Capacity { total, ..bytes }
 }
 
-fn failure(last_words: &str) -> Option<Problem> {
-    let (words, reason) = LAST_WORDS.into_iter().find(|(words, _)| last_words.contains(words))?;
+fn diagnose_crash(termination_message: &str) -> Option<Problem> {
+    let (error, reason) = FATAL_VOLUME_ERRORS
+        .into_iter()
+        .find(|(error, _)| termination_message.contains(error))?;
+
     let message = match reason {
-        ProblemReason::VolumeFull => format!("its volume is full, a container ended with \"{words}\": {MAKE_ROOM}"),
+        ProblemReason::VolumeFull => format!("its volume is full, a container ended with \"{error}\": {RESIZE_HINT}"),
         _ => format!(
-            "its database or a bucket is corrupt, stellar-core ended with \"{words}\": restore a snapshot, or wipe its \
+            "its database or a bucket is corrupt, stellar-core ended with \"{error}\": restore a snapshot, or wipe its \
              volume while the others vote, as docs/operations.md says under StellarStorageUnhealthy"
         ),
     };
     Some(Problem::new(reason, &message))
 }
 
-/// `network` is the newest protocol in the ledgers of the validators that vote beside it.
-fn release(one: &DiagnosticsTarget, protocols: Option<Protocols>, network: Option<u32>) -> Option<Problem> {
-    if one.is_ready {
+/// Checks whether the pod is not Ready because its release does not support the network's protocol.
+fn protocol_problem(
+    target: &DiagnosticsTarget,
+    protocols: Option<Protocols>,
+    network_protocol: Option<u32>,
+) -> Option<Problem> {
+    if target.is_ready {
         return None;
     }
-    let supported = protocols.map(|own| own.supported).or(one.release_protocol)?;
-    let known = protocols.map(|own| own.ledger).max(network);
-    if let Some(known) = known.filter(|known| *known > supported) {
-        let message =
-            format!("its release supports protocol {supported}, and its network runs protocol {known}: {UPGRADE}");
+
+    let supported = protocols
+        .map(|reported| reported.supported)
+        .or(target.release_protocol)?;
+    let required = protocols.map(|reported| reported.ledger).max(network_protocol);
+    if let Some(required) = required
+        && required > supported
+    {
+        let message = format!(
+            "its release supports protocol {supported}, and its network runs protocol {required}: {UPGRADE_HINT}"
+        );
         return Some(Problem::new(ProblemReason::ReleaseTooOld, &message));
     }
-    // A ledger that closes beside it says more than its peers do.
-    let peers = protocols?
-        .peers
-        .filter(|peers| *peers > supported && network.is_none())?;
+
+    // What the peers support is only a hint, so it is ignored if a Ready pod shows the network's actual protocol.
+    let peers = protocols?.peers?;
+    if network_protocol.is_some() || peers <= supported {
+        return None;
+    }
+
     let message = format!(
         "its release supports protocol {supported}, most of its peers support protocol {peers}, and its stellar-core neither \
-         follows nor catches up. Unless it lacks a quorum, its network has upgraded: {UPGRADE}"
+         follows nor catches up. Unless it lacks a quorum, its network has upgraded: {UPGRADE_HINT}"
     );
     Some(Problem::new(ProblemReason::PeersAreNewer, &message))
 }

@@ -14,7 +14,7 @@ use crate::kubernetes::watched::Pod;
 use crate::ledger::diagnostics::{StartupProgress, Step};
 use crate::util::recorded::recorded;
 
-fn examined(name: &str, is_ready: bool) -> DiagnosticsTarget {
+fn target(name: &str, is_ready: bool) -> DiagnosticsTarget {
     DiagnosticsTarget {
         node: NodeId::new("stellar", name),
         network: Network::parse("mainnet"),
@@ -28,8 +28,8 @@ fn examined(name: &str, is_ready: bool) -> DiagnosticsTarget {
     }
 }
 
-/// A volume of 1000 bytes and inodes, with so many free.
-fn room(bytes: u64, inodes: u64) -> Diagnostics {
+/// Returns diagnostics for a volume with a total of 1000 bytes and 1000 inodes.
+fn free_space(bytes: u64, inodes: u64) -> Diagnostics {
     let [bytes, inodes] = [bytes, inodes].map(|free| Some(Capacity { free, total: 1000 }));
     Diagnostics {
         bytes,
@@ -50,44 +50,58 @@ fn protocols(supported: u32, ledger: u32, peers: Option<u32>) -> Option<Diagnost
 }
 
 fn reason(found: Option<Problem>) -> Option<ProblemReason> {
-    found.map(|trouble| trouble.reason)
+    found.map(|problem| problem.reason)
+}
+
+/// Diagnoses a Ready pod whose status has the `stored` problem.
+fn when_ready(free: &Diagnostics, stored: Option<ProblemReason>) -> Option<ProblemReason> {
+    storage_reason(target("a", true), free, stored)
+}
+
+fn when_not_ready(free: &Diagnostics, stored: Option<ProblemReason>) -> Option<ProblemReason> {
+    storage_reason(target("a", false), free, stored)
+}
+
+fn storage_reason(
+    mut target: DiagnosticsTarget,
+    free: &Diagnostics,
+    stored: Option<ProblemReason>,
+) -> Option<ProblemReason> {
+    target
+        .stored_problems
+        .extend(stored.map(|reason| Problem::new(reason, "")));
+    reason(storage_problem(&target, free))
 }
 
 #[test]
 fn a_volume_warns_before_it_is_full() {
-    for (bytes, inodes, is_ready, before, expected) in [
-        (200, 200, true, None, None),
-        (199, 900, true, None, Some(BytesLow)),
-        (990, 199, true, None, Some(InodesLow)),
-        (249, 900, true, Some(BytesLow), Some(BytesLow)),
-        (900, 249, true, Some(BytesLow), None),
-        (250, 900, true, Some(BytesLow), None),
-        (0, 900, true, None, Some(BytesLow)),
-        (10, 900, false, None, Some(BytesLow)),
-        (9, 100, false, None, Some(VolumeFull)),
-        (990, 5, false, None, Some(VolumeFull)),
-        (u64::MAX, u64::MAX, false, Some(VolumeFull), None),
-    ] {
-        let mut one = examined("a", is_ready);
-        one.stored_problems
-            .extend(before.map(|reason| Problem::new(reason, "")));
-        assert_eq!(
-            reason(storage(&one, &room(bytes, inodes))),
-            expected,
-            "{bytes} {inodes}"
-        );
-    }
+    // The warning starts below 20%.
+    assert_eq!(when_ready(&free_space(200, 200), None), None);
+    assert_eq!(when_ready(&free_space(199, 900), None), Some(BytesLow));
+    assert_eq!(when_ready(&free_space(990, 199), None), Some(InodesLow));
+
+    // It lasts until 25% of the same resource is free.
+    assert_eq!(when_ready(&free_space(249, 900), Some(BytesLow)), Some(BytesLow));
+    assert_eq!(when_ready(&free_space(900, 249), Some(BytesLow)), None);
+    assert_eq!(when_ready(&free_space(250, 900), Some(BytesLow)), None);
+
+    // The volume counts as full below 1%, but only if the pod is not Ready.
+    assert_eq!(when_ready(&free_space(0, 900), None), Some(BytesLow));
+    assert_eq!(when_not_ready(&free_space(10, 900), None), Some(BytesLow));
+    assert_eq!(when_not_ready(&free_space(9, 100), None), Some(VolumeFull));
+    assert_eq!(when_not_ready(&free_space(990, 5), None), Some(VolumeFull));
+    assert_eq!(when_not_ready(&free_space(u64::MAX, u64::MAX), Some(VolumeFull)), None);
 }
 
 #[test]
 fn on_a_shared_disk_the_size_of_the_spec_counts() {
     for (free, expected) in [(200, None), (199, Some(BytesLow))] {
-        let checkup = Diagnostics {
+        let diagnostics = Diagnostics {
             bytes: Some(Capacity { free, total: 1 << 40 }),
             inodes: Some(Capacity { free: 0, total: 0 }),
             ..Diagnostics::default()
         };
-        assert_eq!(reason(storage(&examined("a", true), &checkup)), expected);
+        assert_eq!(reason(storage_problem(&target("a", true), &diagnostics)), expected);
     }
 }
 
@@ -99,7 +113,7 @@ fn the_end_of_a_real_log_names_the_fault() {
         let pod = json!({ "status": { "containerStatuses": [{ "name": container, "state": state }] } });
         let mut pod: Pod = serde_json::from_value(pod).unwrap();
         pod.trim();
-        reason(volume_writer_failure(&pod).as_deref().and_then(failure))
+        reason(volume_writer_failure(&pod).as_deref().and_then(diagnose_crash))
     };
     for (case, expected) in [
         ("no bytes", Some(VolumeFull)),
@@ -118,7 +132,7 @@ fn the_end_of_a_real_log_names_the_fault() {
 
 #[test]
 fn only_a_node_that_does_not_vote_is_too_old() {
-    for (is_ready, own, network, expected) in [
+    for (is_ready, reported, network, expected) in [
         (false, protocols(26, 27, None), None, Some(ReleaseTooOld)),
         (false, protocols(26, 26, None), Some(27), Some(ReleaseTooOld)),
         (false, protocols(26, 0, Some(27)), None, Some(PeersAreNewer)),
@@ -130,18 +144,18 @@ fn only_a_node_that_does_not_vote_is_too_old() {
         (false, None, None, None),
         (true, protocols(26, 26, Some(27)), Some(27), None),
     ] {
-        let found = release(
-            &examined("a", is_ready),
-            own.as_ref().and_then(|own| own.protocols),
+        let found = protocol_problem(
+            &target("a", is_ready),
+            reported.as_ref().and_then(|reported| reported.protocols),
             network,
         );
         let names_both = |found: &Problem| {
             ["protocol 26", "protocol 27"]
                 .iter()
-                .all(|one| found.message.contains(one))
+                .all(|protocol| found.message.contains(protocol))
         };
         assert!(found.as_ref().is_none_or(names_both), "{found:?}");
-        assert_eq!(reason(found), expected, "{own:?} {network:?}");
+        assert_eq!(reason(found), expected, "{reported:?} {network:?}");
     }
 }
 
@@ -155,18 +169,17 @@ fn only_a_voter_of_its_namespace_and_network_tells_the_protocol() {
         (|other| other.network = Network::parse("testnet"), 0),
     ];
     for (change, expected) in changes {
-        let mut all = [examined("a", false), examined("b", true)];
+        let mut all = [target("a", false), target("b", true)];
         change(&mut all[1]);
-        let checkups = DiagnosticsByPod::from([("b".to_owned(), protocols(27, 27, None))]);
-        assert_eq!(find(&all, &checkups).len(), expected);
+        let polled = DiagnosticsByPod::from([("b".to_owned(), protocols(27, 27, None))]);
+        assert_eq!(find(&all, &polled).len(), expected);
     }
 }
 
 #[test]
 fn a_new_leader_keeps_a_warning_until_it_has_asked() {
-    let mut one = examined("a", true);
-    one.stored_problems = vec![Problem::new(InodesLow, "low"), Problem::new(PeersAreNewer, "old")];
-    let all = [one];
+    let mut all = [target("a", true)];
+    all[0].stored_problems = vec![Problem::new(InodesLow, "low"), Problem::new(PeersAreNewer, "old")];
     assert_eq!(
         find(&all, &DiagnosticsByPod::new())[&all[0].node],
         all[0].stored_problems[..1]
@@ -180,16 +193,18 @@ fn a_trouble_changes_the_status_and_nothing_else() {
     pod(&mut validator).voting_since = None;
     let mut observed = Observed::from(snapshot(vec![validator]));
     let without = make_plan(&observed, &Options::default());
-    observed.consumers_to_diagnose = vec![examined("a", false)];
-    *observed.diagnostics = DiagnosticsByPod::from([("a".to_owned(), Some(room(900, 0)))]);
+    observed.consumers_to_diagnose = vec![target("a", false)];
+    *observed.diagnostics = DiagnosticsByPod::from([("a".to_owned(), Some(free_space(900, 0)))]);
     let mut plan = make_plan(&observed, &Options::default());
     let reports = plan.take_reports(&observed);
     let conditions = reports[&NodeId::new("stellar", "a")].conditions();
     let message = "its volume is full, with less than 1 % of its inodes free: raise spec.storage.size";
-    let told = conditions.iter().filter(|one| one.message == message);
-    let told: Vec<_> = told.map(|one| (one.r#type, one.status, one.warns)).collect();
+    let matching = conditions.iter().filter(|condition| condition.message == message);
+    let matching: Vec<_> = matching
+        .map(|condition| (condition.r#type, condition.status, condition.warns))
+        .collect();
     assert_eq!(
-        told,
+        matching,
         [
             ("Voting", "False", false),
             ("StorageHealthy", "False", true),
@@ -203,27 +218,27 @@ fn a_trouble_changes_the_status_and_nothing_else() {
 
 #[test]
 fn the_step_of_a_start_is_told_unless_a_trouble_explains_more() {
-    let mut newcomer = member("a", "10.0.0.1");
-    (pod(&mut newcomer).voting_since, pod(&mut newcomer).ready) = (None, false);
-    (newcomer.workload.as_mut().unwrap().member, newcomer.mirror) = (None, None);
-    let mut observed = Observed::from(snapshot(vec![newcomer]));
-    observed.consumers_to_diagnose = vec![examined("a", false)];
+    let mut validator = member("a", "10.0.0.1");
+    (pod(&mut validator).voting_since, pod(&mut validator).ready) = (None, false);
+    (validator.workload.as_mut().unwrap().member, validator.mirror) = (None, None);
+    let mut observed = Observed::from(snapshot(vec![validator]));
+    observed.consumers_to_diagnose = vec![target("a", false)];
     for (inodes, expected) in [(900, &["Joined", "Voting"][..]), (0, &["Joined"])] {
         let starting = Some(StartupProgress::at(Step::Restore));
         *observed.diagnostics = DiagnosticsByPod::from([(
             "a".to_owned(),
             Some(Diagnostics {
                 starting,
-                ..room(900, inodes)
+                ..free_space(900, inodes)
             }),
         )]);
         let reports = make_plan(&observed, &Options::default()).take_reports(&observed);
         let conditions = reports[&NodeId::new("stellar", "a")].conditions();
-        let told = conditions
+        let matching = conditions
             .iter()
-            .filter(|one| one.message.starts_with("its pod is restoring the ledger"));
-        let mut told: Vec<&str> = told.map(|one| one.r#type).collect();
-        told.sort_unstable();
-        assert_eq!(told, expected);
+            .filter(|condition| condition.message.starts_with("its pod is restoring the ledger"));
+        let mut matching: Vec<&str> = matching.map(|condition| condition.r#type).collect();
+        matching.sort_unstable();
+        assert_eq!(matching, expected);
     }
 }

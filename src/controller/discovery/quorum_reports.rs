@@ -1,4 +1,8 @@
-//! Asks `health` containers which votes their stellar-cores hear.
+//! Polls the `health` sidecars for quorum reports, which say from which validators each stellar-core receives votes.
+//!
+//! A Ready pod does not prove that its votes reach the others. Before a restart, the gate uses these reports to check
+//! that each node of the group would still have a quorum without the restarting validator. The gate also chooses the
+//! pods to poll.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -17,91 +21,104 @@ use crate::ledger::quorum_report::{MAX_BYTES, PATH};
 use crate::util::clock;
 use crate::util::http::client::request;
 
-/// Time between two rounds during a rollout.
-const PERIOD: Duration = Duration::from_secs(1);
+/// The delay between polling rounds. Urgent targets are polled in every round.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// A group without a slot is asked in each fifth round.
-const CALM: u32 = 5;
+/// How often non-urgent targets are polled too.
+const ROUNDS_PER_FULL_POLL: u32 = 5;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Target {
     pod: PollTarget,
+    /// Whether a validator in the pod's group holds a restart slot.
     is_urgent: bool,
 }
 
+/// Returns the pods whose reports the next planning cycle needs.
 pub(super) fn targets(observed: &Observed, plan: &Plan) -> Vec<Target> {
     let slots = observed.snapshot.slots.values().flat_map(|lease| &lease.slots);
-    let rolling: BTreeSet<&ListId> = slots.map(|slot| &slot.group).collect();
+    let restarting_groups: BTreeSet<&ListId> = slots.map(|slot| &slot.group).collect();
+
     let mut targets = Vec::new();
     for (list, pods) in &plan.rollout.poll_targets {
-        let is_urgent = rolling.contains(list);
+        let is_urgent = restarting_groups.contains(list);
         targets.extend(pods.iter().cloned().map(|pod| Target { pod, is_urgent }));
     }
-    // Joined lists share their pods.
-    targets.sort_by(|one, other| (&one.pod.uid, other.is_urgent).cmp(&(&other.pod.uid, one.is_urgent)));
-    targets.dedup_by(|one, other| one.pod == other.pod);
+
+    // Joined peer lists share their pods. Urgent entries sort first, so that they survive deduplication.
+    targets.sort_by(|a, b| a.pod.uid.cmp(&b.pod.uid).then(b.is_urgent.cmp(&a.is_urgent)));
+    targets.dedup_by(|a, b| a.pod == b.pod);
     targets
 }
 
-/// The hearings, with new answers from the group of this slot.
+/// Polls the group of `slot` right now. Returns all known reports, with those of that group updated.
 pub(super) async fn refresh_group(observed: &Observed, plan: &Plan, slot: &Slot) -> QuorumReports {
-    let mut hearings = observed.quorum_reports.as_deref().cloned().unwrap_or_default();
-    let pods = plan.rollout.poll_targets.get(&slot.group).into_iter().flatten();
-    let questions: Vec<_> = pods
-        .map(|pod| ask(pod.clone(), hearings.remove(&pod.uid).flatten()))
-        .collect();
-    hearings.extend(sidecars::run_concurrently(questions).await);
-    hearings
+    let mut reports = observed.quorum_reports.as_deref().cloned().unwrap_or_default();
+
+    let mut requests = Vec::new();
+    for pod in plan.rollout.poll_targets.get(&slot.group).into_iter().flatten() {
+        let previous = reports.remove(&pod.uid).flatten();
+        requests.push(fetch_report(pod.clone(), previous));
+    }
+
+    reports.extend(sidecars::run_concurrently(requests).await);
+    reports
 }
 
-/// Whether pods of the group of this slot were asked, and none gave a report.
+/// Returns `true` if all targets in the group of `slot` were polled and none returned a report.
 pub(super) fn is_group_unresponsive(observed: &Observed, plan: &Plan, slot: &Slot) -> bool {
-    let (Some(hearings), Some(pods)) = (&observed.quorum_reports, plan.rollout.poll_targets.get(&slot.group)) else {
+    let (Some(reports), Some(pods)) = (&observed.quorum_reports, plan.rollout.poll_targets.get(&slot.group)) else {
         return false;
     };
-    pods.iter().all(|pod| hearings.get(&pod.uid) == Some(&None))
+    pods.iter().all(|pod| reports.get(&pod.uid) == Some(&None))
 }
 
 #[derive(Default)]
 pub(super) struct QuorumReportPoller {
-    round: u32,
+    rounds_since_full_poll: u32,
 }
 
 impl Poller for QuorumReportPoller {
     type Target = Target;
-    type Answers = QuorumReports;
+    type Results = QuorumReports;
 
     fn interval(_: &Target) -> Duration {
-        PERIOD
+        POLL_INTERVAL
     }
 
     fn is_awaited(_: &Target) -> bool {
         true
     }
 
-    async fn round(&mut self, asked: &[Target], before: &QuorumReports) -> (QuorumReports, bool) {
-        self.round = (self.round + 1) % CALM;
-        let (mut after, mut questions) = (QuorumReports::new(), Vec::new());
-        for Target { pod, is_urgent } in asked {
-            match before.get(&pod.uid) {
-                Some(last) if self.round != 0 && !is_urgent => _ = after.insert(pod.uid.clone(), last.clone()),
-                last => questions.push(ask(pod.clone(), last.cloned().flatten())),
+    async fn round(&mut self, targets: &[Target], previous: &QuorumReports) -> (QuorumReports, bool) {
+        self.rounds_since_full_poll = (self.rounds_since_full_poll + 1) % ROUNDS_PER_FULL_POLL;
+        let is_full_poll = self.rounds_since_full_poll == 0;
+
+        let mut current = QuorumReports::new();
+        let mut requests = Vec::new();
+        for target in targets {
+            let cached = previous.get(&target.pod.uid);
+            let is_due = is_full_poll || target.is_urgent;
+            if !is_due && let Some(cached) = cached {
+                current.insert(target.pod.uid.clone(), cached.clone());
+            } else {
+                requests.push(fetch_report(target.pod.clone(), cached.cloned().flatten()));
             }
         }
-        after.extend(sidecars::run_concurrently(questions).await);
-        let is_news = after.iter().any(|(pod, hearing)| before.get(pod) != Some(hearing));
-        (after, is_news)
+        current.extend(sidecars::run_concurrently(requests).await);
+
+        let should_replan = current
+            .iter()
+            .any(|(pod_uid, report)| previous.get(pod_uid) != Some(report));
+        (current, should_replan)
     }
 }
 
-async fn ask(
-    PollTarget { uid, ip }: PollTarget,
-    before: Option<TrackedQuorumReport>,
-) -> (String, Option<TrackedQuorumReport>) {
-    let answer = request(Method::GET, (&ip, labels::HEALTH_PORT), PATH, MAX_BYTES).await;
-    let report = answer.ok().and_then(|text| from_text(&text));
-    (
-        uid,
-        TrackedQuorumReport::after_poll(before.as_ref(), report, clock::now()),
-    )
+/// Polls a pod, and returns its UID and the result merged with its previous report.
+async fn fetch_report(pod: PollTarget, previous: Option<TrackedQuorumReport>) -> (String, Option<TrackedQuorumReport>) {
+    let response = request(Method::GET, (&pod.ip, labels::HEALTH_PORT), PATH, MAX_BYTES).await;
+    let report = response.ok().and_then(|text| from_text(&text));
+
+    let tracked = TrackedQuorumReport::after_poll(previous.as_ref(), report, clock::now());
+    (pod.uid, tracked)
 }

@@ -1,7 +1,10 @@
-//! Asks the gate for the slots of all networks and the budgets of all groups. Pure.
+//! Plans the restart slots of every network and the PodDisruptionBudget of every group.
+//!
+//! A validator can be taken down by the operator, which needs a slot, or by an eviction, which the budget must allow.
+//! Both are decided by the same [`Gate`], so that a node drain follows the same safety rules as a rollout.
 
 use std::borrow::Cow;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::decide::Plan;
 use crate::controller::model::options::Options;
@@ -20,75 +23,95 @@ use crate::peers::NodeId;
 pub(super) struct RolloutPlanner<'r, 'a> {
     pub(super) gate: &'r Gate<'a>,
     pub(super) observed: &'r Observed,
+    /// Unlike `observed.snapshot`, this treats suspended validators as running while a quorum set still needs them.
     pub(super) snapshot: &'r Snapshot,
     pub(super) options: &'r Options,
     pub(super) groups: &'r [Group<'r>],
 }
 
 impl RolloutPlanner<'_, '_> {
+    /// Grants and ends slots. `needs` lists the reasons why each validator needs a restart.
     pub(super) fn plan_slots(&self, recovery: &Recovery, needs: &BTreeMap<NodeId, Vec<Need>>, plan: &mut Plan) {
-        let unseen = SlotLease {
+        let empty_lease = SlotLease {
             readable: true,
             ..SlotLease::default()
         };
-        let mut leases = groups::networks(self.snapshot, self.groups);
-        leases.extend(self.gate.user_managed.lists.values().map(|list| list.lease.as_str()));
-        for (key, record) in &self.observed.rollouts {
-            let has_entries = record.as_ref().is_some_and(|record| !record.is_empty());
-            if has_entries && self.snapshot.slots.contains_key(key) {
-                leases.insert(key);
-            }
-        }
-        for key in leases {
-            let lease = self.snapshot.slots.get(key).unwrap_or(&unseen);
-            let lease = restarts::without_stuck_slots(lease, self.groups, recovery);
-            let mut slots = slots::plan_with_gate(self.gate, key, &lease, needs, &mut plan.rollout);
-            if let Cow::Owned(SlotLease {
-                slots: kept,
-                served,
-                joined,
-                ..
-            }) = lease
-            {
-                slots.write.get_or_insert(PlannedSlots {
-                    slots: kept,
-                    served,
-                    joined,
+
+        for key in self.lease_keys() {
+            let stored = self.snapshot.slots.get(key).unwrap_or(&empty_lease);
+            let lease = restarts::without_stuck_slots(stored, self.groups, recovery);
+            let mut slot_plan = slots::plan_with_gate(self.gate, key, &lease, needs, &mut plan.rollout);
+
+            // An owned Lease had stuck slots removed, so it must be written even if nothing else changed.
+            if let Cow::Owned(lease) = lease {
+                slot_plan.write.get_or_insert(PlannedSlots {
+                    slots: lease.slots,
+                    served: lease.served,
+                    joined: lease.joined,
                 });
             }
-            plan.slots.insert(key.to_owned(), slots);
+            plan.slots.insert(key.to_owned(), slot_plan);
         }
+
+        // Only the leader polls pods. Other callers have no reports, and rely on the vetoes that the leader recorded.
         if self.observed.quorum_reports.is_some() {
             plan.rollout.poll_targets = self.gate.poll_targets();
-            plan.rollout.vetoes = self.vetoes(plan);
+            plan.rollout.vetoes = self.veto_updates(plan);
         }
     }
 
-    /// The pods that have another veto on record than the gate has now.
-    fn vetoes(&self, plan: &Plan) -> Vec<VetoWrite> {
+    /// Returns the Leases to plan: those of networks and user-managed nodes, and any that still record a rollout.
+    fn lease_keys(&self) -> BTreeSet<&str> {
+        let mut keys = groups::networks(self.snapshot, self.groups);
+        keys.extend(self.gate.user_managed.lists.values().map(|list| list.lease.as_str()));
+
+        for (key, record) in &self.observed.rollouts {
+            let has_entries = record.as_ref().is_some_and(|record| !record.is_empty());
+            if has_entries && self.snapshot.slots.contains_key(key) {
+                keys.insert(key);
+            }
+        }
+
+        keys
+    }
+
+    /// Returns a write for each pod whose veto annotation is outdated. A veto says why quorum reports block a restart.
+    fn veto_updates(&self, plan: &Plan) -> Vec<VetoWrite> {
         let roster = &self.observed.roster;
-        let listed = self.snapshot.validators.iter().map(|one| (one, roster.get(&one.id)));
+        let listed = self
+            .snapshot
+            .validators
+            .iter()
+            .map(|validator| (validator, roster.get(&validator.id)));
         let unlisted = roster
             .unlisted
             .iter()
             .map(|record| (&record.validator, &*record.details));
-        let writes = listed.chain(unlisted).filter_map(|(validator, details)| {
+
+        let mut writes = Vec::new();
+        for (validator, details) in listed.chain(unlisted) {
             let hold = plan.rollout.holds.get(&validator.id);
             let veto = hold.and_then(|hold| hold.veto.as_ref());
             let is_undecided = hold.is_some_and(|hold| hold.remedy == Remedy::WaitBriefly);
             if is_undecided || veto == details.veto.as_deref() {
-                return None;
+                continue;
             }
-            Some(VetoWrite {
-                node: validator.id.clone(),
-                pod: validator.pod.clone()?,
-                veto: veto.cloned(),
-            })
-        });
-        writes.collect()
+
+            if let Some(pod) = &validator.pod {
+                writes.push(VetoWrite {
+                    node: validator.id.clone(),
+                    pod: pod.clone(),
+                    veto: veto.cloned(),
+                });
+            }
+        }
+
+        writes
     }
 
-    /// The budgets follow the slots of this plan, so that one cycle writes both.
+    /// Plans the budgets, and returns the part that covers user-managed nodes.
+    ///
+    /// Call this after [`Self::plan_slots`], so that the cycle that grants a slot also blocks evictions.
     pub(super) fn plan_budgets(&self, plan: &mut Plan) -> DrainPlan {
         let stored = self.snapshot.slots.values().flat_map(|lease| &lease.slots);
         let planned = plan
@@ -97,13 +120,21 @@ impl RolloutPlanner<'_, '_> {
             .filter_map(|slots| slots.write.as_ref())
             .flat_map(|write| &write.slots);
         let slots: Vec<&Slot> = stored.chain(planned).collect();
-        let mut evictions = |list: &ListId, limit: u32| {
+
+        // If the gate refuses, the budget allows no evictions and the reason is kept for the log.
+        let mut allowed_evictions = |list: &ListId, limit: u32| {
             self.gate.allowed_evictions(list, limit, &slots).unwrap_or_else(|hold| {
                 plan.rollout.drain_holds.insert(list.clone(), *hold);
                 0
             })
         };
-        let drains = drains::plan(self.snapshot, self.options, &self.gate.user_managed, &mut evictions);
+
+        let drains = drains::plan(
+            self.snapshot,
+            self.options,
+            &self.gate.user_managed,
+            &mut allowed_evictions,
+        );
         (plan.budgets, plan.strict_budgets) = budgets::plan_with(
             self.snapshot,
             self.options,
@@ -111,9 +142,10 @@ impl RolloutPlanner<'_, '_> {
             &self.gate.organisation_plan.lists,
             &self.observed.strict_budgets,
             |list| drains.budgets.contains_key(list),
-            &mut evictions,
+            &mut allowed_evictions,
         );
         plan.budgets.extend(drains.steps(self.observed));
+
         drains
     }
 }

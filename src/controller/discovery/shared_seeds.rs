@@ -1,4 +1,7 @@
-//! Reports validators whose seed runs twice, and counts them for each list. Pure.
+//! Reports validators that run with the same seed (secret key) as another pod.
+//!
+//! Two pods with one seed can cast conflicting votes. `exclusivity` detects them by their public keys, and this module
+//! shows the result in the status and the metrics.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -8,30 +11,29 @@ use crate::controller::status::peers::PeersReport;
 use crate::metrics::GroupMetrics;
 use crate::peers::NodeId;
 
-/// Adds a condition to the report of each validator in `shared`, and the number of these to the metrics of each list.
+/// Adds a `SeedInUse` condition for each validator in `shared`, and counts these validators for each peer list.
 pub(crate) fn report(
     shared: &BTreeMap<NodeId, SharedKey>,
     snapshot: &Snapshot,
     reports: &mut BTreeMap<NodeId, PeersReport>,
     metrics: &mut [GroupMetrics],
 ) {
-    for (id, found) in shared {
+    for (id, shared_key) in shared {
         if let Some(report) = reports.get_mut(id) {
-            report.conditions.push(found.finding());
+            report.conditions.push(shared_key.finding());
         }
     }
-    let mut of_lists = HashMap::<_, usize>::new();
-    for validator in snapshot
-        .validators
-        .iter()
-        .filter(|validator| shared.contains_key(&validator.id))
-    {
-        *of_lists
-            .entry((&validator.list.namespace, &validator.list.name))
-            .or_default() += 1;
+
+    let mut count_by_list = HashMap::<_, usize>::new();
+    for validator in &snapshot.validators {
+        if shared.contains_key(&validator.id) {
+            let list = (&validator.list.namespace, &validator.list.name);
+            *count_by_list.entry(list).or_default() += 1;
+        }
     }
-    for metrics in metrics {
-        let count = of_lists.get(&(&metrics.namespace, &metrics.config_map)).copied();
-        metrics.shared_seeds += count.unwrap_or_default();
+
+    for group in metrics {
+        let count = count_by_list.get(&(&group.namespace, &group.config_map)).copied();
+        group.shared_seeds += count.unwrap_or_default();
     }
 }

@@ -1,4 +1,9 @@
-//! How the leader asks `health` containers. An answer is a claim of bounded size and time; no answer means unknown.
+//! The shared machinery for polling the `health` sidecars of pods over HTTP.
+//!
+//! Planning must not wait for the network, so each kind of report has a [`Poller`] that runs in the background. The
+//! discovery loop sets the pods to poll and reads the latest results through the poller's [`Scheduler`].
+//!
+//! Responses are untrusted, so they are limited in size and time. A missing response means that the state is unknown.
 
 use std::time::Duration;
 
@@ -13,115 +18,141 @@ use crate::ledger::from_text;
 use crate::util::http::client::request;
 use crate::util::shared::Shared;
 
-/// Pods that are asked at once. Many, so that silent ones delay no other.
-const AT_ONCE: usize = 128;
+/// This limit is high so that unresponsive pods do not delay the others.
+const MAX_CONCURRENT_REQUESTS: usize = 128;
 
-/// Most bytes of an answer.
 pub(super) const MAX_RESPONSE_BYTES: usize = 4096;
 
-/// Least time between two rounds.
-const PAUSE: Duration = Duration::from_millis(200);
-/// Time between two rounds without a target, in which old answers expire.
-const IDLE: Duration = Duration::from_secs(10);
+/// The minimum delay between two rounds.
+const MIN_INTERVAL: Duration = Duration::from_millis(200);
 
-/// Host and port of a `health` container.
+/// The delay between rounds while there are no targets. These rounds let old results expire.
+const IDLE_INTERVAL: Duration = Duration::from_secs(10);
+
+/// The host and port of a `health` sidecar.
 pub(super) type SidecarAddress = (String, u16);
 
-/// Something that the leader asks of pods in rounds. The value is what one round remembers for the next.
+/// Polls pods for one kind of report, in rounds. The implementing type holds any state that is kept between rounds.
 pub(super) trait Poller: Default + Send + 'static {
     type Target: Clone + PartialEq + Send + Sync;
-    type Answers: Default + Send + Sync;
+    type Results: Default + Send + Sync;
 
-    /// The longest time after which a target is asked again.
+    /// Returns the maximum delay between rounds while `target` is being polled.
     fn interval(target: &Self::Target) -> Duration;
 
-    /// Whether a decision waits for the answer of this target, so that a new one begins a round at once.
+    /// Returns `true` if a decision is waiting for the target's report. Adding such a target starts a round early.
     fn is_awaited(_: &Self::Target) -> bool {
         false
     }
 
-    /// When the targets are due that the last round left out.
+    /// Returns the time at which the targets that the last round skipped must be polled.
     fn next_due(&self) -> Option<Instant> {
         None
     }
 
-    /// The answers after one more round, and whether they may change a decision.
+    /// Runs one round. Returns the latest results and whether they should trigger a new planning cycle.
     fn round(
         &mut self,
         targets: &[Self::Target],
-        before: &Self::Answers,
-    ) -> impl Future<Output = (Self::Answers, bool)> + Send;
+        previous: &Self::Results,
+    ) -> impl Future<Output = (Self::Results, bool)> + Send;
 }
 
-/// Schedules the rounds of a question. Each has its own task, so that a slow round delays no other.
-pub(super) struct Scheduler<Q: Poller> {
-    targets: watch::Sender<Vec<Q::Target>>,
-    results: watch::Receiver<Shared<Q::Answers>>,
+/// A handle to a running [`Poller`]. Each poller has its own task, so that a slow round does not delay other pollers.
+pub(super) struct Scheduler<P: Poller> {
+    targets: watch::Sender<Vec<P::Target>>,
+    results: watch::Receiver<Shared<P::Results>>,
 }
 
-impl<Q: Poller> Scheduler<Q> {
-    /// The task calls `changed` when the answers may change a decision.
-    pub(super) fn spawn(tasks: &mut JoinSet<()>, changed: impl Fn() + Send + 'static) -> Self {
-        let (targets, mut wanted) = watch::channel(Vec::new());
-        let (heard, answers) = watch::channel(Shared::<Q::Answers>::default());
-        tasks.spawn(async move {
-            let (mut question, mut asked) = (Q::default(), Vec::new());
-            loop {
-                tokio::time::sleep(PAUSE).await;
-                let interval = asked.iter().map(Q::interval).min().unwrap_or(IDLE);
-                let next = Instant::now() + interval.saturating_sub(PAUSE);
-                let next = question.next_due().map_or(next, |due| due.min(next));
-                let is_due =
-                    |target: &Q::Target| asked.is_empty() || (Q::is_awaited(target) && !asked.contains(target));
-                let due = wanted.wait_for(|targets| targets.iter().any(is_due));
-                if matches!(tokio::time::timeout_at(next, due).await, Ok(Err(_))) {
-                    return;
-                }
-                asked = wanted.borrow().clone();
-                let before = heard.borrow().clone();
-                let (after, is_news) = question.round(&asked, &before).await;
-                heard.send_replace(after.into());
-                if is_news {
-                    changed();
-                }
-            }
-        });
+impl<P: Poller> Scheduler<P> {
+    /// Starts the poller in `tasks`. It calls `replan` whenever new results could affect the plan.
+    pub(super) fn spawn(tasks: &mut JoinSet<()>, replan: impl Fn() + Send + 'static) -> Self {
+        let (targets_tx, targets_rx) = watch::channel(Vec::new());
+        let (results_tx, results_rx) = watch::channel(Shared::<P::Results>::default());
+        tasks.spawn(run_rounds::<P>(targets_rx, results_tx, replan));
+
         Self {
-            targets,
-            results: answers,
+            targets: targets_tx,
+            results: results_rx,
         }
     }
 
-    /// Names the pods of the next rounds.
-    pub(super) fn set_targets(&self, targets: Vec<Q::Target>) {
+    /// Sets the pods to poll from the next round on.
+    pub(super) fn set_targets(&self, targets: Vec<P::Target>) {
         self.targets.send_replace(targets);
     }
 
-    pub(super) fn results(&self) -> Shared<Q::Answers> {
+    /// Returns the results of the last completed round.
+    pub(super) fn results(&self) -> Shared<P::Results> {
         self.results.borrow().clone()
     }
 }
 
+/// Runs polling rounds until the [`Scheduler`] is dropped.
+async fn run_rounds<P: Poller>(
+    mut targets_rx: watch::Receiver<Vec<P::Target>>,
+    results_tx: watch::Sender<Shared<P::Results>>,
+    replan: impl Fn(),
+) {
+    let mut poller = P::default();
+    let mut targets: Vec<P::Target> = Vec::new();
+
+    loop {
+        tokio::time::sleep(MIN_INTERVAL).await;
+        let interval = targets.iter().map(P::interval).min().unwrap_or(IDLE_INTERVAL);
+        let mut next_round = Instant::now() + interval.saturating_sub(MIN_INTERVAL);
+        if let Some(due) = poller.next_due() {
+            next_round = next_round.min(due);
+        }
+
+        let early_start = targets_rx.wait_for(|latest| needs_early_round::<P>(&targets, latest));
+        let is_closed = matches!(tokio::time::timeout_at(next_round, early_start).await, Ok(Err(_)));
+        if is_closed {
+            return;
+        }
+
+        targets = targets_rx.borrow().clone();
+        let previous = results_tx.borrow().clone();
+        let (current, should_replan) = poller.round(&targets, &previous).await;
+        results_tx.send_replace(current.into());
+        if should_replan {
+            replan();
+        }
+    }
+}
+
+/// Returns `true` if an idle poller got its first target, or if a decision is waiting for a new target.
+fn needs_early_round<P: Poller>(polled: &[P::Target], latest: &[P::Target]) -> bool {
+    if polled.is_empty() {
+        return !latest.is_empty();
+    }
+
+    latest
+        .iter()
+        .any(|target| P::is_awaited(target) && !polled.contains(target))
+}
+
+/// Fetches a JSON document from a sidecar. Returns `None` if the request fails or the response is invalid.
 pub(super) async fn fetch<T: DeserializeOwned>((host, port): &SidecarAddress, path: &str) -> Option<T> {
-    from_text(
-        &request(Method::GET, (host, *port), path, MAX_RESPONSE_BYTES)
-            .await
-            .ok()?,
-    )
+    let response = request(Method::GET, (host, *port), path, MAX_RESPONSE_BYTES).await;
+    from_text(&response.ok()?)
 }
 
-/// The answers to these questions, in the order in which they come.
-pub(super) async fn run_concurrently<T>(questions: Vec<impl Future<Output = T>>) -> Vec<T> {
-    stream::iter(questions).buffer_unordered(AT_ONCE).collect().await
+/// Runs the requests with bounded concurrency, and returns their results in order of completion.
+pub(super) async fn run_concurrently<T>(requests: Vec<impl Future<Output = T>>) -> Vec<T> {
+    stream::iter(requests)
+        .buffer_unordered(MAX_CONCURRENT_REQUESTS)
+        .collect()
+        .await
 }
 
-/// A sidecar on loopback that answers at one path.
+/// Starts a server on loopback that serves `handler` at `path`.
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
-pub(super) async fn fake_sidecar(path: &str, answer: axum::routing::MethodRouter) -> SidecarAddress {
+pub(super) async fn fake_sidecar(path: &str, handler: axum::routing::MethodRouter) -> SidecarAddress {
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let port = listener.local_addr().unwrap().port();
-    let routes = axum::Router::new().route(path, answer);
+    let routes = axum::Router::new().route(path, handler);
     tokio::spawn(async move { axum::serve(listener, routes).await });
     ("127.0.0.1".to_owned(), port)
 }
@@ -130,13 +161,13 @@ pub(super) async fn fake_sidecar(path: &str, answer: axum::routing::MethodRouter
 mod tests {
     use super::*;
 
-    /// A target is its interval in seconds, and each answer is news.
+    /// A poller whose targets are their own intervals in seconds. Every round triggers a new planning cycle.
     #[derive(Default)]
     struct Echo;
 
     impl Poller for Echo {
         type Target = u64;
-        type Answers = Vec<u64>;
+        type Results = Vec<u64>;
 
         fn interval(target: &u64) -> Duration {
             Duration::from_secs(*target)
@@ -153,8 +184,10 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn the_first_target_and_an_awaited_one_are_asked_at_once_and_others_in_their_time() {
-        let (mut tasks, (told, mut news)) = (JoinSet::new(), watch::channel(()));
-        let scheduler = Scheduler::<Echo>::spawn(&mut tasks, move || told.send_replace(()));
+        let mut tasks = JoinSet::new();
+        let (replan_tx, mut replans) = watch::channel(());
+        let scheduler = Scheduler::<Echo>::spawn(&mut tasks, move || replan_tx.send_replace(()));
+
         for (targets, seconds) in [
             (&[15][..], 0),
             (&[15, 5], 15),
@@ -165,7 +198,7 @@ mod tests {
         ] {
             let begin = Instant::now();
             scheduler.set_targets(targets.to_vec());
-            news.changed().await.unwrap();
+            replans.changed().await.unwrap();
             assert_eq!(
                 (&scheduler.results()[..], begin.elapsed().as_secs()),
                 (targets, seconds)

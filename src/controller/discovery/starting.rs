@@ -1,4 +1,7 @@
-//! Says at which step the start of a validator is. Pure.
+//! Shows the startup progress of a validator in its status.
+//!
+//! Restoring a backup or catching up can keep a pod from being Ready for a long time. The pod reports its current step
+//! in its diagnostics, so that users can tell a slow start from a stuck one.
 
 use std::collections::BTreeMap;
 
@@ -10,45 +13,54 @@ use crate::ledger::diagnostics::{StartupProgress, Step};
 use crate::peers::NodeId;
 use crate::util::text::{plain, truncate, without_seeds};
 
-/// A message for each node whose pod is not Ready, and tells its step.
+/// A progress message for each node whose pod is not Ready and reports a startup step.
 pub(super) type StartupMessages = BTreeMap<NodeId, String>;
 
 pub(super) fn find<'a>(
-    examined: impl IntoIterator<Item = &'a DiagnosticsTarget>,
-    checkups: &DiagnosticsByPod,
+    targets: impl IntoIterator<Item = &'a DiagnosticsTarget>,
+    polled: &DiagnosticsByPod,
 ) -> StartupMessages {
-    let told = |one: &DiagnosticsTarget| checkups.get(&one.pod_uid)?.as_ref()?.starting.as_ref();
-    let unready = examined.into_iter().filter(|one| !one.is_ready);
-    unready
-        .filter_map(|one| Some((one.node.clone(), message(told(one)?))))
-        .collect()
+    let mut messages = StartupMessages::new();
+    for target in targets {
+        if !target.is_ready
+            && let Some(Some(diagnostics)) = polled.get(&target.pod_uid)
+            && let Some(progress) = &diagnostics.starting
+        {
+            messages.insert(target.node.clone(), message(progress));
+        }
+    }
+    messages
 }
 
-/// Lets the condition `Joined` of a newcomer say why its pod has not been Ready.
-pub(super) fn report(starts: &StartupMessages, reports: &mut BTreeMap<NodeId, PeersReport>) {
-    for (node, message) in starts {
-        let conditions = reports
-            .get_mut(node)
-            .into_iter()
-            .flat_map(|report| &mut report.conditions);
-        for joined in conditions.filter(|one| one.reason == Joined::NeverReady.into()) {
-            joined.message = message.clone().into();
+/// Puts the progress message into the `Joined` condition of each validator that has never been ready.
+pub(super) fn report(messages: &StartupMessages, reports: &mut BTreeMap<NodeId, PeersReport>) {
+    for (node, message) in messages {
+        let Some(report) = reports.get_mut(node) else {
+            continue;
+        };
+
+        for finding in &mut report.conditions {
+            if finding.reason == Joined::NeverReady.into() {
+                finding.message = message.clone().into();
+            }
         }
     }
 }
 
-fn message(
-    StartupProgress {
+fn message(progress: &StartupProgress) -> String {
+    let StartupProgress {
         step,
         failed_downloads,
         note,
-    }: &StartupProgress,
-) -> String {
+    } = progress;
     let mut message = format!("its pod is {step}");
+
     if !note.is_empty() {
+        // The note is untrusted text from stellar-core, so control characters and secret seeds are removed.
         let note = truncate(without_seeds(plain(note)), StartupProgress::MAX_NOTE_LENGTH);
         message += &format!(", and stellar-core says \"{note}\"");
     }
+
     if *failed_downloads > 0 && matches!(step, Step::Restore | Step::CatchUp) {
         message += &format!(
             ". Downloads from its history archives have failed ({failed_downloads} so far): the log of container {} names \
@@ -56,6 +68,7 @@ fn message(
             labels::CORE_CONTAINER
         );
     }
+
     message
 }
 

@@ -1,60 +1,78 @@
-//! Decides what the condition `Voting` says of a validator that does not vote. Pure.
+//! Explains in the `Voting` condition why a validator is not voting.
+//!
+//! By default that condition only describes the pod. Other planning steps often know the root cause, and this module
+//! picks the cause that the user has to fix first.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::starting::StartupMessages;
-use crate::controller::model::conditions::{ConditionType, Voting};
+use crate::controller::model::conditions::{ConditionType, Finding, Voting};
 use crate::controller::model::ledger_condition::{LedgerCondition, LedgerReason};
 use crate::controller::model::problems::Problem;
 use crate::controller::status::peers::PeersReport;
 use crate::peers::NodeId;
 
-/// Why the generated quorum set of each validator waits for a person.
-pub(super) type QuorumHolds = BTreeMap<NodeId, String>;
+/// A message for each validator whose generated quorum set is blocked until the user acts.
+pub(super) type QuorumBlockers = BTreeMap<NodeId, String>;
 
-/// Names the cause that a person must mend first: the volume or the release, then the ledger, then the quorum set.
-/// Without any, the message describes the pod. The step of a start that still runs stands before all but the first.
+/// Replaces the message of each `Voting=False` condition with the first of these causes that applies:
+///
+/// 1. A problem with the volume or the release.
+/// 2. The `Ledger` condition.
+/// 3. A blocked quorum set.
+///
+/// Except in the first case, the message begins with the pod's startup step if the pod is still starting.
 pub(super) fn explain(
-    troubles: &BTreeMap<NodeId, Vec<Problem>>,
-    ledgers: &BTreeMap<NodeId, LedgerCondition>,
-    quorums: &QuorumHolds,
-    starts: &StartupMessages,
+    problems: &BTreeMap<NodeId, Vec<Problem>>,
+    ledger_conditions: &BTreeMap<NodeId, LedgerCondition>,
+    quorum_blockers: &QuorumBlockers,
+    startup_messages: &StartupMessages,
     reports: &mut BTreeMap<NodeId, PeersReport>,
 ) {
-    use LedgerReason::{Following, Halted, NewSeed};
-
-    let nodes: BTreeSet<&NodeId> = troubles
+    let nodes: BTreeSet<&NodeId> = problems
         .keys()
-        .chain(ledgers.keys())
-        .chain(quorums.keys())
-        .chain(starts.keys())
+        .chain(ledger_conditions.keys())
+        .chain(quorum_blockers.keys())
+        .chain(startup_messages.keys())
         .collect();
+
     for node in nodes {
-        let mut conditions = reports
-            .get_mut(node)
-            .into_iter()
-            .flat_map(|report| &mut report.conditions);
-        let Some(voting) = conditions.find(|one| one.condition() == ConditionType::Voting && !one.status) else {
+        let Some(voting) = reports.get_mut(node).and_then(not_voting_condition) else {
             continue;
         };
-        let trouble = troubles
+
+        let mut node_problems = problems.get(node).into_iter().flatten();
+        if let Some(problem) = node_problems.find(|problem| problem.reason.not_ready_cause().is_some()) {
+            voting.message = problem.message.clone().into();
+            continue;
+        }
+
+        let cause = ledger_conditions
             .get(node)
-            .into_iter()
-            .flatten()
-            .find(|one| one.reason.not_ready_cause().is_some());
-        let ledger = ledgers
-            .get(node)
-            .filter(|note| !matches!(note.reason, Following | Halted | NewSeed));
-        let cause = ledger.map(|note| &note.message).or(quorums.get(node));
-        let message = match (trouble, starts.get(node), cause) {
-            (Some(trouble), ..) => trouble.message.clone(),
-            (None, Some(step), Some(cause)) => format!("{step}; {cause}"),
-            (None, Some(step), None) if voting.reason != Voting::PodNotReady.into() => {
-                format!("{step}; {}", voting.message)
-            }
-            (None, Some(only), None) | (None, None, Some(only)) => only.clone(),
-            (None, None, None) => continue,
+            .and_then(ledger_cause)
+            .or(quorum_blockers.get(node));
+        let has_specific_reason = voting.reason != Voting::PodNotReady.into();
+        let message = match (startup_messages.get(node), cause) {
+            (Some(step), Some(cause)) => format!("{step}; {cause}"),
+            (Some(step), None) if has_specific_reason => format!("{step}; {}", voting.message),
+            (Some(message), None) | (None, Some(message)) => message.clone(),
+            (None, None) => continue,
         };
         voting.message = message.into();
+    }
+}
+
+fn not_voting_condition(report: &mut PeersReport) -> Option<&mut Finding> {
+    report
+        .conditions
+        .iter_mut()
+        .find(|finding| finding.condition() == ConditionType::Voting && !finding.status)
+}
+
+/// Returns the message of a `Ledger` condition if it explains why this particular validator is not voting.
+fn ledger_cause(condition: &LedgerCondition) -> Option<&String> {
+    match condition.reason {
+        LedgerReason::Following | LedgerReason::Halted | LedgerReason::NewSeed => None,
+        _ => Some(&condition.message),
     }
 }

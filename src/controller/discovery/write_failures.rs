@@ -1,6 +1,7 @@
-//! Logs the writes of discovery that do not succeed, each outage once.
+//! Logs discovery's failed API writes without flooding the log during an outage.
 //!
-//! It retries nothing: the next cycle decides again.
+//! The first failure of a write is a warning or an error. If the same write fails again in the following cycles, it is
+//! logged at debug level. Nothing is retried here: the next cycle plans the write again if it is still needed.
 
 use std::error::Error;
 
@@ -11,18 +12,18 @@ use crate::controller::apply::ApplyError;
 use crate::peers::NodeId;
 use crate::util::retry::Failures;
 
-/// How serious it is that a write did not succeed.
+/// The severity of a failed write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum FailureKind {
-    /// The object changed meanwhile. That happens in a healthy cluster.
+    /// The object changed after it was read, which is normal in a healthy cluster.
     Conflict,
-    /// The write failed, and had not failed in the cycle before.
+    /// The write failed, and had not failed in the previous cycle.
     NewFailure,
-    /// The write has failed or conflicted for some cycles.
+    /// The write has failed or conflicted in consecutive cycles.
     Lasting,
 }
 
-/// The object of a write, which is a field of its log lines.
+/// The object being written, which is logged as a structured field.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Subject<'a> {
     Validator(&'a NodeId),
@@ -31,59 +32,145 @@ pub(super) enum Subject<'a> {
     Lease(&'a str),
 }
 
-/// The log lines of a write that does not succeed: level of the first failure; for a conflict, unless that is a failure
-/// like any other; for the first failure; for the failures of the next cycles.
-pub(crate) struct LogLines(Level, Option<&'static str>, &'static str, &'static str);
+/// The log messages for one kind of write.
+pub(crate) struct LogLines {
+    /// The level of `first_failure`: either `ERROR` or `WARN`.
+    level: Level,
+    /// If this is `None`, a conflict is treated like any other failure.
+    conflict: Option<&'static str>,
+    first_failure: &'static str,
+    repeated_failure: &'static str,
+}
 
-#[rustfmt::skip]
 pub(super) mod lines {
     use super::{Level, LogLines};
 
-    pub(crate) const RECORD: LogLines = LogLines(Level::ERROR, Some("membership changed meanwhile; decided again"), "membership not written; tried again", "membership still not written");
-    pub(crate) const LIST: LogLines = LogLines(Level::ERROR, Some("list of peers changed meanwhile; decided again"), "list of peers not written; tried again. No validator is restarted for it until then", "list of peers still not written");
-    pub(crate) const SETTINGS: LogLines = LogLines(Level::WARN, Some("list of peers changed meanwhile; decided again"), "settings not written on a list of peers, so `stellar-operator peers` shows the decisions of others; tried again", "settings still not written");
-    pub(crate) const REMOVAL: LogLines = LogLines(Level::ERROR, None, "list of peers not removed; tried again", "list of peers still not removed");
-    pub(crate) const BUDGET: LogLines = LogLines(Level::WARN, None, "PodDisruptionBudget not written; tried again", "PodDisruptionBudget still not written");
-    pub(crate) const SLOTS: LogLines = LogLines(Level::WARN, Some("slots changed meanwhile; decided again"), "slots not written; tried again", "slots still not written");
-    /// The caches hold only Leases with our label, so another one of this name is a lasting conflict.
-    pub(crate) const FIRST_SLOTS: LogLines = LogLines(Level::WARN, None, "slots not written; tried again. A Lease of this name without our label has to be deleted", "slots still not written");
-    pub(crate) const ORDER: LogLines = LogLines(Level::ERROR, Some("waiting pod changed meanwhile; decided again"), "order not written on a waiting pod, which needs the right to patch pods; tried again", "order still not written");
-    pub(crate) const RECALL: LogLines = LogLines(Level::WARN, Some("halted validator changed meanwhile; decided again"), "pod not replaced for a comparison of ledgers; tried again", "pod still not replaced");
-    pub(crate) const UPGRADES: LogLines = LogLines(Level::ERROR, Some("pod changed meanwhile; decided again"), "upgrades not written on a pod, which needs the right to patch pods; tried again", "upgrades still not written");
-    pub(crate) const GUEST: LogLines = LogLines(Level::ERROR, Some("StatefulSet or pod changed meanwhile; decided again"), "annotation not written on a joined StatefulSet or its pod; tried again", "annotation still not written");
-    pub(crate) const VETO: LogLines = LogLines(Level::WARN, Some("pod changed meanwhile; decided again"), "veto not written on a pod, so `stellar-operator peers` does not show it; tried again", "veto still not written");
-    pub(crate) const STEP: LogLines = LogLines(Level::WARN, Some("rolling update: changed meanwhile; decided again"), "rolling update failed; tried again, and discovery goes on", "rolling update still fails");
+    pub(crate) const RECORD: LogLines = LogLines {
+        level: Level::ERROR,
+        conflict: Some("membership changed meanwhile; decided again"),
+        first_failure: "membership not written; tried again",
+        repeated_failure: "membership still not written",
+    };
+    pub(crate) const LIST: LogLines = LogLines {
+        level: Level::ERROR,
+        conflict: Some("list of peers changed meanwhile; decided again"),
+        first_failure: "list of peers not written; tried again. No validator is restarted for it until then",
+        repeated_failure: "list of peers still not written",
+    };
+    pub(crate) const SETTINGS: LogLines = LogLines {
+        level: Level::WARN,
+        conflict: Some("list of peers changed meanwhile; decided again"),
+        first_failure: "settings not written on a list of peers, so `stellar-operator peers` shows the decisions of others; tried again",
+        repeated_failure: "settings still not written",
+    };
+    pub(crate) const REMOVAL: LogLines = LogLines {
+        level: Level::ERROR,
+        conflict: None,
+        first_failure: "list of peers not removed; tried again",
+        repeated_failure: "list of peers still not removed",
+    };
+    pub(crate) const BUDGET: LogLines = LogLines {
+        level: Level::WARN,
+        conflict: None,
+        first_failure: "PodDisruptionBudget not written; tried again",
+        repeated_failure: "PodDisruptionBudget still not written",
+    };
+    pub(crate) const SLOTS: LogLines = LogLines {
+        level: Level::WARN,
+        conflict: Some("slots changed meanwhile; decided again"),
+        first_failure: "slots not written; tried again",
+        repeated_failure: "slots still not written",
+    };
+    /// For creating the Lease. The cache only has Leases with the operator's label, so an unlabelled Lease of the same
+    /// name would conflict forever.
+    pub(crate) const FIRST_SLOTS: LogLines = LogLines {
+        level: Level::WARN,
+        conflict: None,
+        first_failure: "slots not written; tried again. A Lease of this name without our label has to be deleted",
+        repeated_failure: "slots still not written",
+    };
+    pub(crate) const START_PERMIT: LogLines = LogLines {
+        level: Level::ERROR,
+        conflict: Some("waiting pod changed meanwhile; decided again"),
+        first_failure: "order not written on a waiting pod, which needs the right to patch pods; tried again",
+        repeated_failure: "order still not written",
+    };
+    pub(crate) const STOP_FOR_INSPECTION: LogLines = LogLines {
+        level: Level::WARN,
+        conflict: Some("halted validator changed meanwhile; decided again"),
+        first_failure: "pod not replaced for a comparison of ledgers; tried again",
+        repeated_failure: "pod still not replaced",
+    };
+    pub(crate) const UPGRADES: LogLines = LogLines {
+        level: Level::ERROR,
+        conflict: Some("pod changed meanwhile; decided again"),
+        first_failure: "upgrades not written on a pod, which needs the right to patch pods; tried again",
+        repeated_failure: "upgrades still not written",
+    };
+    pub(crate) const USER_MANAGED: LogLines = LogLines {
+        level: Level::ERROR,
+        conflict: Some("StatefulSet or pod changed meanwhile; decided again"),
+        first_failure: "annotation not written on a joined StatefulSet or its pod; tried again",
+        repeated_failure: "annotation still not written",
+    };
+    pub(crate) const VETO: LogLines = LogLines {
+        level: Level::WARN,
+        conflict: Some("pod changed meanwhile; decided again"),
+        first_failure: "veto not written on a pod, so `stellar-operator peers` does not show it; tried again",
+        repeated_failure: "veto still not written",
+    };
+    pub(crate) const STEP: LogLines = LogLines {
+        level: Level::WARN,
+        conflict: Some("rolling update: changed meanwhile; decided again"),
+        first_failure: "rolling update failed; tried again, and discovery goes on",
+        repeated_failure: "rolling update still fails",
+    };
 }
 
-/// Logs a write that did not succeed and notes it for the next cycle.
+/// Logs a failed write and records it in `failures`, so that the next cycle can recognise a repeat.
 pub(super) fn log(failures: &Failures, error: &ApplyError, subject: Subject<'_>, lines: &LogLines) -> FailureKind {
-    let LogLines(level, conflict, failed, fails_still) = *lines;
-    let conflict = conflict.filter(|_| error.is_conflict());
+    let LogLines {
+        level,
+        conflict,
+        first_failure,
+        repeated_failure,
+    } = *lines;
+    let write_key = format!("{subject:?} {repeated_failure}");
+    let is_conflict = error.is_conflict();
     let error = error as &dyn Error;
-    let (mut validator, mut config_map, mut budget, mut lease) = (None, None, None, None);
+
+    // `tracing` needs static field names, and omits the fields that are `None`.
+    let mut validator = None;
+    let mut config_map = None;
+    let mut budget = None;
+    let mut lease = None;
     match subject {
         Subject::Validator(node) => validator = Some(display(node)),
         Subject::ConfigMap(name) => config_map = Some(name),
         Subject::Budget(name) => budget = Some(name),
         Subject::Lease(name) => lease = Some(name),
     }
-    let write = format!("{subject:?} {fails_still}");
-    if let Some(line) = conflict {
-        tracing::debug!(validator, config_map, budget, lease, error, "{line}");
-        return if failures.record_conflict(write) {
+
+    if is_conflict && let Some(message) = conflict {
+        tracing::debug!(validator, config_map, budget, lease, error, "{message}");
+        let is_lasting = failures.record_conflict(write_key);
+        return if is_lasting {
             FailureKind::Lasting
         } else {
             FailureKind::Conflict
         };
     }
-    if !failures.record_failure(write) {
-        tracing::debug!(validator, config_map, budget, lease, error, "{fails_still}");
+
+    let is_new = failures.record_failure(write_key);
+    if !is_new {
+        tracing::debug!(validator, config_map, budget, lease, error, "{repeated_failure}");
         return FailureKind::Lasting;
     }
+
     if level == Level::ERROR {
-        tracing::error!(validator, config_map, budget, lease, error, "{failed}");
+        tracing::error!(validator, config_map, budget, lease, error, "{first_failure}");
     } else {
-        tracing::warn!(validator, config_map, budget, lease, error, "{failed}");
+        tracing::warn!(validator, config_map, budget, lease, error, "{first_failure}");
     }
     FailureKind::NewFailure
 }

@@ -1,4 +1,7 @@
-//! Executes what a plan does to pods: orders, stops, and the upgrades that they vote for.
+//! Carries out the parts of a plan that target validator pods: upgrade votes, start permits and stops for a recovery.
+//!
+//! Pods have no access to the Kubernetes API. The operator passes data to them in annotations, which the kubelet mounts
+//! as files.
 
 use serde_json::json;
 
@@ -7,77 +10,90 @@ use crate::controller::apply::ApplyError;
 use crate::controller::discovery::apply;
 use crate::controller::discovery::write_failures::{self, LogLines, Subject, lines};
 use crate::controller::model::ledger_condition::LedgerReason;
-use crate::controller::model::snapshot::Validator;
+use crate::controller::model::snapshot::{Pod, Validator};
 use crate::controller::recovery::{IssuedPermit, StopForInspection};
 use crate::labels;
 use crate::peers::NodeId;
 
 impl Execution<'_> {
-    pub(super) async fn upgrades(&self) {
+    /// Tells the pods which network upgrades to vote for.
+    pub(super) async fn write_upgrades(&self) {
         let plan = &self.plan.upgrades;
         let parameters = plan
             .parameters
             .iter()
-            .map(|(node, text)| self.parameters(node, text.as_deref()));
-        let reminders = plan.reminders.iter().map(|node| self.remind(node));
+            .map(|(node, text)| self.write_upgrade_parameters(node, text.as_deref()));
+        let reminders = plan.reminders.iter().map(|node| self.remind_pod(node));
         tokio::join!(
             run_concurrently(parameters.collect()),
             run_concurrently(reminders.collect())
         );
     }
 
-    async fn parameters(&self, node: &NodeId, text: Option<&str>) {
-        let Some(pod) = self.validator(node).and_then(|validator| validator.pod.as_ref()) else {
+    async fn write_upgrade_parameters(&self, node: &NodeId, text: Option<&str>) {
+        let Some(pod) = self.pod(node) else {
             return;
         };
+
         let annotations = json!({ labels::UPGRADES: text });
         let result = apply::annotate_pod(&self.executor.client, &node.namespace, pod, annotations).await;
-        if self.succeeded(result, node, &lines::UPGRADES).is_some() {
+        if self.ok_or_log(result, node, &lines::UPGRADES).is_some() {
             tracing::info!(validator = %node, upgrades = text, "its pod has new upgrades to vote for");
         }
     }
 
+    /// Returns `true` if the validator is a follower, which trusts a single source until it has caught up.
     pub(super) fn is_following(&self, node: &NodeId) -> bool {
-        let note = self.plan.recovery.conditions.get(node);
-        note.is_some_and(|note| note.reason == LedgerReason::Following)
+        let condition = self.plan.recovery.conditions.get(node);
+        condition.is_some_and(|condition| condition.reason == LedgerReason::Following)
     }
 
-    pub(super) async fn permit(&self, permit: &IssuedPermit) {
-        let Some(pod) = self.validator(&permit.node).and_then(|one| one.pod.as_ref()) else {
+    pub(super) async fn write_start_permit(&self, issued: &IssuedPermit) {
+        let Some(pod) = self.pod(&issued.node) else {
             return;
         };
-        let result = apply::write_start_permit(&self.executor.client, pod, permit).await;
-        if self.succeeded(result, &permit.node, &lines::ORDER).is_some() {
-            let (ledger, role) = (permit.permit.ledger.map(|one| one.number), &permit.permit.role);
-            tracing::info!(validator = %permit.node, ledger, ?role, "its pod may start");
-            self.tell_of_plan(&permit.node);
+
+        let result = apply::write_start_permit(&self.executor.client, pod, issued).await;
+        if self.ok_or_log(result, &issued.node, &lines::START_PERMIT).is_some() {
+            let ledger = issued.permit.ledger.map(|ledger| ledger.number);
+            let role = &issued.permit.role;
+            tracing::info!(validator = %issued.node, ledger, ?role, "its pod may start");
+            self.emit_recovering_event(&issued.node);
         }
     }
 
-    /// `Recovering` ends when the pods obey their orders, which can be before the next write of a status.
-    fn tell_of_plan(&self, id: &NodeId) {
-        let note = self.plan.recovery.conditions.get(id);
-        let note = note.filter(|note| note.reason == LedgerReason::Recovering);
-        if let Some((note, node)) = note.zip(self.executor.caches.node(id)) {
-            self.events.warn_of_ledger(&node, note);
+    /// Emits the `Recovering` Event right away. The condition ends as soon as the pods act on their permits, which can
+    /// happen before the status is next written.
+    fn emit_recovering_event(&self, id: &NodeId) {
+        if let Some(condition) = self.plan.recovery.conditions.get(id)
+            && condition.reason == LedgerReason::Recovering
+            && let Some(node) = self.executor.caches.node(id)
+        {
+            self.events.warn_of_ledger(&node, condition);
         }
     }
 
-    pub(super) async fn remind(&self, node: &NodeId) {
-        if let Some(pod) = self.validator(node).and_then(|one| one.pod.as_ref()) {
-            let result =
-                apply::remind_pod(&self.executor.client, &node.namespace, pod, self.observed.snapshot.now).await;
-            self.succeeded(result, node, &lines::ORDER);
-        }
+    /// Prompts the kubelet to refresh the annotations that are mounted in the validator's pod.
+    pub(super) async fn remind_pod(&self, node: &NodeId) {
+        let Some(pod) = self.pod(node) else {
+            return;
+        };
+
+        let result = apply::remind_pod(&self.executor.client, &node.namespace, pod, self.observed.snapshot.now).await;
+        self.ok_or_log(result, node, &lines::START_PERMIT);
     }
 
+    /// Replaces the validator's pod with a pod that reports the last ledger on its volume, for a comparison.
     pub(super) async fn stop_for_inspection(&self, stop: &StopForInspection) {
         let executor = self.executor;
         let cached = executor.caches.cached_node(&stop.node);
-        let node = cached.as_ref().and_then(|node| node.as_node().ok());
-        let Some((validator, node)) = self.validator(&stop.node).zip(node) else {
+        let Some(node) = cached.as_ref().and_then(|node| node.as_node().ok()) else {
             return;
         };
+        let Some(validator) = self.validator(&stop.node) else {
+            return;
+        };
+
         let settings = &executor.config.settings;
         let result = Box::pin(apply::stop_for_inspection(
             &executor.client,
@@ -87,19 +103,28 @@ impl Execution<'_> {
             settings,
         ))
         .await;
-        if self.succeeded(result, &stop.node, &lines::RECALL) == Some(true) {
+
+        let wrote_template = self.ok_or_log(result, &stop.node, &lines::STOP_FOR_INSPECTION);
+        if wrote_template == Some(true) {
             tracing::info!(validator = %stop.node, "its pod does not vote, and is replaced by one that reports its ledger");
         }
     }
 
-    pub(super) fn validator(&self, id: &NodeId) -> Option<&Validator> {
-        let mut all = self.observed.snapshot.validators.iter();
-        all.find(|one| one.id == *id).map(|one| &**one)
+    fn validator(&self, id: &NodeId) -> Option<&Validator> {
+        let validators = &self.observed.snapshot.validators;
+        let validator = validators.iter().find(|validator| validator.id == *id)?;
+        Some(validator)
     }
 
-    /// The result of a write; a failure is logged, and tried again.
-    pub(super) fn succeeded<T>(&self, result: Result<T, ApplyError>, node: &NodeId, lines: &LogLines) -> Option<T> {
-        let log = |error: &ApplyError| _ = write_failures::log(self.failures, error, Subject::Validator(node), lines);
-        result.inspect_err(log).ok()
+    fn pod(&self, id: &NodeId) -> Option<&Pod> {
+        self.validator(id)?.pod.as_ref()
+    }
+
+    /// Returns the value of a successful write. A failure is logged and left for the next cycle to retry.
+    pub(super) fn ok_or_log<T>(&self, result: Result<T, ApplyError>, node: &NodeId, lines: &LogLines) -> Option<T> {
+        if let Err(error) = &result {
+            write_failures::log(self.failures, error, Subject::Validator(node), lines);
+        }
+        result.ok()
     }
 }

@@ -1,4 +1,7 @@
-//! Executes what a plan does to guests.
+//! Carries out the parts of a plan that target user-managed nodes.
+//!
+//! The operator does not own the pod template of a user's StatefulSet. When such a node is protected, or is one of
+//! several replicas, the operator restarts it by deleting its pod.
 
 use kube::runtime::events::EventType;
 use serde_json::json;
@@ -14,19 +17,18 @@ use crate::controller::user_managed::{Change, UserManagedWrite};
 use crate::labels;
 
 impl Execution<'_> {
-    pub(super) async fn guest(&self, write: &UserManagedWrite) {
+    pub(super) async fn patch_user_managed(&self, write: &UserManagedWrite) {
         let result = apply::patch_user_managed(&self.executor.client, write).await;
-        if self.succeeded(result, &write.node, &lines::GUEST).is_none() {
+        if self.ok_or_log(result, &write.node, &lines::USER_MANAGED).is_none() {
             return;
         }
+
         match write.change {
             Change::Restart => {
-                let (reason, note) = (
-                    EventReason::Restarting.as_str(),
-                    "a restart was requested, and a watcher needs no slot",
-                );
+                let reason = EventReason::Restarting.as_str();
+                let message = "a restart was requested, and a watcher needs no slot";
                 self.events
-                    .report(&write.node, EventType::Normal, reason, "RestartForSpec", note);
+                    .report(&write.node, EventType::Normal, reason, "RestartForSpec", message);
             }
             Change::Release => {
                 tracing::info!(validator = %write.node, "protection ended; its StatefulSet has its update strategy back");
@@ -35,33 +37,27 @@ impl Execution<'_> {
         }
     }
 
-    /// Uses a slot. `seen` has the pod as it is now.
-    pub(super) async fn delete_pod(&self, seen: &Observed, slot: &Slot) -> Result<(), ApplyError> {
+    /// Restarts the holder of `slot` by deleting its pod. `fresh` must contain the pod's current resource version.
+    pub(super) async fn delete_user_managed_pod(&self, fresh: &Observed, slot: &Slot) -> Result<(), ApplyError> {
         let Pod {
             name,
             uid,
             resource_version,
             ..
-        } = pod_of(seen, slot)?;
+        } = holder_pod(fresh, slot)?;
         apply::delete_pod(&self.executor.client, &slot.node.namespace, name, uid, resource_version).await
     }
 
-    /// Gives a slot back. The mark changes the pod, so a replica that has not seen it fails to delete that.
-    pub(super) async fn keep_pod(&self, slot: &Slot) -> Result<(), ApplyError> {
-        let mark = json!({ labels::SLOT_GIVEN_BACK: slot.since.to_string() });
-        apply::annotate_pod(
-            &self.executor.client,
-            &slot.node.namespace,
-            pod_of(self.observed, slot)?,
-            mark,
-        )
-        .await
+    /// Marks a slot as returned unused. The annotation changes the pod's resource version, so another operator replica
+    /// with a stale cache can no longer delete the pod.
+    pub(super) async fn give_back_user_managed_slot(&self, slot: &Slot) -> Result<(), ApplyError> {
+        let pod = holder_pod(self.observed, slot)?;
+        let annotations = json!({ labels::SLOT_GIVEN_BACK: slot.since.to_string() });
+        apply::annotate_pod(&self.executor.client, &slot.node.namespace, pod, annotations).await
     }
 }
 
-fn pod_of<'a>(observed: &'a Observed, slot: &Slot) -> Result<&'a Pod, ApplyError> {
-    let holder = observed.find_user_managed(&slot.uid);
-    holder
-        .and_then(|(validator, _)| validator.pod.as_ref())
-        .ok_or(ApplyError::Outdated)
+fn holder_pod<'a>(observed: &'a Observed, slot: &Slot) -> Result<&'a Pod, ApplyError> {
+    let (validator, _) = observed.find_user_managed(&slot.uid).ok_or(ApplyError::Outdated)?;
+    validator.pod.as_ref().ok_or(ApplyError::Outdated)
 }
