@@ -59,6 +59,7 @@ pub struct WebhookConfig {
 }
 
 impl WebhookConfig {
+    /// Returns the names and lifetimes for the certificates that the operator issues.
     pub fn policy(&self, namespace: &str) -> Policy {
         Policy {
             names: self.names(namespace),
@@ -69,7 +70,7 @@ impl WebhookConfig {
         }
     }
 
-    /// The source of the certificate: the files, if both are given, or else this Secret.
+    /// Returns the certificate files if both are configured, and otherwise the given Secret.
     pub fn certificate_source(&self, secret: Store) -> Source {
         match (&self.tls_cert_file, &self.tls_key_file) {
             (Some(cert), Some(key)) => Source::Files {
@@ -81,13 +82,13 @@ impl WebhookConfig {
         }
     }
 
-    /// Shortest time between two checks of Secret, files and configurations; short enough for the shortest lifetime.
+    /// Returns the minimum interval between checks of the certificate. It shrinks for very short lifetimes.
     pub fn interval(&self) -> Duration {
         let life = self.certificate_lifetime.min(self.ca_lifetime).unsigned_abs();
         (life / 40).clamp(Duration::from_millis(100), Duration::from_secs(3))
     }
 
-    /// Names and addresses by which the API server may call the webhook.
+    /// Returns the names and addresses by which the API server may call the webhook.
     fn names(&self, namespace: &str) -> BTreeSet<String> {
         let service = &self.webhook_service;
         let mut names = BTreeSet::from([
@@ -96,6 +97,7 @@ impl WebhookConfig {
             format!("{service}.{namespace}.svc"),
             format!("{service}.{namespace}.svc.cluster.local"),
         ]);
+
         if let Some(host) = self.webhook_url.as_ref().and_then(Uri::host) {
             names.insert(host.trim_matches(['[', ']']).to_owned());
         }

@@ -1,5 +1,7 @@
-//! The webhook's routes. A handler reads a request within its limits, passes it to a [`Reviewer`], and sends the
-//! answer.
+//! The webhook's HTTP routes, which read an `AdmissionReview`, pass it to a [`Reviewer`], and send the response.
+//!
+//! Each request reserves memory for its body and its response. Cheap reviews run inline. Other reviews wait for a permit
+//! and run on a blocking thread, so that they cannot stall the server.
 
 use std::fmt;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -28,11 +30,11 @@ struct App {
     limits: Limits,
     budget: MemoryBudget,
     small_permits: Arc<Semaphore>,
-    permits: Arc<Semaphore>,
+    large_permits: Arc<Semaphore>,
     draining: Arc<AtomicBool>,
 }
 
-/// The routes of the webhook. While `draining`, every answer asks its client to close the connection.
+/// Builds the routes. While `draining` is set, every response asks the client to close the connection.
 pub fn router(
     reviewer: Arc<dyn Reviewer>,
     metrics: Arc<Metrics>,
@@ -44,10 +46,11 @@ pub fn router(
         metrics,
         budget: MemoryBudget::new(limits.small_budget, limits.large_budget),
         small_permits: Arc::new(Semaphore::new(limits.small_reviews)),
-        permits: Arc::new(Semaphore::new(limits.large_reviews)),
+        large_permits: Arc::new(Semaphore::new(limits.large_reviews)),
         limits: limits.clone(),
         draining,
     };
+
     Router::new()
         .route("/mutate", post(mutate))
         .route("/validate", post(validate))
@@ -65,32 +68,37 @@ async fn wrong_path(State(app): State<Arc<App>>) -> Response {
 }
 
 async fn mutate(State(app): State<Arc<App>>, request: Request) -> Response {
-    app.answer("mutate", request, Reviewer::mutate).await
+    app.handle("mutate", request, Reviewer::mutate).await
 }
 
 async fn validate(State(app): State<Arc<App>>, request: Request) -> Response {
-    app.answer("validate", request, Reviewer::validate).await
+    app.handle("validate", request, Reviewer::validate).await
 }
 
 impl App {
-    async fn answer(&self, path: &'static str, request: Request, ask: fn(&dyn Reviewer, &[u8]) -> Answer) -> Response {
-        let begin = Instant::now();
+    async fn handle(
+        &self,
+        path: &'static str,
+        request: Request,
+        decide: fn(&dyn Reviewer, &[u8]) -> Answer,
+    ) -> Response {
+        let started_at = Instant::now();
         let metrics = &self.metrics;
-        self.finish(match self.review(path, request, ask).await {
-            Ok((answer, share)) => {
-                metrics.reviewed(path, outcome_of(&answer), begin.elapsed());
+        self.finish(match self.review(path, request, decide).await {
+            Ok((answer, reservation)) => {
+                metrics.reviewed(path, outcome_of(&answer), started_at.elapsed());
                 log(path, &answer);
-                respond(answer, share)
+                respond(answer, reservation)
             }
             Err(refusal) => {
-                metrics.reviewed(path, Outcome::Undecided, begin.elapsed());
+                metrics.reviewed(path, Outcome::Undecided, started_at.elapsed());
                 info!(path, status = refusal.status.as_u16(), "refused: {}", refusal.sentence);
                 refusal.into_response()
             }
         })
     }
 
-    /// Every answer passes here. A middleware of axum would clone and box its route for each request.
+    /// Adds `Connection: close` while draining. An axum middleware would clone and box the route for each request.
     fn finish(&self, answer: impl IntoResponse) -> Response {
         let mut response = answer.into_response();
         if self.draining.load(Ordering::Relaxed) {
@@ -104,24 +112,27 @@ impl App {
         &self,
         path: &'static str,
         request: Request,
-        ask: fn(&dyn Reviewer, &[u8]) -> Answer,
+        decide: fn(&dyn Reviewer, &[u8]) -> Answer,
     ) -> Result<(Answer, Reservation), Refusal> {
         let (mut parts, body) = request.into_parts();
         let length = check_headers(&parts.headers, &self.limits)?;
         let (size, permits) = match length {
             Some(length) if length <= self.limits.small as u64 => (Size::Small, &self.small_permits),
-            _ => (Size::Large, &self.permits),
+            _ => (Size::Large, &self.large_permits),
         };
+
         let reservation = self.budget.reserve(parts.extensions.remove::<Permit>(), size);
         let body = read_body(body, &self.limits, &reservation).await?;
         reservation.mark_complete();
+
         let reviewer = Arc::clone(&self.reviewer);
         if reviewer.is_quick(&body) {
             // A panic fails only this review, as on a thread of its own.
-            let decided = catch_unwind(AssertUnwindSafe(|| ask(&*reviewer, &body)));
-            let answer = decided.map_err(|_| undecided(path, &"it panicked"))?;
-            return answered(answer, reservation);
+            let decided = catch_unwind(AssertUnwindSafe(|| decide(&*reviewer, &body)));
+            let answer = decided.map_err(|_| internal_error(path, &"it panicked"))?;
+            return reserve_for_response(answer, reservation);
         }
+
         let permit = tokio::time::timeout(self.limits.queue, Arc::clone(permits).acquire_owned()).await;
         let Ok(Ok(permit)) = permit else {
             return Err(Refusal::new(
@@ -129,20 +140,21 @@ impl App {
                 "too many reviews at once, try again",
             ));
         };
-        // On a thread of its own: a review of megabytes delays no other request, and a panic fails only this review.
+
+        // On a blocking thread, a review of megabytes delays no other request, and a panic fails only this review.
         // Its memory is released when the review is done, even if the client disconnects earlier.
         let decided = tokio::task::spawn_blocking(move || {
-            let answer = ask(&*reviewer, &body);
+            let answer = decide(&*reviewer, &body);
             drop((permit, body));
             (answer, reservation)
         });
-        let (answer, reservation) = decided.await.map_err(|error| undecided(path, &error))?;
-        answered(answer, reservation)
+        let (answer, reservation) = decided.await.map_err(|error| internal_error(path, &error))?;
+        reserve_for_response(answer, reservation)
     }
 }
 
-/// Reserves memory for the answer, in place of the review's.
-fn answered(answer: Answer, reservation: Reservation) -> Result<(Answer, Reservation), Refusal> {
+/// Exchanges the memory reserved for the request body for that of the response.
+fn reserve_for_response(answer: Answer, reservation: Reservation) -> Result<(Answer, Reservation), Refusal> {
     if reservation.replace_by_answer(answer.body.len()) {
         Ok((answer, reservation))
     } else {
@@ -150,27 +162,26 @@ fn answered(answer: Answer, reservation: Reservation) -> Result<(Answer, Reserva
     }
 }
 
-/// An answer that holds its reservation until the last byte is sent.
-struct Held {
+/// A response body that keeps its memory reserved until the last byte is sent.
+struct ReservedBody {
     body: Vec<u8>,
     _reservation: Reservation,
 }
 
-impl AsRef<[u8]> for Held {
+impl AsRef<[u8]> for ReservedBody {
     fn as_ref(&self) -> &[u8] {
         &self.body
     }
 }
 
-fn undecided(path: &'static str, error: &dyn fmt::Display) -> Refusal {
+fn internal_error(path: &'static str, error: &dyn fmt::Display) -> Refusal {
     error!(path, %error, "the review could not be decided");
     Refusal::new(StatusCode::INTERNAL_SERVER_ERROR, "the review could not be decided")
 }
 
 /// Checks the headers. Returns the length of the body, if announced.
 fn check_headers(headers: &HeaderMap, limits: &Limits) -> Result<Option<u64>, Refusal> {
-    let text = |name| headers.get(name).and_then(|value: &HeaderValue| value.to_str().ok());
-    let media_type = text(header::CONTENT_TYPE)
+    let media_type = header_text(headers, &header::CONTENT_TYPE)
         .unwrap_or_default()
         .split(';')
         .next()
@@ -180,12 +191,17 @@ fn check_headers(headers: &HeaderMap, limits: &Limits) -> Result<Option<u64>, Re
         let sentence = format!("Content-Type must be application/json, not {media_type:?}");
         return Err(Refusal::new(StatusCode::UNSUPPORTED_MEDIA_TYPE, sentence));
     }
-    let length: Option<u64> = text(header::CONTENT_LENGTH).and_then(|text| text.parse().ok());
+
+    let length: Option<u64> = header_text(headers, &header::CONTENT_LENGTH).and_then(|text| text.parse().ok());
     if length.is_some_and(|length| length > limits.body as u64) {
         let sentence = format!("the body is larger than {} bytes", limits.body);
         return Err(Refusal::new(StatusCode::PAYLOAD_TOO_LARGE, sentence));
     }
     Ok(length)
+}
+
+fn header_text<'a>(headers: &'a HeaderMap, name: &header::HeaderName) -> Option<&'a str> {
+    headers.get(name)?.to_str().ok()
 }
 
 fn outcome_of(answer: &Answer) -> Outcome {
@@ -221,11 +237,12 @@ fn respond(answer: Answer, reservation: Reservation) -> Response {
     } else {
         "text/plain; charset=utf-8"
     };
-    let held = Held {
+
+    let reserved_body = ReservedBody {
         body: answer.body,
         _reservation: reservation,
     };
-    let body = Body::from(Bytes::from_owner(held));
+    let body = Body::from(Bytes::from_owner(reserved_body));
     (
         status,
         [(header::CONTENT_TYPE, HeaderValue::from_static(media_type))],

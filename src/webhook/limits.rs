@@ -12,22 +12,23 @@ use super::memory_budget::Reservation;
 /// All limits of the HTTPS server.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Limits {
-    /// Bytes of one body. A review contains an object twice; etcd accepts 1.5 MiB for one object.
+    /// The maximum body size in bytes. A review contains an object twice; etcd accepts 1.5 MiB for one object.
     pub body: usize,
-    /// Bytes of a small body. Small reviews have their own memory and permits, so they never wait for a large one.
+    /// The largest body that counts as small. Small reviews have their own memory and permits, so large reviews
+    /// cannot delay them.
     pub small: usize,
     /// Memory budget of small reviews in bytes: their bodies, and their answers until they are sent.
     pub small_budget: usize,
     /// Memory budget of large reviews.
     pub large_budget: usize,
-    /// Open connections. One more closes a connection of the client that has most.
+    /// The maximum number of connections. Exceeding it closes a connection of the client that has the most.
     pub connections: usize,
-    /// Open connections of one client. One more closes another connection of that client. An API server opens one for
-    /// each pending review, and may be the only client.
+    /// The maximum number of connections per client. Exceeding it closes another connection of that client.
+    /// An API server opens a connection for each pending review, and may be the only client.
     pub per_client: usize,
-    /// Concurrent small reviews that are not quick.
+    /// How many small reviews may run on blocking threads at once.
     pub small_reviews: usize,
-    /// Concurrent large reviews. Each may hold two objects of `MOST_VALUES` values, some 25 MiB.
+    /// How many large reviews may run at once. Each may hold two objects of `MAX_VALUES` values, some 25 MiB.
     pub large_reviews: usize,
     /// Time that a review waits for its permit.
     pub queue: Duration,
@@ -40,6 +41,7 @@ pub struct Limits {
     /// Time from one request to the end of the next request's headers. An API server closes an idle connection after 90
     /// s; closing it earlier could hit a request in flight.
     pub idle: Duration,
+    /// Time in which a client must send the request body.
     pub body_time: Duration,
 }
 
@@ -64,7 +66,7 @@ impl Default for Limits {
     }
 }
 
-/// A request is not reviewed: HTTP status and a sentence.
+/// An HTTP error for a request that is rejected without a review. `sentence` is the response body.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Refusal {
     pub status: StatusCode,
@@ -84,30 +86,32 @@ impl Refusal {
 /// reserves little. Refuses with 413 if the body is too large, 408 if it is too slow, 400 if it breaks off, 503 if the
 /// memory budget is used up.
 pub async fn read_body(body: Body, limits: &Limits, reservation: &Reservation) -> Result<Vec<u8>, Refusal> {
-    let end = Instant::now() + limits.body_time;
+    let deadline = Instant::now() + limits.body_time;
     let mut frames = body.into_data_stream();
-    let mut read = Vec::new();
+    let mut buffer = Vec::new();
+
     loop {
-        let frame = timeout_at(end, frames.next()).await.map_err(|_| {
+        let frame = timeout_at(deadline, frames.next()).await.map_err(|_| {
             let sentence = format!("the body did not arrive within {} s", limits.body_time.as_secs_f32());
             Refusal::new(StatusCode::REQUEST_TIMEOUT, sentence)
         })?;
         let Some(frame) = frame else {
-            return Ok(read);
+            return Ok(buffer);
         };
+
         let bytes: Bytes = frame.map_err(|_| Refusal::new(StatusCode::BAD_REQUEST, "the body broke off"))?;
-        if read.len() + bytes.len() > limits.body {
+        if buffer.len() + bytes.len() > limits.body {
             let sentence = format!("the body is larger than {} bytes", limits.body);
             return Err(Refusal::new(StatusCode::PAYLOAD_TOO_LARGE, sentence));
         }
         if !reservation.grow(bytes.len()) {
             return Err(over_budget());
         }
-        read.extend_from_slice(&bytes);
+        buffer.extend_from_slice(&bytes);
     }
 }
 
-/// The refusal when the memory budget is used up.
+/// Returns the refusal to send when the memory budget is used up.
 pub(crate) fn over_budget() -> Refusal {
     Refusal::new(
         StatusCode::SERVICE_UNAVAILABLE,

@@ -1,4 +1,4 @@
-//! The memory budget for bodies and answers.
+//! Limits the memory that request bodies and responses use, so that slow clients cannot exhaust it.
 //!
 //! Small reviews have a budget of their own, so they never wait for large ones. When a budget is used up, the client
 //! that has reserved most loses the connection with its oldest review.
@@ -24,15 +24,18 @@ pub struct MemoryBudget(Arc<Mutex<Reservations>>);
 
 #[derive(Debug)]
 struct Reservations {
+    /// The unreserved bytes for small reviews.
     small: usize,
+    /// The unreserved bytes for large reviews.
     large: usize,
-    /// Number of the next reservation; a lower one is older.
-    next: u64,
-    held: BTreeMap<u64, Held>,
+    /// IDs increase, so a lower ID means an older reservation.
+    next_id: u64,
+    entries: BTreeMap<u64, Entry>,
 }
 
 #[derive(Debug)]
-struct Held {
+struct Entry {
+    /// The handle with which the connection can be closed.
     permit: Option<Permit>,
     size: Size,
     bytes: usize,
@@ -40,8 +43,8 @@ struct Held {
     waits_for_client: bool,
 }
 
-impl Held {
-    /// The client; tests without connections have a single one.
+impl Entry {
+    /// Returns the client's address. Requests without a connection, as in tests, count as one client.
     fn client(&self) -> IpAddr {
         self.permit
             .as_ref()
@@ -50,28 +53,29 @@ impl Held {
 }
 
 impl MemoryBudget {
-    /// Budgets of this many bytes.
+    /// Creates the two budgets, with sizes in bytes.
     pub fn new(small: usize, large: usize) -> Self {
         Self(Arc::new(Mutex::new(Reservations {
             small,
             large,
-            next: 0,
-            held: BTreeMap::new(),
+            next_id: 0,
+            entries: BTreeMap::new(),
         })))
     }
 
     /// Opens a reservation of zero bytes.
     pub fn reserve(&self, permit: Option<Permit>, size: Size) -> Reservation {
         let mut reservations = self.lock();
-        let id = reservations.next;
-        reservations.next += 1;
-        let held = Held {
+        let id = reservations.next_id;
+        reservations.next_id += 1;
+
+        let entry = Entry {
             permit,
             size,
             bytes: 0,
             waits_for_client: true,
         };
-        reservations.held.insert(id, held);
+        reservations.entries.insert(id, entry);
         drop(reservations);
         Reservation {
             budget: self.clone(),
@@ -85,28 +89,29 @@ impl MemoryBudget {
 }
 
 impl Reservations {
-    fn left(&mut self, size: Size) -> &mut usize {
+    fn available(&mut self, size: Size) -> &mut usize {
         match size {
             Size::Small => &mut self.small,
             Size::Large => &mut self.large,
         }
     }
 
-    fn release(&mut self, id: u64) -> Option<Held> {
-        let held = self.held.remove(&id)?;
-        *self.left(held.size) += held.bytes;
-        Some(held)
+    fn release(&mut self, id: u64) -> Option<Entry> {
+        let entry = self.entries.remove(&id)?;
+        *self.available(entry.size) += entry.bytes;
+        Some(entry)
     }
 
-    /// The oldest review that waits for its client, of the client that has reserved most.
-    fn first_to_close(&self, size: Size, except: u64) -> Option<u64> {
-        let of_size = || self.held.iter().filter(move |(_, held)| held.size == size);
+    /// Chooses a review to abort among those that wait for their client: the oldest of the client with most memory.
+    fn eviction_candidate(&self, size: Size, except: u64) -> Option<u64> {
+        let same_size = self.entries.iter().filter(move |(_, entry)| entry.size == size);
         let mut bytes: HashMap<IpAddr, usize> = HashMap::new();
-        for (_, held) in of_size() {
-            *bytes.entry(held.client()).or_default() += held.bytes;
+        for (_, entry) in same_size.clone() {
+            *bytes.entry(entry.client()).or_default() += entry.bytes;
         }
-        let candidates = of_size().filter(|(id, held)| held.waits_for_client && held.bytes > 0 && **id != except);
-        let first = candidates.min_by_key(|(id, held)| (std::cmp::Reverse(bytes.get(&held.client())), **id));
+
+        let candidates = same_size.filter(|(id, entry)| entry.waits_for_client && entry.bytes > 0 && **id != except);
+        let first = candidates.min_by_key(|(id, entry)| (std::cmp::Reverse(bytes.get(&entry.client())), **id));
         first.map(|(id, _)| *id)
     }
 }
@@ -122,32 +127,31 @@ impl Reservation {
     /// Reserves more bytes, if need be by closing connections of other reviews. Returns false if the budget is used up.
     pub fn grow(&self, bytes: usize) -> bool {
         let mut reservations = self.budget.lock();
-        let Some(size) = reservations.held.get(&self.id).map(|held| held.size) else {
+        let Some(size) = reservations.entries.get(&self.id).map(|entry| entry.size) else {
             return false;
         };
-        while *reservations.left(size) < bytes {
-            let first_to_close = reservations.first_to_close(size, self.id);
-            let Some(permit) = first_to_close
-                .and_then(|id| reservations.release(id))
-                .map(|held| held.permit)
-            else {
+
+        while *reservations.available(size) < bytes {
+            let candidate = reservations.eviction_candidate(size, self.id);
+            let Some(evicted) = candidate.and_then(|id| reservations.release(id)) else {
                 return false;
             };
-            if let Some(permit) = permit {
+            if let Some(permit) = evicted.permit {
                 permit.close();
             }
         }
-        *reservations.left(size) -= bytes;
-        if let Some(held) = reservations.held.get_mut(&self.id) {
-            held.bytes += bytes;
+
+        *reservations.available(size) -= bytes;
+        if let Some(entry) = reservations.entries.get_mut(&self.id) {
+            entry.bytes += bytes;
         }
         true
     }
 
     /// Marks the review as complete: it no longer waits for its client.
     pub fn mark_complete(&self) {
-        if let Some(held) = self.budget.lock().held.get_mut(&self.id) {
-            held.waits_for_client = false;
+        if let Some(entry) = self.budget.lock().entries.get_mut(&self.id) {
+            entry.waits_for_client = false;
         }
     }
 
@@ -155,10 +159,11 @@ impl Reservation {
     /// is used up.
     pub fn replace_by_answer(&self, bytes: usize) -> bool {
         let mut reservations = self.budget.lock();
-        if let Some(held) = reservations.held.get_mut(&self.id) {
-            held.waits_for_client = true;
-            let (size, before) = (held.size, std::mem::take(&mut held.bytes));
-            *reservations.left(size) += before;
+        if let Some(entry) = reservations.entries.get_mut(&self.id) {
+            entry.waits_for_client = true;
+            let size = entry.size;
+            let body_bytes = std::mem::take(&mut entry.bytes);
+            *reservations.available(size) += body_bytes;
         }
         drop(reservations);
         self.grow(bytes)
@@ -204,12 +209,12 @@ mod tests {
     #[test]
     fn whose_memory_is_taken_loses_the_connection_and_no_other_does() {
         let (limit, budget) = (ConnectionLimit::new(10, 10), MemoryBudget::new(0, 100));
-        let mut held = [1, 1].map(|client| Connection::of(client, &limit, &budget));
-        assert!(held.iter().all(|connection| connection.reservation.grow(50)));
+        let mut entry = [1, 1].map(|client| Connection::of(client, &limit, &budget));
+        assert!(entry.iter().all(|connection| connection.reservation.grow(50)));
         let mut new = Connection::of(2, &limit, &budget);
-        assert!(held.iter_mut().all(Connection::is_open), "nothing is taken yet");
+        assert!(entry.iter_mut().all(Connection::is_open), "nothing is taken yet");
         assert!(new.reservation.grow(50));
-        let open = held.each_mut().map(Connection::is_open);
+        let open = entry.each_mut().map(Connection::is_open);
         assert_eq!(open, [false, true], "of what was on its way for longest");
         assert!(new.is_open());
     }
@@ -218,19 +223,20 @@ mod tests {
     fn of_several_clients_the_one_with_most_memory_gives_way() {
         let (limit, budget) = (ConnectionLimit::new(10, 10), MemoryBudget::new(0, 100));
         // The first has the oldest and largest reservation, but the other client has more in two.
-        let mut held = [1, 2, 2].map(|client| Connection::of(client, &limit, &budget));
+        let mut entry = [1, 2, 2].map(|client| Connection::of(client, &limit, &budget));
         let sizes = [40, 30, 30];
         assert!(
-            held.iter()
+            entry
+                .iter()
                 .zip(sizes)
                 .all(|(connection, bytes)| connection.reservation.grow(bytes))
         );
         let new = Connection::of(3, &limit, &budget);
         assert!(new.reservation.grow(20));
-        assert_eq!(held.each_mut().map(Connection::is_open), [true, false, true]);
+        assert_eq!(entry.each_mut().map(Connection::is_open), [true, false, true]);
         // Now the first client has most.
         assert!(new.reservation.grow(20));
-        assert_eq!(held.each_mut().map(Connection::is_open), [false, false, true]);
+        assert_eq!(entry.each_mut().map(Connection::is_open), [false, false, true]);
     }
 
     #[test]

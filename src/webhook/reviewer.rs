@@ -1,6 +1,6 @@
-//! The interface between the HTTP server and the rules: the body of a review in, the body of an answer out.
+//! The interface between the HTTP server and the admission rules. A review is an `AdmissionReview` request.
 
-/// Decides reviews. Pure: the same body always gives the same answer.
+/// Decides admission requests. The same request body must always produce the same response.
 pub trait Reviewer: Send + Sync + 'static {
     /// Answers a review sent to `/mutate`.
     fn mutate(&self, body: &[u8]) -> Answer;
@@ -10,6 +10,7 @@ pub trait Reviewer: Send + Sync + 'static {
     fn is_quick(&self, body: &[u8]) -> bool;
 }
 
+/// The HTTP response to a review.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Answer {
     /// HTTP status: 200 for every decision, allowed or denied; 400 for an invalid review.

@@ -1,6 +1,6 @@
-//! The webhook's HTTPS server, joined with certificate and probes.
+//! Runs the webhook's HTTPS server, its health probes, and the task that reloads its certificate.
 //!
-//! The server has no rules about Stellar: a [`Reviewer`] decides what it reads.
+//! The server knows nothing about Stellar. It passes each request to a [`Reviewer`].
 
 use std::io;
 use std::net::SocketAddr;
@@ -26,7 +26,7 @@ use crate::util::http::{self, Acceptor, Timeouts, serve_plain};
 /// Readiness condition: no shutdown is in progress.
 const SERVING: &str = "serving";
 /// Time for pending requests after the server stops accepting new ones.
-const LAST_REQUESTS: Duration = Duration::from_secs(5);
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Debug, thiserror::Error)]
 pub enum ServerError {
@@ -65,9 +65,11 @@ impl Webhook {
     ) -> Result<Self, ServerError> {
         let listener = listen(config.webhook_listen)?;
         let probes = listen(config.probe_listen)?;
+
         // Set before the probes are served: without any condition, the replica would be ready.
         readiness.require(CERTIFICATE, "no certificate yet");
         readiness.require(CA_BUNDLE, "not known to be in place yet");
+
         let keeper = Keeper {
             source,
             configurations,
@@ -84,12 +86,12 @@ impl Webhook {
         })
     }
 
-    /// Creates and rotates the certificate and keeps `caBundle` up to date; runs on the leader.
+    /// Returns the task that creates and rotates the certificate, and updates `caBundle`. Only the leader runs it.
     pub fn keeper(&self) -> Keeper {
         self.keeper.clone()
     }
 
-    /// Serves until `shutdown`, then drains. It serves the certificate of the source and creates none.
+    /// Serves until `shutdown`, then drains. The certificate is only loaded here; [`Self::keeper`] creates it.
     pub async fn serve(
         self,
         reviewer: Arc<dyn Reviewer>,
@@ -103,6 +105,7 @@ impl Webhook {
             serving: serving.clone(),
             readiness: self.readiness.clone(),
         };
+
         let server = HttpsServer {
             listener: self.listener,
             serving,
@@ -143,6 +146,7 @@ impl HttpsServer {
     ) -> Result<(), ServerError> {
         let draining = Arc::new(AtomicBool::new(false));
         let routes = router(reviewer, self.metrics, &self.limits, Arc::clone(&draining));
+
         let tls = RustlsConfig::from_config(Arc::new(self.serving.server_config()?));
         let timeouts = Timeouts {
             write: self.limits.answer_time,
@@ -152,6 +156,7 @@ impl HttpsServer {
         let acceptor = RustlsAcceptor::new(tls)
             .handshake_timeout(self.limits.handshake)
             .acceptor(Acceptor::new(self.limits.connections, self.limits.per_client, timeouts));
+
         let handle = Handle::new();
         let mut server = axum_server::from_tcp(self.listener)
             .map_err(ServerError::Serve)?
@@ -161,19 +166,21 @@ impl HttpsServer {
             .accept_error_handler(|client, error| debug!(?client, %error, "connection refused"))
             .http1_only();
         server.http_builder().http1().header_read_timeout(self.limits.idle);
-        let ending = async {
+
+        let drain = async {
             shutdown.await;
             info!(seconds = self.drain.as_secs_f32(), "draining");
             readiness.unmet(SERVING, "shutting down");
             draining.store(true, Ordering::Relaxed);
             tokio::time::sleep(self.drain).await;
-            handle.graceful_shutdown(Some(LAST_REQUESTS));
+            handle.graceful_shutdown(Some(SHUTDOWN_TIMEOUT));
         };
+
         let serving = server.serve(routes.into_make_service());
         tokio::pin!(serving);
         tokio::select! {
             result = &mut serving => result,
-            () = ending => serving.await,
+            () = drain => serving.await,
         }
         .map_err(ServerError::Serve)
     }

@@ -11,15 +11,15 @@ use crate::kubernetes::field_error::{FieldError, MAX_MESSAGE_CHARS};
 use crate::kubernetes::names::SUBDOMAIN_LIMIT;
 use crate::util::text::{plain, truncate};
 
-const SPEAKER: &str = "(refused by the admission webhook of stellar-operator)";
+const ATTRIBUTION: &str = "(refused by the admission webhook of stellar-operator)";
 /// Status code of a denial, the API server's own for an invalid object.
 pub const UNPROCESSABLE: u16 = 422;
-/// Most problems, and most warnings, of an answer. The API server shows some twenty warnings.
+/// The maximum number of errors, and of warnings, in a response. The API server shows about twenty warnings.
 pub(crate) const MAX_MESSAGES: usize = 50;
-/// Approximate bytes of an answer without patch and warnings; the buffer then rarely grows.
-const ENVELOPE: usize = 256;
-/// Bytes of most patches.
-const PATCH: usize = 512;
+/// The initial buffer size for a response without a patch or warnings.
+const ENVELOPE_CAPACITY: usize = 256;
+/// The initial buffer size for a patch, which is enough for most patches.
+const PATCH_CAPACITY: usize = 512;
 
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
@@ -28,7 +28,7 @@ pub struct Response {
     allowed: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
     patch_type: Option<&'static str>,
-    /// Quoted base64: already JSON, and the larger part of an answer.
+    /// The patch in base64. It is most of the response, so it is kept as raw JSON that needs no escaping.
     #[serde(skip_serializing_if = "Option::is_none")]
     patch: Option<Box<RawValue>>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -70,13 +70,15 @@ impl Response {
     pub fn patched(uid: &str, patch: &Patch, warnings: Vec<String>) -> Result<Self, serde_json::Error> {
         let mut response = Self::allow(uid, warnings);
         if !patch.0.is_empty() {
-            let mut json = Vec::with_capacity(PATCH);
+            let mut json = Vec::with_capacity(PATCH_CAPACITY);
             serde_json::to_writer(&mut json, patch)?;
-            // The exact size: a `RawValue` would reallocate a longer one.
+
+            // The capacity is exact, because `RawValue` reallocates a string that has spare capacity.
             let mut quoted = String::with_capacity(json.len().div_ceil(3) * 4 + 2);
             quoted.push('"');
             STANDARD.encode_string(json, &mut quoted);
             quoted.push('"');
+
             response.patch = Some(RawValue::from_string(quoted)?);
             response.patch_type = Some("JSONPatch");
         }
@@ -96,6 +98,7 @@ impl Response {
         } else {
             format!("{}.{}", kind.kind, kind.group)
         };
+
         let mut response = Self::allow(&request.uid, warnings);
         response.allowed = false;
         response.status = Some(Status {
@@ -110,7 +113,7 @@ impl Response {
                 causes: errors
                     .into_iter()
                     .map(|error| FieldError {
-                        message: format!("{} {SPEAKER}", error.message),
+                        message: format!("{} {ATTRIBUTION}", error.message),
                         ..error
                     })
                     .collect(),
@@ -128,52 +131,57 @@ impl Response {
         self.status.as_ref().map(|status| status.code)
     }
 
-    /// The `AdmissionReview` with this response, as JSON.
+    /// Serialises the response inside an `AdmissionReview`.
     pub fn to_json(&self) -> Result<Vec<u8>, serde_json::Error> {
         #[derive(Serialize)]
         #[serde(rename_all = "camelCase")]
-        struct Answer<'a> {
+        struct Envelope<'a> {
             api_version: &'static str,
             kind: &'static str,
             response: &'a Response,
         }
+
         let patch = self.patch.as_ref().map_or(0, |patch| patch.get().len());
-        let mut json = Vec::with_capacity(ENVELOPE + patch);
-        let answer = Answer {
+        let mut json = Vec::with_capacity(ENVELOPE_CAPACITY + patch);
+        let envelope = Envelope {
             api_version: API_VERSION,
             kind: KIND,
             response: self,
         };
-        serde_json::to_writer(&mut json, &answer)?;
+        serde_json::to_writer(&mut json, &envelope)?;
         Ok(json)
     }
 }
 
-/// The first errors, and the number of the others.
+/// Keeps the first [`MAX_MESSAGES`] errors, and replaces the rest with a count.
 pub(crate) fn bounded_errors(mut errors: Vec<FieldError>) -> Vec<FieldError> {
-    let more = errors.len().saturating_sub(MAX_MESSAGES);
-    if more > 0 {
+    let omitted = errors.len().saturating_sub(MAX_MESSAGES);
+    if omitted > 0 {
         errors.truncate(MAX_MESSAGES);
-        let message = format!("there are {more} more problems: fix these first");
+        let message = format!("there are {omitted} more problems: fix these first");
         errors.push(FieldError::invalid("spec", message));
     }
     errors
 }
 
-/// The first warnings, one line each, and the number of the others.
+/// Keeps the first [`MAX_MESSAGES`] warnings as single lines, and replaces the rest with a count.
 pub(crate) fn bounded_warnings(mut warnings: Vec<String>) -> Vec<String> {
-    let more = warnings.len().saturating_sub(MAX_MESSAGES);
-    if more > 0 {
+    let omitted = warnings.len().saturating_sub(MAX_MESSAGES);
+    if omitted > 0 {
         warnings.truncate(MAX_MESSAGES);
-        warnings.push(format!("there are {more} more warnings"));
+        warnings.push(format!("there are {omitted} more warnings"));
     }
-    let shown = |warning| {
-        truncate(
-            plain(&one_line(truncate(warning, MAX_MESSAGE_CHARS))),
-            MAX_MESSAGE_CHARS,
-        )
-    };
-    warnings.into_iter().map(shown).collect()
+
+    // Truncating first bounds the work. Escaping can lengthen the text, so it is truncated again.
+    warnings
+        .into_iter()
+        .map(|warning| {
+            truncate(
+                plain(&one_line(truncate(warning, MAX_MESSAGE_CHARS))),
+                MAX_MESSAGE_CHARS,
+            )
+        })
+        .collect()
 }
 
 /// Replaces control characters: the API server silently drops a warning with a newline or tab.

@@ -18,8 +18,8 @@ use crate::util::text::without_seeds;
 
 pub(crate) const API_VERSION: &str = "admission.k8s.io/v1";
 pub(crate) const KIND: &str = "AdmissionReview";
-/// Longest sentence about an invalid review. It quotes the body.
-const SENTENCE: usize = 500;
+/// The length limit for the message about an invalid review, which may quote the body.
+const MAX_ERROR_LENGTH: usize = 500;
 
 /// The body is not a valid review; each message is one sentence.
 #[derive(Debug, thiserror::Error)]
@@ -57,11 +57,11 @@ pub enum BadReview {
 }
 
 impl BadReview {
-    /// The message on one line of bounded length, for any body.
+    /// Returns the message as a single line of bounded length, with any seeds removed.
     pub fn sentence(&self) -> String {
         one_line(without_seeds(self.to_string()))
             .chars()
-            .take(SENTENCE)
+            .take(MAX_ERROR_LENGTH)
             .collect()
     }
 }
@@ -72,7 +72,7 @@ pub struct Review<'a> {
     pub request: Request<'a>,
 }
 
-/// The needed part of `request`.
+/// The fields of the review's `request` that the webhook uses.
 #[derive(Debug)]
 pub struct Request<'a> {
     /// Copied into the response.
@@ -91,7 +91,7 @@ pub struct Request<'a> {
 #[derive(Debug)]
 enum Object<'a> {
     /// Parsed with the rest of the review.
-    Read(Json<'a>),
+    Parsed(Json<'a>),
     /// Not parsed yet.
     Raw(&'a RawValue),
 }
@@ -129,10 +129,10 @@ struct Envelope<'a, R> {
     request: Option<R>,
 }
 
-/// A request with objects of type `O`.
+/// A request as it is deserialised. `O` decides whether the objects are parsed immediately or kept as raw JSON.
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase", bound(deserialize = "'de: 'a, O: Deserialize<'de>"))]
-struct Wire<'a, O> {
+struct WireRequest<'a, O> {
     #[serde(borrow, default)]
     uid: Cow<'a, str>,
     #[serde(borrow, default)]
@@ -151,25 +151,25 @@ struct Wire<'a, O> {
 }
 
 /// A request with its objects parsed. serde would also accept a list for this struct, so it is read as a map only.
-struct AtOnce<'a>(Wire<'a, StrictObject<'a>>);
+struct ParsedRequest<'a>(WireRequest<'a, StrictObject<'a>>);
 
-impl<'de: 'a, 'a> Deserialize<'de> for AtOnce<'a> {
+impl<'de: 'a, 'a> Deserialize<'de> for ParsedRequest<'a> {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        struct OfMap<'a>(PhantomData<&'a ()>);
+        struct MapVisitor<'a>(PhantomData<&'a ()>);
 
-        impl<'de: 'a, 'a> Visitor<'de> for OfMap<'a> {
-            type Value = AtOnce<'a>;
+        impl<'de: 'a, 'a> Visitor<'de> for MapVisitor<'a> {
+            type Value = ParsedRequest<'a>;
 
             fn expecting(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
                 f.write_str("a request")
             }
 
-            fn visit_map<A: MapAccess<'de>>(self, fields: A) -> Result<AtOnce<'a>, A::Error> {
-                Wire::deserialize(MapAccessDeserializer::new(fields)).map(AtOnce)
+            fn visit_map<A: MapAccess<'de>>(self, fields: A) -> Result<ParsedRequest<'a>, A::Error> {
+                WireRequest::deserialize(MapAccessDeserializer::new(fields)).map(ParsedRequest)
             }
         }
 
-        deserializer.deserialize_map(OfMap(PhantomData))
+        deserializer.deserialize_map(MapVisitor(PhantomData))
     }
 }
 
@@ -184,14 +184,17 @@ pub fn parse(body: &[u8]) -> Result<Review<'_>, BadReview> {
 
 /// Parses a valid review in one pass, the fast path; `None` if anything is wrong with it.
 pub(crate) fn parse_in_one_pass(text: &str) -> Option<Review<'_>> {
-    let envelope: Envelope<'_, AtOnce<'_>> = serde_json::from_str(text).ok()?;
-    let sound = text.trim_start().starts_with('{') && envelope.kind == KIND && envelope.api_version == API_VERSION;
-    let AtOnce(request) = envelope.request.filter(|_| sound)?;
-    let read = |StrictObject(object)| Object::Read(object);
+    let envelope: Envelope<'_, ParsedRequest<'_>> = serde_json::from_str(text).ok()?;
+    let is_valid_envelope =
+        text.trim_start().starts_with('{') && envelope.kind == KIND && envelope.api_version == API_VERSION;
+    let ParsedRequest(request) = envelope.request?;
+    if !is_valid_envelope || request.uid.is_empty() {
+        return None;
+    }
+
     Some(Review {
-        request: request.with(read),
+        request: request.into_request(|StrictObject(object)| Object::Parsed(object)),
     })
-    .filter(|review| !review.request.uid.is_empty())
 }
 
 /// Parses a review step by step, the inner part only after the outer part is valid. Otherwise a wrong kind would be
@@ -208,19 +211,22 @@ pub(crate) fn parse_in_steps(text: &str) -> Result<Review<'_>, BadReview> {
     if envelope.api_version != API_VERSION {
         return Err(BadReview::Version(envelope.api_version.into_owned()));
     }
-    let is_object = |raw: &&RawValue| raw.get().starts_with('{');
-    let request = envelope.request.filter(is_object).ok_or(BadReview::NoRequest)?;
-    let request: Wire<'_, &RawValue> = serde_json::from_str(request.get()).map_err(BadReview::Json)?;
+
+    let request = envelope
+        .request
+        .filter(|raw| raw.get().starts_with('{'))
+        .ok_or(BadReview::NoRequest)?;
+    let request: WireRequest<'_, &RawValue> = serde_json::from_str(request.get()).map_err(BadReview::Json)?;
     if request.uid.is_empty() {
         return Err(BadReview::NoUid);
     }
     Ok(Review {
-        request: request.with(Object::Raw),
+        request: request.into_request(Object::Raw),
     })
 }
 
-impl<'a, O> Wire<'a, O> {
-    fn with(self, object_of: fn(O) -> Object<'a>) -> Request<'a> {
+impl<'a, O> WireRequest<'a, O> {
+    fn into_request(self, wrap_object: fn(O) -> Object<'a>) -> Request<'a> {
         Request {
             uid: self.uid,
             kind: self.kind,
@@ -228,8 +234,8 @@ impl<'a, O> Wire<'a, O> {
             name: self.name.map(|Text(text)| text),
             namespace: self.namespace.map(|Text(text)| text),
             operation: self.operation,
-            object: self.object.map(object_of),
-            old_object: self.old_object.map(object_of),
+            object: self.object.map(wrap_object),
+            old_object: self.old_object.map(wrap_object),
         }
     }
 }
@@ -258,12 +264,13 @@ impl<'a> Request<'a> {
 
     fn read(&self, field: &'static str, object: Option<Object<'a>>) -> Result<Json<'a>, BadReview> {
         let object = match object.ok_or(BadReview::NoObject(field, self.operation))? {
-            Object::Read(object) => object,
+            Object::Parsed(object) => object,
             Object::Raw(raw) => {
                 let read = serde_json::from_str(raw.get()).map(|StrictObject(object)| object);
                 read.map_err(|error| BadReview::Object(field, error))?
             }
         };
+
         if !object.is_object() {
             return Err(BadReview::ObjectForm(field));
         }

@@ -1,4 +1,4 @@
-//! Parses JSON without duplicate keys and with a limit on the number of values.
+//! A JSON deserialiser that rejects duplicate keys and limits the number of values.
 //!
 //! Of two values for one key, `serde_json` keeps the last and another reader might keep the first, so neither can be
 //! checked. The limit bounds memory: a few bytes of text become dozens in memory, since `{"":0}` is a map of its own.
@@ -12,18 +12,18 @@ use serde_json::Number;
 
 use crate::util::json::{Field, Fields, Json};
 
-/// Most values of one object: list elements and map fields. Real objects have a few hundred. Each value takes at most
+/// The limit on list elements and map fields per object. Real objects have a few hundred. Each value takes at most
 /// some 200 bytes beside its texts.
 pub(crate) const MAX_VALUES: usize = 20_000;
 /// Room for the fields of all unfinished maps in most objects.
-const USUALLY_OPEN: usize = 32;
+const INITIAL_FIELD_CAPACITY: usize = 32;
 
 /// JSON without duplicate keys.
 pub(crate) struct Strict<'a>(pub(crate) Json<'a>);
 
 impl<'de: 'a, 'a> Deserialize<'de> for Strict<'a> {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        read(What::Inside, deserializer).map(Self)
+        read(Position::Other, deserializer).map(Self)
     }
 }
 
@@ -33,57 +33,59 @@ pub(crate) struct StrictObject<'a>(pub(crate) Json<'a>);
 
 impl<'de: 'a, 'a> Deserialize<'de> for StrictObject<'a> {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        read(What::Object, deserializer).map(Self)
+        read(Position::Object, deserializer).map(Self)
     }
 }
 
-/// A text that borrows from the body unless it has an escape. A bare `Cow` is always a copy, and so is one in an
+/// A string that borrows from the body unless it has an escape. A bare `Cow` is always a copy, and so is one in an
 /// `Option`.
 #[derive(Deserialize)]
 #[serde(transparent)]
 pub(super) struct Text<'a>(#[serde(borrow)] pub(super) Cow<'a, str>);
 
-fn read<'de, D: Deserializer<'de>>(what: What, deserializer: D) -> Result<Json<'de>, D::Error> {
-    let reader = &mut Reader {
-        left: MAX_VALUES,
-        open: Vec::with_capacity(USUALLY_OPEN),
+fn read<'de, D: Deserializer<'de>>(position: Position, deserializer: D) -> Result<Json<'de>, D::Error> {
+    let state = &mut ParseState {
+        remaining_values: MAX_VALUES,
+        pending_fields: Vec::with_capacity(INITIAL_FIELD_CAPACITY),
     };
-    Place { what, reader }.deserialize(deserializer)
+    ValueSeed { position, state }.deserialize(deserializer)
 }
 
-/// Kind of the value that is parsed.
+/// Where a value is within a Kubernetes object. This is tracked only to skip `metadata.managedFields`.
 #[derive(Clone, Copy)]
-enum What {
+enum Position {
     Object,
     Metadata,
-    Inside,
+    Other,
 }
 
 /// The state of one parse.
-struct Reader<'de> {
+struct ParseState<'de> {
     /// The number of values still allowed.
-    left: usize,
+    remaining_values: usize,
     /// The fields of all unfinished maps, the innermost last. A finished map then needs one allocation of its own size.
-    open: Vec<Field<'de>>,
+    pending_fields: Vec<Field<'de>>,
 }
 
-/// The value that is parsed next.
-struct Place<'a, 'de> {
-    what: What,
-    reader: &'a mut Reader<'de>,
+/// A serde `DeserializeSeed` that passes the parse state down to the next value.
+struct ValueSeed<'a, 'de> {
+    position: Position,
+    state: &'a mut ParseState<'de>,
 }
 
-impl<'de> Place<'_, 'de> {
-    /// The seed of a nested value.
-    fn inside<E: Error>(&mut self, what: What) -> Result<Place<'_, 'de>, E> {
-        let reader = &mut *self.reader;
-        let too_many = || E::custom(format_args!("it holds more than {MAX_VALUES} values"));
-        reader.left = reader.left.checked_sub(1).ok_or_else(too_many)?;
-        Ok(Place { what, reader })
+impl<'de> ValueSeed<'_, 'de> {
+    /// Counts a nested value against the limit, and returns its deserialiser.
+    fn nested<E: Error>(&mut self, position: Position) -> Result<ValueSeed<'_, 'de>, E> {
+        let state = &mut *self.state;
+        state.remaining_values = state
+            .remaining_values
+            .checked_sub(1)
+            .ok_or_else(|| E::custom(format_args!("it holds more than {MAX_VALUES} values")))?;
+        Ok(ValueSeed { position, state })
     }
 }
 
-impl<'de> DeserializeSeed<'de> for Place<'_, 'de> {
+impl<'de> DeserializeSeed<'de> for ValueSeed<'_, 'de> {
     type Value = Json<'de>;
 
     fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<Json<'de>, D::Error> {
@@ -91,7 +93,7 @@ impl<'de> DeserializeSeed<'de> for Place<'_, 'de> {
     }
 }
 
-impl<'de> Visitor<'de> for Place<'_, 'de> {
+impl<'de> Visitor<'de> for ValueSeed<'_, 'de> {
     type Value = Json<'de>;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -128,37 +130,41 @@ impl<'de> Visitor<'de> for Place<'_, 'de> {
 
     fn visit_seq<A: SeqAccess<'de>>(mut self, mut items: A) -> Result<Json<'de>, A::Error> {
         let mut list = Vec::new();
-        while let Some(item) = items.next_element_seed(self.inside(What::Inside)?)? {
+        while let Some(item) = items.next_element_seed(self.nested(Position::Other)?)? {
             list.push(item);
         }
         Ok(Json::Array(list))
     }
 
     fn visit_map<A: MapAccess<'de>>(mut self, mut fields: A) -> Result<Json<'de>, A::Error> {
-        let first = self.reader.open.len();
-        let mut left_out = false;
+        let first = self.state.pending_fields.len();
+        let mut saw_managed_fields = false;
+
         while let Some(Text(key)) = fields.next_key()? {
-            let what = match (self.what, &*key) {
-                (What::Object, "metadata") => What::Metadata,
-                (What::Metadata, "managedFields") => {
-                    if left_out {
-                        return Err(twice(&key));
+            let position = match (self.position, &*key) {
+                (Position::Object, "metadata") => Position::Metadata,
+                (Position::Metadata, "managedFields") => {
+                    if saw_managed_fields {
+                        return Err(duplicate_key_error(&key));
                     }
-                    left_out = true;
+                    saw_managed_fields = true;
                     fields.next_value::<IgnoredAny>()?;
                     continue;
                 }
-                _ => What::Inside,
+                _ => Position::Other,
             };
-            let value = fields.next_value_seed(self.inside(what)?)?;
-            self.reader.open.push((key, value));
+            let value = fields.next_value_seed(self.nested(position)?)?;
+            self.state.pending_fields.push((key, value));
         }
-        let read = self.reader.open.split_off(first);
-        Fields::new(read).map(Json::Object).map_err(|key| twice(&key))
+
+        let read = self.state.pending_fields.split_off(first);
+        Fields::new(read)
+            .map(Json::Object)
+            .map_err(|key| duplicate_key_error(&key))
     }
 }
 
-fn twice<E: Error>(key: &str) -> E {
+fn duplicate_key_error<E: Error>(key: &str) -> E {
     E::custom(format_args!("key {key:?} is given twice"))
 }
 
