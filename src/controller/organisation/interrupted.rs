@@ -1,13 +1,16 @@
-//! A validator that stops voting before its turn.
+//! Decides what happens to a pending spec change when its validator stops voting before it has been restarted.
 //!
-//! A change that came after it stopped is a repair, and waits for nothing. An earlier one keeps its turn: it may be the
-//! version that took a colleague down, and this validator's quorum with it. Kubernetes dates only the last write to a
-//! StellarNode, which may be that of a label. So the status keeps the hash of the earlier spec.
+//! A change made *after* the validator stopped is a repair, and is applied at once. A change made *before* keeps
+//! waiting: the same change may have broken another organisation member, and so cost this validator its quorum.
+//!
+//! Kubernetes dates only the last write to a StellarNode, which may have changed just a label. The status therefore
+//! stores the hash of the spec that was already waiting.
 
 use std::time::Duration;
 
 use jiff::Timestamp;
 
+use super::Blocker;
 use super::members::OrgMember;
 use crate::controller::model::options::Spacing;
 use crate::controller::model::organisation::OrgMembership;
@@ -16,60 +19,85 @@ use crate::controller::model::snapshot::Validator;
 use crate::controller::model::template::spec_hash_part;
 use crate::controller::model::times::{BLOCKED_POD_TIMEOUT, is_past};
 
-/// How long a validator may take to vote again by itself. The alert `StellarValidatorDoesNotVote` waits as long.
+/// How long a validator may take to resume voting by itself. This matches the `StellarValidatorDoesNotVote` alert.
 const REJOIN_TIMEOUT: Duration = Duration::from_secs(20 * 60);
 
-/// Whether the templates of a validator wait for their turn.
-pub(super) fn is_rollout_spaced(validator: &Validator, colleagues: &[OrgMember<'_>], spacing: Spacing) -> bool {
-    let is_spaced = |one: &OrgMember<'_>| one.is_remote() || !validator.network.is_private();
-    let member = validator
+/// Returns `true` if `--rollout-spacing` applies to the validator's template changes.
+pub(super) fn is_rollout_spaced(validator: &Validator, org_members: &[OrgMember<'_>], spacing: Spacing) -> bool {
+    if spacing == Spacing::NONE {
+        return false;
+    }
+
+    // On a private network, only remote members require spacing.
+    let needs_spacing = org_members
+        .iter()
+        .any(|member| member.is_remote() || !validator.network.is_private());
+    let record = validator
         .workload
         .as_ref()
         .and_then(|workload| workload.member.as_ref());
-    spacing != Spacing::NONE && colleagues.iter().any(is_spaced) && member.is_some_and(|member| !member.never_voted)
+    let has_voted = record.is_some_and(|record| !record.never_voted);
+    needs_spacing && has_voted
 }
 
-/// The hash of its spec, if that is still to be applied and is no repair.
-pub(super) fn waiting_spec<'a>(validator: &'a Validator, affiliation: &'a OrgMembership) -> Option<&'a str> {
-    let recorded = affiliation.stored_status.waiting_spec.as_deref();
-    let Some(wanted) = validator.spec_hash.as_deref().map(spec_hash_part) else {
+/// Returns the hash of the validator's spec, if that spec has yet to be applied and is not a repair.
+pub(super) fn waiting_spec<'a>(validator: &'a Validator, membership: &'a OrgMembership) -> Option<&'a str> {
+    let recorded = membership.stored_status.waiting_spec.as_deref();
+    let Some(desired) = validator.spec_hash.as_deref().map(spec_hash_part) else {
         // An invalid spec repairs nothing.
         return recorded;
     };
-    let applied = validator.workload.as_ref()?.spec_hash.as_deref().map(spec_hash_part);
-    let came_before = validator.is_voting() || recorded == Some(wanted) || is_unwritten_since_stop(validator);
-    (applied != Some(wanted) && came_before).then_some(wanted)
-}
 
-/// The wait of a validator that takes turns and does not vote.
-pub(super) fn wait(validator: &Validator, affiliation: &OrgMembership, now: Timestamp) -> Option<(Severity, String)> {
-    let is_pending = validator.workload.as_ref()?.spec_hash != validator.spec_hash;
-    let came_before = is_unwritten_since_stop(validator) || waiting_spec(validator, affiliation).is_some();
-    if !is_pending || !came_before {
+    let applied = validator.workload.as_ref()?.spec_hash.as_deref().map(spec_hash_part);
+    let predates_stop = validator.is_voting() || recorded == Some(desired) || last_write_predates_stop(validator);
+    if applied == Some(desired) || !predates_stop {
         return None;
     }
-    let why = "it stopped voting before its turn, and keeps its template until it votes again";
-    let has_lasted = |span| stopped(validator).map(|since| is_past(since, span, now));
-    let is_blocked = validator.blocked().is_some_and(|blocked| !blocked.passes);
-    let trouble = if is_blocked && has_lasted(BLOCKED_POD_TIMEOUT) != Some(false) {
-        "its pod cannot run: see the condition PodBlocked".to_owned()
-    } else if has_lasted(REJOIN_TIMEOUT) == Some(true) {
-        format!("it has not for over {} minutes", REJOIN_TIMEOUT.as_secs() / 60)
-    } else {
-        return Some((Severity::Waiting, why.to_owned()));
+    Some(desired)
+}
+
+/// Blocks the restart of a validator that is not voting, if its pending change was made before it stopped.
+pub(super) fn check(validator: &Validator, membership: &OrgMembership, now: Timestamp) -> Option<Blocker> {
+    let is_pending = validator.workload.as_ref()?.spec_hash != validator.spec_hash;
+    let predates_stop = last_write_predates_stop(validator) || waiting_spec(validator, membership).is_some();
+    if !is_pending || !predates_stop {
+        return None;
+    }
+
+    let message = "it stopped voting before its turn, and keeps its template until it votes again";
+    match describe_lasting_problem(validator, now) {
+        Some(problem) => Some(Blocker::new(Severity::NeedsUser, format!("{message}, but {problem}"))),
+        None => Some(Blocker::new(Severity::Waiting, message.to_owned())),
+    }
+}
+
+/// Returns an explanation if the validator is unlikely to resume voting by itself.
+fn describe_lasting_problem(validator: &Validator, now: Timestamp) -> Option<String> {
+    let stopped_at = stopped_at(validator);
+
+    let is_permanently_blocked = validator.blocked().is_some_and(|blocked| !blocked.passes);
+    if is_permanently_blocked && stopped_at.is_none_or(|time| is_past(time, BLOCKED_POD_TIMEOUT, now)) {
+        return Some("its pod cannot run: see the condition PodBlocked".to_owned());
+    }
+    if stopped_at.is_some_and(|time| is_past(time, REJOIN_TIMEOUT, now)) {
+        return Some(format!("it has not for over {} minutes", REJOIN_TIMEOUT.as_secs() / 60));
+    }
+    None
+}
+
+/// Returns when the validator stopped voting, or `None` if it is voting or is only now stopping.
+fn stopped_at(validator: &Validator) -> Option<Timestamp> {
+    let not_voting_since = validator.pod.as_ref().and_then(|pod| pod.silent_since);
+    let pod_lost_at = validator.workload.as_ref()?.member.as_ref()?.lost;
+    not_voting_since.into_iter().chain(pod_lost_at).min()
+}
+
+/// Returns `true` if the StellarNode has not been written since the validator stopped voting.
+fn last_write_predates_stop(validator: &Validator) -> bool {
+    let Some(written_at) = validator.asked() else {
+        return false;
     };
-    Some((Severity::NeedsUser, format!("{why}, but {trouble}")))
-}
 
-/// When it stopped voting; `None` if it votes, or is stopping just now.
-fn stopped(validator: &Validator) -> Option<Timestamp> {
-    let silent = validator.pod.as_ref().and_then(|pod| pod.silent_since);
-    let lost = validator.workload.as_ref()?.member.as_ref()?.lost;
-    silent.into_iter().chain(lost).min()
-}
-
-/// Kubernetes timestamps are in whole seconds.
-fn is_unwritten_since_stop(validator: &Validator) -> bool {
-    let is_earlier = |asked: Timestamp| stopped(validator).is_none_or(|stop| asked.as_second() < stop.as_second());
-    validator.asked().is_some_and(is_earlier)
+    // Kubernetes timestamps are in whole seconds.
+    stopped_at(validator).is_none_or(|stopped_at| written_at.as_second() < stopped_at.as_second())
 }

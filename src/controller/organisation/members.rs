@@ -1,4 +1,7 @@
-//! Where each other validator of an organisation runs, and whether it takes part in consensus.
+//! Finds the other members of a validator's organisation, and determines whether they are in consensus.
+//!
+//! A spec names these members only by public key. If a key belongs to a local StellarNode, the operator can watch its
+//! pod. For any other member, it relies on the validator's maintenance report, which says whose votes are arriving.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,7 +12,7 @@ use crate::crd::Network;
 use crate::ledger::maintenance::Presence;
 use crate::util::text::{plain, truncate};
 
-/// Longest name of a validator in a message.
+/// The maximum length of a member's name in a message.
 const MAX_NAME_LENGTH: usize = 64;
 
 /// Another validator of the same home domain.
@@ -19,21 +22,23 @@ pub(super) struct OrgMember<'a> {
     /// The `NAME` in the spec.
     name: Option<&'a String>,
     pub(super) location: Location<'a>,
-    /// What the validator's stellar-core sees of it; `None` without a report on it.
+    /// The member's state in the validator's maintenance report, if there is a report that covers it.
     pub(super) reported: Option<Presence>,
 }
 
+/// Where an organisation member runs, relative to the validator that names it.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Location<'a> {
-    /// A StellarNode of the same namespace, or of a joined group.
+    /// A StellarNode in the same namespace, or in the same group across namespaces.
     Local(&'a Validator),
-    /// Anywhere else. If a StellarNode of another namespace has its key, that is a claim (rule R10).
+    /// Anywhere else. A StellarNode in another namespace may have the key, but its state is untrusted (rule R10).
     Remote(Option<&'a Validator>),
     /// A suspended or deleted StellarNode of a private network.
     Retired,
 }
 
 impl OrgMember<'_> {
+    /// Returns the name to use in messages.
     pub(super) fn name(&self) -> String {
         match (self.location, self.name.filter(|name| !name.is_empty())) {
             (Location::Local(node), _) => node.id.to_string(),
@@ -50,112 +55,145 @@ impl OrgMember<'_> {
         matches!(self.location, Location::Retired)
     }
 
-    /// The StellarNode that stands for it. One of another namespace does so only where no report says more.
+    /// Returns the member's StellarNode. An untrusted StellarNode is used only if no report covers the member.
     pub(super) fn node(&self) -> Option<&Validator> {
         match self.location {
             Location::Local(node) => Some(node),
-            Location::Remote(claimed) => claimed.filter(|_| self.reported.is_none()),
-            Location::Retired => None,
+            Location::Remote(node) if self.reported.is_none() => node,
+            Location::Remote(_) | Location::Retired => None,
         }
     }
 
-    /// Whether it takes part in consensus; `None` if that is not known.
+    /// Returns whether the member is in consensus, or `None` if that is unknown.
     pub(super) fn is_in_consensus(&self) -> Option<bool> {
+        // The user removed a retired member on purpose, so nothing waits for it.
         if self.is_retired() {
             return Some(true);
         }
+
         let by_pod = self.node().map(|node| node.is_wanted() && node.is_voting());
-        let by_report = self.reported.map(|seen| seen != Presence::Missing);
-        by_pod.into_iter().chain(by_report).min()
+        let by_report = self.reported.map(|presence| presence != Presence::Missing);
+        match (by_pod, by_report) {
+            (Some(by_pod), Some(by_report)) => Some(by_pod && by_report),
+            _ => by_pod.or(by_report),
+        }
     }
 }
 
-/// Finds the colleagues of validators.
+/// An index that locates organisation members by public key.
 #[derive(Debug)]
 pub(super) struct Directory<'a> {
     snapshot: &'a Snapshot,
     /// The StellarNodes by network and public key.
     nodes: BTreeMap<(&'a Network, &'a str), Vec<&'a Validator>>,
-    /// Network, namespace and key of each validator that a status records as a StellarNode.
+    /// The network, namespace and key of each member that a stored status lists as local. This reveals deleted members.
     hosted: BTreeSet<(&'a Network, &'a str, &'a str)>,
 }
 
 impl<'a> Directory<'a> {
     pub(super) fn new(snapshot: &'a Snapshot, roster: &'a Roster) -> Self {
-        let (mut nodes, mut hosted) = (BTreeMap::<_, Vec<_>>::new(), BTreeSet::new());
-        let is_needed = roster.any(|details| details.organisation.is_some());
-        for validator in snapshot.validators.iter().take_while(|_| is_needed) {
-            let validator: &Validator = validator;
-            let (network, namespace) = (&validator.network, validator.id.namespace.as_str());
-            if let Some(key) = &validator.public_key {
-                nodes.entry((network, key.as_str())).or_default().push(validator);
-            }
-            let recorded = roster.get(&validator.id).organisation.iter();
-            let recorded = recorded.flat_map(|affiliation| &affiliation.stored_status.hosted);
-            hosted.extend(recorded.map(|key| (network, namespace, key.as_str())));
-        }
-        Self {
+        let mut directory = Self {
             snapshot,
-            nodes,
-            hosted,
+            nodes: BTreeMap::new(),
+            hosted: BTreeSet::new(),
+        };
+        if !roster.any(|details| details.organisation.is_some()) {
+            return directory;
         }
+
+        for validator in &snapshot.validators {
+            let network = &validator.network;
+            if let Some(key) = validator.public_key.as_deref() {
+                directory.nodes.entry((network, key)).or_default().push(validator);
+            }
+
+            if let Some(membership) = &roster.get(&validator.id).organisation {
+                let namespace = validator.id.namespace.as_str();
+                for key in &membership.stored_status.hosted {
+                    directory.hosted.insert((network, namespace, key.as_str()));
+                }
+            }
+        }
+
+        directory
     }
 
-    /// The colleagues of a validator: those that its pod trusts, and the distant ones that its spec adds. A newcomer
-    /// beside it is no colleague until this validator has restarted.
+    /// Returns the other members of the validator's organisation, sorted by key.
+    ///
+    /// These are the members that the running pod knows, plus any remote members that the spec adds. A new local member
+    /// counts only once the validator has restarted.
     pub(super) fn org_members(
         &self,
         validator: &Validator,
-        affiliation: &'a OrgMembership,
-        heard: &MaintenancePoll,
+        membership: &'a OrgMembership,
+        poll: &MaintenancePoll,
     ) -> Vec<OrgMember<'a>> {
         let OrgMembership {
-            desired_members: wanted,
-            monitored_keys: running,
+            desired_members,
+            monitored_keys,
             ..
-        } = affiliation;
-        let keys: BTreeSet<&String> = wanted.keys().chain(running.iter().flatten()).collect();
-        let others = keys
-            .into_iter()
-            .filter(|key| validator.public_key.as_ref() != Some(key));
-        let colleagues = others.filter_map(|key| {
-            let colleague = OrgMember {
+        } = membership;
+        let keys: BTreeSet<&String> = desired_members.keys().chain(monitored_keys.iter().flatten()).collect();
+
+        let mut members = Vec::new();
+        for key in keys {
+            if validator.public_key.as_ref() == Some(key) {
+                continue;
+            }
+
+            let member = OrgMember {
                 key,
-                name: wanted.get(key),
+                name: desired_members.get(key),
                 location: self.locate(validator, key),
-                reported: heard.report().and_then(|report| report.colleagues.get(key).copied()),
+                reported: poll.report().and_then(|report| report.colleagues.get(key).copied()),
             };
-            let is_trusted = running.as_ref().is_none_or(|running| running.contains(key));
-            (is_trusted || colleague.is_remote()).then_some(colleague)
-        });
-        colleagues.collect()
+            let is_known_to_pod = monitored_keys.as_ref().is_none_or(|keys| keys.contains(key));
+            if is_known_to_pod || member.is_remote() {
+                members.push(member);
+            }
+        }
+        members
     }
 
     fn locate(&self, validator: &Validator, key: &str) -> Location<'a> {
-        let network = &validator.network;
+        // The type annotations shorten the keys' lifetimes, so that they can be compared with the arguments.
         let nodes: &BTreeMap<(&Network, &str), Vec<&'a Validator>> = &self.nodes;
-        let nodes = nodes.get(&(network, key)).into_iter().flatten().copied();
-        let best = nodes.map(|node| (self.are_near(validator, node), node));
-        let best = best.max_by_key(|(is_near, node)| (*is_near, node.is_wanted(), node.is_voting()));
         let hosted: &BTreeSet<(&Network, &str, &str)> = &self.hosted;
-        let was_hosted = || hosted.contains(&(network, validator.id.namespace.as_str(), key));
-        match best {
-            Some((true, node)) if network.is_private() && !node.is_wanted() => Location::Retired,
-            Some((true, node)) => Location::Local(node),
-            None if network.is_private() && was_hosted() => Location::Retired,
-            elsewhere => Location::Remote(elsewhere.map(|(_, node)| node)),
+        let network = &validator.network;
+
+        // If several StellarNodes have the key, prefer local, then active, then voting nodes.
+        let candidates = nodes.get(&(network, key)).into_iter().flatten().copied();
+        let best = candidates
+            .map(|node| (self.is_local(validator, node), node))
+            .max_by_key(|(is_local, node)| (*is_local, node.is_wanted(), node.is_voting()));
+
+        let Some((is_local, node)) = best else {
+            if network.is_private() && hosted.contains(&(network, validator.id.namespace.as_str(), key)) {
+                return Location::Retired;
+            }
+            return Location::Remote(None);
+        };
+
+        if !is_local {
+            Location::Remote(Some(node))
+        } else if network.is_private() && !node.is_wanted() {
+            Location::Retired
+        } else {
+            Location::Local(node)
         }
     }
 
-    fn are_near(&self, one: &Validator, other: &Validator) -> bool {
-        let are_joined = || {
-            let pair = (
-                (&one.list).min(&other.list).clone(),
-                (&one.list).max(&other.list).clone(),
-            );
-            let lease = self.snapshot.slots.get(one.network.short_hash());
-            lease.is_some_and(|lease| lease.joined.contains(&pair))
-        };
-        one.id.namespace == other.id.namespace || are_joined()
+    /// Returns `true` if the validators share a namespace, or the network's Lease records their peer lists as joined.
+    fn is_local(&self, validator: &Validator, other: &Validator) -> bool {
+        if validator.id.namespace == other.id.namespace {
+            return true;
+        }
+
+        let sorted_pair = (
+            (&validator.list).min(&other.list).clone(),
+            (&validator.list).max(&other.list).clone(),
+        );
+        let lease = self.snapshot.slots.get(validator.network.short_hash());
+        lease.is_some_and(|lease| lease.joined.contains(&sorted_pair))
     }
 }

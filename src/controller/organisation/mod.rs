@@ -1,8 +1,15 @@
-//! The organisation keeps its vote (rule R15): others need two of its three validators. Pure.
+//! Prevents restarts and evictions from costing an organisation its vote (rule R15).
 //!
-//! `colleagues` finds the other validators of a home domain, wherever they run, and `window` keeps operators apart that
-//! know nothing of each other. `turn` lets a new template prove itself on one validator, and `interrupted` keeps it from
-//! one that stops meanwhile. This file says what follows for restarts, evictions and the status.
+//! The rest of a network typically needs two of an organisation's three validators, so only one may be down at a time.
+//! These validators often run in different clusters, under operators that cannot talk to each other. Each operator
+//! therefore polls its own pods for a maintenance report, which says which of the other members are in consensus.
+//!
+//! - [`members`] finds the other validators of a home domain, wherever they run.
+//! - [`window`] gives each member its own range of ledgers in which to begin a restart.
+//! - [`timing`] waits for that window, and until the previously restarted member has voted for long enough.
+//! - [`interrupted`] handles a validator that stops voting while its change is waiting.
+//!
+//! [`OrganisationGuard`] combines these for the gate and the status. Nothing here does I/O.
 
 mod interrupted;
 mod members;
@@ -26,17 +33,17 @@ use crate::ledger::maintenance::{MAX_MEMBERS, Presence};
 use crate::peers::NodeId;
 use members::{Directory, Location, OrgMember};
 
-/// What a cycle does for organisations, apart from the restarts that it holds back.
+/// The statuses, polling and budgets that organisations require in one planning cycle.
 #[derive(Debug, Default, PartialEq)]
 pub(crate) struct OrganisationPlan {
     pub(crate) statuses: BTreeMap<NodeId, OrganisationStatus>,
-    /// The validators with colleagues that only their own stellar-core can tell of.
+    /// The validators to poll, because only their reports show the state of a remote member.
     pub(crate) reporters: BTreeSet<NodeId>,
-    /// The lists with validators of an organisation. Their budgets are strict, and allow at most one eviction.
+    /// The peer lists that contain organisation members. Their budgets are strict, and allow at most one eviction.
     pub(crate) lists: BTreeSet<ListId>,
 }
 
-/// Why a restart waits.
+/// The reason why a restart has to wait for the validator's organisation.
 #[derive(Debug)]
 pub(crate) struct Blocker {
     pub(crate) severity: Severity,
@@ -45,7 +52,18 @@ pub(crate) struct Blocker {
     pub(crate) may_be_overridden: bool,
 }
 
-/// Judges the restarts and evictions of validators by their organisations.
+impl Blocker {
+    /// Creates a blocker that the user can override.
+    fn new(severity: Severity, message: String) -> Self {
+        Self {
+            severity,
+            message,
+            may_be_overridden: true,
+        }
+    }
+}
+
+/// Checks whether organisations can spare their validators.
 #[derive(Debug)]
 pub(crate) struct OrganisationGuard<'a> {
     snapshot: &'a Snapshot,
@@ -64,75 +82,95 @@ impl<'a> OrganisationGuard<'a> {
         }
     }
 
-    fn heard(&self, validator: &Validator) -> &'a MaintenancePoll {
-        &self.roster.get(&validator.id).polled.maintenance
-    }
-
-    /// Why its organisation cannot spare a validator, while others hold these slots.
+    /// Checks that the other members are in consensus and not restarting. `slots` are the other validators' slots.
     pub(crate) fn check_members(&self, validator: &Validator, cause: Cause, slots: &[&Slot]) -> Option<Blocker> {
-        let (affiliation, colleagues) = self.colleagues(validator)?;
-        if !self.votes(validator) {
-            if !interrupted::is_rollout_spaced(validator, &colleagues, self.spacing_for(cause)) {
+        let org = self.organisation(validator)?;
+
+        if !org.is_validator_voting() {
+            if !interrupted::is_rollout_spaced(validator, &org.members, self.spacing_for(cause)) {
                 return None;
             }
-            let (severity, why) = interrupted::wait(validator, affiliation, self.snapshot.now)?;
-            return Some(Blocker {
-                severity,
-                message: why,
-                may_be_overridden: true,
-            });
+            return interrupted::check(validator, org.membership, self.snapshot.now);
         }
-        let (severity, why) = obstacle(validator, affiliation, &colleagues, self.heard(validator), slots)?;
-        let is_unasked = self.is_unasked(validator, affiliation, &colleagues);
-        let severity = if is_unasked { Severity::Waiting } else { severity };
-        Some(Blocker {
-            severity,
-            message: why,
-            may_be_overridden: !is_unasked,
-        })
+
+        let mut blocker = org
+            .check_absent_members()
+            .or_else(|| org.check_restarting_members(slots))
+            .or_else(|| org.check_membership_change())
+            .or_else(|| org.check_unknown_members())
+            .or_else(|| org.check_member_lists_agree())?;
+        if org.awaits_first_report() {
+            blocker.severity = Severity::Waiting;
+            blocker.may_be_overridden = false;
+        }
+        Some(blocker)
     }
 
-    /// Why it is too early for a voter.
+    /// Checks that the other members have voted for long enough, and that the validator's window is open.
     pub(crate) fn check_timing(&self, validator: &Validator, cause: Cause) -> Option<Blocker> {
-        let (affiliation, colleagues) = self.colleagues(validator)?;
-        if !self.votes(validator) {
+        let org = self.organisation(validator)?;
+        if !org.is_validator_voting() {
             return None;
         }
+
         let spacing = self.spacing_for(cause);
-        let why = timing::wait_for_spacing(validator, &colleagues, self.snapshot.now, spacing)
-            .or_else(|| timing::wait_for_window(validator, &colleagues, self.heard(validator).report()?, spacing))?;
-        // A plain window comes too soon to be worth the risk of overriding it.
-        let may_be_overridden = spacing != Spacing::NONE && !self.is_unasked(validator, affiliation, &colleagues);
+        let message = timing::wait_for_spacing(validator, &org.members, self.snapshot.now, spacing)
+            .or_else(|| timing::wait_for_window(validator, &org.members, org.poll.report()?, spacing))?;
+
         Some(Blocker {
             severity: Severity::Waiting,
-            message: why,
-            may_be_overridden,
+            message,
+            // Without spacing, the next window comes so soon that an override is not worth the risk.
+            may_be_overridden: spacing != Spacing::NONE && !org.awaits_first_report(),
         })
     }
 
-    fn colleagues(&self, validator: &Validator) -> Option<(&'a OrgMembership, Vec<OrgMember<'a>>)> {
-        let affiliation = self.roster.get(&validator.id).organisation.as_ref()?;
-        Some((
-            affiliation,
-            self.directory
-                .org_members(validator, affiliation, self.heard(validator)),
-        ))
+    /// Returns `true` if the validator's pod reports a checkpoint that is waiting to be published.
+    pub(crate) fn has_pending_uploads(&self, validator: &Validator) -> bool {
+        let report = self.roster.get(&validator.id).polled.maintenance.report();
+        report.is_some_and(|report| report.uploads)
     }
 
-    /// A pod can look unready and still vote.
-    fn votes(&self, validator: &Validator) -> bool {
-        let reports_ledger = self
-            .heard(validator)
-            .report()
-            .is_some_and(|report| report.ledger.is_some());
-        validator.pod.is_some() && (validator.is_voting() || reports_ledger)
+    pub(crate) fn plan(&self) -> OrganisationPlan {
+        let mut plan = OrganisationPlan::default();
+
+        for validator in &self.snapshot.validators {
+            let Some(org) = self.organisation(validator) else {
+                continue;
+            };
+
+            if org.relies_on_report() {
+                plan.reporters.insert(validator.id.clone());
+            }
+            if validator.is_wanted() && org.members.iter().any(|member| !member.is_retired()) {
+                plan.lists.insert(validator.list.clone());
+            }
+
+            let status = org.status(self.spacing);
+            if status != OrganisationStatus::default() {
+                plan.statuses.insert(validator.id.clone(), status);
+            }
+        }
+
+        plan
     }
 
-    /// The answer may be that another one is down, so no person should override the wait before it.
-    fn is_unasked(&self, validator: &Validator, affiliation: &OrgMembership, colleagues: &[OrgMember<'_>]) -> bool {
-        matches!(self.heard(validator), MaintenancePoll::NotPolled) && is_reporter(affiliation, colleagues)
+    /// Returns `None` if the validator belongs to no organisation.
+    fn organisation<'v>(&'v self, validator: &'v Validator) -> Option<Organisation<'v>> {
+        let details = self.roster.get(&validator.id);
+        let membership = details.organisation.as_ref()?;
+        let poll = &details.polled.maintenance;
+        let members = self.directory.org_members(validator, membership, poll);
+
+        Some(Organisation {
+            validator,
+            membership,
+            poll,
+            members,
+        })
     }
 
+    /// Only spec changes are spaced out, because other restarts cannot introduce a bad version.
     fn spacing_for(&self, cause: Cause) -> Spacing {
         if cause == Cause::SpecChanged {
             self.spacing
@@ -140,133 +178,182 @@ impl<'a> OrganisationGuard<'a> {
             Spacing::NONE
         }
     }
-
-    /// Whether the pod of a validator says that a checkpoint waits to be published.
-    pub(crate) fn has_pending_uploads(&self, validator: &Validator) -> bool {
-        let report = self.heard(validator).report();
-        report.is_some_and(|report| report.uploads)
-    }
-
-    pub(crate) fn plan(&self) -> OrganisationPlan {
-        let mut plan = OrganisationPlan::default();
-        for validator in &self.snapshot.validators {
-            let Some(affiliation) = self.roster.get(&validator.id).organisation.as_ref() else {
-                continue;
-            };
-            let heard = self.heard(validator);
-            let colleagues = self.directory.org_members(validator, affiliation, heard);
-            let is_reporter = is_reporter(affiliation, &colleagues);
-            plan.reporters.extend(is_reporter.then(|| validator.id.clone()));
-            let hosted = colleagues.iter().filter(|one| !one.is_remote());
-            let hosted = hosted.filter(|_| validator.network.is_private());
-            let status = OrganisationStatus {
-                missing: match heard {
-                    _ if !may_vote(validator, heard) => Vec::new(),
-                    // A new leader goes on with what the last one knew.
-                    MaintenancePoll::NotPolled if is_reporter => affiliation.stored_status.missing.clone(),
-                    _ => missing_outside_group(validator, affiliation, &colleagues),
-                },
-                hosted: hosted.map(|one| one.key.to_owned()).collect(),
-                waiting_spec: interrupted::waiting_spec(validator, affiliation)
-                    .filter(|_| interrupted::is_rollout_spaced(validator, &colleagues, self.spacing))
-                    .map(str::to_owned),
-            };
-            if validator.is_wanted() && colleagues.iter().any(|one| !one.is_retired()) {
-                plan.lists.insert(validator.list.clone());
-            }
-            if status != OrganisationStatus::default() {
-                plan.statuses.insert(validator.id.clone(), status);
-            }
-        }
-        plan
-    }
 }
 
-fn is_reporter(affiliation: &OrgMembership, colleagues: &[OrgMember<'_>]) -> bool {
-    affiliation.monitored_keys.is_some() && colleagues.iter().any(OrgMember::is_remote)
+/// An organisation as seen from one of its validators.
+struct Organisation<'a> {
+    validator: &'a Validator,
+    membership: &'a OrgMembership,
+    /// The result of polling the validator's pod.
+    poll: &'a MaintenancePoll,
+    /// The members other than `validator`.
+    members: Vec<OrgMember<'a>>,
 }
 
-/// What keeps a voting validator up until it passes, or until a person overrules it.
-fn obstacle(
-    validator: &Validator,
-    affiliation: &OrgMembership,
-    colleagues: &[OrgMember<'_>],
-    heard: &MaintenancePoll,
-    slots: &[&Slot],
-) -> Option<(Severity, String)> {
-    use Severity::{NeedsUser, Waiting};
-    let first = |test: &dyn Fn(&OrgMember<'_>) -> bool| colleagues.iter().find(|one| test(one)).map(OrgMember::name);
-    let restarts = |node: &Validator| node.is_about_to_go() || slots.iter().any(|slot| slot.uid == node.uid);
-    if let Some(absent) = colleagues.iter().find(|one| one.is_in_consensus() == Some(false)) {
-        let is_suspended = matches!(absent.location, Location::Local(node) if node.suspended);
-        // stellar-core passes on no votes from outside its transitive quorum (`PendingEnvelopes::recvSCPEnvelope`).
-        let may_be_unheard = absent.node().is_none_or(|node| node.is_wanted() && node.is_voting());
-        let or = if may_be_unheard {
+impl Organisation<'_> {
+    /// Returns `true` if either the pod's status or its report shows it voting. An unready pod can still vote.
+    fn is_validator_voting(&self) -> bool {
+        let reports_ledger = self.poll.report().is_some_and(|report| report.ledger.is_some());
+        self.validator.pod.is_some() && (self.validator.is_voting() || reports_ledger)
+    }
+
+    /// Returns `true` if there are remote members, and the validator's pod is able to report on its organisation.
+    fn relies_on_report(&self) -> bool {
+        self.membership.monitored_keys.is_some() && self.members.iter().any(OrgMember::is_remote)
+    }
+
+    /// Returns `true` if this leader still has to poll the pod.
+    ///
+    /// The report may show that a member is down, so the user is not offered an override until then.
+    fn awaits_first_report(&self) -> bool {
+        matches!(self.poll, MaintenancePoll::NotPolled) && self.relies_on_report()
+    }
+
+    fn check_absent_members(&self) -> Option<Blocker> {
+        let absent = self
+            .members
+            .iter()
+            .find(|member| member.is_in_consensus() == Some(false))?;
+        let severity = match absent.location {
+            Location::Local(node) if node.suspended => Severity::NeedsUser,
+            _ => Severity::Waiting,
+        };
+
+        // A healthy member can appear absent if it is not connected directly, because stellar-core relays no votes from
+        // outside its transitive quorum (`PendingEnvelopes::recvSCPEnvelope`).
+        let may_be_disconnected = absent.node().is_none_or(|node| node.is_wanted() && node.is_voting());
+        let hint = if may_be_disconnected {
             ", or is not connected to it: check its ADDRESS"
         } else {
             ""
         };
-        let why = format!(
-            "it waits for {} of its organisation, which takes no part in consensus{or}",
-            absent.name()
-        );
-        return Some((if is_suspended { NeedsUser } else { Waiting }, why));
+
+        let name = absent.name();
+        let message = format!("it waits for {name} of its organisation, which takes no part in consensus{hint}");
+        Some(Blocker::new(severity, message))
     }
-    if let Some(name) = first(&|one| one.node().is_some_and(restarts)) {
-        return Some((
-            Waiting,
-            format!("it waits for {name} of its organisation, which restarts"),
-        ));
+
+    fn check_restarting_members(&self, slots: &[&Slot]) -> Option<Blocker> {
+        let restarting = self.members.iter().find(|member| {
+            member
+                .node()
+                .is_some_and(|node| node.is_about_to_go() || slots.iter().any(|slot| slot.uid == node.uid))
+        })?;
+
+        let message = format!("it waits for {} of its organisation, which restarts", restarting.name());
+        Some(Blocker::new(Severity::Waiting, message))
     }
-    let own = validator.public_key.iter();
-    let wanted: BTreeSet<&String> = affiliation.desired_members.keys().chain(own.clone()).collect();
-    let running = affiliation.monitored_keys.as_ref();
-    let keeps_members = running.is_none_or(|running| running.iter().chain(own).collect::<BTreeSet<_>>() == wanted);
-    let needs_window = colleagues.iter().any(|one| one.is_remote() && one.node().is_none());
-    if needs_window && !keeps_members {
-        let why = "the members of its organisation change, so two of them could have one window";
-        return Some((NeedsUser, why.to_owned()));
+
+    /// Blocks a restart that adds or removes members. Windows are assigned by rank, so two clusters could then overlap.
+    fn check_membership_change(&self) -> Option<Blocker> {
+        let needs_window = self
+            .members
+            .iter()
+            .any(|member| member.is_remote() && member.node().is_none());
+        if !needs_window {
+            return None;
+        }
+
+        let key = &self.validator.public_key;
+        let running: BTreeSet<&String> = self.membership.monitored_keys.as_ref()?.iter().chain(key).collect();
+        let desired: BTreeSet<&String> = self.membership.desired_members.keys().chain(key).collect();
+        if running == desired {
+            return None;
+        }
+
+        let message = "the members of its organisation change, so two of them could have one window";
+        Some(Blocker::new(Severity::NeedsUser, message.to_owned()))
     }
-    if let Some(name) = first(&|one| one.is_in_consensus().is_none()) {
-        let (severity, why) = match heard {
-            _ if running.is_none() => (
-                NeedsUser,
+
+    fn check_unknown_members(&self) -> Option<Blocker> {
+        let unknown = self.members.iter().find(|member| member.is_in_consensus().is_none())?;
+        let (severity, cause) = match self.poll {
+            _ if self.membership.monitored_keys.is_none() => (
+                Severity::NeedsUser,
                 "its pod is of an earlier release, or has no list of its organisation",
             ),
-            MaintenancePoll::NotPolled => (Waiting, "its pod has not been asked yet"),
-            MaintenancePoll::NoResponse => (Waiting, "its pod does not answer the operator"),
-            MaintenancePoll::Report(_) => (Waiting, "its pod reports nothing of it"),
+            MaintenancePoll::NotPolled => (Severity::Waiting, "its pod has not been asked yet"),
+            MaintenancePoll::NoResponse => (Severity::Waiting, "its pod does not answer the operator"),
+            MaintenancePoll::Report(_) => (Severity::Waiting, "its pod reports nothing of it"),
         };
-        let why = format!("it is not known whether {name} of its organisation takes part in consensus: {why}");
-        return Some((severity, why));
+
+        let name = unknown.name();
+        let message = format!("it is not known whether {name} of its organisation takes part in consensus: {cause}");
+        Some(Blocker::new(severity, message))
     }
-    let name = first(&|one| one.reported == Some(Presence::OtherMembers) && one.is_remote())?;
-    let why =
-        format!("{name} is not known to count the same validators as its organisation, so both could have one window");
-    Some((Waiting, why))
-}
 
-/// Whether an eviction of its pod may cost a vote.
-fn may_vote(validator: &Validator, heard: &MaintenancePoll) -> bool {
-    let runs = validator.pod.as_ref().is_some_and(|pod| pod.running && !pod.deleting);
-    runs && (validator.is_voting() || heard.report().is_none_or(|report| report.ledger.is_some()))
-}
+    /// Blocks the restart if a remote member may have a different member list, and so compute different windows.
+    fn check_member_lists_agree(&self) -> Option<Blocker> {
+        let member = self
+            .members
+            .iter()
+            .find(|member| member.reported == Some(Presence::OtherMembers) && member.is_remote())?;
 
-/// The colleagues that the budget of the group cannot count, and that are not known to take part. A pod that cannot
-/// report on a colleague holds up no drain for it.
-fn missing_outside_group(
-    validator: &Validator,
-    affiliation: &OrgMembership,
-    colleagues: &[OrgMember<'_>],
-) -> Vec<String> {
-    let is_counted = |node: &Validator| node.list == validator.list && node.is_wanted() && budget::covers(node);
-    let is_reported = |key: &str| {
-        affiliation
-            .monitored_keys
+        let name = member.name();
+        let message = format!(
+            "{name} is not known to count the same validators as its organisation, so both could have one window"
+        );
+        Some(Blocker::new(Severity::Waiting, message))
+    }
+
+    /// Builds the validator's `status.organisation`.
+    fn status(&self, spacing: Spacing) -> OrganisationStatus {
+        let mut status = OrganisationStatus {
+            missing: self.members_blocking_eviction(),
+            ..OrganisationStatus::default()
+        };
+
+        if self.validator.network.is_private() {
+            let local_members = self.members.iter().filter(|member| !member.is_remote());
+            status.hosted = local_members.map(|member| member.key.to_owned()).collect();
+        }
+        if interrupted::is_rollout_spaced(self.validator, &self.members, spacing) {
+            status.waiting_spec = interrupted::waiting_spec(self.validator, self.membership).map(str::to_owned);
+        }
+
+        status
+    }
+
+    /// Returns the names of the missing members that the validator's PodDisruptionBudget cannot count by itself.
+    fn members_blocking_eviction(&self) -> Vec<String> {
+        if !self.eviction_may_cost_a_vote() {
+            return Vec::new();
+        }
+        if self.awaits_first_report() {
+            // A new leader keeps the previous leader's result.
+            return self.membership.stored_status.missing.clone();
+        }
+
+        self.members
+            .iter()
+            .filter(|member| !self.is_counted_by_budget(member) && self.may_be_missing(member))
+            .take(MAX_MEMBERS)
+            .map(OrgMember::name)
+            .collect()
+    }
+
+    fn eviction_may_cost_a_vote(&self) -> bool {
+        let is_running = self
+            .validator
+            .pod
             .as_ref()
-            .is_some_and(|keys| keys.contains(key))
-    };
-    let outside = colleagues.iter().filter(|one| !one.node().is_some_and(is_counted));
-    let missing = outside.filter(|one| !one.is_in_consensus().unwrap_or_else(|| !is_reported(one.key)));
-    missing.take(MAX_MEMBERS).map(OrgMember::name).collect()
+            .is_some_and(|pod| pod.running && !pod.deleting);
+        is_running && (self.validator.is_voting() || self.poll.report().is_none_or(|report| report.ledger.is_some()))
+    }
+
+    fn is_counted_by_budget(&self, member: &OrgMember<'_>) -> bool {
+        member
+            .node()
+            .is_some_and(|node| node.list == self.validator.list && node.is_wanted() && budget::covers(node))
+    }
+
+    fn may_be_missing(&self, member: &OrgMember<'_>) -> bool {
+        if let Some(is_in_consensus) = member.is_in_consensus() {
+            return !is_in_consensus;
+        }
+
+        // A member that the pod does not monitor would stay unknown for ever, so it must not block drains.
+        let monitored_keys = self.membership.monitored_keys.as_ref();
+        monitored_keys.is_some_and(|keys| keys.contains(member.key))
+    }
 }

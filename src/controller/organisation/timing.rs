@@ -1,7 +1,8 @@
-//! When it is the turn of a validator.
+//! Decides when a validator may restart, relative to the other members of its organisation.
 //!
-//! A version can fail minutes after its start. So a new template waits until the others have taken part for the
-//! [`Spacing`]. That also covers one that crashes now and then, or that got its template out of turn.
+//! A bad version can fail minutes after it starts. A new template therefore waits until every other member has been in
+//! consensus for [`Spacing`] ledgers. This also catches a member that crashes intermittently, or that was updated outside
+//! its window. Both functions return a status message while the validator has to wait, and `None` once it may restart.
 
 use jiff::Timestamp;
 
@@ -12,61 +13,87 @@ use crate::controller::model::snapshot::Validator;
 use crate::controller::model::times::{is_credible, later};
 use crate::ledger::maintenance::MaintenanceReport;
 
-/// The seconds of a ledger that stellar-core aims at.
-const USUAL_LEDGER: u64 = 5;
+/// The time between ledgers that stellar-core aims for.
+const SECONDS_PER_LEDGER: u64 = 5;
 
-/// The wait for colleagues that only the pod's report tells of. Validators beside each other share slots, and need no
-/// windows.
+/// Waits for the validator's next [`window`] that satisfies `spacing`, based on its pod's report.
+///
+/// This applies only if the report covers a remote member. Local members share slots, and so need no windows.
 pub(super) fn wait_for_window(
     validator: &Validator,
-    colleagues: &[OrgMember<'_>],
+    org_members: &[OrgMember<'_>],
     report: &MaintenanceReport,
     spacing: Spacing,
 ) -> Option<String> {
     let ledger = report.ledger?;
-    colleagues
+    if !org_members
         .iter()
-        .find(|one| one.is_remote() && one.reported.is_some())?;
-    let Some(own) = validator.public_key.as_deref() else {
+        .any(|member| member.is_remote() && member.reported.is_some())
+    {
+        return None;
+    }
+    let Some(key) = validator.public_key.as_deref() else {
         return Some("it waits for its pod to report its public key, which gives it a window".to_owned());
     };
-    let rank = colleagues.iter().filter(|one| one.key < own).count();
-    let counted = colleagues.iter().filter(|one| !one.is_retired());
-    let missed = counted.filter_map(|one| Some((*report.missed.get(one.key)?, one)));
-    let proven = |missed: u32| missed.min(ledger).saturating_add(spacing.ledgers.into());
-    let unproven = missed.filter(|(at, _)| proven(*at) > ledger).max_by_key(|(at, _)| *at);
-    let earliest = unproven.map_or(ledger, |(at, _)| proven(at));
-    let open = window::next(earliest, rank, colleagues.len() + 1, spacing);
-    let (first, last) = (u64::from(earliest).max(*open.start()), open.end());
-    let minutes = ((first - u64::from(ledger)) * USUAL_LEDGER).div_ceil(60);
-    let cause = unproven.map(|(at, one)| format!(" ({} was missing at ledger {at})", one.name()));
-    (minutes > 0).then(|| {
-        format!(
-            "it waits for its window in its organisation, the ledgers {first} to {last}, in about {minutes} min at \
-             {USUAL_LEDGER} s a ledger{}",
-            cause.unwrap_or_default()
-        )
-    })
+
+    // The spacing counts from the last ledger at which any member was missing.
+    let last_absence = org_members
+        .iter()
+        .filter(|member| !member.is_retired())
+        .filter_map(|member| Some((*report.missed.get(member.key)?, member)))
+        .max_by_key(|(missed_at, _)| *missed_at);
+    let mut earliest = ledger;
+    let mut cause = String::new();
+    if let Some((missed_at, member)) = last_absence {
+        let spacing_ends = missed_at.min(ledger).saturating_add(spacing.ledgers.into());
+        if spacing_ends > ledger {
+            earliest = spacing_ends;
+            cause = format!(" ({} was missing at ledger {missed_at})", member.name());
+        }
+    }
+
+    let rank = org_members.iter().filter(|member| member.key < key).count();
+    let window = window::next(earliest, rank, org_members.len() + 1, spacing);
+    let first = u64::from(earliest).max(*window.start());
+    let ledgers_to_wait = first - u64::from(ledger);
+    if ledgers_to_wait == 0 {
+        return None;
+    }
+
+    let last = window.end();
+    let minutes = (ledgers_to_wait * SECONDS_PER_LEDGER).div_ceil(60);
+    Some(format!(
+        "it waits for its window in its organisation, the ledgers {first} to {last}, in about {minutes} min at \
+         {SECONDS_PER_LEDGER} s a ledger{cause}"
+    ))
 }
 
-/// The wait for colleagues whose pods this operator sees. A private network that it runs alone changes at full speed.
+/// Waits until the members whose pods this operator can see have voted for `spacing`.
+///
+/// Private networks are exempt, so a private network within one cluster is updated at full speed.
 pub(super) fn wait_for_spacing(
     validator: &Validator,
-    colleagues: &[OrgMember<'_>],
+    org_members: &[OrgMember<'_>],
     now: Timestamp,
     spacing: Spacing,
 ) -> Option<String> {
     if validator.network.is_private() || spacing == Spacing::NONE {
         return None;
     }
-    let voters = colleagues
+
+    let (voting_since, newest) = org_members
         .iter()
-        .filter_map(|one| Some((one.node()?.pod.as_ref()?.voting_since?, one)));
-    let (since, newest) = voters
+        .filter_map(|member| Some((member.node()?.pod.as_ref()?.voting_since?, member)))
         .filter(|(since, _)| is_credible(*since, now))
         .max_by_key(|(since, _)| *since)?;
-    let (name, ledgers) = (newest.name(), spacing.ledgers);
-    let end = later(since, spacing.duration());
-    (end > now)
-        .then(|| format!("it waits until {end}, when {name} of its organisation has voted for {ledgers} ledgers"))
+    let end = later(voting_since, spacing.duration());
+    if end <= now {
+        return None;
+    }
+
+    let name = newest.name();
+    let ledgers = spacing.ledgers;
+    Some(format!(
+        "it waits until {end}, when {name} of its organisation has voted for {ledgers} ledgers"
+    ))
 }

@@ -1,39 +1,51 @@
-//! The ledger number as the common clock of operators that share nothing else.
+//! Coordinates restarts between operators in different clusters, using the ledger number as their shared clock.
 //!
-//! Windows go round the validators of an organisation by the rank of their keys. A validator begins a restart only
-//! early in its own, so the others see that it is missing before theirs begins. Operators of different releases must
-//! agree on these numbers: they never change.
+//! Ledgers are divided into *windows* of [`LENGTH`] ledgers, which are assigned round-robin to an organisation's
+//! validators in the order of their public keys. A validator may begin a restart only early in its own window, so the
+//! other members notice its absence before their windows open. With three members, the first may begin in ledgers 0 to
+//! 3, the second in 12 to 15, the third in 24 to 27, and the first again in 36 to 39.
 //!
-//! A new template may use only some of these windows. That keeps its validators apart even if none sees the restart of
-//! another, and is safe beside an operator that uses all of them.
+//! Template changes use only every n-th window. This spaces them out even if no member notices another's restart, and
+//! is compatible with an operator that uses every window.
+//!
+//! Operators of different releases must agree on the constants below, so they must never change.
 
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use crate::controller::model::options::Spacing;
 
-/// Ledgers of a window.
+/// The number of ledgers in a window.
 pub(super) const LENGTH: u32 = 12;
 
-/// The first ledgers of a window, in which a restart may begin.
+/// The number of ledgers at the start of a window in which a restart may begin.
 pub(crate) const OPEN_LEDGERS: u32 = 4;
 
-/// The longest time from the question for a ledger to the write that rests on the answer.
+/// The maximum time between requesting a pod's ledger number and the write that relies on the response.
 pub(crate) const MAX_REPORT_AGE: Duration = Duration::from_secs(5);
 
-/// The ledgers in which the validator of this rank among `members` may begin: those around `ledger`, or the next.
+/// Returns the first range of ledgers, ending at or after `ledger`, in which a validator may begin a restart.
+///
+/// `rank` is the position of the validator's key among the organisation's `members` sorted keys.
 pub(super) fn next(ledger: u32, rank: usize, members: usize, spacing: Spacing) -> RangeInclusive<u64> {
-    let (length, open, members) = (u64::from(LENGTH), u64::from(OPEN_LEDGERS), members.max(1) as u64);
+    let length = u64::from(LENGTH);
+    let open = u64::from(OPEN_LEDGERS);
+    let members = members.max(1) as u64;
     let stride = stride(spacing, members);
-    let first_not_over = (u64::from(ledger) + length - open) / length;
-    let mut window = first_not_over.next_multiple_of(stride);
+
+    let first_unclosed_window = (u64::from(ledger) + length - open) / length;
+    let mut window = first_unclosed_window.next_multiple_of(stride);
     while window % members != rank as u64 % members {
         window += stride;
     }
-    window * length..=window * length + open - 1
+
+    let start = window * length;
+    start..=start + open - 1
 }
 
-/// Only the multiples of this number count as windows. It shares no divisor with `members`, so each gets its turn.
+/// Returns the distance, in windows, between the windows that may be used with this `spacing`.
+///
+/// The result is coprime with `members`, so that every member still gets a window.
 fn stride(spacing: Spacing, members: u64) -> u64 {
     let mut stride = u64::from((u32::from(spacing.ledgers) + OPEN_LEDGERS).div_ceil(LENGTH));
     while (2..=members).any(|divisor| members.is_multiple_of(divisor) && stride.is_multiple_of(divisor)) {

@@ -1,8 +1,8 @@
-//! What holds back the restart of a voting validator that the quorum sets of others cannot spare. Pure.
+//! Delays the restart of a voting validator while the quorum sets in other validators' specs cannot spare it.
 //!
-//! Within a group, a quorum set holds back a restart for as long as that helps. The quorum sets of other groups, in
-//! whatever namespace, are claims of those who write them: they hold back a restart for `--rollout-deadline` after what
-//! asked for it, and no longer.
+//! A quorum set in the validator's own group blocks the restart for as long as waiting helps. The quorum sets of other
+//! groups are untrusted, because any tenant can name any key. They block a restart for at most `--rollout-deadline`
+//! after the change that made it necessary.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -12,40 +12,41 @@ use jiff::Timestamp;
 
 use super::older_sets;
 use super::quorums::{Effect, Quorums, has_older_set};
+use super::wait::pending_until;
 use crate::controller::model::options::{Options, QuorumGuard};
 use crate::controller::model::snapshot::{Cause, ListId, Slot, Snapshot, Validator};
-use crate::controller::model::times::{is_credible, later};
 use crate::controller::model::volumes::Volumes;
 use crate::controller::peering::groups::Group;
 use crate::crd::Network;
 use crate::peers::NodeId;
 
-/// The quorum sets of all groups. Each is judged once for a decision.
+/// Evaluates restarts against the quorum sets of all groups. Results are cached for the planning cycle.
 #[derive(Debug)]
 pub struct Guard<'a> {
     snapshot: &'a Snapshot,
     options: &'a Options,
     groups: &'a [Group<'a>],
     volumes: &'a Volumes,
-    known: RefCell<Known<'a>>,
+    cache: RefCell<Cache<'a>>,
 }
 
-/// Judgements by scope and by the uids of the validators that have a slot; `None` where members are counted.
-type Known<'a> = BTreeMap<(Scope<'a>, Vec<String>), Option<Rc<Quorums<'a>>>>;
+/// Analyses by scope and by the UIDs of the slot holders. `None` means that the quorum sets are not all known.
+type Cache<'a> = BTreeMap<(Scope<'a>, Vec<String>), Option<Rc<Quorums<'a>>>>;
 
-/// Whose quorum sets are judged together.
+/// The validators whose quorum sets are analysed together.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Scope<'a> {
     Group(&'a ListId),
     Network(&'a Network),
 }
 
-/// The answer of the quorum sets of a group.
+/// Whether the quorum sets allow a restart.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Verdict {
     Allow,
+    /// The restart must wait, for the reason in this message.
     Wait(String),
-    /// Not all of them are known, or they are not to decide: the number of members that vote does.
+    /// Some quorum sets are unknown, or the guard does not apply. The caller counts voting members instead.
     Unknown,
 }
 
@@ -56,92 +57,116 @@ impl<'a> Guard<'a> {
             options,
             groups,
             volumes: &Volumes::Ignored,
-            known: RefCell::default(),
+            cache: RefCell::default(),
         }
     }
 
-    /// The same, with the claims that name the sets of running pods.
+    /// Adds the PVC records, which show the generated quorum set that each running pod has loaded.
     pub(crate) fn with_volumes(self, volumes: &'a Volumes) -> Self {
         Self { volumes, ..self }
     }
 
-    /// Whether a voting validator may go down while the holders of the slots in `others` are down.
+    /// Checks whether a voting validator may stop while the holders of the slots in `others` are down.
     pub(crate) fn check_restart(&self, validator: &Validator, cause: Cause, others: &[&Slot]) -> Verdict {
-        let group = self.groups.iter().find(|group| group.id == validator.list);
-        let decides = self.options.quorum_guard == QuorumGuard::Hold && validator.is_voting();
-        let Some(group) = group.filter(|_| decides) else {
+        if self.options.quorum_guard != QuorumGuard::Hold || !validator.is_voting() {
+            return Verdict::Unknown;
+        }
+        let Some(group) = self.group(&validator.list) else {
             return Verdict::Unknown;
         };
-        let effect = |scope| self.quorums(scope, group, others)?.effect(validator);
-        match effect(Scope::Group(&group.id)) {
+
+        let in_group = self.quorums(Scope::Group(&group.id), group, others);
+        match in_group.and_then(|quorums| quorums.effect(validator)) {
             None => return Verdict::Unknown,
             Some(Effect::Waits(reason)) => return Verdict::Wait(reason),
+            // A halt that waiting cannot avoid causes only a warning.
             Some(Effect::Spared | Effect::Halts(_)) => {}
         }
-        let Some(end) = self.end_of_claims(group, validator, cause) else {
+
+        let Some(end) = self.other_groups_block_until(group, validator, cause) else {
             return Verdict::Allow;
         };
-        match effect(Scope::Network(&group.network)) {
+        let in_network = self.quorums(Scope::Network(&group.network), group, others);
+        match in_network.and_then(|quorums| quorums.effect(validator)) {
             Some(Effect::Waits(reason)) => Verdict::Wait(format!("{reason}; it waits until {end} at the latest")),
             _ => Verdict::Allow,
         }
     }
 
-    /// The holder of a slot, with the reason why the network halts while it is down; `None` if the network does not.
-    pub(crate) fn halt_warning(&self, slot: &Slot, all: &[Slot]) -> Option<(NodeId, String)> {
+    /// Returns the slot's holder and a warning, if the network halts while that holder is down.
+    pub(crate) fn halt_warning(&self, slot: &Slot, all_slots: &[Slot]) -> Option<(NodeId, String)> {
         if self.options.quorum_guard == QuorumGuard::Off || !slot.voting {
             return None;
         }
-        let group = self.groups.iter().find(|group| group.id == slot.group)?;
+
+        let group = self.group(&slot.group)?;
         let holder = group.validators.iter().find(|holder| holder.uid == slot.uid)?;
-        let others: Vec<&Slot> = all.iter().filter(|other| other.uid != slot.uid).collect();
-        let (snapshot, options) = (self.snapshot, self.options);
-        let reason = if group.validators.iter().any(|one| has_older_set(snapshot, options, one)) {
-            let stays_up = |one: &&Validator| one.is_voting() && all.iter().all(|slot| slot.uid != one.uid);
-            let voting: Vec<&Validator> = group.validators.iter().copied().filter(stays_up).collect();
-            Quorums::from_specs(snapshot, options, std::slice::from_ref(group), &group.network, &others)?
+        let others: Vec<&Slot> = all_slots.iter().filter(|other| other.uid != slot.uid).collect();
+
+        let is_changing_sets = group
+            .validators
+            .iter()
+            .any(|validator| has_older_set(self.snapshot, self.options, validator));
+        let warning = if is_changing_sets {
+            let groups = std::slice::from_ref(group);
+            let new_sets = Quorums::from_specs(self.snapshot, self.options, groups, &group.network, &others)?;
+            new_sets
                 .halt_warning(holder)
-                .or_else(|| older_sets::halt_warning(&voting, self.volumes.in_namespace(&group.id.namespace)?))
+                .or_else(|| self.halt_warning_for_loaded_sets(group, all_slots))?
         } else {
             self.quorums(Scope::Group(&group.id), group, &others)?
-                .halt_warning(holder)
-        }?;
-        Some((slot.node.clone(), reason))
+                .halt_warning(holder)?
+        };
+
+        Some((slot.node.clone(), warning))
     }
 
-    /// The number of validators of a group that can still fail; `None` if that is not known.
+    /// Returns a warning if the voters without a slot have no quorum under the sets that their pods are running.
+    fn halt_warning_for_loaded_sets(&self, group: &Group<'_>, slots: &[Slot]) -> Option<String> {
+        let voting: Vec<&Validator> = group
+            .validators
+            .iter()
+            .copied()
+            .filter(|validator| validator.is_voting() && slots.iter().all(|slot| slot.uid != validator.uid))
+            .collect();
+        older_sets::halt_warning(&voting, self.volumes.in_namespace(&group.id.namespace)?)
+    }
+
+    /// Returns how many more validator failures the group can tolerate, or `None` if that is unknown.
     pub fn tolerated(&self, list: &ListId) -> Option<usize> {
-        let group = self.groups.iter().find(|group| group.id == *list)?;
+        let group = self.group(list)?;
         let quorums = self.quorums(Scope::Group(&group.id), group, &[])?;
         quorums.tolerated()
     }
 
-    /// Until when the quorum sets of other groups hold back a restart. Nobody but the validator's own group can move
-    /// that time.
-    fn end_of_claims(&self, group: &Group<'_>, validator: &Validator, cause: Cause) -> Option<Timestamp> {
-        let asked = match cause {
+    fn group(&self, list: &ListId) -> Option<&'a Group<'a>> {
+        self.groups.iter().find(|group| group.id == *list)
+    }
+
+    /// Returns the time at which other groups stop being able to block the restart, unless that time has passed.
+    ///
+    /// The time depends only on the validator's own group, so another tenant cannot extend it.
+    fn other_groups_block_until(&self, group: &Group<'_>, validator: &Validator, cause: Cause) -> Option<Timestamp> {
+        let requested_at = match cause {
             Cause::SpecChanged => validator.asked()?,
             Cause::PeersChanged | Cause::NotLinked => group.list.version,
         };
-        let end = later(asked, self.options.rollout_deadline);
-        (end > self.snapshot.now && is_credible(asked, self.snapshot.now)).then_some(end)
+        pending_until(requested_at, self.options.rollout_deadline, self.snapshot.now)
     }
 
+    /// Returns the cached analysis for `scope`, in which the holders of the slots in `others` count as down.
     fn quorums(&self, scope: Scope<'a>, group: &'a Group<'a>, others: &[&Slot]) -> Option<Rc<Quorums<'a>>> {
         let holders = others.iter().map(|slot| slot.uid.clone()).collect();
-        let mut known = self.known.borrow_mut();
-        let quorums = known.entry((scope, holders)).or_insert_with(|| {
-            let Self {
-                snapshot,
-                options,
-                groups,
-                ..
-            } = self;
-            let found = match scope {
-                Scope::Group(_) => Quorums::for_group(snapshot, options, group, others),
-                Scope::Network(network) => Quorums::for_network(snapshot, options, groups, network, others),
+
+        let mut cache = self.cache.borrow_mut();
+        let quorums = cache.entry((scope, holders)).or_insert_with(|| {
+            let quorums = match scope {
+                Scope::Group(_) => Quorums::for_group(self.snapshot, self.options, group, others),
+                Scope::Network(network) => {
+                    Quorums::for_network(self.snapshot, self.options, self.groups, network, others)
+                }
             };
-            found.map(Rc::new)
+            quorums.map(Rc::new)
         });
         quorums.clone()
     }

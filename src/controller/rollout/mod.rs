@@ -1,16 +1,20 @@
-//! Restarts: [`needs`] finds the validators that need one, `gate` says whether a pod may stop now, [`slots`] gives and ends
-//! the slots, and the result is a [`mod@plan`]. Pure.
+//! Plans validator restarts so that the network keeps closing ledgers.
 //!
-//! | module | what the gate and the slots learn from it |
+//! [`needs`] finds the validators that need a restart. `gate` decides whether a pod may stop now, and [`slots`] grants
+//! and releases the slots in which restarts happen. The result is a [`mod@plan`]; nothing here does I/O.
+//!
+//! The remaining modules supply the facts for those decisions:
+//!
+//! | module | question |
 //! |---|---|
-//! | `guard`, `quorums`, `older_sets` | whom the quorum sets in the specs can spare |
-//! | `witnesses` | whom the running stellar-cores can spare |
-//! | `record` | which validators have got a change, and how they fare with it |
-//! | `guest_pods` | the state of each labelled pod that the operator deletes |
-//! | `ledgers` | whether its next pod would find its ledger |
-//! | `unavailable` | which validators do not vote, or are about to go down |
-//! | `progress` | how far a slot is |
-//! | `wait` | what a restart waits for |
+//! | `guard`, `quorums`, `older_sets` | Which validators can the configured quorum sets spare? |
+//! | `observers` | Which validators can the running nodes spare, given the votes that they receive? |
+//! | `record` | Which validators have received a changed template, and are they voting? |
+//! | `user_managed_pods` | Is a user-managed pod healthy, or does it need a repair? |
+//! | `ledgers` | Would the replacement of a user-managed pod find its ledger? |
+//! | `unavailable` | Which validators are not voting, or are about to stop? |
+//! | `progress` | Has the restart in a slot begun, finished or stalled? |
+//! | `wait` | What is a restart waiting for? |
 
 pub(crate) mod gate;
 pub mod guard;

@@ -1,6 +1,13 @@
-//! Finds the reasons to restart a validator, and what each waits for.
+//! Finds the reasons to restart each StellarNode validator.
 //!
-//! Pure. Slots are not considered here: `slots` decides whether the others can spare the validator.
+//! Each reason is a [`Need`] with one of three causes, from most to least urgent:
+//!
+//! 1. The pod template no longer matches the spec.
+//! 2. The group's members differ from the *view* that the pod loaded at startup.
+//! 3. The validator is not *linked*: it cannot reach the rest of its group with the addresses that it loaded.
+//!
+//! A need may carry a [`Wait`], which batches related changes into one restart and prevents restart loops. Whether the
+//! network can spare the validator is decided later, when slots are granted.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -10,13 +17,13 @@ use jiff::Timestamp;
 
 pub use super::wait::{Need, Wait};
 use super::wait::{
-    link_hash, pending_hash, restartable, wait_for_generated_quorum, wait_if_manual_strategy, wait_if_not_convertible,
-    wait_if_not_serving, wait_if_paused,
+    link_hash, pending_hash, pending_until, restartable, wait_for_generated_quorum, wait_if_manual_strategy,
+    wait_if_not_convertible, wait_if_not_serving, wait_if_paused,
 };
 use crate::controller::model::options::{AddressMode, Options, RestartMode};
 use crate::controller::model::roster::Roster;
 use crate::controller::model::snapshot::{Cause, Pod, Snapshot, Validator, Workload};
-use crate::controller::model::times::{is_credible, is_past, later};
+use crate::controller::model::times::{is_credible, is_past};
 use crate::controller::peering::groups::{Group, Member};
 use crate::controller::peering::lists::ListAction;
 use crate::peers::{NodeId, Report, View};
@@ -25,19 +32,23 @@ use crate::peers::{NodeId, Report, View};
 const NOT_APPROVED: &str =
     "it waits for the annotation stellar.org/approve-restart with the value of status.peers.pendingHash";
 
-/// Message where another pod still runs with the new seed.
+/// Message for a validator whose new seed is still in use elsewhere.
 const SEED_HELD: &str = "another validator's pod, or its stored pod template, still has its new seed";
 
-/// A pod that read an old list more than this after a newer one was published read it late. Kubernetes timestamps are
-/// in whole seconds.
-const CLOCK_GRAIN: Duration = Duration::from_secs(2);
+/// Message for a restart that has to load a peer list that is not stored yet.
+const LIST_NOT_WRITTEN: &str = "its list is not written yet";
 
-/// The needs of each validator of a group that has any, those of another network included, the most urgent cause first.
+/// Tolerance for comparisons with Kubernetes timestamps, which are in whole seconds.
+const TIMESTAMP_TOLERANCE: Duration = Duration::from_secs(2);
+
+/// Returns the needs of the group's validators, most urgent first. Validators without a need are left out.
+///
+/// This includes validators that name the group's peer list but are configured for another network.
 pub fn of_group(snapshot: &Snapshot, options: &Options, group: &Group<'_>) -> BTreeMap<NodeId, Vec<Need>> {
     for_stellar_nodes(snapshot, &Roster::default(), options, group)
 }
 
-/// The same without the guests, which have other reasons.
+/// Like [`of_group`], but skips user-managed nodes, which restart for different reasons.
 pub(crate) fn for_stellar_nodes(
     snapshot: &Snapshot,
     roster: &Roster,
@@ -45,15 +56,21 @@ pub(crate) fn for_stellar_nodes(
     group: &Group<'_>,
 ) -> BTreeMap<NodeId, Vec<Need>> {
     let context = Context::new(snapshot, options, group);
-    let all = group.validators.iter().chain(&group.other_network).copied();
-    all.filter(|validator| !roster.is_user_managed(validator))
-        .map(|validator| (validator, context.needs_of(validator)))
-        .filter(|(_, needs)| !needs.is_empty())
-        .map(|(validator, needs)| (validator.id.clone(), needs))
-        .collect()
+
+    let mut needs_by_node = BTreeMap::new();
+    for validator in group.validators.iter().chain(&group.other_network) {
+        if roster.is_user_managed(validator) {
+            continue;
+        }
+        let needs = context.needs(validator);
+        if !needs.is_empty() {
+            needs_by_node.insert(validator.id.clone(), needs);
+        }
+    }
+    needs_by_node
 }
 
-/// The view that a validator's running pod loaded at its start; `None` if unknown.
+/// Returns the view that the validator's running pod loaded at startup, if it is known.
 pub fn loaded_view(validator: &Validator) -> Option<&View> {
     let pod = validator.pod.as_ref().filter(|pod| !pod.deleting)?;
     let workload = validator.workload.as_ref()?;
@@ -63,6 +80,8 @@ pub fn loaded_view(validator: &Validator) -> Option<&View> {
             Report::Unreadable => None,
         };
     }
+
+    // This pod cannot report its view, so the operator has recorded what it assumes the pod loaded.
     workload
         .assumed
         .as_ref()
@@ -70,159 +89,150 @@ pub fn loaded_view(validator: &Validator) -> Option<&View> {
         .map(|assumed| &assumed.view)
 }
 
-/// The state of the whole group, computed once.
+/// Facts about the whole group, computed once for all of its validators.
 struct Context<'a> {
     snapshot: &'a Snapshot,
     options: &'a Options,
     group: &'a Group<'a>,
-    /// When the list last changed, or a member's pod last read it.
+    /// When the peer list last changed, or a member's pod last read it.
     last_change: Timestamp,
-    /// The wait for validators that are wanted, have not joined yet and are not given up.
+    /// The wait for new validators that are still expected to join.
     joining: Option<Wait>,
     /// Whether every member's pod serves its peer port.
     all_ready: bool,
-    /// Whether some member's pod read an older list than the one published at that time.
-    read_late: bool,
-    /// How long its members may take to connect while they run, before a restart connects them.
+    /// Whether any member's pod loaded a peer list that had already been replaced. Delays are then doubled.
+    has_stale_read: bool,
+    /// How long the sidecars may try to connect the running members before a restart does so.
     live_wait: Duration,
-    /// A member that has an address, and currently no pod that has loaded its peers.
+    /// A member that has an address, but currently no pod that has loaded its peers.
     being_replaced: Option<&'a NodeId>,
-    /// The members whose restart would connect the group, in the order of their restarts.
+    /// The members whose restart would connect the group, in restart order.
     to_link: Vec<&'a Validator>,
 }
 
 impl<'a> Context<'a> {
     fn new(snapshot: &'a Snapshot, options: &'a Options, group: &'a Group<'a>) -> Self {
-        let pods = || group.members.iter().map(|member| member.validator.pod.as_ref());
-        // A crashed container restarts within its pod, which loaded its peers before. So container restarts do not
-        // count.
-        let rendered = pods().filter_map(|pod| pod?.rendered);
+        let pods = group.members.iter().map(|member| member.validator.pod.as_ref());
+
+        // Container restarts do not count, because a pod reads the peer list only once, when it renders its config.
+        let last_change = pods
+            .clone()
+            .filter_map(|pod| pod?.rendered)
+            .chain([group.list.version])
+            .filter(|time| is_credible(*time, snapshot.now))
+            .fold(Timestamp::MIN, Timestamp::max);
+        let connects_live = options.restart == RestartMode::Live && pods.clone().flatten().any(|pod| pod.dials_peers);
+        let being_replaced = group.members.iter().find(|member| is_being_replaced(member));
+
         let mut context = Self {
             snapshot,
             options,
             group,
-            last_change: rendered
-                .chain([group.list.version])
-                .filter(|time| is_credible(*time, snapshot.now))
-                .fold(Timestamp::MIN, Timestamp::max),
-            joining: None,
-            all_ready: pods().all(|pod| pod.is_some_and(|pod| pod.ready)),
-            read_late: pods().flatten().any(|pod| read_late(pod, group.list.version)),
-            live_wait: {
-                let dials = pods().flatten().any(|pod| pod.dials_peers);
-                let is_live = dials && options.restart == RestartMode::Live;
-                if is_live { options.live_wait } else { Duration::ZERO }
+            last_change,
+            joining: wait_for_new_validators(snapshot, options, group),
+            all_ready: pods.clone().all(|pod| pod.is_some_and(|pod| pod.ready)),
+            has_stale_read: pods.flatten().any(|pod| loaded_stale_list(pod, group.list.version)),
+            live_wait: if connects_live {
+                options.live_wait
+            } else {
+                Duration::ZERO
             },
-            being_replaced: {
-                let mut being_replaced = group.members.iter().filter(|member| is_being_replaced(member));
-                being_replaced.next().map(|member| &member.validator.id)
-            },
+            being_replaced: being_replaced.map(|member| &member.validator.id),
             to_link: Vec::new(),
         };
-        context.joining = group
-            .validators
-            .iter()
-            .chain(&group.remote_members)
-            .filter(|validator| validator.is_wanted() && group.member(validator).is_none())
-            // A validator that waits for a seed waits for one of these restarts itself.
-            .filter(|validator| validator.seed_held_by.is_none())
-            .filter_map(|validator| {
-                let reason = format!("it waits for {}, which has not joined its group yet", validator.id);
-                context.until(validator.created, options.join_wait, reason)
-            })
-            .max_by_key(|wait| match wait {
-                Wait::Until(time, _) => *time,
-                Wait::For(_) | Wait::ForPerson(_) => Timestamp::MAX,
-            });
         if options.restart != RestartMode::Never {
             context.to_link = context.members_to_link();
         }
         context
     }
 
-    /// The members that lack links, in the order of their restarts: those that may be restarted first. A member that is
-    /// held back, does not serve or was restarted recently for the same view goes last, so that it does not block the
-    /// others (rule R2).
+    /// Returns the disconnected members in the order in which they should restart.
     fn members_to_link(&self) -> Vec<&'a Validator> {
-        let links = &self.group.links;
-        let mut needy: Vec<&Validator> = links
-            .needy
-            .iter()
-            .map(|index| self.group.members[*index].validator)
-            .filter(|validator| {
-                restartable(validator).is_some_and(|(workload, pod)| {
-                    let reports = workload.reports && pod.report.is_some();
-                    reports && !pod.mounts_another(&validator.list)
-                })
-            })
-            .collect();
-        needy.sort_by_cached_key(|validator| {
-            let held_back = self.held_back(validator, &link_hash(validator)).is_some();
-            held_back || wait_if_not_serving(validator).is_some() || self.fuse_for_links(validator).is_some()
+        let mut disconnected = Vec::new();
+        for &index in &self.group.links.needy {
+            let validator = self.group.members[index].validator;
+            let Some((workload, pod)) = restartable(validator) else {
+                continue;
+            };
+            let has_reported = workload.reports && pod.report.is_some();
+            if has_reported && !pod.mounts_another(&validator.list) {
+                disconnected.push(validator);
+            }
+        }
+
+        // Members that cannot restart now go last, so that they do not block the others (rule R2).
+        disconnected.sort_by_cached_key(|validator| {
+            self.wait_for_user(validator, &link_hash(validator)).is_some()
+                || wait_if_not_serving(validator).is_some()
+                || self.limit_link_restarts(validator).is_some()
         });
-        needy
+        disconnected
     }
 
-    fn needs_of(&self, validator: &Validator) -> Vec<Need> {
-        let mut needs: Vec<Need> = Vec::new();
-        let for_spec = self.for_spec(validator);
-        // A restart for the spec also loads the peers, so the restart for peers waits with it.
-        let spec_waits = for_spec.as_ref().and_then(|need| need.wait.clone());
-        needs.extend(for_spec);
+    /// Returns the validator's needs, most urgent first.
+    fn needs(&self, validator: &Validator) -> Vec<Need> {
+        let mut needs = Vec::new();
+
+        let spec_need = self.spec_need(validator);
+        let spec_wait = spec_need.as_ref().and_then(|need| need.wait.clone());
+        needs.extend(spec_need);
+
         if let Some(member) = self.group.member(validator) {
-            let for_peers = self.for_peers(member);
-            needs.extend(for_peers.map(|need| Need {
-                wait: need.wait.or(spec_waits),
-                ..need
-            }));
-            needs.extend(self.for_links(member));
+            if let Some(mut need) = self.peers_need(member) {
+                // A restart for the spec also reloads the peers, so waiting for it saves a restart.
+                need.wait = need.wait.or(spec_wait);
+                needs.push(need);
+            }
+            needs.extend(self.link_need(member));
         }
+
         for need in &mut needs {
-            if let Some(wait) = self.held_back(validator, &need.hash) {
+            if let Some(wait) = self.wait_for_user(validator, &need.hash) {
                 need.wait = Some(wait);
             }
         }
         needs
     }
 
-    /// A pause, a missing approval, or an update strategy that needs a person holds back every need.
-    fn held_back(&self, validator: &Validator, hash: &str) -> Option<Wait> {
+    /// Checks for the conditions that block every need: a pause, a manual update strategy or a missing approval.
+    fn wait_for_user(&self, validator: &Validator, hash: &str) -> Option<Wait> {
         if let Some(wait) = wait_if_paused(self.snapshot, validator).or_else(|| wait_if_manual_strategy(validator)) {
             return Some(wait);
         }
-        let approved = self.options.restart != RestartMode::Manual || validator.approved.as_deref() == Some(hash);
-        (!approved).then_some(Wait::ForPerson(NOT_APPROVED.into()))
+        if self.options.restart == RestartMode::Manual && validator.approved.as_deref() != Some(hash) {
+            return Some(Wait::ForPerson(NOT_APPROVED.into()));
+        }
+        None
     }
 
-    /// A pod that mounts another list than its spec names would only read that list again. It gets the right one with
-    /// its new template.
-    fn for_peers(&self, member: &Member<'_>) -> Option<Need> {
-        if !matches!(self.options.restart, RestartMode::Changed | RestartMode::Manual) {
+    fn restarts_for_changed_peers(&self) -> bool {
+        matches!(self.options.restart, RestartMode::Changed | RestartMode::Manual)
+    }
+
+    /// Returns a need if the group's members have changed since the pod loaded them.
+    fn peers_need(&self, member: &Member<'_>) -> Option<Need> {
+        if !self.restarts_for_changed_peers() {
             return None;
         }
+
+        // A pod that mounts the wrong peer list would only reread that list. It needs its new template instead.
         let validator = member.validator;
         let (workload, pod) = restartable(validator)?;
         if pod.mounts_another(&validator.list) {
             return None;
         }
+
         let view = self.group.views.get(&validator.id)?;
         if loaded_view(validator)? == view {
             return None;
         }
+
         let wait = self
-            .not_published()
+            .wait_for_published_list()
             .or_else(|| wait_if_not_serving(validator))
             .or_else(|| self.joining.clone())
-            .or_else(|| {
-                let quiet = || self.until(self.last_change, self.options.quiet, "its group is not quiet yet");
-                if self.all_ready { None } else { quiet() }
-            })
-            .or_else(|| {
-                let read_late = "a pod read an older list than was published";
-                let late = || self.until(self.last_change, self.options.propagation * 2, read_late);
-                if self.read_late { late() } else { None }
-            })
-            .or_else(|| self.fuse(validator, workload));
+            .or_else(|| self.wait_for_quiet_group())
+            .or_else(|| self.limit_repeated_restarts(validator, workload));
         Some(Need {
             cause: Cause::PeersChanged,
             hash: pending_hash("peers", view.as_str()),
@@ -230,33 +240,35 @@ impl<'a> Context<'a> {
         })
     }
 
-    fn for_links(&self, member: &Member<'_>) -> Option<Need> {
+    /// Delays a restart while more changes are likely, or while kubelets may still be mounting an old peer list.
+    fn wait_for_quiet_group(&self) -> Option<Wait> {
+        if !self.all_ready
+            && let Some(wait) = self.timed_wait(self.last_change, self.options.quiet, "its group is not quiet yet")
+        {
+            return Some(wait);
+        }
+
+        if self.has_stale_read {
+            let message = "a pod read an older list than was published";
+            return self.timed_wait(self.last_change, self.options.propagation * 2, message);
+        }
+        None
+    }
+
+    /// Returns a need if the member has to restart to reconnect to its group.
+    fn link_need(&self, member: &Member<'_>) -> Option<Need> {
         let validator = member.validator;
-        let rank = self.to_link.iter().position(|needy| needy.uid == validator.uid)?;
-        restartable(validator)?;
-        let late = if self.read_late { 2 } else { 1 };
-        let wait = self
-            .not_published()
-            .or_else(|| {
-                let node = self.being_replaced?;
-                Some(Wait::For(
-                    format!("it waits for {node}, whose pod is on its way").into(),
-                ))
-            })
-            .or_else(|| {
-                let span = self.options.propagation * late;
-                self.until(self.last_change, span, "all must be unchanged for the propagation time")
-                    .or_else(|| {
-                        let dialling = "first its members have some time to dial each other while they run";
-                        self.until(self.last_change, span + self.live_wait, dialling)
-                    })
-            })
+        let position = self.to_link.iter().position(|other| other.uid == validator.uid)?;
+
+        let mut wait = self
+            .wait_for_published_list()
+            .or_else(|| self.wait_for_stable_addresses())
             .or_else(|| wait_if_not_serving(validator))
-            .or_else(|| self.fuse_for_links(validator))
-            .or_else(|| {
-                let first = self.to_link.first().filter(|_| rank > 0)?;
-                Some(Wait::For(format!("{} comes first", first.id).into()))
-            });
+            .or_else(|| self.limit_link_restarts(validator));
+        if wait.is_none() && position > 0 {
+            wait = Some(Wait::For(format!("{} comes first", self.to_link[0].id).into()));
+        }
+
         Some(Need {
             cause: Cause::NotLinked,
             hash: link_hash(validator),
@@ -264,140 +276,204 @@ impl<'a> Context<'a> {
         })
     }
 
-    fn for_spec(&self, validator: &Validator) -> Option<Need> {
-        if self.options.no_node_controller {
+    /// Delays a restart until the current addresses have reached the kubelets and the sidecars have tried them.
+    fn wait_for_stable_addresses(&self) -> Option<Wait> {
+        if let Some(node) = self.being_replaced {
+            let message = format!("it waits for {node}, whose pod is on its way");
+            return Some(Wait::For(message.into()));
+        }
+
+        let factor = if self.has_stale_read { 2 } else { 1 };
+        let propagation = self.options.propagation * factor;
+        let message = "all must be unchanged for the propagation time";
+        if let Some(wait) = self.timed_wait(self.last_change, propagation, message) {
+            return Some(wait);
+        }
+
+        let message = "first its members have some time to dial each other while they run";
+        self.timed_wait(self.last_change, propagation + self.live_wait, message)
+    }
+
+    /// Returns a need if the spec has changed, or someone else has edited the pod template (*drift*).
+    fn spec_need(&self, validator: &Validator) -> Option<Need> {
+        let workload = validator.workload.as_ref()?;
+        if self.options.no_node_controller || !workload.ours || !validator.is_wanted() {
             return None;
         }
-        let workload = validator
-            .workload
-            .as_ref()
-            .filter(|workload| workload.ours && validator.is_wanted())?;
-        let wanted = validator.spec_hash.as_ref()?;
-        let drift = workload.drift.as_ref();
-        let changed = workload.spec_hash.as_ref() != Some(wanted) || drift.is_some();
-        // The template was written, and the pod still has the old one.
-        let is_left_over = || {
-            let pod = validator.pod.as_ref();
-            workload.waits_for_person && pod.is_some_and(|pod| workload.is_outdated(pod))
+
+        let desired_hash = validator.spec_hash.as_ref()?;
+        let template_differs = workload.spec_hash.as_ref() != Some(desired_hash) || workload.drift.is_some();
+        // With a manual update strategy, the pod stays outdated after the template has been written.
+        let awaits_manual_restart = workload.waits_for_person && validator.is_outdated();
+        if !template_differs && !awaits_manual_restart {
+            return None;
+        }
+
+        let hash = match &workload.drift {
+            Some(drift) => pending_hash("drift", &drift.fields),
+            None => pending_hash("spec", desired_hash),
         };
-        (changed || is_left_over()).then(|| Need {
+        let wait = wait_if_not_convertible(workload)
+            .or_else(|| wait_for_generated_quorum(validator))
+            .or_else(|| self.limit_drift_restarts(workload))
+            .or_else(|| validator.seed_held_by.as_ref().map(|_| Wait::For(SEED_HELD.into())))
+            .or_else(|| self.wait_for_group_changes(validator));
+        Some(Need {
             cause: Cause::SpecChanged,
-            hash: drift.map_or_else(
-                || pending_hash("spec", wanted),
-                |drift| pending_hash("drift", &drift.fields),
-            ),
-            wait: wait_if_not_convertible(workload)
-                .or_else(|| wait_for_generated_quorum(validator))
-                .or_else(|| {
-                    // A program that sets the field again and again must not restart it again and again.
-                    let again = "its StatefulSet was applied a short time ago";
-                    self.until(drift?.applied, self.options.restart_fuse, again)
-                })
-                .or_else(|| validator.seed_held_by.as_ref().map(|_| Wait::For(SEED_HELD.into())))
-                .or_else(|| self.wait_for_group_changes(validator)),
+            hash,
+            wait,
         })
     }
 
-    /// A voting validator is restarted once, for its own change and for validators that join with it. One that does not
-    /// vote waits for no other: its change may be what makes it vote again.
+    /// Prevents a restart loop when another program keeps editing the pod template.
+    fn limit_drift_restarts(&self, workload: &Workload) -> Option<Wait> {
+        let drift = workload.drift.as_ref()?;
+        let message = "its StatefulSet was applied a short time ago";
+        self.timed_wait(drift.applied, self.options.restart_fuse, message)
+    }
+
+    /// Delays a voter's spec change, so that the same restart picks up any validators that were added with it.
+    ///
+    /// A validator that is not voting does not wait, because the change may be what fixes it.
     fn wait_for_group_changes(&self, validator: &Validator) -> Option<Wait> {
-        let votes = validator
+        let is_voting = validator
             .pod
             .as_ref()
             .is_some_and(|pod| pod.voting_since.is_some() && !pod.deleting);
-        let in_group = self.group.network == validator.network;
-        if !votes || !in_group || !matches!(self.options.restart, RestartMode::Changed | RestartMode::Manual) {
+        let is_in_group = self.group.network == validator.network;
+        if !is_voting || !is_in_group || !self.restarts_for_changed_peers() {
             return None;
         }
-        let all = self.group.validators.iter().chain(&self.group.remote_members);
-        let last = all.filter_map(|other| other.changed).max();
+
+        let validators = self.group.validators.iter().chain(&self.group.remote_members);
+        let Some(last_edit) = validators.filter_map(|other| other.changed).max() else {
+            return self.joining.clone();
+        };
+
         // Kubernetes timestamps are in whole seconds, so up to a second of the window is lost.
-        let changing = || self.until(last?, self.options.change_window, "its group's specs are being changed");
-        // A list that cannot be written must not hold back a new version forever.
-        let being_written = || {
-            let is_written = matches!(self.group.action, ListAction::Write { .. });
-            last.filter(|_| is_written)
-                .and_then(|last| self.until(last, self.options.join_wait, "its list is not written yet"))
-        };
-        changing().or_else(|| self.joining.clone()).or_else(being_written)
+        let message = "its group's specs are being changed";
+        if let Some(wait) = self.timed_wait(last_edit, self.options.change_window, message) {
+            return Some(wait);
+        }
+        if let Some(wait) = &self.joining {
+            return Some(wait.clone());
+        }
+
+        // This wait is limited, because a peer list that cannot be written must not block a new version for ever.
+        if matches!(self.group.action, ListAction::Write { .. }) {
+            return self.timed_wait(last_edit, self.options.join_wait, LIST_NOT_WRITTEN);
+        }
+        None
     }
 
-    fn not_published(&self) -> Option<Wait> {
-        (!self.group.is_published()).then(|| Wait::For("its list is not written yet".into()))
-    }
-
-    /// Prevents a second restart for the same view within the fuse's time. If the pod that had to be replaced is still
-    /// there, no restart has happened.
-    fn fuse(&self, validator: &Validator, workload: &Workload) -> Option<Wait> {
-        let view = self.group.views.get(&validator.id)?;
-        let last = workload.last_restart.as_ref().filter(|last| last.view == *view)?;
-        let pod = validator.pod.as_ref().map(|pod| &pod.uid);
-        if last.pod_uid.is_some() && last.pod_uid.as_ref() == pod {
+    fn wait_for_published_list(&self) -> Option<Wait> {
+        if self.group.is_published() {
             return None;
         }
-        self.until(
-            last.at,
-            self.options.restart_fuse,
-            "it was restarted for the same members before",
-        )
+        Some(Wait::For(LIST_NOT_WRITTEN.into()))
     }
 
-    /// The fuse for linking, where the view is the same and the addresses count. A peer that moved to a new address
-    /// since the validator's restart is a reason for another. A peer that moved because of a later restart by the
-    /// operator is not: two members that cannot connect would restart each other forever.
-    fn fuse_for_links(&self, validator: &Validator) -> Option<Wait> {
-        let workload = validator.workload.as_ref()?;
-        let wait = self.fuse(validator, workload)?;
-        let last = workload.last_restart.as_ref()?.at;
-        let has_moved = |member: &&Member<'_>| {
-            let restarted = member
-                .validator
-                .workload
-                .as_ref()
-                .and_then(|other| other.last_restart.as_ref());
-            member.validator.uid != validator.uid
-                && restarted.is_none_or(|restart| restart.at <= last)
-                && self
-                    .settled_since(member)
-                    .is_some_and(|time| time > last && is_credible(time, self.snapshot.now))
-        };
-        let mut others = self.group.members.iter();
-        others.all(|member| !has_moved(&member)).then_some(wait)
-    }
+    /// Prevents a second restart for the same view within `--restart-fuse`.
+    fn limit_repeated_restarts(&self, validator: &Validator, workload: &Workload) -> Option<Wait> {
+        let view = self.group.views.get(&validator.id)?;
+        let last_restart = workload.last_restart.as_ref().filter(|last| last.view == *view)?;
 
-    /// Since when a member has its current address, or its current pod where the address is a DNS name.
-    fn settled_since(&self, member: &Member<'_>) -> Option<Timestamp> {
-        match self.options.address_mode {
-            AddressMode::PodIp => Some(member.record.since),
-            AddressMode::Dns => member.validator.pod.as_ref()?.rendered,
+        // If the pod that was to be replaced still exists, that restart never happened.
+        let pod_uid = validator.pod.as_ref().map(|pod| &pod.uid);
+        if last_restart.pod_uid.is_some() && last_restart.pod_uid.as_ref() == pod_uid {
+            return None;
         }
+
+        let message = "it was restarted for the same members before";
+        self.timed_wait(last_restart.at, self.options.restart_fuse, message)
     }
 
-    fn until(&self, start: Timestamp, span: Duration, reason: impl Into<Cow<'static, str>>) -> Option<Wait> {
-        let end = later(start, span);
-        let lasts = end > self.snapshot.now && is_credible(start, self.snapshot.now);
-        lasts.then(|| Wait::Until(end, reason.into()))
+    /// Like [`Self::limit_repeated_restarts`], but allows another restart if a peer has since changed its address.
+    fn limit_link_restarts(&self, validator: &Validator) -> Option<Wait> {
+        let workload = validator.workload.as_ref()?;
+        let wait = self.limit_repeated_restarts(validator, workload)?;
+
+        let restarted_at = workload.last_restart.as_ref()?.at;
+        let mut peers = self
+            .group
+            .members
+            .iter()
+            .filter(|member| member.validator.uid != validator.uid);
+        if peers.any(|peer| self.has_moved_since(peer, restarted_at)) {
+            return None;
+        }
+        Some(wait)
+    }
+
+    /// Returns `true` if the member got a new address (or, with DNS addresses, a new pod) after `time`.
+    ///
+    /// Moves caused by the operator do not count, or two members that cannot connect would restart each other for ever.
+    fn has_moved_since(&self, member: &Member<'_>, time: Timestamp) -> bool {
+        let workload = member.validator.workload.as_ref();
+        let last_restart = workload.and_then(|workload| workload.last_restart.as_ref());
+        if last_restart.is_some_and(|restart| restart.at > time) {
+            return false;
+        }
+
+        let moved_at = match self.options.address_mode {
+            AddressMode::PodIp => Some(member.record.since),
+            AddressMode::Dns => member.validator.pod.as_ref().and_then(|pod| pod.rendered),
+        };
+        moved_at.is_some_and(|moved_at| moved_at > time && is_credible(moved_at, self.snapshot.now))
+    }
+
+    /// Returns a wait that ends `duration` after `start`, unless that time has passed.
+    fn timed_wait(&self, start: Timestamp, duration: Duration, message: &'static str) -> Option<Wait> {
+        let end = pending_until(start, duration, self.snapshot.now)?;
+        Some(Wait::Until(end, Cow::Borrowed(message)))
     }
 }
 
-/// Whether a member with an address is going down, or is coming up and has not loaded its peers yet. A member in a
-/// crash loop is neither: its pod stays, with the peers that it loaded.
+/// Waits for new validators to join the group, for up to `--join-wait` after the newest was created.
+fn wait_for_new_validators(snapshot: &Snapshot, options: &Options, group: &Group<'_>) -> Option<Wait> {
+    let (end, newest) = group
+        .validators
+        .iter()
+        .chain(&group.remote_members)
+        .filter(|validator| validator.is_wanted() && group.member(validator).is_none())
+        // A validator whose seed is still in use cannot join until one of these restarts has released the seed.
+        .filter(|validator| validator.seed_held_by.is_none())
+        .filter_map(|validator| {
+            let end = pending_until(validator.created, options.join_wait, snapshot.now)?;
+            Some((end, validator))
+        })
+        .max_by_key(|(end, _)| *end)?;
+
+    let message = format!("it waits for {}, which has not joined its group yet", newest.id);
+    Some(Wait::Until(end, message.into()))
+}
+
+/// Returns `true` if a member with an address is stopping, or is starting and has not loaded its peers yet.
+///
+/// A member in a crash loop is doing neither: it keeps its pod and the peers that the pod loaded.
 fn is_being_replaced(member: &Member<'_>) -> bool {
+    if member.address.is_none() {
+        return false;
+    }
     let validator = member.validator;
-    let reports = validator.workload.as_ref().is_some_and(|workload| workload.reports);
-    let has_loaded = |pod: &Pod| !reports || pod.rendered.or(pod.started).is_some();
-    let is_up = |pod: &Pod| pod.address(validator.spec_port).is_some() && has_loaded(pod);
-    member.address.is_some() && !validator.pod.as_ref().is_some_and(is_up)
+    let Some(pod) = &validator.pod else {
+        return true;
+    };
+
+    let can_report = validator.workload.as_ref().is_some_and(|workload| workload.reports);
+    let is_loading_peers = can_report && pod.rendered.is_none() && pod.started.is_none();
+    pod.address(validator.spec_port).is_none() || is_loading_peers
 }
 
-/// Whether a pod read an older list than the one published at that time.
-fn read_late(pod: &Pod, published: Timestamp) -> bool {
+/// Returns `true` if the pod loaded an old peer list after the current list had been published.
+fn loaded_stale_list(pod: &Pod, published_at: Timestamp) -> bool {
     let Some(Report::Loaded { version, .. }) = &pod.report else {
         return false;
     };
-    let older = version.is_none_or(|version| version < published);
-    older
+
+    let loaded_older_list = version.is_none_or(|version| version < published_at);
+    loaded_older_list
         && pod
             .rendered
-            .is_some_and(|rendered| is_past(published, CLOCK_GRAIN, rendered))
+            .is_some_and(|rendered| is_past(published_at, TIMESTAMP_TOLERANCE, rendered))
 }

@@ -1,7 +1,10 @@
-//! Whether the nodes of one list keep their quorum without one more validator (rule R17). Pure.
+//! Uses live reports to decide whether the nodes of a peer list can spare one more validator (rule R17).
 //!
-//! A *witness* is a validator or watcher that follows the ledger. Its sidecar tells its quorum set, and which keys of that set
-//! it misses. If a StellarNode's sidecar tells nothing, its spec tells the set.
+//! A *quorum observer* is a validator or watcher that is in sync. Its sidecar reports its quorum set, and the keys in
+//! that set from which it receives no votes. If a StellarNode's sidecar does not report, the set in its spec is used.
+//!
+//! The gate describes a stop as a [`Proposal`]. Any observer that would lose its quorum can veto the proposal, provided
+//! that waiting for an absent validator would help.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,25 +18,26 @@ use crate::controller::observe::observed::Observed;
 use crate::controller::peering::groups::Group;
 use crate::core_config::QuorumSet;
 
-/// The limit on the pods of one list that are asked, and on the specs that stand in. A tenant chooses their number.
+/// The maximum number of voting observers per peer list, and of non-voting ones. A tenant can create any number of pods.
 const MAX_OBSERVERS: usize = 32;
 
-/// A pod whose answer the next decision needs.
+/// A pod whose quorum report the next planning cycle needs.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct PollTarget {
     pub(crate) uid: String,
     pub(crate) ip: String,
 }
 
+/// The quorum observers of one peer list.
 #[derive(Debug, Default)]
 pub(super) struct Observers<'a> {
     all: Vec<Observer<'a>>,
     pub(super) poll_targets: Vec<PollTarget>,
-    /// A witness that this leader has not asked yet.
+    /// An observer that this leader has not polled yet.
     pub(super) unpolled: Option<&'a Validator>,
-    /// The keys that are known not to vote. stellar-core takes two ledgers to miss one.
+    /// The keys that the operator knows are not voting. Reports show this only two ledgers later.
     pub(super) down: BTreeMap<&'a str, Down<'a>>,
-    /// The keys that do not return, because their validators vote with new seeds. Empty while no key is absent.
+    /// Keys that will not return, because their validators now vote with new seeds. Empty while no key is absent.
     replaced: BTreeSet<&'a str>,
 }
 
@@ -41,111 +45,125 @@ pub(super) struct Observers<'a> {
 struct Observer<'a> {
     node: &'a Validator,
     set: &'a QuorumSet,
+    /// `None` if `set` comes from the spec.
     report: Option<&'a TrackedQuorumReport>,
 }
 
+/// The state of a validator that is not voting.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Down<'a> {
-    /// It may vote again without a person.
+    /// The validator may resume voting without the user's help.
     Returns(&'a Validator),
-    /// It is suspended or scaled to 0, or it has not joined within `--join-wait`.
+    /// The validator is suspended or scaled to 0, or has not joined within `--join-wait`.
     Gone(&'a Validator),
     Deleted,
 }
 
-/// What the others hear of one key.
+/// Whether the observers receive a key's votes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum VoteStatus {
+    /// At least one observer has been receiving the votes since this time.
     ReceivedSince(Timestamp),
-    /// Each witness that names the key misses it.
+    /// Every observer with the key in its quorum set reports it as missing.
     Missing,
+    /// No current report covers the key.
     Unknown,
 }
 
-/// A stop on which the witnesses decide.
+/// A proposed stop, which the observers may veto.
 pub(super) struct Proposal<'p> {
-    /// The key that stops. `None` stands for any key.
+    /// The key of the validator to stop. With `None`, the stop must be safe for every key.
     pub(super) key: Option<&'p str>,
-    /// The keys of the other validators that have a slot.
+    /// The keys of the other validators that hold a slot.
     pub(super) stopping: BTreeSet<&'p str>,
-    /// Keys that count as present, because the stop cannot happen before they are.
+    /// Keys that count as present, because the stop cannot happen until they are back.
     pub(super) assumed_present: BTreeSet<&'p str>,
-    /// Whether the stop need not wait for this absent key.
+    /// Returns `true` for an absent key that the stop need not wait for.
     pub(super) is_excused: &'p dyn Fn(&str) -> bool,
 }
 
 impl<'a> Observers<'a> {
-    /// `followers` follow the ledger, and do not count as voters. `deleted` are the keys that the Lease remembers.
+    /// Selects observers from the group's voters and from `non_voters`, which are other nodes that are in sync.
+    ///
+    /// `deleted` contains the keys of deleted validators.
     pub(super) fn new(
         observed: &'a Observed,
         snapshot: &Snapshot,
         options: &Options,
         group: Option<&'a Group<'a>>,
-        followers: &[&'a Validator],
+        non_voters: &[&'a Validator],
         deleted: &[&'a str],
     ) -> Self {
         let validators = group
             .into_iter()
             .flat_map(|group| group.validators.iter().chain(&group.remote_members).copied());
-        let mut witnesses = Self::default();
-        witnesses.down.extend(deleted.iter().map(|key| (*key, Down::Deleted)));
-        for validator in validators.clone().filter(|one| !stays_voting(one)) {
+        let mut observers = Self::default();
+
+        observers.down.extend(deleted.iter().map(|key| (*key, Down::Deleted)));
+        for validator in validators.clone().filter(|validator| !stays_voting(validator)) {
             if let (Some(key), Some(group)) = (&validator.public_key, group) {
                 let down = if is_gone(snapshot, options, validator, group) {
                     Down::Gone(validator)
                 } else {
                     Down::Returns(validator)
                 };
-                witnesses.down.insert(key, down);
+                observers.down.insert(key, down);
             }
         }
-        let voters = validators.filter(|one| stays_voting(one));
-        if !witnesses.down.is_empty() {
+
+        let voters = validators.filter(|validator| stays_voting(validator));
+        if !observers.down.is_empty() {
             // A seed can move from a suspended validator to another.
-            for key in voters.clone().filter_map(|one| one.public_key.as_deref()) {
-                witnesses.down.remove(key);
+            for key in voters.clone().filter_map(|validator| validator.public_key.as_deref()) {
+                observers.down.remove(key);
             }
         }
+
         for node in voters.take(MAX_OBSERVERS) {
             let details = observed.roster.get(&node.id);
-            let has_sidecar = details
-                .user_managed
-                .as_ref()
-                .map_or(details.has_sidecar, |guest| guest.is_sidecar_running);
-            witnesses.add(observed, node, has_sidecar);
+            let has_sidecar = match &details.user_managed {
+                Some(user_managed) => user_managed.is_sidecar_running,
+                None => details.has_sidecar,
+            };
+            observers.add(observed, node, has_sidecar);
         }
-        for node in followers.iter().take(MAX_OBSERVERS) {
-            witnesses.add(observed, node, true);
+        for node in non_voters.iter().take(MAX_OBSERVERS) {
+            observers.add(observed, node, true);
         }
-        if !witnesses.miss_nobody()
+
+        if !observers.miss_nobody()
             && let Some(group) = group
         {
-            witnesses.replaced = replaced_keys(observed, group);
+            observers.replaced = replaced_keys(observed, group);
         }
-        witnesses
+        observers
     }
 
+    /// Adds `node` as an observer, using its quorum report or, failing that, its spec.
     fn add(&mut self, observed: &'a Observed, node: &'a Validator, has_sidecar: bool) {
         let Some(pod) = &node.pod else { return };
-        if has_sidecar && let (Some(hearings), Some(ip)) = (&observed.quorum_reports, &pod.ip) {
+
+        if has_sidecar && let (Some(reports), Some(ip)) = (&observed.quorum_reports, &pod.ip) {
             self.poll_targets.push(PollTarget {
                 uid: pod.uid.clone(),
                 ip: ip.clone(),
             });
-            match hearings.get(&pod.uid) {
-                Some(Some(hearing)) => {
+            match reports.get(&pod.uid) {
+                Some(Some(report)) => {
                     self.all.push(Observer {
                         node,
-                        set: &hearing.quorum_set,
-                        report: Some(hearing),
+                        set: &report.quorum_set,
+                        report: Some(report),
                     });
                     return;
                 }
+                // The pod was polled, but returned no report.
                 Some(None) => {}
                 None => self.unpolled = Some(node),
             }
         }
-        // `quorums` judges the specs for validators that return.
+
+        // The spec matters only if a validator is gone for good. The `quorums` module covers those that will return.
         let is_any_gone = self.down.keys().any(|key| self.is_gone(key));
         if is_any_gone
             && !pod.has_older_quorum_set
@@ -159,129 +177,161 @@ impl<'a> Observers<'a> {
         }
     }
 
-    /// Whether any sidecar has told what it hears.
+    /// Returns `true` if at least one observer has sent a quorum report.
     pub(super) fn have_reported(&self) -> bool {
-        self.all.iter().any(|witness| witness.report.is_some())
+        self.all.iter().any(|observer| observer.report.is_some())
     }
 
-    /// Whether no key is known to be absent.
+    /// Returns `true` if there are no observers, or no key is known to be absent.
     pub(super) fn miss_nobody(&self) -> bool {
-        let mut hearings = self.all.iter().filter_map(|witness| witness.report);
-        self.all.is_empty() || (self.down.is_empty() && hearings.all(|hearing| hearing.missing.is_empty()))
+        let mut reports = self.all.iter().filter_map(|observer| observer.report);
+        self.all.is_empty() || (self.down.is_empty() && reports.all(|report| report.missing.is_empty()))
     }
 
+    /// Returns `true` if `key` will not vote again without the user's help.
     pub(super) fn is_gone(&self, key: &str) -> bool {
         matches!(self.down.get(key), Some(Down::Gone(_) | Down::Deleted))
     }
 
+    /// Returns `true` if the validator that used `key` now votes with a different key.
     pub(super) fn is_replaced(&self, key: &str) -> bool {
         self.replaced.contains(key) && !self.down.contains_key(key)
     }
 
-    /// One witness that hears the key is enough, so this can only confirm what a pod says of itself.
+    /// Returns whether any observer receives votes from `key`.
+    ///
+    /// A single untrusted report is enough, so use this only to confirm what the key's own pod reports.
     pub(super) fn vote_status(&self, key: &str) -> VoteStatus {
-        let mut answers = self.answers_on(key).peekable();
-        if answers.peek().is_none() {
+        let mut times = self.reception_times(key).peekable();
+        if times.peek().is_none() {
             return VoteStatus::Unknown;
         }
-        answers
+        times
             .flatten()
             .min()
             .map_or(VoteStatus::Missing, VoteStatus::ReceivedSince)
     }
 
-    /// Since when each witness that names the key hears it.
+    /// Returns the time since which all observers with `key` in their quorum set have been receiving its votes.
     pub(super) fn received_by_all_since(&self, key: &str) -> Option<Timestamp> {
-        let times: Option<Vec<Timestamp>> = self.answers_on(key).collect();
+        let times: Option<Vec<Timestamp>> = self.reception_times(key).collect();
         times?.into_iter().max()
     }
 
-    /// For each other witness that names the key, since when it hears it; `None` if it misses it.
-    fn answers_on(&self, key: &str) -> impl Iterator<Item = Option<Timestamp>> {
-        self.all.iter().filter_map(move |witness| {
-            let hearing = witness.report?;
-            let is_own = witness.node.public_key.as_deref() == Some(key);
-            if hearing.is_stale || is_own || !witness.set.keys().contains(&key) {
+    /// Yields, for each other observer that depends on `key`, when the votes began to arrive, or `None` if they do not.
+    fn reception_times(&self, key: &str) -> impl Iterator<Item = Option<Timestamp>> {
+        self.all.iter().filter_map(move |observer| {
+            let report = observer.report?;
+            let is_same_node = observer.node.public_key.as_deref() == Some(key);
+            if report.is_stale || is_same_node || !observer.set.keys().contains(&key) {
                 return None;
             }
-            Some(hearing.receives_votes_since(key))
+            Some(report.receives_votes_since(key))
         })
     }
 
-    /// The veto of the first witness that does not consent. `name` names a key.
+    /// Returns the veto of the first observer that objects to `proposal`. `name` turns a key into a display name.
     pub(super) fn veto(&self, proposal: &Proposal<'_>, name: impl Fn(&str) -> String) -> Option<Veto> {
-        self.all.iter().find_map(|witness| {
-            let absent = self.absent(witness, proposal);
-            let (excused, awaited): (BTreeSet<&str>, BTreeSet<&str>) = absent.iter().copied().partition(|key| (proposal.is_excused)(key));
-            // A key that returns by itself comes first, so that no person is called for less.
-            let first = awaited.iter().copied().min_by_key(|key| self.is_gone(key))?;
-            if witness.consents(proposal.key, &absent, &excused) {
-                return None;
-            }
-            let Observer { node, set, .. } = witness;
-            let state = match self.down.get(first) {
-                Some(Down::Gone(validator)) if validator.suspended => "is suspended or scaled to 0".to_owned(),
-                Some(Down::Deleted) => "was deleted".to_owned(),
-                Some(Down::Gone(_) | Down::Returns(_)) => "does not vote".to_owned(),
-                None if proposal.stopping.contains(first) => "restarts".to_owned(),
-                None => format!("{} does not hear", node.id),
-            };
-            let why = format!(
-                "it waits for {}, which {state}: the quorum set of {} needs {} of its {}. Bring that validator back, or remove it from the quorum sets",
-                name(first), node.id, set.threshold, set.entry_count()
+        self.all.iter().find_map(|observer| {
+            let key = self.key_to_wait_for(observer, proposal)?;
+
+            let state = self.describe_absence(observer, proposal, key);
+            let message = format!(
+                "it waits for {absent}, which {state}: the quorum set of {owner} needs {threshold} of its {size}. \
+                 Bring that validator back, or remove it from the quorum sets",
+                absent = name(key),
+                owner = observer.node.id,
+                threshold = observer.set.threshold,
+                size = observer.set.entry_count()
             );
-            Some(Veto { why, needs_person: self.is_gone(first) })
+            Some(Veto {
+                why: message,
+                needs_person: self.is_gone(key),
+            })
         })
     }
 
-    /// How many more validators can stop, whichever they are; `None` without a witness.
-    pub(super) fn spare(&self, proposal: &Proposal<'_>) -> Option<usize> {
-        let until_halt = self.all.iter().map(|witness| {
-            witness
-                .set
-                .min_further_failures_to_block(&self.absent(witness, proposal))
-        });
-        Some(until_halt.min()?.saturating_sub(1))
+    /// Returns an absent key that must vote again before `observer` accepts `proposal`.
+    fn key_to_wait_for(&self, observer: &Observer<'a>, proposal: &Proposal<'_>) -> Option<&'a str> {
+        let absent = self.absent_keys(observer, proposal);
+        let (excused, awaited): (BTreeSet<&str>, BTreeSet<&str>) =
+            absent.iter().copied().partition(|key| (proposal.is_excused)(key));
+
+        // Prefer a key that may return by itself, so that the user is not alerted unnecessarily.
+        let key = awaited.iter().copied().min_by_key(|key| self.is_gone(key))?;
+        if observer.allows_stop(proposal.key, &absent, &excused) {
+            return None;
+        }
+        Some(key)
     }
 
-    /// The keys of a witness's set that it cannot count on.
-    fn absent(&self, witness: &Observer<'a>, proposal: &Proposal<'_>) -> BTreeSet<&'a str> {
-        let is_absent = |key: &&str| {
-            let is_missed = witness.report.is_some_and(|hearing| hearing.missing.contains(*key));
-            // A pod that is not Ready may still vote, so only the witness can say that of the one that stops.
-            let is_down = self.down.contains_key(*key) && proposal.key != Some(*key);
-            (is_missed || is_down || proposal.stopping.contains(*key)) && !proposal.assumed_present.contains(*key)
-        };
-        witness.set.keys().into_iter().filter(is_absent).collect()
+    fn describe_absence(&self, observer: &Observer<'_>, proposal: &Proposal<'_>, key: &str) -> String {
+        match self.down.get(key) {
+            Some(Down::Gone(validator)) if validator.suspended => "is suspended or scaled to 0".to_owned(),
+            Some(Down::Deleted) => "was deleted".to_owned(),
+            Some(Down::Gone(_) | Down::Returns(_)) => "does not vote".to_owned(),
+            None if proposal.stopping.contains(key) => "restarts".to_owned(),
+            None => format!("{} does not hear", observer.node.id),
+        }
+    }
+
+    /// Returns how many more validators can stop, whichever they are. Returns `None` if there are no observers.
+    pub(super) fn spare(&self, proposal: &Proposal<'_>) -> Option<usize> {
+        let failures_to_halt = self.all.iter().map(|observer| {
+            let absent = self.absent_keys(observer, proposal);
+            observer.set.min_further_failures_to_block(&absent)
+        });
+        Some(failures_to_halt.min()?.saturating_sub(1))
+    }
+
+    /// Returns the keys in the observer's quorum set whose votes it cannot count on.
+    fn absent_keys(&self, observer: &Observer<'a>, proposal: &Proposal<'_>) -> BTreeSet<&'a str> {
+        let mut absent = BTreeSet::new();
+        for key in observer.set.keys() {
+            let is_reported_missing = observer.report.is_some_and(|report| report.missing.contains(key));
+            // The pod to be stopped may be voting even if it is not Ready, so only a report can mark its key as absent.
+            let is_down = self.down.contains_key(key) && proposal.key != Some(key);
+
+            let is_absent = is_reported_missing || is_down || proposal.stopping.contains(key);
+            if is_absent && !proposal.assumed_present.contains(key) {
+                absent.insert(key);
+            }
+        }
+        absent
     }
 }
 
 impl Observer<'_> {
-    /// It consents if it can spare the key, or if waiting cannot help: it needs the key even once the others are back.
-    fn consents(&self, key: Option<&str>, absent: &BTreeSet<&str>, excused: &BTreeSet<&str>) -> bool {
+    /// Returns `true` if the observer can spare `key`, or if waiting for the absent validators would not help.
+    ///
+    /// After waiting, only the `excused` keys would still be absent.
+    fn allows_stop(&self, key: Option<&str>, absent: &BTreeSet<&str>, excused: &BTreeSet<&str>) -> bool {
         let needed_now = self.set.critical_validators(absent);
-        let needed_always = self.set.critical_validators(excused);
+        let needed_after_waiting = self.set.critical_validators(excused);
         let waiting_ends_a_halt = self.set.is_blocked_by(absent) && !self.set.is_blocked_by(excused);
-        let may_stop = |key: &str| !needed_now.contains(key) || (needed_always.contains(key) && !waiting_ends_a_halt);
+
         match key {
-            Some(key) => may_stop(key),
-            None => needed_now.iter().copied().all(may_stop),
+            Some(key) => !needed_now.contains(key) || (needed_after_waiting.contains(key) && !waiting_ends_a_halt),
+            None => needed_now.is_empty() || (needed_now.is_subset(&needed_after_waiting) && !waiting_ends_a_halt),
         }
     }
 }
 
-/// The earlier keys of the voters, unless another validator has them. They permit a stop, so no other namespace can name one.
+/// Returns the keys that the group's voters used previously, and that none of its validators uses now.
+///
+/// A replaced key can permit a stop, so reports from other namespaces are ignored.
 fn replaced_keys<'a>(observed: &'a Observed, group: &Group<'_>) -> BTreeSet<&'a str> {
     let mut keys = BTreeSet::new();
-    for voter in group.validators.iter().filter(|one| one.is_voting()) {
+    for voter in group.validators.iter().filter(|validator| validator.is_voting()) {
         if let Some(start) = &observed.roster.get(&voter.id).volume.start
             && let Some((started, _)) = &start.started
         {
             keys.extend(started.earlier_keys.iter().map(String::as_str));
         }
     }
+
     let all = group.validators.iter().chain(&group.remote_members);
-    for key in all.filter_map(|one| one.public_key.as_deref()) {
+    for key in all.filter_map(|validator| validator.public_key.as_deref()) {
         keys.remove(key);
     }
     keys

@@ -1,6 +1,7 @@
-//! Whether a restart halts a group in which some validators still vote with the generated quorum set before. Pure.
+//! Warns if a restart halts a group that is partway through changing its generated quorum set.
 //!
-//! Only the claim of such a validator names that set. A tenant can write it, so it causes only a warning.
+//! Validators that have not restarted yet still vote with the previous set, which is recorded only on their PVCs. A
+//! tenant can edit those records, so they can cause a warning but never block a restart.
 
 use super::quorums::{HALT_WARNING, has_older_set};
 use crate::controller::model::options::Options;
@@ -10,29 +11,40 @@ use crate::controller::peering::tally::{is_quorum, recorded_set, threshold};
 use crate::core_config::quorum::generated::MAX_GENERATED_VALIDATORS;
 use crate::crd::QuorumStatus;
 
-/// The namespaces whose claims name such a set.
+/// Returns the namespaces whose PVCs must be read, because a validator there still votes with a previous generated set.
 pub(crate) fn namespaces<'a>(snapshot: &'a Snapshot, options: &Options) -> impl Iterator<Item = &'a str> {
-    let generated = snapshot.validators.iter().filter(|one| one.made_quorum.is_some());
-    let behind = generated.filter(move |one| has_older_set(snapshot, options, one));
-    behind.map(|one| one.id.namespace.as_str())
+    snapshot
+        .validators
+        .iter()
+        .filter(move |validator| validator.made_quorum.is_some() && has_older_set(snapshot, options, validator))
+        .map(|validator| validator.id.namespace.as_str())
 }
 
-/// Why these validators, which are all that vote, hold no quorum; `None` if they do, or a set is not known.
+/// Returns a warning if the `voting` validators contain no quorum. Returns `None` if any of their sets is unknown.
 pub(super) fn halt_warning(voting: &[&Validator], volumes: &[Volume]) -> Option<String> {
-    // The cost grows with the cube of their number, which a tenant chooses. No generated set has more.
+    // The cost is cubic in the number of validators, which a tenant controls. No generated set exceeds this limit.
     if voting.len() > MAX_GENERATED_VALIDATORS {
         return None;
     }
-    let sets = voting.iter().map(|one| Some((*one, loaded_set(one, volumes)?)));
-    let mut left: Vec<(&Validator, &QuorumStatus)> = sets.collect::<Option<_>>()?;
-    let mut first = None;
-    // One that stops counts for no other.
-    while !left.is_empty() {
-        let others: Vec<&Validator> = left.iter().map(|(one, _)| *one).collect();
-        let stops = left.iter().position(|(_, set)| !is_quorum(&others, set, |_| true))?;
-        first.get_or_insert(left.remove(stops));
+
+    let mut remaining: Vec<(&Validator, &QuorumStatus)> = Vec::new();
+    for &validator in voting {
+        remaining.push((validator, loaded_set(validator, volumes)?));
     }
-    let (owner, set) = first?;
+
+    // A validator without a quorum stops voting, which may cost others their quorum. Remove such validators one by
+    // one. If all that remain have a quorum, the network keeps running and there is no warning.
+    let mut first_stopped = None;
+    while !remaining.is_empty() {
+        let voters: Vec<&Validator> = remaining.iter().map(|(validator, _)| *validator).collect();
+        let index = remaining
+            .iter()
+            .position(|(_, set)| !is_quorum(&voters, set, |_| true))?;
+        let stopped = remaining.remove(index);
+        first_stopped.get_or_insert(stopped);
+    }
+
+    let (owner, set) = first_stopped?;
     Some(format!(
         "{HALT_WARNING}: the quorum set of {} needs {} of its {}",
         owner.id,
@@ -41,11 +53,13 @@ pub(super) fn halt_warning(voting: &[&Validator], volumes: &[Volume]) -> Option<
     ))
 }
 
+/// Returns the generated quorum set that the validator's pod is running with.
 fn loaded_set<'a>(validator: &'a Validator, volumes: &'a [Volume]) -> Option<&'a QuorumStatus> {
-    let present = recorded_set(validator)?;
+    let current_set = recorded_set(validator)?;
     if !validator.pod.as_ref()?.has_older_quorum_set {
-        return Some(present);
+        return Some(current_set);
     }
+
     let volume = volumes.iter().find(|volume| volume.node == validator.id.name)?;
     volume.record.as_ref()?.quorum.as_ref()
 }

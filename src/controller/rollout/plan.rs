@@ -1,4 +1,4 @@
-//! The plan for the slots of one network. Data only; no decisions.
+//! The output of restart planning: the slots to store in each network's Lease, and the writes that use them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,9 +15,9 @@ use crate::peers::NodeId;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct PlannedSlots {
     pub slots: Vec<Slot>,
-    /// When each namespace last got or ended a slot.
+    /// When each namespace last received or released a slot. The namespace that has waited longest is served next.
     pub served: BTreeMap<String, Timestamp>,
-    /// The lists that are joined across namespaces.
+    /// The pairs of peer lists that form one group across namespaces.
     pub joined: BTreeSet<(ListId, ListId)>,
 }
 
@@ -28,29 +28,30 @@ pub struct SlotPlan {
     pub write: Option<PlannedSlots>,
     /// The writes for the holders of slots.
     pub steps: Vec<Step>,
-    /// Groups with a slot beyond its deadline, with its holder.
+    /// The groups with a slot that is past its deadline, each with the slot's holder.
     pub stalled: BTreeMap<ListId, NodeId>,
     /// The next time at which the plan may change without an event.
     pub wake: Option<Timestamp>,
-    /// Holders without which the network halts, each with the reason.
+    /// A warning for each slot holder whose restart halts the network.
     pub halting: BTreeMap<NodeId, String>,
-    /// The reason why a validator that needs a restart has no slot.
+    /// An explanation for each validator that needs a restart but has no slot.
     pub waiting: BTreeMap<NodeId, String>,
 }
 
-/// What the plans of all networks say beyond their slots.
+/// Further planning results for all networks. They are kept apart from [`SlotPlan`], whose public fields are fixed.
 #[derive(Debug, Default, PartialEq)]
 pub(crate) struct RolloutPlan {
-    /// The record that goes into each Lease with its slots.
+    /// The rollout record to store with the slots, by Lease key.
     pub(crate) records: BTreeMap<String, RolloutRecord>,
-    /// The restarts that the gate holds.
+    /// The validators whose restart the gate blocks.
     pub(crate) holds: BTreeMap<NodeId, Hold>,
-    /// The lists whose evictions it holds.
+    /// The peer lists in which the gate blocks evictions.
     pub(crate) drain_holds: BTreeMap<ListId, Hold>,
-    /// The holders of slots that say that they vote, and that the others do not hear.
+    /// The slot holders that report voting, but whose votes do not reach the other nodes.
     pub(crate) missed_holders: BTreeSet<NodeId>,
-    /// The pods of each list whose answers the next plan needs.
+    /// The pods whose quorum reports the next planning cycle needs.
     pub(crate) poll_targets: BTreeMap<ListId, Vec<PollTarget>>,
+    /// The quorum observers' objections, to be stored on pods for programs that do not poll.
     pub(crate) vetoes: Vec<VetoWrite>,
 }
 
@@ -69,10 +70,10 @@ pub enum Step {
     ApplyTemplate(Slot),
     /// Restart the pod with the same template, so that it loads its peers.
     Restart(Slot),
-    /// Return an unused slot because its reason or its permission is gone: mark it as void on the StatefulSet.
+    /// Mark an unused slot as void on the StatefulSet, because the restart is no longer needed or allowed.
     ///
-    /// The slot stays taken until the mark is visible. An operator that sees the slot and not the mark has an old
-    /// version of the StatefulSet, and the API server refuses its write. So two validators never use one slot.
+    /// The slot stays taken until the mark is visible. An operator that sees the slot without the mark has a stale
+    /// StatefulSet, so the API server refuses its write. This ensures that two validators never use the same slot.
     GiveBack(Slot),
     /// Delete a pod that is not Ready and that Kubernetes does not replace.
     DeletePod {

@@ -1,10 +1,13 @@
-//! Judges by quorum sets whether the others can spare a validator. Pure.
+//! Analyses the quorum sets in the StellarNode specs, to find out which validators the others can spare.
 //!
-//! The quorum sets are those of the specs. A public key that no StellarNode has belongs to a validator outside of the
-//! cluster, or to one that was deleted. It counts as voting only where a quorum set needs it: where those that vote
-//! here are enough, nothing shows that it runs.
+//! Each set is evaluated twice: as things are now, and as they will be once temporarily absent validators are back.
+//! Comparing the two shows whether a restart would halt the network, and whether waiting would avoid that.
 //!
-//! A pod has the quorum set of its spec from its next start on. Until then, members are counted.
+//! A key that no StellarNode has is *external*: its validator runs outside the cluster, or was deleted. External keys
+//! count as voting only if the set cannot be met without them. Otherwise there is no evidence that they are running.
+//!
+//! A pod loads the quorum set in its spec only when it starts. While a voter still has an older set, the analysis is
+//! unavailable and callers count voting members instead.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -19,58 +22,60 @@ use crate::controller::peering::groups::{Group, Member};
 use crate::core_config::QuorumSet;
 use crate::crd::Network;
 
-/// Most public keys in the different quorum sets of one judgement. A tenant may write any number of them.
+/// The maximum total number of keys in one analysis. A tenant can write quorum sets of any size.
 const MAX_KEYS: usize = 100_000;
 
-/// The start of each warning of a halt.
+/// The prefix of every warning that a restart halts the network.
 pub(super) const HALT_WARNING: &str = "the network halts until it is back";
 
-/// What the restart of a voting validator does to the others.
+/// The effect that restarting a voting validator has on the other validators.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Effect {
-    /// The quorum set of each can still be met.
+    /// Every quorum set can still be met.
     Spared,
-    /// The network would halt, and it would not, or not for as long, once others are back.
+    /// The network would halt, but waiting for absent validators would avoid or shorten the halt.
     Waits(String),
-    /// The network halts while the validator is down, whatever it waits for.
+    /// The network halts while the validator is down, and waiting would not help.
     Halts(String),
 }
 
-/// Whether a validator votes, in the order of which one counts where several have the same key.
+/// Whether a validator is voting. If several validators share a key, the earliest variant applies to that key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Presence {
     Votes,
-    /// It does not vote, and may do so again without a person.
+    /// The validator is down or about to stop, but may resume voting without the user's help.
     Returns,
+    /// The validator is suspended or deleted, or did not join in time.
     Gone,
 }
 
-/// The quorum sets of some validators of one network, and who votes.
+/// An analysis of the quorum sets in a group or a network.
 #[derive(Debug)]
 pub(crate) struct Quorums<'a> {
     sets: Vec<AnalysedSet<'a>>,
 }
 
-/// A quorum set that several validators may have.
+/// The analysis of one quorum set, which several validators may share.
 #[derive(Debug)]
 struct AnalysedSet<'a> {
     set: &'a QuorumSet,
-    /// The validators with this set that are to run.
+    /// The active validators that are configured with this set.
     owners: Vec<&'a Validator>,
     now: Outlook<'a>,
-    /// Once all that may come back are back.
+    /// The state once all temporarily absent validators are back.
     later: Outlook<'a>,
-    /// The first of those, described.
+    /// A description of the first temporarily absent validator.
     awaited: Option<String>,
-    /// Whether it has validators outside of the cluster that count as down because those here are enough.
-    is_guessed: bool,
+    /// Whether the set has external keys that are assumed to be down.
+    assumes_external_down: bool,
 }
 
-/// A quorum set while some of its validators are down.
+/// The state of a quorum set while the keys in `down` are not voting.
 #[derive(Debug)]
 struct Outlook<'a> {
     down: BTreeSet<&'a str>,
     is_met: bool,
+    /// The keys that the set cannot spare.
     critical: BTreeSet<&'a str>,
 }
 
@@ -84,33 +89,104 @@ impl<'a> Outlook<'a> {
     }
 }
 
+/// A validator in this cluster, and whether it is voting.
+#[derive(Clone, Copy)]
+struct LocalValidator<'a> {
+    validator: &'a Validator,
+    group: &'a Group<'a>,
+    presence: Presence,
+}
+
+impl LocalValidator<'_> {
+    fn describe_absence(&self, snapshot: &Snapshot, options: &Options) -> String {
+        match self.group.member(self.validator) {
+            Some(member) => describe_absence(snapshot, options, member),
+            None => format!("{}, which has not joined its group yet", self.validator.id),
+        }
+    }
+}
+
+/// Finds the local validator behind each key of a quorum set.
+struct KeyIndex<'a> {
+    by_key: AHashMap<&'a str, LocalValidator<'a>>,
+    /// A starting validator that has not reported its key yet. Any external key may turn out to belong to it.
+    without_key: Option<LocalValidator<'a>>,
+}
+
+impl<'a> KeyIndex<'a> {
+    fn insert(&mut self, local: LocalValidator<'a>) {
+        if let Some(key) = local.validator.public_key.as_deref() {
+            let entry = self.by_key.entry(key).or_insert(local);
+            if local.presence < entry.presence {
+                *entry = local;
+            }
+        } else if local.presence == Presence::Returns {
+            self.without_key.get_or_insert(local);
+        }
+    }
+
+    /// Returns the `keys` whose presence is `at_least` or worse, taking `external` as the presence of external keys.
+    fn down_keys(&self, keys: &[&'a str], at_least: Presence, external: Presence) -> BTreeSet<&'a str> {
+        keys.iter()
+            .copied()
+            .filter(|key| self.by_key.get(key).map_or(external, |local| local.presence) >= at_least)
+            .collect()
+    }
+
+    /// Returns the presence to assume for the external keys of `set`.
+    fn external_presence(&self, set: &QuorumSet, keys: &[&'a str]) -> Presence {
+        let all_but_local_voters = self.down_keys(keys, Presence::Returns, Presence::Gone);
+        if set.is_blocked_by(&all_but_local_voters) {
+            Presence::Votes
+        } else if self.without_key.is_some() {
+            Presence::Returns
+        } else {
+            Presence::Gone
+        }
+    }
+
+    /// Returns the first temporarily absent validator that has, or may have, one of `keys`.
+    fn first_returning(&self, keys: &[&'a str]) -> Option<&LocalValidator<'a>> {
+        keys.iter()
+            .filter_map(|key| self.by_key.get(key))
+            .find(|local| local.presence == Presence::Returns)
+            .or(self.without_key.as_ref())
+    }
+}
+
 impl<'a> Quorums<'a> {
-    /// The quorum sets of a group. `None` if one of them, or the key of a member, is not known: the members are counted
-    /// then. The holders of the slots in `others` count as down.
+    /// Analyses the quorum sets of a group. The holders of the slots in `others` count as down.
+    ///
+    /// Returns `None` if a member's key or a voter's running quorum set is unknown.
     pub(crate) fn for_group(
         snapshot: &Snapshot,
         options: &Options,
         group: &'a Group<'a>,
         others: &[&Slot],
     ) -> Option<Self> {
-        let is_unknown = |member: &Member<'_>| {
-            let Validator {
-                public_key, quorum_set, ..
-            } = member.validator;
-            public_key.is_none() || (member.validator.is_voting() && quorum_set.is_none())
-        };
         let mut listed = group.list.members.iter();
-        if group.members.iter().any(is_unknown) || listed.any(|record| snapshot.unreadable.contains(&record.node)) {
+        if group.members.iter().any(lacks_key_or_set) || listed.any(|record| snapshot.unreadable.contains(&record.node))
+        {
             return None;
         }
-        let all = group.validators.iter().chain(&group.remote_members);
-        if all.clone().any(|validator| has_older_set(snapshot, options, validator)) {
+
+        let validators = group.validators.iter().chain(&group.remote_members);
+        if validators
+            .clone()
+            .any(|validator| has_older_set(snapshot, options, validator))
+        {
             return None;
         }
-        Self::new(snapshot, options, all.map(|validator| (*validator, group)), others)
+
+        Self::new(
+            snapshot,
+            options,
+            validators.map(|validator| (*validator, group)),
+            others,
+        )
     }
 
-    /// The quorum sets of all validators of a network that are known, in whatever group.
+    /// Analyses the known quorum sets in all groups of a network. Returns `None` while a voter runs an older set.
     pub(crate) fn for_network(
         snapshot: &Snapshot,
         options: &Options,
@@ -118,15 +194,19 @@ impl<'a> Quorums<'a> {
         network: &Network,
         others: &[&Slot],
     ) -> Option<Self> {
-        let all = groups.iter().filter(|group| group.network == *network);
-        let mut all = all.flat_map(|group| &group.validators);
-        if all.any(|validator| has_older_set(snapshot, options, validator)) {
+        let is_changing_sets = groups
+            .iter()
+            .filter(|group| group.network == *network)
+            .flat_map(|group| &group.validators)
+            .any(|validator| has_older_set(snapshot, options, validator));
+        if is_changing_sets {
             return None;
         }
+
         Self::from_specs(snapshot, options, groups, network, others)
     }
 
-    /// The same, by the quorum sets that each has from its next start on.
+    /// Like [`Self::for_network`], but assumes that every pod has already loaded the quorum set in its spec.
     pub(crate) fn from_specs(
         snapshot: &Snapshot,
         options: &Options,
@@ -134,177 +214,185 @@ impl<'a> Quorums<'a> {
         network: &Network,
         others: &[&Slot],
     ) -> Option<Self> {
-        let all = groups.iter().filter(|group| group.network == *network);
-        let all = all.flat_map(|group| group.validators.iter().map(move |validator| (*validator, group)));
-        Self::new(snapshot, options, all, others)
+        let validators = groups
+            .iter()
+            .filter(|group| group.network == *network)
+            .flat_map(|group| group.validators.iter().map(move |validator| (*validator, group)));
+        Self::new(snapshot, options, validators, others)
     }
 
+    /// Returns `None` if the sets contain more than [`MAX_KEYS`] keys.
     fn new(
         snapshot: &Snapshot,
         options: &Options,
         validators: impl Iterator<Item = (&'a Validator, &'a Group<'a>)>,
         others: &[&Slot],
     ) -> Option<Self> {
-        let mut present: AHashMap<&str, (Presence, &Validator, &Group<'_>)> =
-            AHashMap::with_capacity(validators.size_hint().0);
-        let mut owners: BTreeMap<*const QuorumSet, (&QuorumSet, Vec<&Validator>)> = BTreeMap::new();
-        // A validator on its way whose pod has not reported its key yet: any key that no other one has may be its own.
-        let mut without_key = None;
+        let mut index = KeyIndex {
+            by_key: AHashMap::with_capacity(validators.size_hint().0),
+            without_key: None,
+        };
+        // Validators that share a quorum set in memory also share its analysis.
+        let mut owners_by_set: BTreeMap<*const QuorumSet, (&QuorumSet, Vec<&Validator>)> = BTreeMap::new();
         for (validator, group) in validators {
-            let found = (presence(snapshot, options, validator, group, others), validator, group);
-            let Some(key) = validator.public_key.as_deref() else {
-                without_key = without_key.or(Some(found).filter(|found| found.0 == Presence::Returns));
-                continue;
-            };
-            let known = present.entry(key).or_insert(found);
-            if found.0 < known.0 {
-                *known = found;
-            }
-            if let Some(set) = validator.quorum_set.as_ref().filter(|_| validator.is_wanted()) {
-                let entry = owners.entry(Arc::as_ptr(set)).or_insert((&**set, Vec::new()));
-                entry.1.push(validator);
+            let presence = presence(snapshot, options, validator, group, others);
+            index.insert(LocalValidator {
+                validator,
+                group,
+                presence,
+            });
+
+            if let Some(set) = &validator.quorum_set
+                && validator.public_key.is_some()
+                && validator.is_wanted()
+            {
+                let (_, owners) = owners_by_set.entry(Arc::as_ptr(set)).or_insert((&**set, Vec::new()));
+                owners.push(validator);
             }
         }
+
+        // The result must not depend on memory addresses.
+        let mut distinct_sets: Vec<_> = owners_by_set.into_values().collect();
+        distinct_sets.sort_by_key(|(_, owners)| owners.first().map(|owner| &owner.id));
+
         let mut keys_left = MAX_KEYS;
         let mut sets = Vec::new();
-        let mut owners: Vec<_> = owners.into_values().collect();
-        owners.sort_by_key(|(_, owners)| owners.first().map(|owner| &owner.id));
-        for (set, owners) in owners {
+        for (set, owners) in distinct_sets {
             let keys = set.keys();
             keys_left = keys_left.checked_sub(keys.len())?;
-            let those = |counts: &dyn Fn(Option<Presence>) -> bool| -> BTreeSet<&'a str> {
-                let presence = |key: &str| present.get(key).map(|found| found.0);
-                keys.iter().copied().filter(|key| counts(presence(key))).collect()
-            };
-            let all_but_voting = those(&|presence| presence != Some(Presence::Votes));
-            let needs_others = set.is_blocked_by(&all_but_voting);
-            let is_guessed = !needs_others && keys.iter().any(|key| !present.contains_key(key));
-            let is_down = |presence: Option<Presence>, from: Presence| match presence {
-                Some(presence) => presence >= from,
-                None => !needs_others && (from == Presence::Returns || without_key.is_none()),
-            };
-            let mut known = keys.iter().filter_map(|key| present.get(key));
-            let awaited = known
-                .find(|found| found.0 == Presence::Returns)
-                .or(without_key.as_ref());
+
+            let external = index.external_presence(set, &keys);
+            let assumes_external_down =
+                external != Presence::Votes && keys.iter().any(|key| !index.by_key.contains_key(key));
+            let awaited = index.first_returning(&keys);
             sets.push(AnalysedSet {
                 set,
                 owners,
-                is_guessed,
-                now: Outlook::new(set, those(&|presence| is_down(presence, Presence::Returns))),
-                later: Outlook::new(set, those(&|presence| is_down(presence, Presence::Gone))),
-                awaited: awaited.map(|(_, validator, group)| match group.member(validator) {
-                    Some(member) => describe_absence(snapshot, options, member),
-                    None => format!("{}, which has not joined its group yet", validator.id),
-                }),
+                assumes_external_down,
+                now: Outlook::new(set, index.down_keys(&keys, Presence::Returns, external)),
+                later: Outlook::new(set, index.down_keys(&keys, Presence::Gone, external)),
+                awaited: awaited.map(|local| local.describe_absence(snapshot, options)),
             });
         }
+
         Some(Self { sets })
     }
 
-    /// What the restart of a voting validator does to the others; `None` if its key is not known.
+    /// Returns the effect of restarting a voting validator, or `None` if its key is unknown.
     pub(crate) fn effect(&self, validator: &Validator) -> Option<Effect> {
         let key = validator.public_key.as_deref()?;
-        let halted = |judged: &&AnalysedSet<'_>| {
-            judged.now.critical.contains(key) && judged.others(validator).any(Validator::is_voting)
-        };
-        let helps = |judged: &&AnalysedSet<'_>| {
-            let AnalysedSet { now, later, .. } = judged;
-            !later.critical.contains(key) || (later.is_met && !now.is_met)
-        };
-        let mut halted = self.sets.iter().filter(halted);
-        let first = halted.clone().next();
-        Some(match (halted.find(helps), first) {
-            (Some(judged), _) => {
-                let awaited = judged.awaited.as_deref().unwrap_or("another validator");
-                Effect::Waits(format!("it waits for {awaited}: {}", judged.needs(validator)))
-            }
-            (None, Some(judged)) => Effect::Halts(judged.needs(validator)),
-            (None, None) => Effect::Spared,
-        })
+        let mut blocked_sets = self.sets.iter().filter(|analysis| {
+            analysis.now.critical.contains(key) && analysis.others(validator).any(Validator::is_voting)
+        });
+
+        if let Some(analysis) = blocked_sets.clone().find(|analysis| analysis.waiting_helps(key)) {
+            let awaited = analysis.awaited.as_deref().unwrap_or("another validator");
+            let threshold = analysis.describe_threshold(validator);
+            return Some(Effect::Waits(format!("it waits for {awaited}: {threshold}")));
+        }
+
+        match blocked_sets.next() {
+            Some(analysis) => Some(Effect::Halts(analysis.describe_threshold(validator))),
+            None => Some(Effect::Spared),
+        }
     }
 
-    /// Why the network halts while this validator is down; `None` if it does not. The validator may be down already.
+    /// Returns a warning if the network halts while the validator is down. The validator may be down already.
     pub(crate) fn halt_warning(&self, validator: &Validator) -> Option<String> {
         let key = validator.public_key.as_deref()?;
-        let halted = |judged: &&AnalysedSet<'_>| {
-            let is_critical = |outlook: &Outlook<'_>| outlook.critical.contains(key);
-            let is_halted = is_critical(&judged.later) || (validator.is_voting() && is_critical(&judged.now));
-            is_halted && judged.others(validator).next().is_some()
-        };
-        let judged = self.sets.iter().find(halted)?;
-        let doubt = if judged.is_guessed {
+        let blocked_set = self.sets.iter().find(|analysis| {
+            let is_critical =
+                analysis.later.critical.contains(key) || (validator.is_voting() && analysis.now.critical.contains(key));
+            is_critical && analysis.others(validator).next().is_some()
+        })?;
+
+        let caveat = if blocked_set.assumes_external_down {
             ", unless validators outside of the cluster vote"
         } else {
             ""
         };
-        Some(format!("{HALT_WARNING}{doubt}: {}", judged.needs(validator)))
+        let threshold = blocked_set.describe_threshold(validator);
+        Some(format!("{HALT_WARNING}{caveat}: {threshold}"))
     }
 
-    /// The number of validators that can still fail before the first one that votes stops; 0 if none votes. `None`
-    /// where it depends on validators outside of the cluster.
+    /// Returns how many more validators can fail without any voter losing its quorum, or 0 if there are no voters.
+    ///
+    /// Returns `None` if the number depends on external validators.
     pub(crate) fn tolerated(&self) -> Option<usize> {
-        let votes = |judged: &&AnalysedSet<'_>| judged.owners.iter().any(|owner| owner.is_voting());
-        let left = self.sets.iter().filter(votes).map(AnalysedSet::spare);
-        let left: Option<Vec<usize>> = left.collect();
-        Some(left?.into_iter().min().unwrap_or_default())
+        let spare_by_set: Vec<usize> = self
+            .sets
+            .iter()
+            .filter(|analysis| analysis.owners.iter().any(|owner| owner.is_voting()))
+            .map(AnalysedSet::spare)
+            .collect::<Option<_>>()?;
+        Some(spare_by_set.into_iter().min().unwrap_or_default())
     }
 }
 
-/// How the quorum set of a validator stands now.
+/// The current state of a validator's quorum set.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct QuorumHealth<'a> {
     pub(crate) set: &'a QuorumSet,
-    /// Whether it can be met.
+    /// Whether enough validators are voting to meet the threshold.
     pub(crate) is_met: bool,
-    /// The number of validators that can still fail before it cannot be met; `None` where that depends on validators
-    /// outside of the cluster.
+    /// How many more failures the set tolerates, or `None` if that depends on external validators.
     pub(crate) spare: Option<usize>,
 }
 
 impl<'a> Quorums<'a> {
-    /// Each validator whose quorum set is known, with how that set stands.
+    /// Returns each validator whose quorum set is known, with the state of that set.
     pub(crate) fn health_by_validator(&self) -> impl Iterator<Item = (&'a Validator, QuorumHealth<'a>)> {
-        self.sets.iter().flat_map(|judged| {
-            let standing = QuorumHealth {
-                set: judged.set,
-                is_met: judged.now.is_met,
-                spare: judged.spare(),
+        self.sets.iter().flat_map(|analysis| {
+            let health = QuorumHealth {
+                set: analysis.set,
+                is_met: analysis.now.is_met,
+                spare: analysis.spare(),
             };
-            judged.owners.iter().map(move |owner| (*owner, standing))
+            analysis.owners.iter().map(move |owner| (*owner, health))
         })
     }
 
-    /// The other validators that vote now and would stop without this one.
+    /// Returns the other voters that would lose their quorum if `validator` stopped.
     pub(crate) fn stopped_without(&self, validator: &Validator) -> Vec<&'a Validator> {
         let Some(key) = validator.public_key.as_deref() else {
             return Vec::new();
         };
-        let stopped = self
-            .sets
+
+        self.sets
             .iter()
-            .filter(|judged| judged.now.is_met && judged.now.critical.contains(key));
-        let owners = stopped.flat_map(|judged| judged.others(validator));
-        owners.filter(|owner| owner.is_voting()).collect()
+            .filter(|analysis| analysis.now.is_met && analysis.now.critical.contains(key))
+            .flat_map(|analysis| analysis.others(validator))
+            .filter(|owner| owner.is_voting())
+            .collect()
     }
 }
 
 impl<'a> AnalysedSet<'a> {
+    /// Returns how many more failures the set tolerates, or `None` if that depends on external validators.
     fn spare(&self) -> Option<usize> {
-        let until_halt = self.set.min_further_failures_to_block(&self.now.down);
-        (!self.is_guessed).then(|| until_halt.saturating_sub(1))
+        if self.assumes_external_down {
+            return None;
+        }
+        Some(self.set.min_further_failures_to_block(&self.now.down).saturating_sub(1))
     }
 
-    /// The validators with this set, without one.
+    /// Returns `true` if the return of the absent validators lets the set spare `key`, or ends a halt.
+    fn waiting_helps(&self, key: &str) -> bool {
+        !self.later.critical.contains(key) || (self.later.is_met && !self.now.is_met)
+    }
+
+    /// Returns the set's owners other than `except`.
     fn others(&self, except: &Validator) -> impl Iterator<Item = &'a Validator> {
         let owners = self.owners.iter().copied();
         owners.filter(move |owner| owner.uid != except.uid)
     }
 
-    fn needs(&self, except: &Validator) -> String {
-        let mut others = self.others(except);
-        let voting = self.others(except).find(|owner| owner.is_voting());
-        let owner = voting.or_else(|| others.next()).map(|owner| owner.id.to_string());
+    /// Describes the threshold, naming the set after an owner other than `except`, preferably a voter.
+    fn describe_threshold(&self, except: &Validator) -> String {
+        let voter = self.others(except).find(|owner| owner.is_voting());
+        let owner = voter
+            .or_else(|| self.others(except).next())
+            .map(|owner| owner.id.to_string());
         format!(
             "the quorum set of {} needs {} of its {}",
             owner.unwrap_or_default(),
@@ -314,8 +402,15 @@ impl<'a> AnalysedSet<'a> {
     }
 }
 
-/// Whether a validator votes with another quorum set than its spec has. That counts for a limited time: the new set may
-/// be the one that does without a broken validator, for which the others would wait forever.
+fn lacks_key_or_set(member: &Member<'_>) -> bool {
+    let validator = member.validator;
+    validator.public_key.is_none() || (validator.is_voting() && validator.quorum_set.is_none())
+}
+
+/// Returns `true` if the validator is voting with a quorum set that differs from its spec.
+///
+/// This applies only for `--rollout-deadline` after the change. The new set may drop a broken validator, which the
+/// rollout would otherwise wait for indefinitely.
 pub(super) fn has_older_set(snapshot: &Snapshot, options: &Options, validator: &Validator) -> bool {
     let is_older = validator.pod.as_ref().is_some_and(|pod| pod.has_older_quorum_set);
     let end = validator
@@ -324,11 +419,12 @@ pub(super) fn has_older_set(snapshot: &Snapshot, options: &Options, validator: &
     is_older && validator.is_voting() && end.is_some_and(|end| end > snapshot.now)
 }
 
-/// Whether a validator that does not vote needs a person to do so.
+/// Returns `true` if the validator is not expected to vote again without the user's help.
 pub(super) fn is_gone(snapshot: &Snapshot, options: &Options, validator: &Validator, group: &Group<'_>) -> bool {
     presence(snapshot, options, validator, group, &[]) == Presence::Gone
 }
 
+/// Classifies a validator. The holders of the slots in `others` count as down.
 fn presence(
     snapshot: &Snapshot,
     options: &Options,
@@ -339,14 +435,14 @@ fn presence(
     if !validator.is_wanted() {
         return Presence::Gone;
     }
-    let goes_down = || validator.is_about_to_go() || others.iter().any(|slot| slot.uid == validator.uid);
-    if validator.is_voting() && !goes_down() {
+    if validator.is_voting() && !validator.is_about_to_go() && others.iter().all(|slot| slot.uid != validator.uid) {
         return Presence::Votes;
     }
+
     let is_awaited = match group.member(validator) {
         Some(member) => !member.is_given_up(options.join_wait, snapshot.now),
         None => {
-            // A suspended one that was resumed is as good as new.
+            // A resumed validator gets as long to join as a new validator.
             let began = validator.changed.unwrap_or_default().max(validator.created);
             later(began, options.join_wait) > snapshot.now
         }

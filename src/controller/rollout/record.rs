@@ -1,7 +1,13 @@
-//! Reads and updates the [`RolloutRecord`] of each Lease. Pure.
+//! Maintains the [`RolloutRecord`], which is stored in each network's Lease and so outlives the validators in it.
 //!
-//! A voter enters the record in the write that gives it a slot for a changed template. It leaves once it votes and no template
-//! of its group waits, when a person approves, or with the last validator of its group.
+//! The record has two lists:
+//!
+//! - **Changed validators** have received a new pod template in the current rollout. While the [`outcome`] of any of
+//!   them is in doubt, the gate blocks further template changes in the group (rule R18). A voter is added in the same
+//!   write that grants its slot. It is removed once it votes and the group has no more pending templates, when the user
+//!   approves continuing without it, or when the whole group is deleted.
+//! - **Deleted validators** are still named in a quorum set. Without the record, their keys would be mistaken for
+//!   validators outside the cluster.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -12,59 +18,74 @@ use jiff::Timestamp;
 use super::gate::{Change, Gate};
 use super::observers::VoteStatus;
 use super::progress::is_triggered;
-use super::wait::{Need, pending_hash};
+use super::wait::{Need, pending_hash, pending_until};
 use crate::controller::model::rollout::{ChangedValidator, DeletedValidator, RolloutRecord};
 use crate::controller::model::snapshot::{Cause, ListId, Slot, Validator};
 use crate::controller::model::template::spec_hash_part;
-use crate::controller::model::times::{is_credible, later};
 use crate::controller::model::user_managed::Protection;
 use crate::controller::observe::observed::Observed;
 use crate::controller::peering::groups::Group;
 use crate::peers::NodeId;
 
-/// The limit on the entries of one kind and namespace, because all tenants of a network share its Lease.
+/// The maximum number of entries per namespace in each list. All tenants of a network share its Lease.
 const MAX_ENTRIES: usize = 32;
 
-/// The limit on the length of a key or hash, which a tenant can write.
-const MAX_TEXT: usize = 64;
+/// The maximum length of a recorded key or hash. Tenants control these values.
+const MAX_VALUE_LENGTH: usize = 64;
 
-/// The time after which each witness misses a stopped validator: the grace period of its pod, and some slow ledgers.
-const SURELY_MISSED: Duration = Duration::from_secs(120);
+/// How long observers may take to notice a stopped validator: the pod's grace period, plus a few slow ledgers.
+const MAX_DETECTION_DELAY: Duration = Duration::from_secs(120);
 
-/// How a validator fares with its changed template.
+/// The state of a validator after it received a changed template.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Outcome {
+    /// The validator has been voting for at least `--min-ready`.
     Voting,
-    /// It votes, and has done so for `--min-ready` at this time.
+    /// The validator is voting, and will reach `--min-ready` at this time.
     ProvenAt(Timestamp),
     NotVoting,
-    /// It is suspended, scaled to 0 or deleted.
+    /// The validator was suspended, scaled to 0 or deleted.
     Stopped,
 }
 
-/// The changed validators of all Leases: a list of labelled pods can move to another Lease in the middle of a rollout.
+/// Returns the changed validators in all Leases, because user-managed pods can switch Leases during a rollout.
 pub(super) fn changed_validators<'a>(gate: &Gate<'a>) -> impl Iterator<Item = Cow<'a, ChangedValidator>> {
     gate.observed.rollouts.keys().flat_map(|lease| changed_in(gate, lease))
 }
 
+/// Returns the changed validators in one Lease, oldest first.
 fn changed_in<'a>(gate: &Gate<'a>, lease: &str) -> Vec<Cow<'a, ChangedValidator>> {
-    let (mut changed, known): (Vec<Cow<'a, ChangedValidator>>, &[Timestamp]) = match gate.observed.rollouts.get(lease) {
-        Some(Some(record)) => (record.changed.iter().map(Cow::Borrowed).collect(), &record.slots),
-        Some(None) | None => (Vec::new(), &[]),
+    let record = stored_record(gate, lease);
+    let mut changed: Vec<Cow<'a, ChangedValidator>> = match record {
+        Some(record) => record.changed.iter().map(Cow::Borrowed).collect(),
+        None => Vec::new(),
     };
-    let stored = gate.snapshot.slots.get(lease);
-    for slot in stored.into_iter().flat_map(|lease| &lease.slots) {
-        let is_of_earlier_release = !known.contains(&slot.began());
-        if is_of_earlier_release && let Some(new) = entry(gate, slot) {
-            changed.retain(|one| one.node != slot.node);
+
+    // Older releases of the operator grant slots without updating the record.
+    for slot in stored_slots(gate, lease) {
+        let is_recorded = record.is_some_and(|record| record.slots.contains(&slot.began()));
+        if !is_recorded && let Some(new) = entry_for_slot(gate, slot) {
+            changed.retain(|entry| entry.node != slot.node);
             changed.push(Cow::Owned(new));
         }
     }
+
     changed
 }
 
-/// The entry for a slot; `None` unless it gives a voter a changed template.
-fn entry(gate: &Gate<'_>, slot: &Slot) -> Option<ChangedValidator> {
+fn stored_record<'a>(gate: &Gate<'a>, lease: &str) -> Option<&'a RolloutRecord> {
+    gate.observed.rollouts.get(lease)?.as_ref()
+}
+
+fn stored_slots<'a>(gate: &Gate<'a>, lease: &str) -> &'a [Slot] {
+    match gate.snapshot.slots.get(lease) {
+        Some(lease) => &lease.slots,
+        None => &[],
+    }
+}
+
+/// Builds the entry for `slot`, if the slot gives a voter a template that the user has changed.
+fn entry_for_slot(gate: &Gate<'_>, slot: &Slot) -> Option<ChangedValidator> {
     let is_watcher = gate
         .user_managed
         .holder(slot)
@@ -72,35 +93,43 @@ fn entry(gate: &Gate<'_>, slot: &Slot) -> Option<ChangedValidator> {
     if !slot.voting || slot.cause != Cause::SpecChanged || is_watcher {
         return None;
     }
+
     let holder = gate.holder(slot);
     if holder.is_some_and(|holder| gate.classify_change(holder, slot.cause) == Change::GeneratedQuorumSet) {
         return None;
     }
-    let bounded = |text: Option<&str>| text.filter(|text| text.len() <= MAX_TEXT).map(str::to_owned);
+
     Some(ChangedValidator {
         group: slot.group.clone(),
         node: slot.node.clone(),
         uid: holder.map(|holder| holder.uid.clone()),
         since: slot.began(),
-        key: bounded(holder.and_then(|holder| owed_key(gate, holder))),
+        key: bounded(holder.and_then(|holder| expected_key(gate, holder))),
         earlier: bounded(holder.and_then(|holder| running_template(gate, holder))),
         has_left: false,
     })
 }
 
-/// The new key of a labelled pod counts only once a person has approved it.
-fn owed_key<'a>(gate: &Gate<'a>, validator: &'a Validator) -> Option<&'a str> {
+/// Copies a value into the record, unless it is too long.
+fn bounded(value: Option<&str>) -> Option<String> {
+    value.filter(|value| value.len() <= MAX_VALUE_LENGTH).map(str::to_owned)
+}
+
+/// Returns the key that the validator should vote with. A protected pod's new key counts only once it is approved.
+fn expected_key<'a>(gate: &Gate<'a>, validator: &'a Validator) -> Option<&'a str> {
     match &gate.details(validator).user_managed {
-        Some(guest) if guest.is_protected() => guest.proven_role()?.key.as_deref(),
+        Some(node) if node.is_protected() => node.proven_role()?.key.as_deref(),
         _ => validator.public_key.as_deref(),
     }
 }
 
+/// Returns the revision or spec hash of the validator's current template, which is used to recognise a revert.
 fn running_template<'a>(gate: &Gate<'a>, validator: &'a Validator) -> Option<&'a str> {
     let details = gate.details(validator);
     if details.user_managed.is_some() {
         return validator.pod.as_ref()?.revision.as_deref();
     }
+
     let without_quorum = details
         .pending_update
         .as_ref()
@@ -108,141 +137,148 @@ fn running_template<'a>(gate: &Gate<'a>, validator: &'a Validator) -> Option<&'a
     without_quorum.or(validator.workload.as_ref()?.spec_hash.as_deref().map(spec_hash_part))
 }
 
-/// Whether the slot that gave it the change goes on. That slot then holds the others.
+/// Returns `true` if `slots` contains the slot in which the validator received its change.
 pub(super) fn is_in_slot(changed: &ChangedValidator, slots: &[&Slot]) -> bool {
     slots
         .iter()
         .any(|slot| slot.node == changed.node && slot.began() == changed.since)
 }
 
-/// The value of `approve-restart` that lets its group go on without it.
+/// Returns the value of `approve-restart` that lets the group's rollout continue without this validator.
 pub(super) fn approval_hash(changed: &ChangedValidator) -> String {
     pending_hash("failed", &format!("{} {}", changed.node, changed.since))
 }
 
+/// Determines whether a changed validator has resumed voting.
 pub(super) fn outcome(gate: &Gate<'_>, changed: &ChangedValidator) -> Outcome {
-    let wanted: Vec<&Validator> = successors(gate, changed)
-        .filter(|one| one.is_wanted() && !has_unchecked_key(gate, changed, one))
+    let active: Vec<&Validator> = successors(gate, changed)
+        .filter(|validator| validator.is_wanted() && !has_unverified_key(gate, changed, validator))
         .collect();
-    if wanted.is_empty() && changed.has_left {
-        return match gate.vote_status(&changed.group, changed.key.as_deref()) {
+    if !active.is_empty() {
+        let since = active
+            .iter()
+            .filter_map(|validator| voting_since(gate, changed, validator))
+            .min();
+        return since.map_or(Outcome::NotVoting, |since| outcome_for_voter(gate, since));
+    }
+
+    // The operator no longer sees the validator, but its key may be voting somewhere else.
+    let key = changed.key.as_deref();
+    if changed.has_left {
+        return match gate.vote_status(&changed.group, key) {
             VoteStatus::Missing => Outcome::NotVoting,
             VoteStatus::ReceivedSince(_) | VoteStatus::Unknown => Outcome::Voting,
         };
     }
-    let since = if wanted.is_empty() {
-        let Some(since) = heard_elsewhere(gate, &changed.group, changed.key.as_deref()) else {
-            return Outcome::Stopped;
-        };
-        since
-    } else {
-        let Some(since) = wanted.iter().filter_map(|one| votes_since(gate, changed, one)).min() else {
-            return Outcome::NotVoting;
-        };
-        since
-    };
-    let (now, end) = (gate.snapshot.now, later(since, gate.options.min_ready));
-    if end > now && is_credible(since, now) {
-        Outcome::ProvenAt(end)
-    } else {
-        Outcome::Voting
+    match voting_elsewhere_since(gate, &changed.group, key) {
+        Some(since) => outcome_for_voter(gate, since),
+        None => Outcome::Stopped,
     }
 }
 
-/// Whether its StatefulSet was made again before its first key was confirmed. The new one takes any key for the right one.
-fn has_unchecked_key(gate: &Gate<'_>, changed: &ChangedValidator, successor: &Validator) -> bool {
-    let guest = gate.details(successor).user_managed.as_ref();
-    let is_new = changed.uid.as_ref().is_some_and(|uid| *uid != successor.uid);
-    changed.key.is_none() && is_new && guest.is_some_and(|guest| !guest.lacks_sidecar)
+fn outcome_for_voter(gate: &Gate<'_>, voting_since: Timestamp) -> Outcome {
+    match pending_until(voting_since, gate.options.min_ready, gate.snapshot.now) {
+        Some(end) => Outcome::ProvenAt(end),
+        None => Outcome::Voting,
+    }
 }
 
-/// The nodes of its namespace that have its name or its key.
+/// Returns `true` if a user's StatefulSet was recreated before its first key was confirmed.
+///
+/// The new StatefulSet has no record to compare with, so it would accept a wrong key.
+fn has_unverified_key(gate: &Gate<'_>, changed: &ChangedValidator, successor: &Validator) -> bool {
+    let node = gate.details(successor).user_managed.as_ref();
+    let was_recreated = changed.uid.as_ref().is_some_and(|uid| *uid != successor.uid);
+    changed.key.is_none() && was_recreated && node.is_some_and(|node| !node.lacks_sidecar)
+}
+
+/// Returns the nodes that the entry now refers to: those with the same name, or with the same key and peer list.
 fn successors<'a>(gate: &Gate<'a>, changed: &ChangedValidator) -> impl Iterator<Item = &'a Validator> {
-    all_nodes(gate).filter(|one| {
-        let has_key = changed.key.is_some() && one.public_key == changed.key && one.list == changed.group;
-        has_key || one.id == changed.node
+    all_nodes(gate).filter(|node| {
+        let has_key = changed.key.is_some() && node.public_key == changed.key && node.list == changed.group;
+        has_key || node.id == changed.node
     })
 }
 
+/// Returns all validators, followed by the user-managed nodes that are in no peer list.
 fn all_nodes<'a>(gate: &Gate<'a>) -> impl Iterator<Item = &'a Validator> + use<'a> {
     let unlisted = gate.observed.roster.unlisted.iter().map(|record| &record.validator);
-    gate.snapshot.validators.iter().chain(unlisted).map(|one| &**one)
+    gate.snapshot.validators.iter().chain(unlisted).map(|node| &**node)
 }
 
-fn votes_since(gate: &Gate<'_>, changed: &ChangedValidator, validator: &Validator) -> Option<Timestamp> {
+/// Returns when the validator began voting with the expected key, according to both its pod and the observers.
+fn voting_since(gate: &Gate<'_>, changed: &ChangedValidator, validator: &Validator) -> Option<Timestamp> {
     let since = match &gate.details(validator).user_managed {
-        Some(guest) if changed.key.is_none() || guest.lacks_sidecar => {
-            guest.availability(validator.pod.as_ref()).up_since()?
+        Some(node) if changed.key.is_none() || node.lacks_sidecar => {
+            node.availability(validator.pod.as_ref()).up_since()?
         }
-        // The spec of a StellarNode names its seed, so a new key is wanted. That of a labelled pod may be a slip in its config.
+        // A user-managed pod's new key may be a config mistake. A StellarNode's is intended, as its spec names the seed.
         Some(_) if validator.public_key != changed.key => return None,
         _ => validator.pod.as_ref()?.voting_since?,
     };
+
     match gate.vote_status(&changed.group, validator.public_key.as_deref()) {
-        VoteStatus::ReceivedSince(heard) => Some(since.max(heard)),
+        VoteStatus::ReceivedSince(received_since) => Some(since.max(received_since)),
         VoteStatus::Unknown => Some(since),
         VoteStatus::Missing => None,
     }
 }
 
-/// Since when a key that no pod of the list has any more votes somewhere else. No pod confirms that, so all witnesses must.
-fn heard_elsewhere(gate: &Gate<'_>, list: &ListId, key: Option<&str>) -> Option<Timestamp> {
-    if !gate.group(list)?.is_published() || gate.unsettled_until(list, SURELY_MISSED).is_some() {
+/// Returns when a key that has left the peer list began voting somewhere else.
+///
+/// No local pod can confirm this, so all observers must agree, and must have had time to notice the old pod stopping.
+fn voting_elsewhere_since(gate: &Gate<'_>, list: &ListId, key: Option<&str>) -> Option<Timestamp> {
+    if !gate.group(list)?.is_published() || gate.unsettled_until(list, MAX_DETECTION_DELAY).is_some() {
         return None;
     }
     gate.enforced_observers(list)?.received_by_all_since(key?)
 }
 
-/// The keys of this list's deleted validators: those on record, and those whose pods are ending.
+/// Returns the keys of the list's deleted validators: those in the record, and those whose pods are still terminating.
 pub(super) fn deleted_keys<'a>(observed: &'a Observed, list: &ListId) -> Vec<&'a str> {
-    let recorded = observed.rollouts.values().flatten().flat_map(|record| &record.deleted);
-    let recorded = recorded
+    let recorded = observed
+        .rollouts
+        .values()
+        .flatten()
+        .flat_map(|record| &record.deleted)
         .filter(|deleted| deleted.group == *list)
         .map(|deleted| deleted.key.as_str());
-    let ending = observed
+    let terminating = observed
         .snapshot
         .keys_without_node
         .iter()
-        .filter(|(namespace, _)| *namespace == list.namespace);
-    recorded.chain(ending.map(|(_, key)| key.as_str())).collect()
+        .filter(|(namespace, _)| *namespace == list.namespace)
+        .map(|(_, key)| key.as_str());
+
+    recorded.chain(terminating).collect()
 }
 
-/// The record to store with these slots.
+/// Builds the record to store in the Lease together with the planned `slots`.
 pub(super) fn next(gate: &Gate<'_>, lease: &str, slots: &[Slot], needs: &BTreeMap<NodeId, Vec<Need>>) -> RolloutRecord {
     let mut changed: Vec<ChangedValidator> = changed_in(gate, lease).into_iter().map(Cow::into_owned).collect();
-    let stored = gate
-        .snapshot
-        .slots
-        .get(lease)
-        .into_iter()
-        .flat_map(|lease| &lease.slots);
-    for slot in stored {
+
+    for slot in stored_slots(gate, lease) {
         if ended_unused(gate, slot) {
-            changed.retain(|one| !is_in_slot(one, &[slot]));
-        } else if changed.iter().any(|one| is_in_slot(one, &[slot])) {
-            // The approval of a new key or role can end its slot at once.
-            note_slot(gate, slot, &mut changed);
+            changed.retain(|entry| !is_in_slot(entry, &[slot]));
+        } else if changed.iter().any(|entry| is_in_slot(entry, &[slot])) {
+            // Approving a new key or role can end the slot in this cycle, and the entry must still be updated.
+            update_entry(gate, slot, &mut changed);
         }
     }
     for slot in slots {
-        note_slot(gate, slot, &mut changed);
+        update_entry(gate, slot, &mut changed);
     }
+
     let slots: Vec<&Slot> = slots.iter().collect();
-    for one in &mut changed {
-        one.has_left = !is_in_slot(one, &slots) && has_left(gate, one);
+    for entry in &mut changed {
+        entry.has_left = !is_in_slot(entry, &slots) && has_left(gate, entry);
     }
-    changed.retain(|one| is_in_slot(one, &slots) || is_unknown(gate, &one.group) || !is_over(gate, one, needs));
-    // The oldest of those that vote go first.
-    while let Some(full) = over_limit(changed.iter().map(|one| &one.group)) {
-        let own = changed
-            .iter()
-            .enumerate()
-            .filter(|(_, one)| one.group.namespace == full);
-        let Some((place, _)) = own.min_by_key(|(_, one)| outcome(gate, one) != Outcome::Voting) else {
-            break;
-        };
-        changed.remove(place);
-    }
+
+    changed.retain(|entry| {
+        is_in_slot(entry, &slots) || may_be_incomplete(gate, &entry.group) || !is_resolved(gate, entry, needs)
+    });
+    enforce_entry_limit(gate, &mut changed);
+
     RolloutRecord {
         changed,
         deleted: next_deleted(gate, lease),
@@ -250,37 +286,49 @@ pub(super) fn next(gate: &Gate<'_>, lease: &str, slots: &[Slot], needs: &BTreeMa
     }
 }
 
-/// Once its key votes out of sight, that is remembered: each later restart changes the list, and would raise the doubt again.
+/// Returns `true` if the validator was voting when it moved elsewhere or gave up its protection.
+///
+/// The result is stored. Otherwise each later restart would change the peer list and put the validator in doubt again.
 fn has_left(gate: &Gate<'_>, entry: &ChangedValidator) -> bool {
-    let stays = |one: &Validator| match gate.user_managed.get(one) {
+    let is_still_managed = successors(gate, entry).any(|validator| match gate.user_managed.get(validator) {
         Some(pod) => !matches!(pod.node.stateful_set.protection, Some(Protection::Ending(_))),
-        None if gate.details(one).user_managed.is_some() => one.is_wanted() && !entry.has_left,
-        None => one.is_wanted(),
-    };
-    !successors(gate, entry).any(stays) && (entry.has_left || outcome(gate, entry) == Outcome::Voting)
+        None if gate.details(validator).user_managed.is_some() => validator.is_wanted() && !entry.has_left,
+        None => validator.is_wanted(),
+    });
+
+    !is_still_managed && (entry.has_left || outcome(gate, entry) == Outcome::Voting)
 }
 
+/// Returns `true` if the holder gave the slot back without ever having restarted in it.
 fn ended_unused(gate: &Gate<'_>, slot: &Slot) -> bool {
     let given_back = gate
         .holder(slot)
         .and_then(|holder| holder.workload.as_ref()?.given_back);
-    slot.began.is_none() && given_back == Some(slot.since)
+    let was_renewed = slot.began.is_some();
+    !was_renewed && given_back == Some(slot.since)
 }
 
-fn note_slot(gate: &Gate<'_>, slot: &Slot, changed: &mut Vec<ChangedValidator>) {
+/// Adds, updates or removes the entry for the slot's holder.
+fn update_entry(gate: &Gate<'_>, slot: &Slot, changed: &mut Vec<ChangedValidator>) {
     let Some(holder) = gate.holder(slot) else { return };
-    let known = changed.iter().position(|one| one.node == slot.node);
-    match (known, entry(gate, slot)) {
+
+    let existing = changed.iter().position(|entry| entry.node == slot.node);
+    match (existing, entry_for_slot(gate, slot)) {
         (None, Some(new)) if !is_triggered(slot, holder) => changed.push(new),
-        (Some(place), Some(new)) => (changed[place].since, changed[place].key) = (new.since, new.key),
-        // It has become a watcher in this slot, and owes no vote any more.
-        (Some(place), None) if slot.deletes_pod() && is_in_slot(&changed[place], &[slot]) => _ = changed.remove(place),
+        (Some(index), Some(new)) => {
+            changed[index].since = new.since;
+            changed[index].key = new.key;
+        }
+        // The holder became a watcher during this slot, so it is no longer expected to vote.
+        (Some(index), None) if slot.deletes_pod() && is_in_slot(&changed[index], &[slot]) => {
+            changed.remove(index);
+        }
         _ => {}
     }
 }
 
-/// Whether the validators of a list may be missing from the snapshot (rule R5).
-fn is_unknown(gate: &Gate<'_>, list: &ListId) -> bool {
+/// Returns `true` if the snapshot may lack some validators of `list`, whose entries must then be kept (rule R5).
+fn may_be_incomplete(gate: &Gate<'_>, list: &ListId) -> bool {
     gate.observed.unsynced_namespaces.contains(&list.namespace)
         || gate
             .snapshot
@@ -289,81 +337,95 @@ fn is_unknown(gate: &Gate<'_>, list: &ListId) -> bool {
             .any(|node| node.namespace == list.namespace)
 }
 
-fn is_over(gate: &Gate<'_>, entry: &ChangedValidator, needs: &BTreeMap<NodeId, Vec<Need>>) -> bool {
+/// Returns `true` if the entry can be removed: the rollout has finished, the group is gone, or the user has approved.
+fn is_resolved(gate: &Gate<'_>, entry: &ChangedValidator, needs: &BTreeMap<NodeId, Vec<Need>>) -> bool {
     let group = gate.group(&entry.group);
-    let is_of_group = |list: &ListId| *list == entry.group || group.is_some_and(|group| group.includes(list));
-    let members: Vec<&Validator> = all_nodes(gate).filter(|one| is_of_group(&one.list)).collect();
+    let is_in_group = |list: &ListId| *list == entry.group || group.is_some_and(|group| group.includes(list));
+    let members: Vec<&Validator> = all_nodes(gate).filter(|node| is_in_group(&node.list)).collect();
+
     if outcome(gate, entry) == Outcome::Voting {
-        let awaits_template = |one: &&Validator| {
-            let mut needs = needs.get(&one.id).into_iter().flatten();
-            needs.any(|need| need.cause == Cause::SpecChanged)
-        };
-        return !members.iter().any(awaits_template);
+        let mut pending = members.iter().filter_map(|member| needs.get(&member.id)).flatten();
+        return !pending.any(|need| need.cause == Cause::SpecChanged);
     }
-    // One approval covers all of the group that do not vote.
-    let mut hashes = changed_validators(gate)
-        .filter(|other| is_of_group(&other.group))
-        .map(|other| approval_hash(&other));
-    members.is_empty() || hashes.any(|hash| members.iter().any(|one| one.approved.as_ref() == Some(&hash)))
+    if members.is_empty() {
+        return true;
+    }
+
+    // One approval, on any member, covers all of the group's failed validators.
+    changed_validators(gate)
+        .filter(|other| is_in_group(&other.group))
+        .map(|other| approval_hash(&other))
+        .any(|hash| members.iter().any(|member| member.approved.as_ref() == Some(&hash)))
 }
 
+/// Builds the record's list of deleted validators.
 fn next_deleted(gate: &Gate<'_>, lease: &str) -> Vec<DeletedValidator> {
-    let stored = gate
-        .observed
-        .rollouts
-        .get(lease)
+    let mut deleted: Vec<DeletedValidator> = stored_record(gate, lease)
         .into_iter()
-        .flatten()
-        .flat_map(|record| &record.deleted);
-    let mut deleted: Vec<DeletedValidator> = stored.filter(|one| is_unknown(gate, &one.group)).cloned().collect();
+        .flat_map(|record| &record.deleted)
+        .filter(|entry| may_be_incomplete(gate, &entry.group))
+        .cloned()
+        .collect();
+
     for group in gate.groups {
-        if group.network.short_hash() != lease || is_unknown(gate, &group.id) {
+        if group.network.short_hash() != lease || may_be_incomplete(gate, &group.id) {
             continue;
         }
+
         let mut keys = deleted_keys(gate.observed, &group.id);
-        keys.extend(
-            group
-                .validators
-                .iter()
-                .filter(|one| one.deleting)
-                .filter_map(|one| one.public_key.as_deref()),
-        );
+        let being_deleted = group.validators.iter().filter(|validator| validator.deleting);
+        keys.extend(being_deleted.filter_map(|validator| validator.public_key.as_deref()));
         keys.sort_unstable();
         keys.dedup();
-        let taken = deleted
+
+        let used_entries = deleted
             .iter()
-            .filter(|one| one.group.namespace == group.id.namespace)
+            .filter(|entry| entry.group.namespace == group.id.namespace)
             .count();
-        let missed = keys
+        let missed_keys = keys
             .into_iter()
             .filter(|key| is_still_missed(gate, group, key))
-            .take(MAX_ENTRIES.saturating_sub(taken));
-        deleted.extend(missed.map(|key| DeletedValidator {
+            .take(MAX_ENTRIES.saturating_sub(used_entries));
+        deleted.extend(missed_keys.map(|key| DeletedValidator {
             group: group.id.clone(),
             key: key.to_owned(),
         }));
     }
+
     deleted
 }
 
-/// Whether a spec of the group names this key in its quorum set, and nobody votes with it.
+/// Returns `true` if a quorum set in the group still names `key`, and no other validator has taken the key over.
 fn is_still_missed(gate: &Gate<'_>, group: &Group<'_>, key: &str) -> bool {
-    let mut staying = group.validators.iter().filter(|one| !one.deleting);
-    let is_named = staying
+    let mut remaining = group.validators.iter().filter(|validator| !validator.deleting);
+    let is_in_quorum_set = remaining
         .clone()
-        .any(|one| one.quorum_set.as_ref().is_some_and(|set| set.keys().contains(&key)));
-    let has_node = staying.any(|one| one.public_key.as_deref() == Some(key));
-    is_named && !has_node && heard_elsewhere(gate, &group.id, Some(key)).is_none()
+        .filter_map(|validator| validator.quorum_set.as_ref())
+        .any(|set| set.keys().contains(&key));
+    let is_reused = remaining.any(|validator| validator.public_key.as_deref() == Some(key));
+
+    is_in_quorum_set && !is_reused && voting_elsewhere_since(gate, &group.id, Some(key)).is_none()
 }
 
-/// A namespace with too many of these entries.
-fn over_limit<'l>(lists: impl Iterator<Item = &'l ListId>) -> Option<String> {
-    let mut counts: BTreeMap<&String, usize> = BTreeMap::new();
-    for list in lists {
-        *counts.entry(&list.namespace).or_default() += 1;
+/// Trims each namespace to [`MAX_ENTRIES`], removing the oldest entries of voting validators first.
+fn enforce_entry_limit(gate: &Gate<'_>, changed: &mut Vec<ChangedValidator>) {
+    while let Some(namespace) = namespace_over_limit(changed) {
+        let least_important = changed
+            .iter()
+            .enumerate()
+            .filter(|(_, entry)| entry.group.namespace == namespace)
+            .min_by_key(|(_, entry)| outcome(gate, entry) != Outcome::Voting);
+        let Some((index, _)) = least_important else { break };
+        changed.remove(index);
     }
-    counts
-        .into_iter()
-        .find(|(_, count)| *count > MAX_ENTRIES)
-        .map(|(namespace, _)| namespace.clone())
+}
+
+fn namespace_over_limit(changed: &[ChangedValidator]) -> Option<&str> {
+    let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
+    for entry in changed {
+        *counts.entry(&entry.group.namespace).or_default() += 1;
+    }
+
+    let (namespace, _) = counts.into_iter().find(|(_, count)| *count > MAX_ENTRIES)?;
+    Some(namespace)
 }

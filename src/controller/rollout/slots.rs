@@ -1,7 +1,14 @@
-//! Gives a slot to each validator that the gate lets stop, and ends it when the validator is back (rule R3).
+//! Grants and releases restart slots, which limit how many validators of a network are down at once (rule R3).
 //!
-//! Pure. The operator takes and frees a slot by writing the network's Lease. It uses a slot (a [`Step`]) only after it
-//! has read the slot from that Lease.
+//! Slots are stored in the network's Lease. A slot goes through these stages, in separate planning cycles:
+//!
+//! 1. It is *granted* to a validator that needs a restart and passes the gate.
+//! 2. It is *used*: once the slot has been read back from the Lease, the gate is checked again and a [`Step`] restarts
+//!    the pod. If the restart is no longer needed or allowed, the slot is given back instead.
+//! 3. It is *released* when the new pod works. If that pod is broken and a fix is waiting, the slot is *renewed* and
+//!    returns to stage 2.
+//!
+//! This module only plans these writes, and does no I/O.
 
 mod deletions;
 
@@ -20,7 +27,6 @@ use super::progress::{
     serves_without_voting,
 };
 use super::record;
-use super::user_managed_pods::UserManagedPod;
 use crate::controller::model::options::Options;
 use crate::controller::model::snapshot::{Cause, ListId, Slot, SlotLease, Snapshot, Validator, Workload};
 use crate::controller::model::times::{is_credible, is_past, later};
@@ -28,15 +34,16 @@ use crate::controller::model::user_managed::Availability;
 use crate::controller::observe::observed::Observed;
 use crate::controller::peering::groups::Group;
 use crate::peers::NodeId;
-use crate::util::shared::Shared;
 
-/// How long the operator tries to use a slot. A write that the API server refuses for so long – a policy, a quota,
-/// another program's object – needs a person. No pod is down for it, so the other validators go on.
+/// How long the operator tries to use a slot before giving it back.
+///
+/// A write that is refused for this long, for example by a policy or a quota, needs the user's attention. No pod has
+/// stopped, so the other validators can go ahead.
 const UNUSED_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Plans the slots of one network.
 ///
-/// `network` is its short hash, `groups` are all groups, and `needs` are those of all validators.
+/// `network` is the network's short hash. `groups` and `needs` may also cover other networks.
 pub fn plan(
     snapshot: &Snapshot,
     options: &Options,
@@ -48,13 +55,14 @@ pub fn plan(
 ) -> SlotPlan {
     let mut observed = Observed::from(snapshot.clone());
     observed.snapshot.slots.insert(network.to_owned(), lease.clone());
-    // The caller may write no budgets.
+    // The caller may not manage budgets, so restarts must not wait for a budget to close.
     observed.snapshot.budgets.clear();
+
     let gate = Gate::new(&observed, &observed.snapshot, options, groups);
     plan_with_gate(&gate, network, lease, needs, &mut RolloutPlan::default())
 }
 
-/// The same. It adds to `rollout` what the released plan has no room for.
+/// Like [`plan`], but uses an existing gate, and adds the results that [`SlotPlan`] has no fields for to `rollout`.
 pub(crate) fn plan_with_gate(
     gate: &Gate<'_>,
     network: &str,
@@ -65,7 +73,13 @@ pub(crate) fn plan_with_gate(
     if !lease.readable {
         return SlotPlan::default();
     }
-    let (snapshot, options, groups) = (gate.snapshot, gate.options, gate.groups);
+
+    let Gate {
+        snapshot,
+        options,
+        groups,
+        ..
+    } = *gate;
     let mut planner = Planner {
         gate,
         snapshot,
@@ -77,33 +91,38 @@ pub(crate) fn plan_with_gate(
         plan: SlotPlan::default(),
         rollout,
     };
-    let mut kept: Vec<Slot> = Vec::new();
-    for slot in &lease.slots {
-        match planner.judge(slot, &lease.slots) {
-            Some(slot) => {
-                if let Some(why) = gate.halt_warning(&slot, &lease.slots) {
-                    planner.plan.halting.insert(slot.node.clone(), why);
-                }
-                kept.push(slot);
-            }
-            None => planner.record_served(&slot.node),
+
+    let mut slots: Vec<Slot> = Vec::new();
+    for stored in &lease.slots {
+        let Some(slot) = planner.advance(stored, &lease.slots) else {
+            planner.record_served(&stored.node);
+            continue;
+        };
+        if let Some(warning) = gate.halt_warning(&slot, &lease.slots) {
+            planner.plan.halting.insert(slot.node.clone(), warning);
         }
+        slots.push(slot);
     }
-    planner.give(&mut kept);
-    let is_record_new = planner.update_record(&kept);
+    planner.grant_slots(&mut slots);
+
+    let record_changed = planner.update_record(&slots);
     let joined = joined_lists(network, groups);
-    // The age of the Lease limits how long others wait for a pod that may go down. So a missing Lease is created for
-    // that.
-    let of_network = |validator: &&Shared<Validator>| validator.network.short_hash() == network;
-    let mut all = snapshot.validators.iter().filter(of_network);
-    let is_missed = lease.resource_version.is_none()
+
+    // A pod that is being replaced without a slot blocks other namespaces until the Lease is `--rollout-deadline` old.
+    // If there is no Lease, create it to start that timer.
+    let must_create_lease = lease.resource_version.is_none()
         && !planner.plan.waiting.is_empty()
-        && all.any(|validator| validator.is_about_to_go());
-    let age = lease.created.map(|created| later(created, options.rollout_deadline));
-    age.into_iter().for_each(|end| planner.wake_at(end));
-    if kept != lease.slots || joined != lease.joined || is_missed || is_record_new {
+        && snapshot
+            .validators
+            .iter()
+            .any(|validator| validator.network.short_hash() == network && validator.is_about_to_go());
+    if let Some(created) = lease.created {
+        planner.wake_at(later(created, options.rollout_deadline));
+    }
+
+    if slots != lease.slots || joined != lease.joined || must_create_lease || record_changed {
         planner.plan.write = Some(PlannedSlots {
-            slots: kept,
+            slots,
             served: planner.served,
             joined,
         });
@@ -111,15 +130,17 @@ pub(crate) fn plan_with_gate(
     planner.plan
 }
 
-/// The lists of one network that are joined across namespaces.
+/// Returns the pairs of peer lists that form one group across namespaces. The smaller ID of each pair comes first.
 fn joined_lists(network: &str, groups: &[Group<'_>]) -> BTreeSet<(ListId, ListId)> {
-    let of_network = groups.iter().filter(|group| group.network.short_hash() == network);
-    let pairs = of_network.flat_map(|group| group.joined.iter().map(|other| (&group.id, *other)));
-    pairs
-        .map(|(one, other)| (one.min(other).clone(), one.max(other).clone()))
+    groups
+        .iter()
+        .filter(|group| group.network.short_hash() == network)
+        .flat_map(|group| group.joined.iter().map(|other| (&group.id, *other)))
+        .map(|(list, other)| (list.min(other).clone(), list.max(other).clone()))
         .collect()
 }
 
+/// Builds the plan for one network. Predicates that take `&mut self` also schedule a cycle for when their result changes.
 struct Planner<'a, 'b> {
     gate: &'a Gate<'b>,
     snapshot: &'a Snapshot,
@@ -127,19 +148,19 @@ struct Planner<'a, 'b> {
     network: &'a str,
     groups: &'a [Group<'a>],
     needs: &'a BTreeMap<NodeId, Vec<Need>>,
-    /// When each namespace last got or ended a slot.
+    /// When each namespace last received or released a slot.
     served: BTreeMap<String, Timestamp>,
     plan: SlotPlan,
     rollout: &'a mut RolloutPlan,
 }
 
 impl<'a> Planner<'a, '_> {
-    /// Records that a namespace had a slot now.
+    /// Moves the node's namespace to the back of the queue for slots.
     fn record_served(&mut self, node: &NodeId) {
         self.served.insert(node.namespace.clone(), self.snapshot.now);
     }
 
-    /// Plans the record for these slots. Returns whether the Lease must be written for it.
+    /// Plans the rollout record that goes with `slots`. Returns `true` if it differs from the stored record.
     fn update_record(&mut self, slots: &[Slot]) -> bool {
         let next = record::next(self.gate, self.network, slots, self.needs);
         for changed in &next.changed {
@@ -147,18 +168,20 @@ impl<'a> Planner<'a, '_> {
                 self.wake_at(time);
             }
         }
-        let is_new = match self.gate.observed.rollouts.get(self.network) {
+
+        let has_changed = match self.gate.observed.rollouts.get(self.network) {
             Some(Some(stored)) => *stored != next,
-            // The released snapshot has the slots without their record.
+            // Callers of the public `plan` pass the slots without their record, so there is nothing to compare with.
             None if self.snapshot.slots.contains_key(self.network) => false,
             Some(None) | None => !next.is_empty(),
         };
         self.rollout.records.insert(self.network.to_owned(), next);
-        is_new
+        has_changed
     }
 
-    /// The next state of a slot; `None` if it has ended.
-    fn judge(&mut self, slot: &Slot, all: &[Slot]) -> Option<Slot> {
+    /// Returns the next state of a stored slot, or `None` to release it.
+    fn advance(&mut self, slot: &Slot, all_slots: &[Slot]) -> Option<Slot> {
+        // A holder whose StellarNode or StatefulSet cannot be read may be down, so it keeps its slot.
         if self.snapshot.unreadable.contains(&slot.node) {
             self.watch_deadline(slot);
             return Some(slot.clone());
@@ -171,55 +194,63 @@ impl<'a> Planner<'a, '_> {
         if workload.given_back == Some(slot.since) {
             return None;
         }
+
+        // If the holder began to vote after it got the slot, the others now depend on it. The slot must record that
+        // before the pod stops.
         let triggered = is_triggered(slot, validator);
-        // The holder began to vote after it got its slot. The others depend on it from now on, so the slot must record
-        // that before the pod goes down.
         if let Some(slot) = mark_as_voting(slot, validator, triggered) {
             self.watch_deadline(&slot);
             return Some(slot);
         }
+
         if !triggered {
-            return self.judge_unused(slot, validator, workload, all);
+            return self.advance_unused(slot, validator, workload, all_slots);
         }
         match self.gate.user_managed.holder(slot) {
-            Some(guest) => self.advance_after_deletion(slot, guest),
-            None => self.judge_used(slot, validator, workload),
+            Some(pod) => self.advance_after_deletion(slot, pod),
+            None => self.advance_used(slot, validator, workload),
         }
     }
 
-    /// An unused slot: the next write. That is its restart; or its return, if the reason or the permission is gone, or
-    /// the API server refuses the restart for too long.
-    fn judge_unused(&mut self, slot: &Slot, validator: &Validator, workload: &Workload, all: &[Slot]) -> Option<Slot> {
+    /// Plans the restart in an unused slot, or gives the slot back if the restart cannot go ahead or has timed out.
+    fn advance_unused(
+        &mut self,
+        slot: &Slot,
+        validator: &Validator,
+        workload: &Workload,
+        all_slots: &[Slot],
+    ) -> Option<Slot> {
         let end = later(slot.since, UNUSED_TIMEOUT);
-        if end > self.snapshot.now && self.use_or_keep(slot, validator, all) {
+        if end > self.snapshot.now && self.use_or_keep(slot, validator, all_slots) {
             self.wake_at(end);
         } else if workload.ours {
             self.plan.steps.push(Step::GiveBack(slot.clone()));
         } else {
             return None;
         }
+
         self.watch_deadline(slot);
         Some(slot.clone())
     }
 
-    /// A slot in use. It ends when the holder is back in its previous state, and restarts if its spec is reverted.
-    fn judge_used(&mut self, slot: &Slot, validator: &Validator, workload: &Workload) -> Option<Slot> {
+    /// Advances a slot whose restart has been triggered through the StatefulSet.
+    fn advance_used(&mut self, slot: &Slot, validator: &Validator, workload: &Workload) -> Option<Slot> {
         let is_back = is_done(slot, validator, self.snapshot.now, self.options)
-            && self.is_heard_long_enough(slot, validator)
+            && self.are_votes_confirmed(slot, validator)
             && !self.waits_for_uploads(validator);
-        // A StatefulSet that is no longer ours is no concern of the slot.
-        if !workload.ours
+        let should_release = !workload.ours
             || is_back
             || awaits_manual_restart(slot, validator, self.snapshot.now, self.options)
             || self.waits_for_links(slot, validator)
-            || self.waits_for_templates(slot, validator)
-        {
+            || self.waits_for_templates(slot, validator);
+        if should_release {
             return None;
         }
+
+        // If the new pod does not vote, a revert, a correction or a reconnection reuses the slot.
         let pod = validator.pod.as_ref();
         let voting_since = pod.and_then(|pod| pod.voting_since);
-        // A revert of a version that never votes uses the same slot.
-        if (voting_since.is_none() || self.is_unheard(validator))
+        if (voting_since.is_none() || self.are_votes_missing(validator))
             && let Some(need) = self.ready_need(validator, Cause::SpecChanged)
             && self.may_take_template(slot, validator, need)
         {
@@ -230,8 +261,13 @@ impl<'a> Planner<'a, '_> {
         {
             return Some(self.renewed(slot, validator, need));
         }
-        let kept = pod.filter(|pod| voting_since.is_none() && !workload.waits_for_person && workload.is_outdated(pod));
-        if let Some(pod) = kept {
+
+        // Kubernetes may never replace an outdated pod that is not Ready.
+        if let Some(pod) = pod
+            && voting_since.is_none()
+            && !workload.waits_for_person
+            && workload.is_outdated(pod)
+        {
             self.plan.steps.push(Step::DeletePod {
                 node: validator.id.clone(),
                 name: pod.name.clone(),
@@ -239,17 +275,23 @@ impl<'a> Planner<'a, '_> {
                 resource_version: pod.resource_version.clone(),
             });
         }
+
         if let Some(since) = voting_since {
             self.wake_at(later(since, self.options.min_ready));
-            let seen = pod.and_then(|pod| pod.voted_for).unwrap_or_default();
-            self.wake_at(later(self.snapshot.now, self.options.min_ready.saturating_sub(seen)));
+            let voted_for = pod.and_then(|pod| pod.voted_for).unwrap_or_default();
+            self.wake_at(later(
+                self.snapshot.now,
+                self.options.min_ready.saturating_sub(voted_for),
+            ));
         }
         self.watch_deadline(slot);
         Some(slot.clone())
     }
 
-    /// Whether a slot may go on with a changed template. The gate asks less of a restart for peers or a generated quorum set,
-    /// and each restarted pod is silent at first. So that silence lets no waiting template in.
+    /// Returns `true` if the slot may be renewed to apply a changed template.
+    ///
+    /// Restarts for peers or a generated quorum set pass the gate more easily, and no pod votes straight after a restart.
+    /// A pending template must not use that gap to bypass the gate.
     fn may_take_template(&mut self, slot: &Slot, holder: &Validator, need: &Need) -> bool {
         if slot.voting && slot.cause != Cause::SpecChanged {
             self.wake_at(later(slot.since, self.options.propagation));
@@ -257,26 +299,30 @@ impl<'a> Planner<'a, '_> {
                 return false;
             }
         }
+
         !self.gate.is_blocked_by_failed_change(holder, need, self.network)
     }
 
-    /// Whether the holder still owes its archive a checkpoint. A changed spec may be what repairs its uploads, and needs
-    /// a new slot.
+    /// Returns `true` if the holder should keep its slot until it has published its checkpoints.
+    ///
+    /// A pending spec change ends the wait, because it may fix the uploads and needs a new slot.
     fn waits_for_uploads(&self, holder: &Validator) -> bool {
         self.gate.organisations.has_pending_uploads(holder) && self.ready_need(holder, Cause::SpecChanged).is_none()
     }
 
-    /// Whether the others miss the votes of a validator that says that it votes. A slow one does so for a while.
-    fn is_unheard(&self, holder: &Validator) -> bool {
+    /// Returns `true` if the holder reports voting but no observer receives its votes, as happens when it is too slow.
+    fn are_votes_missing(&self, holder: &Validator) -> bool {
         holder.is_voting() && self.gate.vote_status(&holder.list, holder.public_key.as_deref()) == VoteStatus::Missing
     }
 
-    /// Whether the others have heard the holder throughout `--min-ready`, as far as they tell.
-    fn is_heard_long_enough(&mut self, slot: &Slot, holder: &Validator) -> bool {
+    /// Returns `true` unless the observers show that the holder's votes have not yet been arriving for `--min-ready`.
+    fn are_votes_confirmed(&mut self, slot: &Slot, holder: &Validator) -> bool {
         if !slot.voting || !holder.is_voting() {
             return true;
         }
-        let (now, min_ready) = (self.snapshot.now, self.options.min_ready);
+
+        let now = self.snapshot.now;
+        let min_ready = self.options.min_ready;
         match self.gate.vote_status(&holder.list, holder.public_key.as_deref()) {
             VoteStatus::Unknown => true,
             VoteStatus::Missing => {
@@ -290,74 +336,89 @@ impl<'a> Planner<'a, '_> {
         }
     }
 
-    /// Whether the holder's new pod serves and cannot vote until other members of its split group are linked. The slot
-    /// then ends. The holder counts as a member that does not vote, so no other voting member goes down meanwhile.
-    fn waits_for_links(&self, slot: &Slot, validator: &Validator) -> bool {
-        let group = self.groups.iter().find(|group| group.id == slot.group);
-        let may_be_linked =
-            |other: &Validator| !other.is_voting() && self.ready_need(other, Cause::NotLinked).is_some();
-        let mut all = group
-            .iter()
-            .flat_map(|group| group.validators.iter().chain(&group.remote_members));
-        serves_without_voting(slot, validator) && all.any(|other| other.uid != validator.uid && may_be_linked(other))
-    }
-
-    /// Whether the holder's new pod serves and cannot vote until others of its halted group have their new templates: new quorum
-    /// sets, or the correction of a failed change. The slot then ends, as it does for links. The holder first gets the
-    /// propagation time, because a network without a validator to spare also halts during an ordinary restart.
-    fn waits_for_templates(&mut self, slot: &Slot, validator: &Validator) -> bool {
-        let group = self.groups.iter().find(|group| group.id == slot.group);
-        let mut all = group
-            .iter()
-            .flat_map(|group| group.validators.iter().chain(&group.remote_members));
-        let tries_a_change = slot.began.is_none()
-            && record::changed_validators(self.gate).any(|changed| record::is_in_slot(&changed, &[slot]));
-        // A validator that got its template while it was suspended is not on record.
-        let is_overdue = deadline(slot, self.snapshot, self.options) <= self.snapshot.now;
-        let awaits_its_template = |other: &&Validator| {
-            let is_older = other.pod.as_ref().is_some_and(|pod| pod.has_older_quorum_set);
-            let is_on_record = record::changed_validators(self.gate).any(|changed| changed.node == other.id);
-            let may_have_failed = !tries_a_change && (is_on_record || is_overdue);
-            (is_older || may_have_failed)
-                && other.uid != validator.uid
-                && self.ready_need(other, Cause::SpecChanged).is_some()
-        };
-        let waits = serves_without_voting(slot, validator)
-            && !all.clone().any(|other| other.is_voting())
-            && all.any(awaits_its_template);
-        if !waits {
+    /// Returns `true` if the holder's new pod may be unable to vote until other members have been reconnected.
+    ///
+    /// Releasing the slot for them is safe. The holder still counts as not voting, so no voter is stopped meanwhile.
+    fn waits_for_links(&self, slot: &Slot, holder: &Validator) -> bool {
+        if !serves_without_voting(slot, holder) {
             return false;
         }
-        let Some(started) = validator.pod.as_ref().and_then(|pod| pod.started) else {
+        let Some(group) = self.gate.group(&slot.group) else {
+            return false;
+        };
+
+        group.validators.iter().chain(&group.remote_members).any(|other| {
+            other.uid != holder.uid && !other.is_voting() && self.ready_need(other, Cause::NotLinked).is_some()
+        })
+    }
+
+    /// Returns `true` if the group is halted, and another validator needs the slot for a template that may end the halt.
+    ///
+    /// That template is either a new quorum set or the correction of a failed change.
+    fn waits_for_templates(&mut self, slot: &Slot, holder: &Validator) -> bool {
+        let Some(group) = self.gate.group(&slot.group) else {
+            return false;
+        };
+        let mut validators = group.validators.iter().chain(&group.remote_members);
+        if !serves_without_voting(slot, holder) || validators.clone().any(|other| other.is_voting()) {
+            return false;
+        }
+
+        // If this slot is the holder's first attempt at a change, that change is the likely cause of the halt.
+        let holder_is_suspect = slot.began.is_none()
+            && record::changed_validators(self.gate).any(|changed| record::is_in_slot(&changed, &[slot]));
+        // The record misses templates applied during a suspension, so after the deadline any validator may be the cause.
+        let is_overdue = deadline(slot, self.snapshot, self.options) <= self.snapshot.now;
+
+        let another_needs_slot = validators.any(|other| {
+            if other.uid == holder.uid || self.ready_need(other, Cause::SpecChanged).is_none() {
+                return false;
+            }
+            let has_older_set = other.pod.as_ref().is_some_and(|pod| pod.has_older_quorum_set);
+            let was_changed = record::changed_validators(self.gate).any(|changed| changed.node == other.id);
+            let may_have_failed = !holder_is_suspect && (was_changed || is_overdue);
+            has_older_set || may_have_failed
+        });
+        if !another_needs_slot {
+            return false;
+        }
+
+        // Give the holder some time first. A network with no validator to spare also halts during a normal restart.
+        let Some(started) = holder.pod.as_ref().and_then(|pod| pod.started) else {
             return false;
         };
         self.wake_at(later(started, self.options.propagation));
         is_past(started, self.options.propagation, self.snapshot.now)
     }
 
-    /// The need of a validator with this cause, if it waits for nothing.
+    /// Returns the validator's need with this cause, unless that need has to wait.
     fn ready_need(&self, validator: &Validator, cause: Cause) -> Option<&'a Need> {
         let mut needs = self.needs.get(&validator.id)?.iter();
         needs.find(|need| need.cause == cause && need.wait.is_none())
     }
 
-    /// Plans the restart in an unused slot, if the gate allows it. Returns false if its reason or its permission is gone.
-    fn use_or_keep(&mut self, slot: &Slot, validator: &Validator, all: &[Slot]) -> bool {
+    /// Plans the restart in an unused slot if the gate allows it. Returns `false` if the slot should be given back.
+    fn use_or_keep(&mut self, slot: &Slot, validator: &Validator, all_slots: &[Slot]) -> bool {
         let Some(need) = self.ready_need(validator, slot.cause) else {
             return false;
         };
         if slot.cause == Cause::SpecChanged && slot.spec_hash != validator.spec_hash {
             return false;
         }
-        let others: Vec<&Slot> = all.iter().filter(|other| other.uid != slot.uid).collect();
-        // The holder stopped earlier in this slot, and the others may be down because of it.
-        let is_down = |pod: UserManagedPod<'_>| !pod.presence.is_up() && !pod.may_vote_as_before();
-        let has_stopped = slot.began.is_some() && self.user_managed_pod(validator).is_some_and(is_down);
+
+        // A user-managed pod that went down earlier in a renewed slot skips the gate: the other validators may be down
+        // because of it.
+        let has_stopped = slot.began.is_some()
+            && self
+                .user_managed_pod(validator)
+                .is_some_and(|pod| !pod.availability.is_up() && !pod.may_vote_as_before());
+        let others: Vec<&Slot> = all_slots.iter().filter(|other| other.uid != slot.uid).collect();
         if !has_stopped && let Some(hold) = self.gate.check_restart(validator, need, self.network, &others) {
             let keeps_slot = hold.remedy == Remedy::WaitBriefly;
-            self.hold(validator, hold);
+            self.record_hold(validator, hold);
             return keeps_slot;
         }
+
         self.plan.steps.push(match slot.cause {
             Cause::SpecChanged => Step::ApplyTemplate(slot.clone()),
             Cause::PeersChanged | Cause::NotLinked => Step::Restart(slot.clone()),
@@ -365,61 +426,75 @@ impl<'a> Planner<'a, '_> {
         true
     }
 
-    /// Gives new slots, as many as the gate allows.
-    fn give(&mut self, slots: &mut Vec<Slot>) {
+    /// Grants as many new slots as the gate allows.
+    fn grant_slots(&mut self, slots: &mut Vec<Slot>) {
         for validator in self.candidates() {
             if slots.iter().any(|slot| slot.uid == validator.uid) {
                 continue;
             }
             let others: Vec<&Slot> = slots.iter().collect();
-            if let Some(need) = self.first_that_may_go(validator, &others) {
+            if let Some(need) = self.first_allowed_need(validator, &others) {
                 self.record_served(&validator.id);
-                slots.push(self.slot_for(validator, validator.list.clone(), need));
+                slots.push(self.new_slot(validator, validator.list.clone(), need));
             }
         }
     }
 
-    /// The first need of a validator that waits for nothing. Without one, it notes what the most urgent need waits for.
-    fn first_that_may_go(&mut self, validator: &Validator, others: &[&Slot]) -> Option<&'a Need> {
-        let (mut own_wait, mut hold) = (None, None);
+    /// Returns the validator's first need that may go ahead now. If there is none, records why the validator is waiting.
+    fn first_allowed_need(&mut self, validator: &Validator, others: &[&Slot]) -> Option<&'a Need> {
+        let mut first_wait = None;
+        let mut first_hold: Option<Hold> = None;
+
         for need in self.needs.get(&validator.id)? {
             if let Some(wait) = &need.wait {
                 self.wake_for(wait);
-                own_wait.get_or_insert(wait);
-            } else if let Some(held) = self.gate.check_restart(validator, need, self.network, others) {
-                self.wake_for(&held.wait);
-                // A program that asks no pod would let this need pass without its veto.
-                let veto = held.veto.clone();
-                let first: &mut Hold = hold.get_or_insert(held);
-                first.veto = first.veto.take().or(veto);
-            } else {
+                first_wait.get_or_insert(wait);
+                continue;
+            }
+
+            let Some(hold) = self.gate.check_restart(validator, need, self.network, others) else {
                 return Some(need);
+            };
+            self.wake_for(&hold.wait);
+            match &mut first_hold {
+                None => first_hold = Some(hold),
+                // Keep a later need's veto too. Without it, a program that does not poll pods would let that need pass.
+                Some(first) if first.veto.is_none() => first.veto = hold.veto,
+                Some(_) => {}
             }
         }
-        let wait = hold.as_ref().map(|hold| &hold.wait).or(own_wait)?;
-        self.plan.waiting.insert(validator.id.clone(), wait.reason().to_owned());
-        self.hold(validator, hold?);
+
+        if let Some(wait) = first_hold.as_ref().map(|hold| &hold.wait).or(first_wait) {
+            self.plan.waiting.insert(validator.id.clone(), wait.reason().to_owned());
+        }
+        if let Some(hold) = first_hold {
+            self.record_hold(validator, hold);
+        }
         None
     }
 
-    fn hold(&mut self, validator: &Validator, hold: Hold) {
+    fn record_hold(&mut self, validator: &Validator, hold: Hold) {
         self.wake_for(&hold.wait);
         self.rollout.holds.insert(validator.id.clone(), hold);
     }
 
-    /// The validators of this network that need a restart, in the order in which they may get one.
-    /// First those that returned no slot lately, so that a restart that the API server refuses does not take every
-    /// slot. Then the namespace whose last slot is the longest ago, so that no tenant takes every slot by asking again.
-    /// Within it, validators that do not vote come first: they cost no quorum.
+    /// Returns the network's validators that need a restart, sorted by these priorities:
+    ///
+    /// 1. Validators that have not recently given a slot back, so that a refused write cannot take every slot.
+    /// 2. The namespace that has waited longest, so that one tenant cannot take every slot.
+    /// 3. Validators that are not voting, because restarting them costs no vote.
     fn candidates(&self) -> Vec<&'a Validator> {
         let mut candidates = self.user_managed_candidates();
         for group in self.groups {
-            let all = group.validators.iter().chain(&group.other_network).copied();
-            let own = all.filter(|validator| {
-                validator.network.short_hash() == self.network && self.needs.contains_key(&validator.id)
-            });
-            candidates.extend(own.filter(|validator| self.user_managed_pod(validator).is_none()));
+            for &validator in group.validators.iter().chain(&group.other_network) {
+                let needs_slot =
+                    validator.network.short_hash() == self.network && self.needs.contains_key(&validator.id);
+                if needs_slot && self.user_managed_pod(validator).is_none() {
+                    candidates.push(validator);
+                }
+            }
         }
+
         candidates.sort_by_cached_key(|validator| {
             let given_back = recently_returned_slot(validator, self.snapshot.now);
             let served = self.served.get(&validator.id.namespace);
@@ -428,18 +503,28 @@ impl<'a> Planner<'a, '_> {
         candidates
     }
 
-    /// Continues the holder's slot for another need. The others still miss the holder, and the deadline stays.
+    /// Renews the slot for another need. The holder has been down throughout, so the original deadline still applies.
     fn renewed(&mut self, slot: &Slot, validator: &Validator, need: &Need) -> Slot {
         let renewed = Slot {
             voting: slot.voting,
             began: Some(slot.began()),
-            ..self.slot_for(validator, slot.group.clone(), need)
+            ..self.new_slot(validator, slot.group.clone(), need)
         };
         self.watch_deadline(&renewed);
         renewed
     }
 
-    fn slot_for(&self, validator: &Validator, group: ListId, need: &Need) -> Slot {
+    fn new_slot(&self, validator: &Validator, group: ListId, need: &Need) -> Slot {
+        let spec_hash = match need.cause {
+            Cause::SpecChanged => validator.spec_hash.clone(),
+            Cause::PeersChanged | Cause::NotLinked => None,
+        };
+        // A user-managed pod counts as voting unless it is known to be down.
+        let voting = match self.user_managed_pod(validator) {
+            Some(pod) => pod.availability != Availability::Down,
+            None => validator.is_voting(),
+        };
+
         Slot {
             node: validator.id.clone(),
             uid: validator.uid.clone(),
@@ -447,18 +532,13 @@ impl<'a> Planner<'a, '_> {
             since: self.snapshot.now,
             began: None,
             cause: need.cause,
-            spec_hash: if need.cause == Cause::SpecChanged {
-                validator.spec_hash.clone()
-            } else {
-                None
-            },
+            spec_hash,
             pod_uid: validator.pod.as_ref().map(|pod| pod.uid.clone()),
-            voting: self
-                .user_managed_pod(validator)
-                .map_or(validator.is_voting(), |guest| guest.presence != Availability::Down),
+            voting,
         }
     }
 
+    /// Reports the slot as stalled if its deadline has passed, and otherwise schedules a cycle for the deadline.
     fn watch_deadline(&mut self, slot: &Slot) {
         let end = deadline(slot, self.snapshot, self.options);
         if end <= self.snapshot.now {
@@ -474,6 +554,7 @@ impl<'a> Planner<'a, '_> {
         }
     }
 
+    /// Schedules the next planning cycle for `time` at the latest. Past times are ignored.
     fn wake_at(&mut self, time: Timestamp) {
         if time > self.snapshot.now {
             self.plan.wake = Some(self.plan.wake.map_or(time, |wake| wake.min(time)));

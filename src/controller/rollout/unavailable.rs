@@ -1,4 +1,6 @@
-//! Validators that do not vote or are about to go down, so that the others cannot spare another one. Pure.
+//! Finds validators that are down, or about to stop, without holding an active slot.
+//!
+//! The gate counts them towards `--max-unavailable`, and names them in the status of a restart that has to wait.
 
 use jiff::Timestamp;
 
@@ -9,8 +11,9 @@ use crate::controller::model::times::is_past;
 use crate::controller::peering::groups::{Group, Member};
 use crate::peers::NodeId;
 
-/// Describes each member of a group that does not vote. `except` and the holders in `active` do not count. A member
-/// that has not voted since it joined counts for a while only.
+/// Describes each group member that is not voting, apart from `except` and the holders of the `active` slots.
+///
+/// A member that has never voted counts only for `--join-wait`.
 pub(crate) fn members_not_voting(
     snapshot: &Snapshot,
     options: &Options,
@@ -18,23 +21,29 @@ pub(crate) fn members_not_voting(
     except: &Validator,
     active: &[&Slot],
 ) -> Vec<String> {
-    let not_voting = group.members.iter().filter_map(|member| {
+    let mut descriptions = Vec::new();
+
+    for member in &group.members {
         let uid = &member.validator.uid;
-        let counts = *uid != except.uid && active.iter().all(|slot| slot.uid != *uid);
-        if !counts || member.validator.is_voting() || member.is_given_up(options.join_wait, snapshot.now) {
-            return None;
+        if *uid == except.uid || active.iter().any(|slot| slot.uid == *uid) {
+            continue;
         }
-        Some(describe_absence(snapshot, options, member))
-    });
+        if !member.validator.is_voting() && !member.is_given_up(options.join_wait, snapshot.now) {
+            descriptions.push(describe_absence(snapshot, options, member));
+        }
+    }
+
     // A member whose StellarNode cannot be parsed counts as not voting.
-    let listed = group.list.members.iter().map(|record| &record.node);
-    let unreadable = listed.filter(|node| snapshot.unreadable.contains(node));
-    not_voting
-        .chain(unreadable.map(|node| format!("{node}, whose StellarNode cannot be read")))
-        .collect()
+    for record in &group.list.members {
+        if snapshot.unreadable.contains(&record.node) {
+            descriptions.push(format!("{}, whose StellarNode cannot be read", record.node));
+        }
+    }
+
+    descriptions
 }
 
-/// Describes a member that the others wait for.
+/// Names a member that a restart is waiting for, and says why that member is unavailable.
 pub(crate) fn describe_absence(snapshot: &Snapshot, options: &Options, member: &Member<'_>) -> String {
     let id = &member.validator.id;
     if member.validator.is_voting() {
@@ -43,16 +52,17 @@ pub(crate) fn describe_absence(snapshot: &Snapshot, options: &Options, member: &
     if let Some(end) = member.awaited_until(options.join_wait) {
         return format!("{id}, which joined and has not voted yet, until {end} at the latest");
     }
+
     match member.validator.catches_up_until(snapshot.now, options.catch_up) {
         Some(_) => format!("{id}, which does not vote and may be catching up"),
         None => format!("{id}, which does not vote"),
     }
 }
 
-/// The validators of a network that count as down for `validator`, each with a reason. First, holders that voted and
-/// are not back after the deadline of their slot. Second, validators without a slot whose pod may be replaced at any
-/// moment, because their StatefulSet took a template in a slot that is no longer known. `others` are the slots of other
-/// validators; those within their deadline do not count here.
+/// Returns the other validators in the network that count as down because of a restart, each with an explanation.
+///
+/// These are former voters whose slot is past its deadline, followed by validators whose pod is about to be replaced
+/// without a slot. `others` contains the other validators' slots.
 pub(crate) fn unavailable_others(
     snapshot: &Snapshot,
     options: &Options,
@@ -60,29 +70,34 @@ pub(crate) fn unavailable_others(
     validator: &Validator,
     others: &[&Slot],
 ) -> Vec<(NodeId, &'static str)> {
-    let is_over = |slot: &Slot| deadline(slot, snapshot, options) <= snapshot.now;
-    // A missing holder counts as down only in its own namespace: otherwise a tenant could block other namespaces by
-    // making its StellarNode unreadable.
-    let is_down = |slot: &Slot| {
-        let mut holders = snapshot.validators.iter().filter(|holder| holder.uid == slot.uid);
-        let unknown = slot.node.namespace == validator.id.namespace;
-        holders.next().map_or(unknown, |holder| !holder.is_voting())
-    };
-    let overdue = others
-        .iter()
-        .filter(|slot| slot.voting && is_over(slot) && is_down(slot));
-    let overdue = overdue.map(|slot| (slot.node.clone(), "whose restart has not ended within its deadline"));
-    // A Lease that is older than a slot can last knows every template that the operator wrote. Any other unsettled
-    // StatefulSet has a foreign cause, and blocks only its own namespace.
-    let may_be_lost = lease_created.is_none_or(|created| !is_past(created, options.rollout_deadline, snapshot.now));
-    let has_slot = |other: &Validator| others.iter().any(|slot| slot.uid == other.uid);
-    let about_to_go = snapshot.validators.iter().filter(|other| {
-        other.uid != validator.uid
+    let mut unavailable = Vec::new();
+
+    for slot in others {
+        if !slot.voting || deadline(slot, snapshot, options) > snapshot.now {
+            continue;
+        }
+        let is_down = match snapshot.validators.iter().find(|holder| holder.uid == slot.uid) {
+            Some(holder) => !holder.is_voting(),
+            // A tenant must not be able to block other namespaces by making its StellarNode unreadable.
+            None => slot.node.namespace == validator.id.namespace,
+        };
+        if is_down {
+            unavailable.push((slot.node.clone(), "whose restart has not ended within its deadline"));
+        }
+    }
+
+    // If the Lease is missing or new, a restart's slot may have been lost with the previous Lease. Otherwise, a
+    // replacement without a slot was not started by the operator, and blocks only its own namespace.
+    let slots_may_be_lost =
+        lease_created.is_none_or(|created| !is_past(created, options.rollout_deadline, snapshot.now));
+    for other in &snapshot.validators {
+        let is_relevant = other.uid != validator.uid
             && other.network == validator.network
-            && (may_be_lost || other.id.namespace == validator.id.namespace)
-            && other.is_about_to_go()
-            && !has_slot(other)
-    });
-    let about_to_go = about_to_go.map(|other| (other.id.clone(), "whose pod is about to be replaced"));
-    overdue.chain(about_to_go).collect()
+            && (slots_may_be_lost || other.id.namespace == validator.id.namespace);
+        if is_relevant && other.is_about_to_go() && others.iter().all(|slot| slot.uid != other.uid) {
+            unavailable.push((other.id.clone(), "whose pod is about to be replaced"));
+        }
+    }
+
+    unavailable
 }

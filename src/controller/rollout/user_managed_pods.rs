@@ -1,7 +1,11 @@
-//! The guests whose pods the operator deletes itself, and the state of each. Pure.
+//! Tracks the user-managed nodes that the operator restarts by deleting their pod.
 //!
-//! Such a guest may be no member of a group: it is a watcher, its pod has no sidecar yet, or a new template gave it another
-//! role. So they are judged by their list, and all of one list take their slots from one Lease.
+//! The main question for such a pod is whether its pending template is a normal update, which waits until the network
+//! can spare the pod, or a *repair* of a broken pod, which must not wait. The node's *proven* record decides this: it
+//! stores the revisions that the pod and its StatefulSet had when the pod was last up.
+//!
+//! The pods are indexed by peer list rather than by group, because not all of them are group members. A pod may be a
+//! watcher, lack the sidecar, or have changed its role. All pods of a list take their slots from the same Lease.
 
 use std::collections::BTreeMap;
 
@@ -13,52 +17,63 @@ use crate::controller::peering::groups::Group;
 use crate::ledger::identity_report::State;
 use crate::util::digest;
 
+/// A user-managed node, and whether its current pod is up.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct UserManagedPod<'a> {
     pub(crate) validator: &'a Validator,
     pub(crate) node: &'a UserManagedNode,
-    pub(crate) presence: Availability,
+    pub(crate) availability: Availability,
 }
 
 impl UserManagedPod<'_> {
-    /// The revisions of its pod and of its template.
+    /// Returns the revision of the running pod and the latest revision of its StatefulSet, in that order.
     fn revisions(&self) -> Option<(&String, &String)> {
-        let (pod, workload) = (self.validator.pod.as_ref()?, self.validator.workload.as_ref()?);
-        pod.revision.as_ref().zip(workload.update_revision.as_ref())
+        let running = self.validator.pod.as_ref()?.revision.as_ref()?;
+        let latest = self.validator.workload.as_ref()?.update_revision.as_ref()?;
+        Some((running, latest))
     }
 
-    /// The value of `approve-restart` for this pod and its newest template.
+    /// Returns the value of `approve-restart` that approves updating this pod to the latest template.
     pub(crate) fn pending_hash(&self) -> Option<String> {
-        let (pod, workload) = (self.validator.pod.as_ref()?, self.validator.workload.as_ref()?);
+        let pod = self.validator.pod.as_ref()?;
+        let workload = self.validator.workload.as_ref()?;
         Some(pending_hash(&pod.uid, workload.update_revision.as_ref()?))
     }
 
-    /// Whether its record has its present pod and template. If it is down, the template came before it stopped.
+    /// Returns `true` if the proven record matches both the running revision and the latest revision.
+    ///
+    /// For a pod that is down, this means that the latest template predates the failure, and so is not a repair.
     pub(crate) fn is_recorded(&self) -> bool {
-        let proven = self.node.proven.as_ref();
-        proven.is_some_and(|proven| proven.revision.as_ref().zip(proven.template.as_ref()) == self.revisions())
+        let Some(proven) = &self.node.proven else {
+            return false;
+        };
+        let proven_revisions = proven.revision.as_ref().zip(proven.template.as_ref());
+        proven_revisions == self.revisions()
     }
 
-    /// Whether its pod has a withdrawn template.
+    /// Returns `true` if the pod is broken and the user has since reverted or corrected its template.
     pub(crate) fn needs_repair(&self) -> bool {
         if !self.node.is_protected() || !self.validator.is_outdated() {
             return false;
         }
-        match self.presence {
+
+        match self.availability {
             Availability::Up(_) | Availability::NotPolled => false,
             Availability::Unverified => self.failed_with_its_template(),
             Availability::Down => self.failed_with_its_template() || self.was_rolled_back() || self.never_came_up(),
         }
     }
 
-    /// Whether it votes with a key that may be its old one. No other counts on that vote, and yet the network may need it.
+    /// Returns `true` if the pod is voting with a key that cannot be verified, because the previous pod had no sidecar.
+    ///
+    /// The operator does not count on that vote, but the network may need it.
     pub(super) fn may_vote_as_before(&self) -> bool {
-        let standing = self.node.recorded_status_for(self.validator.pod.as_ref());
-        let is_in_sync = standing.is_some_and(|standing| standing.state == State::InSync);
+        let status = self.node.recorded_status_for(self.validator.pod.as_ref());
+        let is_in_sync = status.is_some_and(|status| status.state == State::InSync);
         is_in_sync && self.node.had_unknown_role() && !self.node.is_watcher()
     }
 
-    /// The revision of the last pod that was up.
+    /// Returns the revision of the last pod that was up.
     fn proven_revision(&self) -> Option<&String> {
         self.node.proven.as_ref()?.revision.as_ref()
     }
@@ -67,7 +82,7 @@ impl UserManagedPod<'_> {
         self.proven_revision().is_some()
     }
 
-    /// Whether it has been up, but never with the template of this pod.
+    /// Returns `true` if the node was last up with a different revision than this pod runs.
     fn failed_with_its_template(&self) -> bool {
         match (self.proven_revision(), self.revisions()) {
             (Some(proven), Some((running, _))) => proven != running,
@@ -75,7 +90,7 @@ impl UserManagedPod<'_> {
         }
     }
 
-    /// Whether its earlier template returned after it had stopped.
+    /// Returns `true` if the user restored the previous working template after the pod went down.
     fn was_rolled_back(&self) -> bool {
         match (&self.node.proven, self.revisions()) {
             (Some(proven), Some((_, template))) => proven.earlier.as_ref() == Some(template) && !self.is_recorded(),
@@ -92,38 +107,63 @@ impl UserManagedPod<'_> {
         !self.was_ever_up() && member.is_none_or(|member| member.never_voted)
     }
 
-    /// Whether the budget of its list covers it.
+    /// Returns `true` if the peer list's PodDisruptionBudget covers the pod.
     pub(super) fn is_covered(&self) -> bool {
         self.node.is_protected() && self.node.is_expected_to_vote()
     }
 
+    /// Names a pod that is not up, and says what is wrong with it.
     pub(super) fn describe_absence(&self) -> String {
-        let state = match self.presence {
-            _ if self.node.changed_role(self.validator.pod.as_ref()).is_some() => "has another key, network or role",
-            _ if self.node.lacks_sidecar => "is not Ready",
-            _ if !self.node.is_expected_to_vote() => "does not follow the ledger",
-            Availability::Down => "does not vote",
-            _ => "is not known to vote",
+        let state = if self.node.changed_role(self.validator.pod.as_ref()).is_some() {
+            "has another key, network or role"
+        } else if self.node.lacks_sidecar {
+            "is not Ready"
+        } else if !self.node.is_expected_to_vote() {
+            "does not follow the ledger"
+        } else if self.availability == Availability::Down {
+            "does not vote"
+        } else {
+            "is not known to vote"
         };
         format!("{}, which {state}", self.validator.id)
     }
 }
 
-/// Those of one list.
+/// The user-managed pods that share one peer list.
 #[derive(Debug)]
 pub(crate) struct UserManagedList<'a> {
-    /// The key of their Lease: that of their network, or one of their own until a sidecar has told it.
+    /// The key of the Lease that stores the pods' slots.
     pub(crate) lease: String,
     pub(crate) group: Option<&'a Group<'a>>,
     pub(crate) pods: Vec<UserManagedPod<'a>>,
 }
 
 impl<'a> UserManagedList<'a> {
-    /// The pods that its budget covers.
+    fn new(id: &ListId, groups: &'a [Group<'a>]) -> Self {
+        let group = groups.iter().find(|group| group.id == *id);
+        let lease = match group {
+            Some(group) => group.network.short_hash().to_owned(),
+            // Until a sidecar has reported the network, the list has a Lease of its own.
+            None => {
+                let ListId { namespace, name } = id;
+                let hash = digest::short_hex(format!("{namespace}/{name}").as_bytes(), 16);
+                format!("list-{hash}")
+            }
+        };
+
+        Self {
+            lease,
+            group,
+            pods: Vec::new(),
+        }
+    }
+
+    /// Returns the pods that the list's PodDisruptionBudget covers.
     pub(crate) fn covered(&self) -> impl Iterator<Item = &UserManagedPod<'a>> {
         self.pods.iter().filter(|pod| pod.is_covered())
     }
 
+    /// Returns `true` if any of these pods, or any other member of the group, is voting.
     pub(crate) fn has_voter(&self) -> bool {
         let members = self
             .group
@@ -136,49 +176,43 @@ impl<'a> UserManagedList<'a> {
     }
 }
 
+/// An index of the active user-managed nodes.
 #[derive(Debug)]
 pub(crate) struct UserManagedPods<'a> {
+    /// The nodes that restart by pod deletion.
     pub(crate) lists: BTreeMap<&'a ListId, UserManagedList<'a>>,
+    /// All active nodes, however they restart.
     by_uid: BTreeMap<&'a str, UserManagedPod<'a>>,
 }
 
 impl<'a> UserManagedPods<'a> {
     pub(crate) fn new(observed: &'a Observed, groups: &'a [Group<'a>]) -> Self {
-        let (mut lists, mut by_uid) = (BTreeMap::new(), BTreeMap::new());
-        for (validator, _, guest) in observed
-            .user_managed_nodes()
-            .filter(|(validator, ..)| validator.is_wanted())
-        {
-            let presence = guest.availability(validator.pod.as_ref());
+        let mut lists = BTreeMap::new();
+        let mut by_uid = BTreeMap::new();
+
+        for (validator, _, node) in observed.user_managed_nodes() {
+            if !validator.is_wanted() {
+                continue;
+            }
+
             let pod = UserManagedPod {
                 validator,
-                node: guest,
-                presence,
+                node,
+                availability: node.availability(validator.pod.as_ref()),
             };
             by_uid.insert(validator.uid.as_str(), pod);
-            let new = || {
-                let group = groups.iter().find(|group| group.id == validator.list);
-                let ListId { namespace, name } = &validator.list;
-                let own = || {
-                    format!(
-                        "list-{}",
-                        digest::short_hex(format!("{namespace}/{name}").as_bytes(), 16)
-                    )
-                };
-                let lease = group.map_or_else(own, |group| group.network.short_hash().to_owned());
-                UserManagedList {
-                    lease,
-                    group,
-                    pods: Vec::new(),
-                }
-            };
-            if guest.restarts_by_pod_deletion() {
-                lists.entry(&validator.list).or_insert_with(new).pods.push(pod);
+            if node.restarts_by_pod_deletion() {
+                let list = lists
+                    .entry(&validator.list)
+                    .or_insert_with(|| UserManagedList::new(&validator.list, groups));
+                list.pods.push(pod);
             }
         }
+
         Self { lists, by_uid }
     }
 
+    /// Returns the validator's pod, if the validator is a user-managed node that restarts by pod deletion.
     pub(crate) fn get(&self, validator: &Validator) -> Option<UserManagedPod<'a>> {
         self.by_uid
             .get(validator.uid.as_str())
@@ -186,7 +220,7 @@ impl<'a> UserManagedPods<'a> {
             .filter(|pod| pod.node.restarts_by_pod_deletion())
     }
 
-    /// The holder of a slot that deletes a pod, also if its annotations have changed since.
+    /// Returns the holder of a slot that deletes a pod, even if the node has since stopped restarting that way.
     pub(crate) fn holder(&self, slot: &Slot) -> Option<UserManagedPod<'a>> {
         if !slot.deletes_pod() {
             return None;

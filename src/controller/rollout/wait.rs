@@ -1,10 +1,15 @@
-//! A reason to restart a validator, and the condition that it waits for. Pure.
+//! Defines why a validator has to restart ([`Need`]) and what delays that restart ([`Wait`]).
+//!
+//! The `wait_*` functions check for common causes of delay. Those that return an `Option` return `None` if the restart
+//! may go ahead.
 
 use std::borrow::Cow;
+use std::time::Duration;
 
 use jiff::Timestamp;
 
 use crate::controller::model::snapshot::{Cause, Pod, Snapshot, Validator, Workload};
+use crate::controller::model::times::{is_credible, later};
 use crate::labels;
 use crate::util::digest;
 
@@ -15,30 +20,32 @@ const PENDING_HASH_LENGTH: usize = 12;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Need {
     pub cause: Cause,
-    /// Hash of the pending change, which a person can approve.
+    /// Identifies the pending change. The user approves the restart by putting this hash in an annotation.
     pub hash: String,
-    /// The condition that must pass before it may get a slot; `None` if there is none.
+    /// What must happen before the validator may get a slot, if anything.
     pub wait: Option<Wait>,
 }
 
-/// The condition that a need waits for.
+/// What a restart is waiting for. Each variant carries a message for the user.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Wait {
-    /// A time, with the reason.
+    /// The wait ends at a known time.
     Until(Timestamp, Cow<'static, str>),
-    /// An event, with its description.
+    /// The wait ends when something changes in the cluster.
     For(Cow<'static, str>),
-    /// A person's action, with its description.
+    /// The wait ends only when the user acts.
     ForPerson(Cow<'static, str>),
 }
 
 impl Wait {
+    /// Returns the message that explains the wait.
     pub fn reason(&self) -> &str {
         match self {
             Self::Until(_, reason) | Self::For(reason) | Self::ForPerson(reason) => reason,
         }
     }
 
+    /// Appends `text` to the message.
     pub(super) fn followed_by(mut self, text: &str) -> Self {
         let (Self::Until(_, reason) | Self::For(reason) | Self::ForPerson(reason)) = &mut self;
         reason.to_mut().push_str(text);
@@ -46,67 +53,90 @@ impl Wait {
     }
 }
 
-/// The hash of a pending change, by which a person approves it.
+/// Returns the end of the period that lasts for `duration` from `start`, unless that period is over.
+///
+/// A `start` that is implausibly far in the future is ignored, so that a wrong clock cannot block a restart.
+pub(super) fn pending_until(start: Timestamp, duration: Duration, now: Timestamp) -> Option<Timestamp> {
+    let end = later(start, duration);
+    if end <= now || !is_credible(start, now) {
+        return None;
+    }
+    Some(end)
+}
+
+/// Returns the hash with which the user approves a pending change.
 pub(crate) fn pending_hash(kind: &str, content: &str) -> String {
     digest::short_hex(format!("{kind} {content}").as_bytes(), PENDING_HASH_LENGTH)
 }
 
-/// Hash of a restart for linking, which identifies the pod to replace.
+/// Returns the pending hash of a restart that reconnects the validator. It is valid only for the current pod.
 pub(crate) fn link_hash(validator: &Validator) -> String {
     let pod = validator.pod.as_ref().map(|pod| pod.uid.as_str());
     pending_hash("links", pod.unwrap_or_default())
 }
 
-/// The pause of a validator's restarts, by the annotation of its StellarNode or of its namespace.
+/// Blocks the restart if an annotation on the validator or its namespace has paused restarts.
 pub(crate) fn wait_if_paused(snapshot: &Snapshot, validator: &Validator) -> Option<Wait> {
     let is_paused = validator.paused || snapshot.paused_namespaces.contains(&validator.id.namespace);
-    is_paused
-        .then(|| Wait::ForPerson(format!("restarts are paused by the annotation {}", labels::PAUSE_RESTARTS).into()))
+    if !is_paused {
+        return None;
+    }
+
+    let message = format!("restarts are paused by the annotation {}", labels::PAUSE_RESTARTS);
+    Some(Wait::ForPerson(message.into()))
 }
 
-/// Holds back a validator whose pod Kubernetes would not replace.
+/// Blocks the restart if the StatefulSet's update strategy stops Kubernetes from replacing the pod.
 pub(crate) fn wait_if_manual_strategy(validator: &Validator) -> Option<Wait> {
-    let waits = validator.workload.as_ref()?.waits_for_person;
-    waits.then(|| Wait::ForPerson("the StatefulSet's updateStrategy leaves restarts to a person".into()))
+    if !validator.workload.as_ref()?.waits_for_person {
+        return None;
+    }
+
+    let message = "the StatefulSet's updateStrategy leaves restarts to a person";
+    Some(Wait::ForPerson(message.into()))
 }
 
-/// The StatefulSet and the pod that a restart would replace: the StatefulSet is ours and the pod is not terminating.
+/// Returns the validator's StatefulSet and pod, if the operator may write the former and the latter is not terminating.
 pub(crate) fn restartable(validator: &Validator) -> Option<(&Workload, &Pod)> {
     let workload = validator.workload.as_ref().filter(|workload| workload.ours)?;
     let pod = validator.pod.as_ref().filter(|pod| !pod.deleting)?;
     Some((workload, pod))
 }
 
-/// Holds back a validator whose pod does not serve its peer port: a restart would load no peers, and its slot would not
-/// end.
+/// Blocks the restart while the pod's peer port is closed. A new pod would not connect either, and would keep its slot.
 pub(crate) fn wait_if_not_serving(validator: &Validator) -> Option<Wait> {
-    let serves = validator.pod.as_ref().is_some_and(|pod| pod.ready);
-    (!serves).then(|| Wait::For("its pod does not serve its peer port".into()))
+    if validator.pod.as_ref().is_some_and(|pod| pod.ready) {
+        return None;
+    }
+    Some(Wait::For("its pod does not serve its peer port".into()))
 }
 
-/// Holds back a validator that runs and whose spec now asks for a quorum set that is not made yet: its new pod would
-/// only report its public key.
+/// Blocks a switch to a generated quorum set until that set exists. The new pod could only report its key and wait.
 pub(crate) fn wait_for_generated_quorum(validator: &Validator) -> Option<Wait> {
-    let made = validator.made_quorum.as_ref()?;
-    let is_missing = made.present.is_none();
-    is_missing.then(|| Wait::For("the quorum set of its group is not made yet".into()))
+    let generated = validator.made_quorum.as_ref()?;
+    if generated.present.is_some() {
+        return None;
+    }
+    Some(Wait::For("the quorum set of its group is not made yet".into()))
 }
 
-/// Holds back a validator whose StatefulSet cannot become the one that we build: its slot would never end.
+/// Blocks the restart if the existing StatefulSet cannot be updated to match the spec. The slot would never end.
 pub(crate) fn wait_if_not_convertible(workload: &Workload) -> Option<Wait> {
-    (!workload.convertible).then(|| {
-        let reason = "the StatefulSet's selector does not select the pods that we build, or its volumeClaimTemplates have no volume \
-         named data, and Kubernetes never changes these; or it has stellar-core in a container of another name, or another \
-         owner: delete it and its pod, and the operator creates it again";
-        Wait::ForPerson(reason.into())
-    })
+    if workload.convertible {
+        return None;
+    }
+
+    let message = "the StatefulSet's selector does not select the pods that we build, or its volumeClaimTemplates have \
+                   no volume named data, and Kubernetes never changes these; or it has stellar-core in a container of \
+                   another name, or another owner: delete it and its pod, and the operator creates it again";
+    Some(Wait::ForPerson(message.into()))
 }
 
-/// A wait that a person ends with this annotation on the StatefulSet of a guest.
-pub(crate) fn wait_for_annotation(why: &str, validator: &Validator, annotation: &str, value: &str) -> Wait {
-    let (namespace, name) = (&validator.id.namespace, validator.stateful_set());
-    Wait::ForPerson(
-        format!("{why}: kubectl annotate statefulset {name} --namespace {namespace} --overwrite {annotation}={value}")
-            .into(),
-    )
+/// Builds a wait that the user ends by annotating a user-managed StatefulSet. The command is appended to `message`.
+pub(crate) fn wait_for_annotation(message: &str, validator: &Validator, annotation: &str, value: &str) -> Wait {
+    let namespace = &validator.id.namespace;
+    let name = validator.stateful_set();
+    let command =
+        format!("kubectl annotate statefulset {name} --namespace {namespace} --overwrite {annotation}={value}");
+    Wait::ForPerson(format!("{message}: {command}").into())
 }

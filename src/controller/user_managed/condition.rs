@@ -1,9 +1,13 @@
-//! The one condition of a guest: the gravest thing that is known of it. `docs/own-statefulsets.md` lists the reasons.
+//! Computes the `Connected` condition, which summarises the health of a user-managed node.
+//!
+//! A node can have several problems at once, in its StatefulSet, its pod, its peer list or a pending restart. It has
+//! only this one condition, which reports the most severe. `docs/own-statefulsets.md` lists the reasons.
 
 use std::cmp::Reverse;
 
 use jiff::Timestamp;
 
+use super::drains::DrainPlan;
 use super::{GroupDecisions, published_peer_list, restart_status, restarts};
 use crate::controller::model::conditions::{ConditionType, Finding, PeersReady, PodBlocked};
 use crate::controller::model::options::Options;
@@ -24,7 +28,7 @@ use crate::util::text::plain;
 /// The type of the condition.
 pub(crate) const CONDITION: &str = "Connected";
 
-/// The reason of a guest that serves its peers and closes no ledgers.
+/// The reason for a node that accepts peer connections but is not closing ledgers.
 pub(crate) const NOT_IN_SYNC: &str = "NotInSync";
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -35,6 +39,16 @@ pub(crate) struct ConnectedCondition {
 }
 
 impl ConnectedCondition {
+    /// Sanitises `message`, which may contain text from a tenant.
+    pub(super) fn new(severity: Severity, reason: &'static str, message: &str) -> Self {
+        Self {
+            severity,
+            reason,
+            message: plain(message),
+        }
+    }
+
+    /// Returns the condition's `status` field.
     pub(crate) fn status(&self) -> &'static str {
         match self.severity {
             Healthy => "True",
@@ -44,282 +58,365 @@ impl ConnectedCondition {
     }
 }
 
-pub(super) fn says(severity: Severity, reason: &'static str, message: &str) -> ConnectedCondition {
-    ConnectedCondition {
-        severity,
-        reason,
-        message: plain(message),
-    }
-}
-
-/// The condition, and when it begins to need a person. `report` is what discovery found of a validator.
+/// Returns the node's condition, and the time at which a temporary state will start to need the user's attention.
+///
+/// `report` contains peer discovery's findings, and exists only for validators.
 pub(super) fn evaluate(
     observed: &Observed,
     options: &Options,
     validator: &Validator,
-    guest: &UserManagedNode,
+    node: &UserManagedNode,
     report: Option<&PeersReport>,
-    decided: &GroupDecisions,
+    decisions: &GroupDecisions,
 ) -> (ConnectedCondition, Option<Timestamp>) {
     let snapshot = &observed.snapshot;
-    if let Some(condition) = of_stateful_set(validator, guest) {
+    if let Some(condition) = check_stateful_set(validator, node) {
         return (condition, None);
     }
-    let turn = decided.restart_statuses.get(&validator.uid);
-    if let Some(turn) = turn.filter(|turn| turn.may_fix_pod) {
-        return (turn.condition.clone(), None);
-    }
-    let shared = observed.shared_keys.get(&validator.id).map(|shared| {
-        let message = format!(
-            "its key {} also runs in {}, which harms consensus: stop one of them at once, and give it a seed of its own",
-            shared.key,
-            shared.pods.join(", ")
-        );
-        says(NeedsUser, "SeedInUse", &message)
-    });
-    let blocked = validator.blocked().map(|why| {
-        let annotation = match why.reason {
-            _ if guest.is_sidecar_running => None,
-            PodBlocked::ImagePullBackOff => Some(("pull secret", labels::SIDECAR_PULL_SECRET)),
-            PodBlocked::PodRefused => Some(("resources", labels::SIDECAR_RESOURCES)),
-            _ => None,
-        };
-        let advice = annotation.map(|(what, name)| format!("; the annotation {name} sets the {what} of its sidecar"));
-        says(
-            if why.passes { Waiting } else { NeedsUser },
-            why.reason.into(),
-            &format!("{}{}", why.message, advice.unwrap_or_default()),
-        )
-    });
-    let (mut state, due) = of_state(snapshot, options, validator, guest);
-    let budget = decided
-        .drains
-        .budgets
-        .get(&validator.list)
-        .filter(|_| guest.budget_label.is_some() && turn.is_none());
-    let awaited = budget
-        .and_then(|budget| budget.awaited.as_ref())
-        .filter(|awaited| **awaited != validator.id || !validator.is_voting());
-    let is_closed =
-        budget.is_some_and(|budget| observed.user_managed_budgets.get(&validator.list) >= Some(&budget.pods));
-    let until = match awaited {
-        Some(awaited) => Some(format!("{awaited} votes and is Ready")),
-        None => is_closed.then(|| "its network can spare it".to_owned()),
-    };
-    if let Some((until, command)) = until.zip(restart_status::delete_command(validator)) {
-        state.message += &format!("; a drain waits until {until}; to move it anyway: {command}");
-    }
-    let findings = report.iter().flat_map(|report| &report.conditions);
-    let findings =
-        findings.filter(|one| !guest.restarts_by_pod_deletion() || one.condition() == ConditionType::Reachable);
-    if let Some(restart) = findings
-        .clone()
-        .find(|one| one.reason == PeersReady::RestartPending.into())
-        .filter(|_| due.is_none())
+
+    // The problems of a pod that is about to be fixed are not worth reporting.
+    let restart = decisions.restart_statuses.get(&validator.uid);
+    if let Some(restart) = restart
+        && restart.may_fix_pod
     {
-        state.message = format!("{}; {}", state.message, restart.message);
+        return (restart.condition.clone(), None);
     }
-    let held = restarts::requested_restart(snapshot, options, validator, guest).and_then(|need| match need.wait? {
-        Wait::ForPerson(why) => Some(says(
-            NeedsUser,
-            "WaitsForPerson",
-            &format!("a restart was requested; {why}"),
-        )),
-        Wait::For(_) | Wait::Until(..) => None,
-    });
-    let wait = turn
-        .filter(|turn| turn.condition.severity == Waiting)
-        .map(|turn| &turn.condition);
-    let turn = turn.map(|turn| turn.condition.clone());
-    let first = [shared, blocked, turn, of_list(snapshot, validator), Some(state.clone())]
+
+    // For a node that restarts by pod deletion, `restart` supersedes discovery's findings about restarts.
+    let findings = report
+        .iter()
+        .flat_map(|report| &report.conditions)
+        .filter(|finding| !node.restarts_by_pod_deletion() || finding.condition() == ConditionType::Reachable);
+
+    let (mut core_state, escalates_at) = describe_core_state(snapshot, options, validator, node);
+    if restart.is_none()
+        && let Some(hint) = describe_blocked_drain(observed, validator, node, &decisions.drains)
+    {
+        core_state.message += &format!("; {hint}");
+    }
+    if escalates_at.is_none()
+        && let Some(pending) = findings
+            .clone()
+            .find(|finding| finding.reason == PeersReady::RestartPending.into())
+    {
+        core_state.message += &format!("; {}", pending.message);
+    }
+
+    // Among equally severe candidates, the first wins.
+    let candidates = [
+        check_shared_key(observed, validator),
+        check_blocked_pod(validator, node),
+        restart.map(|restart| restart.condition.clone()),
+        check_peer_list(snapshot, validator),
+        Some(core_state.clone()),
+    ];
+    let mut most_severe = candidates
         .into_iter()
-        .flatten();
-    let all = first.chain(findings.filter_map(of_restart)).chain(held);
-    let mut gravest = all.min_by_key(|one| Reverse(one.severity)).unwrap_or(state);
-    // The change that waits may be the cure of a graver fault.
-    if let Some(wait) = wait.filter(|wait| wait.reason != gravest.reason) {
-        gravest.message += &format!("; {}", wait.message);
+        .flatten()
+        .chain(findings.filter_map(from_finding))
+        .chain(check_requested_restart(snapshot, options, validator, node))
+        .min_by_key(|condition| Reverse(condition.severity))
+        .unwrap_or(core_state);
+
+    // Always mention a pending restart, because it may be the fix for the more severe problem.
+    if let Some(restart) = restart
+        && restart.condition.severity == Waiting
+        && restart.condition.reason != most_severe.reason
+    {
+        most_severe.message += &format!("; {}", restart.condition.message);
     }
-    (gravest, due)
+
+    (most_severe, escalates_at)
 }
 
-fn of_stateful_set(validator: &Validator, guest: &UserManagedNode) -> Option<ConnectedCondition> {
-    let (namespace, name) = (&validator.id.namespace, validator.stateful_set());
-    let leaving = || {
-        says(
-            Waiting,
-            "Leaving",
-            "it has left its list, and its pod has not ended yet",
-        )
+/// Reports a node whose key is also in use in another pod.
+fn check_shared_key(observed: &Observed, validator: &Validator) -> Option<ConnectedCondition> {
+    let shared = observed.shared_keys.get(&validator.id)?;
+    let message = format!(
+        "its key {} also runs in {}, which harms consensus: stop one of them at once, and give it a seed of its own",
+        shared.key,
+        shared.pods.join(", ")
+    );
+    Some(ConnectedCondition::new(NeedsUser, "SeedInUse", &message))
+}
+
+/// Reports a pod that cannot start, with advice if the injected sidecar may be the cause.
+fn check_blocked_pod(validator: &Validator, node: &UserManagedNode) -> Option<ConnectedCondition> {
+    let blocked = validator.blocked()?;
+    let severity = if blocked.passes { Waiting } else { NeedsUser };
+
+    let sidecar_setting = match blocked.reason {
+        _ if node.is_sidecar_running => None,
+        PodBlocked::ImagePullBackOff => Some(("pull secret", labels::SIDECAR_PULL_SECRET)),
+        PodBlocked::PodRefused => Some(("resources", labels::SIDECAR_RESOURCES)),
+        _ => None,
     };
-    let Some(workload) = validator.workload.as_ref().filter(|_| !validator.deleting) else {
-        return Some(leaving());
+    let advice = match sidecar_setting {
+        Some((setting, annotation)) => format!("; the annotation {annotation} sets the {setting} of its sidecar"),
+        None => String::new(),
     };
-    let (reason, message) = if let Some(node) = &guest.stateful_set.claimed_by {
-        (
-            "NameInUse",
-            format!(
-                "StellarNode {node} already covers this StatefulSet, so {} has no effect: delete that StellarNode",
-                labels::JOIN
-            ),
-        )
-    } else if guest.stateful_set.replicas > MAX_PODS && guest.has_distinct_seeds() {
-        (
-            "TooManyPods",
-            format!(
-                "it asks for too many pods: kubectl scale statefulset {name} --namespace {namespace} --replicas {MAX_PODS}"
-            ),
-        )
-    } else if guest.stateful_set.replicas > 1 && !guest.has_distinct_seeds() && guest.stateful_set.is_admitted {
-        (
-            "SecondPod",
-            format!(
-                "it asks for several pods, and two with one seed harm consensus: kubectl scale statefulset {name} --namespace {namespace} --replicas 1. If each has its own seed, add the annotation {}: \"true\"",
-                labels::DISTINCT_SEEDS
-            ),
-        )
-    } else if !guest.stateful_set.is_admitted {
-        (
-            "NotAdmitted",
-            format!(
-                "it was stored while the webhook was down, so its label and annotations have no effect. To apply them, which replaces its pods: \
-             kubectl rollout restart statefulset {name} --namespace {namespace}"
-            ),
-        )
-    } else if workload.replicas == 0 && guest.ordinal > 0 {
-        return Some(leaving());
-    } else if workload.replicas == 0 {
-        return Some(says(Healthy, "Stopped", "it is scaled to 0"));
-    } else if workload.waits_for_person
-        && !guest.is_protected()
-        && validator.pod.is_none()
-        && validator.blocked().is_none()
-    {
-        return Some(says(
-            Waiting,
-            "Starting",
-            "it has no pod with the sidecar. Its updateStrategy replaces no pod: delete an older one yourself",
-        ));
-    } else {
+
+    let message = format!("{}{advice}", blocked.message);
+    Some(ConnectedCondition::new(severity, blocked.reason.into(), &message))
+}
+
+/// Explains what a drain would have to wait for before it could evict the pod, if anything.
+fn describe_blocked_drain(
+    observed: &Observed,
+    validator: &Validator,
+    node: &UserManagedNode,
+    drains: &DrainPlan,
+) -> Option<String> {
+    let (Some(budget), Some(_)) = (drains.budgets.get(&validator.list), &node.budget_label) else {
         return None;
     };
-    Some(says(NeedsUser, reason, &message))
+
+    let stored_min_available = observed.user_managed_budgets.get(&validator.list);
+    let is_closed = stored_min_available.is_some_and(|min_available| *min_available >= budget.pods);
+    let until = match &budget.awaited {
+        Some(awaited) if *awaited != validator.id || !validator.is_voting() => format!("{awaited} votes and is Ready"),
+        _ if is_closed => "its network can spare it".to_owned(),
+        _ => return None,
+    };
+
+    let command = restart_status::delete_command(validator)?;
+    Some(format!("a drain waits until {until}; to move it anyway: {command}"))
 }
 
-fn of_list(snapshot: &Snapshot, validator: &Validator) -> Option<ConnectedCondition> {
-    let (published, name, label) = (snapshot.list(&validator.list)?, &validator.list.name, labels::JOIN);
-    if !published.ours {
+/// Reports a requested restart that cannot go ahead until the user acts.
+fn check_requested_restart(
+    snapshot: &Snapshot,
+    options: &Options,
+    validator: &Validator,
+    node: &UserManagedNode,
+) -> Option<ConnectedCondition> {
+    let need = restarts::requested_restart(snapshot, options, validator, node)?;
+    let Some(Wait::ForPerson(blocker)) = need.wait else {
+        return None;
+    };
+
+    let message = format!("a restart was requested; {blocker}");
+    Some(ConnectedCondition::new(NeedsUser, "WaitsForPerson", &message))
+}
+
+/// Reports a StatefulSet that is leaving, misconfigured or not running the node. This overrides all other conditions.
+fn check_stateful_set(validator: &Validator, node: &UserManagedNode) -> Option<ConnectedCondition> {
+    let workload = match &validator.workload {
+        Some(workload) if !validator.deleting => workload,
+        _ => return Some(leaving()),
+    };
+    if let Some(condition) = check_configuration(validator, node) {
+        return Some(condition);
+    }
+
+    if workload.replicas == 0 {
+        // The first ordinal represents a stopped StatefulSet. The others disappear with their pods.
+        if node.ordinal > 0 {
+            return Some(leaving());
+        }
+        return Some(ConnectedCondition::new(Healthy, "Stopped", "it is scaled to 0"));
+    }
+
+    let is_updated_manually = workload.waits_for_person && !node.is_protected();
+    if is_updated_manually && validator.pod.is_none() && validator.blocked().is_none() {
+        let message =
+            "it has no pod with the sidecar. Its updateStrategy replaces no pod: delete an older one yourself";
+        return Some(ConnectedCondition::new(Waiting, "Starting", message));
+    }
+
+    None
+}
+
+fn leaving() -> ConnectedCondition {
+    let message = "it has left its list, and its pod has not ended yet";
+    ConnectedCondition::new(Waiting, "Leaving", message)
+}
+
+/// Reports a mistake in the StatefulSet that the user has to correct.
+fn check_configuration(validator: &Validator, node: &UserManagedNode) -> Option<ConnectedCondition> {
+    let stateful_set = &node.stateful_set;
+    let namespace = &validator.id.namespace;
+    let name = validator.stateful_set();
+
+    if let Some(stellar_node) = &stateful_set.claimed_by {
+        let message = format!(
+            "StellarNode {stellar_node} already covers this StatefulSet, so {} has no effect: delete that StellarNode",
+            labels::JOIN
+        );
+        return Some(ConnectedCondition::new(NeedsUser, "NameInUse", &message));
+    }
+
+    if stateful_set.replicas > MAX_PODS && node.has_distinct_seeds() {
+        let message = format!(
+            "it asks for too many pods: kubectl scale statefulset {name} --namespace {namespace} --replicas {MAX_PODS}"
+        );
+        return Some(ConnectedCondition::new(NeedsUser, "TooManyPods", &message));
+    }
+
+    if !stateful_set.is_admitted {
+        let message = format!(
+            "it was stored while the webhook was down, so its label and annotations have no effect. To apply them, \
+             which replaces its pods: kubectl rollout restart statefulset {name} --namespace {namespace}"
+        );
+        return Some(ConnectedCondition::new(NeedsUser, "NotAdmitted", &message));
+    }
+
+    if stateful_set.replicas > 1 && !node.has_distinct_seeds() {
+        let message = format!(
+            "it asks for several pods, and two with one seed harm consensus: kubectl scale statefulset {name} \
+             --namespace {namespace} --replicas 1. If each has its own seed, add the annotation {}: \"true\"",
+            labels::DISTINCT_SEEDS
+        );
+        return Some(ConnectedCondition::new(NeedsUser, "SecondPod", &message));
+    }
+
+    None
+}
+
+/// Reports a peer list that the operator does not manage, or that belongs to another network.
+fn check_peer_list(snapshot: &Snapshot, validator: &Validator) -> Option<ConnectedCondition> {
+    let config_map = snapshot.list(&validator.list)?;
+    let name = &validator.list.name;
+    let label = labels::JOIN;
+
+    if !config_map.ours {
         let message = format!(
             "ConfigMap {name} is not managed by {}: name another one in the label {label}",
             labels::OPERATOR
         );
-        return Some(says(NeedsUser, PeersReady::NotOurs.into(), &message));
+        return Some(ConnectedCondition::new(NeedsUser, PeersReady::NotOurs.into(), &message));
     }
-    let other = published
-        .list
-        .as_ref()?
-        .network
-        .as_ref()
-        .filter(|_| published_peer_list(snapshot, validator).is_none())?;
+
+    let list_network = config_map.list.as_ref()?.network.as_ref()?;
+    let is_usable = published_peer_list(snapshot, validator).is_some();
+    if is_usable {
+        return None;
+    }
+
     let message = format!(
-        "ConfigMap {name} serves {}, and its stellar-core is on {}: correct NETWORK_PASSPHRASE, or name another list in the label {label}",
-        Network::parse(other).display_name(),
+        "ConfigMap {name} serves {}, and its stellar-core is on {}: correct NETWORK_PASSPHRASE, or name another list \
+         in the label {label}",
+        Network::parse(list_network).display_name(),
         validator.network.display_name()
     );
-    Some(says(NeedsUser, PeersReady::NetworkConflict.into(), &message))
+    Some(ConnectedCondition::new(
+        NeedsUser,
+        PeersReady::NetworkConflict.into(),
+        &message,
+    ))
 }
 
-fn of_restart(finding: &Finding) -> Option<ConnectedCondition> {
-    let Condition {
-        severity,
-        reason,
-        message,
-        ..
-    } = finding.into();
-    let counts = matches!(
-        finding.condition(),
-        ConditionType::UpdatePending | ConditionType::RolloutStalled | ConditionType::Reachable
-    );
-    counts.then(|| says(severity, reason, message))
+/// Converts one of peer discovery's findings, if it concerns a restart or the node's reachability.
+fn from_finding(finding: &Finding) -> Option<ConnectedCondition> {
+    match finding.condition() {
+        ConditionType::UpdatePending | ConditionType::RolloutStalled | ConditionType::Reachable => {
+            let condition = Condition::from(finding);
+            Some(ConnectedCondition::new(
+                condition.severity,
+                condition.reason,
+                condition.message,
+            ))
+        }
+        _ => None,
+    }
 }
 
-/// Each state but the last is part of a start, and needs a person only if it lasts.
-fn of_state(
+/// Describes the state of stellar-core that the sidecar last reported.
+///
+/// Every unhealthy state also occurs during a normal start, so it needs the user's attention only after a timeout. While
+/// that timeout is running, its end is returned too.
+fn describe_core_state(
     snapshot: &Snapshot,
     options: &Options,
     validator: &Validator,
-    guest: &UserManagedNode,
+    node: &UserManagedNode,
 ) -> (ConnectedCondition, Option<Timestamp>) {
-    let Some((standing, added)) = guest
-        .recorded_status_for(validator.pod.as_ref())
-        .zip(guest.stateful_set.injected.as_ref())
-    else {
-        let message = match &validator.pod {
-            None if guest.is_protected() => "it waits for its pod",
-            Some(_) if guest.lacks_sidecar => "its pod has no sidecar, and counts by its readiness",
-            None => {
-                "it has no pod with the sidecar yet. With podManagementPolicy OrderedReady, delete an older pod that is not Ready"
-            }
-            Some(pod) if pod.deleting => "its pod is stopping, and a new one follows",
-            Some(_) => "the operator has not heard from its pod yet",
-        };
-        return (says(Waiting, "Starting", message), None);
+    let status = node.recorded_status_for(validator.pod.as_ref());
+    let (Some(status), Some(injected)) = (status, &node.stateful_set.injected) else {
+        let message = describe_missing_report(validator, node);
+        return (ConnectedCondition::new(Waiting, "Starting", message), None);
     };
-    let (peer, command, health) = (added.peer_port, added.command_port, labels::HEALTH_PORT);
-    let (short, long) = (options.propagation, options.catch_up.saturating_mul(2));
-    let (reason, patience, message) = match standing.state {
+
+    let short_timeout = options.propagation;
+    let long_timeout = options.catch_up.saturating_mul(2);
+    let (reason, timeout, message) = match status.state {
         State::Unanswered => (
             "SidecarUnreachable",
-            short,
+            short_timeout,
             format!(
-                "its sidecar does not answer: let the operator reach port {health} of its pod, in each NetworkPolicy and \
-                 service mesh"
+                "its sidecar does not answer: let the operator reach port {port} of its pod, in each NetworkPolicy and \
+                 service mesh",
+                port = labels::HEALTH_PORT
             ),
         ),
         State::Starting => (
             "Starting",
-            long,
-            format!("its stellar-core does not answer on port {command} yet"),
+            long_timeout,
+            format!("its stellar-core does not answer on port {} yet", injected.command_port),
         ),
         State::CommandPortClosed => (
             "CommandPortClosed",
-            short,
+            short_timeout,
             format!(
-                "its stellar-core takes no commands on port {command}, so it gets no peers: set HTTP_PORT={command}, or name its port in the annotation {}",
-                labels::COMMAND_PORT
+                "its stellar-core takes no commands on port {port}, so it gets no peers: set HTTP_PORT={port}, or name \
+                 its port in the annotation {annotation}",
+                port = injected.command_port,
+                annotation = labels::COMMAND_PORT
             ),
         ),
         State::PeerPortClosed => (
             "PeerPortClosed",
-            short,
+            short_timeout,
             format!(
-                "its stellar-core accepts no peers on port {peer}: set PEER_PORT={peer}, or name its port in the annotation {}",
-                labels::PEER_PORT
+                "its stellar-core accepts no peers on port {port}: set PEER_PORT={port}, or name its port in the \
+                 annotation {annotation}",
+                port = injected.peer_port,
+                annotation = labels::PEER_PORT
             ),
         ),
         State::Undelivered => (
             "ListNotDelivered",
-            short + options.live_wait,
+            short_timeout + options.live_wait,
             "its stellar-core has no peer, and has not got the list: see the log of container health".to_owned(),
         ),
-        State::InSync if guest.is_watcher() => {
-            return (
-                says(Healthy, "Watching", "it follows the ledger, and is no validator"),
-                None,
-            );
+        State::InSync if node.is_watcher() => {
+            let message = "it follows the ledger, and is no validator";
+            return (ConnectedCondition::new(Healthy, "Watching", message), None);
         }
         State::InSync if validator.is_voting() => {
-            return (says(Healthy, "Voting", "it closes ledgers with its network"), None);
+            let message = "it closes ledgers with its network";
+            return (ConnectedCondition::new(Healthy, "Voting", message), None);
         }
         State::Behind | State::InSync => (
             NOT_IN_SYNC,
-            long,
+            long_timeout,
             "its stellar-core waits for its quorum, or catches up: its log says which".to_owned(),
         ),
     };
-    let due = Some(later(standing.since, patience)).filter(|due| *due > snapshot.now);
-    if due.is_some() && standing.state == State::Undelivered {
-        return (says(Waiting, "Starting", "it waits for the list of peers"), due);
+
+    let escalates_at = later(status.since, timeout);
+    if escalates_at <= snapshot.now {
+        return (ConnectedCondition::new(NeedsUser, reason, &message), None);
     }
-    (says(due.map_or(NeedsUser, |_| Waiting), reason, &message), due)
+
+    let condition = if status.state == State::Undelivered {
+        ConnectedCondition::new(Waiting, "Starting", "it waits for the list of peers")
+    } else {
+        ConnectedCondition::new(Waiting, reason, &message)
+    };
+    (condition, Some(escalates_at))
+}
+
+/// Explains why there is no sidecar report for the node's current pod.
+fn describe_missing_report(validator: &Validator, node: &UserManagedNode) -> &'static str {
+    match &validator.pod {
+        None if node.is_protected() => "it waits for its pod",
+        None => {
+            "it has no pod with the sidecar yet. With podManagementPolicy OrderedReady, delete an older pod that is \
+             not Ready"
+        }
+        Some(_) if node.lacks_sidecar => "its pod has no sidecar, and counts by its readiness",
+        Some(pod) if pod.deleting => "its pod is stopping, and a new one follows",
+        Some(_) => "the operator has not heard from its pod yet",
+    }
 }

@@ -1,7 +1,8 @@
-//! Lets the PodDisruptionBudget of a group go by the votes of its protected guests.
+//! Plans the PodDisruptionBudgets of groups that contain protected user-managed validators.
 //!
-//! Kubernetes counts the selected pods that are Ready. So a pod gets the budget's label only once it votes. After an eviction,
-//! the next one thus waits for a vote, also while the operator is down.
+//! Kubernetes counts the Ready pods that a budget selects, but the user's readiness probe may pass before a validator
+//! votes. The operator therefore gives a pod the budget's label only once it is voting. After one eviction, the next
+//! has to wait until the replacement pod votes, even if the operator is down.
 
 use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -18,15 +19,18 @@ use crate::peers::NodeId;
 #[derive(Debug, Default, PartialEq)]
 pub(crate) struct DrainPlan {
     pub(crate) budgets: BTreeMap<ListId, Budget>,
-    /// The uids of the guests whose pods their budget is to select.
+    /// The UIDs of the nodes whose pods should have the budget's label.
     pub(super) selected: BTreeSet<String>,
 }
 
+/// The desired budget of one peer list.
 #[derive(Debug, PartialEq)]
 pub(crate) struct Budget {
+    /// The number of pods that should be running, including those of StellarNodes.
     pub(crate) pods: u32,
+    /// The number of those pods that may be evicted.
     pub(crate) evictions: u32,
-    /// The validator for which a drain waits, if it waits.
+    /// A validator that has to recover before a drain can continue.
     pub(super) awaited: Option<NodeId>,
 }
 
@@ -37,13 +41,13 @@ impl Budget {
 }
 
 impl DrainPlan {
-    /// The writes of the budgets that are not stored so.
+    /// Returns a write for each budget whose stored `minAvailable` differs from the plan.
     pub(crate) fn steps(&self, observed: &Observed) -> impl Iterator<Item = BudgetStep> {
-        let due = self
+        let outdated = self
             .budgets
             .iter()
             .filter(|(id, budget)| observed.user_managed_budgets.get(*id) != Some(&budget.min_available()));
-        due.map(|(id, budget)| BudgetStep::Write {
+        outdated.map(|(id, budget)| BudgetStep::Write {
             id: id.clone(),
             max_unavailable: budget.evictions,
             seen: observed
@@ -55,46 +59,62 @@ impl DrainPlan {
     }
 }
 
-/// `evictions` tells how many of a limit a list allows now.
+/// Plans the budgets. `evictions(list, limit)` returns how many evictions the gate allows in `list`, up to `limit`.
 pub(crate) fn plan(
     snapshot: &Snapshot,
     options: &Options,
     pods: &UserManagedPods<'_>,
     mut evictions: impl FnMut(&ListId, u32) -> u32,
 ) -> DrainPlan {
-    let (mut drains, nodes) = (
-        DrainPlan::default(),
-        LazyCell::new(|| ExpectedPods::new(&snapshot.validators)),
-    );
+    let mut drains = DrainPlan::default();
+    if options.no_disruption_budgets {
+        return drains;
+    }
+
+    let stellar_node_pods = LazyCell::new(|| ExpectedPods::new(&snapshot.validators));
     for (id, list) in &pods.lists {
-        let covered: Vec<&UserManagedPod<'_>> = list.covered().collect();
-        if covered.is_empty() || options.no_disruption_budgets {
+        let covered_count = u32::try_from(list.covered().count()).unwrap_or(u32::MAX);
+        if covered_count == 0 {
             continue;
         }
-        let selected = covered.iter().filter(|pod| is_selected(pod, list));
+
+        let selected = list.covered().filter(|pod| is_selected(pod, list));
         drains.selected.extend(selected.map(|pod| pod.validator.uid.clone()));
-        let mut members = list.group.iter().flat_map(|group| group.own_members());
-        let absent = members.find(|member| !member.record.never_voted && !member.validator.is_voting());
-        let missed = covered
-            .iter()
-            .find(|pod| !pod.presence.is_up() || pod.node.ready_since.is_none());
+
         let budget = Budget {
-            pods: nodes
-                .count(id)
-                .saturating_add(u32::try_from(covered.len()).unwrap_or(u32::MAX)),
+            pods: stellar_node_pods.count(id).saturating_add(covered_count),
             evictions: evictions(id, 1),
-            awaited: missed
-                .map(|pod| pod.validator)
-                .or(absent.map(|member| member.validator))
-                .map(|one| one.id.clone()),
+            awaited: find_awaited_validator(list),
         };
         drains.budgets.insert((*id).clone(), budget);
     }
+
     drains
 }
 
-/// A pod that is known not to vote must not block the drain of its node. In a halt that is known of all, and they stay.
+/// Finds a covered pod that is not both up and Ready, or else a group member that has stopped voting.
+fn find_awaited_validator(list: &UserManagedList<'_>) -> Option<NodeId> {
+    for pod in list.covered() {
+        if !pod.availability.is_up() || pod.node.ready_since.is_none() {
+            return Some(pod.validator.id.clone());
+        }
+    }
+
+    let member = list
+        .group?
+        .own_members()
+        .find(|member| !member.record.never_voted && !member.validator.is_voting())?;
+    Some(member.validator.id.clone())
+}
+
+/// Returns `true` if the pod should have the budget's label.
 fn is_selected(pod: &UserManagedPod<'_>, list: &UserManagedList<'_>) -> bool {
-    let stays = || pod.presence != Availability::Down || !list.has_voter();
-    pod.presence.is_up() || (pod.node.budget_label.is_some() && stays())
+    let has_label = pod.node.budget_label.is_some();
+    match pod.availability {
+        Availability::Up(_) => true,
+        Availability::Unverified | Availability::NotPolled => has_label,
+        // A pod that is not voting must not block the drain of its Kubernetes node. During a halt, however, no pod is
+        // voting, and they all stay protected.
+        Availability::Down => has_label && !list.has_voter(),
+    }
 }

@@ -1,7 +1,12 @@
-//! What discovery does for guests beyond what it does for any validator. Pure.
+//! Plans the extra work that peer discovery does for user-managed nodes.
 //!
-//! This file plans the writes to their StatefulSets and pods. `records` says what those remember, `restarts` finds the reasons
-//! to restart one, and `drains` plans their budgets. `condition` says how each is, with its place in a rollout from `turns`.
+//! These nodes have no StellarNode, so the operator keeps their state in labels and annotations on the user's
+//! StatefulSets and pods. This module plans those writes, without doing any I/O. Its submodules cover:
+//!
+//! - [`records`]: the annotations that store what each node's sidecar has reported.
+//! - [`restarts`]: the reasons to restart a node.
+//! - [`drains`]: the PodDisruptionBudgets for protected nodes.
+//! - [`condition`] and [`restart_status`]: each node's health and restart progress, as shown to the user.
 
 pub(crate) mod condition;
 pub(crate) mod drains;
@@ -36,52 +41,56 @@ use condition::ConnectedCondition;
 use drains::DrainPlan;
 use restart_status::RestartStatus;
 
-/// Longest time after which a kubelet mounts a changed ConfigMap unasked: its sync period, with jitter.
+/// The longest that a kubelet takes to mount a changed ConfigMap unprompted: its sync period, plus jitter.
 const KUBELET_SYNC: Duration = Duration::from_secs(90);
 
 /// Labels or annotations to write; `None` removes one.
 type Edits = BTreeMap<String, Option<String>>;
 
-/// What the plan of the groups has decided about guests.
+/// The decisions about user-managed nodes that were made earlier in the cycle, when the groups were planned.
 #[derive(Debug, Default)]
 pub(crate) struct GroupDecisions {
-    /// The memberships that change.
+    /// The membership records that change. `None` removes the record.
     pub(crate) members: BTreeMap<NodeId, Option<MemberRecord>>,
+    /// The progress of each pending or ongoing restart, by node UID.
     pub(crate) restart_statuses: BTreeMap<String, RestartStatus>,
     pub(crate) drains: DrainPlan,
 }
 
 #[derive(Debug, Default, PartialEq)]
 pub(crate) struct UserManagedPlan {
-    /// At most one for each object, because each has a precondition.
+    /// At most one write per object, because a second write would fail its `resourceVersion` precondition.
     pub(crate) writes: Vec<UserManagedWrite>,
-    /// A StatefulSet has no room for these. Events, metrics and `stellar-operator peers` show them.
+    /// Each node's status. A StatefulSet cannot store it, so it appears in Events, metrics and `stellar-operator peers`.
     pub(crate) statuses: BTreeMap<NodeId, (ConnectedCondition, PeersStatus)>,
     pub(crate) drains: DrainPlan,
+    /// The next time at which the plan may change without an event.
     pub(crate) wake: Option<Timestamp>,
 }
 
+/// A patch for the StatefulSet or the pod of a user-managed node.
 #[derive(Debug, PartialEq)]
 pub(crate) struct UserManagedWrite {
     pub(crate) node: NodeId,
     pub(crate) change: Change,
-    /// The name of its StatefulSet or pod.
+    /// The name of the object to patch. `change` determines its kind.
     pub(crate) object: String,
     /// A merge patch.
     pub(crate) patch: Value,
 }
 
+/// The purpose of a [`UserManagedWrite`].
 #[derive(Debug, PartialEq)]
 pub(crate) enum Change {
-    /// Annotations of its StatefulSet.
+    /// Updates the operator's annotations on the StatefulSet.
     Records,
-    /// The restart that a person asked for, by a new template.
+    /// Changes the pod template, to carry out a restart that the user requested.
     Restart,
-    /// Gives its StatefulSet the update strategy of its user back.
+    /// Ends the StatefulSet's protection by restoring the user's update strategy.
     Release,
-    /// Labels and annotations of its pod.
+    /// Updates the operator's labels and annotations on the pod.
     Pod,
-    /// Labels a pod that no watch has, if the StatefulSet with this uid controls it.
+    /// Labels a pod so that the operator's watch sees it, provided that the StatefulSet with this UID controls it.
     Watch(String),
 }
 
@@ -97,8 +106,9 @@ impl UserManagedWrite {
         })
     }
 
-    pub(crate) fn restart(validator: &Validator, guest: &UserManagedNode) -> Option<Self> {
-        let metadata = json!({ "annotations": { labels::RESTART: guest.stateful_set.requested_restart.as_ref()? } });
+    /// Returns the write that carries out the user's restart request, if there is a request.
+    pub(crate) fn restart(validator: &Validator, node: &UserManagedNode) -> Option<Self> {
+        let metadata = json!({ "annotations": { labels::RESTART: node.stateful_set.requested_restart.as_ref()? } });
         Self::for_stateful_set(
             validator,
             Change::Restart,
@@ -107,83 +117,114 @@ impl UserManagedWrite {
     }
 }
 
-/// Takes the guests out of `reports`, which are for StellarNodes.
+/// The nodes of one StatefulSet, and the annotation changes that they need.
+#[derive(Default)]
+struct StatefulSetChanges<'a> {
+    nodes: Vec<(&'a Validator, &'a UserManagedNode)>,
+    annotations: Edits,
+}
+
+/// Plans the writes and statuses of all user-managed nodes.
+///
+/// Removes these nodes from `reports`, so that the remaining reports can be written to StellarNodes.
 pub(crate) fn plan(
     observed: &Observed,
     options: &Options,
-    decided: GroupDecisions,
+    decisions: GroupDecisions,
     reports: &mut BTreeMap<NodeId, PeersReport>,
 ) -> UserManagedPlan {
-    let (snapshot, mut plan) = (&observed.snapshot, UserManagedPlan::default());
-    let mut sets: BTreeMap<&str, (Vec<_>, Edits)> = BTreeMap::new();
-    for (validator, details, guest) in observed.user_managed_nodes() {
-        let (id, answer) = (&validator.id, details.polled.identity_report.as_ref());
-        let (guests, edits) = sets.entry(&guest.stateful_set.uid).or_default();
-        guests.push((validator, guest));
-        records::update(snapshot, validator, guest, answer, edits);
-        if let Some(member) = decided.members.get(id).filter(|_| guest.is_validator()) {
-            edits.insert(record_name(labels::MEMBER, guest.ordinal), member.as_ref().map(to_text));
+    let snapshot = &observed.snapshot;
+    let mut plan = UserManagedPlan::default();
+    let mut stateful_sets: BTreeMap<&str, StatefulSetChanges<'_>> = BTreeMap::new();
+
+    for (validator, details, node) in observed.user_managed_nodes() {
+        let id = &validator.id;
+        let identity_report = details.polled.identity_report.as_ref();
+
+        let changes = stateful_sets.entry(&node.stateful_set.uid).or_default();
+        changes.nodes.push((validator, node));
+        records::update(snapshot, validator, node, identity_report, &mut changes.annotations);
+        if node.is_validator()
+            && let Some(member) = decisions.members.get(id)
+        {
+            let name = record_name(labels::MEMBER, node.ordinal);
+            changes.annotations.insert(name, member.as_ref().map(to_text));
         }
-        let unseen = label_unwatched_pod(validator, guest);
-        let is_repeated = unseen.is_some() || guest.peer_list_version.as_ref().is_some_and(|text| text.contains(' '));
-        plan.writes
-            .extend(unseen.or_else(|| plan_pod_write(snapshot, validator, guest, answer, &decided.drains)));
-        let report = guest.is_validator().then(|| reports.remove(id)).flatten();
-        let (condition, due) = condition::evaluate(observed, options, validator, guest, report.as_ref(), &decided);
-        let again = is_repeated.then(|| later(snapshot.now, REMINDER_INTERVAL));
-        plan.wake = [plan.wake, due, again].into_iter().flatten().min();
-        plan.statuses.insert(
-            id.clone(),
-            (condition, report.map(|report| report.peers).unwrap_or_default()),
-        );
+
+        let watch_label = label_unwatched_pod(validator, node);
+        let retry_at = if watch_label.is_some() || is_prompting_kubelet(node) {
+            Some(later(snapshot.now, REMINDER_INTERVAL))
+        } else {
+            None
+        };
+        let pod_write =
+            watch_label.or_else(|| plan_pod_write(snapshot, validator, node, identity_report, &decisions.drains));
+        plan.writes.extend(pod_write);
+
+        let report = if node.is_validator() { reports.remove(id) } else { None };
+        let (condition, escalates_at) =
+            condition::evaluate(observed, options, validator, node, report.as_ref(), &decisions);
+        let peers = report.map(|report| report.peers).unwrap_or_default();
+        plan.statuses.insert(id.clone(), (condition, peers));
+
+        plan.wake = [plan.wake, escalates_at, retry_at].into_iter().flatten().min();
     }
-    let writes = sets
-        .values()
-        .filter_map(|(guests, edits)| plan_stateful_set_write(snapshot, options, guests, edits));
-    plan.writes.extend(writes);
-    plan.drains = decided.drains;
+
+    for changes in stateful_sets.values() {
+        plan.writes.extend(plan_stateful_set_write(snapshot, options, changes));
+    }
+    plan.drains = decisions.drains;
     plan
 }
 
+/// Returns the most urgent write for a StatefulSet. Any others follow in later cycles.
 fn plan_stateful_set_write(
     snapshot: &Snapshot,
     options: &Options,
-    guests: &[(&Validator, &UserManagedNode)],
-    edits: &Edits,
+    changes: &StatefulSetChanges<'_>,
 ) -> Option<UserManagedWrite> {
-    let &(validator, guest) = guests.first()?;
-    if !edits.is_empty() {
-        return UserManagedWrite::for_stateful_set(
-            validator,
-            Change::Records,
-            json!({ "metadata": { "annotations": edits } }),
-        );
+    let StatefulSetChanges { nodes, annotations } = changes;
+    let &(validator, node) = nodes.first()?;
+
+    if !annotations.is_empty() {
+        let patch = json!({ "metadata": { "annotations": annotations } });
+        return UserManagedWrite::for_stateful_set(validator, Change::Records, patch);
     }
-    // Other StatefulSets wait for its last pod only while it is a guest.
-    let is_done = || {
-        guest.stateful_set.is_up_to_date
-            && guests
-                .iter()
-                .all(|(one, _)| restart_status::find_slot(snapshot, one).is_none())
-    };
-    if let Some(Protection::Ending(strategy)) = &guest.stateful_set.protection
-        && is_done()
+
+    // Protection ends only after the last slot. Once released, the StatefulSet no longer delays other restarts.
+    if let Some(Protection::Ending(strategy)) = &node.stateful_set.protection
+        && node.stateful_set.is_up_to_date
+        && nodes
+            .iter()
+            .all(|(validator, _)| restart_status::find_slot(snapshot, validator).is_none())
     {
-        let patch = json!({ "metadata": { "annotations": { labels::HELD: RELEASED } }, "spec": { "updateStrategy": strategy } });
+        let patch = json!({
+            "metadata": { "annotations": { labels::HELD: RELEASED } },
+            "spec": { "updateStrategy": strategy },
+        });
         return UserManagedWrite::for_stateful_set(validator, Change::Release, patch);
     }
-    // A single watcher without protection needs no slot.
-    restarts::requested_restart(snapshot, options, validator, guest)
-        .filter(|need| guest.is_watcher() && need.wait.is_none())?;
-    UserManagedWrite::restart(validator, guest)
+
+    // A single unprotected watcher restarts without a slot.
+    let need = restarts::requested_restart(snapshot, options, validator, node)?;
+    if node.is_watcher() && need.wait.is_none() {
+        return UserManagedWrite::restart(validator, node);
+    }
+    None
 }
 
-/// A pod from before the label, or from after it, matches no watch. A new label replaces no pod.
-fn label_unwatched_pod(validator: &Validator, guest: &UserManagedNode) -> Option<UserManagedWrite> {
-    (guest.is_protected() && guest.stateful_set.has_unseen_pods && validator.pod.is_none()).then(|| UserManagedWrite {
+/// Labels a protected pod that the operator cannot see, because its template lacks the join label.
+///
+/// This happens while a StatefulSet is joining or leaving. Labelling the pod directly does not restart it.
+fn label_unwatched_pod(validator: &Validator, node: &UserManagedNode) -> Option<UserManagedWrite> {
+    if !node.is_protected() || !node.stateful_set.has_unseen_pods || validator.pod.is_some() {
+        return None;
+    }
+
+    Some(UserManagedWrite {
         node: validator.id.clone(),
-        change: Change::Watch(guest.stateful_set.uid.clone()),
-        object: format!("{}-{}", validator.stateful_set(), guest.ordinal),
+        change: Change::Watch(node.stateful_set.uid.clone()),
+        object: format!("{}-{}", validator.stateful_set(), node.ordinal),
         patch: json!({ "metadata": {
             "labels": { labels::JOINED: validator.list.name },
             "annotations": { labels::LABELLED: labels::JOINED },
@@ -191,73 +232,115 @@ fn label_unwatched_pod(validator: &Validator, guest: &UserManagedNode) -> Option
     })
 }
 
+/// Returns the write that brings the operator's labels and annotations on the pod up to date, if they are not.
 fn plan_pod_write(
     snapshot: &Snapshot,
     validator: &Validator,
-    guest: &UserManagedNode,
-    answer: Option<&IdentityReport>,
+    node: &UserManagedNode,
+    report: Option<&IdentityReport>,
     drains: &DrainPlan,
 ) -> Option<UserManagedWrite> {
     let pod = validator.pod.as_ref().filter(|pod| !pod.deleting)?;
-    let budget = drains
-        .selected
-        .contains(&validator.uid)
-        .then(|| labels::peers_value(&validator.list.name));
-    let is_needed = |label: &&str| {
-        if *label == labels::PEERS {
-            budget.is_some()
-        } else {
-            guest.is_protected()
-        }
-    };
-    let (mut ours, gone): (Vec<&str>, Vec<&str>) = guest.operator_labels.iter().copied().partition(is_needed);
-    let mut edited: Edits = gone.into_iter().map(|label| (label.to_owned(), None)).collect();
-    if budget.is_some() && budget != guest.budget_label {
-        edited.insert(labels::PEERS.to_owned(), budget);
-        ours.push(labels::PEERS);
-        ours.dedup();
-    }
     let mut annotations = Edits::new();
-    if !edited.is_empty() {
-        annotations.insert(labels::LABELLED.to_owned(), (!ours.is_empty()).then(|| ours.join(" ")));
+    let label_edits = plan_pod_labels(validator, node, drains, &mut annotations);
+
+    // Any change to a pod prompts its kubelet to mount the latest peer list.
+    if node.is_sidecar_running
+        && let Some(peer_list) = published_peer_list(snapshot, validator)
+    {
+        let version = list_version_annotation(report, peer_list, snapshot.now);
+        if node.peer_list_version.as_ref() != Some(&version) {
+            annotations.insert(labels::LIST_VERSION.to_owned(), Some(version));
+        }
     }
-    // Any change of a pod makes its kubelet mount the newest list.
-    let list = published_peer_list(snapshot, validator).filter(|_| guest.is_sidecar_running);
-    if let Some(text) = list.and_then(|list| reminder(guest, answer, list, snapshot.now)) {
-        annotations.insert(labels::LIST_VERSION.to_owned(), Some(text));
+
+    if annotations.is_empty() {
+        return None;
     }
-    (!annotations.is_empty()).then(|| UserManagedWrite {
+    Some(UserManagedWrite {
         node: validator.id.clone(),
         change: Change::Pod,
         object: pod.name.clone(),
-        patch: json!({ "metadata": { "resourceVersion": pod.resource_version, "labels": edited, "annotations": annotations } }),
+        patch: json!({ "metadata": {
+            "resourceVersion": pod.resource_version,
+            "labels": label_edits,
+            "annotations": annotations,
+        } }),
     })
 }
 
-/// The published list of a guest, unless it is known to be of another network.
-fn published_peer_list<'a>(snapshot: &'a Snapshot, validator: &Validator) -> Option<&'a PeerList> {
-    let (list, network) = (
-        snapshot.list(&validator.list)?.list.as_ref()?,
-        validator.network.passphrase(),
-    );
-    (network.is_empty() || list.other_network(network).is_none()).then_some(list)
+/// Returns the changes to the pod's labels. If there are any, also updates the annotation that lists the operator's labels.
+fn plan_pod_labels(
+    validator: &Validator,
+    node: &UserManagedNode,
+    drains: &DrainPlan,
+    annotations: &mut Edits,
+) -> Edits {
+    let is_in_budget = drains.selected.contains(&validator.uid);
+    let mut edits = Edits::new();
+    let mut operator_labels = Vec::new();
+
+    for &label in &node.operator_labels {
+        let is_needed = if label == labels::PEERS {
+            is_in_budget
+        } else {
+            node.is_protected()
+        };
+        if is_needed {
+            operator_labels.push(label);
+        } else {
+            edits.insert(label.to_owned(), None);
+        }
+    }
+
+    if is_in_budget {
+        let value = labels::peers_value(&validator.list.name);
+        if node.budget_label.as_ref() != Some(&value) {
+            edits.insert(labels::PEERS.to_owned(), Some(value));
+            operator_labels.push(labels::PEERS);
+            operator_labels.dedup();
+        }
+    }
+
+    if !edits.is_empty() {
+        let value = if operator_labels.is_empty() {
+            None
+        } else {
+            Some(operator_labels.join(" "))
+        };
+        annotations.insert(labels::LABELLED.to_owned(), value);
+    }
+    edits
 }
 
-/// A kubelet can see the pod change before the list does. So the value changes in each period until the list has arrived.
-fn reminder(
-    guest: &UserManagedNode,
-    answer: Option<&IdentityReport>,
-    list: &PeerList,
-    now: Timestamp,
-) -> Option<String> {
-    let is_missed = answer.is_some_and(|answer| answer.state.is_serving() && answer.delivered != Some(list.version));
-    let text = match is_missed && is_credible(list.version, now) && !is_past(list.version, KUBELET_SYNC, now) {
-        true => format!(
-            "{} {}",
-            list.version,
-            now.as_second().unsigned_abs() / REMINDER_INTERVAL.as_secs()
-        ),
-        false => list.version.to_string(),
-    };
-    (guest.peer_list_version.as_ref() != Some(&text)).then_some(text)
+/// Returns the node's published peer list, unless the list is known to belong to another network.
+fn published_peer_list<'a>(snapshot: &'a Snapshot, validator: &Validator) -> Option<&'a PeerList> {
+    let peer_list = snapshot.list(&validator.list)?.list.as_ref()?;
+
+    // The passphrase is empty until the sidecar has reported it.
+    let passphrase = validator.network.passphrase();
+    if !passphrase.is_empty() && peer_list.other_network(passphrase).is_some() {
+        return None;
+    }
+    Some(peer_list)
+}
+
+/// Returns the value for the pod's [`labels::LIST_VERSION`] annotation, which is normally the peer list's version.
+///
+/// The kubelet may see the pod change before it sees the new list. Until the sidecar confirms delivery, a counter is
+/// appended, so that the pod changes again after each [`REMINDER_INTERVAL`].
+fn list_version_annotation(report: Option<&IdentityReport>, peer_list: &PeerList, now: Timestamp) -> String {
+    let version = peer_list.version;
+    let is_undelivered = report.is_some_and(|report| report.state.is_serving() && report.delivered != Some(version));
+
+    if is_undelivered && is_credible(version, now) && !is_past(version, KUBELET_SYNC, now) {
+        let counter = now.as_second().unsigned_abs() / REMINDER_INTERVAL.as_secs();
+        return format!("{version} {counter}");
+    }
+    version.to_string()
+}
+
+/// Returns `true` if the pod's annotation has the counter that [`list_version_annotation`] appends.
+fn is_prompting_kubelet(node: &UserManagedNode) -> bool {
+    node.peer_list_version.as_ref().is_some_and(|value| value.contains(' '))
 }

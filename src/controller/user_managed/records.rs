@@ -1,4 +1,10 @@
-//! What the StatefulSet of a guest remembers of it.
+//! Stores the state of user-managed nodes in annotations on their StatefulSet, where it outlives pods and leaders.
+//!
+//! Each node (pod ordinal) has up to three of these records:
+//!
+//! - [`labels::STANDING`] holds the [`RecordedStatus`]: what the sidecar last reported.
+//! - [`labels::PROVEN`] holds the [`ProvenState`]: the revision and role with which a protected node was last up.
+//! - [`labels::REPLACE`] holds the UID of a pod that the user has asked to restart.
 
 use jiff::Timestamp;
 
@@ -13,109 +19,144 @@ use crate::ledger::identity_report::{Identity, IdentityReport, State};
 use crate::ledger::to_text;
 use crate::peers::PeerList;
 
-/// Adds the annotations that are to change. `answer` is what its sidecar told this leader.
+/// Adds the node's changed records to `edits`. `report` is the sidecar's latest response to this leader.
 pub(super) fn update(
     snapshot: &Snapshot,
     validator: &Validator,
-    guest: &UserManagedNode,
-    answer: Option<&IdentityReport>,
+    node: &UserManagedNode,
+    report: Option<&IdentityReport>,
     edits: &mut Edits,
 ) {
-    let mut write = |record, text| edits.insert(record_name(record, guest.ordinal), text);
     let pod = validator.pod.as_ref().filter(|pod| !pod.deleting);
-    let told = pod.filter(|_| guest.is_sidecar_running).zip(answer);
-    let told = told.map(|(pod, answer)| {
-        standing(
-            validator,
-            pod,
-            guest,
-            answer,
-            published_peer_list(snapshot, validator),
-            snapshot.now,
-        )
-    });
-    if let Some(new) = told.as_ref().filter(|_| told != guest.recorded_status) {
-        write(labels::STANDING, Some(to_text(new)));
+
+    // The recorded status may date from a previous leader, so it counts as current only once a report confirms it.
+    // A pod without a sidecar is judged by its readiness, which is always current.
+    let mut is_status_current = node.lacks_sidecar;
+    if node.is_sidecar_running
+        && let (Some(pod), Some(report)) = (pod, report)
+    {
+        let peer_list = published_peer_list(snapshot, validator);
+        let status = next_status(validator, pod, node, report, peer_list, snapshot.now);
+        if node.recorded_status.as_ref() == Some(&status) {
+            is_status_current = true;
+        } else {
+            edits.insert(record_name(labels::STANDING, node.ordinal), Some(to_text(&status)));
+        }
     }
-    let proven = proven(
-        validator,
-        guest,
-        guest.lacks_sidecar || (told.is_some() && told == guest.recorded_status),
-    );
-    if proven != guest.proven {
-        write(labels::PROVEN, proven.as_ref().map(to_text));
+
+    let proven = next_proven_state(validator, node, is_status_current);
+    if proven != node.proven {
+        edits.insert(record_name(labels::PROVEN, node.ordinal), proven.as_ref().map(to_text));
     }
-    let is_complete = guest.restarts_by_pod_deletion() && !guest.stateful_set.has_unseen_pods;
-    if let Some(request) = guest.stateful_set.requested_restart.as_ref().filter(|_| is_complete) {
-        write(labels::REPLACE, pod.map(|pod| pod.uid.clone()));
+
+    // A restart request marks every existing pod for replacement, so it is accepted only once all pods are visible.
+    if let Some(request) = &node.stateful_set.requested_restart
+        && node.restarts_by_pod_deletion()
+        && !node.stateful_set.has_unseen_pods
+    {
+        let pod_uid = pod.map(|pod| pod.uid.clone());
+        edits.insert(record_name(labels::REPLACE, node.ordinal), pod_uid);
         edits.insert(labels::RESTART_SEEN.to_owned(), Some(request.clone()));
     }
-    edits.extend(guest.stateful_set.stale_records.iter().map(|name| (name.clone(), None)));
+
+    edits.extend(node.stateful_set.stale_records.iter().map(|name| (name.clone(), None)));
 }
 
-/// The hash by which a person approves the new role of a guest.
+/// Returns the hash with which the user approves a node's new key, network or role.
 pub(super) fn role_approval_hash(validator: &Validator, role: &Role) -> String {
     pending_hash(validator.pod.as_ref().map_or("", |pod| &pod.uid), &to_text(role))
 }
 
-/// `is_current` tells whether its presence holds now: a standing can be as old as the last leader.
-fn proven(validator: &Validator, guest: &UserManagedNode, is_current: bool) -> Option<ProvenState> {
-    let workload = validator
-        .workload
-        .as_ref()
-        .filter(|_| guest.is_protected() && validator.is_wanted())?;
-    let (pod, mut proven) = (validator.pod.as_ref(), guest.proven.clone().unwrap_or_default());
-    let approved = guest
-        .changed_role(pod)
-        .filter(|role| validator.approved == Some(role_approval_hash(validator, role)));
-    proven.role = approved.or(proven.role);
-    if proven.role.is_none() && !guest.had_unknown_role() {
-        proven.role = guest.role();
+/// Returns the proven state to store, or `None` if the node needs no such record.
+fn next_proven_state(validator: &Validator, node: &UserManagedNode, is_status_current: bool) -> Option<ProvenState> {
+    let workload = validator.workload.as_ref()?;
+    if !node.is_protected() || !validator.is_wanted() {
+        return None;
     }
-    if let Some(pod) = pod.filter(|_| is_current && workload.observed && guest.availability(pod).is_up()) {
+
+    let pod = validator.pod.as_ref();
+    let mut proven = node.proven.clone().unwrap_or_default();
+
+    // A changed role needs approval. So does the first role, if an earlier pod without a sidecar may have had another.
+    if let Some(role) = node.changed_role(pod)
+        && validator.approved == Some(role_approval_hash(validator, &role))
+    {
+        proven.role = Some(role);
+    }
+    if proven.role.is_none() && !node.had_unknown_role() {
+        proven.role = node.role();
+    }
+
+    let is_up = is_status_current && node.availability(pod).is_up();
+    if is_up
+        && workload.observed
+        && let Some(pod) = pod
+    {
         if proven.revision != pod.revision {
             proven.earlier = std::mem::replace(&mut proven.revision, pod.revision.clone());
         }
         proven.template.clone_from(&workload.update_revision);
     }
-    (proven != ProvenState::default()).then_some(proven)
+
+    if proven == ProvenState::default() {
+        return None;
+    }
+    Some(proven)
 }
 
-/// What a new pod has not told yet stays as it was, so that a restart removes no member (rule R5).
-fn standing(
+/// Returns the status to record for a sidecar's report.
+///
+/// Anything that a new pod has not reported yet keeps its old value, so that a restart removes no member (rule R5).
+fn next_status(
     validator: &Validator,
     pod: &Pod,
-    guest: &UserManagedNode,
-    answer: &IdentityReport,
-    list: Option<&PeerList>,
+    node: &UserManagedNode,
+    report: &IdentityReport,
+    peer_list: Option<&PeerList>,
     now: Timestamp,
 ) -> RecordedStatus {
-    let told = answer.core.as_ref().filter(|core| core.is_valid());
-    let core = told.map(|told| {
-        let before = guest.identity().filter(|before| before.network == told.network);
-        Identity {
-            is_validator: told.is_validator.or_else(|| before?.is_validator),
-            has_ledgers: told.has_ledgers
-                || (guest.ledger_retention != LedgerRetention::Lost && before.is_some_and(|before| before.has_ledgers)),
-            ..told.clone()
-        }
-    });
-    let lacks = |list: &PeerList| {
-        answer.delivered != Some(list.version) && list.others(&validator.id).any(|peer| peer.address.is_some())
+    let identity = report.core.as_ref().filter(|identity| identity.is_valid());
+
+    let state = if report.state.is_serving() && identity.is_none() {
+        State::Unanswered
+    } else if peer_list.is_some_and(|peer_list| is_waiting_for_peer_list(validator, report, peer_list)) {
+        State::Undelivered
+    } else {
+        report.state
     };
-    let state = match answer.state {
-        state if state.is_serving() && told.is_none() => State::Unanswered,
-        State::Behind if !answer.has_peer && list.is_some_and(lacks) => State::Undelivered,
-        state => state,
+    let since = match &node.recorded_status {
+        Some(old) if old.pod == pod.uid && old.state == state && is_credible(old.since, now) => old.since,
+        _ => now,
     };
-    let same = guest
-        .recorded_status
-        .as_ref()
-        .filter(|old| old.pod == pod.uid && old.state == state && is_credible(old.since, now));
+    let core = match identity {
+        Some(identity) => Some(merge_identity(node, identity)),
+        None => node.identity().cloned(),
+    };
+
     RecordedStatus {
         pod: pod.uid.clone(),
         state,
-        since: same.map_or(now, |old| old.since),
-        core: core.or_else(|| guest.identity().cloned()),
+        since,
+        core,
     }
+}
+
+/// Returns `true` if stellar-core is isolated, and has not received a peer list that would give it someone to dial.
+fn is_waiting_for_peer_list(validator: &Validator, report: &IdentityReport, peer_list: &PeerList) -> bool {
+    report.state == State::Behind
+        && !report.has_peer
+        && report.delivered != Some(peer_list.version)
+        && peer_list.others(&validator.id).any(|peer| peer.address.is_some())
+}
+
+/// Fills the gaps in a reported identity from the recorded identity, provided that the network is the same.
+fn merge_identity(node: &UserManagedNode, reported: &Identity) -> Identity {
+    let mut identity = reported.clone();
+    if let Some(recorded) = node.identity()
+        && recorded.network == reported.network
+    {
+        identity.is_validator = reported.is_validator.or(recorded.is_validator);
+        identity.has_ledgers |= recorded.has_ledgers && node.ledger_retention != LedgerRetention::Lost;
+    }
+    identity
 }

@@ -1,8 +1,11 @@
-//! Where each guest whose pod the operator deletes stands in its rollout, and the way out of each wait.
+//! Describes the restart progress of user-managed nodes that the operator restarts by deleting their pod.
+//!
+//! Each description says why the pod is being replaced, what the restart is waiting for, and how the user can unblock
+//! it. The description is one of the candidates for the node's `Connected` condition.
 
 use std::collections::BTreeMap;
 
-use super::condition::{ConnectedCondition, says};
+use super::condition::ConnectedCondition;
 use super::records;
 use crate::controller::model::conditions::{RolloutStalled, UpdatePending};
 use crate::controller::model::options::Options;
@@ -18,14 +21,15 @@ use crate::controller::rollout::wait::{Need, Wait, wait_for_annotation, wait_if_
 use crate::labels;
 use crate::peers::NodeId;
 
+/// The state of a node's pending or ongoing restart.
 #[derive(Debug)]
 pub(crate) struct RestartStatus {
     pub(super) condition: ConnectedCondition,
-    /// Whether its pod is about to get a template that may end its faults.
+    /// Whether the pod is not up and is about to be replaced, which may resolve its other problems.
     pub(super) may_fix_pod: bool,
 }
 
-/// The turn of each guest that has one, by uid.
+/// Returns the status of every node that is involved in a restart, by node UID.
 pub(crate) fn plan(
     snapshot: &Snapshot,
     options: &Options,
@@ -33,53 +37,93 @@ pub(crate) fn plan(
     needs: &BTreeMap<NodeId, Vec<Need>>,
     rollout: &RolloutPlan,
 ) -> BTreeMap<String, RestartStatus> {
-    let all = pods
-        .lists
-        .values()
-        .flat_map(|list| list.pods.iter().map(move |pod| (list, pod)));
-    let turns = all.filter_map(|(list, pod)| {
-        let validator = pod.validator;
-        let need = needs.get(&validator.id).and_then(|needs| needs.first());
-        let hold = rollout.holds.get(&validator.id);
-        let wait = hold.map(|hold| &hold.wait).or(need.and_then(|need| need.wait.as_ref()));
-        let is_free = need.is_some_and(|need| need.wait.is_none());
-        let is_cure = is_free && !pod.presence.is_up() && (pod.needs_repair() || hold.is_none());
-        let unreadable = || {
-            need.and(snapshot.slots.get(&list.lease))
-                .filter(|lease| !lease.readable)?;
-            let message = format!(
-                "the Lease {} cannot be read: delete it",
-                labels::slots_lease_name(&list.lease)
-            );
-            Some(says(NeedsUser, RolloutStalled::TurnsUnreadable.into(), &message))
-        };
-        let condition = of_role(pod)
-            .filter(|_| !is_cure)
-            .or_else(unreadable)
-            .or_else(|| of_person(snapshot, validator, wait?))
-            .or_else(|| rollout.missed_holders.contains(&validator.id).then(unheard))
-            .or_else(|| {
-                Some(of_slot(
-                    snapshot,
-                    options,
-                    pod,
-                    find_slot(snapshot, validator)?,
-                    is_cure,
-                ))
-            })
-            .or_else(|| need.and_then(|_| of_wait(validator, wait, hold)))
-            .or_else(|| of_end(pod))?;
-        Some((
-            validator.uid.clone(),
-            RestartStatus {
-                condition,
-                may_fix_pod: is_cure,
-            },
-        ))
-    });
-    turns.collect()
+    let mut statuses = BTreeMap::new();
+
+    for list in pods.lists.values() {
+        for pod in &list.pods {
+            let id = &pod.validator.id;
+            let restart = Restart {
+                pod,
+                lease: &list.lease,
+                need: needs.get(id).and_then(|needs| needs.first()),
+                hold: rollout.holds.get(id),
+                are_votes_missing: rollout.missed_holders.contains(id),
+            };
+
+            if let Some(condition) = restart.describe(snapshot, options) {
+                let may_fix_pod = restart.may_fix_pod();
+                statuses.insert(pod.validator.uid.clone(), RestartStatus { condition, may_fix_pod });
+            }
+        }
+    }
+
+    statuses
 }
 
+/// What restart planning has decided about one pod.
+struct Restart<'a> {
+    pod: &'a UserManagedPod<'a>,
+    /// The key of the Lease that stores the pod's slot.
+    lease: &'a str,
+    /// The reason to replace the pod, if there is one.
+    need: Option<&'a Need>,
+    /// The gate's reason for blocking the replacement.
+    hold: Option<&'a Hold>,
+    /// Whether the pod holds a slot and reports voting, but its votes do not reach the other nodes.
+    are_votes_missing: bool,
+}
+
+impl Restart<'_> {
+    fn may_fix_pod(&self) -> bool {
+        let is_due = self.need.is_some_and(|need| need.wait.is_none());
+        is_due && !self.pod.availability.is_up() && (self.pod.needs_repair() || self.hold.is_none())
+    }
+
+    /// Returns the most important fact about the restart, starting with problems that need the user's attention.
+    fn describe(&self, snapshot: &Snapshot, options: &Options) -> Option<ConnectedCondition> {
+        let validator = self.pod.validator;
+
+        if !self.may_fix_pod()
+            && let Some(condition) = describe_role_change(self.pod)
+        {
+            return Some(condition);
+        }
+        if self.need.is_some() && snapshot.slots.get(self.lease).is_some_and(|lease| !lease.readable) {
+            return Some(describe_unreadable_lease(self.lease));
+        }
+
+        let wait = match self.hold {
+            Some(hold) => Some(&hold.wait),
+            None => self.need.and_then(|need| need.wait.as_ref()),
+        };
+        if let Some(Wait::ForPerson(blocker)) = wait {
+            return Some(describe_wait_for_user(snapshot, validator, blocker));
+        }
+
+        if self.are_votes_missing {
+            return Some(rolling(
+                "its new pod follows the ledger, but the others do not hear its votes, and wait. If it stays so, roll \
+                 the change back",
+            ));
+        }
+        if let Some(slot) = find_slot(snapshot, validator) {
+            return Some(describe_slot(snapshot, options, self.pod, slot, self.may_fix_pod()));
+        }
+        if self.need.is_some()
+            && let Some(condition) = describe_wait_for_slot(validator, wait, self.hold)
+        {
+            return Some(condition);
+        }
+
+        if matches!(self.pod.node.stateful_set.protection, Some(Protection::Ending(_))) {
+            let message = "its protection ends once each pod of its StatefulSet has the new template";
+            return Some(ConnectedCondition::new(Waiting, "Leaving", message));
+        }
+        None
+    }
+}
+
+/// Returns the slot that the validator holds in any Lease.
 pub(super) fn find_slot<'a>(snapshot: &'a Snapshot, validator: &Validator) -> Option<&'a Slot> {
     snapshot
         .slots
@@ -88,7 +132,7 @@ pub(super) fn find_slot<'a>(snapshot: &'a Snapshot, validator: &Validator) -> Op
         .find(|slot| slot.uid == validator.uid)
 }
 
-/// Why the pod of a guest is to be replaced.
+/// Explains why a user-managed pod is to be replaced.
 pub(crate) fn describe_cause(validator: &Validator) -> &'static str {
     if validator.is_outdated() {
         "its template changed"
@@ -97,7 +141,7 @@ pub(crate) fn describe_cause(validator: &Validator) -> &'static str {
     }
 }
 
-/// The command that overrides each wait.
+/// Returns the command that deletes the validator's pod, which bypasses every wait.
 pub(super) fn delete_command(validator: &Validator) -> Option<String> {
     Some(format!(
         "kubectl delete pod {} --namespace {}",
@@ -106,13 +150,12 @@ pub(super) fn delete_command(validator: &Validator) -> Option<String> {
     ))
 }
 
-fn of_role(
-    UserManagedPod {
-        validator, node: guest, ..
-    }: &UserManagedPod<'_>,
-) -> Option<ConnectedCondition> {
-    let new = guest.changed_role(validator.pod.as_ref())?;
-    let change = match (guest.proven_role(), &new.key) {
+/// Asks the user to approve or revert a new pod whose key, network or role may differ from the previous pod's.
+fn describe_role_change(pod: &UserManagedPod<'_>) -> Option<ConnectedCondition> {
+    let UserManagedPod { validator, node, .. } = *pod;
+    let new = node.changed_role(validator.pod.as_ref())?;
+
+    let change = match (node.proven_role(), &new.key) {
         (None, Some(key)) => {
             format!("has the key {key}. The old one had another template, and no sidecar to tell its key")
         }
@@ -124,85 +167,95 @@ fn of_role(
         (Some(_), Some(_)) => "is a validator, and the old one was a watcher".to_owned(),
         (Some(_), None) => "is a watcher, and the old one was a validator".to_owned(),
     };
-    let why = format!("its new pod {change}. Roll the change back, or approve it");
-    let wait = wait_for_annotation(
-        &why,
-        validator,
-        labels::APPROVE_RESTART,
-        &records::role_approval_hash(validator, &new),
-    );
-    Some(says(NeedsUser, "IdentityChanged", wait.reason()))
+
+    let message = format!("its new pod {change}. Roll the change back, or approve it");
+    let hash = records::role_approval_hash(validator, &new);
+    let wait = wait_for_annotation(&message, validator, labels::APPROVE_RESTART, &hash);
+    Some(ConnectedCondition::new(NeedsUser, "IdentityChanged", wait.reason()))
 }
 
-fn of_person(snapshot: &Snapshot, validator: &Validator, wait: &Wait) -> Option<ConnectedCondition> {
-    let Wait::ForPerson(why) = wait else {
-        return None;
+fn describe_unreadable_lease(lease: &str) -> ConnectedCondition {
+    let name = labels::slots_lease_name(lease);
+    let message = format!("the Lease {name} cannot be read: delete it");
+    ConnectedCondition::new(NeedsUser, RolloutStalled::TurnsUnreadable.into(), &message)
+}
+
+fn describe_wait_for_user(snapshot: &Snapshot, validator: &Validator, blocker: &str) -> ConnectedCondition {
+    let reason = match wait_if_paused(snapshot, validator) {
+        Some(_) => UpdatePending::Paused,
+        None => UpdatePending::WaitsForPerson,
     };
-    let reason = wait_if_paused(snapshot, validator).map_or(UpdatePending::WaitsForPerson, |_| UpdatePending::Paused);
-    Some(says(
-        NeedsUser,
-        reason.into(),
-        &format!("{}; {why}", describe_cause(validator)),
-    ))
+    let message = format!("{}; {blocker}", describe_cause(validator));
+    ConnectedCondition::new(NeedsUser, reason.into(), &message)
 }
 
-fn of_slot(
+/// Describes the progress of a pod that holds a slot.
+fn describe_slot(
     snapshot: &Snapshot,
     options: &Options,
     pod: &UserManagedPod<'_>,
     slot: &Slot,
-    is_cure: bool,
+    may_fix_pod: bool,
 ) -> ConnectedCondition {
-    let (now, is_deleted) = (snapshot.now, is_triggered(slot, pod.validator));
-    let rolling = |message: &str| says(Waiting, UpdatePending::Rolling.into(), message);
+    let now = snapshot.now;
+    let is_deleted = is_triggered(slot, pod.validator);
+
     if !is_deleted && failed_recently(pod.validator, now) {
         return rolling(
             "its last slot ended unused, and it has a new one: its Events name what the API server refused",
         );
     }
-    if !is_deleted || is_cure {
+    if !is_deleted || may_fix_pod {
         return rolling(&format!(
             "{}, and its pod is being replaced",
             describe_cause(pod.validator)
         ));
     }
-    if pod.presence.is_up() {
+    if pod.availability.is_up() {
         return rolling(&format!(
             "its new pod is up, and keeps the slot for {} s",
             options.min_ready.as_secs()
         ));
     }
-    // A repair keeps the deadline of the slot for other groups, and needs a person only after its own.
+
+    // A slot that was renewed for a repair keeps its original deadline, which other groups rely on. The user is alerted
+    // only once the repair itself has taken too long.
     if deadline(slot, snapshot, options) > now || !is_past(slot.since, options.rollout_deadline, now) {
         return rolling(
             "its new pod does not follow the ledger yet, and the others wait. If it stays so, roll the change back",
         );
     }
+
     let message = "its new pod has not followed the ledger within the deadline, and the others wait: roll the change back, or \
                    correct it";
-    says(NeedsUser, RolloutStalled::DeadlineExceeded.into(), message)
+    ConnectedCondition::new(NeedsUser, RolloutStalled::DeadlineExceeded.into(), message)
 }
 
-fn unheard() -> ConnectedCondition {
-    let message = "its new pod follows the ledger, but the others do not hear its votes, and wait. If it stays so, roll the change back";
-    says(Waiting, UpdatePending::Rolling.into(), message)
+fn rolling(message: &str) -> ConnectedCondition {
+    ConnectedCondition::new(Waiting, UpdatePending::Rolling.into(), message)
 }
 
-fn of_wait(validator: &Validator, wait: Option<&Wait>, hold: Option<&Hold>) -> Option<ConnectedCondition> {
+/// Describes what the pod is waiting for. Suggests deleting the pod, unless the gate has already suggested a command.
+fn describe_wait_for_slot(
+    validator: &Validator,
+    wait: Option<&Wait>,
+    hold: Option<&Hold>,
+) -> Option<ConnectedCondition> {
     let mut message = format!(
         "{}; {}",
         describe_cause(validator),
         wait.map_or("it waits for its slot", Wait::reason)
     );
+
     let has_command =
         hold.is_some_and(|hold| matches!(hold.remedy, Remedy::InMessage | Remedy::Override | Remedy::Approval(_)));
     if !has_command {
         message += &format!("; to replace it anyway: {}", delete_command(validator)?);
     }
-    Some(says(Waiting, UpdatePending::WaitsForTurn.into(), &message))
-}
 
-fn of_end(pod: &UserManagedPod<'_>) -> Option<ConnectedCondition> {
-    let message = "its protection ends once each pod of its StatefulSet has the new template";
-    matches!(pod.node.stateful_set.protection, Some(Protection::Ending(_))).then(|| says(Waiting, "Leaving", message))
+    Some(ConnectedCondition::new(
+        Waiting,
+        UpdatePending::WaitsForTurn.into(),
+        &message,
+    ))
 }

@@ -1,4 +1,11 @@
-//! The reasons to restart a guest: a person asks, its protected template changed, or its sidecar could not deliver the list.
+//! Finds the reasons to restart user-managed nodes, and what each restart has to wait for before it may get a slot.
+//!
+//! There are two ways to restart such a node:
+//!
+//! - If its StatefulSet is protected or has a distinct seed for each pod, the operator deletes the pod. It does so when
+//!   the user requests a restart or changes a protected template. See [`pod_replacement_needs`].
+//! - Otherwise, the operator annotates the pod template and Kubernetes replaces the pod. This happens when the user
+//!   requests a restart or the sidecar fails to deliver the peer list. See [`add_template_needs`].
 
 use std::collections::BTreeMap;
 
@@ -17,7 +24,7 @@ use crate::labels;
 use crate::ledger::identity_report::State;
 use crate::peers::NodeId;
 
-/// Adds the needs of the guests of a group: the reasons of a StellarNode do not apply to them.
+/// Adds the needs of the group's user-managed nodes that restart through their pod template.
 pub(crate) fn add_template_needs(
     snapshot: &Snapshot,
     roster: &Roster,
@@ -26,128 +33,163 @@ pub(crate) fn add_template_needs(
     needs: &mut BTreeMap<NodeId, Vec<Need>>,
 ) {
     for validator in group.validators.iter().chain(&group.other_network) {
-        let Some(guest) = roster.user_managed(validator) else {
+        let Some(node) = roster.user_managed(validator) else {
             continue;
         };
-        if guest.restarts_by_pod_deletion() {
+        if node.restarts_by_pod_deletion() {
             continue;
         }
-        let need = requested_restart(snapshot, options, validator, guest)
-            .or_else(|| undelivered(snapshot, options, group, validator, guest));
-        needs.extend(need.map(|need| (validator.id.clone(), vec![need])));
+
+        let need = requested_restart(snapshot, options, validator, node)
+            .or_else(|| undelivered_list_need(snapshot, options, group, validator, node));
+        if let Some(need) = need {
+            needs.insert(validator.id.clone(), vec![need]);
+        }
     }
 }
 
+/// Returns a need if the user has requested a restart of a node that restarts through its pod template.
 pub(super) fn requested_restart(
     snapshot: &Snapshot,
     options: &Options,
     validator: &Validator,
-    guest: &UserManagedNode,
+    node: &UserManagedNode,
 ) -> Option<Need> {
-    let is_ours = guest.stateful_set.injected.is_some()
-        && guest.stateful_set.claimed_by.is_none()
-        && !guest.restarts_by_pod_deletion()
-        && validator.is_wanted();
-    let hash = pending_hash(
-        "restart",
-        guest.stateful_set.requested_restart.as_ref().filter(|_| is_ours)?,
-    );
-    // A validator that does not vote gets its slot whatever the others do.
-    let may_vote_unseen = || {
-        let pod = validator.pod.as_ref()?;
-        (pod.started.is_some() && !pod.ready).then(|| Wait::For("it is not known whether it votes".into()))
-    };
+    let request = node.stateful_set.requested_restart.as_ref()?;
+    let has_joined = node.stateful_set.injected.is_some() && node.stateful_set.claimed_by.is_none();
+    if !has_joined || node.restarts_by_pod_deletion() || !validator.is_wanted() {
+        return None;
+    }
+
+    let hash = pending_hash("restart", request);
+    let wait = wait_for_user(snapshot, options, validator, node, &hash)
+        .or_else(|| wait_if_ledger_lost(validator, node))
+        .or_else(|| wait_if_voting_unknown(validator));
     Some(Need {
         cause: Cause::SpecChanged,
-        wait: held_back(snapshot, options, validator, guest, &hash)
-            .or_else(|| wait_if_ledger_lost(validator, guest))
-            .or_else(may_vote_unseen),
         hash,
+        wait,
     })
 }
 
-/// The needs of the guests whose pods the operator deletes.
+/// Blocks the restart of a running pod that may be voting undetected.
+///
+/// The gate would treat the validator as not voting, and grant it a slot whatever the state of the others.
+fn wait_if_voting_unknown(validator: &Validator) -> Option<Wait> {
+    let pod = validator.pod.as_ref()?;
+    if pod.started.is_none() || pod.ready {
+        return None;
+    }
+    Some(Wait::For("it is not known whether it votes".into()))
+}
+
+/// Returns the needs of the user-managed nodes that restart by pod deletion.
 pub(crate) fn pod_replacement_needs(
     snapshot: &Snapshot,
     options: &Options,
     pods: &UserManagedPods<'_>,
 ) -> impl Iterator<Item = (NodeId, Vec<Need>)> {
-    let all = pods
-        .lists
-        .values()
-        .flat_map(|list| list.pods.iter().map(move |pod| (list, pod)));
-    all.filter_map(|(list, pod)| Some((pod.validator.id.clone(), vec![new_pod(snapshot, options, list, pod)?])))
-}
-
-fn new_pod(
-    snapshot: &Snapshot,
-    options: &Options,
-    list: &UserManagedList<'_>,
-    own: &UserManagedPod<'_>,
-) -> Option<Need> {
-    let UserManagedPod {
-        validator,
-        node: guest,
-        presence,
-    } = *own;
-    let (_, pod) = restartable(validator).filter(|_| guest.stateful_set.is_admitted)?;
-    if !(guest.is_protected() && validator.is_outdated()) && guest.pod_to_replace.as_ref() != Some(&pod.uid) {
-        return None;
-    }
-    let hash = own.pending_hash()?;
-    // Its record is what the new pod is compared with.
-    let is_unknown =
-        presence == Availability::NotPolled || (presence.is_up() && guest.is_protected() && !own.is_recorded());
-    let unknown = || is_unknown.then(|| Wait::For("the operator has not heard from its pod yet".into()));
-    let lower = || {
-        guest.stateful_set.injected.as_ref().filter(|added| added.is_ordered)?;
-        let mut lower = list.pods.iter().filter(|other| {
-            other.node.stateful_set.uid == guest.stateful_set.uid && other.node.ordinal < guest.ordinal
-        });
-        let id = &lower.find(|other| other.node.ready_since.is_none())?.validator.id;
-        Some(Wait::For(
-            format!("with OrderedReady, it would get no new pod until {id} is Ready").into(),
-        ))
-    };
-    Some(Need {
-        cause: Cause::SpecChanged,
-        wait: held_back(snapshot, options, validator, guest, &hash)
-            .or_else(|| wait_if_ledger_lost(validator, guest))
-            .or_else(|| wait_if_ledger_left_behind(validator, guest, &hash))
-            .or_else(|| below_partition(validator, guest, &hash))
-            .or_else(unknown)
-            .or_else(lower)
-            .or_else(|| min_ready_seconds(snapshot, list, own)),
-        hash,
+    pods.lists.values().flat_map(move |list| {
+        list.pods.iter().filter_map(move |pod| {
+            let need = replacement_need(snapshot, options, list, pod)?;
+            Some((pod.validator.id.clone(), vec![need]))
+        })
     })
 }
 
-/// Admission refuses a new partition, but a stored one still pins its pods.
-fn below_partition(validator: &Validator, guest: &UserManagedNode, hash: &str) -> Option<Wait> {
-    let is_pinned = u64::from(guest.ordinal) < guest.stateful_set.partition && validator.is_outdated();
+fn replacement_need(
+    snapshot: &Snapshot,
+    options: &Options,
+    list: &UserManagedList<'_>,
+    pod: &UserManagedPod<'_>,
+) -> Option<Need> {
+    let UserManagedPod { validator, node, .. } = *pod;
+    if !node.stateful_set.is_admitted {
+        return None;
+    }
+
+    let (_, running_pod) = restartable(validator)?;
+    let has_pending_template = node.is_protected() && validator.is_outdated();
+    let is_requested = node.pod_to_replace.as_ref() == Some(&running_pod.uid);
+    if !has_pending_template && !is_requested {
+        return None;
+    }
+
+    let hash = pod.pending_hash()?;
+    let wait = wait_for_user(snapshot, options, validator, node, &hash)
+        .or_else(|| wait_if_ledger_lost(validator, node))
+        .or_else(|| wait_if_ledger_left_behind(validator, node, &hash))
+        .or_else(|| wait_if_below_partition(validator, node, &hash))
+        .or_else(|| wait_until_recorded(pod))
+        .or_else(|| wait_for_lower_ordinals(list, node))
+        .or_else(|| wait_for_min_ready_seconds(snapshot, list, pod));
+    Some(Need {
+        cause: Cause::SpecChanged,
+        hash,
+        wait,
+    })
+}
+
+/// Waits until the pod's state has been polled and recorded, so that its replacement can be compared with it.
+fn wait_until_recorded(pod: &UserManagedPod<'_>) -> Option<Wait> {
+    let is_record_pending = pod.availability.is_up() && pod.node.is_protected() && !pod.is_recorded();
+    if pod.availability == Availability::NotPolled || is_record_pending {
+        return Some(Wait::For("the operator has not heard from its pod yet".into()));
+    }
+    None
+}
+
+/// With `OrderedReady`, waits until all lower ordinals are Ready. Kubernetes would not recreate the pod before then.
+fn wait_for_lower_ordinals(list: &UserManagedList<'_>, node: &UserManagedNode) -> Option<Wait> {
+    if !node.stateful_set.injected.as_ref()?.is_ordered {
+        return None;
+    }
+
+    let unready = list.pods.iter().find(|other| {
+        other.node.stateful_set.uid == node.stateful_set.uid
+            && other.node.ordinal < node.ordinal
+            && other.node.ready_since.is_none()
+    })?;
+    let id = &unready.validator.id;
+    let message = format!("with OrderedReady, it would get no new pod until {id} is Ready");
+    Some(Wait::For(message.into()))
+}
+
+/// Honours the `partition` of the user's update strategy. Admission refuses a new partition, but one may already exist.
+fn wait_if_below_partition(validator: &Validator, node: &UserManagedNode, hash: &str) -> Option<Wait> {
+    let is_pinned = u64::from(node.ordinal) < node.stateful_set.partition && validator.is_outdated();
     if !is_pinned || validator.approved.as_deref() == Some(hash) {
         return None;
     }
-    let why = format!(
+
+    let message = format!(
         "partition {} of its updateStrategy keeps it at its version. Lower the partition, or approve this pod",
-        guest.stateful_set.partition
+        node.stateful_set.partition
     );
-    Some(wait_for_annotation(&why, validator, labels::APPROVE_RESTART, hash))
+    Some(wait_for_annotation(&message, validator, labels::APPROVE_RESTART, hash))
 }
 
-/// Kubernetes ignores `minReadySeconds` with `OnDelete`. This wait holds no slot, so a long one delays no other list.
-fn min_ready_seconds(snapshot: &Snapshot, list: &UserManagedList<'_>, own: &UserManagedPod<'_>) -> Option<Wait> {
-    if own.presence == Availability::Down || own.needs_repair() {
+/// Enforces the other pods' `minReadySeconds`, which Kubernetes ignores with the `OnDelete` strategy.
+///
+/// No slot is held during this wait, so a large value does not delay other peer lists.
+fn wait_for_min_ready_seconds(
+    snapshot: &Snapshot,
+    list: &UserManagedList<'_>,
+    pod: &UserManagedPod<'_>,
+) -> Option<Wait> {
+    if pod.availability == Availability::Down || pod.needs_repair() {
         return None;
     }
+
+    // Across StatefulSets, validators wait for validators and watchers for watchers.
     let others = list.pods.iter().filter(|other| {
-        let is_alike = other.node.stateful_set.uid == own.node.stateful_set.uid
-            || other.node.is_expected_to_vote() == own.node.is_expected_to_vote();
-        is_alike && other.validator.uid != own.validator.uid && !other.node.stateful_set.min_ready.is_zero()
+        let is_alike = other.node.stateful_set.uid == pod.node.stateful_set.uid
+            || other.node.is_expected_to_vote() == pod.node.is_expected_to_vote();
+        is_alike && other.validator.uid != pod.validator.uid && !other.node.stateful_set.min_ready.is_zero()
     });
     let ends = others.filter_map(|other| {
         let since = other
-            .presence
+            .availability
             .up_since()
             .filter(|since| is_credible(*since, snapshot.now))?;
         Some((later(since, other.node.stateful_set.min_ready), other))
@@ -155,48 +197,51 @@ fn min_ready_seconds(snapshot: &Snapshot, list: &UserManagedList<'_>, own: &User
     let (end, last) = ends
         .filter(|(end, _)| *end > snapshot.now)
         .max_by_key(|(end, _)| *end)?;
-    let why = format!(
+
+    let message = format!(
         "it waits until {end:.0}, when {} has been up for its minReadySeconds of {}",
         last.validator.id,
         last.node.stateful_set.min_ready.as_secs()
     );
-    Some(Wait::Until(end, why.into()))
+    Some(Wait::Until(end, message.into()))
 }
 
-/// A new pod mounts the list anew, and gets it in `KNOWN_PEERS`. That is tried once for the same members (rule R2).
-fn undelivered(
+/// Returns a need if the sidecar has failed to deliver the peer list to stellar-core.
+///
+/// A new pod mounts the list afresh and receives it in `KNOWN_PEERS`. This is tried once per set of members (rule R2).
+fn undelivered_list_need(
     snapshot: &Snapshot,
     options: &Options,
     group: &Group<'_>,
     validator: &Validator,
-    guest: &UserManagedNode,
+    node: &UserManagedNode,
 ) -> Option<Need> {
-    let standing = guest
-        .recorded_status_for(validator.pod.as_ref())
-        .filter(|standing| standing.state == State::Undelivered)?;
-    let (view, last) = (
-        group.views.get(&validator.id)?,
-        validator.workload.as_ref()?.last_restart.as_ref(),
-    );
-    // On SDF's networks its organisation is not known.
-    let is_allowed = options.restart != RestartMode::Never
-        && guest.ledger_retention == LedgerRetention::Kept
-        && validator.network.is_private();
-    if !is_allowed || !group.is_published() || last.is_some_and(|last| last.view == *view) {
+    let status = node.recorded_status_for(validator.pod.as_ref())?;
+    if status.state != State::Undelivered {
         return None;
     }
-    let (hash, since, span) = (
-        link_hash(validator),
-        standing.since.max(group.list.version),
-        options.propagation + options.live_wait,
-    );
-    let wait = match is_past(since, span, snapshot.now) {
-        true => held_back(snapshot, options, validator, guest, &hash),
-        false => Some(Wait::Until(
-            later(since, span),
-            "first its sidecar has some time to deliver the list".into(),
-        )),
+
+    // Public networks are excluded, because the operator does not know a user-managed node's organisation.
+    let is_allowed = options.restart != RestartMode::Never
+        && node.ledger_retention == LedgerRetention::Kept
+        && validator.network.is_private();
+    let view = group.views.get(&validator.id)?;
+    let last_restart = validator.workload.as_ref()?.last_restart.as_ref();
+    let was_tried = last_restart.is_some_and(|restart| restart.view == *view);
+    if !is_allowed || !group.is_published() || was_tried {
+        return None;
+    }
+
+    let hash = link_hash(validator);
+    let undelivered_since = status.since.max(group.list.version);
+    let timeout = options.propagation + options.live_wait;
+    let wait = if is_past(undelivered_since, timeout, snapshot.now) {
+        wait_for_user(snapshot, options, validator, node, &hash)
+    } else {
+        let message = "first its sidecar has some time to deliver the list";
+        Some(Wait::Until(later(undelivered_since, timeout), message.into()))
     };
+
     Some(Need {
         cause: Cause::NotLinked,
         hash,
@@ -204,23 +249,32 @@ fn undelivered(
     })
 }
 
-fn held_back(
+/// Checks for the conditions that block every kind of restart until the user acts.
+fn wait_for_user(
     snapshot: &Snapshot,
     options: &Options,
     validator: &Validator,
-    guest: &UserManagedNode,
+    node: &UserManagedNode,
     hash: &str,
 ) -> Option<Wait> {
-    let second_pod = || {
-        (guest.stateful_set.replicas > 1 && !guest.has_distinct_seeds())
-            .then(|| Wait::ForPerson("its StatefulSet has more than one pod".into()))
-    };
-    let unapproved = || {
-        let waits = options.restart == RestartMode::Manual && validator.approved.as_deref() != Some(hash);
-        waits.then(|| wait_for_annotation("it waits for approval", validator, labels::APPROVE_RESTART, hash))
-    };
-    wait_if_paused(snapshot, validator)
-        .or_else(|| wait_if_manual_strategy(validator).filter(|_| !guest.is_protected()))
-        .or_else(second_pod)
-        .or_else(unapproved)
+    if let Some(wait) = wait_if_paused(snapshot, validator) {
+        return Some(wait);
+    }
+
+    // A protected StatefulSet uses `OnDelete` on the operator's behalf, not because the user restarts pods manually.
+    if !node.is_protected()
+        && let Some(wait) = wait_if_manual_strategy(validator)
+    {
+        return Some(wait);
+    }
+
+    if node.stateful_set.replicas > 1 && !node.has_distinct_seeds() {
+        return Some(Wait::ForPerson("its StatefulSet has more than one pod".into()));
+    }
+
+    if options.restart == RestartMode::Manual && validator.approved.as_deref() != Some(hash) {
+        let message = "it waits for approval";
+        return Some(wait_for_annotation(message, validator, labels::APPROVE_RESTART, hash));
+    }
+    None
 }

@@ -1,17 +1,17 @@
-//! The checks that a test has taken out.
+//! Lets tests disable individual gate checks, to prove that each check is needed.
 
 use std::cell::Cell;
 use std::sync::LazyLock;
 
-/// The variable that takes one check out for all tests of a process.
+/// The environment variable that names a check to disable for all tests in the process.
 pub(crate) const VARIABLE: &str = "WITHOUT_CHECK";
 
 thread_local! {
-    /// The checks that the running search has taken out.
+/// The checks that the search running on this thread has disabled.
     pub(crate) static TAKEN_OUT: Cell<&'static [&'static str]> = const { Cell::new(&[]) };
 }
 
 pub(crate) fn is_disabled(check: &str) -> bool {
-    static EVERYWHERE: LazyLock<String> = LazyLock::new(|| std::env::var(VARIABLE).unwrap_or_default());
-    *EVERYWHERE == check || TAKEN_OUT.get().contains(&check)
+    static FROM_ENVIRONMENT: LazyLock<String> = LazyLock::new(|| std::env::var(VARIABLE).unwrap_or_default());
+    *FROM_ENVIRONMENT == check || TAKEN_OUT.get().contains(&check)
 }

@@ -1,6 +1,10 @@
-//! The check of rule R18: after a change has failed at one validator, no other of its group gets a changed template.
+//! Stops a bad change from spreading through a group (rule R18).
 //!
-//! The hold is on the group, because a change has no identity: the hashes of its validators differ, and releases arrive one by one.
+//! The rollout [`record`] lists the validators that have received a changed pod template. While any of them is not
+//! voting, no other validator in the group gets a changed template. Reverts, and fixes for the broken validator, pass.
+//!
+//! All template changes are blocked because the failed change cannot be recognised elsewhere: its hash differs for
+//! each validator, and Helm releases are upgraded one by one.
 
 use super::stop::{Change, Stop};
 use super::{Refusal, Remedy};
@@ -9,76 +13,85 @@ use crate::controller::model::template::spec_hash_part;
 use crate::controller::rollout::record::{self, Outcome};
 use crate::controller::rollout::wait::Wait;
 
+/// Refuses a template change until the group's previously changed validators have shown that they can vote.
 pub(super) fn check(stop: &Stop<'_, '_>) -> Option<Refusal> {
     if !gets_a_changed_template(stop) || stop.is_repair() {
         return None;
     }
-    let all: Vec<_> = record::changed_validators(stop.gate)
+
+    let entries: Vec<_> = record::changed_validators(stop.gate)
         .filter(|changed| stop.list.includes(&changed.group))
         .collect();
-    let mut others: Vec<_> = all
+    // Validators that still hold their slot are left to the checks of rule R3.
+    let mut others: Vec<_> = entries
         .iter()
         .filter(|changed| changed.node != stop.validator.id && !record::is_in_slot(changed, stop.slots))
         .collect();
-    if let Some(own) = all.iter().find(|changed| changed.node == stop.validator.id) {
-        if is_revert(stop, own) {
+
+    if let Some(entry) = entries.iter().find(|changed| changed.node == stop.validator.id) {
+        if is_revert(stop, entry) {
             return None;
         }
-        if record::outcome(stop.gate, own) != Outcome::Voting {
-            if is_still_in_its_slot(stop, own) {
+        if record::outcome(stop.gate, entry) != Outcome::Voting {
+            if still_holds_slot(stop, entry) {
                 return None;
             }
-            // This corrects its own failure, unless it is silent only because a later change has halted the network.
-            others.retain(|other| other.since > own.since);
+            // The new template may fix this validator, so earlier failures do not block it. Later failures do: they
+            // may have halted the network, and be the only reason why this validator is not voting.
+            others.retain(|other| other.since > entry.since);
         }
     }
+
     others
         .iter()
         .find_map(|other| refusal(other, record::outcome(stop.gate, other)))
 }
 
-fn is_still_in_its_slot(stop: &Stop<'_, '_>, own: &ChangedValidator) -> bool {
-    let mut slots = stop.gate.snapshot.slots.values().flat_map(|lease| &lease.slots);
-    slots.any(|slot| record::is_in_slot(own, &[slot]))
+fn still_holds_slot(stop: &Stop<'_, '_>, entry: &ChangedValidator) -> bool {
+    stop.gate.stored_slots().any(|slot| record::is_in_slot(entry, &[slot]))
 }
 
+/// Returns `true` if the next pod would run a change that rule R18 covers.
 fn gets_a_changed_template(stop: &Stop<'_, '_>) -> bool {
     match stop.change() {
         // An evicted pod returns with the newest template of its StatefulSet.
         None => stop.user_managed.is_some() && stop.validator.is_outdated(),
         Some(Change::Peers | Change::GeneratedQuorumSet) => false,
-        // A halted group may vote only once all have their new sets.
+        // A halted group may be unable to vote until every validator has its new quorum set.
         Some(Change::WrittenQuorumSet) => stop.validator.is_voting(),
         Some(Change::QuorumSetOrMore | Change::Template) => true,
     }
 }
 
-/// Whether it returns to the template that it had before this rollout.
-fn is_revert(stop: &Stop<'_, '_>, own: &ChangedValidator) -> bool {
+/// Returns `true` if the validator is going back to the template that it had before this rollout.
+fn is_revert(stop: &Stop<'_, '_>, entry: &ChangedValidator) -> bool {
     let validator = stop.validator;
-    let Some(earlier) = own.earlier.as_deref() else {
+    let Some(earlier) = entry.earlier.as_deref() else {
         return false;
     };
+
     if stop.user_managed.is_some() {
-        let wanted = validator
+        let desired_revision = validator
             .workload
             .as_ref()
             .and_then(|workload| workload.update_revision.as_deref());
-        return validator.is_outdated() && wanted == Some(earlier);
+        return validator.is_outdated() && desired_revision == Some(earlier);
     }
+
     let Some(update) = &stop.gate.details(validator).pending_update else {
         return false;
     };
     update.to == earlier || validator.spec_hash.as_deref().map(spec_hash_part) == Some(earlier)
 }
 
+/// Explains why `changed` blocks the rest of its group. Returns `None` if its change has succeeded.
 fn refusal(changed: &ChangedValidator, outcome: Outcome) -> Option<Refusal> {
     let node = &changed.node;
     let wait = match outcome {
         Outcome::Voting => return None,
         Outcome::ProvenAt(end) => {
-            let why = format!("it waits until {end:.0}, when {node} has voted long enough with its changed template");
-            Wait::Until(end, why.into())
+            let message = format!("it waits until {end:.0}, when {node} has voted long enough with its changed template");
+            Wait::Until(end, message.into())
         }
         Outcome::NotVoting => {
             Wait::For(format!("it waits for {node}, which got a changed template and does not vote: revert the change, or correct it there").into())
@@ -87,5 +100,6 @@ fn refusal(changed: &ChangedValidator, outcome: Outcome) -> Option<Refusal> {
             format!("{node} got a changed template and was then stopped or deleted, so the change may be bad: revert it, or let that validator vote again").into(),
         ),
     };
+
     Some(Refusal::new(wait, Remedy::Approval(record::approval_hash(changed))))
 }

@@ -1,15 +1,18 @@
-//! The check of rule R12: a drain replaces no pod that the operator keeps for its ledger.
+//! Stops a drain from evicting a user-managed pod whose update is being held back to protect its ledger (rule R12).
 
 use super::stop::Stop;
 use super::{Refusal, Remedy};
 use crate::controller::rollout::ledgers::{wait_if_ledger_left_behind, wait_if_ledger_lost};
 
-/// A pod without a PVC that has its newest template passes. It runs as its user wrote it, and would block drains for ever.
+/// Refuses to stop an outdated pod if its replacement would not find the ledger.
+///
+/// An up-to-date pod passes even without a PVC. The user configured it that way, and it would block drains for ever.
 pub(super) fn check(stop: &Stop<'_, '_>) -> Option<Refusal> {
     let pod = stop.user_managed?;
     if !pod.validator.is_outdated() {
         return None;
     }
+
     let hash = pod.pending_hash()?;
     let wait = wait_if_ledger_lost(pod.validator, pod.node)
         .or_else(|| wait_if_ledger_left_behind(pod.validator, pod.node, &hash))?;

@@ -1,7 +1,11 @@
-//! The gate answers one question for slots and budgets, and for each kind of validator: may this pod stop now? Pure.
+//! Decides whether a validator's pod may stop now.
 //!
-//! [`CHECKS`] is the whole rule, and docs/architecture.md has it as a table. Each check passes, or returns a wait with its way
-//! out. The first wait is the answer.
+//! A pod can be stopped by a restart, which needs a slot, or by an eviction, which the group's PodDisruptionBudget
+//! limits. Both go through the [`Gate`], so the same safety rules apply to StellarNodes and to user-managed nodes.
+//!
+//! The gate runs [`CHECKS`] in order. The first check that fails produces a [`Hold`], which says what the pod is
+//! waiting for and what the user can do about it. The gate does no I/O. `docs/architecture.md` lists the checks and
+//! the numbered rules that they enforce.
 
 #[cfg(test)]
 pub(crate) mod disabled_checks;
@@ -27,7 +31,6 @@ use crate::controller::model::options::{Options, QuorumGuard};
 use crate::controller::model::quorum_report::Veto;
 use crate::controller::model::roster::Details;
 use crate::controller::model::snapshot::{ListId, Slot, Snapshot, Validator};
-use crate::controller::model::times::{is_credible, later};
 use crate::controller::observe::observed::Observed;
 use crate::controller::organisation::{OrganisationGuard, OrganisationPlan};
 use crate::controller::peering::groups::Group;
@@ -35,7 +38,12 @@ use crate::labels;
 pub(super) use stop::Change;
 use stop::{Purpose, Stop};
 
-/// The checks, in their order. A check that a person can override comes after those that nobody can, so that its command works.
+/// The name of the check that waits for an organisation's restart window.
+pub(crate) const WINDOW_CHECK: &str = "window";
+
+/// All checks, in the order in which they run.
+///
+/// Checks that the user can override follow those that they cannot, so that a suggested command has an effect.
 #[rustfmt::skip]
 pub(crate) const CHECKS: [Check; 14] = [
     Check::restarts("stalled slot",      Rule::OneAtATime,   one_at_a_time::stalled_slot),
@@ -50,22 +58,25 @@ pub(crate) const CHECKS: [Check; 14] = [
     Check::all_stops("organisation",     Rule::Organisation, organisation::others_vote),
     Check::all_stops("witnesses",        Rule::Quorum,       quorum::observers),
     Check::restarts("spacing",           Rule::Organisation, organisation::spacing),
-    Check::restarts("window",            Rule::Organisation, organisation::window),
+    Check::restarts(WINDOW_CHECK,        Rule::Organisation, organisation::window),
     Check::restarts("closed budget",     Rule::OneAtATime,   one_at_a_time::closed_budget),
 ];
 
-type Run = fn(&Stop<'_, '_>) -> Option<Refusal>;
+/// Runs a check, and returns `None` if it passes.
+type CheckFn = fn(&Stop<'_, '_>) -> Option<Refusal>;
 
+/// A named condition that must be met before a pod stops.
 pub(crate) struct Check {
     pub(crate) name: &'static str,
     rule: Rule,
-    /// Whether it also judges evictions. Kubernetes counts the Ready pods of a budget itself.
+    /// Evictions skip some checks, because Kubernetes already counts the Ready pods of a budget.
     applies_to_evictions: bool,
-    run: Run,
+    run: CheckFn,
 }
 
 impl Check {
-    const fn restarts(name: &'static str, rule: Rule, run: Run) -> Self {
+    /// Creates a check that applies to restarts only.
+    const fn restarts(name: &'static str, rule: Rule, run: CheckFn) -> Self {
         Self {
             name,
             rule,
@@ -74,7 +85,8 @@ impl Check {
         }
     }
 
-    const fn all_stops(name: &'static str, rule: Rule, run: Run) -> Self {
+    /// Creates a check that applies to both restarts and evictions.
+    const fn all_stops(name: &'static str, rule: Rule, run: CheckFn) -> Self {
         Self {
             name,
             rule,
@@ -84,72 +96,75 @@ impl Check {
     }
 }
 
+/// The invariant that a check enforces.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Rule {
-    /// R3.
+    /// R3: at most `--max-unavailable` validators of a network restart at once.
     OneAtATime,
-    /// R12.
+    /// R12: a mistake does not destroy ledger data.
     Data,
-    /// R15. `restart-anyway` overrides it.
+    /// R15: the organisation keeps its vote. The `restart-anyway` annotation overrides this rule.
     Organisation,
-    /// R17. `restart-anyway` overrides it.
+    /// R17: the network keeps its quorum. The `restart-anyway` annotation overrides this rule.
     Quorum,
-    /// R18.
+    /// R18: a change that failed on one validator does not reach the others.
     FailedChange,
 }
 
-/// What a check says if it does not pass.
+/// The result of a failed check, from which the gate builds a [`Hold`].
 struct Refusal {
     wait: Wait,
     remedy: Remedy,
     veto: Option<Veto>,
 }
 
+/// What the user can do to release a [`Hold`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Remedy {
-    /// It passes within seconds, so a slot that is already given stays.
+    /// Wait a few seconds. A validator that already has a slot keeps it meanwhile.
     WaitBriefly,
-    /// It passes with time, or with the restart that it names.
+    /// Wait for time to pass, or for another restart to finish.
     Wait,
-    /// The command that its wait names.
+    /// Run the command that the check has put in its message.
     InMessage,
-    /// The annotation `restart-anyway`.
+    /// Set the `restart-anyway` annotation.
     Override,
-    /// The annotation `approve-restart`, with this hash.
+    /// Set the `approve-restart` annotation to this hash.
     Approval(String),
 }
 
 impl Refusal {
-    fn new(wait: Wait, way_out: Remedy) -> Self {
+    fn new(wait: Wait, remedy: Remedy) -> Self {
         Self {
             wait,
-            remedy: way_out,
+            remedy,
             veto: None,
         }
     }
 
-    fn waiting(why: String, way_out: Remedy) -> Self {
-        Self::new(Wait::For(why.into()), way_out)
+    fn waiting(message: String, remedy: Remedy) -> Self {
+        Self::new(Wait::For(message.into()), remedy)
     }
 }
 
-/// Why a pod may not stop now.
+/// The reason why a pod may not stop now.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Hold {
+    /// The name of the check that failed.
     pub(crate) check: &'static str,
     pub(crate) rule: Rule,
-    /// Its reason ends with the command of the way out, if that has one.
+    /// What the pod is waiting for. If the remedy is a command, the message ends with that command.
     pub(crate) wait: Wait,
     pub(crate) remedy: Remedy,
-    /// What only a program that asks the pods can know of it.
+    /// The objection of a quorum observer, if any. The leader stores it for programs that do not poll pods.
     pub(crate) veto: Option<Veto>,
 }
 
-/// All that the checks read. One decision builds it once.
+/// The state that the checks read. It is built once per planning cycle.
 #[derive(Debug)]
 pub(crate) struct Gate<'a> {
     pub(super) observed: &'a Observed,
-    /// That of `observed`, in which suspended validators still run while a generated quorum set needs them.
+    /// Like `observed.snapshot`, except that suspended validators stay active while a generated quorum set needs them.
     pub(super) snapshot: &'a Snapshot,
     pub(super) options: &'a Options,
     pub(super) groups: &'a [Group<'a>],
@@ -157,6 +172,7 @@ pub(crate) struct Gate<'a> {
     pub(crate) user_managed: UserManagedPods<'a>,
     pub(super) organisations: OrganisationGuard<'a>,
     pub(crate) organisation_plan: OrganisationPlan,
+    /// The quorum observers of each peer list. Empty with `--quorum-guard off`.
     observers: BTreeMap<&'a ListId, Observers<'a>>,
 }
 
@@ -179,6 +195,7 @@ impl<'a> Gate<'a> {
             organisations,
             observers: BTreeMap::new(),
         };
+
         if options.quorum_guard != QuorumGuard::Off {
             let without_group = gate.user_managed.lists.iter().filter(|(_, list)| list.group.is_none());
             let lists = groups
@@ -187,34 +204,43 @@ impl<'a> Gate<'a> {
                 .chain(without_group.map(|(id, _)| (*id, None)));
             gate.observers = lists.map(|(id, group)| (id, gate.find_observers(id, group))).collect();
         }
+
         gate
     }
 
+    /// Collects the nodes whose quorum reports decide whether a validator of `list` can be spared.
     fn find_observers(&self, list: &ListId, group: Option<&'a Group<'a>>) -> Observers<'a> {
-        let watchers = self.observed.roster.unlisted.iter().filter(|record| {
-            let Validator { network, pod, .. } = &*record.validator;
-            record.validator.list == *list
-                && group.is_none_or(|group| group.network == *network)
-                && record
-                    .details
-                    .user_managed
-                    .as_ref()
-                    .is_some_and(|guest| guest.is_sidecar_running && guest.availability(pod.as_ref()).is_up())
-        });
-        let mut followers: Vec<&Validator> = watchers.map(|record| &*record.validator).collect();
-        if let Some(guests) = self.user_managed.lists.get(list) {
-            // The first pod that gets the sidecar is the only one that can tell whether the others need it.
-            let unconfirmed = guests
+        // Watchers are not in the peer list, but they receive votes and can report which are missing.
+        let mut non_voters: Vec<&Validator> = Vec::new();
+        for record in &self.observed.roster.unlisted {
+            let watcher = &*record.validator;
+            if watcher.list != *list || group.is_some_and(|group| group.network != watcher.network) {
+                continue;
+            }
+            if let Some(node) = &record.details.user_managed
+                && node.is_sidecar_running
+                && node.availability(watcher.pod.as_ref()).is_up()
+            {
+                non_voters.push(watcher);
+            }
+        }
+
+        // The first pod that gets the sidecar is the only source of reports, so it observes even with an unverified key.
+        if let Some(user_managed) = self.user_managed.lists.get(list) {
+            let unverified = user_managed
                 .pods
                 .iter()
                 .filter(|pod| pod.needs_repair() && pod.may_vote_as_before());
-            followers.extend(unconfirmed.map(|pod| pod.validator));
+            non_voters.extend(unverified.map(|pod| pod.validator));
         }
+
         let deleted = record::deleted_keys(self.observed, list);
-        Observers::new(self.observed, self.snapshot, self.options, group, &followers, &deleted)
+        Observers::new(self.observed, self.snapshot, self.options, group, &non_voters, &deleted)
     }
 
-    /// Why this validator may not restart for this need, while the `others` hold slots of its Lease; `None` if it may.
+    /// Returns what blocks the validator's restart, or `None` if it may restart now.
+    ///
+    /// `others` are the slots that other validators hold in the Lease with the key `lease`.
     pub(super) fn check_restart(
         &self,
         validator: &Validator,
@@ -227,27 +253,29 @@ impl<'a> Gate<'a> {
             .check()
     }
 
-    /// Whether rule R18 alone holds this restart.
+    /// Returns `true` if rule R18 blocks the restart. No other check is run.
     pub(super) fn is_blocked_by_failed_change(&self, validator: &Validator, need: &Need, lease: &str) -> bool {
         let list = self.list(&validator.list);
         failed_change::check(&list.stop(validator, Purpose::Restart { need, lease }, &[])).is_some()
     }
 
-    /// How many pods of this list a drain may evict, up to `limit`, while these slots are held.
+    /// Returns how many pods of `list` a drain may evict, up to `limit`.
+    ///
+    /// A budget cannot single out pods, so this returns an error if any covered pod must keep running.
     pub(crate) fn allowed_evictions(&self, list: &ListId, limit: u32, slots: &[&Slot]) -> Result<u32, Box<Hold>> {
         let list = self.list(list);
-        if let Some(hold) = list
-            .covered_validators()
-            .find_map(|pod| list.stop(pod, Purpose::Eviction, slots).check())
-        {
-            return Err(Box::new(hold));
+        for validator in list.covered_validators() {
+            if let Some(hold) = list.stop(validator, Purpose::Eviction, slots).check() {
+                return Err(Box::new(hold));
+            }
         }
+
         Ok(quorum::max_concurrent_evictions(&list, limit))
     }
 
-    /// Why the network halts while the holder of this slot is down; `None` if nothing says so.
-    pub(super) fn halt_warning(&self, slot: &Slot, all: &[Slot]) -> Option<String> {
-        let by_specs = self.quorums.halt_warning(slot, all).map(|(_, why)| why);
+    /// Returns a warning if the specs or the observers show that the network halts while the slot's holder is down.
+    pub(super) fn halt_warning(&self, slot: &Slot, all_slots: &[Slot]) -> Option<String> {
+        let by_specs = self.quorums.halt_warning(slot, all_slots).map(|(_, message)| message);
         by_specs.or_else(|| quorum::halt_warning(&self.list(&slot.group), self.holder(slot)?))
     }
 
@@ -255,18 +283,16 @@ impl<'a> Gate<'a> {
         self.organisation_plan
     }
 
-    /// The pods whose answers the next decision needs.
+    /// Returns the pods whose quorum reports the next planning cycle needs.
     pub(crate) fn poll_targets(&self) -> BTreeMap<ListId, Vec<PollTarget>> {
-        let lists = self
-            .observers
+        self.observers
             .iter()
-            .filter(|(_, witnesses)| !witnesses.poll_targets.is_empty());
-        lists
-            .map(|(list, witnesses)| ((*list).clone(), witnesses.poll_targets.clone()))
+            .filter(|(_, observers)| !observers.poll_targets.is_empty())
+            .map(|(list, observers)| ((*list).clone(), observers.poll_targets.clone()))
             .collect()
     }
 
-    /// The witnesses of a list, if their word counts: only `--quorum-guard hold` acts on it.
+    /// Returns the observers of `list` if their reports can block a stop, which requires `--quorum-guard hold`.
     pub(super) fn enforced_observers(&self, list: &ListId) -> Option<&Observers<'a>> {
         if self.options.quorum_guard != QuorumGuard::Hold {
             return None;
@@ -274,73 +300,85 @@ impl<'a> Gate<'a> {
         self.observers.get(list)
     }
 
-    /// What the witnesses of a list hear of a key.
+    /// Returns whether the observers of `list` receive votes from `key`.
     pub(super) fn vote_status(&self, list: &ListId, key: Option<&str>) -> VoteStatus {
         match (self.enforced_observers(list), key) {
-            (Some(witnesses), Some(key)) => witnesses.vote_status(key),
+            (Some(observers), Some(key)) => observers.vote_status(key),
             _ => VoteStatus::Unknown,
         }
     }
 
-    /// The end of this span after the last change of a list. The witnesses take two ledgers to miss a validator that has left it.
-    pub(super) fn unsettled_until(&self, list: &ListId, span: Duration) -> Option<Timestamp> {
-        let changed = self.snapshot.list(list)?.list.as_ref()?.version;
-        let end = later(changed, span);
-        (end > self.snapshot.now && is_credible(changed, self.snapshot.now)).then_some(end)
+    /// Returns the time at which the peer list will have been unchanged for `duration`, unless that time has passed.
+    ///
+    /// Quorum reports lag behind the list, because observers take two ledgers to notice that a validator has left.
+    pub(super) fn unsettled_until(&self, list: &ListId, duration: Duration) -> Option<Timestamp> {
+        let changed_at = self.snapshot.list(list)?.list.as_ref()?.version;
+        wait::pending_until(changed_at, duration, self.snapshot.now)
+    }
+
+    /// Returns the slots stored in the Leases of all networks.
+    fn stored_slots(&self) -> impl Iterator<Item = &'a Slot> {
+        self.snapshot.slots.values().flat_map(|lease| &lease.slots)
     }
 
     pub(super) fn group(&self, list: &ListId) -> Option<&'a Group<'a>> {
         self.groups.iter().find(|group| group.id == *list)
     }
 
+    /// Returns the validator that holds `slot`, if it still exists.
     pub(super) fn holder(&self, slot: &Slot) -> Option<&'a Validator> {
-        if let Some(guest) = self.user_managed.holder(slot) {
-            return Some(guest.validator);
+        if let Some(pod) = self.user_managed.holder(slot) {
+            return Some(pod.validator);
         }
+
         self.snapshot
             .validators
             .iter()
-            .map(|one| &**one)
-            .find(|one| one.uid == slot.uid)
+            .map(|validator| &**validator)
+            .find(|validator| validator.uid == slot.uid)
     }
 
+    /// Returns the roster's details for any node, including watchers and other nodes that are in no peer list.
     pub(super) fn details(&self, validator: &Validator) -> &'a Details {
         let roster = &self.observed.roster;
-        match roster
+        let unlisted = roster
             .unlisted
             .iter()
-            .find(|record| record.validator.uid == validator.uid)
-        {
+            .find(|record| record.validator.uid == validator.uid);
+        match unlisted {
             Some(record) => &record.details,
             None => roster.get(&validator.id),
         }
     }
 
-    /// Whether the stored budget of this list allows no eviction.
+    /// Returns `true` if the stored PodDisruptionBudget of `list` allows no eviction.
     fn is_budget_closed(&self, list: &ListId) -> bool {
-        if let Some(kept) = self.observed.user_managed_budgets.get(list) {
-            let guests = self
+        if let Some(&min_available) = self.observed.user_managed_budgets.get(list) {
+            let user_managed_pods = self
                 .user_managed
                 .lists
                 .get(list)
-                .map_or(0, |guests| guests.covered().count());
-            return *kept as usize >= ExpectedPods::new(&self.snapshot.validators).count(list) as usize + guests;
+                .map_or(0, |pods| pods.covered().count());
+            let stellar_node_pods = ExpectedPods::new(&self.snapshot.validators).count(list) as usize;
+            return min_available as usize >= stellar_node_pods + user_managed_pods;
         }
-        let ordinary = self
+
+        let max_unavailable = self
             .snapshot
             .budgets
             .get(list)
             .and_then(|budget| budget.max_unavailable);
-        ordinary == Some(0) || self.observed.strict_budgets.get(list) == Some(&0)
+        max_unavailable == Some(0) || self.observed.strict_budgets.get(list) == Some(&0)
     }
 }
 
 impl Stop<'_, '_> {
-    /// May this pod stop now? `None` means yes.
+    /// Runs the checks that apply to this stop. Returns `None` if they all pass.
     fn check(&self) -> Option<Hold> {
         let is_overridden = self
             .override_hash()
             .is_some_and(|hash| self.gate.details(self.validator).restart_anyway == Some(hash));
+
         for check in &CHECKS {
             if self.is_eviction() && !check.applies_to_evictions {
                 continue;
@@ -352,27 +390,25 @@ impl Stop<'_, '_> {
             if disabled_checks::is_disabled(check.name) {
                 continue;
             }
-            if let Some(Refusal {
-                wait,
-                remedy: way_out,
-                veto,
-            }) = (check.run)(self)
-            {
-                let wait = wait.followed_by(&self.command(&way_out).unwrap_or_default());
+
+            if let Some(Refusal { wait, remedy, veto }) = (check.run)(self) {
+                let hint = self.remedy_hint(&remedy).unwrap_or_default();
                 return Some(Hold {
                     check: check.name,
                     rule: check.rule,
-                    wait,
-                    remedy: way_out,
+                    wait: wait.followed_by(&hint),
+                    remedy,
                     veto,
                 });
             }
         }
+
         None
     }
 
-    /// The value of `restart-anyway` for this pod and change. With a uid, one that is in Git approves nothing in another cluster,
-    /// or later.
+    /// Returns the value of `restart-anyway` that overrides this restart, or `None` for an eviction.
+    ///
+    /// The hash includes a UID, so a value committed to Git approves nothing in another cluster or for a later pod.
     fn override_hash(&self) -> Option<String> {
         let Purpose::Restart { need, .. } = self.purpose else {
             return None;
@@ -381,8 +417,9 @@ impl Stop<'_, '_> {
         Some(wait::pending_hash("anyway", &format!("{uid} {}", need.hash)))
     }
 
-    fn command(&self, way_out: &Remedy) -> Option<String> {
-        let (aim, annotation, hash) = match way_out {
+    /// Returns a message suffix with the command that applies `remedy`, if there is such a command.
+    fn remedy_hint(&self, remedy: &Remedy) -> Option<String> {
+        let (purpose, annotation, hash) = match remedy {
             Remedy::WaitBriefly | Remedy::Wait | Remedy::InMessage => return None,
             Remedy::Override => ("to restart it anyway", labels::RESTART_ANYWAY, self.override_hash()?),
             Remedy::Approval(hash) => ("to go on without it", labels::APPROVE_RESTART, hash.clone()),
@@ -391,9 +428,10 @@ impl Stop<'_, '_> {
             Some(_) => ("statefulset", self.validator.stateful_set()),
             None => ("stellarnode", self.validator.id.name.as_str()),
         };
+
         let namespace = &self.validator.id.namespace;
         Some(format!(
-            "; {aim}: kubectl annotate {kind} {name} --namespace {namespace} --overwrite {annotation}={hash}"
+            "; {purpose}: kubectl annotate {kind} {name} --namespace {namespace} --overwrite {annotation}={hash}"
         ))
     }
 }

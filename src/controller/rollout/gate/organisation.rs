@@ -1,4 +1,7 @@
-//! The checks of rule R15: the organisation keeps its vote, also with a version that fails some time after its start.
+//! Gate checks that keep enough of an organisation's validators voting (rule R15).
+//!
+//! A validator stops only while the others of its home domain are in consensus. Restarts are also spaced out, because
+//! a bad version may fail only some time after it starts. Each check returns `None` if the pod may stop.
 
 use std::time::Duration;
 
@@ -9,94 +12,92 @@ use crate::controller::model::times::{is_credible, later};
 use crate::controller::organisation::Blocker;
 use crate::controller::rollout::wait::Wait;
 
-/// The other validators of its home domain take part in consensus.
+/// Refuses a stop while another validator of the same organisation is missing from consensus.
 pub(super) fn others_vote(stop: &Stop<'_, '_>) -> Option<Refusal> {
     if let Some(cause) = stop.cause() {
-        return stop
+        let blocker = stop
             .gate
             .organisations
-            .check_members(stop.validator, cause, stop.slots)
-            .map(refusal);
+            .check_members(stop.validator, cause, stop.slots)?;
+        return Some(refusal(blocker));
     }
-    let missing = stop
-        .gate
-        .organisation_plan
-        .statuses
-        .get(&stop.validator.id)?
-        .missing
-        .first()?;
-    Some(Refusal::waiting(
-        format!("it waits for {missing} of its organisation"),
-        Remedy::Wait,
-    ))
+
+    // For an eviction, only the members that the budget cannot count matter. The planned status lists them.
+    let status = stop.gate.organisation_plan.statuses.get(&stop.validator.id)?;
+    let missing = status.missing.first()?;
+    let message = format!("it waits for {missing} of its organisation");
+    Some(Refusal::waiting(message, Remedy::Wait))
 }
 
-/// The others of a labelled pod's list have been up long enough. A pod can get a template without a slot.
+/// Refuses to restart a user-managed pod until the other nodes of its peer list have been up long enough.
+///
+/// Slots alone do not ensure this, because a pod that is evicted or deleted gets the new template without a slot.
 pub(super) fn spacing(stop: &Stop<'_, '_>) -> Option<Refusal> {
-    let own = stop.user_managed?;
+    let pod = stop.user_managed?;
     if !stop.waits_for_user_managed_pods() {
         return None;
     }
-    let mut others: Vec<_> = stop
+
+    // Pair each of the other nodes with the time at which it came up.
+    let mut up_times: Vec<_> = stop
         .other_user_managed_pods()
-        .filter_map(|other| Some((other.presence.up_since()?, other.validator)))
+        .filter_map(|other| Some((other.availability.up_since()?, other.validator)))
         .collect();
-    if own.node.is_expected_to_vote()
+    if pod.node.is_expected_to_vote()
         && let Some(group) = stop.list.group
     {
         let members = group.members.iter().map(|member| member.validator);
-        others.extend(members.filter_map(|other| Some((other.pod.as_ref()?.voting_since?, other))));
+        up_times.extend(members.filter_map(|other| Some((other.pod.as_ref()?.voting_since?, other))));
     }
-    let (now, span) = (stop.gate.snapshot.now, stop.time_to_prove());
-    others.retain(|(since, other)| other.uid != stop.validator.uid && is_credible(*since, now));
-    let (since, newest) = others.into_iter().max_by_key(|(since, _)| *since)?;
-    let end = later(since, span);
+
+    let now = stop.gate.snapshot.now;
+    let (up_since, newest) = up_times
+        .into_iter()
+        .filter(|(since, other)| other.uid != stop.validator.uid && is_credible(*since, now))
+        .max_by_key(|(since, _)| *since)?;
+
+    let min_uptime = stop.time_to_prove();
+    let end = later(up_since, min_uptime);
     if end <= now {
         return None;
     }
-    let why = format!(
+
+    let message = format!(
         "it waits until {end:.0}, when {} has been up for {} s",
         newest.id,
-        span.as_secs()
+        min_uptime.as_secs()
     );
-    Some(Refusal::new(Wait::Until(end, why.into()), Remedy::Override))
+    Some(Refusal::new(Wait::Until(end, message.into()), Remedy::Override))
 }
 
-/// The others of its home domain have voted for `--rollout-spacing`, and no other cluster may begin a restart now.
+/// Refuses a restart until the organisation has voted for `--rollout-spacing` and the validator's window is open.
+///
+/// The window is a range of ledgers in which no operator in another cluster begins a restart.
 pub(super) fn window(stop: &Stop<'_, '_>) -> Option<Refusal> {
-    stop.gate
-        .organisations
-        .check_timing(stop.validator, stop.cause()?)
-        .map(refusal)
+    let blocker = stop.gate.organisations.check_timing(stop.validator, stop.cause()?)?;
+    Some(refusal(blocker))
 }
 
-fn refusal(
-    Blocker {
-        severity,
-        message: why,
-        may_be_overridden,
-    }: Blocker,
-) -> Refusal {
-    let wait = if severity == Severity::NeedsUser {
-        Wait::ForPerson(why.into())
+fn refusal(blocker: Blocker) -> Refusal {
+    let wait = if blocker.severity == Severity::NeedsUser {
+        Wait::ForPerson(blocker.message.into())
     } else {
-        Wait::For(why.into())
+        Wait::For(blocker.message.into())
     };
-    Refusal::new(
-        wait,
-        if may_be_overridden {
-            Remedy::Override
-        } else {
-            Remedy::Wait
-        },
-    )
+    let remedy = if blocker.may_be_overridden {
+        Remedy::Override
+    } else {
+        Remedy::Wait
+    };
+
+    Refusal::new(wait, remedy)
 }
 
 impl Stop<'_, '_> {
-    /// How long another labelled pod must have been up before this one follows.
+    /// Returns how long the other pods must have been up before this user-managed pod may restart.
     pub(super) fn time_to_prove(&self) -> Duration {
         let is_public = self.list.group.is_some_and(|group| !group.network.is_private());
-        if is_public && self.user_managed.is_some_and(|own| own.is_covered()) {
+        if is_public && self.user_managed.is_some_and(|pod| pod.is_covered()) {
             return self.gate.observed.spacing.duration().max(self.gate.options.min_ready);
         }
         self.gate.options.min_ready

@@ -1,4 +1,10 @@
-//! The checks of rule R17: the operator stops no voter that the network needs, unless waiting cannot help.
+//! Gate checks that refuse to stop a voter that the network needs, unless waiting cannot help (rule R17).
+//!
+//! No single source shows the whole network, so there are three checks. Each returns `None` if the pod may stop.
+//!
+//! - [`quorum_sets`] evaluates the quorum sets in the StellarNode specs.
+//! - [`user_managed_pods`] covers pods without such a spec, by requiring that they are all up.
+//! - [`observers`] uses live reports of the votes that each node receives.
 
 use std::collections::BTreeSet;
 
@@ -21,94 +27,98 @@ use crate::controller::rollout::wait::Wait;
 use crate::core_config::QuorumSet;
 use crate::util::text::plain;
 
-/// The quorum sets in the specs can spare it. Where they are not known, all other members vote.
+/// Refuses a restart that the quorum sets in the specs cannot spare.
+///
+/// If those sets are not all known, every member that is not voting counts towards `--max-unavailable` instead.
 pub(super) fn quorum_sets(stop: &Stop<'_, '_>) -> Option<Refusal> {
     if stop.may_restore_voting() {
         return None;
     }
+
+    let gate = stop.gate;
     let group = stop.validator_group()?;
-    match stop
-        .gate
-        .quorums
-        .check_restart(stop.validator, stop.cause()?, stop.slots)
-    {
-        Verdict::Allow if !has_unseen_voter(stop, group) => return None,
-        Verdict::Wait(why) => return Some(Refusal::waiting(why, Remedy::Override)),
+    match gate.quorums.check_restart(stop.validator, stop.cause()?, stop.slots) {
+        Verdict::Allow if !has_unverified_voter(stop, group) => return None,
+        Verdict::Wait(message) => return Some(Refusal::waiting(message, Remedy::Override)),
         Verdict::Allow | Verdict::Unknown => {}
     }
+
     let active = stop.active_slots();
-    let silent = members_not_voting(stop.gate.snapshot, stop.gate.options, group, stop.validator, &active);
-    let first = silent.first()?;
-    if silent.len() + one_at_a_time::unavailable(stop).len() + active.len() < stop.max_unavailable() {
+    let not_voting = members_not_voting(gate.snapshot, gate.options, group, stop.validator, &active);
+    let first = not_voting.first()?;
+    let down_count = not_voting.len() + one_at_a_time::unavailable(stop).len() + active.len();
+    if down_count < stop.max_unavailable() {
         return None;
     }
-    Some(Refusal::waiting(
-        format!("it waits for {first}: the others cannot spare two"),
-        Remedy::Override,
-    ))
+
+    let message = format!("it waits for {first}: the others cannot spare two");
+    Some(Refusal::waiting(message, Remedy::Override))
 }
 
-/// Whether a labelled member may vote, though its sidecar does not say so. No spec tells whom it needs.
-fn has_unseen_voter(stop: &Stop<'_, '_>, group: &Group<'_>) -> bool {
+/// Returns `true` if a user-managed member may be voting although its sidecar does not confirm it.
+///
+/// Such a member has no spec, so the validators that it depends on are unknown.
+fn has_unverified_voter(stop: &Stop<'_, '_>, group: &Group<'_>) -> bool {
     let members = group.members.iter().map(|member| member.validator);
-    members
-        .filter(|one| !one.is_voting())
-        .any(|one| match &stop.gate.details(one).user_managed {
-            Some(guest) => matches!(
-                guest.availability(one.pod.as_ref()),
-                Availability::Unverified | Availability::NotPolled
-            ),
-            None => false,
-        })
+    members.filter(|validator| !validator.is_voting()).any(|validator| {
+        let Some(node) = &stop.gate.details(validator).user_managed else {
+            return false;
+        };
+        let availability = node.availability(validator.pod.as_ref());
+        matches!(availability, Availability::Unverified | Availability::NotPolled)
+    })
 }
 
-/// The other labelled pods of its list are up. Such a pod may be no member: it has no sidecar yet, or another role.
+/// Refuses a stop while another user-managed pod of the peer list is not up.
+///
+/// This includes pods that are not group members, because they have no sidecar yet or their role has changed.
 pub(super) fn user_managed_pods(stop: &Stop<'_, '_>) -> Option<Refusal> {
     let absent = if stop.is_eviction() {
-        unseen_by_budget(stop.list)
+        describe_eviction_blocker(stop.list)?
     } else {
-        absent_beside(stop)
+        describe_restart_blocker(stop)?
     };
-    Some(Refusal::waiting(format!("it waits for {}", absent?), Remedy::Override))
+    Some(Refusal::waiting(format!("it waits for {absent}"), Remedy::Override))
 }
 
-fn absent_beside(stop: &Stop<'_, '_>) -> Option<String> {
+/// Describes a node that must come back before the restart, if there is one.
+fn describe_restart_blocker(stop: &Stop<'_, '_>) -> Option<String> {
     if stop.is_repair_of_a_voter() {
-        let is_absent = |other: &&UserManagedPod<'_>| !other.presence.is_up() && !other.may_vote_as_before();
-        return Some(stop.other_user_managed_pods().find(is_absent)?.describe_absence());
+        let absent = stop
+            .other_user_managed_pods()
+            .find(|other| !other.availability.is_up() && !other.may_vote_as_before())?;
+        return Some(absent.describe_absence());
     }
+
     if !stop.waits_for_user_managed_pods() {
         return None;
     }
-    if let Some(other) = stop.other_user_managed_pods().find(|other| !other.presence.is_up()) {
+    if let Some(other) = stop.other_user_managed_pods().find(|other| !other.availability.is_up()) {
         return Some(other.describe_absence());
     }
-    // `quorum_sets` has judged the members for any other validator.
+
+    // A user-managed validator also waits for every group member. For other validators, `quorum_sets` decides that.
     if !stop.user_managed?.node.is_expected_to_vote() {
         return None;
     }
-    members_not_voting(
-        stop.gate.snapshot,
-        stop.gate.options,
-        stop.list.group?,
-        stop.validator,
-        &[],
-    )
-    .pop()
+    let group = stop.list.group?;
+    members_not_voting(stop.gate.snapshot, stop.gate.options, group, stop.validator, &[]).pop()
 }
 
-/// A validator that is down, and that Kubernetes takes for healthy or does not miss.
-fn unseen_by_budget(list: &ListContext<'_, '_>) -> Option<String> {
-    let guests = list.user_managed.filter(|guests| guests.covered().next().is_some())?;
-    let looks_healthy = |pod: &UserManagedPod<'_>| pod.node.budget_label.is_some() && pod.node.ready_since.is_some();
-    if let Some(pod) = guests.covered().find(|pod| looks_healthy(pod) && !pod.presence.is_up()) {
-        return Some(pod.describe_absence());
+/// Describes a validator that is down without the budget noticing, because its pod is Ready or is not covered.
+fn describe_eviction_blocker(list: &ListContext<'_, '_>) -> Option<String> {
+    let user_managed = list.user_managed.filter(|pods| pods.covered().next().is_some())?;
+    for pod in user_managed.covered() {
+        let looks_healthy = pod.node.budget_label.is_some() && pod.node.ready_since.is_some();
+        if looks_healthy && !pod.availability.is_up() {
+            return Some(pod.describe_absence());
+        }
     }
-    let mut silent = list
-        .group?
-        .own_members()
-        .filter(|member| !member.record.never_voted && !member.validator.is_voting());
-    let uncounted = silent.find(|member| !is_counted_by_budget(list, member.validator))?;
+
+    let uncounted = list.group?.own_members().find(|member| {
+        let stopped_voting = !member.record.never_voted && !member.validator.is_voting();
+        stopped_voting && !is_counted_by_budget(list, member.validator)
+    })?;
     Some(format!("{}, which does not vote", uncounted.validator.id))
 }
 
@@ -121,24 +131,28 @@ fn is_counted_by_budget(list: &ListContext<'_, '_>, validator: &Validator) -> bo
     validator.list == *list.id && (budget::covers(validator) || is_covered)
 }
 
-/// Each witness keeps its quorum without it. This sees validators outside the list, and those that only say that they vote.
+/// Refuses a stop that would cost a quorum observer its quorum.
+///
+/// Unlike the specs, observers reveal failed validators outside the peer list, and pods that wrongly report voting.
 pub(super) fn observers(stop: &Stop<'_, '_>) -> Option<Refusal> {
-    let (gate, witnesses) = (stop.gate, stop.list.observers?);
+    let gate = stop.gate;
+    let observers = stop.list.observers?;
     if gate.options.quorum_guard != QuorumGuard::Hold {
         return None;
     }
-    if stop.is_eviction() && witnesses.miss_nobody() && witnesses.unpolled.is_none() {
+    if stop.is_eviction() && observers.miss_nobody() && observers.unpolled.is_none() {
         return None;
     }
-    if !costs_a_vote(stop, witnesses) {
+    if !costs_a_vote(stop, observers) {
         return None;
     }
-    if let Some(veto) = veto(stop, witnesses).or_else(|| stored_veto(stop)) {
-        let why = plain(&veto.why).into();
+
+    if let Some(veto) = find_veto(stop, observers).or_else(|| stored_veto(stop)) {
+        let message = plain(&veto.why).into();
         let wait = if veto.needs_person {
-            Wait::ForPerson(why)
+            Wait::ForPerson(message)
         } else {
-            Wait::For(why)
+            Wait::For(message)
         };
         return Some(Refusal {
             wait,
@@ -146,75 +160,92 @@ pub(super) fn observers(stop: &Stop<'_, '_>) -> Option<Refusal> {
             veto: Some(veto),
         });
     }
-    // A budget stays as the last leader left it.
-    if let Some(witness) = witnesses.unpolled
+
+    // Until every observer has been polled, restarts wait and the budget stays as the previous leader left it.
+    if let Some(observer) = observers.unpolled
         && (!stop.is_eviction() || gate.is_budget_closed(stop.list.id))
     {
-        let why = format!("the operator has not asked {} yet which votes it hears", witness.id);
-        return Some(Refusal::waiting(why, Remedy::WaitBriefly));
+        let message = format!("the operator has not asked {} yet which votes it hears", observer.id);
+        return Some(Refusal::waiting(message, Remedy::WaitBriefly));
     }
-    // The key of a labelled pod is gone with its StatefulSet, so only the witnesses can miss it.
-    if stop.list.user_managed.is_some() && stop.change() == Some(Change::Template) && witnesses.have_reported() {
+
+    // Deleting a user's StatefulSet also deletes the record of its key. Only the observers can notice that the
+    // validator is gone, so give them time after each change to the peer list.
+    if stop.list.user_managed.is_some() && stop.change() == Some(Change::Template) && observers.have_reported() {
         let end = gate.unsettled_until(stop.list.id, gate.options.quiet)?;
         return Some(Refusal::new(
             Wait::Until(end, "its list has just changed".into()),
             Remedy::WaitBriefly,
         ));
     }
+
     None
 }
 
-fn costs_a_vote(stop: &Stop<'_, '_>, witnesses: &Observers<'_>) -> bool {
+/// Returns `true` if stopping the pod may remove a vote. The observers' reports take precedence over the pod's status.
+fn costs_a_vote(stop: &Stop<'_, '_>, observers: &Observers<'_>) -> bool {
     if (stop.is_repair() && !stop.is_repair_of_a_voter()) || stop.is_relinking() {
         return false;
     }
+
     let may_vote = match stop.user_managed {
-        Some(pod) => pod.node.is_expected_to_vote() && pod.presence != Availability::Down,
+        Some(pod) => pod.node.is_expected_to_vote() && pod.availability != Availability::Down,
         None if stop.validator_group().is_none() => return false,
         None => stop.validator.is_voting(),
     };
-    match stop
-        .validator
-        .public_key
-        .as_deref()
-        .map_or(VoteStatus::Unknown, |key| witnesses.vote_status(key))
-    {
+
+    let Some(key) = stop.validator.public_key.as_deref() else {
+        return may_vote;
+    };
+    match observers.vote_status(key) {
         VoteStatus::ReceivedSince(_) => true,
         VoteStatus::Missing => false,
         VoteStatus::Unknown => may_vote,
     }
 }
 
-fn veto(stop: &Stop<'_, '_>, witnesses: &Observers<'_>) -> Option<Veto> {
+/// Returns the objection of the first observer that cannot spare the validator.
+fn find_veto(stop: &Stop<'_, '_>, observers: &Observers<'_>) -> Option<Veto> {
+    let next_keys = stop.validator.quorum_set.as_deref().map(QuorumSet::keys);
     let change = stop.change();
-    let next_set = stop.validator.quorum_set.as_deref().map(QuorumSet::keys);
-    let is_dropped = |key: &str| next_set.as_ref().is_some_and(|keys| !keys.contains(&key));
-    // A generated set drops a key only after the restarts that wait.
-    let is_retired =
-        |key: &str| witnesses.is_replaced(key) && (stop.validator.made_quorum.is_some() || is_dropped(key));
-    let is_excused = |key: &str| match change {
-        Some(Change::Peers) => witnesses.is_gone(key),
-        Some(Change::GeneratedQuorumSet | Change::WrittenQuorumSet | Change::QuorumSetOrMore) => {
-            witnesses.is_gone(key) || is_dropped(key) || is_retired(key)
-        }
-        Some(Change::Template) => is_retired(key),
-        None => false,
+    let mut proposal = Proposal {
+        is_excused: &|key| {
+            let is_dropped = next_keys.as_ref().is_some_and(|keys| !keys.contains(&key));
+            change.is_some_and(|change| is_excused(stop.validator, change, observers, key, is_dropped))
+        },
+        ..plain_proposal(stop.validator.public_key.as_deref())
     };
-    let mut proposal = plain_proposal(stop.validator.public_key.as_deref());
-    proposal.is_excused = &is_excused;
+
     if stop.is_eviction() {
-        proposal.assumed_present = missed_by_budget(stop.list, witnesses);
+        proposal.assumed_present = missed_by_budget(stop.list, observers);
     } else {
-        let holders = stop
+        proposal.stopping = stop
             .active_slots()
             .into_iter()
-            .filter_map(|slot| stop.gate.holder(slot));
-        proposal.stopping = holders.filter_map(|holder| holder.public_key.as_deref()).collect();
+            .filter_map(|slot| stop.gate.holder(slot)?.public_key.as_deref())
+            .collect();
     }
-    witnesses.veto(&proposal, |key| name(stop.list, key))
+
+    observers.veto(&proposal, |key| display_name(stop.list, key))
 }
 
-/// What the leader found, for a program that asks no pod.
+/// Returns `true` if the validator's restart need not wait for the absent `key` to vote again.
+///
+/// `is_dropped` says whether the validator's next quorum set omits the key.
+fn is_excused(validator: &Validator, change: Change, observers: &Observers<'_>, key: &str, is_dropped: bool) -> bool {
+    // A generated set drops a replaced key only after the pending restarts, so those restarts cannot wait for that.
+    let is_retired = observers.is_replaced(key) && (validator.made_quorum.is_some() || is_dropped);
+
+    match change {
+        Change::Peers => observers.is_gone(key),
+        Change::GeneratedQuorumSet | Change::WrittenQuorumSet | Change::QuorumSetOrMore => {
+            observers.is_gone(key) || is_dropped || is_retired
+        }
+        Change::Template => is_retired,
+    }
+}
+
+/// Returns the veto that the leader stored on the pod, if this program does not poll pods itself.
 fn stored_veto(stop: &Stop<'_, '_>) -> Option<Veto> {
     if stop.gate.observed.quorum_reports.is_some() || stop.is_eviction() {
         return None;
@@ -222,7 +253,7 @@ fn stored_veto(stop: &Stop<'_, '_>) -> Option<Veto> {
     stop.gate.details(stop.validator).veto.as_deref().cloned()
 }
 
-/// The stop of this key alone, which waits for every absent one.
+/// Returns a proposal to stop `key` alone, with no absent validator excused.
 fn plain_proposal(key: Option<&str>) -> Proposal<'_> {
     Proposal {
         key,
@@ -232,9 +263,9 @@ fn plain_proposal(key: Option<&str>) -> Proposal<'_> {
     }
 }
 
-/// The keys that Kubernetes subtracts from the budget itself.
-fn missed_by_budget<'a>(list: &ListContext<'_, '_>, witnesses: &Observers<'a>) -> BTreeSet<&'a str> {
-    let counted = witnesses.down.iter().filter(|(_, down)| match down {
+/// Returns the keys of the stopped validators that Kubernetes already subtracts from the budget.
+fn missed_by_budget<'a>(list: &ListContext<'_, '_>, observers: &Observers<'a>) -> BTreeSet<&'a str> {
+    let counted = observers.down.iter().filter(|(_, down)| match down {
         Down::Returns(validator) | Down::Gone(validator) => {
             validator.is_wanted() && is_counted_by_budget(list, validator)
         }
@@ -243,89 +274,103 @@ fn missed_by_budget<'a>(list: &ListContext<'_, '_>, witnesses: &Observers<'a>) -
     counted.map(|(key, _)| *key).collect()
 }
 
-fn name(list: &ListContext<'_, '_>, key: &str) -> String {
+/// Returns the name of the group's validator with this key, or else the key itself.
+fn display_name(list: &ListContext<'_, '_>, key: &str) -> String {
     let mut validators = list
         .group
         .iter()
         .flat_map(|group| group.validators.iter().chain(&group.remote_members));
-    match validators.find(|one| one.public_key.as_deref() == Some(key)) {
+    match validators.find(|validator| validator.public_key.as_deref() == Some(key)) {
         Some(validator) => validator.id.to_string(),
         None => key.to_owned(),
     }
 }
 
-/// A budget holds only a number. So it allows several evictions only if the witnesses can spare any such pods.
+/// Returns how many pods may be evicted at once, up to `limit`.
+///
+/// A budget is only a number, so the observers must be able to spare that many validators, whichever they are.
 pub(super) fn max_concurrent_evictions(list: &ListContext<'_, '_>, limit: u32) -> u32 {
-    let Some(witnesses) = list.observers else { return limit };
+    let Some(observers) = list.observers else { return limit };
     if limit <= 1 || list.gate.options.quorum_guard != QuorumGuard::Hold {
         return limit;
     }
+
     let proposal = Proposal {
-        assumed_present: missed_by_budget(list, witnesses),
+        assumed_present: missed_by_budget(list, observers),
         ..plain_proposal(None)
     };
-    let spare = witnesses.spare(&proposal).and_then(|spare| u32::try_from(spare).ok());
+    let spare = observers.spare(&proposal).and_then(|spare| u32::try_from(spare).ok());
     spare.map_or(limit, |spare| spare.clamp(1, limit))
 }
 
-/// The warning for a restart that the witnesses cannot spare: it was excused or overridden, or the guard only warns.
+/// Returns a warning if the observers cannot spare the holder of a slot.
+///
+/// Such a restart goes ahead if the absent validator was excused, the user overrode the check, or the guard only warns.
 pub(super) fn halt_warning(list: &ListContext<'_, '_>, holder: &Validator) -> Option<String> {
     if !holder.is_voting() {
         return None;
     }
-    list.observers?
-        .veto(&plain_proposal(holder.public_key.as_deref()), str::to_owned)?;
-    Some(format!(
-        "{HALT_WARNING}: another validator of the quorum sets is absent"
-    ))
+
+    let proposal = plain_proposal(holder.public_key.as_deref());
+    let veto = list.observers?.veto(&proposal, str::to_owned);
+    veto.map(|_| format!("{HALT_WARNING}: another validator of the quorum sets is absent"))
 }
 
 impl<'a> Stop<'_, 'a> {
-    /// Whether it may cost a vote. A pod that stopped while its template waited counts too, until another pod has proved that
-    /// template: it may be what took the quorum down.
+    /// Returns `true` if the stop may cost a vote, and so has to wait for the other user-managed pods.
     pub(super) fn waits_for_user_managed_pods(&self) -> bool {
-        let Some(own) = self.user_managed else {
+        let Some(pod) = self.user_managed else {
             return self.validator.is_voting();
         };
-        if own.needs_repair() {
+        if pod.needs_repair() {
             return false;
         }
-        if own.presence != Availability::Down {
+        if pod.availability != Availability::Down {
             return true;
         }
-        let stopped_while_waiting = self.validator.is_outdated() && own.is_recorded();
+
+        // If the pod stopped voting while its update was pending, the same update may have broken its quorum
+        // elsewhere. It keeps waiting until another pod has shown that the update works.
+        let stopped_while_waiting = self.validator.is_outdated() && pod.is_recorded();
         stopped_while_waiting
             && !self
                 .other_user_managed_pods()
-                .any(|other| self.proves_the_template(own, other))
+                .any(|other| self.proves_the_template(pod, other))
     }
 
-    fn proves_the_template(&self, own: UserManagedPod<'_>, other: &UserManagedPod<'_>) -> bool {
-        let Some(since) = other.presence.up_since() else {
+    /// Returns `true` if `other` has been up long enough with the update that `pod` is waiting for.
+    fn proves_the_template(&self, pod: UserManagedPod<'_>, other: &UserManagedPod<'_>) -> bool {
+        let Some(since) = other.availability.up_since() else {
             return false;
         };
-        let has_the_change = other.node.stateful_set.uid == own.node.stateful_set.uid
+
+        let has_the_change = other.node.stateful_set.uid == pod.node.stateful_set.uid
             || record::changed_validators(self.gate).any(|changed| changed.node == other.validator.id);
         has_the_change && !other.validator.is_outdated() && is_past(since, self.time_to_prove(), self.gate.snapshot.now)
     }
 
-    /// The labelled pods of its list that it waits for: a validator for validators, and a watcher for watchers.
+    /// Returns the user-managed pods of the peer list that this stop depends on.
     pub(super) fn other_user_managed_pods(&self) -> impl Iterator<Item = &UserManagedPod<'a>> {
-        let owes_vote = self.user_managed.is_none_or(|own| own.node.is_expected_to_vote());
-        self.list
-            .user_managed
-            .into_iter()
-            .flat_map(|guests| &guests.pods)
-            .filter(move |other| {
-                if other.validator.uid == self.validator.uid || other.node.is_expected_to_vote() != owes_vote {
-                    return false;
-                }
-                let Some(member) = self.list.group.and_then(|group| group.member(other.validator)) else {
-                    return self.user_managed.is_some() || other.node.is_protected();
-                };
-                let is_given_up =
-                    !other.was_ever_up() && member.is_given_up(self.gate.options.join_wait, self.gate.snapshot.now);
-                self.user_managed.is_some() && !is_given_up
-            })
+        // Validators wait for validators, and watchers for watchers.
+        let is_validator = self.user_managed.is_none_or(|pod| pod.node.is_expected_to_vote());
+
+        let pods = self.list.user_managed.into_iter().flat_map(|list| &list.pods);
+        pods.filter(move |other| {
+            other.validator.uid != self.validator.uid
+                && other.node.is_expected_to_vote() == is_validator
+                && self.depends_on(other)
+        })
+    }
+
+    fn depends_on(&self, other: &UserManagedPod<'_>) -> bool {
+        let member = self.list.group.and_then(|group| group.member(other.validator));
+        if self.user_managed.is_none() {
+            // The `quorum_sets` check already covers group members.
+            return member.is_none() && other.node.is_protected();
+        }
+
+        let failed_to_join = !other.was_ever_up()
+            && member.is_some_and(|member| member.is_given_up(self.gate.options.join_wait, self.gate.snapshot.now));
+        !failed_to_join
     }
 }

@@ -1,4 +1,7 @@
-//! The question that each check answers, with the facts that several of them need.
+//! Defines [`Stop`], the input of every gate check: a request to restart or evict one pod.
+//!
+//! The methods here classify the request, because several checks exempt restarts that cost no vote or that may fix a
+//! broken validator. The lifetime `'a` is that of the planning cycle, and `'s` that of a single request.
 
 use super::Gate;
 use crate::controller::model::snapshot::{Cause, ListId, Slot, Validator};
@@ -9,51 +12,50 @@ use crate::controller::rollout::record;
 use crate::controller::rollout::user_managed_pods::{UserManagedList, UserManagedPod};
 use crate::controller::rollout::wait::Need;
 
-/// What is known of the nodes that read one list.
+/// The gate's state for the nodes that share one peer list.
 pub(super) struct ListContext<'s, 'a> {
     pub(super) gate: &'s Gate<'a>,
     pub(super) id: &'s ListId,
-    /// `None` until one of them is known to be a validator.
+    /// `None` until at least one of the nodes is known to be a validator.
     pub(super) group: Option<&'a Group<'a>>,
     pub(super) user_managed: Option<&'s UserManagedList<'a>>,
     /// `None` with `--quorum-guard off`.
     pub(super) observers: Option<&'s Observers<'a>>,
 }
 
-/// One pod that is to stop.
+/// A request to stop one pod.
 pub(super) struct Stop<'s, 'a> {
     pub(super) gate: &'s Gate<'a>,
     pub(super) list: &'s ListContext<'s, 'a>,
     pub(super) validator: &'s Validator,
-    /// `None` unless the operator restarts it by deleting its pod.
+    /// Set if the validator is a user-managed node that the operator restarts by deleting its pod.
     pub(super) user_managed: Option<UserManagedPod<'a>>,
     pub(super) purpose: Purpose<'s>,
-    /// For a restart, the other slots of its Lease. For an eviction, all slots.
+    /// For a restart, the other validators' slots in the same Lease. For an eviction, all slots.
     pub(super) slots: &'s [&'s Slot],
 }
 
 #[derive(Clone, Copy)]
 pub(super) enum Purpose<'s> {
-    /// In a slot of the Lease with this key.
-    Restart {
-        need: &'s Need,
-        lease: &'s str,
-    },
+    /// The operator wants to restart the pod, using a slot in the Lease with the key `lease`.
+    Restart { need: &'s Need, lease: &'s str },
+    /// A drain may want to evict the pod.
     Eviction,
 }
 
 /// What a restart changes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Change {
-    /// The pod keeps its template, and loads the list again.
+    /// The pod keeps its template and reloads the peer list.
     Peers,
-    /// Only the quorum set that the operator generates, or `knownPeers`.
+    /// Only the generated quorum set or `knownPeers` changes.
     GeneratedQuorumSet,
-    /// Only the quorum set in its spec, or `knownPeers`.
+    /// Only the quorum set in the spec or `knownPeers` changes.
     WrittenQuorumSet,
-    /// The quorum set, and maybe more: a template of an earlier release does not tell.
+    /// The quorum set changes, and possibly more. Templates written by older releases lack the hash that would tell.
     QuorumSetOrMore,
-    /// Anything else. A requested restart counts too, because the new pod reads ConfigMaps, Secrets and image tags again.
+    /// Any other change. This includes a requested restart, because the new pod rereads ConfigMaps, Secrets and image
+    /// tags.
     Template,
 }
 
@@ -68,6 +70,7 @@ impl<'a> Gate<'a> {
         }
     }
 
+    /// Determines what restarting the validator for `cause` would change.
     pub(crate) fn classify_change(&self, validator: &Validator, cause: Cause) -> Change {
         if cause != Cause::SpecChanged {
             return Change::Peers;
@@ -75,6 +78,8 @@ impl<'a> Gate<'a> {
         let Some(update) = &self.details(validator).pending_update else {
             return Change::Template;
         };
+
+        // `from` and `to` are hashes of the old and new spec that leave out the peers and the quorum set.
         match &update.from {
             Some(from) if *from != update.to => Change::Template,
             Some(_) if validator.made_quorum.is_some() => Change::GeneratedQuorumSet,
@@ -102,23 +107,24 @@ impl<'a> ListContext<'_, 'a> {
         }
     }
 
-    /// Whether the nodes of another list belong to this group.
+    /// Returns `true` if `other` is this peer list, or another namespace's list in the same group.
     pub(super) fn includes(&self, other: &ListId) -> bool {
         other == self.id || self.group.is_some_and(|group| group.includes(other))
     }
 
-    /// The validators that its budget covers.
+    /// Returns the validators that the list's PodDisruptionBudget covers.
     pub(super) fn covered_validators(&self) -> impl Iterator<Item = &'a Validator> {
         let nodes = self
             .group
             .into_iter()
             .flat_map(|group| group.nodes.iter().chain(&group.other_network).copied());
-        let guests = self
+        let user_managed = self
             .user_managed
             .into_iter()
             .flat_map(UserManagedList::covered)
             .map(|pod| pod.validator);
-        nodes.filter(|node| node.is_wanted()).chain(guests)
+
+        nodes.filter(|node| node.is_wanted()).chain(user_managed)
     }
 }
 
@@ -127,7 +133,7 @@ impl<'s, 'a> Stop<'s, 'a> {
         matches!(self.purpose, Purpose::Eviction)
     }
 
-    /// `None` for an eviction.
+    /// Returns the cause of the restart, or `None` for an eviction.
     pub(super) fn cause(&self) -> Option<Cause> {
         match self.purpose {
             Purpose::Restart { need, .. } => Some(need.cause),
@@ -135,17 +141,19 @@ impl<'s, 'a> Stop<'s, 'a> {
         }
     }
 
-    /// `None` for an eviction.
+    /// Returns what the restart changes, or `None` for an eviction.
     pub(super) fn change(&self) -> Option<Change> {
         Some(self.gate.classify_change(self.validator, self.cause()?))
     }
 
-    /// Whether it reconnects a validator that does not vote. That costs no vote, and a stuck validator may wait for it.
+    /// Returns `true` if the restart reconnects a validator that is not voting.
+    ///
+    /// Such a restart costs no vote, and another validator may be stuck until it happens.
     pub(super) fn is_relinking(&self) -> bool {
         self.cause() == Some(Cause::NotLinked) && !self.validator.is_voting()
     }
 
-    /// Whether it replaces a labelled pod that has a withdrawn template.
+    /// Returns `true` if the restart replaces a broken user-managed pod whose template has been reverted or corrected.
     pub(super) fn is_repair(&self) -> bool {
         !self.is_eviction()
             && self
@@ -153,8 +161,9 @@ impl<'s, 'a> Stop<'s, 'a> {
                 .is_some_and(|pod| pod.needs_repair() && !self.may_be_halted_by_a_change(pod))
     }
 
-    /// A StatefulSet that was made again does not know that its pod was up. If that pod ran before another got a change, it may
-    /// lack only its quorum.
+    /// Returns `true` if a pod that seems never to have been up may only have lost its quorum to another pod's update.
+    ///
+    /// This happens when a StatefulSet is recreated around a running pod, which erases the record that the pod was up.
     fn may_be_halted_by_a_change(&self, pod: UserManagedPod<'_>) -> bool {
         let Some(started) = self.validator.pod.as_ref().and_then(|pod| pod.started) else {
             return false;
@@ -164,17 +173,17 @@ impl<'s, 'a> Stop<'s, 'a> {
                 .any(|changed| self.list.includes(&changed.group) && changed.since > started)
     }
 
-    /// Whether it is a repair that may cost a vote.
+    /// Returns `true` if the restart is a repair, but the pod may be casting a vote that the network needs.
     pub(super) fn is_repair_of_a_voter(&self) -> bool {
         self.is_repair() && self.user_managed.is_some_and(|pod| pod.may_vote_as_before())
     }
 
-    /// Whether the validator does not vote, and this restart may be what lets it.
+    /// Returns `true` if the validator is not voting and the restart may fix that.
     pub(super) fn may_restore_voting(&self) -> bool {
         !self.validator.is_voting() && self.cause() != Some(Cause::PeersChanged)
     }
 
-    /// Its group, unless it is on another network than its list.
+    /// Returns the peer list's group, unless the validator is configured for a different network.
     pub(super) fn validator_group(&self) -> Option<&'a Group<'a>> {
         self.list.group.filter(|group| group.network == self.validator.network)
     }
@@ -183,7 +192,7 @@ impl<'s, 'a> Stop<'s, 'a> {
         deadline(slot, self.gate.snapshot, self.gate.options) <= self.gate.snapshot.now
     }
 
-    /// The slots that are within their deadline.
+    /// Returns the slots that have not reached their deadline.
     pub(super) fn active_slots(&self) -> Vec<&'s Slot> {
         self.slots
             .iter()

@@ -1,4 +1,7 @@
-//! The slots in which the operator deletes the pod of a guest.
+//! Handles the slots of user-managed nodes that the operator restarts by deleting their pod.
+//!
+//! The user owns the template of such a node, and its readiness probe may not reflect voting. The slot therefore ends
+//! according to the pod's [`Availability`], which is based on its sidecar's reports.
 
 use super::Planner;
 use crate::controller::model::snapshot::{Cause, Slot, Validator};
@@ -11,7 +14,7 @@ impl<'a> Planner<'a, '_> {
         self.gate.user_managed.get(validator)
     }
 
-    /// The guests of this Lease that need a new pod.
+    /// Returns the user-managed nodes that need a new pod and take their slots from this Lease.
     pub(super) fn user_managed_candidates(&self) -> Vec<&'a Validator> {
         let lists = self.gate.user_managed.lists.values();
         let pods = lists
@@ -22,52 +25,69 @@ impl<'a> Planner<'a, '_> {
             .collect()
     }
 
-    /// A slot whose pod was deleted. It ends when the new pod does what the old one did, in the same role.
+    /// Advances a slot whose pod has been deleted. Returns `None` to release the slot.
+    ///
+    /// The slot normally ends when the new pod works as well as the old pod did, with the same key, network and role.
     pub(super) fn advance_after_deletion(&mut self, slot: &Slot, holder: UserManagedPod<'_>) -> Option<Slot> {
-        let (validator, now, min_ready) = (holder.validator, self.snapshot.now, self.options.min_ready);
+        let validator = holder.validator;
         let pod = validator.pod.as_ref();
-        if (!holder.presence.is_up() || self.is_unheard(validator))
+
+        // If the new pod is broken, a revert or a correction reuses the slot.
+        if (!holder.availability.is_up() || self.are_votes_missing(validator))
             && let Some(need) = self.ready_need(validator, Cause::SpecChanged)
         {
             return Some(self.renewed(slot, validator, need));
         }
-        if let Some(since) = holder.presence.up_since() {
-            let unseen = min_ready.saturating_sub(pod.and_then(|pod| pod.voted_for).unwrap_or(min_ready));
-            let is_back = unseen.is_zero() && (is_past(since, min_ready, now) || !is_credible(since, now));
-            if is_back && self.is_heard_long_enough(slot, validator) {
+
+        if let Some(since) = holder.availability.up_since() {
+            // `--min-ready` must pass both by the stored timestamp and by this process's timer, if it has one.
+            let now = self.snapshot.now;
+            let min_ready = self.options.min_ready;
+            let voted_for = pod.and_then(|pod| pod.voted_for).unwrap_or(min_ready);
+            let remaining = min_ready.saturating_sub(voted_for);
+            let is_back = remaining.is_zero() && (is_past(since, min_ready, now) || !is_credible(since, now));
+            if is_back && self.are_votes_confirmed(slot, validator) {
                 return None;
             }
+
             self.wake_at(later(since, min_ready));
-            self.wake_at(later(now, unseen));
+            self.wake_at(later(now, remaining));
         } else {
+            // A holder that was not voting before its restart only has to accept peers again.
             let serves = pod.is_some_and(|pod| pod.ready) && holder.node.changed_role(pod).is_none();
             if (serves && !slot.voting) || self.yields_to_repair(holder) {
                 return None;
             }
         }
+
         self.watch_deadline(slot);
         Some(slot.clone())
     }
 
-    /// Whether another pod of the list needs the slot: the holder may lack its quorum until that one is repaired. No voter
-    /// goes meanwhile, because the holder is down. A pod that may vote unseen waits until the network shows a halt.
+    /// Returns `true` if the holder should give up its slot so that another pod in the peer list can be repaired.
+    ///
+    /// The holder may lack a quorum until that repair is done. No voter is stopped meanwhile, as the holder is down.
     fn yields_to_repair(&mut self, holder: UserManagedPod<'_>) -> bool {
         let Some(list) = self.gate.user_managed.lists.get(&holder.validator.list) else {
             return false;
         };
-        let started = holder
-            .validator
-            .pod
-            .as_ref()
-            .filter(|pod| !pod.deleting)
-            .and_then(|pod| pod.started);
-        let tried = started.map(|started| later(started, self.options.propagation));
-        tried.into_iter().for_each(|time| self.wake_at(time));
-        let is_halted = tried.is_some_and(|time| time <= self.snapshot.now) && !list.has_voter();
+
+        // The network counts as halted once the holder's new pod has had time to connect and still nobody votes.
+        let mut is_halted = false;
+        if let Some(pod) = &holder.validator.pod
+            && !pod.deleting
+            && let Some(started) = pod.started
+        {
+            let connected_by = later(started, self.options.propagation);
+            self.wake_at(connected_by);
+            is_halted = connected_by <= self.snapshot.now && !list.has_voter();
+        }
+
+        // A pod that is not known to be down may still be voting, so it gets the slot only during a halt.
         list.pods.iter().any(|other| {
             other.needs_repair()
                 && self.ready_need(other.validator, Cause::SpecChanged).is_some()
-                && (other.presence == Availability::Down || is_halted)
+                && (other.availability == Availability::Down || is_halted)
         })
     }
 }
