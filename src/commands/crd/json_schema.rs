@@ -1,17 +1,17 @@
-//! The schema of the CRD as a JSON schema, the form that editors read.
+//! Converts the CRD's OpenAPI schema into a JSON Schema, which editors use to complete and check manifests.
 //!
-//! Keywords of Kubernetes become those of JSON Schema. An object accepts only the fields that it names, so an editor
-//! marks a misspelt one; the API server would drop it without an error.
+//! Unknown fields are forbidden, so that an editor marks a misspelt field that the API server would silently drop.
 
 use kube::Resource as _;
 use serde_json::{Map, Value, json};
 
 use crate::crd::{StellarNode, schema};
 
-/// The schema of a whole manifest.
+/// Returns the schema of a whole StellarNode manifest.
 pub(super) fn stellar_node() -> Result<Value, serde_json::Error> {
     let mut node = serde_json::to_value(schema())?;
     translate(&mut node);
+
     // The API server adds these fields to the schema of every CRD.
     node["properties"]["apiVersion"] = json!({ "type": "string", "enum": [StellarNode::api_version(&())] });
     node["properties"]["kind"] = json!({ "type": "string", "enum": [StellarNode::kind(&())] });
@@ -21,46 +21,52 @@ pub(super) fn stellar_node() -> Result<Value, serde_json::Error> {
     Ok(node)
 }
 
+/// Recursively replaces Kubernetes and OpenAPI keywords with their JSON Schema equivalents.
 fn translate(schema: &mut Value) {
     let Value::Object(schema) = schema else {
         return;
     };
-    let is = |keyword: &str| schema.get(keyword) == Some(&Value::Bool(true));
-    let (int_or_string, nullable, open) = (
-        is("x-kubernetes-int-or-string"),
-        is("nullable"),
-        is("x-kubernetes-preserve-unknown-fields"),
-    );
-    if int_or_string {
+    let allows_unknown_fields = is_enabled(schema, "x-kubernetes-preserve-unknown-fields");
+
+    if is_enabled(schema, "x-kubernetes-int-or-string") {
         schema.insert("type".to_owned(), json!(["integer", "string"]));
     }
-    if nullable {
+    if is_enabled(schema, "nullable") {
         allow_null(schema);
     }
-    // `int32` and `int64` are formats of OpenAPI; the bounds say the same.
+
+    // The formats `int32` and `int64` exist only in OpenAPI, and the bounds already express them.
     schema.retain(|keyword, value| {
         let is_int = keyword == "format" && value.as_str().is_some_and(|format| format.starts_with("int"));
         !(is_int || keyword == "nullable" || keyword.starts_with("x-kubernetes-"))
     });
-    if !open && schema.contains_key("properties") {
+    if !allows_unknown_fields && schema.contains_key("properties") {
         schema.insert("additionalProperties".to_owned(), Value::Bool(false));
     }
-    for inner in ["items", "additionalProperties"] {
-        schema.get_mut(inner).into_iter().for_each(translate);
+
+    for keyword in ["items", "additionalProperties"] {
+        if let Some(nested) = schema.get_mut(keyword) {
+            translate(nested);
+        }
     }
-    let fields = schema.get_mut("properties").and_then(Value::as_object_mut);
-    fields.into_iter().flat_map(Map::values_mut).for_each(translate);
+    if let Some(Value::Object(fields)) = schema.get_mut("properties") {
+        fields.values_mut().for_each(translate);
+    }
 }
 
-/// Adds null to the types and choices of a schema.
+fn is_enabled(schema: &Map<String, Value>, keyword: &str) -> bool {
+    schema.get(keyword) == Some(&Value::Bool(true))
+}
+
+/// Adds null to the schema's `type` and `enum`.
 fn allow_null(schema: &mut Map<String, Value>) {
     if let Some(types) = schema.get_mut("type") {
-        let mut all = match types.take() {
-            Value::Array(all) => all,
-            one => vec![one],
+        let mut allowed = match types.take() {
+            Value::Array(allowed) => allowed,
+            single => vec![single],
         };
-        all.push(json!("null"));
-        *types = Value::Array(all);
+        allowed.push(json!("null"));
+        *types = Value::Array(allowed);
     }
     if let Some(Value::Array(choices)) = schema.get_mut("enum") {
         choices.push(Value::Null);

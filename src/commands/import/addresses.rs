@@ -1,4 +1,8 @@
-//! Keeps or names each way by which others reach an old pod. Pure.
+//! Works out how an import affects the clients of the old pod.
+//!
+//! The operator's pod has different labels, different ports and often a different DNS name. Services and policies that
+//! rely on the old values would silently stop working. This module replaces the objects that it can replace safely, and
+//! adds a note for the user about the rest.
 
 use std::collections::BTreeMap;
 
@@ -20,116 +24,164 @@ const POD_INDEX: &str = "apps.kubernetes.io/pod-index";
 
 type Labels = BTreeMap<String, String>;
 
-/// The old and the new pod, as selectors and ports see them.
-struct Pods<'a> {
+/// The properties of the old pod and the new pod that Services and policies depend on.
+struct PodComparison<'a> {
     old: Labels,
     new: Labels,
-    /// The ports that the containers of the old one declare.
+    /// The ports that the old pod's containers declare.
     ports: Vec<&'a Value>,
     peer_port: u64,
 }
 
-pub(super) fn convert(workload: &Workload<'_>, node: &mut ImportedNode, release: &mut OldObjects) {
-    let (pods, neighbours) = (Pods::of(workload, node), workload.neighbours());
+/// Adds replacement objects and notes to `node`, and records in `old_objects` what the migration must delete.
+pub(super) fn convert(workload: &Workload<'_>, node: &mut ImportedNode, old_objects: &mut OldObjects) {
+    let pods = PodComparison::new(workload, node);
+    let neighbours = workload.neighbours();
+
     for object in &neighbours {
-        let (name, spec) = (name_of(object), &object["spec"]);
+        let name = name_of(object);
+        let spec = &object["spec"];
         match object["kind"].as_str().unwrap_or_default() {
-            // A pod with two budgets cannot be evicted.
+            // The operator creates its own budget, and a pod with two budgets cannot be evicted.
             "PodDisruptionBudget" if is_set(&spec["selector"]) && selects(&spec["selector"], &pods.old) => {
-                release.replaced.push(format!("poddisruptionbudget/{name}"));
+                old_objects.replaced.push(format!("poddisruptionbudget/{name}"));
             }
-            "NetworkPolicy" => node.notes.extend(pods.of_policy(name, &spec["podSelector"])),
-            "Service" if leads_to(object, &pods.old) => pods.service(object, &neighbours, node, release),
+            "NetworkPolicy" => node
+                .notes
+                .extend(pods.describe_network_policy(name, &spec["podSelector"])),
+            "Service" if service_selects(object, &pods.old) => {
+                pods.convert_service(object, &neighbours, node, old_objects);
+            }
             _ => {}
         }
     }
-    host_name(workload, &neighbours, node, release);
-    pods.name_labels(node);
-    pods.name_ports(workload, node);
+
+    check_dns_name(workload, &neighbours, node, old_objects);
+    pods.report_lost_labels(node);
+    pods.report_lost_ports(workload, node);
 }
 
-impl<'a> Pods<'a> {
-    fn of(workload: &Workload<'a>, node: &ImportedNode) -> Self {
+impl<'a> PodComparison<'a> {
+    fn new(workload: &Workload<'a>, node: &ImportedNode) -> Self {
         let mut new = pod_labels(&node.spec["podLabels"], Some(labels::pod_name(&node.name)));
-        let own = [
+        let operator_labels = [
             (labels::NAME, labels::STELLAR_NODE),
             (labels::INSTANCE, &node.name),
             (labels::COMPONENT, labels::VALIDATOR),
             (labels::MANAGED_BY, labels::OPERATOR),
         ];
-        new.extend(own.map(|(key, value)| (key.to_owned(), value.to_owned())));
-        let containers = array_items(&workload.pod["initContainers"])
-            .iter()
-            .chain(array_items(&workload.pod["containers"]));
+        new.extend(operator_labels.map(|(key, value)| (key.to_owned(), value.to_owned())));
+
         Self {
             old: pod_labels(template_labels(workload.object), workload.pod_name()),
             new,
-            ports: containers
+            ports: workload
+                .all_containers()
                 .flat_map(|container| array_items(&container["ports"]))
                 .collect(),
             peer_port: node.peer_port(),
         }
     }
 
-    fn of_policy(&self, name: &str, selector: &Value) -> Option<String> {
-        let advice = match [&self.old, &self.new].map(|pod| selects(selector, pod)) {
-            [_, true] => "selects the new pod: allow the ports of docs/networking.md there",
-            [true, false] => {
-                "will not select the new pod: correct its podSelector, and allow the ports of docs/networking.md"
-            }
-            [false, false] => return None,
+    fn describe_network_policy(&self, name: &str, selector: &Value) -> Option<String> {
+        let advice = if selects(selector, &self.new) {
+            "selects the new pod: allow the ports of docs/networking.md there"
+        } else if selects(selector, &self.old) {
+            "will not select the new pod: correct its podSelector, and allow the ports of docs/networking.md"
+        } else {
+            return None;
         };
+
         Some(format!("the NetworkPolicy {name} {advice}"))
     }
 
-    fn service(&self, service: &Value, neighbours: &[&Value], node: &mut ImportedNode, release: &mut OldObjects) {
+    /// Handles a Service that selects the old pod.
+    ///
+    /// A headless Service with the node's name, as in SDF's chart, is replaced unless it selects other workloads too.
+    fn convert_service(
+        &self,
+        service: &Value,
+        neighbours: &[&Value],
+        node: &mut ImportedNode,
+        old_objects: &mut OldObjects,
+    ) {
         let name = name_of(service);
         let is_shared = neighbours
             .iter()
-            .any(|other| leads_to(service, &pod_labels(template_labels(other), None)));
+            .any(|other| service_selects(service, &pod_labels(template_labels(other), None)));
         let is_replaced = name == node.name && service["spec"]["clusterIP"] == "None" && !is_shared;
         let stays = !is_replaced && name != labels::headless_service_name(&node.name);
         let serves_archive = node.validator_field("history")["publish"] == "Volume";
-        let mut note = |text: String| node.notes.push(format!("the Service {name} {text}"));
-        if stays && !leads_to(service, &self.new) {
-            let when = if self.old.get(POD_NAME) == self.new.get(POD_NAME) {
-                ""
-            } else {
-                ", once the old pod has stopped"
-            };
-            note(match is_shared {
-                true => "will not select the new pod: let it select by a label of all its pods, and add that to spec.podLabels".to_owned(),
-                false => format!("will not select the new pod: replace its selector by {POD_NAME}: {}{when}", self.new[POD_NAME]),
-            });
+
+        let mut problems = Vec::new();
+        if stays && !service_selects(service, &self.new) {
+            problems.push(self.describe_selector_fix(is_shared));
         }
+
         for port in array_items(&service["spec"]["ports"]) {
-            let (outer, target) = (&port["port"], port.get("targetPort").unwrap_or(&port["port"]));
-            let declared = self.ports.iter().find(|declared| declared["name"] == *target);
-            if *declared.map_or(target, |declared| &declared["containerPort"]) == self.peer_port {
+            let service_port = &port["port"];
+            let target = port.get("targetPort").unwrap_or(service_port);
+            let is_redirected_to_archive = is_replaced && serves_archive && service_port == 80;
+
+            if self.is_peer_port(target) {
                 if stays && target.is_string() && target != labels::PEER_PORT_NAME {
-                    note(format!(
+                    problems.push(format!(
                         "has the targetPort {target}, a name that the new pod lacks: write {}",
                         self.peer_port
                     ));
                 }
-            } else if !(is_replaced && serves_archive && outer == 80) {
-                note(format!(
-                    "will lead nowhere from its port {outer}: docs/networking.md has the ports of the new pod"
+            } else if !is_redirected_to_archive {
+                problems.push(format!(
+                    "will lead nowhere from its port {service_port}: docs/networking.md has the ports of the new pod"
                 ));
             }
         }
+
         if !stays && is_set(&service["metadata"]["annotations"]) {
-            note("is replaced by one without its annotations: check whether your DNS records need them".to_owned());
+            problems.push(
+                "is replaced by one without its annotations: check whether your DNS records need them".to_owned(),
+            );
         }
+        for problem in problems {
+            node.notes.push(format!("the Service {name} {problem}"));
+        }
+
         if is_replaced {
-            release.replaced.push(format!("service/{name}"));
+            old_objects.replaced.push(format!("service/{name}"));
             replace_service(node, serves_archive);
-            release.router = redirect_router(neighbours, node);
+            old_objects.router = redirect_router(neighbours, node);
         }
     }
 
-    /// Objects that the input lacks can select by them too.
-    fn name_labels(&self, node: &mut ImportedNode) {
+    fn describe_selector_fix(&self, is_shared: bool) -> String {
+        if is_shared {
+            return "will not select the new pod: let it select by a label of all its pods, and add that to \
+                    spec.podLabels"
+                .to_owned();
+        }
+
+        let keeps_pod_name = self.old.get(POD_NAME) == self.new.get(POD_NAME);
+        let when = if keeps_pod_name {
+            ""
+        } else {
+            ", once the old pod has stopped"
+        };
+        format!(
+            "will not select the new pod: replace its selector by {POD_NAME}: {}{when}",
+            self.new[POD_NAME]
+        )
+    }
+
+    /// Returns `true` if a `targetPort`, which is a name or a number, resolves to the old pod's peer port.
+    fn is_peer_port(&self, target: &Value) -> bool {
+        match self.ports.iter().find(|port| port["name"] == *target) {
+            Some(port) => port["containerPort"] == self.peer_port,
+            None => *target == self.peer_port,
+        }
+    }
+
+    /// Lists the labels that the new pod lacks, because objects outside the input may select by them too.
+    fn report_lost_labels(&self, node: &mut ImportedNode) {
         let lost = self
             .old
             .iter()
@@ -143,20 +195,21 @@ impl<'a> Pods<'a> {
         }
     }
 
-    fn name_ports(&self, workload: &Workload<'_>, node: &mut ImportedNode) {
-        let peer = self.peer_port;
+    fn report_lost_ports(&self, workload: &Workload<'_>, node: &mut ImportedNode) {
+        let peer_port = self.peer_port;
         if workload.pod["hostNetwork"] == true {
             node.add_note(format!(
-                "hostNetwork ends: if peers dial port {peer} of its machine, give them a Service (docs/networking.md)"
+                "hostNetwork ends: if peers dial port {peer_port} of its machine, give them a Service (docs/networking.md)"
             ));
         }
+
         for port in &self.ports {
             if let Some(number) = port["hostPort"].as_u64().filter(|number| *number > 0) {
                 node.add_note(format!(
                     "the hostPort {number} ends: if others dial it, give them a Service (docs/networking.md)"
                 ));
             }
-            if port["containerPort"] != peer {
+            if port["containerPort"] != peer_port {
                 node.record_dropped(
                     format!("the port {}", port["containerPort"]),
                     "the new pod has the ports of docs/networking.md",
@@ -164,48 +217,59 @@ impl<'a> Pods<'a> {
             } else if port["name"].is_string() && port["name"] != labels::PEER_PORT_NAME {
                 node.record_dropped(
                     format!("the port name {}", port["name"]),
-                    &format!("Services and policies must use {peer}"),
+                    &format!("Services and policies must use {peer_port}"),
                 );
             }
         }
-        let set = Json::from(workload.object);
-        let core = core_container::containers(&set).find(|core| workload.core_index.as_ref().ok() == Some(&core.index));
-        if let Some([Ok(declared), _]) = core.map(|core| core_container::ports(&set, core))
-            && ![peer, core_container::DEFAULT_PEER_PORT.into()].contains(&declared.number.into())
+
+        // A declared peer port that differs from the config suggests that the old pod overrides the config.
+        let stateful_set = Json::from(workload.object);
+        let core = core_container::containers(&stateful_set)
+            .find(|core| workload.core_index.as_ref().ok() == Some(&core.index));
+        if let Some([Ok(declared), _]) = core.map(|core| core_container::ports(&stateful_set, core))
+            && ![peer_port, core_container::DEFAULT_PEER_PORT.into()].contains(&declared.number.into())
         {
             node.add_note(format!(
-                "the old pod declares the peer port {}, and its config has {peer}: set peerPort to the one that peers dial",
+                "the old pod declares the peer port {}, and its config has {peer_port}: set peerPort to the one that peers dial",
                 declared.number
             ));
         }
     }
 }
 
-/// Frees the name of the operator's Service, and says whether the pod's DNS name ends.
-fn host_name(workload: &Workload<'_>, neighbours: &[&Value], node: &mut ImportedNode, release: &mut OldObjects) {
-    let (own, service) = (
-        labels::headless_service_name(&node.name),
-        &workload.object["spec"]["serviceName"],
-    );
-    if *service == own || object(neighbours, "Service", &own).is_some() {
-        release.replaced.push(format!("service/{own}"));
+/// Frees the name of the operator's headless Service, and warns if the pod's DNS name changes.
+fn check_dns_name(
+    workload: &Workload<'_>,
+    neighbours: &[&Value],
+    node: &mut ImportedNode,
+    old_objects: &mut OldObjects,
+) {
+    let new_service = labels::headless_service_name(&node.name);
+    let old_service = &workload.object["spec"]["serviceName"];
+    if *old_service == new_service || find_object(neighbours, "Service", &new_service).is_some() {
+        old_objects.replaced.push(format!("service/{new_service}"));
         node.add_note(format!(
-            "the operator replaces the Service {own} by one that selects only the new pod"
+            "the operator replaces the Service {new_service} by one that selects only the new pod"
         ));
     }
+
+    let Some(old_pod) = workload.pod_name() else {
+        return;
+    };
+    let Some(old_service) = old_service.as_str() else {
+        return;
+    };
+
+    let old = format!("{old_pod}.{old_service}.{}", node.namespace);
     let new = labels::pod_host(&node.name, &node.namespace);
-    let old = workload
-        .pod_name()
-        .zip(service.as_str())
-        .map(|(pod, service)| format!("{pod}.{service}.{}", node.namespace));
-    if let Some(old) = old.filter(|old| *old != new) {
+    if old != new {
         node.add_note(format!(
             "the DNS name {old}.svc ends with the old pod: write {new}.svc in the configs that use it"
         ));
     }
 }
 
-/// The chart's Service is headless, so it could not lead port 80 to the new port of the archive.
+/// Adds a Service with a cluster IP. The chart's headless Service could not map port 80 to the archive's new port.
 fn replace_service(node: &mut ImportedNode, serves_archive: bool) {
     let name = &node.name;
     let mut ports =
@@ -213,16 +277,19 @@ fn replace_service(node: &mut ImportedNode, serves_archive: bool) {
     if serves_archive {
         ports.push(json!({ "name": "http", "port": 80, "targetPort": labels::HISTORY_PORT }));
     }
+
     let selector = json!({ labels::NAME: labels::STELLAR_NODE, labels::INSTANCE: name });
     let spec = json!({ "selector": selector, "ports": ports, "publishNotReadyAddresses": true });
     node.objects
         .push(json!({ "apiVersion": "v1", "kind": "Service", "metadata": { "name": name }, "spec": spec }));
 }
 
-/// Points the router of the archive at the Service, so that the archive keeps its public URL.
+/// Points the chart's nginx router at the new Service, so that the archive keeps its public URL.
+///
+/// Returns the name of the router's Deployment, or `None` if the input has no router.
 fn redirect_router(neighbours: &[&Value], node: &mut ImportedNode) -> Option<String> {
     let name = format!("{}-history-router-nginx", node.name);
-    let config = object(neighbours, "ConfigMap", &name)?["data"]["default.conf"].as_str()?;
+    let config = find_object(neighbours, "ConfigMap", &name)?["data"]["default.conf"].as_str()?;
     let config = config.replace(&format!("//{}-$pod_index.", node.name), "//");
     let data = json!({ "default.conf": config });
     node.objects
@@ -230,7 +297,7 @@ fn redirect_router(neighbours: &[&Value], node: &mut ImportedNode) -> Option<Str
     Some(format!("{}-history", node.name))
 }
 
-fn object<'a>(objects: &[&'a Value], kind: &str, name: &str) -> Option<&'a Value> {
+fn find_object<'a>(objects: &[&'a Value], kind: &str, name: &str) -> Option<&'a Value> {
     objects
         .iter()
         .copied()
@@ -241,23 +308,25 @@ fn template_labels(workload: &Value) -> &Value {
     &workload["spec"]["template"]["metadata"]["labels"]
 }
 
-fn pod_labels(given: &Value, pod: Option<String>) -> Labels {
-    let given = given.as_object().into_iter().flatten();
-    let mut all: Labels = given
-        .filter_map(|(key, value)| Some((key.clone(), value.as_str()?.to_owned())))
-        .collect();
-    if let Some(pod) = pod {
-        all.extend(
-            pod.rsplit('-')
-                .next()
-                .map(|index| (POD_INDEX.to_owned(), index.to_owned())),
-        );
-        all.insert(POD_NAME.to_owned(), pod);
+/// Returns the labels of a pod: those of its template and, for a StatefulSet's pod, those that Kubernetes adds.
+fn pod_labels(template_labels: &Value, pod_name: Option<String>) -> Labels {
+    let mut pod_labels = Labels::new();
+    for (key, value) in template_labels.as_object().into_iter().flatten() {
+        if let Some(value) = value.as_str() {
+            pod_labels.insert(key.clone(), value.to_owned());
+        }
     }
-    all
+
+    if let Some(pod_name) = pod_name {
+        let ordinal = pod_name.rsplit('-').next().unwrap_or_default();
+        pod_labels.insert(POD_INDEX.to_owned(), ordinal.to_owned());
+        pod_labels.insert(POD_NAME.to_owned(), pod_name);
+    }
+
+    pod_labels
 }
 
-fn leads_to(service: &Value, pod: &Labels) -> bool {
+fn service_selects(service: &Value, pod: &Labels) -> bool {
     let selector = &service["spec"]["selector"];
     is_set(selector) && selects(&json!({ "matchLabels": selector }), pod)
 }

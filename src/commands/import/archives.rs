@@ -1,4 +1,8 @@
-//! Gives each archive that a validator publishes its place in the new pod. Pure.
+//! Converts the history archives of an imported `stellar-core.cfg`.
+//!
+//! stellar-core accesses an archive through shell commands: `get` copies the archive's file `{0}` to the local file
+//! `{1}`, and `put` copies the local file `{0}` to the archive's file `{1}`. An archive in a local directory has to move
+//! to the new pod's volume. Other commands are kept, and checked for passwords and missing dependencies.
 
 use serde_json::json;
 use toml::{Table, Value};
@@ -10,91 +14,124 @@ use crate::commands::check::placeholders::FILL_IN;
 use crate::core_config::pod_paths::{DATA_DIR, HISTORY_SUBDIR};
 use crate::labels;
 
-/// Moves one archive into `history`: the first in a directory, or else the first that it writes. The others stay.
+struct ArchiveCommand<'a> {
+    /// Where the command is in the config, for messages.
+    location: String,
+    /// Whether the command is in a `[HISTORY.name]` table, rather than in a `[[VALIDATORS]]` entry.
+    is_in_history_table: bool,
+    text: &'a mut String,
+}
+
+/// Moves one archive from `config` to `validatorConfig.history`, and adapts the others in place.
+///
+/// The chosen archive is the first that is written to a local directory, or else the first writable archive.
 pub(super) fn convert(config: &mut Table, node: &mut ImportedNode) {
-    move_directories(config, node);
+    move_local_archives(config, node);
+
     let mut uses_aws = false;
-    for (place, command) in commands(config) {
-        // A copy from a directory has its note.
-        if !place.starts_with("HISTORY.") || directory(command, "/{0}").is_none() {
-            dependencies::check_command(&place, command, node);
+    for command in archive_commands(config) {
+        let is_already_handled = command.is_in_history_table && local_directory(command.text, "/{0}").is_some();
+        if !is_already_handled {
+            dependencies::check_command(&command.location, command.text, node);
         }
-        uses_aws |= dependencies::programs(command)
+        uses_aws |= dependencies::programs(command.text)
             .iter()
             .any(|program| program.rsplit('/').next() == Some("aws"));
-        passwords::hide_command(&place, command, node);
+        passwords::hide_command(&command.location, command.text, node);
     }
-    if let Some(Value::Table(mut kept)) = config.remove("HISTORY") {
-        let written = kept
-            .iter()
-            .find(|(_, archive)| archive.get("put").is_some() && archive.get("get").is_some());
-        if let Some(name) = written
-            .map(|(name, _)| name.clone())
-            .filter(|_| node.validator_field("history").is_null())
-        {
-            node.set_validator_field(
-                "history",
-                json!({ "publish": "Commands", "commands": kept.remove(&name) }),
-            );
-        }
-        if !kept.is_empty() {
-            config.insert("HISTORY".to_owned(), kept.into());
-        }
-    }
+
+    publish_first_writable_archive(config, node);
     if uses_aws && node.is_on_machine() {
-        ask_for_aws(node);
+        add_aws_placeholders(node);
     }
 }
 
-/// Each command, with the name of its archive.
-fn commands(config: &mut Table) -> Vec<(String, &mut String)> {
-    let mut found = Vec::new();
+/// Moves the first writable archive to `validatorConfig.history`, unless that field is already set.
+fn publish_first_writable_archive(config: &mut Table, node: &mut ImportedNode) {
+    let Some(Value::Table(mut archives)) = config.remove("HISTORY") else {
+        return;
+    };
+
+    let writable = archives
+        .iter()
+        .find(|(_, archive)| archive.get("put").is_some() && archive.get("get").is_some())
+        .map(|(name, _)| name.clone());
+    if let Some(name) = writable
+        && node.validator_field("history").is_null()
+    {
+        let commands = archives.remove(&name);
+        node.set_validator_field("history", json!({ "publish": "Commands", "commands": commands }));
+    }
+
+    if !archives.is_empty() {
+        config.insert("HISTORY".to_owned(), archives.into());
+    }
+}
+
+fn archive_commands(config: &mut Table) -> Vec<ArchiveCommand<'_>> {
+    let mut commands = Vec::new();
     for (key, value) in config.iter_mut() {
         match (key.as_str(), value) {
-            ("VALIDATORS", Value::Array(all)) => {
-                found.extend(all.iter_mut().filter_map(|entry| {
-                    Some((format!("HISTORY of {}", entry.get("NAME")?), entry.get_mut("HISTORY")?))
-                }));
+            ("VALIDATORS", Value::Array(validators)) => {
+                commands.extend(validators.iter_mut().filter_map(validator_command));
             }
-            ("HISTORY", Value::Table(all)) => {
-                for (name, archive) in all.iter_mut() {
-                    let commands = archive.as_table_mut().into_iter().flatten();
-                    found.extend(commands.map(|(_, command)| (format!("HISTORY.{name}"), command)));
+            ("HISTORY", Value::Table(archives)) => {
+                for (name, archive) in archives.iter_mut() {
+                    for (_, command) in archive.as_table_mut().into_iter().flatten() {
+                        let Value::String(text) = command else { continue };
+                        commands.push(ArchiveCommand {
+                            location: format!("HISTORY.{name}"),
+                            is_in_history_table: true,
+                            text,
+                        });
+                    }
                 }
             }
             _ => {}
         }
     }
-    let texts = found.into_iter().filter_map(|(place, value)| match value {
-        Value::String(command) => Some((place, command)),
-        _ => None,
-    });
-    texts.collect()
+    commands
 }
 
-/// Gives each archive that it writes to a directory a place on the volume.
-fn move_directories(config: &mut Table, node: &mut ImportedNode) {
-    let Some(Value::Table(given)) = config.remove("HISTORY") else {
+fn validator_command(validator: &mut Value) -> Option<ArchiveCommand<'_>> {
+    let location = format!("HISTORY of {}", validator.get("NAME")?);
+    let Value::String(text) = validator.get_mut("HISTORY")? else {
+        return None;
+    };
+    Some(ArchiveCommand {
+        location,
+        is_in_history_table: false,
+        text,
+    })
+}
+
+/// Assigns a directory on the new volume to each archive that is written to a local directory.
+fn move_local_archives(config: &mut Table, node: &mut ImportedNode) {
+    let Some(Value::Table(archives)) = config.remove("HISTORY") else {
         return;
     };
-    let (mut kept, mut directories) = (Table::new(), 0);
-    for (name, mut archive) in given {
+
+    let mut kept = Table::new();
+    let mut local_archives = 0;
+    for (name, mut archive) in archives {
         // SDF's chart writes each command, even an empty one.
         if let Some(commands) = archive.as_table_mut() {
             commands.retain(|_, command| command.as_str() != Some(""));
         }
-        let local = |key, file| directory(string_field(&archive, key)?, file).filter(|path| !node.keeps_path(path));
-        match (local("put", "/{1}"), local("get", "/{0}")) {
-            (Some(path), _) if directories == 0 => {
-                directories = 1;
-                on_volume(&name, path, node);
+
+        let write_directory = lost_directory(string_field(&archive, "put"), "/{1}", node);
+        let read_directory = lost_directory(string_field(&archive, "get"), "/{0}", node);
+        match (write_directory, read_directory) {
+            (Some(path), _) if local_archives == 0 => {
+                local_archives = 1;
+                publish_on_volume(&name, path, node);
                 continue;
             }
             (Some(path), _) => {
-                directories += 1;
-                let new = format!("{HISTORY_SUBDIR}-{directories}");
-                archive = copied_to(&format!("{DATA_DIR}/{new}"));
-                node.paths.push((path, new));
+                local_archives += 1;
+                let subdirectory = format!("{HISTORY_SUBDIR}-{local_archives}");
+                archive = local_archive_commands(&format!("{DATA_DIR}/{subdirectory}"));
+                node.paths.push((path, subdirectory));
             }
             (None, Some(path)) => node.add_note(format!(
                 "HISTORY.{name} reads {path}, which the new pod lacks: give it a URL"
@@ -103,18 +140,29 @@ fn move_directories(config: &mut Table, node: &mut ImportedNode) {
         }
         kept.insert(name, archive);
     }
+
     config.insert("HISTORY".to_owned(), kept.into());
 }
 
-/// The directory in a command that only copies a file on its machine.
-fn directory(command: &str, file: &str) -> Option<String> {
-    let mut words = command.split_ascii_whitespace();
-    let copies = matches!(words.next()?.rsplit('/').next()?, "cp" | "install" | "rsync");
-    let path = words.find_map(|word| word.strip_suffix(file))?;
-    (copies && !path.is_empty() && !path.contains(':')).then(|| path.to_owned())
+/// Returns the local directory that a command uses, unless the new pod mounts that directory too.
+fn lost_directory(command: Option<&str>, suffix: &str, node: &ImportedNode) -> Option<String> {
+    local_directory(command?, suffix).filter(|path| !node.keeps_path(path))
 }
 
-fn on_volume(name: &str, path: String, node: &mut ImportedNode) {
+/// Returns the directory before `suffix` if the command is a local copy: `/a` for `cp /a/{0} {1}` and `/{0}`.
+fn local_directory(command: &str, suffix: &str) -> Option<String> {
+    let mut words = command.split_ascii_whitespace();
+    let is_copy = matches!(words.next()?.rsplit('/').next()?, "cp" | "install" | "rsync");
+    let path = words.find_map(|word| word.strip_suffix(suffix))?;
+
+    let is_remote = path.contains(':');
+    if !is_copy || path.is_empty() || is_remote {
+        return None;
+    }
+    Some(path.to_owned())
+}
+
+fn publish_on_volume(name: &str, path: String, node: &mut ImportedNode) {
     node.set_validator_field("history", json!({ "publish": "Volume" }));
     node.add_note(format!(
         "HISTORY.{name} moves from {path} to {HISTORY_SUBDIR}/ on the volume. The pod serves it inside the cluster, at \
@@ -125,25 +173,24 @@ fn on_volume(name: &str, path: String, node: &mut ImportedNode) {
     node.paths.push((path, HISTORY_SUBDIR.to_owned()));
 }
 
-fn copied_to(path: &str) -> Value {
-    let (get, put, mkdir) = (
-        format!("cp {path}/{{0}} {{1}}"),
-        format!("cp {{0}} {path}/{{1}}"),
-        format!("mkdir -p {path}/{{0}}"),
-    );
+fn local_archive_commands(path: &str) -> Value {
+    let get = format!("cp {path}/{{0}} {{1}}");
+    let put = format!("cp {{0}} {path}/{{1}}");
+    let mkdir = format!("mkdir -p {path}/{{0}}");
     toml::toml! { get = get put = put mkdir = mkdir }.into()
 }
 
-/// Asks for the credentials that the AWS CLI found on the old machine.
-fn ask_for_aws(node: &mut ImportedNode) {
+/// Adds a Secret in which the user fills in the credentials that the AWS CLI found on the old machine.
+fn add_aws_placeholders(node: &mut ImportedNode) {
     for name in ["AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY", "AWS_DEFAULT_REGION"] {
         let reference = node.store_secret(SecretKind::Archive, name, FILL_IN);
-        match node.validator_field("history")["publish"] == "Commands" {
-            true => node.set_validator_field("history", json!({ "credentialsSecretRef": reference["name"] })),
-            false => node.add_to_list(
+        if node.validator_field("history")["publish"] == "Commands" {
+            node.set_validator_field("history", json!({ "credentialsSecretRef": reference["name"] }));
+        } else {
+            node.add_to_list(
                 "env",
                 json!({ "name": name, "valueFrom": { "secretKeyRef": reference } }),
-            ),
+            );
         }
     }
 }

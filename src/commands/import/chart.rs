@@ -1,4 +1,7 @@
-//! Converts the pod of a StatefulSet or Deployment, such as that of the chart `core` of stellar/helm-charts. Pure.
+//! Converts a StatefulSet or Deployment that runs stellar-core into a StellarNode.
+//!
+//! The typical input is SDF's `core` chart (stellar/helm-charts). Each setting of the old pod is either carried over or
+//! recorded as dropped, with a reason that is shown to the user.
 
 use std::collections::BTreeMap;
 
@@ -16,7 +19,7 @@ use crate::kubernetes::core_container::find_metadata_value;
 use crate::labels;
 
 /// The fields of a pod and of its main container that a StellarNode has under the same name.
-const KEPT: [&str; 10] = [
+const COPIED_FIELDS: [&str; 10] = [
     "affinity",
     "env",
     "imagePullSecrets",
@@ -28,8 +31,8 @@ const KEPT: [&str; 10] = [
     "tolerations",
     "topologySpreadConstraints",
 ];
-/// Those that have a function of their own here.
-const CONVERTED: [&str; 7] = [
+/// The fields that need more than a copy, and are handled separately.
+const CONVERTED_FIELDS: [&str; 7] = [
     "containers",
     "initContainers",
     "volumes",
@@ -39,42 +42,48 @@ const CONVERTED: [&str; 7] = [
     "volumeMounts",
 ];
 
-/// The validator of a workload that runs with this config.
+/// Converts `workload` into a validator. `config` is the `stellar-core.cfg` that the workload runs with.
 pub(super) fn convert(input: &Input, workload: &Workload<'_>, config: Input) -> Result<ImportedNode, InputError> {
-    let set = workload.object;
+    let object = workload.object;
     let mut node = ImportedNode::new(
         input,
-        name_of(set),
+        name_of(object),
         workload.namespace,
         Origin::Chart(OldObjects::default()),
     );
+
     if let Err(error) = &workload.core_index {
         return Err(node.error(&error.field, &error.message));
     }
-    if set["spec"]["replicas"].as_u64().is_some_and(|replicas| replicas > 1) {
+    if object["spec"]["replicas"].as_u64().is_some_and(|replicas| replicas > 1) {
         let message =
             "several pods share this config, and a validator has one: import the stellar-core.cfg of each pod";
         return Err(node.error("spec.replicas", message));
     }
+
     node.spec["nodeType"] = json!("Validator");
     node.old_pod_json = workload.pod.to_string();
-    workload.image(&mut node);
-    workload.settings(&mut node);
-    workload.programs(&mut node);
-    workload.metadata(&mut node);
-    workload.volumes(&mut node);
+    workload.convert_image(&mut node);
+    workload.copy_pod_settings(&mut node);
+    workload.report_dropped_programs(&mut node);
+    workload.copy_pod_metadata(&mut node);
+    workload.convert_volumes(&mut node);
     pod::remove_unsupported_settings(&mut node);
     config::convert(&ConfigFile::read(config, node.config_keys())?, &mut node)?;
-    let mut release = workload.release(&mut node)?;
-    addresses::convert(workload, &mut node, &mut release);
-    node.origin = Origin::Chart(release);
+
+    let mut old_objects = workload.find_old_objects(&mut node)?;
+    addresses::convert(workload, &mut node, &mut old_objects);
+    node.origin = Origin::Chart(old_objects);
+
     Ok(node)
 }
 
 impl Workload<'_> {
-    fn image(&self, node: &mut ImportedNode) {
-        let whole = self.core_container()["image"].as_str().unwrap_or_default();
-        let (name, digest) = whole.split_at(whole.find('@').unwrap_or(whole.len()));
+    /// Splits the image reference into `spec.image` and `spec.version`. A digest stays with the version.
+    fn convert_image(&self, node: &mut ImportedNode) {
+        let reference = self.core_container()["image"].as_str().unwrap_or_default();
+        let (name, digest) = reference.split_at(reference.find('@').unwrap_or(reference.len()));
+        // A colon before a slash belongs to the registry's port.
         let (image, tag) = name
             .rsplit_once(':')
             .filter(|(_, tag)| !tag.contains('/'))
@@ -82,29 +91,30 @@ impl Workload<'_> {
         node.merge(&json!({ "image": image.trim_start_matches("docker.io/"), "version": format!("{tag}{digest}") }));
     }
 
-    fn settings(&self, node: &mut ImportedNode) {
+    fn copy_pod_settings(&self, node: &mut ImportedNode) {
         let fields = [self.pod, self.core_container()]
             .into_iter()
             .filter_map(Value::as_object)
             .flatten();
-        let fields = fields.filter(|(field, value)| is_set(value) && !CONVERTED.contains(&field.as_str()));
-        // A pod and its container have fields of the same name.
+        let fields = fields.filter(|(field, value)| is_set(value) && !CONVERTED_FIELDS.contains(&field.as_str()));
+
+        // If the pod and the container have a field of the same name, the map keeps the container's value.
         for (field, value) in fields.collect::<BTreeMap<_, _>>() {
-            match KEPT.contains(&field.as_str()) {
-                true => node.spec[field] = value.clone(),
-                false => node.record_dropped(field, why_dropped(field)),
+            if COPIED_FIELDS.contains(&field.as_str()) {
+                node.spec[field] = value.clone();
+            } else {
+                node.record_dropped(field, drop_reason(field));
             }
         }
-        // The default requests might not fit where the volume is.
+
+        // An empty map turns off the default requests, which might not fit on the machine that has the volume.
         node.spec["resources"] = node.take_field("resources").unwrap_or_else(|| json!({}));
     }
 
-    /// Names what runs beside or before stellar-core.
-    fn programs(&self, node: &mut ImportedNode) {
-        let containers = array_items(&self.pod["initContainers"])
-            .iter()
-            .chain(array_items(&self.pod["containers"]));
-        for name in containers
+    /// Reports the other containers, and a stellar-core command line that differs from the chart's.
+    fn report_dropped_programs(&self, node: &mut ImportedNode) {
+        for name in self
+            .all_containers()
             .filter(|other| *other != self.core_container())
             .filter_map(|other| other["name"].as_str())
         {
@@ -115,6 +125,7 @@ impl Workload<'_> {
             };
             node.record_dropped(format!("the container {name}"), reason);
         }
+
         let path = self.config.as_ref().map_or("the given config", |config| &config.path);
         if self.core_container()["args"] != json!(["run", "--conf", path, "--console"])
             || is_set(&self.core_container()["command"])
@@ -125,38 +136,39 @@ impl Workload<'_> {
         }
     }
 
-    /// The labels stay, because Services, policies and the affinity of other pods select by them.
-    fn metadata(&self, node: &mut ImportedNode) {
-        if let Some((_, list)) = find_metadata_value(&self.object.into(), "labels", labels::JOIN)
-            && list != labels::DEFAULT_PEERS_CONFIG_MAP
+    /// Copies labels and annotations. Services, policies and the affinity rules of other pods may depend on them.
+    fn copy_pod_metadata(&self, node: &mut ImportedNode) {
+        if let Some((_, peer_list)) = find_metadata_value(&self.object.into(), "labels", labels::JOIN)
+            && peer_list != labels::DEFAULT_PEERS_CONFIG_MAP
         {
-            node.set_validator_field("knownPeersRef", json!({ "name": list }));
+            node.set_validator_field("knownPeersRef", json!({ "name": peer_list }));
         }
+
         let metadata = &self.object["spec"]["template"]["metadata"];
         for (from, to) in [("labels", "podLabels"), ("annotations", "podAnnotations")] {
             for (key, value) in metadata[from].as_object().into_iter().flatten() {
-                let is_ours =
+                let is_operator_label =
                     [labels::NAME, labels::INSTANCE, labels::COMPONENT, labels::MANAGED_BY].contains(&key.as_str());
-                match is_ours || key.starts_with("stellar.org/") || key.starts_with("checksum/") {
-                    true => node.record_dropped(key, "the operator builds the pod"),
-                    false => node.merge(&json!({ to: { key: value } })),
+                if is_operator_label || key.starts_with("stellar.org/") || key.starts_with("checksum/") {
+                    node.record_dropped(key, "the operator builds the pod");
+                } else {
+                    node.merge(&json!({ to: { key: value } }));
                 }
             }
         }
     }
 
-    /// Keeps the other volumes of stellar-core than its PVCs and its config, and names the rest.
-    fn volumes(&self, node: &mut ImportedNode) {
+    /// Records the PVCs for the data transfer, and copies stellar-core's other volumes except for its config.
+    fn convert_volumes(&self, node: &mut ImportedNode) {
         node.volumes = OldVolumes::new(
             self.object,
             self.core_container(),
             self.pod_name().as_deref(),
             &self.neighbours(),
         );
-        let (taken, of_config) = (
-            labels::config_map_name(&node.name),
-            self.config.as_ref().map(|config| config.mount),
-        );
+        let reserved_name = labels::config_map_name(&node.name);
+        let config_mount = self.config.as_ref().map(|config| config.mount);
+
         for volume in array_items(&self.pod["volumes"]) {
             if node.volumes.pvc_for_volume(&volume["name"]).is_some() {
                 continue;
@@ -167,9 +179,12 @@ impl Workload<'_> {
                     "stellar-core does not mount it",
                 );
             }
+
             let mounts = array_items(&self.core_container()["volumeMounts"]).iter();
-            for mount in mounts.filter(|mount| mount["name"] == volume["name"] && Some(*mount) != of_config) {
-                if mount["mountPath"] == "/var/lib/stellar" || config_maps(volume).any(|map| map["name"] == taken) {
+            for mount in mounts.filter(|mount| mount["name"] == volume["name"] && Some(*mount) != config_mount) {
+                if mount["mountPath"] == "/var/lib/stellar"
+                    || config_maps(volume).any(|config_map| config_map["name"] == reserved_name)
+                {
                     node.record_dropped(
                         format!("the mount at {}", mount["mountPath"]),
                         "the operator builds the pod",
@@ -182,47 +197,66 @@ impl Workload<'_> {
         }
     }
 
-    fn release(&self, node: &mut ImportedNode) -> Result<OldObjects, InputError> {
-        let mut release = OldObjects {
+    /// Decides which objects the migration deletes. Fails if other pods use a ConfigMap whose name the operator needs.
+    fn find_old_objects(&self, node: &mut ImportedNode) -> Result<OldObjects, InputError> {
+        let mut old_objects = OldObjects {
             helm: HelmRelease::detect(self.object, node),
             ..OldObjects::new(&node.name, self.pod_name())
         };
-        let reads = |pod: &Value, name: &str| {
-            array_items(&pod["volumes"])
-                .iter()
-                .flat_map(config_maps)
-                .any(|map| map["name"] == name)
-        };
-        let is_shared = |name: &str| self.neighbours().iter().any(|other| reads(pod_spec(other), name));
-        let taken = labels::config_map_name(&node.name);
-        if is_shared(&taken) {
-            let message =
-                format!("other pods read the ConfigMap {taken}, whose name the operator needs: give them a copy first");
+
+        let reserved_name = labels::config_map_name(&node.name);
+        if self.shares_config_map(&reserved_name) {
+            let message = format!(
+                "other pods read the ConfigMap {reserved_name}, whose name the operator needs: give them a copy first"
+            );
             return Err(node.error("metadata.name", &message));
-        } else if reads(self.pod, &taken) {
-            release.replaced.push(format!("configmap/{taken}"));
+        }
+        if mounts_config_map(self.pod, &reserved_name) {
+            old_objects.replaced.push(format!("configmap/{reserved_name}"));
             node.add_note(format!(
-                "the operator needs the name of the ConfigMap {taken}, so that goes with the old pod: keep a copy, and let no other pod read it"
+                "the operator needs the name of the ConfigMap {reserved_name}, so that goes with the old pod: keep a copy, and let no other pod read it"
             ));
         }
+
         if let Some(config) = &self.config {
-            let (name, map) = (name_of(config.config_map), config.config_map);
-            let keys = [&map["data"], &map["binaryData"]]
+            let config_map = config.config_map;
+            let name = name_of(config_map);
+            let keys = [&config_map["data"], &config_map["binaryData"]]
                 .into_iter()
                 .filter_map(Value::as_object)
                 .flatten();
-            let others: Vec<_> = keys.map(|(key, _)| key).filter(|key| *key != config.key).collect();
-            for key in &others {
+            let other_keys: Vec<_> = keys.map(|(key, _)| key).filter(|key| *key != config.key).collect();
+            for key in &other_keys {
                 node.record_dropped(*key, &format!("of the ConfigMap {name}, only the config is converted"));
             }
-            let is_spare = others.is_empty() && name != taken && !is_shared(name) && !reads(&node.spec, name);
-            release.config_map = (is_spare && release.helm.is_some()).then(|| name.to_owned());
+
+            let is_obsolete = other_keys.is_empty()
+                && name != reserved_name
+                && !self.shares_config_map(name)
+                && !mounts_config_map(&node.spec, name);
+            if is_obsolete && old_objects.helm.is_some() {
+                old_objects.config_map = Some(name.to_owned());
+            }
         }
-        Ok(release)
+
+        Ok(old_objects)
+    }
+
+    fn shares_config_map(&self, name: &str) -> bool {
+        self.neighbours()
+            .iter()
+            .any(|other| mounts_config_map(pod_spec(other), name))
     }
 }
 
-fn why_dropped(field: &str) -> &'static str {
+fn mounts_config_map(pod: &Value, name: &str) -> bool {
+    array_items(&pod["volumes"])
+        .iter()
+        .flat_map(config_maps)
+        .any(|config_map| config_map["name"] == name)
+}
+
+fn drop_reason(field: &str) -> &'static str {
     match field {
         "envFrom" => "add each variable that the archives or the database need to spec.env",
         "hostAliases" | "dnsConfig" => {

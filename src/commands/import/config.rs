@@ -1,4 +1,7 @@
-//! Sorts the keys of a `stellar-core.cfg` into fields, Secrets, `quorumSet` and `coreConfig`. Pure.
+//! Converts a `stellar-core.cfg` into the spec of a StellarNode.
+//!
+//! The seed and the database connection move to Secrets. Keys that have a field of their own move to that field, and
+//! quorum settings move to `quorumSet`. Keys that the operator manages are dropped, and the rest goes to `coreConfig`.
 
 use serde_json::{Value, json};
 use toml::Table;
@@ -14,77 +17,98 @@ use crate::crd::Network;
 use crate::labels;
 use crate::util::postgres;
 
-/// The keys that are a field of `validatorConfig` as they stand.
-const FIELDS: [(&str, &str); 4] = [
+/// Config keys whose value is copied unchanged, each with its field in `validatorConfig`.
+const COPIED_KEYS: [(&str, &str); 4] = [
     ("NODE_HOME_DOMAIN", "homeDomain"),
     ("PEER_PORT", "peerPort"),
     ("KNOWN_PEERS", "knownPeers"),
     ("CATCHUP_COMPLETE", "catchupComplete"),
 ];
-/// The keys that have a function of their own here.
-const CONVERTED: [&str; 5] = [
+/// Config keys that need more than a copy, and are handled separately.
+const CONVERTED_KEYS: [&str; 5] = [
     "NETWORK_PASSPHRASE",
     "NODE_SEED",
     "NODE_IS_VALIDATOR",
     "DATABASE",
     "BUCKET_DIR_PATH",
 ];
-/// Begins a seed or a database that stellar-core reads from a file (`SecretManager.cpp`).
-const FROM_FILE: &str = "$FILE:";
+/// Marks a seed or database setting that stellar-core reads from a file (`SecretManager.cpp`).
+const FILE_PREFIX: &str = "$FILE:";
 
 /// Adds the settings of a config to a node.
 pub(super) fn convert(file: &ConfigFile, node: &mut ImportedNode) -> Result<(), InputError> {
     let mut config = file.table.clone();
     node.notes.extend(file.notes.iter().cloned());
-    network(file, node)?;
-    seed(file, &mut config, node)?;
-    quorum(file, &mut config, node)?;
+
+    convert_network(file, node)?;
+    convert_seed(file, &mut config, node)?;
+    convert_quorum(file, &mut config, node)?;
+
+    // The archives, the buckets and the database add the paths that the transfer has to move.
     archives::convert(&mut config, node);
-    node.paths.push((
-        file.text("BUCKET_DIR_PATH").unwrap_or(BUCKETS).to_owned(),
-        BUCKETS.to_owned(),
-    ));
-    database(file, node)?;
+    let bucket_directory = file.text("BUCKET_DIR_PATH").unwrap_or(BUCKETS);
+    node.paths.push((bucket_directory.to_owned(), BUCKETS.to_owned()));
+    convert_database(file, node)?;
     if !node.is_on_machine() {
         volumes::plan_transfer(node);
     }
-    drop_unread(file, &mut config, node)?;
+
+    drop_unsupported_keys(file, &mut config, node)?;
     dependencies::check_config(&config, node);
-    sort(config, node);
+    distribute_remaining_keys(config, node);
+
     if file.input.name == node.input.name {
-        for (key, field) in FIELDS
-            .into_iter()
-            .chain([("HISTORY", "history"), ("NODE_SEED", "seedSecretRef")])
-        {
-            let line = imported::find_line(&file.input.text, key, None);
-            node.source_lines
-                .extend(line.map(|line| (format!("spec.validatorConfig.{field}"), file.input.lines_before + line)));
-        }
+        record_source_lines(file, node);
     }
     Ok(())
 }
 
-/// Leaves out the keys that its release has no use for.
-fn drop_unread(file: &ConfigFile, config: &mut Table, node: &mut ImportedNode) -> Result<(), InputError> {
+/// Remembers where each field came from, so that a later validation error can point at the user's config.
+fn record_source_lines(file: &ConfigFile, node: &mut ImportedNode) {
+    let converted_keys = [("HISTORY", "history"), ("NODE_SEED", "seedSecretRef")];
+    for (key, field) in COPIED_KEYS.into_iter().chain(converted_keys) {
+        if let Some(line) = imported::find_line(&file.input.text, key, None) {
+            node.source_lines
+                .insert(format!("spec.validatorConfig.{field}"), file.input.lines_before + line);
+        }
+    }
+}
+
+/// Drops the keys that the node's stellar-core version does not use. Fails if the remaining keys conflict.
+fn drop_unsupported_keys(file: &ConfigFile, config: &mut Table, node: &mut ImportedNode) -> Result<(), InputError> {
     const INVARIANTS: &str = "INVARIANT_CHECKS";
     let version = node.config_keys();
     config.retain(|key, _| {
-        imported::unused_key_reason(key, version)
-            .inspect(|reason| node.record_dropped(key, reason))
-            .is_none()
+        let Some(reason) = imported::unused_key_reason(key, version) else {
+            return true;
+        };
+        node.record_dropped(key, &reason);
+        false
     });
-    // SDF's own example enables all of them, which no validator of a recent release can.
-    if let Some(fault) = imported::first_conflict(config, version).filter(|fault| fault.key == INVARIANTS) {
-        node.record_dropped(INVARIANTS, &format!("stellar-core would not start ({})", fault.message));
+
+    // SDF's example config enables all invariants, which recent releases refuse on a validator.
+    if let Some(conflict) = imported::first_conflict(config, version).filter(|conflict| conflict.key == INVARIANTS) {
+        node.record_dropped(
+            INVARIANTS,
+            &format!("stellar-core would not start ({})", conflict.message),
+        );
         config.remove(INVARIANTS);
     }
-    imported::first_conflict(config, version).map_or(Ok(()), |fault| Err(file.error(fault.key, None, fault.message)))
+
+    match imported::first_conflict(config, version) {
+        Some(conflict) => Err(file.error(conflict.key, None, conflict.message)),
+        None => Ok(()),
+    }
 }
 
-fn sort(config: Table, node: &mut ImportedNode) {
-    let (mut quorum, mut core) = (Table::new(), Table::new());
-    for (key, value) in config.into_iter().filter(|(key, _)| !CONVERTED.contains(&key.as_str())) {
-        if let Some((_, field)) = FIELDS.iter().find(|(known, _)| *known == key) {
+fn distribute_remaining_keys(config: Table, node: &mut ImportedNode) {
+    let mut quorum = Table::new();
+    let mut core = Table::new();
+    for (key, value) in config
+        .into_iter()
+        .filter(|(key, _)| !CONVERTED_KEYS.contains(&key.as_str()))
+    {
+        if let Some((_, field)) = COPIED_KEYS.iter().find(|(known, _)| *known == key) {
             node.set_validator_field(field, Some(value).filter(|value| value.as_str() != Some("")));
         } else if QUORUM_KEYS.contains(&key.as_str()) {
             quorum.insert(key, value);
@@ -94,6 +118,7 @@ fn sort(config: Table, node: &mut ImportedNode) {
             core.insert(key, value);
         }
     }
+
     for (field, table) in [("quorumSet", quorum), ("coreConfig", core)] {
         if !table.is_empty() {
             node.set_validator_field(field, core_config::write(&table).trim_start());
@@ -101,22 +126,28 @@ fn sort(config: Table, node: &mut ImportedNode) {
     }
 }
 
-fn network(file: &ConfigFile, node: &mut ImportedNode) -> Result<(), InputError> {
+fn convert_network(file: &ConfigFile, node: &mut ImportedNode) -> Result<(), InputError> {
     let Some(passphrase) = file.text("NETWORK_PASSPHRASE") else {
         node.spec["network"] = node.take_field("network").unwrap_or_else(|| FILL_IN.into());
         return Ok(());
     };
+
+    // `spec.network` treats names such as "testnet" as aliases, so it cannot express them as literal passphrases.
     let network = Network::parse(passphrase);
-    let refuse = |message: String| Err(file.error("NETWORK_PASSPHRASE", None, message));
     if network.passphrase() != passphrase {
-        return refuse(format!(
+        let message = format!(
             "a StellarNode takes {passphrase:?} for the name of SDF's network: write {:?} if you mean that",
             network.passphrase()
-        ));
+        );
+        return Err(file.error("NETWORK_PASSPHRASE", None, message));
     }
-    if node.spec["network"].as_str().is_some_and(|given| given != FILL_IN) && node.network() != network {
-        return refuse("NETWORK_PASSPHRASE is not that of spec.network: correct the one that is not in use".to_owned());
+
+    let spec_has_network = node.spec["network"].as_str().is_some_and(|name| name != FILL_IN);
+    if spec_has_network && node.network() != network {
+        let message = "NETWORK_PASSPHRASE is not that of spec.network: correct the one that is not in use";
+        return Err(file.error("NETWORK_PASSPHRASE", None, message));
     }
+
     node.spec["network"] = json!(if network.is_private() {
         passphrase.to_owned()
     } else {
@@ -125,15 +156,17 @@ fn network(file: &ConfigFile, node: &mut ImportedNode) -> Result<(), InputError>
     Ok(())
 }
 
-fn seed(file: &ConfigFile, config: &mut Table, node: &mut ImportedNode) -> Result<(), InputError> {
+fn convert_seed(file: &ConfigFile, config: &mut Table, node: &mut ImportedNode) -> Result<(), InputError> {
     let reference = match file.text("NODE_SEED") {
         None if node.validator_field("seedSecretRef").is_string() || node.validator_field("kmsConfig").is_object() => {
             return Ok(());
         }
         None => node.store_secret(SecretKind::Seed, labels::SEED_KEY, FILL_IN),
-        Some(given) if given.starts_with(FROM_FILE) => from_file(given, SecretKind::Seed, labels::SEED_KEY, node),
-        Some(given) => {
-            let (seed, name) = seed_and_name(given);
+        Some(setting) if setting.starts_with(FILE_PREFIX) => {
+            secret_for_file(setting, SecretKind::Seed, labels::SEED_KEY, node)
+        }
+        Some(setting) => {
+            let (seed, name) = seed_and_name(setting);
             let seed = Seed::parse(seed).map_err(|error| {
                 file.error(
                     "NODE_SEED",
@@ -141,7 +174,9 @@ fn seed(file: &ConfigFile, config: &mut Table, node: &mut ImportedNode) -> Resul
                     format!("{error}: correct NODE_SEED, or remove it and fill it in later"),
                 )
             })?;
-            // The pod knows its seed only as `self`, unless another validator has that name.
+
+            // The config may refer to this node as `$name`, but the new pod calls itself `$self`. If another validator
+            // already has the name `self`, the public key is used instead.
             if let Some(name) = name.filter(|name| *name != "self") {
                 let is_taken = core_config::write(config).contains("self\"");
                 core_config::substitute(
@@ -150,10 +185,12 @@ fn seed(file: &ConfigFile, config: &mut Table, node: &mut ImportedNode) -> Resul
                     if is_taken { seed.public_key() } else { "$self" },
                 );
             }
+
             node.public_key = Some(seed.public_key().to_owned());
             node.store_secret(SecretKind::Seed, labels::SEED_KEY, seed.expose())
         }
     };
+
     node.set_validator_field("seedSecretRef", &reference["name"]);
     node.set_validator_field(
         "seedSecretKey",
@@ -162,49 +199,63 @@ fn seed(file: &ConfigFile, config: &mut Table, node: &mut ImportedNode) -> Resul
     Ok(())
 }
 
-/// The reference to the Secret that the old pod mounts at a `$FILE:`, or to one that is left to fill in.
-fn from_file(given: &str, secret: SecretKind, key: &str, node: &mut ImportedNode) -> Value {
-    let path = given.trim_start_matches(FROM_FILE);
-    let mounted = node.find_mounted_volume(path).and_then(|(volume, inner)| {
-        let item = array_items(&volume["secret"]["items"])
-            .iter()
-            .find(|item| item["path"] == inner);
-        let key = item.map_or_else(|| json!(inner), |item| item["key"].clone());
-        Some(json!({ "name": volume["secret"].get("secretName")?, "key": key }))
-    });
-    mounted.unwrap_or_else(|| {
-        node.add_note(format!("secrets/{secret}.env needs the content of {path}"));
-        node.store_secret(secret, key, FILL_IN)
-    })
+/// Returns the Secret reference for a `$FILE:` setting.
+///
+/// If the old pod mounts the file from a Secret, that Secret is reused. Otherwise the user has to fill in a new Secret.
+fn secret_for_file(setting: &str, secret: SecretKind, key: &str, node: &mut ImportedNode) -> Value {
+    let path = setting.trim_start_matches(FILE_PREFIX);
+    if let Some(reference) = find_mounted_secret(path, node) {
+        return reference;
+    }
+
+    node.add_note(format!("secrets/{secret}.env needs the content of {path}"));
+    node.store_secret(secret, key, FILL_IN)
 }
 
-fn quorum(file: &ConfigFile, config: &mut Table, node: &mut ImportedNode) -> Result<(), InputError> {
-    let is_whole = !matches!(node.origin, Origin::StellarK8s);
-    let is_watcher = is_whole && config.get("NODE_IS_VALIDATOR") != Some(&true.into());
-    let may_be_alone = !is_watcher && file.text("NODE_HOME_DOMAIN").is_some();
-    let mut keys = ["QUORUM_SET", "VALIDATORS"]
-        .into_iter()
-        .chain(may_be_alone.then_some("HOME_DOMAINS"));
-    let Some(key) = keys.find(|key| config.contains_key(*key)) else {
+fn find_mounted_secret(path: &str, node: &ImportedNode) -> Option<Value> {
+    let (volume, path_in_volume) = node.find_mounted_volume(path)?;
+    let items = array_items(&volume["secret"]["items"]);
+    let key = match items.iter().find(|item| item["path"] == path_in_volume) {
+        Some(item) => item["key"].clone(),
+        None => json!(path_in_volume),
+    };
+    Some(json!({ "name": volume["secret"].get("secretName")?, "key": key }))
+}
+
+/// Checks that the quorum settings are valid for a validator. An imported watcher becomes a validator too.
+fn convert_quorum(file: &ConfigFile, config: &mut Table, node: &mut ImportedNode) -> Result<(), InputError> {
+    // A Stellar-K8s manifest may contain only a part of the config.
+    let is_complete_config = !matches!(node.origin, Origin::StellarK8s);
+    let is_watcher = is_complete_config && config.get("NODE_IS_VALIDATOR") != Some(&true.into());
+    let has_home_domain = file.text("NODE_HOME_DOMAIN").is_some();
+
+    let key = if config.contains_key("QUORUM_SET") {
+        "QUORUM_SET"
+    } else if config.contains_key("VALIDATORS") {
+        "VALIDATORS"
+    } else if !is_watcher && has_home_domain && config.contains_key("HOME_DOMAINS") {
+        "HOME_DOMAINS"
+    } else if is_complete_config {
         let message = "it has neither [QUORUM_SET] nor [[VALIDATORS]]: give the config with which the validator runs";
-        return if is_whole {
-            Err(file.input.error(None, message))
-        } else {
-            Ok(())
-        };
+        return Err(file.input.error(None, message));
+    } else {
+        return Ok(());
     };
-    let own = node.public_key.as_deref();
-    let watched = imported::watcher_quorum_set(config);
-    let (set, problem) = match config.contains_key("VALIDATORS") && file.text("NODE_HOME_DOMAIN").is_none() {
-        true => leave_domain_open(config, own),
-        false => imported::validator_quorum_set(config, own),
+
+    let public_key = node.public_key.as_deref();
+    let watcher_set = imported::watcher_quorum_set(config);
+    let (validator_set, problem) = if config.contains_key("VALIDATORS") && !has_home_domain {
+        add_home_domain_placeholder(config, public_key)
+    } else {
+        imported::validator_quorum_set(config, public_key)
     };
-    let change = match [watched, set].map(|set| set.map(thresholds)) {
+    let change = match [watcher_set, validator_set].map(|set| set.map(describe_thresholds)) {
         [Some(old), Some(new)] if old != new => {
             format!(". stellar-core adds it to [[VALIDATORS]], so the threshold of its set goes from {old} to {new}")
         }
         _ => String::new(),
     };
+
     match (problem, is_watcher) {
         (Some(problem), false) => return Err(file.error(key, None, problem)),
         (Some(problem), true) => {
@@ -223,10 +274,10 @@ fn quorum(file: &ConfigFile, config: &mut Table, node: &mut ImportedNode) -> Res
     Ok(())
 }
 
-/// The threshold of a set, with those of its inner sets: `2 of 2 (2 of 3, 3 of 5)`.
-fn thresholds(set: QuorumSet) -> String {
+/// Formats the thresholds of a set and its inner sets, for example `2 of 2 (2 of 3, 3 of 5)`.
+fn describe_thresholds(set: QuorumSet) -> String {
     let top = format!("{} of {}", set.threshold, set.entry_count());
-    let mut inner: Vec<_> = set.inner.into_iter().map(thresholds).collect();
+    let mut inner: Vec<_> = set.inner.into_iter().map(describe_thresholds).collect();
     inner.sort();
     if inner.is_empty() {
         top
@@ -235,47 +286,59 @@ fn thresholds(set: QuorumSet) -> String {
     }
 }
 
-/// Leaves the home domain to fill in. It also gets an entry, unless a listed domain lacks a validator. Returns the set,
-/// and its problem if it is valid with no domain.
-fn leave_domain_open(config: &mut Table, own: Option<&str>) -> (Option<QuorumSet>, Option<String>) {
+/// Adds the `NODE_HOME_DOMAIN` that a validator needs, as a placeholder. Returns the resulting quorum set and problem.
+///
+/// If a listed domain is short of a validator, the node probably belongs there. Otherwise the placeholder gets its own
+/// entry in `HOME_DOMAINS`.
+fn add_home_domain_placeholder(config: &mut Table, public_key: Option<&str>) -> (Option<QuorumSet>, Option<String>) {
     config.insert("NODE_HOME_DOMAIN".to_owned(), FILL_IN.into());
-    let lacks_one = |entry: &&toml::Value| {
-        let members = entries(config, "VALIDATORS")
-            .iter()
-            .filter(|member| string_field(member, "PUBLIC_KEY") != own);
-        let count = members
-            .filter(|member| member.get("HOME_DOMAIN") == entry.get("HOME_DOMAIN"))
-            .count();
-        count == 0 || count == 2 && matches!(string_field(entry, "QUALITY"), Some("HIGH" | "CRITICAL"))
-    };
-    if let Some(entry) = entries(config, "HOME_DOMAINS").iter().find(lacks_one) {
+
+    let domains = entries(config, "HOME_DOMAINS");
+    if let Some(entry) = domains
+        .iter()
+        .find(|domain| needs_another_validator(domain, config, public_key))
+    {
         let mut trial = config.clone();
         trial.insert(
             "NODE_HOME_DOMAIN".to_owned(),
             string_field(entry, "HOME_DOMAIN").unwrap_or_default().into(),
         );
-        // Without a problem there, that domain is taken for its own.
-        if let valid @ (_, None) = imported::validator_quorum_set(&trial, own) {
-            return valid;
+        let (set, problem) = imported::validator_quorum_set(&trial, public_key);
+        if problem.is_none() {
+            return (set, None);
         }
     }
+
     // A higher quality needs three validators.
     add_entry(
         config,
         "HOME_DOMAINS",
         toml::toml! { HOME_DOMAIN = FILL_IN QUALITY = "MEDIUM" }.into(),
     );
-    imported::validator_quorum_set(config, own)
+    imported::validator_quorum_set(config, public_key)
 }
 
-fn database(file: &ConfigFile, node: &mut ImportedNode) -> Result<(), InputError> {
+/// Returns `true` if, without this node, the domain is empty or one short of the three that a high quality needs.
+fn needs_another_validator(domain: &toml::Value, config: &Table, public_key: Option<&str>) -> bool {
+    let other_members = entries(config, "VALIDATORS")
+        .iter()
+        .filter(|member| string_field(member, "PUBLIC_KEY") != public_key)
+        .filter(|member| member.get("HOME_DOMAIN") == domain.get("HOME_DOMAIN"))
+        .count();
+    let needs_three = matches!(string_field(domain, "QUALITY"), Some("HIGH" | "CRITICAL"));
+
+    other_members == 0 || (other_members == 2 && needs_three)
+}
+
+fn convert_database(file: &ConfigFile, node: &mut ImportedNode) -> Result<(), InputError> {
     const KEY: &str = "DATABASE";
-    let given = match file.text(KEY) {
+    let setting = match file.text(KEY) {
         None if node.validator_field("database").is_object() => return Ok(()),
-        given => given.unwrap_or("sqlite3://stellar.db"),
+        setting => setting.unwrap_or("sqlite3://stellar.db"),
     };
-    let reference = match given.split_once("://") {
-        _ if given.starts_with(FROM_FILE) => from_file(given, SecretKind::Database, KEY, node),
+
+    let reference = match setting.split_once("://") {
+        _ if setting.starts_with(FILE_PREFIX) => secret_for_file(setting, SecretKind::Database, KEY, node),
         Some(("sqlite3", path)) => {
             if node.take_field("validatorConfig.database").is_some() {
                 node.record_dropped("spec.database", "its config names an SQLite database");
@@ -285,7 +348,7 @@ fn database(file: &ConfigFile, node: &mut ImportedNode) -> Result<(), InputError
             return Ok(());
         }
         Some(("postgresql" | "postgres", rest)) => {
-            let keywords = reachable(&postgres::keywords(given).unwrap_or_else(|| rest.to_owned()), node);
+            let keywords = replace_local_host(&postgres::keywords(setting).unwrap_or_else(|| rest.to_owned()), node);
             node.store_secret(SecretKind::Database, KEY, &format!("postgresql://{keywords}"))
         }
         _ => {
@@ -296,11 +359,12 @@ fn database(file: &ConfigFile, node: &mut ImportedNode) -> Result<(), InputError
             ));
         }
     };
+
     node.set_validator_field("database", json!({ "secretKeyRef": reference }));
     Ok(())
 }
 
-/// The files of an SQLite database (`Database::getMiscDBName`). The main one is the last.
+/// Lists the files of an SQLite database (`Database::getMiscDBName` in stellar-core), with the main file last.
 fn sqlite_files(path: &str) -> Vec<String> {
     let misc = match path.rsplit_once('.') {
         Some((stem, extension)) => format!("{stem}-misc.{extension}"),
@@ -312,37 +376,44 @@ fn sqlite_files(path: &str) -> Vec<String> {
     files.collect()
 }
 
-/// The keywords of a connection, with the host left to fill in if it is the old machine or pod.
-fn reachable(keywords: &str, node: &mut ImportedNode) -> String {
+/// Returns the libpq connection string, with a placeholder for the host if that was local to the old machine or pod.
+fn replace_local_host(keywords: &str, node: &mut ImportedNode) -> String {
     let settings = postgres::service_file(keywords).unwrap_or_default();
-    let value = |key: &str| {
-        settings
-            .lines()
-            .find_map(|line| line.strip_prefix(key)?.strip_prefix('='))
-    };
-    let host = value("hostaddr").or_else(|| value("host")).unwrap_or_default();
-    dependencies::check_connection(value, node);
-    if !host.split(',').all(dependencies::is_local) {
-        host.split(',')
-            .for_each(|name| dependencies::check_host("DATABASE", name, node));
-        return keywords.to_owned();
-    }
-    node.add_note(match node.is_on_machine() {
-        true => "PostgreSQL runs beside the old node. Let the new pod reach it, and write that host into secrets/database.env",
-        false => "DATABASE names no other host, and a PostgreSQL or proxy in the old pod stops with it. Run that elsewhere, and \
-                  write its host into secrets/database.env",
-    });
-    // Of two values for one keyword, the last counts.
-    let key = if value("hostaddr").is_some() {
+    let host_key = if connection_value(&settings, "hostaddr").is_some() {
         "hostaddr"
     } else {
         "host"
     };
-    let password = if value("password").is_none() {
+    let host = connection_value(&settings, host_key).unwrap_or_default();
+    dependencies::check_connection(|key| connection_value(&settings, key), node);
+
+    if !host.split(',').all(dependencies::is_local) {
+        for name in host.split(',') {
+            dependencies::check_host("DATABASE", name, node);
+        }
+        return keywords.to_owned();
+    }
+
+    node.add_note(if node.is_on_machine() {
+        "PostgreSQL runs beside the old node. Let the new pod reach it, and write that host into secrets/database.env"
+    } else {
+        "DATABASE names no other host, and a PostgreSQL or proxy in the old pod stops with it. Run that elsewhere, and \
+         write its host into secrets/database.env"
+    });
+
+    let password = if connection_value(&settings, "password").is_none() {
         format!(" password={FILL_IN}")
     } else {
         String::new()
     };
-    let others = format!(" {keywords} ").replace(&format!(" {key}={host} "), " ");
-    format!("{}{password} {key}={FILL_IN}", others.trim())
+    // This misses a quoted host, which is harmless: libpq uses the last value of a keyword.
+    let other_keywords = format!(" {keywords} ").replace(&format!(" {host_key}={host} "), " ");
+    format!("{}{password} {host_key}={FILL_IN}", other_keywords.trim())
+}
+
+/// Looks up a keyword in connection settings that have one `keyword=value` per line.
+fn connection_value<'a>(settings: &'a str, keyword: &str) -> Option<&'a str> {
+    settings
+        .lines()
+        .find_map(|line| line.strip_prefix(keyword)?.strip_prefix('='))
 }

@@ -1,6 +1,7 @@
-//! Names the programs, files and hosts that a config finds where it runs now, and that the new pod may lack. Pure.
+//! Warns about programs, files and hosts that an imported config depends on, and that the new pod may not have.
 //!
-//! No note quotes a whole command or connection, which may hold a password.
+//! The checks are heuristics, and only add notes to the node. Each note names the `location` of the setting in the
+//! config. No note quotes a whole command or connection string, because either may contain a password.
 
 use std::net::IpAddr;
 
@@ -12,25 +13,25 @@ use super::passwords::has_password;
 use super::reader::{entries, string_field};
 use crate::core_config::pod_paths::HISTORY_DIR;
 
-/// The programs of the official image that archives use.
-const IN_IMAGE: [&str; 10] = [
+/// The programs in the official stellar-core image that archive commands commonly use.
+const PROGRAMS_IN_IMAGE: [&str; 10] = [
     "aws", "bash", "cp", "curl", "env", "mkdir", "nice", "sh", "timeout", "true",
 ];
-/// Programs that run the one in their arguments, and those of their options that take a value.
+/// Programs that run another program, which is named in their arguments.
 const WRAPPERS: [&str; 8] = ["bash", "env", "ionice", "nice", "sh", "sshpass", "sudo", "timeout"];
-const WITH_VALUE: [&str; 7] = ["-f", "-g", "-k", "-p", "-P", "-s", "-u"];
-/// Options with which a program reads a file of its user.
-const OF_HOME: [(&str, &str); 3] = [
+const WRAPPER_OPTIONS_WITH_VALUE: [&str; 7] = ["-f", "-g", "-k", "-p", "-P", "-s", "-u"];
+/// Options that make a program read a file in the home directory, each with that file.
+const HOME_FILE_OPTIONS: [(&str, &str); 3] = [
     ("--profile", "~/.aws"),
     ("AWS_PROFILE", "~/.aws"),
     ("--netrc", "~/.netrc"),
 ];
 /// Options whose value is a file, even without a directory.
-const OF_FILE: [&str; 4] = ["--ca-bundle", "--cacert", "--config", "--netrc-file"];
+const FILE_OPTIONS: [&str; 4] = ["--ca-bundle", "--cacert", "--config", "--netrc-file"];
 /// The keywords of libpq that name a file.
-const OF_LIBPQ: [&str; 6] = ["passfile", "sslcert", "sslcrl", "sslcrldir", "sslkey", "sslrootcert"];
+const LIBPQ_FILE_KEYWORDS: [&str; 6] = ["passfile", "sslcert", "sslcrl", "sslcrldir", "sslkey", "sslrootcert"];
 
-/// Names what the keys other than archives and the database need.
+/// Checks all config keys except the archive commands and the database.
 pub(super) fn check_config(config: &Table, node: &mut ImportedNode) {
     for (key, value) in config {
         match (key.as_str(), value) {
@@ -38,155 +39,171 @@ pub(super) fn check_config(config: &Table, node: &mut ImportedNode) {
                 let addresses = entries(config, key)
                     .iter()
                     .filter_map(|entry| entry.as_str().or(string_field(entry, "ADDRESS")));
-                addresses.for_each(|given| address(key, given, node));
+                for address in addresses {
+                    check_address(key, address, node);
+                }
             }
-            ("NTP_DRIFT_CHECK_SERVER", Value::String(name)) => address(key, name, node),
+            ("NTP_DRIFT_CHECK_SERVER", Value::String(name)) => check_address(key, name, node),
             ("HTTP_QUERY_PORT", Value::Integer(port @ 1..)) => {
                 node.add_note(format!(
                     "{key} {port} listens on localhost of the new pod, which only a sidecar reaches"
                 ));
             }
-            (_, Value::String(path)) if key.ends_with("_FILE") && !path.is_empty() => file(key, path, node),
+            (_, Value::String(path)) if key.ends_with("_FILE") && !path.is_empty() => check_file(key, path, node),
             _ => {}
         }
     }
 }
 
-/// Names what a command of an archive needs.
-pub(super) fn check_command(place: &str, command: &str, node: &mut ImportedNode) {
+/// Checks the programs and the arguments of an archive command.
+pub(super) fn check_command(location: &str, command: &str, node: &mut ImportedNode) {
     let programs = programs(command);
     for program in &programs {
         let name = ["/usr/bin/", "/bin/"]
             .iter()
             .find_map(|directory| program.strip_prefix(directory))
             .unwrap_or(program);
-        // A pod keeps its image.
-        if node.is_on_machine() && !IN_IMAGE.contains(&name) {
+        // A node that already runs in a pod keeps its image, and therefore its programs.
+        if node.is_on_machine() && !PROGRAMS_IN_IMAGE.contains(&name) {
             node.add_note(format!(
                 "an archive needs {program} and its credentials in the pod: see docs/archives.md"
             ));
         } else if name.contains(['/', '.']) {
-            file(place, program, node);
+            check_file(location, program, node);
         }
     }
+
     let words: Vec<&str> = command.split_ascii_whitespace().collect();
-    for (before, word) in words
+    for pair in words.windows(2) {
+        if !programs.contains(&pair[1]) {
+            check_argument(location, pair[0], pair[1], node);
+        }
+    }
+}
+
+/// Checks whether an argument names a host or a file. The `previous` word may be the option that it belongs to.
+fn check_argument(location: &str, previous: &str, argument: &str, node: &mut ImportedNode) {
+    let (option, value) = match argument.split_once('=') {
+        Some((option, value)) if !option.contains('/') => (option, value),
+        _ => (previous, argument),
+    };
+    let before_placeholder = value.split('{').next().unwrap_or_default();
+    let value = before_placeholder.trim_start_matches('@').trim_start_matches("file://");
+
+    if let Some((_, path)) = HOME_FILE_OPTIONS
         .iter()
-        .zip(words.iter().skip(1))
-        .filter(|(_, word)| !programs.contains(word))
+        .find(|(known, _)| *known == argument || *known == option)
     {
-        let (option, value) = word
-            .split_once('=')
-            .filter(|(option, _)| !option.contains('/'))
-            .unwrap_or((before, word));
-        let value = value
-            .split('{')
-            .next()
-            .unwrap_or_default()
-            .trim_start_matches('@')
-            .trim_start_matches("file://");
-        let is_path =
-            ["/", "./", "../", "~/"].iter().any(|start| value.starts_with(start)) || OF_FILE.contains(&option);
-        // A key in base64 can begin with a slash.
-        let is_secret =
-            has_password(&format!(" {before} {word} ")) && !value.contains('.') && !value.starts_with("/etc/");
-        if let Some((_, path)) = OF_HOME.iter().find(|(known, _)| known == word || *known == option) {
-            file(place, path, node);
-        }
-        if value.contains("http://")
-            || value.contains("https://")
-            || value.starts_with("localhost")
-            || value.starts_with("127.")
-        {
-            address(place, value.split('?').next().unwrap_or_default(), node);
-        } else if is_path
-            && !is_secret
-            && value.len() > 1
-            && value != "/dev/null"
-            && !value.starts_with(&format!("{HISTORY_DIR}-"))
-        {
-            file(place, value, node);
-        }
+        check_file(location, path, node);
+    }
+
+    let is_address = value.contains("http://")
+        || value.contains("https://")
+        || value.starts_with("localhost")
+        || value.starts_with("127.");
+    if is_address {
+        check_address(location, value.split('?').next().unwrap_or_default(), node);
+        return;
+    }
+
+    let is_path =
+        ["/", "./", "../", "~/"].iter().any(|start| value.starts_with(start)) || FILE_OPTIONS.contains(&option);
+    // A base64 key can begin with a slash, and must not be printed as a path.
+    let is_secret =
+        has_password(&format!(" {previous} {argument} ")) && !value.contains('.') && !value.starts_with("/etc/");
+    let exists_in_pod = value == "/dev/null" || value.starts_with(&format!("{HISTORY_DIR}-"));
+    if is_path && !is_secret && value.len() > 1 && !exists_in_pod {
+        check_file(location, value, node);
     }
 }
 
-/// The first word of a command, and the programs that it runs in turn.
+/// Returns the programs that a command runs, for example `timeout` and `aws` for `timeout 60 aws s3 cp {0} {1}`.
 pub(super) fn programs(command: &str) -> Vec<&str> {
-    let (mut found, mut words) = (Vec::new(), command.split_ascii_whitespace());
+    let mut programs = Vec::new();
+    let mut words = command.split_ascii_whitespace();
+
     while let Some(word) = words.next() {
-        if WITH_VALUE.contains(&word) {
+        if WRAPPER_OPTIONS_WITH_VALUE.contains(&word) {
             words.next();
-        } else if !word.contains(['=', '{'])
-            && !word.starts_with(|sign: char| sign == '-' || sign.is_ascii_digit() && !found.is_empty())
-        {
-            found.push(word);
-            if !WRAPPERS.contains(&word.rsplit('/').next().unwrap_or(word)) {
-                break;
-            }
+            continue;
+        }
+
+        let is_numeric_argument = !programs.is_empty() && word.starts_with(|first: char| first.is_ascii_digit());
+        if word.contains(['=', '{']) || word.starts_with('-') || is_numeric_argument {
+            continue;
+        }
+
+        programs.push(word);
+        if !WRAPPERS.contains(&word.rsplit('/').next().unwrap_or(word)) {
+            break;
         }
     }
-    found
+
+    programs
 }
 
-/// Names what a connection to PostgreSQL needs. `value` gives that of a keyword.
+/// Checks a PostgreSQL connection. `value` looks up a libpq keyword.
 pub(super) fn check_connection<'a>(value: impl Fn(&str) -> Option<&'a str>, node: &mut ImportedNode) {
-    for keyword in OF_LIBPQ {
+    for keyword in LIBPQ_FILE_KEYWORDS {
         if let Some(path) = value(keyword).filter(|path| !["", "system"].contains(path)) {
-            file(&format!("{keyword} of DATABASE"), path, node);
+            check_file(&format!("{keyword} of DATABASE"), path, node);
         }
     }
+
+    // libpq reads these files implicitly.
     if value("sslmode").is_some_and(|mode| mode.starts_with("verify-")) && value("sslrootcert").is_none() {
-        file("sslmode of DATABASE", "~/.postgresql/root.crt", node);
+        check_file("sslmode of DATABASE", "~/.postgresql/root.crt", node);
     }
     if value("service").is_some() {
-        file("service of DATABASE", "~/.pg_service.conf", node);
+        check_file("service of DATABASE", "~/.pg_service.conf", node);
     }
-    if node.is_on_machine()
-        && ["password", "passfile", "sslcert"]
-            .iter()
-            .all(|keyword| value(keyword).is_none())
-    {
+
+    let has_credentials = ["password", "passfile", "sslcert"]
+        .iter()
+        .any(|keyword| value(keyword).is_some());
+    if node.is_on_machine() && !has_credentials {
         node.add_note(
             "DATABASE has no password: if that comes from ~/.pgpass or PGPASSWORD, add it to secrets/database.env",
         );
     }
 }
 
-fn file(place: &str, path: &str, node: &mut ImportedNode) {
+fn check_file(location: &str, path: &str, node: &mut ImportedNode) {
     if node.keeps_path(path) {
         return;
     }
-    let doubt = if node.is_on_machine() {
+
+    let caveat = if node.is_on_machine() {
         ""
     } else {
         " unless the image has it"
     };
     node.add_note(format!(
-        "{place} needs {path}, which the new pod lacks{doubt}: mount it with spec.volumes (docs/platforms.md), and write its new path"
+        "{location} needs {path}, which the new pod lacks{caveat}: mount it with spec.volumes (docs/platforms.md), and write its new path"
     ));
 }
 
-/// Takes `HOST`, `HOST:PORT` or a URL.
-fn address(place: &str, given: &str, node: &mut ImportedNode) {
-    if let Some(name) = given.parse::<Uri>().ok().as_ref().and_then(Uri::host) {
-        check_host(place, name, node);
+/// Checks the host of an address, which is `HOST`, `HOST:PORT` or a URL.
+fn check_address(location: &str, address: &str, node: &mut ImportedNode) {
+    if let Some(name) = address.parse::<Uri>().ok().as_ref().and_then(Uri::host) {
+        check_host(location, name, node);
     }
 }
 
-pub(super) fn check_host(place: &str, name: &str, node: &mut ImportedNode) {
+pub(super) fn check_host(location: &str, name: &str, node: &mut ImportedNode) {
     let is_short = !name.contains(['.', ':']) || name.ends_with(".docker.internal");
     if is_local(name) {
         node.add_note(format!(
-            "{place} names {name}, which will be the new pod itself: write an address that the pod reaches"
+            "{location} names {name}, which will be the new pod itself: write an address that the pod reaches"
         ));
     } else if is_short && node.is_on_machine() {
         node.add_note(format!(
-            "{place} names the host {name}: check that the cluster resolves it, or write its full name"
+            "{location} names the host {name}: check that the cluster resolves it, or write its full name"
         ));
     }
 }
 
-/// Whether a host, or the directory of a socket, means the machine of the caller.
+/// Returns `true` if `host` refers to the local machine. libpq also accepts a Unix socket directory as a host.
 pub(super) fn is_local(host: &str) -> bool {
     let address = host.trim_matches(['[', ']']).parse::<IpAddr>();
     address.is_ok_and(|address| address.is_loopback() || address.is_unspecified())

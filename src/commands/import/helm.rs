@@ -1,4 +1,7 @@
-//! Finds the Helm release that owns a workload. Pure.
+//! Detects the Helm release that owns an imported workload.
+//!
+//! The migration steps delete Helm's record of the release, so that a later `helm upgrade` or `helm uninstall` cannot
+//! touch the migrated node.
 
 use serde_json::Value;
 
@@ -11,27 +14,42 @@ pub(super) enum HelmRelease {
         name: String,
         namespace: String,
     },
-    /// Helm has rendered it. Only the stored object has Helm's annotations, so a step reads them there.
+    /// Helm rendered the input, but the release's name is unknown. A migration step looks it up in the cluster.
     Unnamed,
 }
 
 impl HelmRelease {
-    /// The label `release` counts only in SDF's chart: many objects have that of their Prometheus.
+    /// Returns `None` if nothing suggests that Helm manages the workload.
     pub(super) fn detect(workload: &Value, node: &ImportedNode) -> Option<Self> {
-        let label = |key: &str| workload["metadata"]["labels"][key].as_str();
-        let annotation = |key: &str| workload["metadata"]["annotations"][key].as_str();
-        let version = label("chart").and_then(|chart| chart.strip_prefix("core-"));
-        let is_of_sdf = version.is_some_and(|version| version.starts_with(char::is_numeric));
-        if let Some(name) = annotation("meta.helm.sh/release-name").or(label("release").filter(|_| is_of_sdf)) {
-            let namespace = annotation("meta.helm.sh/release-namespace").unwrap_or(&node.namespace);
+        let workload_labels = &workload["metadata"]["labels"];
+        let annotations = &workload["metadata"]["annotations"];
+
+        if let Some(name) = annotations["meta.helm.sh/release-name"]
+            .as_str()
+            .or(sdf_release_name(workload_labels))
+        {
+            let namespace = annotations["meta.helm.sh/release-namespace"]
+                .as_str()
+                .unwrap_or(&node.namespace);
             return Some(Self::Named {
                 name: name.to_owned(),
                 namespace: namespace.to_owned(),
             });
         }
-        let is_rendered = [label(labels::MANAGED_BY), label("heritage")].contains(&Some("Helm"))
-            || label("helm.sh/chart").is_some()
+
+        let is_rendered_by_helm = workload_labels[labels::MANAGED_BY] == "Helm"
+            || workload_labels["heritage"] == "Helm"
+            || workload_labels["helm.sh/chart"].is_string()
             || node.input.text.contains("---\n# Source: ");
-        is_rendered.then_some(Self::Unnamed)
+        if is_rendered_by_helm { Some(Self::Unnamed) } else { None }
     }
+}
+
+/// Returns the `release` label of SDF's chart. On other workloads, that label often names a Prometheus release.
+fn sdf_release_name(workload_labels: &Value) -> Option<&str> {
+    let chart_version = workload_labels["chart"].as_str()?.strip_prefix("core-")?;
+    if !chart_version.starts_with(char::is_numeric) {
+        return None;
+    }
+    workload_labels["release"].as_str()
 }

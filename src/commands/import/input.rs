@@ -1,13 +1,13 @@
-//! A text of the user, and errors that name a place in it.
+//! Keeps track of where imported text came from, so that errors can name a file and a line.
 
 use std::rc::Rc;
 
-/// A file, or a text inside of one.
+/// The text of a file, or of a config that is embedded in a file.
 #[derive(Clone, Debug)]
 pub(crate) struct Input {
     pub(crate) name: String,
     pub(crate) text: Rc<str>,
-    /// The lines of the file before the text.
+    /// The number of lines in the file before `text` starts.
     pub(super) lines_before: usize,
 }
 
@@ -21,16 +21,18 @@ pub(crate) enum InputError {
 
 impl From<(String, String)> for Input {
     fn from((name, text): (String, String)) -> Self {
-        // TOML knows neither the Ctrl-Z with which DOS ends a file, nor a lone CR.
+        // TOML accepts neither DOS's end-of-file character (Ctrl-Z) nor a lone CR.
         let text = text
             .trim_end_matches('\u{1a}')
             .replace("\r\n", "\n")
             .replace('\r', "\n");
-        // A block that was copied from a page can have its fences.
+
+        // Text copied from a Markdown page may include code fences. Blanking them keeps the line numbers.
         let lines = text
             .split_inclusive('\n')
             .map(|line| if line.starts_with("```") { "\n" } else { line });
         let text: String = lines.collect();
+
         Self {
             name,
             text: text.into(),
@@ -40,8 +42,10 @@ impl From<(String, String)> for Input {
 }
 
 impl Input {
+    /// Creates an error. `line` counts from 1, relative to the start of this text.
     pub(crate) fn error(&self, line: Option<usize>, message: impl Into<String>) -> InputError {
-        let (file, message) = (self.name.clone(), message.into());
+        let file = self.name.clone();
+        let message = message.into();
         match line {
             Some(line) => InputError::Line {
                 file,
@@ -52,7 +56,7 @@ impl Input {
         }
     }
 
-    /// Whether it is YAML or JSON, and not TOML, by its first line with content.
+    /// Guesses from the first line with content whether the text is YAML or JSON, rather than TOML.
     pub(crate) fn is_yaml(&self) -> bool {
         let mut lines = self.text.lines().map(str::trim);
         let first = lines
@@ -61,31 +65,39 @@ impl Input {
         first.starts_with(['{', '-', '%']) || first.matches([':', '=', '[']).next() == Some(":")
     }
 
-    /// The text of a field. Where it is a block of this file, its lines keep their numbers.
-    pub(super) fn embedded(&self, what: &str, text: &str) -> Self {
-        let [outer, inner] =
-            [&*self.text, text.trim_end()].map(|text| text.lines().map(str::trim).collect::<Vec<_>>().join("\n"));
-        match outer.split_once(&inner) {
+    /// Creates the input for a config that is embedded in this file, such as a value in a ConfigMap.
+    ///
+    /// If the config appears as a literal block, errors use this file's line numbers. Otherwise they use `description`.
+    pub(super) fn embedded(&self, description: &str, text: &str) -> Self {
+        match trim_lines(&self.text).split_once(&trim_lines(text.trim_end())) {
             Some((before, _)) => Self {
                 lines_before: before.matches('\n').count(),
                 ..Self::from((self.name.clone(), text.to_owned()))
             },
-            None => Self::from((format!("{}: {what}", self.name), text.to_owned())),
+            None => Self::from((format!("{}: {description}", self.name), text.to_owned())),
         }
     }
 
-    /// The line of a field such as `spec.storage.size` in the object with this name, or of its nearest parent.
+    /// Estimates the line of a field such as `spec.storage.size` in the object named `object`, by searching the text.
+    ///
+    /// Falls back to the line of the nearest parent field that is found.
     pub(super) fn line_of_field(&self, object: &str, field: &str) -> Option<usize> {
-        let bare = |line: &str| line.replace(['"', '\'', ',', ' '], "");
-        let mut lines = (1..).zip(self.text.lines().map(bare));
-        let (mut found, _) = lines.find(|(_, line)| line.strip_prefix("name:") == Some(object))?;
+        let without_punctuation = self.text.lines().map(|line| line.replace(['"', '\'', ',', ' '], ""));
+        let mut lines = (1..).zip(without_punctuation);
+        let (mut line_number, _) = lines.find(|(_, line)| line.strip_prefix("name:") == Some(object))?;
+
         for part in field.split(['.', '[']) {
-            let mut of_object = lines.by_ref().take_while(|(_, line)| !line.contains("apiVersion:"));
-            match of_object.find(|(_, line)| line.split(':').next() == Some(part)) {
-                Some((number, _)) => found = number,
+            let mut rest_of_object = lines.by_ref().take_while(|(_, line)| !line.contains("apiVersion:"));
+            match rest_of_object.find(|(_, line)| line.split(':').next() == Some(part)) {
+                Some((number, _)) => line_number = number,
                 None => break,
             }
         }
-        Some(found)
+
+        Some(line_number)
     }
+}
+
+fn trim_lines(text: &str) -> String {
+    text.lines().map(str::trim).collect::<Vec<_>>().join("\n")
 }

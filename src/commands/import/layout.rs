@@ -1,4 +1,7 @@
-//! The files of the written directory. Pure.
+//! Builds the files of the directory that `import` writes.
+//!
+//! Each node gets a kustomization with a suspended StellarNode, its secret files, and a `move/` directory with the
+//! helpers that transfer its data. The validators of one organisation become overlays of a shared base.
 
 use std::collections::BTreeSet;
 
@@ -12,78 +15,107 @@ use crate::commands::init::template::{quote_for_shell, quoted, substitute};
 use crate::commands::init::write::SECRETS;
 use crate::labels;
 
-const BASE: &str = "base";
-const NODE: &str = "node.yaml";
+const BASE_DIR: &str = "base";
+const NODE_FILE: &str = "node.yaml";
 /// The image of the pod that receives files from a machine.
 const SHELL_IMAGE: &str = "busybox:1.37";
+/// The settings that the helper pod copies from the node, so that it can run wherever the node can.
+const PLACEMENT_FIELDS: [&str; 5] = [
+    "affinity",
+    "imagePullSecrets",
+    "nodeSelector",
+    "serviceAccountName",
+    "tolerations",
+];
 
-/// Gives each of several nodes a directory. Those of different clusters or namespaces can have one name.
+/// Gives each node a unique subdirectory, unless there is only one node.
+///
+/// Nodes from different clusters or namespaces may have the same name.
 pub(super) fn assign_directories(nodes: &mut [ImportedNode]) {
     if nodes.len() < 2 {
         return;
     }
-    let mut taken = BTreeSet::from([BASE.to_owned(), SECRETS.to_owned()]);
+
+    let mut taken = BTreeSet::from([BASE_DIR.to_owned(), SECRETS.to_owned()]);
     for node in nodes {
         let mut names = std::iter::once(node.name.clone()).chain((2..).map(|number| format!("{}-{number}", node.name)));
-        let free = names.find(|name| taken.insert(name.clone())).unwrap_or_default();
-        if free != node.name {
+        let directory = names.find(|name| taken.insert(name.clone())).unwrap_or_default();
+        if directory != node.name {
             node.add_note("its name is taken here. Two nodes with one name need different clusters or namespaces");
         }
-        node.directory = format!("{free}/");
+        node.directory = format!("{directory}/");
     }
 }
 
-/// Path and content of each file.
+/// Returns the relative path and the content of each file.
 pub(super) fn files(nodes: &[ImportedNode]) -> Result<Vec<(String, String)>, Error> {
-    let (base, mut files) = (organisation::shared_spec(nodes), Vec::new());
+    let mut files = Vec::new();
+
+    let base = organisation::shared_spec(nodes);
     if let Some(spec) = &base {
-        let object = json!({ "apiVersion": labels::API_VERSION, "kind": labels::KIND, "metadata": { "name": "validator" }, "spec": spec });
+        let object = json!({
+            "apiVersion": labels::API_VERSION,
+            "kind": labels::KIND,
+            "metadata": { "name": "validator" },
+            "spec": spec,
+        });
         let comment = "What the validators share. Apply an overlay, and never this directory.";
         files.push((
-            format!("{BASE}/kustomization.yaml"),
-            kustomization(comment, json!({ "resources": [NODE] }))?,
+            format!("{BASE_DIR}/kustomization.yaml"),
+            kustomization(comment, json!({ "resources": [NODE_FILE] }))?,
         ));
-        files.push((format!("{BASE}/{NODE}"), yaml(&object)?));
+        files.push((format!("{BASE_DIR}/{NODE_FILE}"), to_yaml(&object)?));
     }
+
     for node in nodes {
-        let own = [manifests(node, base.as_ref())?, for_move(node)].concat();
-        files.extend(
-            own.into_iter()
-                .map(|(path, text)| (format!("{}{path}", node.directory), text)),
-        );
+        for (path, text) in [manifests(node, base.as_ref())?, migration_files(node)].concat() {
+            files.push((format!("{}{path}", node.directory), text));
+        }
     }
+
     Ok(files)
 }
 
+/// Returns the files of a node's kustomization. With a `base` spec, the node's manifest is a patch of that base.
 fn manifests(node: &ImportedNode, base: Option<&Value>) -> Result<Vec<(String, String)>, Error> {
-    let (mut object, mut files) = (node.to_manifest(), Vec::new());
-    let mut fields = json!({ "namespace": node.namespace });
+    let mut object = node.to_manifest();
     object["spec"]["suspended"] = json!(true);
-    object["metadata"]
-        .as_object_mut()
-        .map(|metadata| metadata.remove("namespace"));
+    if let Some(metadata) = object["metadata"].as_object_mut() {
+        metadata.remove("namespace");
+    }
+
+    let mut files = Vec::new();
     for other in &node.objects {
         files.push((
             format!("{}.yaml", other["kind"].as_str().unwrap_or_default().to_lowercase()),
-            yaml(other)?,
+            to_yaml(other)?,
         ));
     }
-    files.extend(has_load_balancer(node).then(|| ("peers.yaml".to_owned(), load_balancer(node))));
-    let first = base.map_or_else(|| NODE.to_owned(), |_| format!("../{BASE}"));
-    fields["resources"] = [first]
+    if has_load_balancer(node) {
+        files.push(("peers.yaml".to_owned(), load_balancer(node)));
+    }
+
+    let node_resource = match base {
+        Some(_) => format!("../{BASE_DIR}"),
+        None => NODE_FILE.to_owned(),
+    };
+    let mut fields = json!({ "namespace": node.namespace });
+    fields["resources"] = [node_resource]
         .into_iter()
         .chain(files.iter().map(|(path, _)| path.clone()))
         .collect();
     if let Some(base) = base {
         organisation::remove_common(&mut object["spec"], base);
         fields["patches"] =
-            json!([{ "path": NODE, "target": { "kind": labels::KIND }, "options": { "allowNameChange": true } }]);
+            json!([{ "path": NODE_FILE, "target": { "kind": labels::KIND }, "options": { "allowNameChange": true } }]);
     }
-    files.push((NODE.to_owned(), yaml(&object)?));
+    files.push((NODE_FILE.to_owned(), to_yaml(&object)?));
+
     if !node.secrets.is_empty() {
         fields["generatorOptions"] = json!({ "disableNameSuffixHash": true });
-        fields["secretGenerator"] = secrets(node, &mut files);
+        fields["secretGenerator"] = add_secret_files(node, &mut files);
     }
+
     files.push((
         "kustomization.yaml".to_owned(),
         kustomization("Apply it to one cluster only: kubectl apply -k .", fields)?,
@@ -91,31 +123,36 @@ fn manifests(node: &ImportedNode, base: Option<&Value>) -> Result<Vec<(String, S
     Ok(files)
 }
 
-/// Adds the files of the Secrets, and returns their generators.
-fn secrets(node: &ImportedNode, files: &mut Vec<(String, String)>) -> Value {
-    let generators = node.secrets.iter().map(|(&secret, values)| {
-        let (field, own): (_, Vec<_>) = if secret == SecretKind::Files {
-            (
-                "files",
-                values
-                    .iter()
-                    .map(|(key, value)| (format!("{SECRETS}/{key}"), value.clone()))
-                    .collect(),
-            )
+/// Adds the node's secret files to `files`, and returns the `secretGenerator` list that reads them.
+fn add_secret_files(node: &ImportedNode, files: &mut Vec<(String, String)>) -> Value {
+    // The type of a Secret is immutable, so a unique type stops this node from overwriting another node's Secret.
+    let owner = node.public_key.as_deref().unwrap_or(&node.name);
+    let secret_type = format!("{}/of-{owner:.12}", labels::GROUP);
+
+    let mut generators = Vec::new();
+    for (&kind, values) in &node.secrets {
+        let mut generator = json!({ "name": node.secret_name(kind), "type": secret_type });
+        if kind == SecretKind::Files {
+            let mut paths = Vec::new();
+            for (key, value) in values {
+                let path = format!("{SECRETS}/{key}");
+                paths.push(path.clone());
+                files.push((path, value.clone()));
+            }
+            generator["files"] = json!(paths);
         } else {
+            let path = format!("{SECRETS}/{kind}.env");
             let lines = values.iter().map(|(key, value)| format!("{key}={value}\n"));
-            ("envs", vec![(format!("{SECRETS}/{secret}.env"), lines.collect())])
-        };
-        let paths: Vec<String> = own.iter().map(|(path, _)| path.clone()).collect();
-        files.extend(own);
-        // The type of a Secret cannot change, so the cluster refuses to overwrite another one with this name.
-        let owner = node.public_key.as_deref().unwrap_or(&node.name);
-        json!({ "name": node.secret_name(secret), "type": format!("{}/of-{owner:.12}", labels::GROUP), field: paths })
-    });
-    generators.collect()
+            generator["envs"] = json!([path]);
+            files.push((path, lines.collect()));
+        }
+        generators.push(generator);
+    }
+
+    Value::Array(generators)
 }
 
-/// Whether peers on the internet have dialled it at an address that does not move with it.
+/// Returns `true` if the node needs a new public address, because peers on the internet dialled the old machine.
 pub(super) fn has_load_balancer(node: &ImportedNode) -> bool {
     node.is_on_machine() && !node.network().is_private()
 }
@@ -129,64 +166,52 @@ fn load_balancer(node: &ImportedNode) -> String {
     substitute(include_str!("../init/templates/organisation/peers.yaml"), &values)
 }
 
-/// The files that only the steps use.
-fn for_move(node: &ImportedNode) -> Vec<(String, String)> {
-    let text = |field: &str| node.spec[field].as_str();
-    let (script, paths, image) = if node.is_on_machine() {
-        (
-            ("copy.sh", include_str!("templates/copy.sh")),
-            node.paths.clone(),
-            SHELL_IMAGE.to_owned(),
-        )
+/// Returns the files in `move/`: a PVC template, a helper pod, and the script that moves the data.
+fn migration_files(node: &ImportedNode) -> Vec<(String, String)> {
+    let paths = if node.is_on_machine() {
+        &node.paths
     } else {
-        // The cluster has pulled this image before.
-        let image = format!(
-            "{}:{}",
-            text("image").unwrap_or("stellar/stellar-core"),
-            text("version").unwrap_or_default()
-        );
-        (
-            ("rename.sh", include_str!("templates/rename.sh")),
-            node.transfer.moves.clone(),
-            image,
-        )
+        &node.transfer.moves
     };
-    let claim = match node.transfer.reused_pvc {
-        Some(_) => Some(include_str!("templates/claim.template")),
-        None => (!paths.is_empty()).then_some(include_str!("templates/new-claim.template")),
-    };
-    let mut templates = Vec::from_iter(claim.map(|template| ("claim.template", template)));
-    if !paths.is_empty() {
-        templates.extend([script, ("pod.yaml", include_str!("templates/pod.yaml"))]);
+
+    let mut templates = Vec::new();
+    if node.transfer.reused_pvc.is_some() {
+        templates.push(("claim.template", include_str!("templates/claim.template")));
+    } else if !paths.is_empty() {
+        templates.push(("claim.template", include_str!("templates/new-claim.template")));
     }
-    let placement = [
-        "affinity",
-        "imagePullSecrets",
-        "nodeSelector",
-        "serviceAccountName",
-        "tolerations",
-    ]
-    .iter();
-    let placement: String = placement
+    if !paths.is_empty() {
+        if node.is_on_machine() {
+            templates.push(("copy.sh", include_str!("templates/copy.sh")));
+        } else {
+            templates.push(("rename.sh", include_str!("templates/rename.sh")));
+        }
+        templates.push(("pod.yaml", include_str!("templates/pod.yaml")));
+    }
+
+    // These YAML fragments are indented for `templates/pod.yaml`.
+    let placement: String = PLACEMENT_FIELDS
+        .iter()
         .filter_map(|field| Some(format!("\n  {field}: {}", node.spec.get(field)?)))
         .collect();
-    let sources = (1..).zip(&node.transfer.source_pvcs).map(|(number, claim)| {
-        let (path, claim) = (quoted(&format!("{SOURCES_DIR}/{claim}")), quoted(claim));
-        (
-            format!("\n        - {{ name: old-{number}, mountPath: {path}, readOnly: true }}"),
-            format!("\n    - {{ name: old-{number}, persistentVolumeClaim: {{ claimName: {claim} }} }}"),
-        )
-    });
-    let (mounts, volumes): (String, String) = sources.unzip();
+    let mut mounts = String::new();
+    let mut volumes = String::new();
+    for (number, pvc) in (1..).zip(&node.transfer.source_pvcs) {
+        let path = quoted(&format!("{SOURCES_DIR}/{pvc}"));
+        let pvc = quoted(pvc);
+        mounts += &format!("\n        - {{ name: old-{number}, mountPath: {path}, readOnly: true }}");
+        volumes += &format!("\n    - {{ name: old-{number}, persistentVolumeClaim: {{ claimName: {pvc} }} }}");
+    }
+
     let values = [
         ("{name}", &*node.name),
         ("{mounts}", &mounts),
         ("{volumes}", &volumes),
         ("{namespace}", &node.namespace),
         ("{claim}", &labels::pod_claim_name(&node.name)),
-        ("{image}", &quoted(&image)),
+        ("{image}", &quoted(&helper_image(node))),
         ("{placement}", &placement),
-        ("${paths}", &calls(&paths)),
+        ("${paths}", &script_calls(paths)),
     ];
     templates
         .into_iter()
@@ -194,8 +219,19 @@ fn for_move(node: &ImportedNode) -> Vec<(String, String)> {
         .collect()
 }
 
-/// The lines of a script that call `$1` for each pair of paths.
-fn calls(paths: &[(String, String)]) -> String {
+fn helper_image(node: &ImportedNode) -> String {
+    if node.is_on_machine() {
+        return SHELL_IMAGE.to_owned();
+    }
+
+    // The cluster is known to be able to pull the node's own image.
+    let image = node.spec["image"].as_str().unwrap_or("stellar/stellar-core");
+    let version = node.spec["version"].as_str().unwrap_or_default();
+    format!("{image}:{version}")
+}
+
+/// Returns shell lines that call the function named by `$1` with each old and new path.
+fn script_calls(paths: &[(String, String)]) -> String {
     let lines = paths
         .iter()
         .map(|(old, new)| format!("\"$1\" {} {new}", quote_for_shell(old)));
@@ -205,10 +241,10 @@ fn calls(paths: &[(String, String)]) -> String {
 fn kustomization(comment: &str, mut fields: Value) -> Result<String, Error> {
     fields["apiVersion"] = json!("kustomize.config.k8s.io/v1beta1");
     fields["kind"] = json!("Kustomization");
-    Ok(format!("# {comment}\n{}", yaml(&fields)?))
+    Ok(format!("# {comment}\n{}", to_yaml(&fields)?))
 }
 
-fn yaml(value: &Value) -> Result<String, Error> {
-    // A command stays on its line.
+fn to_yaml(value: &Value) -> Result<String, Error> {
+    // Long lines are not folded, so that archive commands stay readable.
     serde_saphyr::to_string_with_options(value, serde_saphyr::ser_options! { folded_wrap_chars: 1 << 20 })
 }

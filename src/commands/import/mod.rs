@@ -1,18 +1,18 @@
-//! `stellar-operator import`: writes the kustomizations of nodes that run elsewhere, and prints the steps that move them.
-//! It talks to no cluster.
+//! `stellar-operator import`: converts existing nodes into StellarNodes, and prints the steps that migrate them.
 //!
-//! Each volume, port, address, file and program of the old node is carried over, or named before the step that stops it.
+//! The command works on files and never contacts a cluster. Each volume, port, address, file and program of an old node
+//! is either carried over, or reported to the user before the step that stops the node.
 //!
-//! | module | what it is for |
+//! | module | purpose |
 //! |---|---|
-//! | `input`, `reader` | a text with its place; a `stellar-core.cfg` or `stellar.toml` in it, also for `init --trust` |
-//! | `node` | what is known of one node |
-//! | `config`, `archives`, `passwords` | the keys of a config → fields and Secrets |
-//! | `workload`, `chart`, `stellar_k8s`, `pod` | a StatefulSet, Deployment or StellarNode → a config and further fields |
-//! | `needs`, `addresses` | what the old node reaches, and how others reach it |
-//! | `volumes`, `helm` | where the ledger is and how it moves; the release that owns the old objects |
-//! | `organisation` | what the validators of one home domain share |
-//! | `layout`, `steps` | the files, and the printed text |
+//! | `input`, `reader` | read a `stellar-core.cfg` or `stellar.toml`, also for `init --trust` |
+//! | `node` | collects the result for one node |
+//! | `config`, `archives`, `passwords` | convert config keys into spec fields and Secrets |
+//! | `workload`, `chart`, `stellar_k8s`, `pod` | convert a StatefulSet, Deployment or Stellar-K8s node |
+//! | `dependencies`, `addresses` | report what the old node depends on, and how clients reach it |
+//! | `volumes`, `helm` | plan the transfer of the ledger, and detect the Helm release |
+//! | `organisation` | finds the settings that the validators of one home domain share |
+//! | `layout`, `steps` | produce the files and the printed instructions |
 
 mod addresses;
 mod archives;
@@ -60,8 +60,8 @@ use node::{ImportedNode, Origin, name_of};
 use reader::ConfigFile;
 use workload::Workload;
 
-/// Most bytes of a file. A hundred StellarNodes with mainnet's quorum set take a quarter of that.
-const MOST_BYTES: u64 = 8 << 20;
+/// The size limit of an input file. A hundred StellarNodes with mainnet's quorum set take a quarter of this.
+const MAX_FILE_BYTES: u64 = 8 << 20;
 
 /// Arguments of `import`.
 #[derive(Clone, Debug, clap::Args)]
@@ -79,7 +79,7 @@ pub(crate) struct ImportArgs {
     #[arg(long)]
     name: Vec<String>,
     /// The image tag of the release that runs with the stellar-core.cfg, such as 27.1.0
-    #[arg(long, value_name = "TAG", value_parser = tag)]
+    #[arg(long, value_name = "TAG", value_parser = parse_tag)]
     core_version: Option<String>,
 }
 
@@ -106,111 +106,146 @@ impl ImportArgs {
         let mut nodes = self.read()?;
         organisation::refuse_shared_seeds(&nodes)?;
         organisation::share_quorum_set(&mut nodes);
-        judge(&mut nodes)?;
+        validate(&mut nodes)?;
+
         layout::assign_directories(&mut nodes);
         let mut files = layout::files(&nodes)?;
         let text = steps::render(&self.directory.to_string_lossy(), &nodes, &files);
         files.push((steps::FILE.to_owned(), text.clone()));
+
         write::new_directory(&self.directory, &files)?;
         write!(out, "{text}")?;
         Ok(ExitCode::SUCCESS)
     }
 
+    fn core_version(&self) -> &str {
+        self.core_version.as_deref().unwrap_or(FILL_IN)
+    }
+
+    /// Reads all input files and converts the nodes in them.
     fn read(&self) -> Result<Vec<ImportedNode>, ImportError> {
-        let version = self.core_version.as_deref().unwrap_or(FILL_IN);
-        let (mut nodes, mut manifests, mut configs) = (Vec::new(), Vec::new(), Vec::new());
+        let mut manifests = Vec::new();
+        let mut configs = Vec::new();
         for path in &self.files {
-            let input = Input::from(read_at_most(path, MOST_BYTES).map_err(ImportError::Read)?);
-            // In a pipeline this is the output of a command that failed.
+            let input = Input::from(read_at_most(path, MAX_FILE_BYTES).map_err(ImportError::Read)?);
+            // Empty input usually means that an earlier command in a pipeline failed.
             if input.text.trim().is_empty() {
                 return Err(input
                     .error(None, "it is empty: give a stellar-core.cfg, or manifests")
                     .into());
             }
-            match input.is_yaml() {
-                true => manifests.push(input),
-                false => configs.push(ConfigFile::read(input, Keys::of(version))?),
+            if input.is_yaml() {
+                manifests.push(input);
+            } else {
+                configs.push(ConfigFile::read(input, Keys::of(self.core_version()))?);
             }
         }
-        let mut own: Vec<_> = configs.iter().filter(|file| !file.is_stellar_toml).collect();
+
+        let mut nodes = Vec::new();
+        let mut core_configs: Vec<_> = configs.iter().filter(|file| !file.is_stellar_toml).collect();
         for input in &manifests {
-            nodes.extend(self.of_manifests(input, &mut own)?);
+            nodes.extend(self.import_manifests(input, &mut core_configs)?);
         }
-        if self.name.len() > own.len() {
+
+        // Each config that no workload has used describes a node on a machine.
+        if self.name.len() > core_configs.len() {
             return Err(ImportError::UnusedFlag("--name"));
         }
-        if self.core_version.is_some() && own.is_empty() {
+        if self.core_version.is_some() && core_configs.is_empty() {
             return Err(ImportError::UnusedFlag("--core-version"));
         }
-        for (place, file) in own.into_iter().enumerate() {
-            let entry = organisation::find_validator_entry(file, &configs);
-            let name = self
-                .name
-                .get(place)
-                .cloned()
-                .unwrap_or_else(|| organisation::default_name(file, entry));
-            let address = entry.and_then(|entry| Some(entry.get("ADDRESS")?.as_str()?.to_owned()));
-            let mut node = ImportedNode::new(&file.input, &name, &self.namespace, Origin::Machine { address });
-            node.spec = json!({ "nodeType": "Validator", "version": version });
-            node.spec["storage"] = json!({ "size": "100Gi", "storageClass": FILL_IN });
-            config::convert(file, &mut node)?;
-            node.add_note(format!(
-                "its address stays with the old machine: peers that dial port {} there, and firewalls that admit it, need the new one",
-                node.peer_port()
-            ));
-            nodes.push(node);
+        for (index, file) in core_configs.into_iter().enumerate() {
+            nodes.push(self.import_machine(file, self.name.get(index), &configs)?);
         }
-        match configs.first().filter(|_| nodes.is_empty()) {
-            Some(published) => Err(published.input.error(
-                None,
-                "it is a stellar.toml, which has no seed and no quorum set: also give the stellar-core.cfg of each validator",
-            ))?,
-            None => Ok(nodes),
+
+        if nodes.is_empty()
+            && let Some(stellar_toml) = configs.first()
+        {
+            let message = "it is a stellar.toml, which has no seed and no quorum set: also give the stellar-core.cfg \
+                           of each validator";
+            return Err(stellar_toml.input.error(None, message).into());
         }
+        Ok(nodes)
     }
 
-    /// The nodes of a file. If it has only a workload without a config, that takes the only one of `configs`.
-    fn of_manifests(&self, input: &Input, configs: &mut Vec<&ConfigFile>) -> Result<Vec<ImportedNode>, ImportError> {
+    /// Converts a node that runs outside Kubernetes. The other `configs` may list its name and address.
+    fn import_machine(
+        &self,
+        file: &ConfigFile,
+        name: Option<&String>,
+        configs: &[ConfigFile],
+    ) -> Result<ImportedNode, InputError> {
+        let entry = organisation::find_validator_entry(file, configs);
+        let name = name.cloned().unwrap_or_else(|| organisation::default_name(file, entry));
+        let address = entry.and_then(|entry| Some(entry.get("ADDRESS")?.as_str()?.to_owned()));
+
+        let mut node = ImportedNode::new(&file.input, &name, &self.namespace, Origin::Machine { address });
+        node.spec = json!({ "nodeType": "Validator", "version": self.core_version() });
+        node.spec["storage"] = json!({ "size": "100Gi", "storageClass": FILL_IN });
+        config::convert(file, &mut node)?;
+
+        node.add_note(format!(
+            "its address stays with the old machine: peers that dial port {} there, and firewalls that admit it, need \
+             the new one",
+            node.peer_port()
+        ));
+        Ok(node)
+    }
+
+    /// Converts the nodes in a manifest file.
+    ///
+    /// If the file has a single workload without a config, and `configs` has a single entry, the two are paired and
+    /// `configs` is emptied.
+    fn import_manifests(
+        &self,
+        input: &Input,
+        configs: &mut Vec<&ConfigFile>,
+    ) -> Result<Vec<ImportedNode>, ImportError> {
         let documents = parse_documents(&input.name, &input.text).map_err(ImportError::Read)?;
         let objects: Vec<Value> = documents
             .into_iter()
             .flat_map(flatten_list)
             .map(without_additions)
             .collect();
-        let (mut nodes, mut others) = (Vec::new(), Vec::new());
+
+        let mut nodes = Vec::new();
         for object in objects.iter().filter(|object| object["kind"] == labels::KIND) {
             let namespace = object["metadata"]["namespace"].as_str().unwrap_or(&self.namespace);
             nodes.push(stellar_k8s::convert(input, object, namespace)?);
         }
+
+        let mut without_config = Vec::new();
         for workload in Workload::find_all(&objects, &self.namespace) {
-            // The config that a Deployment mounts is mostly that of a captive core.
-            match workload
-                .config
-                .as_ref()
-                .filter(|_| workload.object["kind"] == "StatefulSet")
+            // A config that a Deployment mounts usually belongs to a captive core, not to a validator.
+            if workload.object["kind"] == "StatefulSet"
+                && let Some(config) = &workload.config
             {
-                Some(config) => {
-                    let config = input.embedded(&format!("ConfigMap {}", name_of(config.config_map)), config.text);
-                    nodes.push(chart::convert(input, &workload, config)?);
-                }
-                None => others.push(workload),
+                let config = input.embedded(&format!("ConfigMap {}", name_of(config.config_map)), config.text);
+                nodes.push(chart::convert(input, &workload, config)?);
+            } else {
+                without_config.push(workload);
             }
         }
-        if others.len() + nodes.len() > 1 {
-            others.retain(Workload::seems_to_run_core);
+        if without_config.len() + nodes.len() > 1 {
+            without_config.retain(Workload::seems_to_run_core);
         }
-        match (nodes.first_mut(), &others[..], &configs[..]) {
-            (Some(first), ..) => first.notes.extend(
-                others
-                    .iter()
-                    .map(|other| format!("not imported: {}", other.missing_config_advice())),
-            ),
-            (None, [workload], [config]) => {
+
+        if let Some(first) = nodes.first_mut() {
+            for workload in &without_config {
+                first
+                    .notes
+                    .push(format!("not imported: {}", workload.missing_config_advice()));
+            }
+            return Ok(nodes);
+        }
+
+        match (&without_config[..], &configs[..]) {
+            ([workload], [config]) => {
                 nodes.push(chart::convert(input, workload, config.input.clone())?);
                 configs.clear();
             }
-            (None, [workload, ..], _) => return Err(input.error(None, workload.missing_config_advice()).into()),
-            (None, [], _) => {
+            ([workload, ..], _) => return Err(input.error(None, workload.missing_config_advice()).into()),
+            ([], _) => {
                 let message = "it has no StellarNode, and no StatefulSet with the ConfigMap of its stellar-core.cfg: give the \
                                output of `helm get manifest` or of `kubectl get stellarnodes -o yaml`";
                 return Err(input.error(None, message).into());
@@ -220,31 +255,42 @@ impl ImportArgs {
     }
 }
 
-/// Applies the rules of `check` to the nodes as they will run. Only what is left to fill in may be wrong.
-fn judge(nodes: &mut [ImportedNode]) -> Result<(), InputError> {
+/// Runs `check` on the converted nodes. Fails on any error that is not caused by a placeholder.
+fn validate(nodes: &mut [ImportedNode]) -> Result<(), InputError> {
     let files: Vec<_> = nodes
         .iter()
         .map(|node| (node.input.name.clone(), node.to_manifest().to_string()))
         .collect();
-    for (node, report) in nodes.iter_mut().zip(check(&files).0) {
-        let unfilled = placeholders::errors(&node.to_manifest());
-        let has_open_domain = node.spec["validatorConfig"]["homeDomain"] == FILL_IN;
-        let has_open_size = node.spec["storage"]["size"] == FILL_IN;
-        let errors = report.errors.iter().filter(|error| !unfilled.contains(error));
-        let mut errors = errors.filter(|error| !(has_open_size && error.field == "spec.storage.size"));
-        // `config` has found a domain with which the set is valid.
-        if let Some(error) = errors.find(|error| !(has_open_domain && error.field.ends_with(".quorumSet"))) {
-            return Err(node.error(&error.field, &error.message));
+    let (reports, _) = check(&files);
+
+    for (node, report) in nodes.iter_mut().zip(reports) {
+        let placeholder_errors = placeholders::errors(&node.to_manifest());
+        for error in &report.errors {
+            if !placeholder_errors.contains(error) && !depends_on_placeholder(node, &error.field) {
+                return Err(node.error(&error.field, &error.message));
+            }
         }
+
+        // A warning that quotes the placeholder is about a value that the user has yet to supply.
         node.notes
             .extend(report.warnings.into_iter().filter(|warning| !warning.contains(FILL_IN)));
     }
     Ok(())
 }
 
-fn tag(text: &str) -> Result<String, &'static str> {
-    let is_tag = is_image(&format!("stellar/image:{text}"));
-    is_tag
-        .then(|| text.to_owned())
-        .ok_or("write the tag of an image, such as 27.1.0")
+/// Returns `true` if `field` cannot be validated until the user has filled in a placeholder.
+fn depends_on_placeholder(node: &ImportedNode, field: &str) -> bool {
+    if field == "spec.storage.size" {
+        return node.spec["storage"]["size"] == FILL_IN;
+    }
+
+    // The conversion has already checked that the quorum set is valid with some home domain.
+    field.ends_with(".quorumSet") && node.validator_field("homeDomain") == FILL_IN
+}
+
+fn parse_tag(text: &str) -> Result<String, &'static str> {
+    if !is_image(&format!("stellar/image:{text}")) {
+        return Err("write the tag of an image, such as 27.1.0");
+    }
+    Ok(text.to_owned())
 }

@@ -1,4 +1,7 @@
-//! What is known of one node that moves.
+//! The result of importing one node.
+//!
+//! The converters fill in an [`ImportedNode`] step by step: the new spec, its Secrets, the data to move, and the notes
+//! for the user. The `layout` and `steps` modules then turn it into files and instructions.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -15,27 +18,27 @@ use crate::labels;
 /// Where a node runs now.
 #[derive(Debug)]
 pub(super) enum Origin {
-    /// Only its config is known, and perhaps the address by which others list it.
-    Machine {
-        address: Option<String>,
-    },
+    /// Outside Kubernetes. Only the config is known, and perhaps the address under which other configs list the node.
+    Machine { address: Option<String> },
+    /// In a StatefulSet or Deployment, such as that of SDF's Helm chart.
     Chart(OldObjects),
+    /// Under the Stellar-K8s operator.
     StellarK8s,
 }
 
-/// The objects around a StatefulSet that the steps name.
+/// The existing Kubernetes objects that the migration steps act on.
 #[derive(Debug, Default)]
 pub(super) struct OldObjects {
     pub(super) helm: Option<HelmRelease>,
-    /// As `kind/name`.
+    /// The StatefulSet or Deployment, as `kind/name`.
     pub(super) workload: String,
-    /// `None` for a Deployment.
+    /// The pod's name, or `None` for a Deployment.
     pub(super) pod: Option<String>,
-    /// The ConfigMap that is deleted at the end.
+    /// The ConfigMap with the old config, if the last step can delete it.
     pub(super) config_map: Option<String>,
-    /// Those that are deleted with the StatefulSet, as `kind/name`.
+    /// The objects that are deleted together with the workload, as `kind/name`.
     pub(super) replaced: Vec<String>,
-    /// The Deployment in front of the archive.
+    /// The nginx Deployment that routes requests to the history archive.
     pub(super) router: Option<String>,
 }
 
@@ -71,20 +74,21 @@ pub(super) struct ImportedNode {
     pub(super) spec: Value,
     pub(super) public_key: Option<String>,
     pub(super) secrets: BTreeMap<SecretKind, BTreeMap<String, String>>,
-    /// The objects beside the StellarNode.
+    /// Other manifests to write, such as a replacement Service.
     pub(super) objects: Vec<Value>,
     pub(super) volumes: OldVolumes,
     pub(super) transfer: Transfer,
-    /// The old path of each file and directory, and its name on the new volume. The main database is the last.
+    /// The old path of each file or directory to move, and its name on the new volume. The main database comes last.
     pub(super) paths: Vec<(String, String)>,
-    /// The line of the key from which a field came.
+    /// For each spec field, the input line that it came from.
     pub(super) source_lines: BTreeMap<String, usize>,
-    /// The settings that are left out, by the reason.
+    /// The settings that were not carried over, grouped by reason.
     pub(super) dropped: BTreeMap<String, Vec<String>>,
+    /// Warnings and advice to print for the user.
     pub(super) notes: Vec<String>,
     /// The spec of the old pod as JSON. No new Secret may take a name that it uses.
     pub(super) old_pod_json: String,
-    /// Its directory within the written one, with a final `/`; empty for the only node.
+    /// The node's output subdirectory with a trailing `/`, or empty if only one node is imported.
     pub(super) directory: String,
 }
 
@@ -111,7 +115,7 @@ impl ImportedNode {
         }
     }
 
-    /// The StellarNode as it will run.
+    /// Returns the StellarNode as it will run after the migration.
     pub(super) fn to_manifest(&self) -> Value {
         let mut metadata = json!({ "name": self.name, "namespace": self.namespace });
         if !self.labels.is_empty() {
@@ -135,6 +139,7 @@ impl ImportedNode {
         Network::parse(self.spec["network"].as_str().unwrap_or_default())
     }
 
+    /// Returns the config keys that the node's stellar-core version supports.
     pub(super) fn config_keys(&self) -> Keys {
         Keys::of(self.spec["version"].as_str().unwrap_or_default())
     }
@@ -145,7 +150,7 @@ impl ImportedNode {
             .unwrap_or(default_peer_port().into())
     }
 
-    /// A field of `validatorConfig`.
+    /// Returns a field of `spec.validatorConfig`, or null if the field is absent.
     pub(super) fn validator_field(&self, field: &str) -> &Value {
         &self.spec["validatorConfig"][field]
     }
@@ -154,7 +159,7 @@ impl ImportedNode {
         self.merge(&json!({ "validatorConfig": { field: value } }));
     }
 
-    /// Merges fields into the spec, whatever type their parents have there. A null removes its field.
+    /// Applies a JSON merge patch to the spec. A null removes its field.
     pub(super) fn merge(&mut self, fields: &Value) {
         json_patch::merge(&mut self.spec, fields);
     }
@@ -167,7 +172,7 @@ impl ImportedNode {
         parent.as_object_mut()?.remove(last).filter(|value| !value.is_null())
     }
 
-    /// Adds an item to a list of the spec that lacks it.
+    /// Appends an item to a list in the spec, unless the list already contains it.
     pub(super) fn add_to_list(&mut self, field: &str, item: Value) {
         let mut items = array_items(&self.spec[field]).to_vec();
         if !items.contains(&item) {
@@ -176,7 +181,7 @@ impl ImportedNode {
         self.spec[field] = items.into();
     }
 
-    /// Puts a value into `secrets`, and returns the reference to it.
+    /// Stores a value in one of the node's Secrets, and returns a `secretKeyRef` to it.
     pub(super) fn store_secret(&mut self, secret: SecretKind, key: &str, value: &str) -> Value {
         self.secrets
             .entry(secret)
@@ -187,14 +192,12 @@ impl ImportedNode {
 
     pub(super) fn secret_name(&self, secret: SecretKind) -> String {
         let name = format!("{}-{secret}", self.name);
-        match self.old_pod_json.contains(&format!("{name:?}")) {
-            true => name + "-imported",
-            false => name,
-        }
+        let is_used_by_old_pod = self.old_pod_json.contains(&format!("{name:?}"));
+        if is_used_by_old_pod { name + "-imported" } else { name }
     }
 
-    pub(super) fn record_dropped(&mut self, what: impl Into<String>, reason: &str) {
-        self.dropped.entry(reason.to_owned()).or_default().push(what.into());
+    pub(super) fn record_dropped(&mut self, setting: impl Into<String>, reason: &str) {
+        self.dropped.entry(reason.to_owned()).or_default().push(setting.into());
     }
 
     pub(super) fn add_note(&mut self, note: impl Into<String>) {
@@ -204,7 +207,7 @@ impl ImportedNode {
         }
     }
 
-    /// An error about a field, at the line from which it came.
+    /// Creates an error about a spec field, pointing at the input line that the field came from.
     pub(super) fn error(&self, field: &str, message: &str) -> InputError {
         let line = self
             .source_lines
@@ -215,29 +218,28 @@ impl ImportedNode {
         self.input.error(line, format!("{field} of {}: {message}", self.name))
     }
 
-    /// Whether the new pod mounts what the old one has at a path. An emptyDir comes back empty.
+    /// Returns `true` if the new pod will find the same files at `path`. An `emptyDir` loses its content.
     pub(super) fn keeps_path(&self, path: &str) -> bool {
         self.find_mounted_volume(path)
             .is_some_and(|(volume, _)| volume.get("emptyDir").is_none())
     }
 
-    /// The volume of the spec that is mounted above a path, and the path within that volume.
+    /// Returns the volume in the spec whose mount contains `path`, and the path within that volume.
     pub(super) fn find_mounted_volume(&self, path: &str) -> Option<(&Value, String)> {
         array_items(&self.spec["volumeMounts"]).iter().find_map(|mount| {
-            let inner = Path::new(path).strip_prefix(mount["mountPath"].as_str()?).ok()?;
-            let inner = Path::new(mount["subPath"].as_str().unwrap_or_default()).join(inner);
+            let relative_path = Path::new(path).strip_prefix(mount["mountPath"].as_str()?).ok()?;
+            let relative_path = Path::new(mount["subPath"].as_str().unwrap_or_default()).join(relative_path);
             let volume = find_by_name(&self.spec["volumes"], &mount["name"])?;
-            Some((volume, inner.to_str()?.trim_end_matches('/').to_owned()))
+            Some((volume, relative_path.to_str()?.trim_end_matches('/').to_owned()))
         })
     }
 }
 
-/// The items of a list; none for anything else.
+/// Returns the items of an array, or an empty slice for any other value.
 pub(super) fn array_items(value: &Value) -> &[Value] {
     value.as_array().map_or(&[], Vec::as_slice)
 }
 
-/// The item of a list with this name.
 pub(super) fn find_by_name<'a>(items: &'a Value, name: &Value) -> Option<&'a Value> {
     array_items(items).iter().find(|item| item["name"] == *name)
 }
@@ -246,7 +248,7 @@ pub(super) fn name_of(object: &Value) -> &str {
     object["metadata"]["name"].as_str().unwrap_or_default()
 }
 
-/// The spec of the pods of an object of any kind.
+/// Returns the pod spec of a Pod, a CronJob, or any workload with a pod template.
 pub(super) fn pod_spec(object: &Value) -> &Value {
     let spec = object.pointer("/spec/jobTemplate/spec").unwrap_or(&object["spec"]);
     spec.pointer("/template/spec").unwrap_or(spec)

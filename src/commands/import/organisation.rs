@@ -1,4 +1,7 @@
-//! What the validators of one home domain know of each other, and what they share. Pure.
+//! Handles the import of several validators that belong to one organisation.
+//!
+//! Their configs list each other, which supplies names and addresses. The settings that they have in common go into a
+//! kustomize base, so that the user maintains them in one place.
 
 use serde_json::Value;
 use toml::Table;
@@ -11,34 +14,39 @@ use crate::commands::check::placeholders::FILL_IN;
 use crate::core_config::{self, parse_untrusted};
 use crate::util::digest;
 
-/// The entry by which any of the files lists the validator of a config.
-pub(super) fn find_validator_entry<'a>(file: &ConfigFile, all: &'a [ConfigFile]) -> Option<&'a toml::Value> {
+/// Finds the `[[VALIDATORS]]` entry, in any of `configs`, that has the public key of the seed in `file`.
+pub(super) fn find_validator_entry<'a>(file: &ConfigFile, configs: &'a [ConfigFile]) -> Option<&'a toml::Value> {
     let seed = file.seed()?;
-    let mut listed = all.iter().flat_map(|other| entries(&other.table, "VALIDATORS"));
+    let mut listed = configs.iter().flat_map(|other| entries(&other.table, "VALIDATORS"));
     listed.find(|entry| string_field(entry, "PUBLIC_KEY") == Some(seed.public_key()))
 }
 
-/// The name in its entry, or one from its key: with a fixed one, a second import would replace the first validator.
+/// Derives a StellarNode name from the validator's entry, or else from its public key or its config.
+///
+/// With a fixed default name, a second import would replace the first validator.
 pub(super) fn default_name(file: &ConfigFile, entry: Option<&toml::Value>) -> String {
     let listed = entry.and_then(|entry| string_field(entry, "NAME")).unwrap_or_default();
     let words = listed
-        .split(|sign: char| !sign.is_ascii_alphanumeric())
+        .split(|character: char| !character.is_ascii_alphanumeric())
         .filter(|word| !word.is_empty());
     let name = words.collect::<Vec<_>>().join("-").to_ascii_lowercase();
     if name.starts_with(char::is_alphabetic) && name.len() <= MAX_NODE_NAME_LENGTH {
         return name;
     }
-    let mark = match file.seed() {
+
+    let suffix = match file.seed() {
         Some(seed) => seed.public_key().to_ascii_lowercase(),
         None => digest::short_hex(file.table.to_string().as_bytes(), 6),
     };
-    format!("validator-{mark:.6}")
+    format!("validator-{suffix:.6}")
 }
 
 pub(super) fn refuse_shared_seeds(nodes: &[ImportedNode]) -> Result<(), InputError> {
-    for (place, node) in nodes.iter().enumerate().filter(|(_, node)| node.public_key.is_some()) {
-        let is_twin = |other: &&ImportedNode| other.public_key == node.public_key && other.network() == node.network();
-        if let Some(other) = nodes[..place].iter().find(is_twin) {
+    for (index, node) in nodes.iter().enumerate().filter(|(_, node)| node.public_key.is_some()) {
+        let duplicate = nodes[..index]
+            .iter()
+            .find(|other| other.public_key == node.public_key && other.network() == node.network());
+        if let Some(other) = duplicate {
             let message = format!(
                 "{} has the same seed, and two nodes with one seed harm consensus: leave one out",
                 other.input.name
@@ -49,7 +57,7 @@ pub(super) fn refuse_shared_seeds(nodes: &[ImportedNode]) -> Result<(), InputErr
     Ok(())
 }
 
-/// Whether the nodes are several validators of one home domain and network.
+/// Returns `true` if there are several nodes, and all have the same home domain and network.
 fn is_organisation(nodes: &[ImportedNode]) -> bool {
     let [first, _, ..] = nodes else { return false };
     let domain = first.validator_field("homeDomain");
@@ -60,80 +68,87 @@ fn is_organisation(nodes: &[ImportedNode]) -> bool {
             .all(|node| node.validator_field("homeDomain") == domain && node.network() == first.network())
 }
 
-/// Gives an organisation one `quorumSet` with all its validators, if each pod then has the set that it has now. A pod
-/// leaves out its own entry.
+/// Gives all validators of an organisation the same `quorumSet`, unless that would change whom any of them trusts.
+///
+/// The shared text can list every validator, because each pod leaves out its own entry.
 pub(super) fn share_quorum_set(nodes: &mut [ImportedNode]) {
     if !is_organisation(nodes) {
         return;
     }
-    let read = |node: &ImportedNode| {
-        parse_untrusted(
-            "quorumSet",
-            node.validator_field("quorumSet").as_str().unwrap_or_default(),
-        )
-        .unwrap_or_default()
-    };
-    let sets: Vec<Table> = nodes.iter().map(read).collect();
+
+    let sets: Vec<Table> = nodes.iter().map(parse_quorum_set).collect();
     let mut shared = sets[0].clone();
     for entry in sets.iter().flat_map(|set| entries(set, "VALIDATORS")) {
         add_entry(&mut shared, "VALIDATORS", entry.clone());
     }
-    let is_same = nodes
+
+    let is_equivalent = nodes
         .iter()
         .zip(&sets)
-        .all(|(node, set)| in_pod(set, node) == in_pod(&shared, node));
+        .all(|(node, set)| effective_set(set, node) == effective_set(&shared, node));
     for node in nodes {
-        match is_same {
-            true => node.set_validator_field("quorumSet", core_config::write(&shared).trim_start()),
-            false => {
-                node.add_note("the quorum sets differ, or a seed is not known, so each overlay has its own quorumSet");
-            }
+        if is_equivalent {
+            node.set_validator_field("quorumSet", core_config::write(&shared).trim_start());
+        } else {
+            node.add_note("the quorum sets differ, or a seed is not known, so each overlay has its own quorumSet");
         }
     }
 }
 
-/// A set without the validator's own entry, and without an order.
-fn in_pod(set: &Table, node: &ImportedNode) -> Table {
+fn parse_quorum_set(node: &ImportedNode) -> Table {
+    let text = node.validator_field("quorumSet").as_str().unwrap_or_default();
+    parse_untrusted("quorumSet", text).unwrap_or_default()
+}
+
+/// Normalises a set for comparison, by removing the node's own entry and sorting the rest.
+fn effective_set(set: &Table, node: &ImportedNode) -> Table {
     let mut set = set.clone();
-    for (key, name) in [("VALIDATORS", "PUBLIC_KEY"), ("HOME_DOMAINS", "HOME_DOMAIN")] {
-        if let Some(toml::Value::Array(all)) = set.get_mut(key) {
-            all.retain(|entry| string_field(entry, name) != node.public_key.as_deref());
-            all.sort_by(|one, other| string_field(one, name).cmp(&string_field(other, name)));
+    for (key, id_field) in [("VALIDATORS", "PUBLIC_KEY"), ("HOME_DOMAINS", "HOME_DOMAIN")] {
+        if let Some(toml::Value::Array(items)) = set.get_mut(key) {
+            items.retain(|entry| string_field(entry, id_field) != node.public_key.as_deref());
+            items.sort_by(|left, right| string_field(left, id_field).cmp(&string_field(right, id_field)));
         }
     }
     set
 }
 
-/// The fields of the spec that an organisation shares; `None` if the nodes are none.
+/// Returns the spec fields that all nodes share, or `None` if the nodes are not an organisation.
 pub(super) fn shared_spec(nodes: &[ImportedNode]) -> Option<Value> {
-    let mut base = nodes.first().filter(|_| is_organisation(nodes))?.spec.clone();
+    if !is_organisation(nodes) {
+        return None;
+    }
+
+    let mut base = nodes.first()?.spec.clone();
     for node in nodes {
         keep_common(&mut base, &node.spec);
     }
-    // Each cluster has its own classes.
-    base.get_mut("storage")
-        .and_then(Value::as_object_mut)
-        .map(|storage| storage.remove("storageClass"));
+
+    // Each cluster has its own storage classes.
+    if let Some(Value::Object(storage)) = base.get_mut("storage") {
+        storage.remove("storageClass");
+    }
     Some(base)
 }
 
-/// Removes the fields in which another value differs, and returns whether anything is left.
+/// Removes the fields of `value` that differ in `other`. Returns `true` if anything is left.
 fn keep_common(value: &mut Value, other: &Value) -> bool {
     if value == other {
         return true;
     }
-    value.as_object_mut().is_some_and(|fields| {
-        fields.retain(|name, field| keep_common(field, &other[name]));
-        !fields.is_empty()
-    })
+    let Some(fields) = value.as_object_mut() else {
+        return false;
+    };
+
+    fields.retain(|name, field| keep_common(field, &other[name]));
+    !fields.is_empty()
 }
 
-/// Removes the fields that the base has.
+/// Turns `value` into a patch, by removing the fields that have the same value in `base`.
 pub(super) fn remove_common(value: &mut Value, base: &Value) {
     if let Some(fields) = value.as_object_mut() {
         fields.retain(|name, field| *field != base[name]);
-        fields
-            .iter_mut()
-            .for_each(|(name, field)| remove_common(field, &base[name]));
+        for (name, field) in fields {
+            remove_common(field, &base[name]);
+        }
     }
 }

@@ -1,4 +1,7 @@
-//! Finds passwords in commands and variables, and moves them into a Secret. Pure.
+//! Keeps passwords out of the manifests that `import` writes, because users commit those to git.
+//!
+//! An archive command or environment variable that appears to contain a password moves to a Secret. Detection is
+//! heuristic, so the user is asked to review values that stay in the manifest.
 
 use std::sync::LazyLock;
 
@@ -11,10 +14,10 @@ use crate::commands::init::template::quote_for_shell;
 use crate::core_config::substitute_files;
 use crate::util::seeds::has_seed;
 
-/// Where the pod mounts the commands that hold a password.
-const MOUNT: &str = "/etc/archive-commands";
-/// The warning about a text that stays.
-const UNREAD: &str = "may hold a password of a form that import does not know: read node.yaml before you commit it";
+/// Where the pod mounts the scripts that replace commands with passwords.
+const SCRIPTS_DIR: &str = "/etc/archive-commands";
+const REVIEW_ADVICE: &str =
+    "may hold a password of a form that import does not know: read node.yaml before you commit it";
 
 static PASSWORD: LazyLock<Option<Regex>> = LazyLock::new(|| {
     let forms = [
@@ -30,99 +33,123 @@ static PASSWORD: LazyLock<Option<Regex>> = LazyLock::new(|| {
     Regex::new(&format!("(?i){}", forms.join("|"))).ok()
 });
 
-/// Whether a text has one of the usual forms of a password.
+/// Returns `true` if the text contains a seed, or matches a common way of passing a password.
 pub(crate) fn has_password(text: &str) -> bool {
     has_seed(text) || PASSWORD.as_ref().is_none_or(|pattern| pattern.is_match(text))
 }
 
-/// Whether a command has no room for a password: only switches, subcommands, and paths without a long run of letters.
-fn is_plain(command: &str) -> bool {
-    static WORD: LazyLock<Option<Regex>> =
+/// Returns `true` if the command has only flags, subcommands and paths, and nothing that looks like a token.
+fn is_clearly_harmless(command: &str) -> bool {
+    static HARMLESS_ARGUMENT: LazyLock<Option<Regex>> =
         LazyLock::new(|| Regex::new(r"^(-[a-zA-Z]{1,5}|--[a-z-]+|s3|cp|\d{1,3}|[\w./:-]*\{[01]\}[\w./-]*)$").ok());
+
     let mut arguments = command.split_ascii_whitespace().skip(1);
-    let is_token = |part: &str| part.len() >= 24 || part.len() >= 10 && part.contains(char::is_uppercase);
-    arguments.all(|word| WORD.as_ref().is_some_and(|pattern| pattern.is_match(word)))
-        && !command.split(|sign: char| !sign.is_alphanumeric()).any(is_token)
+    arguments.all(|word| HARMLESS_ARGUMENT.as_ref().is_some_and(|pattern| pattern.is_match(word)))
+        && !command
+            .split(|character: char| !character.is_alphanumeric())
+            .any(looks_like_token)
 }
 
-/// Replaces a command with a password by a script in a Secret, because stellar-core expands no variable in a command.
-/// Warns of one that may have a password of an unknown form.
-pub(super) fn hide_command(place: &str, command: &mut String, node: &mut ImportedNode) {
-    if has_password(command) {
-        let files = node.secrets.get(&SecretKind::Files).into_iter().flatten();
-        let number = files.filter(|(file, _)| file.ends_with(".sh")).count() + 1;
-        // With the node's name, `check` does not take two validators' scripts for one archive.
-        let file = format!("{}-{number}.sh", node.name);
-        let reference = node.store_secret(SecretKind::Files, &file, &script(command));
-        node.add_to_list(
-            "volumes",
-            json!({ "name": "archive-commands", "secret": { "secretName": reference["name"] } }),
-        );
-        node.add_to_list(
-            "volumeMounts",
-            json!({ "name": "archive-commands", "mountPath": MOUNT, "readOnly": true }),
-        );
-        node.add_note(format!(
-            "a command of {place} seems to hold a password, and is now the script secrets/{file}"
-        ));
-        let files = if command.contains("{1}") { "{0} {1}" } else { "{0}" };
-        *command = format!("sh {MOUNT}/{file} {files}");
-    } else if !is_plain(command) {
-        node.add_note(format!("a command of {place} {UNREAD}"));
+fn looks_like_token(word: &str) -> bool {
+    word.len() >= 24 || (word.len() >= 10 && word.contains(char::is_uppercase))
+}
+
+/// If an archive command contains a password, moves the command to a script in a Secret.
+///
+/// The password alone cannot move to a variable, because stellar-core does not expand variables in commands.
+pub(super) fn hide_command(location: &str, command: &mut String, node: &mut ImportedNode) {
+    if !has_password(command) {
+        if !is_clearly_harmless(command) {
+            node.add_note(format!("a command of {location} {REVIEW_ADVICE}"));
+        }
+        return;
     }
+
+    let files = node.secrets.get(&SecretKind::Files).into_iter().flatten();
+    let number = files.filter(|(file, _)| file.ends_with(".sh")).count() + 1;
+    // Without the node's name, two validators would have the same command, and `check` would report a shared archive.
+    let file = format!("{}-{number}.sh", node.name);
+    let reference = node.store_secret(SecretKind::Files, &file, &script(command));
+
+    node.add_to_list(
+        "volumes",
+        json!({ "name": "archive-commands", "secret": { "secretName": reference["name"] } }),
+    );
+    node.add_to_list(
+        "volumeMounts",
+        json!({ "name": "archive-commands", "mountPath": SCRIPTS_DIR, "readOnly": true }),
+    );
+    node.add_note(format!(
+        "a command of {location} seems to hold a password, and is now the script secrets/{file}"
+    ));
+
+    let arguments = if command.contains("{1}") { "{0} {1}" } else { "{0}" };
+    *command = format!("sh {SCRIPTS_DIR}/{file} {arguments}");
 }
 
-/// A script that runs the same words as stellar-core does for a command.
+/// Returns a shell script that runs the command as stellar-core would, with `$1` and `$2` in place of `{0}` and `{1}`.
 pub(super) fn script(command: &str) -> String {
-    let word = |word: &str| substitute_files(&quote_for_shell(word), ["'\"$1\"'", "'\"$2\"'"]);
-    format!(
-        "exec {}\n",
-        command.split_ascii_whitespace().map(word).collect::<Vec<_>>().join(" ")
-    )
+    // A word with a placeholder is single-quoted, so each replacement closes and reopens the quotes.
+    let words: Vec<_> = command
+        .split_ascii_whitespace()
+        .map(|word| substitute_files(&quote_for_shell(word), ["'\"$1\"'", "'\"$2\"'"]))
+        .collect();
+    format!("exec {}\n", words.join(" "))
 }
 
-/// Replaces each value with a password in `env`, also of a sidecar, by a reference to a Secret.
+/// Moves the environment variables that contain a password to a Secret, including those of sidecars.
 pub(super) fn hide_variables(node: &mut ImportedNode) {
+    // The spec is taken out so that it can be edited while Secrets and notes are added to the node.
     let mut spec = node.spec.take();
-    let sidecars = (0..array_items(&spec["sidecars"]).len()).map(|place| format!("/sidecars/{place}/env"));
-    let (mut count, mut open) = (0, Vec::new());
+    let mut hidden_count = 0;
+    let mut visible_names = Vec::new();
+
+    let sidecars = (0..array_items(&spec["sidecars"]).len()).map(|index| format!("/sidecars/{index}/env"));
     for pointer in sidecars.chain(["/env".to_owned()]) {
-        for variable in spec
-            .pointer_mut(&pointer)
-            .and_then(Value::as_array_mut)
-            .into_iter()
-            .flatten()
-        {
-            if let (Some(name), Some(value)) = (variable["name"].as_str(), variable["value"].as_str())
+        let Some(Value::Array(variables)) = spec.pointer_mut(&pointer) else {
+            continue;
+        };
+        for variable in variables {
+            let Some(name) = variable["name"].as_str() else {
+                continue;
+            };
+
+            if let Some(value) = variable["value"].as_str()
                 && has_password(&format!("{name}={value}"))
             {
-                count += 1;
-                let reference = node.store_secret(SecretKind::Files, &format!("variable-{count}"), value);
+                hidden_count += 1;
+                let file = format!("variable-{hidden_count}");
+                let reference = node.store_secret(SecretKind::Files, &file, value);
                 node.add_note(format!(
-                    "{name} seems to hold a password, and its value is now secrets/variable-{count}"
+                    "{name} seems to hold a password, and its value is now secrets/{file}"
                 ));
                 *variable = json!({ "name": name, "valueFrom": { "secretKeyRef": reference } });
-            } else if let Some(name) = variable["name"].as_str().filter(|_| is_set(&variable["value"])) {
-                open.push(name.to_owned());
+            } else if is_set(&variable["value"]) {
+                visible_names.push(name.to_owned());
             }
         }
     }
-    if !open.is_empty() {
-        node.add_note(format!("the value of {} {UNREAD}", open.join(", ")));
+
+    node.spec = spec;
+    request_review(node, &visible_names);
+}
+
+/// Asks the user to review the values that stay in the manifest and could contain a password.
+fn request_review(node: &mut ImportedNode, variable_names: &[String]) {
+    if !variable_names.is_empty() {
+        node.add_note(format!("the value of {} {REVIEW_ADVICE}", variable_names.join(", ")));
     }
-    if array_items(&spec["sidecars"])
+
+    let sidecars = array_items(&node.spec["sidecars"]);
+    if sidecars
         .iter()
         .any(|sidecar| is_set(&sidecar["command"]) || is_set(&sidecar["args"]))
     {
-        node.add_note(format!("the command of a sidecar {UNREAD}"));
+        node.add_note(format!("the command of a sidecar {REVIEW_ADVICE}"));
     }
-    if spec["podAnnotations"]
-        .as_object()
-        .into_iter()
-        .flatten()
-        .any(|(key, value)| has_password(&format!("{key}={value}").replace(['"', '\\'], "")))
-    {
-        node.add_note(format!("podAnnotations {UNREAD}"));
+
+    let mut annotations = node.spec["podAnnotations"].as_object().into_iter().flatten();
+    if annotations.any(|(key, value)| has_password(&format!("{key}={value}").replace(['"', '\\'], ""))) {
+        node.add_note(format!("podAnnotations {REVIEW_ADVICE}"));
     }
-    node.spec = spec;
 }

@@ -1,4 +1,4 @@
-//! Fits the settings of an old pod to a StellarNode. Pure.
+//! Cleans up the pod settings that were copied from an old workload, so that the webhook accepts the StellarNode.
 
 use serde_json::Value;
 
@@ -8,18 +8,20 @@ use crate::admission::rules::pod::volumes::{ALLOWED_SOURCES, RESERVED_NAMES, ove
 use crate::commands::check::schema;
 use crate::crd;
 
-/// Leaves out what a StellarNode cannot have, and hides passwords.
+/// Drops the volumes, mounts and fields that a StellarNode does not support, and moves passwords to a Secret.
 pub(super) fn remove_unsupported_settings(node: &mut ImportedNode) {
     let volumes = node.take_field("volumes").unwrap_or_default();
     for volume in array_items(&volumes) {
-        match ALLOWED_SOURCES.iter().any(|source| volume.get(source).is_some()) {
-            true => node.add_to_list("volumes", volume.clone()),
-            false => node.record_dropped(
+        if ALLOWED_SOURCES.iter().any(|source| volume.get(source).is_some()) {
+            node.add_to_list("volumes", volume.clone());
+        } else {
+            node.record_dropped(
                 format!("the volume {}", volume["name"]),
                 "spec.volumes takes none of its kind",
-            ),
+            );
         }
     }
+
     for mount in array_items(&node.take_field("volumeMounts").unwrap_or_default()) {
         let reason = if find_by_name(&node.spec["volumes"], &mount["name"]).is_none() {
             "its volume is not kept"
@@ -35,20 +37,23 @@ pub(super) fn remove_unsupported_settings(node: &mut ImportedNode) {
         };
         node.record_dropped(format!("the mount at {}", mount["mountPath"]), reason);
     }
+
     for name in RESERVED_NAMES {
         if find_by_name(&node.spec["volumes"], &name.into()).is_some() {
             rename_volume(&mut node.spec, name);
         }
     }
+
     if let Some(spec) = crd::schema().and_then(|root| root.properties?.remove("spec")) {
         for field in schema::remove_unknown(&spec, &mut node.spec, "spec") {
             node.record_dropped(field, "this operator has no such feature");
         }
     }
+
     passwords::hide_variables(node);
 }
 
-/// Frees the name of a volume for the operator, in a spec and in its sidecars.
+/// Renames a volume whose name the operator reserves, along with its mounts. `parent` is the spec or a sidecar.
 fn rename_volume(parent: &mut Value, name: &str) {
     for (field, items) in parent.as_object_mut().into_iter().flatten() {
         for item in items.as_array_mut().into_iter().flatten() {
@@ -61,7 +66,7 @@ fn rename_volume(parent: &mut Value, name: &str) {
     }
 }
 
-/// Whether a field says anything.
+/// Returns `true` if the value is neither null nor empty.
 pub(super) fn is_set(value: &Value) -> bool {
     match value {
         Value::Null => false,

@@ -1,4 +1,7 @@
-//! Reads a `stellar-core.cfg` or a `stellar.toml` (SEP-1), for `import` and for `init --trust`. Pure.
+//! Parses and validates a `stellar-core.cfg` or a `stellar.toml`, for `import` and `init --trust`.
+//!
+//! A `stellar.toml` (SEP-1) is the file in which an organisation publishes its validators. It is translated into
+//! `stellar-core.cfg` keys, so that callers handle only one format.
 
 use axum::http::Uri;
 use toml::{Table, Value};
@@ -8,9 +11,9 @@ use crate::core_config::{self, Keys, Seed, imported, parse_untrusted};
 use crate::util::text::plain;
 
 /// Keys that only a stellar.toml has.
-const OF_SEP_1: [&str; 5] = ["DOCUMENTATION", "ACCOUNTS", "PRINCIPALS", "CURRENCIES", "VERSION"];
-/// The keys of its validators, each with its name in a config. Of two for one name, the first counts.
-const OF_VALIDATOR: [(&str, &str); 5] = [
+const STELLAR_TOML_KEYS: [&str; 5] = ["DOCUMENTATION", "ACCOUNTS", "PRINCIPALS", "CURRENCIES", "VERSION"];
+/// Maps a validator's keys in a `stellar.toml` to those in a `stellar-core.cfg`. The first match for a key wins.
+const VALIDATOR_KEY_MAPPING: [(&str, &str); 5] = [
     ("ALIAS", "NAME"),
     ("DISPLAY_NAME", "NAME"),
     ("PUBLIC_KEY", "PUBLIC_KEY"),
@@ -18,53 +21,53 @@ const OF_VALIDATOR: [(&str, &str); 5] = [
     ("HISTORY", "HISTORY"),
 ];
 
-/// A config whose keys and entries are each valid.
+/// A parsed config. Each key is valid by itself, but the keys have not been checked against each other.
 #[derive(Debug)]
 pub(crate) struct ConfigFile {
     pub(crate) input: Input,
-    /// With the keys of a `stellar-core.cfg`, whichever the file was.
+    /// The content, with `stellar-core.cfg` keys even if the file was a `stellar.toml`.
     pub(crate) table: Table,
     /// Whether the file was a stellar.toml.
     pub(crate) is_stellar_toml: bool,
-    /// What the reader changed or left out.
+    /// Messages for the user about what was changed or ignored.
     pub(crate) notes: Vec<String>,
 }
 
 impl ConfigFile {
     pub(crate) fn read(input: Input, version: Keys) -> Result<Self, InputError> {
-        let (what, line) = match input.lines_before {
+        let (subject, line) = match input.lines_before {
             0 => ("it", None),
             _ => ("the config that begins here", Some(1)),
         };
-        let table = parse_untrusted(what, &input.text).map_err(|error| input.error(line, error.to_string()))?;
-        let is_of_sep_1 =
-            |entry: &Value| entry.get("HOME_DOMAIN").is_none() && entry.get("ALIAS").or(entry.get("HOST")).is_some();
-        let is_published = OF_SEP_1.iter().any(|key| table.contains_key(*key))
-            || entries(&table, "VALIDATORS").iter().any(is_of_sep_1);
+        let table = parse_untrusted(subject, &input.text).map_err(|error| input.error(line, error.to_string()))?;
+
+        let is_stellar_toml = STELLAR_TOML_KEYS.iter().any(|key| table.contains_key(*key))
+            || entries(&table, "VALIDATORS").iter().any(is_stellar_toml_entry);
         let mut file = Self {
             input,
             table,
-            is_stellar_toml: is_published,
+            is_stellar_toml,
             notes: Vec::new(),
         };
-        if is_published {
-            file.translate()?;
+        if is_stellar_toml {
+            file.translate_stellar_toml()?;
         }
-        file.refuse_unfit_texts()?;
-        file.make_commands()?;
+
+        file.reject_unsafe_text()?;
+        file.convert_archive_urls()?;
         match imported::first_problem(&file.table, version) {
-            Some(fault) => Err(file.error(fault.key, fault.entry, fault.message)),
+            Some(problem) => Err(file.error(problem.key, problem.entry, problem.message)),
             None => Ok(file),
         }
     }
 
-    /// An error at the line of a key, or of an entry of its list.
+    /// Creates an error that points at the line of `key`, or of the entry with the given index in its array.
     pub(crate) fn error(&self, key: &str, entry: Option<usize>, message: impl Into<String>) -> InputError {
         self.input
             .error(imported::find_line(&self.input.text, key, entry), message)
     }
 
-    /// The value of a key; `None` for an empty one.
+    /// Returns the value of `key` if it is a non-empty string.
     pub(crate) fn text(&self, key: &str) -> Option<&str> {
         self.table.get(key)?.as_str().filter(|text| !text.is_empty())
     }
@@ -74,15 +77,19 @@ impl ConfigFile {
     }
 
     /// Turns a stellar.toml into the config of a node that trusts its validators.
-    fn translate(&mut self) -> Result<(), InputError> {
-        let is_misspelt = |key: &&String| *key != "VALIDATORS" && self.table[*key].get(0).is_some_and(is_validator);
-        if let Some(key) = self.table.keys().find(is_misspelt) {
+    fn translate_stellar_toml(&mut self) -> Result<(), InputError> {
+        let misspelt_array = self
+            .table
+            .iter()
+            .find(|(key, value)| *key != "VALIDATORS" && value.get(0).is_some_and(is_validator));
+        if let Some((key, _)) = misspelt_array {
             return Err(self.error(
                 key,
                 None,
                 format!("a stellar.toml has no [[{key}]]: write [[VALIDATORS]]"),
             ));
         }
+
         let url = self
             .table
             .get("DOCUMENTATION")
@@ -93,8 +100,9 @@ impl ConfigFile {
                 "it is a stellar.toml that names no domain: add [DOCUMENTATION] with ORG_URL=\"https://DOMAIN\"";
             self.error("DOCUMENTATION", None, message)
         })?;
-        let all = entries(&self.table, "VALIDATORS").iter().enumerate();
-        let validators = all.map(|(place, entry)| self.translate_entry(place, entry, &domain));
+
+        let items = entries(&self.table, "VALIDATORS").iter().enumerate();
+        let validators = items.map(|(index, entry)| self.translate_entry(index, entry, &domain));
         let validators = validators.collect::<Result<Vec<_>, _>>()?;
         if validators.is_empty() {
             return Err(self.error(
@@ -103,7 +111,8 @@ impl ConfigFile {
                 "it is a stellar.toml without [[VALIDATORS]]: leave it out",
             ));
         }
-        // stellar-core's conditions for a high quality.
+
+        // stellar-core allows HIGH only for at least three validators that all publish an archive.
         let is_high = validators.len() >= 3 && validators.iter().all(|entry| entry.contains_key("HISTORY"));
         let quality = if is_high { "HIGH" } else { "MEDIUM" };
         self.table.extend(
@@ -116,42 +125,51 @@ impl ConfigFile {
         Ok(())
     }
 
-    fn translate_entry(&self, place: usize, entry: &Value, domain: &str) -> Result<Table, InputError> {
-        let is_known = |key: &str| OF_VALIDATOR.iter().any(|(known, _)| key == *known);
-        if let Some((key, _)) = entry.as_table().into_iter().flatten().find(|(key, _)| !is_known(key)) {
-            let known = OF_VALIDATOR.map(|(known, _)| known).join(", ");
+    fn translate_entry(&self, index: usize, entry: &Value, domain: &str) -> Result<Table, InputError> {
+        let known_keys = VALIDATOR_KEY_MAPPING.map(|(key, _)| key);
+        let mut fields = entry.as_table().into_iter().flatten();
+        if let Some((key, _)) = fields.find(|(key, _)| !known_keys.contains(&key.as_str())) {
+            let known = known_keys.join(", ");
             let message = format!("[[VALIDATORS]] of a stellar.toml has no key {key:?}: it takes {known}");
-            return Err(self.error("VALIDATORS", Some(place), message));
+            return Err(self.error("VALIDATORS", Some(index), message));
         }
+
         let mut translated = Table::new();
-        for (from, to) in OF_VALIDATOR {
+        for (from, to) in VALIDATOR_KEY_MAPPING {
             if let Some(value) = entry.get(from).filter(|value| value.as_str() != Some("")) {
                 translated.entry(to).or_insert(value.clone());
             }
         }
+
         translated
             .entry("NAME")
-            .or_insert(format!("{domain}-{}", place + 1).into());
+            .or_insert(format!("{domain}-{}", index + 1).into());
         translated.insert("HOME_DOMAIN".to_owned(), domain.into());
         Ok(translated)
     }
 
-    /// The texts are committed, and YAML ends a line at some invisible characters.
-    fn refuse_unfit_texts(&self) -> Result<(), InputError> {
+    /// Rejects values that must not be copied into a manifest.
+    ///
+    /// A stray seed would be committed to git, and YAML treats some invisible characters as line breaks.
+    fn reject_unsafe_text(&self) -> Result<(), InputError> {
         let mut public = self.table.iter().filter(|(key, _)| *key != "NODE_SEED");
-        let Some((key, value)) = public.find(|(_, value)| is_unfit(value)) else {
+        let Some((key, value)) = public.find(|(_, value)| has_unsafe_text(value)) else {
             return Ok(());
         };
-        let entry = value.as_array().and_then(|entries| entries.iter().position(is_unfit));
+
+        let entry = value
+            .as_array()
+            .and_then(|entries| entries.iter().position(has_unsafe_text));
         let message =
             format!("{key} has a secret seed, an invisible character, or one that was not saved as UTF-8: remove that");
         Err(self.error(key, entry, message))
     }
 
     /// Turns the URL of an archive into the command that stellar-core needs.
-    fn make_commands(&mut self) -> Result<(), InputError> {
-        let (mut table, mut count) = (self.table.clone(), 0);
-        for (key, entry, command) in commands(&mut table) {
+    fn convert_archive_urls(&mut self) -> Result<(), InputError> {
+        let mut table = self.table.clone();
+        let mut count = 0;
+        for GetCommand { key, entry, command } in get_commands(&mut table) {
             let url = command.trim().trim_end_matches('/');
             if url.contains(' ') || !url.contains("://") {
                 continue;
@@ -163,8 +181,11 @@ impl ConfigFile {
                     "an archive is a URL: write a command that copies {0} to {1}",
                 ));
             }
-            (*command, count) = (format!("curl -sf {url}/{{0}} -o {{1}}"), count + 1);
+
+            *command = format!("curl -sf {url}/{{0}} -o {{1}}");
+            count += 1;
         }
+
         self.table = table;
         if count > 0 && !self.is_stellar_toml {
             self.notes.push(format!(
@@ -175,67 +196,90 @@ impl ConfigFile {
     }
 }
 
-/// The two words of `NODE_SEED` that stellar-core reads (`parseNodeID`).
+/// Splits `NODE_SEED` into the seed and the optional node name, like `parseNodeID` in stellar-core.
 pub(super) fn seed_and_name(text: &str) -> (&str, Option<&str>) {
     let mut words = text.split_whitespace();
     (words.next().unwrap_or_default(), words.next())
 }
 
-/// The commands that read archives, each with its key and the number of its entry.
-fn commands(config: &mut Table) -> Vec<(&'static str, Option<usize>, &mut String)> {
-    let mut found = Vec::new();
+/// A command that downloads from an archive, with its position for [`ConfigFile::error`].
+struct GetCommand<'a> {
+    key: &'static str,
+    entry: Option<usize>,
+    command: &'a mut String,
+}
+
+fn get_commands(config: &mut Table) -> Vec<GetCommand<'_>> {
+    let mut commands = Vec::new();
     for (key, value) in config.iter_mut() {
         match (key.as_str(), value) {
-            ("VALIDATORS", Value::Array(all)) => {
-                let all = all.iter_mut().enumerate();
-                found.extend(all.map(|(place, entry)| ("VALIDATORS", Some(place), entry.get_mut("HISTORY"))));
+            ("VALIDATORS", Value::Array(validators)) => {
+                for (index, validator) in validators.iter_mut().enumerate() {
+                    if let Some(Value::String(command)) = validator.get_mut("HISTORY") {
+                        commands.push(GetCommand {
+                            key: "VALIDATORS",
+                            entry: Some(index),
+                            command,
+                        });
+                    }
+                }
             }
-            ("HISTORY", Value::Table(all)) => {
-                found.extend(
-                    all.iter_mut()
-                        .map(|(_, archive)| ("HISTORY", None, archive.get_mut("get"))),
-                );
+            ("HISTORY", Value::Table(archives)) => {
+                for (_, archive) in archives.iter_mut() {
+                    if let Some(Value::String(command)) = archive.get_mut("get") {
+                        commands.push(GetCommand {
+                            key: "HISTORY",
+                            entry: None,
+                            command,
+                        });
+                    }
+                }
             }
             _ => {}
         }
     }
-    let texts = found.into_iter().filter_map(|(key, entry, value)| match value {
-        Some(Value::String(command)) => Some((key, entry, command)),
-        _ => None,
-    });
-    texts.collect()
+    commands
+}
+
+fn is_stellar_toml_entry(entry: &Value) -> bool {
+    entry.get("HOME_DOMAIN").is_none() && entry.get("ALIAS").or(entry.get("HOST")).is_some()
 }
 
 fn is_validator(entry: &Value) -> bool {
     entry.get("PUBLIC_KEY").is_some()
 }
 
-fn is_unfit(value: &Value) -> bool {
-    let is_bad =
-        |text: &str| text.contains(char::REPLACEMENT_CHARACTER) || text.split('\t').any(|part| plain(part) != part);
+fn has_unsafe_text(value: &Value) -> bool {
     match value {
-        Value::String(text) => is_bad(text),
-        Value::Array(items) => items.iter().any(is_unfit),
-        Value::Table(table) => table.iter().any(|(key, value)| is_bad(key) || is_unfit(value)),
+        Value::String(text) => is_unsafe_text(text),
+        Value::Array(items) => items.iter().any(has_unsafe_text),
+        Value::Table(table) => table
+            .iter()
+            .any(|(key, value)| is_unsafe_text(key) || has_unsafe_text(value)),
         Value::Integer(_) | Value::Float(_) | Value::Boolean(_) | Value::Datetime(_) => false,
     }
 }
 
-/// The entries of a list.
+fn is_unsafe_text(text: &str) -> bool {
+    // `plain` changes a text that has a seed or an invisible character. Tabs are allowed.
+    text.contains(char::REPLACEMENT_CHARACTER) || text.split('\t').any(|part| plain(part) != part)
+}
+
+/// Returns the entries of the array at `key`, or an empty slice if there is no such array.
 pub(crate) fn entries<'a>(config: &'a Table, key: &str) -> &'a [Value] {
     config.get(key).and_then(Value::as_array).map_or(&[], Vec::as_slice)
 }
 
-/// A text of an entry; `None` for an empty one.
+/// Returns a field of an entry if it is a non-empty string.
 pub(crate) fn string_field<'a>(entry: &'a Value, key: &str) -> Option<&'a str> {
     entry.get(key)?.as_str().filter(|text| !text.is_empty())
 }
 
-/// Adds an entry to a list that lacks it.
+/// Appends an entry to the array at `key`, unless the array already contains it.
 pub(crate) fn add_entry(config: &mut Table, key: &str, entry: Value) {
-    if let Value::Array(all) = config.entry(key).or_insert(Value::Array(Vec::new()))
-        && !all.contains(&entry)
+    if let Value::Array(items) = config.entry(key).or_insert(Value::Array(Vec::new()))
+        && !items.contains(&entry)
     {
-        all.push(entry);
+        items.push(entry);
     }
 }

@@ -1,4 +1,7 @@
-//! Reads a StellarNode of Stellar-K8s (OtowoOrg/Stellar-K8s, `src/controller/resources.rs`). Pure.
+//! Converts a StellarNode that was written for the Stellar-K8s operator.
+//!
+//! Both operators use the same kind and share many fields. The old spec is therefore copied, and the fields that differ
+//! are converted or dropped. Their meaning follows `src/controller/resources.rs` in OtowoOrg/Stellar-K8s.
 
 use serde_json::{Value, json};
 
@@ -12,9 +15,9 @@ use crate::commands::check::placeholders::FILL_IN;
 use crate::core_config;
 use crate::labels;
 
-/// Where its validators mount their volume.
-const MOUNT: &str = "/opt/stellar/data";
-/// `CATCHUP_RECENT` of its `historyMode: Recent`.
+/// Where Stellar-K8s mounts a validator's volume.
+const DATA_MOUNT_PATH: &str = "/opt/stellar/data";
+/// The `CATCHUP_RECENT` that Stellar-K8s uses for `historyMode: Recent`.
 const RECENT_LEDGERS: i64 = 60_480;
 
 pub(super) fn convert(input: &Input, object: &Value, namespace: &str) -> Result<ImportedNode, InputError> {
@@ -24,6 +27,8 @@ pub(super) fn convert(input: &Input, object: &Value, namespace: &str) -> Result<
         return Err(node.error("spec", "absent: give the output of `kubectl get stellarnodes -o yaml`"));
     }
     node.merge(&object["spec"]);
+
+    // Only this operator has these fields.
     if ["coreConfig", "quorum", "history", "homeDomain"]
         .iter()
         .any(|field| is_set(node.validator_field(field)))
@@ -33,27 +38,30 @@ pub(super) fn convert(input: &Input, object: &Value, namespace: &str) -> Result<
             "it is written for this operator already: apply it as it is",
         ));
     }
-    metadata(&object["metadata"], &mut node);
-    network(&mut node);
-    pod_settings(&mut node);
-    storage(&mut node);
+
+    convert_metadata(&object["metadata"], &mut node);
+    convert_network(&mut node);
+    convert_pod_settings(&mut node);
+    convert_storage(&mut node);
     if node.is_validator() {
-        validator(&mut node)?;
+        convert_validator(&mut node)?;
     } else {
-        server(&mut node);
+        convert_consumer(&mut node);
         pod::remove_unsupported_settings(&mut node);
     }
+
     Ok(node)
 }
 
-fn discard(node: &mut ImportedNode, field: &str, reason: &str) {
+fn drop_field(node: &mut ImportedNode, field: &str, reason: &str) {
     if node.take_field(field).is_some() {
         node.record_dropped(format!("spec.{field}"), reason);
     }
 }
 
-fn metadata(metadata: &Value, node: &mut ImportedNode) {
+fn convert_metadata(metadata: &Value, node: &mut ImportedNode) {
     node.labels = metadata["labels"].as_object().cloned().into_iter().flatten().collect();
+
     let reason = "it belongs to the old object";
     if node.labels.remove(labels::MANAGED_BY).is_some() {
         node.record_dropped(format!("the label {}", labels::MANAGED_BY), reason);
@@ -66,27 +74,28 @@ fn metadata(metadata: &Value, node: &mut ImportedNode) {
     }
 }
 
-fn network(node: &mut ImportedNode) {
+fn convert_network(node: &mut ImportedNode) {
     let network = node.network();
     node.spec["network"] = if network.is_private() {
-        // Any other value only names the network.
-        let written = node
+        // A value without spaces, such as `Custom`, is a name rather than a passphrase.
+        let inline_passphrase = node
             .take_field("network")
             .filter(|text| text.as_str().is_some_and(|text| text.contains(' ')));
         node.take_field("customNetworkPassphrase")
             .filter(is_set)
-            .or(written)
+            .or(inline_passphrase)
             .unwrap_or_else(|| FILL_IN.into())
     } else {
-        discard(node, "customNetworkPassphrase", "the network is one of SDF's");
+        drop_field(node, "customNetworkPassphrase", "the network is one of SDF's");
         network.display_name().into()
     };
+
     if let Some(secret) = node.take_field("passphraseSecretRef") {
         node.add_note(format!("spec.network must be the passphrase in the Secret {secret}"));
     }
 }
 
-fn pod_settings(node: &mut ImportedNode) {
+fn convert_pod_settings(node: &mut ImportedNode) {
     if node.take_field("suspended") == Some(true.into()) {
         node.add_note("the old node is suspended: start the new one only if it is to run");
     }
@@ -94,9 +103,10 @@ fn pod_settings(node: &mut ImportedNode) {
         .as_str()
         .filter(|version| version.starts_with("sha256:"))
     {
-        // Beside a digest, the tag selects nothing.
+        // `spec.version` needs a tag, which the container runtime ignores if there is a digest.
         node.spec["version"] = format!("latest@{digest}").into();
     }
+
     let env = if node.is_validator() {
         "stellarCoreEnv"
     } else {
@@ -105,98 +115,108 @@ fn pod_settings(node: &mut ImportedNode) {
     for variable in array_items(&node.take_field(env).unwrap_or_default()) {
         node.add_to_list("env", variable.clone());
     }
+
     if let Some(affinity) = node
         .take_field("nodeAffinity")
         .or_else(|| node.take_field("storage.nodeAffinity"))
     {
         node.merge(&json!({ "affinity": { "nodeAffinity": affinity } }));
     }
-    discard(node, "probes", "the operator has its own probes");
-    discard(node, "podAntiAffinity", "the operator spreads the pods by default");
+    drop_field(node, "probes", "the operator has its own probes");
+    drop_field(node, "podAntiAffinity", "the operator spreads the pods by default");
+
     if node.is_validator() {
         for field in ["minAvailable", "maxUnavailable"] {
-            discard(
+            drop_field(
                 node,
                 field,
                 "the operator makes a validator's PodDisruptionBudget from the quorum sets",
             );
         }
     } else if is_set(&node.spec["maxUnavailable"]) {
-        discard(node, "minAvailable", "a PodDisruptionBudget takes only one limit");
+        drop_field(node, "minAvailable", "a PodDisruptionBudget takes only one limit");
     }
 }
 
-fn storage(node: &mut ImportedNode) {
+fn convert_storage(node: &mut ImportedNode) {
     if node.spec["storage"]["mode"] == "Local" {
-        discard(node, "storage.mode", "a local volume needs only its storage class");
+        drop_field(node, "storage.mode", "a local volume needs only its storage class");
     }
     if node.spec["storage"]["retentionPolicy"] == "Delete" {
-        discard(
+        drop_field(
             node,
             "storage.retentionPolicy",
             "with Retain, a mistake in the move deletes no volume",
         );
     }
     if node.spec["nodeType"] == "SorobanRpc" && node.spec["replicas"].as_u64().is_some_and(|replicas| replicas > 1) {
-        discard(node, "storage", "several pods of RPC cannot share a volume");
+        drop_field(node, "storage", "several pods of RPC cannot share a volume");
     }
 }
 
-/// The reference to the URL of its PostgreSQL.
-fn database(node: &mut ImportedNode) -> Option<Value> {
+/// Removes the old database settings, and returns a `secretKeyRef` to the PostgreSQL URL.
+fn take_database_reference(node: &mut ImportedNode) -> Option<Value> {
     if node.take_field("managedDatabase").is_some() {
         node.add_note("the CloudNativePG cluster of managedDatabase stays in use, and is now yours to manage");
         return Some(json!({ "name": format!("{}-app", node.name), "key": "uri" }));
     }
-    let unknown = || json!({ "name": FILL_IN, "key": FILL_IN });
-    Some(
-        node.take_field("database")?
-            .get("secretKeyRef")
-            .cloned()
-            .unwrap_or_else(unknown),
-    )
+
+    match node.take_field("database")?.get("secretKeyRef") {
+        Some(reference) => Some(reference.clone()),
+        None => Some(json!({ "name": FILL_IN, "key": FILL_IN })),
+    }
 }
 
-fn validator(node: &mut ImportedNode) -> Result<(), InputError> {
-    seed(node);
-    if let Some(reference) = database(node) {
+fn convert_validator(node: &mut ImportedNode) -> Result<(), InputError> {
+    convert_seed(node);
+    if let Some(reference) = take_database_reference(node) {
         node.set_validator_field("database", json!({ "secretKeyRef": reference }));
     }
     node.volumes = old_volumes(node);
-    // Its quorumSet is the whole stellar-core.cfg of the old pod.
-    let mut file = config_in("quorumSet", node)?;
+
+    // Stellar-K8s uses `quorumSet` as the pod's `stellar-core.cfg`, so the field can contain any config key.
+    let mut file = take_embedded_config("quorumSet", node)?;
     if node.validator_field("knownPeers").is_string() {
-        file.table.extend(config_in("knownPeers", node)?.table);
+        file.table.extend(take_embedded_config("knownPeers", node)?.table);
     }
     match node.take_field("historyMode").as_ref().and_then(Value::as_str) {
         Some("Full") => node.set_validator_field("catchupComplete", true),
-        Some(_) => _ = file.table.entry("CATCHUP_RECENT").or_insert(RECENT_LEDGERS.into()),
+        Some(_) => {
+            file.table.entry("CATCHUP_RECENT").or_insert(RECENT_LEDGERS.into());
+        }
         None => {}
     }
-    let is_fetched = node.take_field("validatorConfig.vlSource").is_some();
+
+    let has_remote_quorum_set = node.take_field("validatorConfig.vlSource").is_some();
     pod::remove_unsupported_settings(node);
     config::convert(&file, node)?;
-    if is_fetched {
+
+    if has_remote_quorum_set {
         node.add_note(format!(
             "its quorum set came from vlSource: copy the present one from the ConfigMap {}-config",
             node.name
         ));
         node.set_validator_field("quorumSet", FILL_IN);
     } else if node.validator_field("quorumSet").is_null() {
-        match node.network().is_testnet() {
-            true => node.add_note("it has no quorumSet, so it will trust SDF's three validators"),
-            false => node.set_validator_field("quorumSet", FILL_IN),
+        if node.network().is_testnet() {
+            node.add_note("it has no quorumSet, so it will trust SDF's three validators");
+        } else {
+            node.set_validator_field("quorumSet", FILL_IN);
         }
     }
     Ok(())
 }
 
+/// Reconstructs the volumes of the pod that Stellar-K8s builds, because the input does not include that pod.
 fn old_volumes(node: &ImportedNode) -> OldVolumes {
-    let with = |own: Value, field: &str| [&[own], array_items(&node.spec[field])].concat();
-    let claim = json!({ "claimName": labels::claim_name(&node.name) });
-    let volumes = with(json!({ "name": "data", "persistentVolumeClaim": claim }), "volumes");
-    let mounts = with(json!({ "name": "data", "mountPath": MOUNT }), "volumeMounts");
-    let core = json!({ "workingDir": MOUNT, "volumeMounts": mounts });
+    let pvc = json!({ "claimName": labels::claim_name(&node.name) });
+    let mut volumes = vec![json!({ "name": "data", "persistentVolumeClaim": pvc })];
+    volumes.extend_from_slice(array_items(&node.spec["volumes"]));
+
+    let mut mounts = vec![json!({ "name": "data", "mountPath": DATA_MOUNT_PATH })];
+    mounts.extend_from_slice(array_items(&node.spec["volumeMounts"]));
+
+    let core = json!({ "workingDir": DATA_MOUNT_PATH, "volumeMounts": mounts });
     OldVolumes::new(
         &json!({ "spec": { "volumes": volumes } }),
         &core,
@@ -205,8 +225,8 @@ fn old_volumes(node: &ImportedNode) -> OldVolumes {
     )
 }
 
-/// Takes a field with TOML out of `validatorConfig`.
-fn config_in(field: &str, node: &mut ImportedNode) -> Result<ConfigFile, InputError> {
+/// Removes a field from `validatorConfig`, and parses it as a `stellar-core.cfg`.
+fn take_embedded_config(field: &str, node: &mut ImportedNode) -> Result<ConfigFile, InputError> {
     let field = format!("validatorConfig.{field}");
     let Value::String(text) = node.take_field(&field).unwrap_or_else(|| "".into()) else {
         return Err(node.error(
@@ -214,18 +234,20 @@ fn config_in(field: &str, node: &mut ImportedNode) -> Result<ConfigFile, InputEr
             "it is not a text: write the TOML of a stellar-core.cfg",
         ));
     };
+
     let input = node.input.embedded(&format!("{field} of {}", node.name), &text);
     ConfigFile::read(input, node.config_keys())
 }
 
-fn seed(node: &mut ImportedNode) {
+fn convert_seed(node: &mut ImportedNode) {
     let source = node.take_field("validatorConfig.seedSecretSource").unwrap_or_default();
     let key_source = node.take_field("validatorConfig.keySource").unwrap_or_default();
-    let is_in_service = key_source.as_str().is_some_and(|text| text.eq_ignore_ascii_case("kms"));
-    let plain = node.take_field("validatorConfig.seedSecretRef").filter(is_set);
+    let uses_kms = key_source.as_str().is_some_and(|text| text.eq_ignore_ascii_case("kms"));
+    let secret_name = node.take_field("validatorConfig.seedSecretRef").filter(is_set);
     for field in ["validatorConfig.kmsConfig", "validatorConfig.hsmConfig"] {
-        discard(node, field, "the operator calls no key service: see docs/security.md");
+        drop_field(node, field, "the operator calls no key service: see docs/security.md");
     }
+
     if let Some(local) = source.get("localRef") {
         node.set_validator_field("seedSecretRef", &local["name"]);
         node.set_validator_field("seedSecretKey", &local["key"]);
@@ -247,22 +269,26 @@ fn seed(node: &mut ImportedNode) {
             "spec.validatorConfig.seedSecretSource",
             "docs/security.md shows how a vault provides a seed",
         );
-    } else if !is_in_service {
-        node.set_validator_field("seedSecretRef", plain);
+    } else if !uses_kms {
+        node.set_validator_field("seedSecretRef", secret_name);
     }
 }
 
-fn server(node: &mut ImportedNode) {
+/// Converts a Horizon or RPC node.
+fn convert_consumer(node: &mut ImportedNode) {
     let is_horizon = node.spec["nodeType"] == "Horizon";
     let block = if is_horizon { "horizonConfig" } else { "sorobanConfig" };
     node.merge(&json!({ block: {} }));
-    if is_horizon && let Some(url) = database(node) {
-        node.merge(&json!({ block: { "databaseSecretRef": url["name"], "databaseSecretKey": url["key"] } }));
+    if is_horizon && let Some(reference) = take_database_reference(node) {
+        node.merge(
+            &json!({ block: { "databaseSecretRef": reference["name"], "databaseSecretKey": reference["key"] } }),
+        );
     } else if is_horizon && !is_set(&node.spec[block]["databaseSecretRef"]) {
         node.merge(&json!({ block: { "databaseSecretRef": FILL_IN } }));
     }
+
     for field in ["horizonConfig.ingestWorkers", "sorobanConfig.enablePreflight"] {
-        discard(node, field, "the program has no such setting any more");
+        drop_field(node, field, "the program has no such setting any more");
     }
     for (from, to) in [
         ("historyArchiveUrls", "historyArchiveUrls"),
@@ -275,20 +301,21 @@ fn server(node: &mut ImportedNode) {
             node.merge(&json!({ block: { to: value } }));
         }
     }
+
+    // The rest concerns the captive core, which only an ingesting node runs.
     if node.spec[block]["enableIngest"] == false {
         return;
     }
-    discard(
+    drop_field(
         node,
         &format!("{block}.stellarCoreUrl"),
         "the pod has its own captive core",
     );
-    let (network, given) = (
-        node.network(),
-        node.spec[block]["captiveCoreConfig"].as_str().unwrap_or_default(),
-    );
-    if !network.is_private() && !network.is_testnet() && !core_config::names_validators(given) {
-        let text = format!("{given}\n{FILL_IN} the [[HOME_DOMAINS]] and [[VALIDATORS]] that it trusts\n");
+
+    let network = node.network();
+    let captive_config = node.spec[block]["captiveCoreConfig"].as_str().unwrap_or_default();
+    if !network.is_private() && !network.is_testnet() && !core_config::names_validators(captive_config) {
+        let text = format!("{captive_config}\n{FILL_IN} the [[HOME_DOMAINS]] and [[VALIDATORS]] that it trusts\n");
         node.merge(&json!({ block: { "captiveCoreConfig": text.trim_start() } }));
     }
 }

@@ -1,4 +1,7 @@
-//! The text that `import` prints: what it left out, what is left to fill in, and the steps of each move. Pure.
+//! Renders the text that `import` prints: dropped settings, placeholders to fill in, and the migration steps.
+//!
+//! The wording of the steps is in `templates/steps.txt`, in sections that start with `== name`. This module selects the
+//! sections that apply to a node, and substitutes values such as `{name}` in them.
 
 use super::helm::HelmRelease;
 use super::layout::has_load_balancer;
@@ -8,20 +11,17 @@ use crate::commands::init::template::{quote_for_shell, substitute};
 use crate::labels;
 use crate::util::text::plain;
 
-/// The file that keeps the text.
+/// The file in the output directory that gets a copy of the text.
 pub(super) const FILE: &str = "steps.txt";
 /// Joins the commands of a step.
 const AND: &str = " &&\n";
 
+/// Renders the whole text. `root` is the output directory, and `files` are the paths and contents written there.
 pub(super) fn render(root: &str, nodes: &[ImportedNode], files: &[(String, String)]) -> String {
-    // No command may take it for an option.
-    let root = format!(
-        "{}{}",
-        if root.starts_with('-') { "./" } else { "" },
-        root.trim_end_matches('/')
-    );
-    let directory =
-        |node: &ImportedNode| quote_for_shell(&plain(format!("{root}/{}", node.directory).trim_end_matches('/')));
+    // A leading dash would make the printed commands treat the directory as an option.
+    let prefix = if root.starts_with('-') { "./" } else { "" };
+    let root = format!("{prefix}{}", root.trim_end_matches('/'));
+
     let names: Vec<&str> = nodes.iter().map(|node| &*node.name).collect();
     let mut lines = vec![format!(
         "Wrote {} to {root}, suspended. This text is also in {FILE} there.",
@@ -31,22 +31,30 @@ pub(super) fn render(root: &str, nodes: &[ImportedNode], files: &[(String, Strin
         lines.push("git ignores the files in secrets/: keep a copy.".to_owned());
     }
     lines.extend(nodes.iter().flat_map(findings));
-    lines.extend(block(format!("Replace each {FILL_IN}:"), placeholders(&root, files)));
+    lines.extend(bullet_list(
+        format!("Replace each {FILL_IN}:"),
+        placeholders(&root, files),
+    ));
     let mut text: String = lines.iter().map(|line| plain(line) + "\n").collect();
-    let is_of_operator = nodes.iter().any(|node| matches!(node.origin, Origin::StellarK8s));
-    text += &format!("\n{}\n", section(if is_of_operator { "retire" } else { "install" }));
+
+    let is_from_stellar_k8s = nodes.iter().any(|node| matches!(node.origin, Origin::StellarK8s));
+    text += &format!(
+        "\n{}\n",
+        section(if is_from_stellar_k8s { "retire" } else { "install" })
+    );
+
     for node in nodes {
         text += &format!("\nMove {}. Stop at the first command that fails.\n", node.name);
-        text.extend(
-            (1..)
-                .zip(steps(node, &directory(node)))
-                .map(|(number, step)| format!("\n{number}. {step}\n")),
-        );
+        let directory = shell_word(format!("{root}/{}", node.directory).trim_end_matches('/'));
+        for (number, step) in (1..).zip(steps(node, &directory)) {
+            text += &format!("\n{number}. {step}\n");
+        }
     }
+
     text
 }
 
-fn block(heading: String, items: Vec<String>) -> Vec<String> {
+fn bullet_list(heading: String, items: Vec<String>) -> Vec<String> {
     if items.is_empty() {
         return items;
     }
@@ -60,92 +68,100 @@ fn findings(node: &ImportedNode) -> Vec<String> {
     let dropped = node
         .dropped
         .iter()
-        .map(|(reason, all)| format!("{}: {reason}", all.join(", ")));
-    let dropped = block(
+        .map(|(reason, settings)| format!("{}: {reason}", settings.join(", ")));
+    let dropped = bullet_list(
         format!("Dropped from {} ({}):", node.name, node.input.name),
         dropped.collect(),
     );
-    [dropped, block(format!("Notes on {}:", node.name), node.notes.clone())].concat()
+    [
+        dropped,
+        bullet_list(format!("Notes on {}:", node.name), node.notes.clone()),
+    ]
+    .concat()
 }
 
-/// The place and the key of each placeholder. The rest of its line may be a password.
+/// Lists the file, line and key of each placeholder. The rest of the line is omitted, as it may contain a password.
 fn placeholders(root: &str, files: &[(String, String)]) -> Vec<String> {
-    let places = files.iter().flat_map(|(path, text)| {
-        let open = (1..).zip(text.lines()).filter(|(_, line)| has_placeholder(line));
-        open.map(move |(number, line)| {
-            format!(
-                "{root}/{path}:{number}: {}",
-                line.split([':', '=']).next().unwrap_or_default().trim()
-            )
-        })
-    });
-    places.collect()
+    let mut locations = Vec::new();
+    for (path, text) in files {
+        for (number, line) in (1..).zip(text.lines()) {
+            if has_placeholder(line) {
+                let key = line.split([':', '=']).next().unwrap_or_default().trim();
+                locations.push(format!("{root}/{path}:{number}: {key}"));
+            }
+        }
+    }
+    locations
 }
 
-/// The names of a node's sections, each with whether it applies.
-fn sections(node: &ImportedNode, release: &OldObjects) -> Vec<(&'static str, bool)> {
-    let (old_claim, has_moves) = (node.transfer.reused_pvc.as_ref(), !node.transfer.moves.is_empty());
-    let has_volume = old_claim.is_some() || has_moves;
+/// Returns the template section of each step in order, and whether the step applies to this node.
+fn sections(node: &ImportedNode, old_objects: &OldObjects) -> Vec<(&'static str, bool)> {
+    let reused_pvc = node.transfer.reused_pvc.as_ref();
+    let has_moves = !node.transfer.moves.is_empty();
+    let has_volume = reused_pvc.is_some() || has_moves;
+    let needs_rebinding = reused_pvc.is_some_and(|name| *name != labels::pod_claim_name(&node.name));
+
     vec![
         ("check", true),
         ("prepare", node.is_on_machine()),
         ("copy", node.is_on_machine()),
-        ("ask helm", matches!(release.helm, Some(HelmRelease::Unnamed))),
+        ("ask helm", matches!(old_objects.helm, Some(HelmRelease::Unnamed))),
         ("keep", !node.volumes.pvcs.is_empty()),
         ("stop", !node.is_on_machine()),
-        (
-            "bind",
-            old_claim.is_some_and(|old| *old != labels::pod_claim_name(&node.name)),
-        ),
-        ("create", old_claim.is_none() && has_moves),
+        ("bind", needs_rebinding),
+        ("create", reused_pvc.is_none() && has_moves),
         ("rename", has_moves),
         ("start", !has_volume),
         ("start on volume", has_volume),
         ("address", has_load_balancer(node)),
         ("expose", node.is_on_machine() && !has_load_balancer(node)),
-        ("router", release.router.is_some()),
+        ("router", old_objects.router.is_some()),
         ("wait", node.is_validator()),
-        ("forget", release.helm.is_some()),
-        ("old config", release.config_map.is_some()),
+        ("forget", old_objects.helm.is_some()),
+        ("old config", old_objects.config_map.is_some()),
     ]
 }
 
 fn steps(node: &ImportedNode, directory: &str) -> Vec<String> {
-    let bare = OldObjects::new(&node.name, node.is_validator().then(|| labels::pod_name(&node.name)));
-    let release = match &node.origin {
-        Origin::Chart(release) => release,
-        Origin::Machine { .. } | Origin::StellarK8s => &bare,
+    let default_objects = OldObjects::new(&node.name, node.is_validator().then(|| labels::pod_name(&node.name)));
+    let old_objects = match &node.origin {
+        Origin::Chart(old_objects) => old_objects,
+        Origin::Machine { .. } | Origin::StellarK8s => &default_objects,
     };
-    let mut values = words(node, release);
+
+    let mut values = substitutions(node, old_objects);
     values.push(("{directory}", directory.to_owned()));
-    let forget = match release.helm {
+
+    // These values are themselves built from template sections.
+    let forget = match old_objects.helm {
         Some(HelmRelease::Named { .. }) => "known release",
         Some(HelmRelease::Unnamed) | None => "asked release",
     };
     values.extend([
-        ("{retain}", retain(node, &values)),
-        ("{delete}", delete(node, release, &values)),
-        ("{resume}", fill("resume", &values)),
-        ("{forget}", fill(forget, &values)),
+        ("{retain}", retain_commands(node, &values)),
+        ("{delete}", delete_commands(node, old_objects, &values)),
+        ("{resume}", fill_section("resume", &values)),
+        ("{forget}", fill_section(forget, &values)),
     ]);
-    fill_each(sections(node, release), &values)
+
+    fill_applicable_sections(sections(node, old_objects), &values)
 }
 
-/// A placeholder of the sections, and its text.
-type Word = (&'static str, String);
+/// A placeholder in the template, and its replacement.
+type Substitution = (&'static str, String);
 
-fn words(node: &ImportedNode, release: &OldObjects) -> Vec<Word> {
-    // A Deployment that is deleted in the foreground outlives its pods.
-    let pod = release
+fn substitutions(node: &ImportedNode, old_objects: &OldObjects) -> Vec<Substitution> {
+    // A Deployment's pod has no fixed name, but deleting the Deployment in the foreground waits for its pods.
+    let pod = old_objects
         .pod
         .as_ref()
-        .map_or_else(|| release.workload.clone(), |pod| format!("pod/{pod}"));
+        .map_or_else(|| old_objects.workload.clone(), |pod| format!("pod/{pod}"));
     let old: Vec<_> = [&pod]
         .into_iter()
-        .chain(&release.replaced)
-        .map(|object| word(object))
+        .chain(&old_objects.replaced)
+        .map(|object| shell_word(object))
         .collect();
-    let claims: Vec<_> = node.volumes.pvcs.iter().map(|claim| word(&claim.name)).collect();
+    let pvcs: Vec<_> = node.volumes.pvcs.iter().map(|pvc| shell_word(&pvc.name)).collect();
     let loss = match &node.transfer.left_behind[..] {
         [] => String::new(),
         left => format!(
@@ -153,75 +169,95 @@ fn words(node: &ImportedNode, release: &OldObjects) -> Vec<Word> {
             plain(&left.join(", "))
         ),
     };
+
     let mut values = vec![
         ("{name}", node.name.clone()),
-        ("{workload}", release.workload.clone()),
-        ("{kubectl}", format!("kubectl -n {}", word(&node.namespace))),
-        ("{namespace}", word(&node.namespace)),
+        ("{workload}", old_objects.workload.clone()),
+        ("{kubectl}", format!("kubectl -n {}", shell_word(&node.namespace))),
+        ("{namespace}", shell_word(&node.namespace)),
         ("{claim}", labels::pod_claim_name(&node.name)),
-        ("{claims}", claims.join(", ")),
+        ("{claims}", pvcs.join(", ")),
         ("{old}", old.join(" ")),
         ("{pod}", pod),
         ("{loss}", loss),
     ];
-    values.extend(
-        node.transfer
-            .reused_pvc
-            .as_ref()
-            .map(|name| ("{old_claim}", word(name))),
-    );
-    values.extend(release.config_map.as_ref().map(|name| ("{config_map}", word(name))));
-    values.extend(release.router.as_ref().map(|name| ("{router}", word(name))));
-    if let Some(HelmRelease::Named { name, namespace }) = &release.helm {
-        values.extend([("{release}", word(name)), ("{release_namespace}", word(namespace))]);
+
+    for (placeholder, name) in [
+        ("{old_claim}", &node.transfer.reused_pvc),
+        ("{config_map}", &old_objects.config_map),
+        ("{router}", &old_objects.router),
+    ] {
+        if let Some(name) = name {
+            values.push((placeholder, shell_word(name)));
+        }
+    }
+    if let Some(HelmRelease::Named { name, namespace }) = &old_objects.helm {
+        values.extend([
+            ("{release}", shell_word(name)),
+            ("{release_namespace}", shell_word(namespace)),
+        ]);
     }
     if let Origin::Machine { address } = &node.origin {
         values.push(("{address}", plain(address.as_deref().unwrap_or("its DNS name"))));
     }
+
     values
 }
 
-/// The commands that protect each volume of the old pod, whatever it holds.
-fn retain(node: &ImportedNode, values: &[Word]) -> String {
-    let each = node.volumes.pvcs.iter().flat_map(|claim| {
-        let values = [values, &[("{each_claim}", word(&claim.name))]].concat();
-        fill_each([("retain", true), ("disown", claim.is_ephemeral)], &values)
-    });
-    let reserve = fill_each([("reserve", node.transfer.reused_pvc.is_some())], values);
-    each.chain(reserve).collect::<Vec<_>>().join(AND)
+/// Returns the commands that protect every volume of the old pod from deletion.
+fn retain_commands(node: &ImportedNode, values: &[Substitution]) -> String {
+    let mut commands = Vec::new();
+    for pvc in &node.volumes.pvcs {
+        let values = [values, &[("{each_claim}", shell_word(&pvc.name))]].concat();
+        commands.push(fill_section("retain", &values));
+        if pvc.is_ephemeral {
+            commands.push(fill_section("disown", &values));
+        }
+    }
+
+    if node.transfer.reused_pvc.is_some() {
+        commands.push(fill_section("reserve", values));
+    }
+    commands.join(AND)
 }
 
-/// The commands that stop the old pod. A StatefulSet can own PVCs that the input does not show, so it takes nothing along.
-fn delete(node: &ImportedNode, release: &OldObjects, values: &[Word]) -> String {
-    let is_of_operator = matches!(node.origin, Origin::StellarK8s);
+/// Returns the commands that stop the old pod.
+///
+/// A StatefulSet is deleted without its dependents, because it may own PVCs that the input does not show.
+fn delete_commands(node: &ImportedNode, old_objects: &OldObjects, values: &[Substitution]) -> String {
+    let is_from_stellar_k8s = matches!(node.origin, Origin::StellarK8s);
     let parts = [
-        // Without a PVC, no earlier command has failed in a wrong namespace.
+        // A wrong namespace normally fails at the PVC commands. Without PVCs, this lookup fails instead.
         ("find", node.volumes.pvcs.is_empty()),
-        ("retired", is_of_operator),
-        ("orphan", release.pod.is_some()),
+        ("retired", is_from_stellar_k8s),
+        ("orphan", old_objects.pod.is_some()),
         ("delete", true),
-        ("delete leftovers", is_of_operator),
+        ("delete leftovers", is_from_stellar_k8s),
     ];
-    fill_each(parts, values).join(AND)
+    fill_applicable_sections(parts, values).join(AND)
 }
 
-fn word(text: &str) -> String {
+fn shell_word(text: &str) -> String {
     quote_for_shell(&plain(text))
 }
 
-fn fill_each(sections: impl IntoIterator<Item = (&'static str, bool)>, values: &[Word]) -> Vec<String> {
+fn fill_applicable_sections(
+    sections: impl IntoIterator<Item = (&'static str, bool)>,
+    values: &[Substitution],
+) -> Vec<String> {
     let applied = sections.into_iter().filter(|(_, applies)| *applies);
-    applied.map(|(name, _)| fill(name, values)).collect()
+    applied.map(|(name, _)| fill_section(name, values)).collect()
 }
 
-fn fill(name: &str, values: &[Word]) -> String {
+fn fill_section(name: &str, values: &[Substitution]) -> String {
     let values: Vec<(&str, &str)> = values.iter().map(|(name, value)| (*name, &**value)).collect();
     substitute(section(name), &values)
 }
 
 fn section(name: &str) -> &'static str {
-    let mut all = include_str!("templates/steps.txt").split("== ");
-    all.find_map(|section| section.strip_prefix(name)?.strip_prefix('\n'))
+    include_str!("templates/steps.txt")
+        .split("== ")
+        .find_map(|section| section.strip_prefix(name)?.strip_prefix('\n'))
         .unwrap_or_default()
         .trim_end()
 }

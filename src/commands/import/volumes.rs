@@ -1,4 +1,8 @@
-//! Finds the ledger among the volumes of an old pod, and plans its way to the one volume of the new pod. Pure.
+//! Plans how the ledger moves from the volumes of an old pod to the single volume of the new pod.
+//!
+//! The config gives the paths of the buckets, the database and the local archives. Each path is traced through the old
+//! pod's mounts to a PVC. If possible, the new pod reuses the volume with the buckets, so that those need only a rename.
+//! A helper pod copies files from other PVCs, and the user is told about everything that stays behind.
 
 use std::collections::BTreeSet;
 use std::path::{Component, Path, PathBuf};
@@ -10,9 +14,11 @@ use super::pod::is_set;
 use crate::commands::check::placeholders::FILL_IN;
 use crate::labels;
 
+/// The name of the bucket directory on the new volume.
 pub(super) const BUCKETS: &str = "buckets";
+/// The name of the main SQLite file on the new volume.
 pub(super) const DATABASE: &str = "stellar.db";
-/// Where the pod of the move mounts the PVCs from which it copies.
+/// Where the helper pod mounts the PVCs that it copies from.
 pub(super) const SOURCES_DIR: &str = "/old";
 /// The working directory of the official image.
 const WORKING_DIR: &str = "/etc/stellar";
@@ -21,14 +27,58 @@ const WORKING_DIR: &str = "/etc/stellar";
 #[derive(Debug)]
 pub(super) struct Pvc {
     pub(super) name: String,
-    /// Whether the pod owns it.
+    /// Whether the PVC is deleted together with the pod.
     pub(super) is_ephemeral: bool,
-    /// Whether other pods may need it.
+    /// Whether other pods may use the PVC, in which case the new pod should not take its volume.
     is_shared: bool,
-    /// Its name within the pod.
+    /// The name of the volume in the pod spec.
     volume: Value,
-    /// Null if the input lacks it.
+    /// The PVC's spec, or null if the input does not include it.
     spec: Value,
+}
+
+impl Pvc {
+    fn new(name: String, volume: &Value, spec: &Value) -> Self {
+        Self {
+            name,
+            is_ephemeral: false,
+            is_shared: false,
+            volume: volume.clone(),
+            spec: spec.clone(),
+        }
+    }
+
+    /// Returns the PVC behind an entry of the pod's `volumes`, if there is one and its name is known.
+    fn for_volume(volume: &Value, core: &Value, pod_name: Option<&str>, neighbours: &[&Value]) -> Option<Self> {
+        if let Some(template) = volume["ephemeral"].get("volumeClaimTemplate") {
+            let name = format!("{}-{}", pod_name?, volume["name"].as_str()?);
+            return Some(Self {
+                is_ephemeral: true,
+                ..Self::new(name, &volume["name"], &template["spec"])
+            });
+        }
+
+        let name = pvc_name(volume)?;
+        let manifest = neighbours
+            .iter()
+            .find(|object| object["kind"] == "PersistentVolumeClaim" && name_of(object) == name);
+        let spec = manifest.map_or(&Value::Null, |manifest| &manifest["spec"]);
+
+        let is_used_by_others = neighbours
+            .iter()
+            .flat_map(|other| array_items(&pod_spec(other)["volumes"]))
+            .any(|other| pvc_name(other) == Some(name));
+        let allows_many_writers = array_items(&spec["accessModes"]).contains(&json!("ReadWriteMany"));
+        let mounts_only_sub_paths = array_items(&core["volumeMounts"])
+            .iter()
+            .filter(|mount| mount["name"] == volume["name"])
+            .all(|mount| is_set(&mount["subPath"]));
+
+        Some(Self {
+            is_shared: is_used_by_others || allows_many_writers || mounts_only_sub_paths,
+            ..Self::new(name.to_owned(), &volume["name"], spec)
+        })
+    }
 }
 
 #[derive(Debug, Default)]
@@ -46,191 +96,173 @@ pub(super) struct Transfer {
     pub(super) reused_pvc: Option<String>,
     /// The PVCs from which files are copied.
     pub(super) source_pvcs: BTreeSet<String>,
-    /// Each path in the pod of the move, and its new name.
+    /// Each source path as the helper pod sees it, and its name on the new volume.
     pub(super) moves: Vec<(String, String)>,
     /// The old paths that do not move.
     pub(super) left_behind: Vec<String>,
 }
 
 /// A file or directory on a PVC.
-struct Place<'a> {
-    claim: &'a Pvc,
-    /// From the top of the volume, which is the empty path.
+struct Location<'a> {
+    pvc: &'a Pvc,
+    /// The path relative to the root of the volume. It is empty for the root itself.
     path: String,
 }
 
 impl OldVolumes {
-    /// `pod` is the name of the pod, which a Deployment does not fix.
-    pub(super) fn new(workload: &Value, core: &Value, pod: Option<&str>, neighbours: &[&Value]) -> Self {
-        let claim = |name, volume: &Value, spec: &Value| Pvc {
-            name,
-            is_ephemeral: false,
-            is_shared: false,
-            volume: volume.clone(),
-            spec: spec.clone(),
-        };
-        let templates = array_items(&workload["spec"]["volumeClaimTemplates"]).iter();
-        let templates = templates.map(|one| {
-            claim(
-                format!("{}-{}", name_of(one), pod.unwrap_or_default()),
-                &one["metadata"]["name"],
-                &one["spec"],
-            )
-        });
+    /// Collects the PVCs of a workload. `pod_name` is `None` for a Deployment.
+    pub(super) fn new(workload: &Value, core: &Value, pod_name: Option<&str>, neighbours: &[&Value]) -> Self {
+        let mut pvcs = Vec::new();
+        for template in array_items(&workload["spec"]["volumeClaimTemplates"]) {
+            let name = format!("{}-{}", name_of(template), pod_name.unwrap_or_default());
+            pvcs.push(Pvc::new(name, &template["metadata"]["name"], &template["spec"]));
+        }
+
         let volumes = &pod_spec(workload)["volumes"];
-        let others = array_items(volumes).iter().filter_map(|volume| {
-            if let Some(template) = volume["ephemeral"].get("volumeClaimTemplate") {
-                let name = format!("{}-{}", pod?, volume["name"].as_str()?);
-                return Some(Pvc {
-                    is_ephemeral: true,
-                    ..claim(name, &volume["name"], &template["spec"])
-                });
-            }
-            let name = claim_name(volume)?;
-            let given = neighbours
-                .iter()
-                .find(|one| one["kind"] == "PersistentVolumeClaim" && name_of(one) == name);
-            let spec = given.map_or(&Value::Null, |given| &given["spec"]);
-            let mut of_others = neighbours
-                .iter()
-                .flat_map(|other| array_items(&pod_spec(other)["volumes"]));
-            let mut mounts = array_items(&core["volumeMounts"])
-                .iter()
-                .filter(|mount| mount["name"] == volume["name"]);
-            let is_shared = of_others.any(|other| claim_name(other) == Some(name))
-                || array_items(&spec["accessModes"]).contains(&json!("ReadWriteMany"))
-                || mounts.all(|mount| is_set(&mount["subPath"]));
-            Some(Pvc {
-                is_shared,
-                ..claim(name.to_owned(), &volume["name"], spec)
-            })
-        });
+        for volume in array_items(volumes) {
+            pvcs.extend(Pvc::for_volume(volume, core, pod_name, neighbours));
+        }
+
         Self {
-            pvcs: templates.chain(others).collect(),
+            pvcs,
             volumes: volumes.clone(),
             core: core.clone(),
         }
     }
 
     pub(super) fn pvc_for_volume(&self, volume: &Value) -> Option<&Pvc> {
-        self.pvcs.iter().find(|claim| claim.volume == *volume)
+        self.pvcs.iter().find(|pvc| pvc.volume == *volume)
     }
 
-    /// Where a path of the old stellar-core is. The error says why that is no known place on a PVC.
-    fn locate(&self, path: &str) -> Result<Place<'_>, String> {
-        let directory = self.core["workingDir"].as_str();
-        let whole = normal(&Path::new(directory.unwrap_or(WORKING_DIR)).join(path));
-        let above = array_items(&self.core["volumeMounts"]).iter().filter_map(|mount| {
-            Some((
-                mount,
-                whole
-                    .strip_prefix(normal(Path::new(mount["mountPath"].as_str()?)))
-                    .ok()?,
-            ))
-        });
-        let nearest = above.min_by_key(|(_, inner)| inner.components().count());
-        match nearest.map(|(mount, inner)| (mount, inner, self.pvc_for_volume(&mount["name"]))) {
-            Some((mount, _, Some(claim))) if is_set(&mount["subPathExpr"]) => Err(format!(
-                "is on the PVC {} below a subPathExpr: write its value as subPath in the input, and import again",
-                claim.name
-            )),
-            Some((mount, inner, Some(claim))) => {
-                let path = normal(&Path::new(mount["subPath"].as_str().unwrap_or_default()).join(inner));
-                Ok(Place {
-                    claim,
-                    path: path.to_string_lossy().into_owned(),
-                })
+    /// Traces a path in the old container to a PVC. An error is a message that continues a sentence about the path.
+    fn locate(&self, path: &str) -> Result<Location<'_>, String> {
+        let working_dir = self.core["workingDir"].as_str();
+        let full_path = normalise(&Path::new(working_dir.unwrap_or(WORKING_DIR)).join(path));
+        let innermost_mount = self.innermost_mount(&full_path);
+
+        if let Some((mount, relative_path)) = innermost_mount
+            && let Some(pvc) = self.pvc_for_volume(&mount["name"])
+        {
+            if is_set(&mount["subPathExpr"]) {
+                return Err(format!(
+                    "is on the PVC {} below a subPathExpr: write its value as subPath in the input, and import again",
+                    pvc.name
+                ));
             }
-            _ if !path.starts_with('/') && directory.is_none() => Err(format!(
-                "is on no PVC if stellar-core runs in {WORKING_DIR}: otherwise set workingDir in the input, and import again"
-            )),
-            Some((mount, ..)) => {
-                let fields = find_by_name(&self.volumes, &mount["name"]).and_then(Value::as_object);
-                let kind = fields.and_then(|fields| fields.keys().find(|key| *key != "name"));
-                let kind = kind.map_or("emptyDir", String::as_str);
-                Err(format!(
-                    "is on the {kind} volume {}, and the steps move only what is on a PVC",
-                    mount["name"]
-                ))
-            }
-            None => Err("is on no volume, and ends with the old pod".to_owned()),
+            let path = normalise(&Path::new(mount["subPath"].as_str().unwrap_or_default()).join(relative_path));
+            return Ok(Location {
+                pvc,
+                path: path.to_string_lossy().into_owned(),
+            });
         }
+
+        if !path.starts_with('/') && working_dir.is_none() {
+            return Err(format!(
+                "is on no PVC if stellar-core runs in {WORKING_DIR}: otherwise set workingDir in the input, and import \
+                 again"
+            ));
+        }
+        let Some((mount, _)) = innermost_mount else {
+            return Err("is on no volume, and ends with the old pod".to_owned());
+        };
+
+        let fields = find_by_name(&self.volumes, &mount["name"]).and_then(Value::as_object);
+        let kind = fields.and_then(|fields| fields.keys().find(|key| *key != "name"));
+        let kind = kind.map_or("emptyDir", String::as_str);
+        Err(format!(
+            "is on the {kind} volume {}, and the steps move only what is on a PVC",
+            mount["name"]
+        ))
+    }
+
+    /// Returns the deepest mount that contains `path`, and the path relative to that mount.
+    fn innermost_mount<'a>(&self, path: &'a Path) -> Option<(&Value, &'a Path)> {
+        array_items(&self.core["volumeMounts"])
+            .iter()
+            .filter_map(|mount| {
+                let mount_path = normalise(Path::new(mount["mountPath"].as_str()?));
+                Some((mount, path.strip_prefix(mount_path).ok()?))
+            })
+            .min_by_key(|(_, relative_path)| relative_path.components().count())
     }
 }
 
-fn claim_name(volume: &Value) -> Option<&str> {
+fn pvc_name(volume: &Value) -> Option<&str> {
     volume["persistentVolumeClaim"]["claimName"].as_str()
 }
 
-/// A path without its root, `.` and `..`.
-fn normal(path: &Path) -> PathBuf {
-    let mut normal = PathBuf::new();
+/// Resolves `.` and `..` in a path, and removes its leading `/`.
+fn normalise(path: &Path) -> PathBuf {
+    let mut normalised = PathBuf::new();
     for part in path.components() {
         match part {
-            Component::Normal(name) => normal.push(name),
-            Component::ParentDir => _ = normal.pop(),
+            Component::Normal(name) => normalised.push(name),
+            Component::ParentDir => _ = normalised.pop(),
             Component::Prefix(_) | Component::RootDir | Component::CurDir => {}
         }
     }
-    normal
+    normalised
 }
 
-/// Plans the transfer of a node's paths, and names each path and PVC that stays behind.
+/// Sets `node.transfer`, and adds a note for each path and PVC that stays behind.
 pub(super) fn plan_transfer(node: &mut ImportedNode) {
-    let (volumes, own) = (&node.volumes, labels::pod_claim_name(&node.name));
-    let mut found: Vec<_> = node
-        .paths
-        .iter()
-        .filter_map(|(old, new)| Some((volumes.locate(old).ok()?, &**new)))
-        .collect();
-    let mut of_ledger = node.paths.iter().filter(|(_, new)| new == BUCKETS || new == DATABASE);
-    let has_ledger = of_ledger.all(|(old, _)| volumes.locate(old).is_ok());
-    // A part of a ledger would hold the new pod.
-    found.retain(|_| has_ledger);
-    let of_buckets = found
+    let volumes = &node.volumes;
+    let new_pvc_name = labels::pod_claim_name(&node.name);
+
+    // The new pod refuses to start on a partial ledger, so nothing moves unless the whole ledger is on PVCs.
+    let mut ledger_paths = node.paths.iter().filter(|(_, new)| new == BUCKETS || new == DATABASE);
+    let has_ledger = ledger_paths.all(|(old, _)| volumes.locate(old).is_ok());
+    let mut located = Vec::new();
+    for (old, new) in &node.paths {
+        if has_ledger && let Ok(location) = volumes.locate(old) {
+            located.push((location, new.as_str()));
+        }
+    }
+
+    // If a PVC already has the new name, the new pod will mount it regardless of its content.
+    let same_name_pvc = volumes.pvcs.iter().find(|pvc| pvc.name == new_pvc_name);
+    let buckets_pvc = located
         .iter()
         .find(|(_, new)| *new == BUCKETS)
-        .map(|(place, _)| place.claim);
-    // The new pod takes the PVC with this name, whatever it holds.
-    let target = volumes.pvcs.iter().find(|claim| claim.name == own);
-    let target = target.or(of_buckets.filter(|claim| !claim.is_shared));
-    let mut transfer = Transfer::to(target, found);
-    // The other files of SQLite are beside the main one.
-    for (old, _) in node
-        .paths
-        .iter()
-        .filter(|(_, new)| new == DATABASE || !new.contains(".db"))
-    {
+        .map(|(location, _)| location.pvc);
+    let target = same_name_pvc.or(buckets_pvc.filter(|pvc| !pvc.is_shared));
+    let mut transfer = Transfer::new(target, located);
+
+    for (old, new) in &node.paths {
+        // The note about the main database covers the SQLite files next to it.
+        if new != DATABASE && new.contains(".db") {
+            continue;
+        }
         let reason = match volumes.locate(old) {
             Ok(_) if has_ledger => continue,
-            Ok(place) => format!("stays on the PVC {}", place.claim.name),
+            Ok(location) => format!("stays on the PVC {}", location.pvc.name),
             Err(reason) => reason,
         };
         node.notes.push(format!("{old} {reason}"));
         transfer.left_behind.push(old.clone());
     }
-    node.notes.extend(
-        volumes
-            .pvcs
-            .iter()
-            .filter_map(|claim| transfer.note_on(&claim.name, &own)),
-    );
+
+    for pvc in &volumes.pvcs {
+        node.notes
+            .extend(transfer.describe_leftover_pvc(&pvc.name, &new_pvc_name));
+    }
     if !has_ledger {
         node.notes.push(match target {
-            Some(_) => format!("the new pod gets the PVC {own} as it is. It waits if a part of a ledger is there (docs/existing-data.md)"),
+            Some(_) => format!("the new pod gets the PVC {new_pvc_name} as it is. It waits if a part of a ledger is there (docs/existing-data.md)"),
             None => "the new pod starts on an empty volume, and has to catch up from the archives of others".to_owned(),
         });
     }
+
     if matches!(node.origin, Origin::Chart(_)) {
-        let (storage, note) = storage(target);
+        let (storage, note) = storage_spec(target);
         node.merge(&json!({ "storage": storage }));
         node.notes.extend(note);
     }
     node.transfer = transfer;
 }
 
-/// The field `storage` for a volume that is handed over or new, and the note about it.
-fn storage(target: Option<&Pvc>) -> (Value, Option<String>) {
+/// Returns `spec.storage` for the reused PVC or for a new volume, and a note if the PVC's size is unknown.
+fn storage_spec(target: Option<&Pvc>) -> (Value, Option<String>) {
     let Some(Pvc { name, spec, .. }) = target else {
         return (json!({ "size": "100Gi", "storageClass": FILL_IN }), None);
     };
@@ -246,37 +278,49 @@ fn storage(target: Option<&Pvc>) -> (Value, Option<String>) {
 }
 
 impl Transfer {
-    fn to(target: Option<&Pvc>, mut found: Vec<(Place<'_>, &str)>) -> Self {
+    /// Plans the moves to `target`, or to a new volume. `located` pairs each old location with its new name.
+    fn new(target: Option<&Pvc>, mut located: Vec<(Location<'_>, &str)>) -> Self {
         let mut transfer = Self {
-            reused_pvc: target.map(|claim| claim.name.clone()),
+            reused_pvc: target.map(|pvc| pvc.name.clone()),
             ..Self::default()
         };
-        let is_there = |place: &Place<'_>| target.is_some_and(|claim| claim.name == place.claim.name);
-        // The top of the volume would take along what has its name already.
-        let moves_top = found.iter().any(|(place, _)| is_there(place) && place.path.is_empty());
-        // A path moves before the directory that holds it.
-        found.sort_by(|(one, _), (other, _)| other.path.cmp(&one.path));
-        for (place, new) in found {
-            let path = if place.path.is_empty() { "." } else { &place.path };
-            if !is_there(&place) {
+
+        // Moving the volume's root takes everything with it, so files that already have the right name must move too.
+        let moves_root = located
+            .iter()
+            .any(|(location, _)| transfer.reuses(location.pvc) && location.path.is_empty());
+
+        // In reverse order, a path moves before the directory that contains it.
+        located.sort_by(|(left, _), (right, _)| right.path.cmp(&left.path));
+        for (location, new) in located {
+            let path = if location.path.is_empty() { "." } else { &location.path };
+            if !transfer.reuses(location.pvc) {
                 transfer
                     .moves
-                    .push((format!("{SOURCES_DIR}/{}/{path}", place.claim.name), new.to_owned()));
-                transfer.source_pvcs.insert(place.claim.name.clone());
-            } else if path != new || moves_top {
+                    .push((format!("{SOURCES_DIR}/{}/{path}", location.pvc.name), new.to_owned()));
+                transfer.source_pvcs.insert(location.pvc.name.clone());
+            } else if path != new || moves_root {
                 transfer.moves.push((path.to_owned(), new.to_owned()));
             }
         }
+
         transfer
     }
 
-    fn note_on(&self, claim: &str, own: &str) -> Option<String> {
-        let target = self.reused_pvc.as_deref().unwrap_or(own);
-        (claim != target).then(|| match self.source_pvcs.contains(claim) {
-            true => format!(
-                "the PVC {claim} stays. A step copies its files to the volume of {target}, which needs room for them"
-            ),
-            false => format!("the PVC {claim} stays, and the new pod does not mount it"),
-        })
+    fn reuses(&self, pvc: &Pvc) -> bool {
+        self.reused_pvc.as_ref() == Some(&pvc.name)
+    }
+
+    fn describe_leftover_pvc(&self, pvc: &str, new_pvc_name: &str) -> Option<String> {
+        let target = self.reused_pvc.as_deref().unwrap_or(new_pvc_name);
+        if pvc == target {
+            None
+        } else if self.source_pvcs.contains(pvc) {
+            Some(format!(
+                "the PVC {pvc} stays. A step copies its files to the volume of {target}, which needs room for them"
+            ))
+        } else {
+            Some(format!("the PVC {pvc} stays, and the new pod does not mount it"))
+        }
     }
 }

@@ -1,4 +1,6 @@
-//! Finds stellar-core and its config among the objects of a file. Pure.
+//! Finds the workloads in a manifest file, and identifies the stellar-core container and config of each.
+//!
+//! The config is found by following the container's mounts to a ConfigMap in the same file.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -11,20 +13,21 @@ use crate::kubernetes::field_error::FieldError;
 use crate::labels;
 use crate::util::json::Json;
 
-const CONFIG: &str = "stellar-core.cfg";
+const DEFAULT_CONFIG_NAME: &str = "stellar-core.cfg";
 
 /// A StatefulSet or Deployment, among the objects of its file.
 pub(super) struct Workload<'a> {
     pub(super) object: &'a Value,
+    /// The spec of the pod template.
     pub(super) pod: &'a Value,
     pub(super) namespace: &'a str,
-    /// The place of stellar-core among the containers, or why it is unknown.
+    /// The index of the stellar-core container, or the reason why it cannot be identified.
     pub(super) core_index: Result<usize, FieldError>,
     pub(super) config: Option<MountedConfig<'a>>,
     objects: &'a [Value],
 }
 
-/// A key of a ConfigMap, as a file of a container.
+/// A ConfigMap entry that a container mounts as a file.
 pub(super) struct MountedConfig<'a> {
     pub(super) path: String,
     pub(super) text: &'a str,
@@ -37,49 +40,72 @@ pub(super) struct MountedConfig<'a> {
 type ConfigMaps<'a> = BTreeMap<(&'a str, &'a str), &'a Value>;
 
 impl<'a> Workload<'a> {
-    /// Those of a file, without those that are imported with their StellarNode.
+    /// Returns the workloads among `objects`, except those that a StellarNode owns.
     pub(super) fn find_all(objects: &'a [Value], default_namespace: &'a str) -> Vec<Self> {
-        let namespace_of = |object: &'a Value| object["metadata"]["namespace"].as_str().unwrap_or(default_namespace);
-        let maps = objects.iter().filter(|object| object["kind"] == "ConfigMap");
-        let maps: ConfigMaps<'a> = maps.map(|map| ((namespace_of(map), name_of(map)), map)).collect();
-        let sets = objects.iter().filter(|set| {
-            matches!(set["kind"].as_str(), Some("StatefulSet" | "Deployment"))
-                && !array_items(&set["metadata"]["ownerReferences"])
-                    .iter()
-                    .any(|owner| owner["kind"] == labels::KIND)
-        });
-        sets.map(|set| Self::new(set, namespace_of(set), objects, &maps))
-            .collect()
+        let mut maps = ConfigMaps::new();
+        for config_map in objects.iter().filter(|object| object["kind"] == "ConfigMap") {
+            let namespace = config_map["metadata"]["namespace"]
+                .as_str()
+                .unwrap_or(default_namespace);
+            maps.insert((namespace, name_of(config_map)), config_map);
+        }
+
+        let mut workloads = Vec::new();
+        for object in objects {
+            let is_workload = matches!(object["kind"].as_str(), Some("StatefulSet" | "Deployment"));
+            let owners = array_items(&object["metadata"]["ownerReferences"]);
+            if is_workload && !owners.iter().any(|owner| owner["kind"] == labels::KIND) {
+                let namespace = object["metadata"]["namespace"].as_str().unwrap_or(default_namespace);
+                workloads.push(Self::new(object, namespace, objects, &maps));
+            }
+        }
+        workloads
     }
 
-    fn new(set: &'a Value, namespace: &'a str, objects: &'a [Value], maps: &ConfigMaps<'a>) -> Self {
-        let (pod, json) = (pod_spec(set), Json::from(set));
+    fn new(object: &'a Value, namespace: &'a str, objects: &'a [Value], maps: &ConfigMaps<'a>) -> Self {
+        let pod = pod_spec(object);
         let containers = array_items(&pod["containers"]);
-        let config_of = |container: &'a Value| config(container, pod, |name| maps.get(&(namespace, name)).copied());
-        let is_named = core_container::find_metadata_value(&json, "annotations", labels::CORE_CONTAINER_NAME).is_some();
-        // Where the webhook asks for the annotation, one container can still be the only candidate.
-        let index = core_container::find_in_stateful_set(&json)
-            .map(|core| core.index)
-            .or_else(|error| {
-                let index =
-                    only(containers, has_core_image).or_else(|| only(containers, |one| config_of(one).is_some()));
-                index.filter(|_| !is_named).ok_or(error)
-            });
-        let config = match index {
-            Ok(index) => config_of(&pod["containers"][index]),
-            Err(_) => containers.iter().find_map(config_of),
+        let json = Json::from(object);
+        let is_annotated =
+            core_container::find_metadata_value(&json, "annotations", labels::CORE_CONTAINER_NAME).is_some();
+
+        let core_index = match core_container::find_in_stateful_set(&json) {
+            Ok(core) => Ok(core.index),
+            Err(error) if is_annotated => Err(error),
+            // The webhook would require the annotation here, but the image or the config may single out a container.
+            Err(error) => unique_position(containers, has_core_image)
+                .or_else(|| {
+                    unique_position(containers, |container| {
+                        find_config(container, pod, namespace, maps).is_some()
+                    })
+                })
+                .ok_or(error),
         };
+        let config = match core_index {
+            Ok(index) => find_config(&pod["containers"][index], pod, namespace, maps),
+            Err(_) => containers
+                .iter()
+                .find_map(|container| find_config(container, pod, namespace, maps)),
+        };
+
         Self {
-            object: set,
+            object,
             pod,
             namespace,
-            core_index: index,
+            core_index,
             config,
             objects,
         }
     }
 
-    /// The container of stellar-core; null if it is unknown.
+    /// Returns the init containers, followed by the regular containers.
+    pub(super) fn all_containers(&self) -> impl Iterator<Item = &'a Value> {
+        array_items(&self.pod["initContainers"])
+            .iter()
+            .chain(array_items(&self.pod["containers"]))
+    }
+
+    /// Returns the stellar-core container, or null if it could not be identified.
     pub(super) fn core_container(&self) -> &'a Value {
         self.core_index
             .as_ref()
@@ -90,30 +116,31 @@ impl<'a> Workload<'a> {
         self.config.is_some() || array_items(&self.pod["containers"]).iter().any(has_core_image)
     }
 
-    /// `None` for a Deployment.
+    /// Returns the name of the first pod, or `None` for a Deployment, whose pods have random names.
     pub(super) fn pod_name(&self) -> Option<String> {
+        if self.object["kind"] != "StatefulSet" {
+            return None;
+        }
+
         let ordinal = self.object["spec"]["ordinals"]["start"].as_u64().unwrap_or_default();
-        (self.object["kind"] == "StatefulSet").then(|| format!("{}-{ordinal}", name_of(self.object)))
+        Some(format!("{}-{ordinal}", name_of(self.object)))
     }
 
-    /// The other objects of its namespace, without its own pod.
+    /// Returns the file's other objects in the same namespace, except for this workload's pod.
     pub(super) fn neighbours(&self) -> Vec<&'a Value> {
-        let pod = self.pod_name();
-        let is_own = |other: &Value| {
-            std::ptr::eq(other, self.object) || other["kind"] == "Pod" && pod.as_deref() == Some(name_of(other))
-        };
-        let is_near = |other: &Value| {
-            other["metadata"]["namespace"]
-                .as_str()
-                .is_none_or(|name| name == self.namespace)
-        };
-        self.objects
-            .iter()
-            .filter(|other| is_near(other) && !is_own(other))
-            .collect()
+        let pod_name = self.pod_name();
+        let mut neighbours = Vec::new();
+        for other in self.objects {
+            let namespace = other["metadata"]["namespace"].as_str().unwrap_or(self.namespace);
+            let is_own_pod = other["kind"] == "Pod" && pod_name.as_deref() == Some(name_of(other));
+            if namespace == self.namespace && !std::ptr::eq(other, self.object) && !is_own_pod {
+                neighbours.push(other);
+            }
+        }
+        neighbours
     }
 
-    /// How to import it with the config of its running pod.
+    /// Explains how to import a workload whose config is not in the file.
     pub(super) fn missing_config_advice(&self) -> String {
         let kind = self.object["kind"].as_str().unwrap_or_default();
         format!(
@@ -124,9 +151,11 @@ impl<'a> Workload<'a> {
     }
 }
 
-fn only<'a>(containers: &'a [Value], fits: impl Fn(&'a Value) -> bool) -> Option<usize> {
-    let mut found = (0..containers.len()).filter(|index| fits(&containers[*index]));
-    found.next().filter(|_| found.next().is_none())
+/// Returns the index of the matching container, if exactly one matches.
+fn unique_position<'a>(containers: &'a [Value], predicate: impl Fn(&'a Value) -> bool) -> Option<usize> {
+    let mut matching = (0..containers.len()).filter(|index| predicate(&containers[*index]));
+    let first = matching.next()?;
+    if matching.next().is_some() { None } else { Some(first) }
 }
 
 fn has_core_image(container: &Value) -> bool {
@@ -136,42 +165,46 @@ fn has_core_image(container: &Value) -> bool {
     name == Some("stellar-core")
 }
 
-/// The mounted config that the container's command names, else the one with the usual name.
-fn config<'a>(
+/// Finds the mounted file that the container passes to `--conf`, or else a file named `stellar-core.cfg`.
+fn find_config<'a>(
     container: &'a Value,
     pod: &'a Value,
-    map: impl Fn(&'a str) -> Option<&'a Value>,
+    namespace: &'a str,
+    maps: &ConfigMaps<'a>,
 ) -> Option<MountedConfig<'a>> {
     let mut files = Vec::new();
     for mount in array_items(&container["volumeMounts"]) {
-        for source in find_by_name(&pod["volumes"], &mount["name"])
-            .into_iter()
-            .flat_map(config_maps)
-        {
-            files.extend(
-                source["name"]
-                    .as_str()
-                    .and_then(&map)
-                    .into_iter()
-                    .flat_map(|map| mounted(mount, source, map)),
-            );
+        let Some(volume) = find_by_name(&pod["volumes"], &mount["name"]) else {
+            continue;
+        };
+        for source in config_maps(volume) {
+            if let Some(name) = source["name"].as_str()
+                && let Some(&config_map) = maps.get(&(namespace, name))
+            {
+                files.extend(mounted_files(mount, source, config_map));
+            }
         }
     }
+
+    // Splitting the JSON text also finds a flag inside a script, as in `sh -c "stellar-core run --conf FILE"`.
     let command = format!("{} {}", container["command"], container["args"]);
     let words: Vec<&str> = command
         .split([' ', '"', '\'', '=', ',', ';', '\\'])
         .filter(|word| !word.is_empty())
         .collect();
-    let is_given = |file: &MountedConfig<'_>| words.windows(2).any(|pair| pair == ["--conf", &file.path]);
-    let is_usual = |file: &MountedConfig<'_>| file.key == CONFIG || Path::new(&file.path).ends_with(CONFIG);
-    let place = files
+
+    let index = files
         .iter()
-        .position(is_given)
-        .or_else(|| files.iter().position(is_usual))?;
-    Some(files.swap_remove(place))
+        .position(|file| words.windows(2).any(|pair| pair == ["--conf", &file.path]))
+        .or_else(|| files.iter().position(has_default_name))?;
+    Some(files.swap_remove(index))
 }
 
-/// The references of a volume to ConfigMaps.
+fn has_default_name(file: &MountedConfig<'_>) -> bool {
+    file.key == DEFAULT_CONFIG_NAME || Path::new(&file.path).ends_with(DEFAULT_CONFIG_NAME)
+}
+
+/// Returns the ConfigMap references of a plain or projected volume.
 pub(super) fn config_maps(volume: &Value) -> impl Iterator<Item = &Value> {
     array_items(&volume["projected"]["sources"])
         .iter()
@@ -179,7 +212,12 @@ pub(super) fn config_maps(volume: &Value) -> impl Iterator<Item = &Value> {
         .filter_map(|source| source.get("configMap"))
 }
 
-fn mounted<'a>(mount: &'a Value, source: &'a Value, config_map: &'a Value) -> impl Iterator<Item = MountedConfig<'a>> {
+/// Returns the files that a mount exposes from a ConfigMap, taking `items` and `subPath` into account.
+fn mounted_files<'a>(
+    mount: &'a Value,
+    source: &'a Value,
+    config_map: &'a Value,
+) -> impl Iterator<Item = MountedConfig<'a>> {
     config_map["data"]
         .as_object()
         .into_iter()
@@ -189,10 +227,10 @@ fn mounted<'a>(mount: &'a Value, source: &'a Value, config_map: &'a Value) -> im
                 [] => key.as_str(),
                 items => items.iter().find(|item| item["key"] == *key)?["path"].as_str()?,
             };
-            let inner = Path::new(name)
+            let relative_path = Path::new(name)
                 .strip_prefix(mount["subPath"].as_str().unwrap_or_default())
                 .ok()?;
-            let path = Path::new(mount["mountPath"].as_str()?).join(inner);
+            let path = Path::new(mount["mountPath"].as_str()?).join(relative_path);
             let path = path.to_str()?.trim_end_matches('/').to_owned();
             Some(MountedConfig {
                 path,
