@@ -1,5 +1,6 @@
-//! What kubectl and the API server refuse before a webhook sees an object: its kind, its metadata, and the
-//! values that YAML easily gives another type.
+//! Reproduces the checks that kubectl and the API server make before a webhook sees an object.
+//!
+//! They cover the kind, the metadata, and values that easily get the wrong type in YAML, such as an unquoted `true`.
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use serde::Deserialize as _;
@@ -12,66 +13,74 @@ use crate::kubernetes::names::{is_dns_label, is_qualified, not_qualified};
 use crate::labels;
 use crate::util::json::Json;
 
-/// Most bytes of all annotations of an object (`TotalAnnotationSizeLimitB` of apimachinery).
-const ANNOTATIONS_LIMIT: usize = 256 << 10;
+/// The limit on all annotations of an object together (`TotalAnnotationSizeLimitB` in apimachinery).
+const MAX_ANNOTATION_BYTES: usize = 256 << 10;
 
-/// The error for an object that is meant as a StellarNode, and that no API server would take for one.
+/// Checks an object of an unrecognised kind. Returns an error if it is a StellarNode with a mistyped kind or group.
 pub(super) fn check_kind(object: &Value) -> Option<FieldError> {
-    let (version, kind) = (
-        object["apiVersion"].as_str().unwrap_or_default(),
-        object["kind"].as_str()?,
-    );
+    let version = object["apiVersion"].as_str().unwrap_or_default();
+    let kind = object["kind"].as_str()?;
     let group = version.split_once('/').map(|(group, _)| group.to_lowercase());
-    let is_ours = group.as_deref() == Some(labels::GROUP);
-    if is_ours && kind != labels::KIND {
+
+    let is_operator_group = group.as_deref() == Some(labels::GROUP);
+    if is_operator_group && kind != labels::KIND {
         let message = format!("{} has no kind {kind:?}: write {}", labels::GROUP, labels::KIND);
         return Some(FieldError::invalid("kind", message));
     }
-    // The group of a custom resource is a domain.
-    let is_other = !is_ours && group.is_some_and(|group| group.contains('.'));
-    (kind.eq_ignore_ascii_case(labels::KIND) && !is_other).then(|| {
-        let message = format!("{version:?} has no kind {kind}: write {}", labels::API_VERSION);
-        FieldError::invalid("apiVersion", message)
-    })
+
+    // A group that is a domain name may belong to another operator's CRD.
+    let is_other_crd = !is_operator_group && group.is_some_and(|group| group.contains('.'));
+    if is_other_crd || !kind.eq_ignore_ascii_case(labels::KIND) {
+        return None;
+    }
+
+    let message = format!("{version:?} has no kind {kind}: write {}", labels::API_VERSION);
+    Some(FieldError::invalid("apiVersion", message))
 }
 
 pub(super) fn check_metadata(metadata: &Value) -> Vec<FieldError> {
     let mut errors = Vec::new();
-    let is_absent = |field: &str| metadata[field].is_null() || metadata[field] == "";
-    if is_absent("name") && is_absent("generateName") {
+    let is_unnamed = ["name", "generateName"]
+        .iter()
+        .all(|field| metadata[field].is_null() || metadata[field] == "");
+    if is_unnamed {
         errors.push(FieldError::required(
             "metadata.name",
             "absent: write the name of the object",
         ));
     }
-    errors.extend(of_fields(metadata, "metadata"));
+    errors.extend(check_metadata_fields(metadata, "metadata"));
     errors
 }
 
 pub(super) fn check_stateful_set(spec: &Value) -> Vec<FieldError> {
     let pod = &spec["template"]["spec"];
-    let mut errors = of_fields(&spec["template"]["metadata"], "spec.template.metadata");
-    for (index, claim) in numbered(&spec["volumeClaimTemplates"]) {
-        errors.extend(of_fields(
-            &claim["metadata"],
+    let mut errors = check_metadata_fields(&spec["template"]["metadata"], "spec.template.metadata");
+    for (index, pvc) in indexed_items(&spec["volumeClaimTemplates"]) {
+        errors.extend(check_metadata_fields(
+            &pvc["metadata"],
             &format!("spec.volumeClaimTemplates[{index}].metadata"),
         ));
     }
+
+    // These values must be strings.
     for (field, map) in [
         ("spec.selector.matchLabels", &spec["selector"]["matchLabels"]),
         ("spec.template.spec.nodeSelector", &pod["nodeSelector"]),
     ] {
         let entries = map.as_object().into_iter().flatten();
-        errors.extend(entries.filter_map(|(name, value)| unquoted(&format!("{field}[{name}]"), value)));
+        errors.extend(entries.filter_map(|(name, value)| require_string(&format!("{field}[{name}]"), value)));
     }
     for list in ["initContainers", "containers"] {
-        for (index, container) in numbered(&pod[list]) {
-            for (number, variable) in numbered(&container["env"]) {
+        for (index, container) in indexed_items(&pod[list]) {
+            for (number, variable) in indexed_items(&container["env"]) {
                 let field = format!("spec.template.spec.{list}[{index}].env[{number}].value");
-                errors.extend(unquoted(&field, &variable["value"]));
+                errors.extend(require_string(&field, &variable["value"]));
             }
         }
     }
+
+    // These values must be numbers.
     for path in [
         "/replicas",
         "/minReadySeconds",
@@ -89,19 +98,23 @@ pub(super) fn check_stateful_set(spec: &Value) -> Vec<FieldError> {
             ));
         }
     }
+
     errors
 }
 
-fn numbered(list: &Value) -> impl Iterator<Item = (usize, &Value)> {
+fn indexed_items(list: &Value) -> impl Iterator<Item = (usize, &Value)> {
     list.as_array().into_iter().flatten().enumerate()
 }
 
-fn unquoted(field: &str, value: &Value) -> Option<FieldError> {
-    (!value.is_string() && !value.is_null()).then(|| FieldError::invalid(field, "it is not a text: put it in quotes"))
+fn require_string(field: &str, value: &Value) -> Option<FieldError> {
+    if value.is_string() || value.is_null() {
+        return None;
+    }
+    Some(FieldError::invalid(field, "it is not a text: put it in quotes"))
 }
 
-/// The errors in the metadata at this path.
-fn of_fields(metadata: &Value, path: &str) -> Vec<FieldError> {
+/// Checks the metadata of an object or a template. `path` is the prefix for the field names in errors.
+fn check_metadata_fields(metadata: &Value, path: &str) -> Vec<FieldError> {
     let mut errors = Vec::new();
     for (name, value) in metadata.as_object().into_iter().flatten() {
         let problem = match (name.as_str(), value) {
@@ -109,10 +122,11 @@ fn of_fields(metadata: &Value, path: &str) -> Vec<FieldError> {
             ("namespace", Value::String(text)) if !text.is_empty() && !is_dns_label(text) => Some(format!(
                 "{text:?} cannot be the name of a namespace: write a-z, 0-9 and - only, first and last no -"
             )),
-            _ => of_field(name, value),
+            _ => check_object_meta_field(name, value),
         };
         errors.extend(problem.map(|problem| FieldError::invalid(format!("{path}.{name}"), problem)));
     }
+
     let mut verdict = Verdict::default();
     check_labels(
         &Json::from(&metadata["labels"]),
@@ -120,10 +134,11 @@ fn of_fields(metadata: &Value, path: &str) -> Vec<FieldError> {
         &mut verdict,
     );
     errors.extend(verdict.errors);
+
     for map in ["labels", "annotations"] {
         for (name, value) in metadata[map].as_object().into_iter().flatten() {
             let field = format!("{path}.{map}[{name}]");
-            if let Some(error) = unquoted(&field, value) {
+            if let Some(error) = require_string(&field, value) {
                 errors.push(error);
             // The API server ignores the case of an annotation's domain.
             } else if map == "annotations" && !is_qualified(&name.to_lowercase()) {
@@ -131,19 +146,21 @@ fn of_fields(metadata: &Value, path: &str) -> Vec<FieldError> {
             }
         }
     }
+
     let annotations = metadata["annotations"].as_object().into_iter().flatten();
     let sizes = annotations.map(|(name, value)| name.len() + value.as_str().map_or(0, str::len));
-    if sizes.sum::<usize>() > ANNOTATIONS_LIMIT {
-        let message = format!("they are too long: write at most {ANNOTATIONS_LIMIT} bytes");
+    if sizes.sum::<usize>() > MAX_ANNOTATION_BYTES {
+        let message = format!("they are too long: write at most {MAX_ANNOTATION_BYTES} bytes");
         errors.push(FieldError::invalid(format!("{path}.annotations"), message));
     }
+
     errors
 }
 
-/// The type of Kubernetes drops an unknown field, and refuses a known one of another type.
-fn of_field(name: &str, value: &Value) -> Option<String> {
+/// Checks one field by deserialising it. `ObjectMeta` ignores an unknown field, so the result is then empty.
+fn check_object_meta_field(name: &str, value: &Value) -> Option<String> {
     match ObjectMeta::deserialize(json!({ name: value })) {
-        Ok(known) if known == ObjectMeta::default() && !value.is_null() => {
+        Ok(parsed) if parsed == ObjectMeta::default() && !value.is_null() => {
             Some("unknown field: correct its spelling or remove it".to_owned())
         }
         Ok(_) => None,

@@ -1,4 +1,4 @@
-//! The formats of the CRD's schema, judged as the API server judges them, and the units of its numbers.
+//! Validates the `format` keyword of the CRD's schema as the API server does, and describes what a field expects.
 
 use std::sync::LazyLock;
 
@@ -6,7 +6,7 @@ use jiff::civil::Date;
 use regex::Regex;
 use serde_json::Value;
 
-/// The unit of a whole number, by the end of its field's name.
+/// The units of integer fields, by the suffix of the field's name.
 const UNITS: [(&str, &str); 6] = [
     ("baseFee", STROOPS),
     ("baseReserve", STROOPS),
@@ -17,31 +17,28 @@ const UNITS: [(&str, &str); 6] = [
 ];
 const STROOPS: &str = "stroops (1 XLM is 10000000)";
 
-/// `IsDateTime` of kube-openapi's `strfmt`. It takes any sign before the fraction, and ignores all after a second `T`.
+/// Mirrors `IsDateTime` in kube-openapi's `strfmt`, including its quirks: any character may precede the fractional
+/// seconds, and everything after a second `T` is ignored.
 static DATE_TIME: LazyLock<Result<Regex, regex::Error>> = LazyLock::new(|| {
     let time = "([01][0-9]|2[0-3]):[0-5][0-9]:[0-5][0-9]([^Tt][0-9]+)?([Zz]|[+-][0-9]{2}:[0-9]{2})";
     Regex::new(&format!("^([0-9]{{4}}-[0-9]{{2}}-[0-9]{{2}})[Tt]{time}($|[Tt])"))
 });
 
-/// What a value of this format must be, if this one is not.
+/// Describes the expected value if `value` violates `format`. The text completes the sentence "VALUE is not ...".
 pub(super) fn describe_mismatch(format: &str, value: &Value) -> Option<&'static str> {
-    let has_bits = |bits: i32| {
-        let bound = 2_f64.powi(bits - 1);
-        value.as_f64().is_none_or(|number| (-bound..bound).contains(&number))
-    };
-    let (fits, expected) = match format {
-        "date-time" => (
-            value.as_str().is_none_or(is_date_time),
-            "a time with seconds and a zone: write for example 2027-01-20T17:00:00Z",
-        ),
-        "int32" => (has_bits(32), "a number of 32 bits: write a smaller one"),
-        "int64" => (
-            value.is_i64() || has_bits(64),
-            "a number of 64 bits: write a smaller one",
-        ),
-        _ => return None,
-    };
-    (!fits).then_some(expected)
+    match format {
+        "date-time" if !value.as_str().is_none_or(is_date_time) => {
+            Some("a time with seconds and a zone: write for example 2027-01-20T17:00:00Z")
+        }
+        "int32" if !fits_in_bits(value, 32) => Some("a number of 32 bits: write a smaller one"),
+        "int64" if !value.is_i64() && !fits_in_bits(value, 64) => Some("a number of 64 bits: write a smaller one"),
+        _ => None,
+    }
+}
+
+fn fits_in_bits(value: &Value, bits: i32) -> bool {
+    let bound = 2_f64.powi(bits - 1);
+    value.as_f64().is_none_or(|number| (-bound..bound).contains(&number))
 }
 
 fn is_date_time(text: &str) -> bool {
@@ -49,9 +46,9 @@ fn is_date_time(text: &str) -> bool {
     parts.is_some_and(|parts| parts[1].parse::<Date>().is_ok())
 }
 
-/// What to write in place of `value`, in the field for a whole number at `path`.
+/// Describes what the integer field at `path` expects instead of `value`.
 pub(super) fn describe_whole_number(path: &str, value: &Value) -> String {
-    let unit = UNITS.iter().find(|(end, _)| path.ends_with(end));
+    let unit = UNITS.iter().find(|(suffix, _)| path.ends_with(suffix));
     let unit = unit.map(|(_, unit)| format!(" of {unit}")).unwrap_or_default();
     let fix = match value.as_str().map(str::parse::<i64>) {
         Some(Ok(_)) => "write it without quotes",

@@ -1,6 +1,6 @@
-//! Reads manifests from files, and lets the objects of one call refer to each other.
+//! Reads manifests from files, directories and kustomizations, accepting the same input as kubectl.
 //!
-//! [`check`](crate::commands::check) applies the rules.
+//! [`Manifests`] then stands in for the cluster, so that the webhook's rules can look up other StellarNodes.
 
 use std::fs;
 use std::io::{self, Read};
@@ -18,104 +18,104 @@ use crate::crd::{Network, NodeType, StellarNode};
 use crate::util::text::without_seeds;
 use crate::webhook::wire::strict_json::Strict;
 
-/// Most bytes of a file of manifests.
-const MOST_BYTES: u64 = 64 << 20;
-/// Most keys and values of its YAML. Manifests take some 15 bytes for each, and the parsed tree ten times as much.
-const MOST_VALUES: usize = 2_000_000;
-const MOST_LEVELS: usize = 64;
-const MOST_ALIASES: usize = 50_000;
+const MAX_FILE_BYTES: u64 = 64 << 20;
+/// The limit on YAML keys and values in a file. Each takes about 15 bytes as text, and ten times that when parsed.
+const MAX_VALUES: usize = 2_000_000;
+const MAX_DEPTH: usize = 64;
+const MAX_ALIASES: usize = 50_000;
 /// The files of a directory that kubectl reads (`FileExtensions` of cli-runtime).
 const EXTENSIONS: [&str; 3] = ["json", "yaml", "yml"];
 /// The files that make a directory a kustomization (`RecognizedKustomizationFileNames` of kustomize).
 pub(crate) const KUSTOMIZATION_FILES: [&str; 3] = ["kustomization.yaml", "kustomization.yml", "Kustomization"];
 
-/// The files that an argument stands for: itself, or the manifests directly in a directory.
+/// Expands a command-line argument: a file yields itself, and a directory the manifests directly in it.
 pub(super) fn list_files(path: &Path) -> Result<Vec<PathBuf>, CheckError> {
     if !path.is_dir() {
         return Ok(vec![path.to_owned()]);
     }
-    let failed = |source| CheckError::Read {
+
+    let entries = fs::read_dir(path).and_then(|entries| entries.map(|entry| Ok(entry?.path())).collect());
+    let mut files: Vec<PathBuf> = entries.map_err(|source| CheckError::Read {
         file: path.display().to_string(),
         source,
-    };
-    let entries = fs::read_dir(path).and_then(|all| all.map(|entry| Ok(entry?.path())).collect());
-    let mut files: Vec<PathBuf> = entries.map_err(failed)?;
+    })?;
     let has_overlays = files.iter().any(|file| find_kustomization(file).is_some());
-    files.retain(|file| {
-        !file.is_dir()
-            && file
-                .extension()
-                .is_some_and(|end| EXTENSIONS.iter().any(|one| end == *one))
-    });
+    files.retain(|file| is_manifest_file(file));
     files.sort();
-    if find_kustomization(path).is_some() {
-        return Err(failed(io::Error::other(
-            "it is a kustomization: add -k, or pipe `kubectl kustomize` into `stellar-operator check -`",
-        )));
-    }
-    match files.is_empty() {
-        true if has_overlays => Err(failed(io::Error::other(
-            "its directories are kustomizations: add -k, and name those that you apply",
-        ))),
-        true => Err(failed(io::Error::other(
-            "it has no file that ends in .yaml, .yml or .json",
-        ))),
-        false => Ok(files),
+
+    let problem = if find_kustomization(path).is_some() {
+        "it is a kustomization: add -k, or pipe `kubectl kustomize` into `stellar-operator check -`"
+    } else if !files.is_empty() {
+        return Ok(files);
+    } else if has_overlays {
+        "its directories are kustomizations: add -k, and name those that you apply"
+    } else {
+        "it has no file that ends in .yaml, .yml or .json"
+    };
+    Err(read_error(path, problem))
+}
+
+fn is_manifest_file(path: &Path) -> bool {
+    let extension = path.extension().unwrap_or_default();
+    !path.is_dir() && EXTENSIONS.iter().any(|known| extension == *known)
+}
+
+fn read_error(path: &Path, message: impl Into<String>) -> CheckError {
+    CheckError::Read {
+        file: path.display().to_string(),
+        source: io::Error::other(message.into()),
     }
 }
 
-/// The file that makes this directory a kustomization.
+/// Returns the directory's kustomization file, if it has one.
 pub(crate) fn find_kustomization(directory: &Path) -> Option<PathBuf> {
     let mut files = KUSTOMIZATION_FILES.iter().map(|name| directory.join(name));
     files.find(|file| file.is_file())
 }
 
-/// Name and rendered text of a kustomization.
+/// Runs `kubectl kustomize`, and returns the directory's name and the rendered manifests.
 pub(super) fn render_kustomization(directory: &Path) -> Result<(String, String), CheckError> {
-    let file = directory.display().to_string();
-    let failed = |reason: String| CheckError::Read {
-        file: file.clone(),
-        source: io::Error::other(reason),
-    };
-    // kubectl would take any other argument for a URL.
+    // kubectl could interpret any other argument as a URL.
     if find_kustomization(directory).is_none() {
-        return Err(failed(
-            "it has no kustomization.yaml: name a directory that has one".to_owned(),
+        return Err(read_error(
+            directory,
+            "it has no kustomization.yaml: name a directory that has one",
         ));
     }
+
     let output = Command::new("kubectl")
         .args(["kustomize", "--"])
         .arg(directory)
-        .output();
-    let output = output.map_err(|error| failed(format!("-k needs kubectl, which does not start: {error}")))?;
+        .output()
+        .map_err(|error| read_error(directory, format!("-k needs kubectl, which does not start: {error}")))?;
     if !output.status.success() {
-        return Err(failed(without_seeds(
-            String::from_utf8_lossy(&output.stderr).trim().to_owned(),
-        )));
+        let stderr = String::from_utf8_lossy(&output.stderr).trim().to_owned();
+        return Err(read_error(directory, without_seeds(stderr)));
     }
-    let text = decoded(&*output.stdout, MOST_BYTES).map_err(|error| failed(error.to_string()))?;
-    Ok((file, text))
+
+    let text = read_text(&*output.stdout, MAX_FILE_BYTES).map_err(|error| read_error(directory, error.to_string()))?;
+    Ok((directory.display().to_string(), text))
 }
 
-/// Name and text of a file; `-` is standard input.
+/// Returns the name and the text of a file, or of standard input for `-`.
 ///
-/// As with kubectl, a byte order mark selects UTF-16, and U+FFFD replaces what is not UTF-8.
+/// As in kubectl, a byte order mark can select UTF-16, and invalid UTF-8 is replaced with U+FFFD.
 pub(crate) fn read(path: &Path) -> Result<(String, String), CheckError> {
-    read_at_most(path, MOST_BYTES)
+    read_at_most(path, MAX_FILE_BYTES)
 }
 
-/// Like [`decode`], for a config of stellar-core. It stops reading one that the TOML reader would refuse for its size.
+/// Like [`read`], but with the smaller size limit of a stellar-core config.
 pub(crate) fn read_config(path: &Path) -> Result<(String, String), CheckError> {
     read_at_most(path, core_config::MAX_CONFIG_BYTES as u64)
 }
 
-pub(crate) fn read_at_most(path: &Path, most: u64) -> Result<(String, String), CheckError> {
+pub(crate) fn read_at_most(path: &Path, limit: u64) -> Result<(String, String), CheckError> {
     let (file, text) = if path == Path::new("-") {
-        ("standard input".to_owned(), decoded(io::stdin(), most))
+        ("standard input".to_owned(), read_text(io::stdin(), limit))
     } else {
         (
             path.display().to_string(),
-            fs::File::open(path).and_then(|file| decoded(file, most)),
+            fs::File::open(path).and_then(|file| read_text(file, limit)),
         )
     };
     match text {
@@ -124,71 +124,74 @@ pub(crate) fn read_at_most(path: &Path, most: u64) -> Result<(String, String), C
     }
 }
 
-fn decoded(source: impl Read, most: u64) -> io::Result<String> {
+fn read_text(source: impl Read, limit: u64) -> io::Result<String> {
     let mut bytes = Vec::new();
-    if source.take(most.saturating_add(1)).read_to_end(&mut bytes)? as u64 > most {
+    if source.take(limit.saturating_add(1)).read_to_end(&mut bytes)? as u64 > limit {
         return Err(io::Error::other(format!(
-            "it has more than {most} bytes: give a smaller file"
+            "it has more than {limit} bytes: give a smaller file"
         )));
     }
     Ok(encoding_rs::UTF_8.decode(&bytes).0.into_owned())
 }
 
-/// The non-empty documents of a file.
+/// Parses a file as JSON or YAML, and returns its non-empty documents.
 pub(crate) fn parse_documents(file: &str, text: &str) -> Result<Vec<Value>, CheckError> {
-    // A sequence of JSON objects is not valid YAML.
+    // JSON is tried first, because a sequence of JSON objects is not valid YAML.
     let json = serde_json::Deserializer::from_str(text).into_iter();
     let json = json.map(|document| document.and_then(|Strict(document)| Value::deserialize(&document)));
     if let Ok(documents) = json.collect() {
         return Ok(documents);
     }
+
     // The parser's defaults refuse the output of a large chart, and an anchor that a hundred objects use.
     let budget = serde_saphyr::budget! {
-        max_nodes: MOST_VALUES,
-        max_documents: MOST_VALUES,
-        max_merge_keys: MOST_VALUES,
+        max_nodes: MAX_VALUES,
+        max_documents: MAX_VALUES,
+        max_merge_keys: MAX_VALUES,
         max_events: usize::MAX,
-        max_depth: MOST_LEVELS,
-        max_aliases: MOST_ALIASES,
-        max_anchors: MOST_ALIASES,
+        max_depth: MAX_DEPTH,
+        max_aliases: MAX_ALIASES,
+        max_anchors: MAX_ALIASES,
         enforce_alias_anchor_ratio: false,
     };
     let documents = serde_saphyr::from_multiple_with_options(text, serde_saphyr::options! { budget: budget });
+
     let file = file.to_owned();
-    let documents: Vec<Value> = documents.map_err(|error| match limit(&error) {
+    let documents: Vec<Value> = documents.map_err(|error| match describe_exceeded_limit(&error) {
         Some(limit) => CheckError::Read {
             file,
             source: io::Error::other(limit),
         },
         None => CheckError::Parse {
             file,
-            reason: reason(&error.to_string(), text),
+            reason: describe_parse_error(&error.to_string(), text),
         },
     })?;
     Ok(documents.into_iter().filter(|document| !document.is_null()).collect())
 }
 
-/// The limit that a file exceeds, if that is the error.
-fn limit(error: &serde_saphyr::Error) -> Option<String> {
+/// Returns a message if parsing failed because the file exceeds a limit.
+fn describe_exceeded_limit(error: &serde_saphyr::Error) -> Option<String> {
     let serde_saphyr::Error::Budget { breach, .. } = error.without_snippet() else {
         return None;
     };
-    let (most, what) = match breach {
-        BudgetBreach::Nodes { .. } | BudgetBreach::Documents { .. } => (MOST_VALUES, "keys and values: split the file"),
+    let (limit, detail) = match breach {
+        BudgetBreach::Nodes { .. } | BudgetBreach::Documents { .. } => (MAX_VALUES, "keys and values: split the file"),
         BudgetBreach::Aliases { .. } | BudgetBreach::Anchors { .. } => {
-            (MOST_ALIASES, "anchors or aliases: split the file")
+            (MAX_ALIASES, "anchors or aliases: split the file")
         }
-        BudgetBreach::Depth { .. } => (MOST_LEVELS, "levels: leave out the object that nests so deeply"),
+        BudgetBreach::Depth { .. } => (MAX_DEPTH, "levels: leave out the object that nests so deeply"),
         _ => return None,
     };
-    Some(format!("it has more than {most} {what}"))
+    Some(format!("it has more than {limit} {detail}"))
 }
 
-/// The first line of the parser's error. Below it the parser shows the place again, and in it it names its own options.
-fn reason(error: &str, text: &str) -> String {
+/// Shortens a parser error by removing its source excerpt and its advice on parser options, and adds a hint.
+fn describe_parse_error(error: &str, text: &str) -> String {
     let line = error.lines().next().unwrap_or_default();
     let line = line.strip_prefix("error: ").unwrap_or(line);
     let line = line.split(", set ").next().unwrap_or_default();
+
     if text.lines().any(|line| line.starts_with("NETWORK_PASSPHRASE")) {
         return format!("{line}; if this is a stellar-core.cfg, `stellar-operator import` makes manifests of it");
     }
@@ -198,8 +201,7 @@ fn reason(error: &str, text: &str) -> String {
     line.to_owned()
 }
 
-/// The objects of a document: the items of a `List` or of a typed list such as a `StellarNodeList`, otherwise the
-/// document itself.
+/// Returns the items of a `List` or of a typed list such as `StellarNodeList`, or else the document itself.
 pub(crate) fn flatten_list(mut document: Value) -> Vec<Value> {
     let is_list = document["kind"].as_str().is_some_and(|kind| kind.ends_with("List"));
     match document.get_mut("items").map(Value::take) {
@@ -213,43 +215,43 @@ pub(crate) fn flatten_list(mut document: Value) -> Vec<Value> {
     }
 }
 
-/// The StellarNodes of one call. Those that do not parse are missing here; the rules report them.
+/// The StellarNodes in the input. Nodes that cannot be deserialised are left out, and reported by the rules.
 pub(crate) struct Manifests(pub(crate) Vec<StellarNode>);
 
 impl Manifests {
-    fn of<'a>(&'a self, namespace: &'a str) -> impl Iterator<Item = &'a StellarNode> {
+    fn in_namespace<'a>(&'a self, namespace: &'a str) -> impl Iterator<Item = &'a StellarNode> {
         self.0
             .iter()
             .filter(move |node| node.metadata.namespace.as_deref().unwrap_or_default() == namespace)
     }
 
-    /// The names of the validators that run in one group with this one.
+    /// Returns the names of the validators in the same group as `validator` that are not suspended.
     pub(super) fn group_members(&self, validator: &StellarNode) -> Vec<String> {
-        let group = |node: &StellarNode| {
-            let config = node.spec.validator_config.as_ref()?;
-            Some((
-                config.known_peers_config_map().to_owned(),
-                Network::parse(&node.spec.network),
-            ))
-        };
-        let (own, all) = (
-            group(validator),
-            self.of(validator.metadata.namespace.as_deref().unwrap_or_default()),
-        );
-        let members = all.filter(|node| !node.spec.suspended && group(node) == own);
-        members.filter_map(|node| node.metadata.name.clone()).collect()
+        let namespace = validator.metadata.namespace.as_deref().unwrap_or_default();
+        let group = group_key(validator);
+
+        self.in_namespace(namespace)
+            .filter(|node| !node.spec.suspended && group_key(node) == group)
+            .filter_map(|node| node.metadata.name.clone())
+            .collect()
     }
+}
+
+/// Returns the peer list and the network, which together identify a validator's group within its namespace.
+fn group_key(node: &StellarNode) -> Option<(&str, Network)> {
+    let config = node.spec.validator_config.as_ref()?;
+    Some((config.known_peers_config_map(), Network::parse(&node.spec.network)))
 }
 
 impl Context for Manifests {
     fn node(&self, namespace: &str, name: &str) -> Option<StellarNode> {
-        self.of(namespace)
+        self.in_namespace(namespace)
             .find(|node| node.metadata.name.as_deref() == Some(name))
             .cloned()
     }
 
     fn each_validator(&self, namespace: &str, visit: &mut dyn FnMut(&StellarNode)) {
-        self.of(namespace)
+        self.in_namespace(namespace)
             .filter(|node| node.spec.node_type == NodeType::Validator)
             .for_each(visit);
     }

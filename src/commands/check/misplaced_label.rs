@@ -1,5 +1,7 @@
-//! Finds the label [`JOIN`](labels::JOIN) and its annotations where they have no effect.
-//! The webhook never sees most such objects.
+//! Warns if the [`JOIN`](labels::JOIN) label is misspelt or misplaced, or if its annotations are used without it.
+//!
+//! The label works only on a StatefulSet or its pod template. The webhook never sees most other objects, so the mistake
+//! would otherwise go unnoticed.
 
 use serde_json::Value;
 
@@ -7,8 +9,8 @@ use crate::admission::join;
 use crate::kubernetes::names::edit_distance;
 use crate::labels;
 
-/// Where people write it.
-const PLACES: [&str; 8] = [
+/// JSON pointers to the maps in which users may put the label.
+const SEARCHED_MAPS: [&str; 8] = [
     "/metadata/labels",
     "/metadata/annotations",
     "/spec/template/metadata/labels",
@@ -23,44 +25,53 @@ pub(super) fn is_user_managed(object: &Value) -> bool {
     object["kind"] == "StatefulSet" && object["apiVersion"] == "apps/v1" && join::label(&object.into()).is_some()
 }
 
-/// `has_guests` tells whether any of the manifests joins a list. Charts copy its labels to Services and the like.
-pub(super) fn warning(object: &Value, has_guests: bool) -> Option<String> {
+/// Returns a warning if the object has the label or an annotation where it has no effect.
+///
+/// Charts copy a StatefulSet's labels to Services and similar objects. Objects without pods are therefore ignored if
+/// the input has a correctly labelled StatefulSet (`has_user_managed_nodes`).
+pub(super) fn warning(object: &Value, has_user_managed_nodes: bool) -> Option<String> {
     let spec = &object["spec"];
     let runs_pods = ["template", "jobTemplate", "containers", "nodeType"]
         .iter()
         .any(|field| !spec[field].is_null());
-    if is_user_managed(object) || (has_guests && !runs_pods) {
+    if is_user_managed(object) || (has_user_managed_nodes && !runs_pods) {
         return None;
     }
-    idle_join(object).or_else(|| idle_annotation(object))
+
+    misplaced_join_label(object).or_else(|| annotation_without_label(object))
 }
 
-fn idle_annotation(object: &Value) -> Option<String> {
-    // Such a pod has the annotations of its StatefulSet's template.
+fn annotation_without_label(object: &Value) -> Option<String> {
+    // The pod of a user-managed node inherits these annotations from its template.
     if object["metadata"]["labels"][labels::JOINED].is_string() {
         return None;
     }
-    PLACES.iter().find_map(|place| {
-        let written = object.pointer(place)?.as_object()?;
+
+    SEARCHED_MAPS.iter().find_map(|pointer| {
+        let map = object.pointer(pointer)?.as_object()?;
         let name = [labels::PROTECT, labels::DISTINCT_SEEDS]
             .into_iter()
-            .find(|name| written.get(*name).is_some_and(|value| value != "false"))?;
+            .find(|name| map.get(*name).is_some_and(|value| value != "false"))?;
         Some(format!(
             "{}[{name}]: it has an effect only on a StatefulSet with the label {}: add that label, or remove this",
-            place[1..].replace('/', "."),
+            pointer[1..].replace('/', "."),
             labels::JOIN
         ))
     })
 }
 
-fn idle_join(object: &Value) -> Option<String> {
-    let is_meant = |name: &&String| *name != labels::JOINED && edit_distance(name, labels::JOIN, 2).is_some();
-    PLACES.iter().find_map(|place| {
-        let name = object.pointer(place)?.as_object()?.keys().find(is_meant)?;
+fn misplaced_join_label(object: &Value) -> Option<String> {
+    SEARCHED_MAPS.iter().find_map(|pointer| {
+        let mut keys = object.pointer(pointer)?.as_object()?.keys();
+        let name = keys.find(|key| resembles_join_label(key))?;
         Some(format!(
             "{}[{name}]: it has no effect here: write {} as a label of your own StatefulSet, or of its pod template",
-            place[1..].replace('/', "."),
+            pointer[1..].replace('/', "."),
             labels::JOIN
         ))
     })
+}
+
+fn resembles_join_label(key: &str) -> bool {
+    key != labels::JOINED && edit_distance(key, labels::JOIN, 2).is_some()
 }

@@ -1,11 +1,17 @@
 //! `stellar-operator check`: checks manifests against the rules of the webhook, without a cluster.
 //!
-//! Each object first gets the webhook's additions, and is then checked against the CRD's schema and the rules. The
-//! other objects of the same call serve as context, so a duplicate seed is found here as well. Objects of kinds without
-//! rules pass unchecked.
+//! Each object gets the webhook's additions, and is then validated against the CRD's schema and the webhook's rules.
+//! The other objects in the input stand in for the cluster, so a duplicate seed is found here too.
 //!
-//! Four things go beyond the webhook: `placeholders` finds what is left to fill in, `seeds` reads the Secrets,
-//! `protection` the budgets and update strategies, and `organisation` compares the validators of several clusters.
+//! Because `check` sees all manifests at once, it also finds mistakes that the webhook cannot:
+//!
+//! | module | finds |
+//! |---|---|
+//! | `placeholders` | values that the user has yet to fill in |
+//! | `seeds`, `secrets`, `secret_references` | invalid, missing or misplaced Secrets |
+//! | `selectors` | Services and policies that miss a node's pod |
+//! | `misplaced_label`, `protection`, `env_from` | mistakes in and around user-managed StatefulSets |
+//! | `organisation` | conflicts between validators in different clusters |
 
 mod api_server;
 #[cfg(test)]
@@ -39,7 +45,7 @@ use std::process::ExitCode;
 use clap::{Args, ValueEnum};
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::JSONSchemaProps;
 use serde::Serialize;
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use crate::admission::mutate::mutate;
 use crate::admission::rules::readable::CANNOT_BE_READ;
@@ -114,12 +120,12 @@ pub struct Report {
     pub file: String,
     /// Number of the document in the file, from 1. Empty documents do not count.
     pub document: usize,
-    /// Whether the rules cover its kind.
+    /// Whether the object was checked. It is `false` if no rule applies to the object.
     pub judged: bool,
     pub kind: String,
     /// The name; empty if it has none.
     pub name: String,
-    /// Errors: the webhook would refuse the object, it is not filled in, or it conflicts with one of another cluster.
+    /// Problems that must be fixed: a refusal by the webhook, a placeholder, or a conflict with another object.
     pub errors: Vec<FieldError>,
     /// Warnings: the webhook would accept the object.
     pub warnings: Vec<String>,
@@ -129,63 +135,96 @@ pub struct Report {
 }
 
 impl CheckArgs {
-    /// Checks and prints. The exit code is 0 if all objects pass, 1 if one has an error, 2 if a file or
-    /// document is not a manifest. The others are checked all the same.
+    /// Checks the files and prints the results.
+    ///
+    /// The exit code is 0 if all objects pass, 1 if an object has an error, and 2 if a file or document is not a
+    /// manifest. The remaining files are checked even then.
     pub fn run(&self, out: &mut dyn Write, err: &mut dyn Write) -> Result<ExitCode, CheckError> {
         let mut unreadable = Vec::new();
-        let mut files = Vec::new();
-        for path in &self.files {
-            if self.kustomize {
-                files.extend(render_kustomization(path).map_err(|error| unreadable.push(error)));
-                continue;
-            }
-            let paths = list_files(path).map_err(|error| unreadable.push(error));
-            for path in paths.unwrap_or_default() {
-                files.extend(read(&path).map_err(|error| unreadable.push(error)));
-            }
-        }
-        let (reports, more) = check(&files);
-        unreadable.extend(more);
-        // In a pipeline this is the output of a command that failed.
+        let files = self.read_files(&mut unreadable);
+        let (reports, parse_errors) = check(&files);
+        unreadable.extend(parse_errors);
+
+        // Empty input usually means that an earlier command in a pipeline failed.
         if reports.is_empty() && unreadable.is_empty() {
             unreadable.extend(files.into_iter().map(|(file, _)| CheckError::Read {
                 file,
                 source: std::io::Error::other("it holds no object, so nothing was checked"),
             }));
         }
+
         for error in &unreadable {
             writeln!(err, "{}", plain(&error.to_string()))?;
         }
         match self.output {
             Output::Text => report::write_text(&reports, out)?,
             Output::Github => report::write_github_annotations(&reports, &unreadable, out)?,
-            Output::Json => {
-                let unreadable = unreadable
-                    .iter()
-                    .map(|error| json!({ "unreadable": error.to_string() }));
-                let all: Vec<Value> = reports.iter().map(|report| json!(report)).chain(unreadable).collect();
-                writeln!(out, "{}", without_seeds(format!("{:#}", Value::Array(all))))?;
-            }
+            Output::Json => report::write_json(&reports, &unreadable, out)?,
         }
-        let is_bad = |report: &Report| !report.errors.is_empty() || self.strict && !report.warnings.is_empty();
-        Ok(ExitCode::from(if !unreadable.is_empty() {
+
+        let has_errors = reports.iter().any(|report| !report.errors.is_empty());
+        let has_warnings = reports.iter().any(|report| !report.warnings.is_empty());
+        let code = if !unreadable.is_empty() {
             EXIT_UNREADABLE
-        } else if reports.iter().any(is_bad) {
+        } else if has_errors || (self.strict && has_warnings) {
             EXIT_INVALID
         } else {
             0
-        }))
+        };
+        Ok(ExitCode::from(code))
+    }
+
+    /// Returns the name and text of each readable input, and adds an error to `unreadable` for each other input.
+    fn read_files(&self, unreadable: &mut Vec<CheckError>) -> Vec<(String, String)> {
+        let mut results = Vec::new();
+        for path in &self.files {
+            if self.kustomize {
+                results.push(render_kustomization(path));
+                continue;
+            }
+            match list_files(path) {
+                Ok(paths) => results.extend(paths.iter().map(|path| read(path))),
+                Err(error) => results.push(Err(error)),
+            }
+        }
+
+        let mut files = Vec::new();
+        for result in results {
+            match result {
+                Ok(file) => files.push(file),
+                Err(error) => unreadable.push(error),
+            }
+        }
+        files
     }
 }
 
-/// Checks manifests, given as pairs of file name and text. Also returns what is not a manifest among them.
+/// Checks manifests, given as pairs of file name and text.
+///
+/// Returns a report for each object, and an error for each file or document that is not a manifest.
 pub fn check(files: &[(String, String)]) -> (Vec<Report>, Vec<CheckError>) {
-    let (mut found, mut unreadable) = (Vec::new(), Vec::new());
+    let mut unreadable = Vec::new();
+    let objects = parse_objects(files, &mut unreadable);
+    let context = Manifests(objects.iter().filter_map(SourceObject::node).collect());
+    let schema = crd::schema();
+
+    let mut reports = Vec::new();
+    for (source, cross_checks) in objects.iter().zip(check_across_objects(&objects)) {
+        let report = source.apply_rules(&objects, &context, schema.as_ref());
+        reports.push(report.finish(cross_checks, placeholders::errors(&source.object)));
+    }
+
+    (reports, unreadable)
+}
+
+fn parse_objects<'a>(files: &'a [(String, String)], unreadable: &mut Vec<CheckError>) -> Vec<SourceObject<'a>> {
+    let mut objects = Vec::new();
     for (file, text) in files {
         let documents = parse_documents(file, text).unwrap_or_else(|error| {
             unreadable.push(error);
             Vec::new()
         });
+
         for (index, content) in documents.into_iter().enumerate() {
             let document = index + 1;
             for object in flatten_list(content) {
@@ -193,47 +232,43 @@ pub fn check(files: &[(String, String)]) -> (Vec<Report>, Vec<CheckError>) {
                     let file = file.clone();
                     unreadable.push(CheckError::NoKind { file, document });
                 } else {
-                    found.push(SourceObject { file, document, object });
+                    objects.push(SourceObject { file, document, object });
                 }
             }
         }
     }
-    let context = Manifests(found.iter().filter_map(SourceObject::node).collect());
-    let schema = crd::schema();
-    let mut comparisons = organisation::verdicts(&found);
-    let has_guests = found
-        .iter()
-        .any(|source| misplaced_label::is_user_managed(&source.object));
-    let budgets: Vec<_> = found.iter().filter_map(protection::Budget::from_source).collect();
-    let secret_index = secret_references::SecretIndex::new(&found);
-    for (source, comparison) in found.iter().zip(&mut comparisons) {
-        comparison
-            .warnings
-            .extend(misplaced_label::warning(&source.object, has_guests));
-        comparison
-            .warnings
-            .extend(protection::warnings(&source.object, &budgets));
-        comparison.errors.extend(seeds::error(source, &found));
-        secrets::check_backup(source, &found, comparison);
-        secret_index.check(source, comparison);
-    }
-    let reports = found.iter().zip(comparisons).map(|(source, comparison)| {
-        let unfilled = placeholders::errors(&source.object);
-        source
-            .judge(&found, &context, schema.as_ref())
-            .with(comparison, unfilled)
-    });
-    (reports.collect(), unreadable)
+    objects
 }
 
-/// An object and its source.
+/// Runs the checks that compare objects with each other. Returns one verdict per object, in the same order.
+fn check_across_objects(objects: &[SourceObject<'_>]) -> Vec<Verdict> {
+    let has_user_managed_nodes = objects
+        .iter()
+        .any(|source| misplaced_label::is_user_managed(&source.object));
+    let budgets: Vec<_> = objects.iter().filter_map(protection::Budget::from_source).collect();
+    let secret_index = secret_references::SecretIndex::new(objects);
+
+    let mut verdicts = organisation::verdicts(objects);
+    for (source, verdict) in objects.iter().zip(&mut verdicts) {
+        verdict
+            .warnings
+            .extend(misplaced_label::warning(&source.object, has_user_managed_nodes));
+        verdict.warnings.extend(protection::warnings(&source.object, &budgets));
+        verdict.errors.extend(seeds::error(source, objects));
+        secrets::check_backup(source, objects, verdict);
+        secret_index.check(source, verdict);
+    }
+    verdicts
+}
+
+/// A Kubernetes object, with the file and document that it came from.
 struct SourceObject<'a> {
     file: &'a str,
     document: usize,
     object: Value,
 }
 
-/// The rules for an object.
+/// Which of the webhook's rules apply to an object.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum RuleSet {
     StellarNode,
@@ -242,12 +277,12 @@ enum RuleSet {
 }
 
 impl RuleSet {
-    fn of(object: &Value) -> Self {
+    fn for_object(object: &Value) -> Self {
         let version = object["apiVersion"].as_str().unwrap_or_default();
         let group = version.split_once('/').map_or("", |(group, _)| group);
         match (group, object["kind"].as_str()) {
             (labels::GROUP, Some(labels::KIND)) => Self::StellarNode,
-            ("apps", Some("StatefulSet")) if ValidatorSet::new(&object.into()).is_some() || has_join_key(object) => {
+            ("apps", Some("StatefulSet")) if ValidatorSet::new(&object.into()).is_some() || has_join_label(object) => {
                 Self::StatefulSet
             }
             _ => Self::None,
@@ -255,11 +290,11 @@ impl RuleSet {
     }
 }
 
-/// Also true where the label's value is no text, and so names no list.
-fn has_join_key(set: &Value) -> bool {
+/// Returns `true` if a StatefulSet has the join label, even with a value of the wrong type.
+fn has_join_label(set: &Value) -> bool {
     [set, &set["spec"]["template"]]
         .iter()
-        .any(|place| !place["metadata"]["labels"][labels::JOIN].is_null())
+        .any(|object| !object["metadata"]["labels"][labels::JOIN].is_null())
 }
 
 impl SourceObject<'_> {
@@ -280,75 +315,99 @@ impl SourceObject<'_> {
         self.namespace().is_empty() || other.namespace().is_empty() || self.namespace() == other.namespace()
     }
 
-    /// `None` for another kind, and for a StellarNode that does not parse.
+    /// Deserialises the object as a StellarNode. Returns `None` for another kind, or if that fails.
     fn node(&self) -> Option<StellarNode> {
-        let is_node = RuleSet::of(&self.object) == RuleSet::StellarNode;
-        is_node.then(|| serde_json::from_value(self.object.clone()).ok())?
+        if RuleSet::for_object(&self.object) != RuleSet::StellarNode {
+            return None;
+        }
+        serde_json::from_value(self.object.clone()).ok()
     }
 
-    fn judge(&self, objects: &[SourceObject<'_>], context: &Manifests, schema: Option<&JSONSchemaProps>) -> Report {
-        let mut object = self.object.clone();
-        let rules = RuleSet::of(&object);
-        let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
+    /// Checks the object according to its kind, as the API server and the webhook would when it is created.
+    fn apply_rules(
+        &self,
+        objects: &[SourceObject<'_>],
+        context: &Manifests,
+        schema: Option<&JSONSchemaProps>,
+    ) -> Report {
+        let rules = RuleSet::for_object(&self.object);
         let mut report = Report {
             file: self.file.to_owned(),
             document: self.document,
             judged: rules != RuleSet::None,
-            kind: text(&object["kind"]),
-            name: without_seeds(text(&object["metadata"]["name"])),
+            kind: self.kind().to_owned(),
+            name: without_seeds(self.name().to_owned()),
             errors: Vec::new(),
             warnings: Vec::new(),
             tolerance: None,
         };
-        if !report.judged {
-            report.errors.extend(api_server::check_kind(&object));
-            report.warnings.extend(selectors::warning(self, objects));
-            report.judged = !report.errors.is_empty() || !report.warnings.is_empty();
-            report
-                .warnings
-                .extend(foreign_version(&object).filter(|_| !report.judged));
-            return report;
-        }
-        let schema = schema.filter(|_| rules == RuleSet::StellarNode);
-        if let Some(schema) = schema {
-            schema::prune(schema, &mut object);
-        }
-        let mutation = mutate(&Json::from(&object), None, context);
-        report.warnings = mutation.warnings;
-        if let Err(error) = json_patch::patch(&mut object, &mutation.patch) {
-            report
-                .warnings
-                .push(format!("the webhook's additions do not apply: {error}"));
-        }
-        let verdict = validate(&Json::from(&object), None, context);
-        report.warnings.extend(verdict.warnings);
-        report.errors = verdict.errors;
-        if rules == RuleSet::StellarNode {
-            report.errors.extend(unknown_version(&object));
-            let is_refused = report.errors.iter().any(|error| error.field == QUORUM_SET);
-            report.tolerance = tolerance(&object, context).filter(|_| !is_refused);
-        }
-        if let Some(schema) = schema {
-            merge(&mut report.errors, schema::check(schema, &object));
-        }
-        merge(&mut report.errors, api_server::check_metadata(&object["metadata"]));
-        if rules == RuleSet::StatefulSet {
-            merge(&mut report.errors, api_server::check_stateful_set(&object["spec"]));
-            report.warnings.extend(env_from::warnings(self, &object, objects));
+
+        match rules {
+            RuleSet::StellarNode => self.check_stellar_node(context, schema, &mut report),
+            RuleSet::StatefulSet => {
+                let mut object = self.object.clone();
+                run_webhook(&mut object, context, &mut report);
+                merge_errors(&mut report.errors, api_server::check_metadata(&object["metadata"]));
+                merge_errors(&mut report.errors, api_server::check_stateful_set(&object["spec"]));
+                report.warnings.extend(env_from::warnings(self, &object, objects));
+            }
+            RuleSet::None => {
+                report.errors.extend(api_server::check_kind(&self.object));
+                report.warnings.extend(selectors::warning(self, objects));
+                report.judged = !report.errors.is_empty() || !report.warnings.is_empty();
+                if !report.judged {
+                    report.warnings.extend(foreign_group_warning(&self.object));
+                }
+            }
         }
         report
     }
+
+    fn check_stellar_node(&self, context: &Manifests, schema: Option<&JSONSchemaProps>, report: &mut Report) {
+        let mut object = self.object.clone();
+        if let Some(schema) = schema {
+            schema::prune(schema, &mut object);
+        }
+
+        run_webhook(&mut object, context, report);
+        report.errors.extend(check_api_version(&object));
+        if report.errors.iter().all(|error| error.field != QUORUM_SET) {
+            report.tolerance = tolerance(&object, context);
+        }
+
+        if let Some(schema) = schema {
+            merge_errors(&mut report.errors, schema::check(schema, &object));
+        }
+        merge_errors(&mut report.errors, api_server::check_metadata(&object["metadata"]));
+    }
+}
+
+/// Applies the webhook's additions to `object`, and then its validation rules.
+fn run_webhook(object: &mut Value, context: &Manifests, report: &mut Report) {
+    let mutation = mutate(&Json::from(&*object), None, context);
+    report.warnings.extend(mutation.warnings);
+    if let Err(error) = json_patch::patch(object, &mutation.patch) {
+        report
+            .warnings
+            .push(format!("the webhook's additions do not apply: {error}"));
+    }
+
+    let verdict = validate(&Json::from(&*object), None, context);
+    report.warnings.extend(verdict.warnings);
+    report.errors.extend(verdict.errors);
 }
 
 impl Report {
-    /// Adds what the webhook cannot find. A field that is not filled in gets no other error.
-    fn with(mut self, comparison: Verdict, unfilled: Vec<FieldError>) -> Self {
+    /// Adds the remaining findings and limits their number. A placeholder error replaces other errors for its field.
+    fn finish(mut self, cross_checks: Verdict, unfilled: Vec<FieldError>) -> Self {
         self.judged |= !unfilled.is_empty();
+        self.warnings.extend(cross_checks.warnings);
+
         let mut errors = self.errors;
-        errors.extend(comparison.errors);
-        errors.retain(|error| unfilled.iter().all(|open| open.field != error.field));
+        errors.extend(cross_checks.errors);
+        errors.retain(|error| unfilled.iter().all(|placeholder| placeholder.field != error.field));
         errors.extend(unfilled);
-        self.warnings.extend(comparison.warnings);
+
         Self {
             errors: bounded_errors(errors),
             warnings: bounded_warnings(self.warnings),
@@ -357,57 +416,70 @@ impl Report {
     }
 }
 
-/// For a generated quorum set, that of the validators of its group among the manifests.
+/// Computes how many failures a validator's quorum set tolerates.
 fn tolerance(node: &Value, context: &Manifests) -> Option<Tolerance> {
     let spec: StellarNodeSpec = serde_json::from_value(node["spec"].clone()).ok()?;
     let Some(quorum) = spec.validator_config.as_ref()?.quorum.as_ref() else {
-        // Without its key, it is taken for one of those that its set lists in its home domain.
+        // Without a declared key, the validator is assumed to be one of those that its set lists in its home domain.
         let key = node["metadata"]["annotations"][labels::PUBLIC_KEY].as_str();
-        let set = key.and_then(|key| QuorumSet::of_validator(&spec, key.trim()));
-        return set.map_or_else(|| Tolerance::of(&spec), |set| Some(Tolerance::for_set(&set)));
+        return match key.and_then(|key| QuorumSet::of_validator(&spec, key.trim())) {
+            Some(set) => Some(Tolerance::for_set(&set)),
+            None => Tolerance::of(&spec),
+        };
     };
+
+    // A generated set is assumed to consist of the group's validators in the input.
     let group = context.group_members(&serde_json::from_value(node.clone()).ok()?);
-    let is_generated = (1..=MAX_GENERATED_VALIDATORS).contains(&group.len());
-    is_generated.then(|| Tolerance::for_flat_set(group, quorum.percent()))
+    if !(1..=MAX_GENERATED_VALIDATORS).contains(&group.len()) {
+        return None;
+    }
+    Some(Tolerance::for_flat_set(group, quorum.percent()))
 }
 
-/// The warning for a StellarNode of another group, which may be a misspelt apiVersion.
-fn foreign_version(object: &Value) -> Option<String> {
-    (object["kind"] == labels::KIND).then(|| {
-        format!(
-            "apiVersion: {} is another kind than that of this operator: write {} for a StellarNode of its own",
-            object["apiVersion"],
-            labels::API_VERSION
-        )
-    })
+/// Warns about a StellarNode in another API group, which may be a typo.
+fn foreign_group_warning(object: &Value) -> Option<String> {
+    if object["kind"] != labels::KIND {
+        return None;
+    }
+    Some(format!(
+        "apiVersion: {} is another kind than that of this operator: write {} for a StellarNode of its own",
+        object["apiVersion"],
+        labels::API_VERSION
+    ))
 }
 
-/// The error for an apiVersion that the CRD does not serve.
-fn unknown_version(node: &Value) -> Option<FieldError> {
+fn check_api_version(node: &Value) -> Option<FieldError> {
     let version = &node["apiVersion"];
-    (version != labels::API_VERSION).then(|| {
-        FieldError::invalid(
-            "apiVersion",
-            format!("{version} is not served: write {}", labels::API_VERSION),
-        )
-    })
+    if version == labels::API_VERSION {
+        return None;
+    }
+
+    let message = format!("{version} is not served: write {}", labels::API_VERSION);
+    Some(FieldError::invalid("apiVersion", message))
 }
 
-/// Adds the errors of the schema for fields without an error of a rule, whose message is better. An `Invalid` error
-/// about a whole block gives way to schema errors about fields inside, and one in the words of the parser to any.
-fn merge(errors: &mut Vec<FieldError>, schema: Vec<FieldError>) {
-    let fields: HashSet<&str> = schema.iter().map(|error| error.field.as_str()).collect();
-    let blocks = fields.iter().flat_map(|field| {
-        let ends = field.match_indices(['.', '[']);
-        ends.map(|(end, _)| &field[..end])
-    });
-    let blocks: HashSet<&str> = blocks.collect();
+/// Adds the API server's errors to the webhook's `errors`, keeping the more helpful message for each field.
+///
+/// The webhook's message normally wins. An "invalid value" error is dropped if the API server names a more specific
+/// field inside that value, or if the error only quotes the deserialiser and the API server reports the same field.
+fn merge_errors(errors: &mut Vec<FieldError>, api_errors: Vec<FieldError>) {
+    let api_fields: HashSet<&str> = api_errors.iter().map(|error| error.field.as_str()).collect();
+    let mut parent_fields = HashSet::new();
+    for field in &api_fields {
+        parent_fields.extend(field.match_indices(['.', '[']).map(|(end, _)| &field[..end]));
+    }
+
     errors.retain(|error| {
-        let in_words_of_parser = error.message.starts_with(CANNOT_BE_READ);
         let field = error.field.as_str();
-        let has_better = blocks.contains(field) || in_words_of_parser && fields.contains(field);
-        error.reason != Reason::FieldValueInvalid || !has_better
+        let is_from_deserialiser = error.message.starts_with(CANNOT_BE_READ);
+        let has_better_error = parent_fields.contains(field) || (is_from_deserialiser && api_fields.contains(field));
+        error.reason != Reason::FieldValueInvalid || !has_better_error
     });
-    let mut named: HashSet<String> = errors.iter().map(|error| error.field.clone()).collect();
-    errors.extend(schema.into_iter().filter(|error| named.insert(error.field.clone())));
+
+    let mut reported: HashSet<String> = errors.iter().map(|error| error.field.clone()).collect();
+    errors.extend(
+        api_errors
+            .into_iter()
+            .filter(|error| reported.insert(error.field.clone())),
+    );
 }

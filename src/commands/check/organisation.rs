@@ -1,4 +1,7 @@
-//! Compares validators that run in different clusters or namespaces, which no webhook sees together.
+//! Checks that the validators of an organisation are consistent with each other.
+//!
+//! They usually run in different clusters, so no webhook sees them together. Copying an overlay can leave two of them
+//! with the same seed or archive, or with quorum sets that disagree about the organisation's members.
 
 use std::collections::BTreeSet;
 
@@ -17,44 +20,43 @@ struct Validator<'a> {
     source: &'a SourceObject<'a>,
     network: Network,
     config: ValidatorConfig,
-    /// Its public key, if its Secret is among the manifests.
+    /// The public key, if the seed's Secret is in the input.
     key: Option<String>,
-    /// The `[[VALIDATORS]]` of its own home domain in its quorum set.
-    listed: Vec<Member>,
-    /// The commands that write its archives.
-    puts: Vec<String>,
-    has_peer: bool,
+    /// The `[[VALIDATORS]]` entries in the quorum set that have this validator's home domain.
+    org_members: Vec<OrgMember>,
+    /// The commands that upload to the validator's archives.
+    put_commands: Vec<String>,
+    has_configured_peers: bool,
 }
 
 #[derive(serde::Deserialize)]
 #[serde(rename_all = "SCREAMING_SNAKE_CASE")]
-struct Member {
+struct OrgMember {
     home_domain: String,
     public_key: String,
     address: Option<String>,
     history: Option<String>,
 }
 
-/// What the comparison finds, for each object in its order.
+/// Returns one verdict per object, in the same order. It is empty for anything but an active validator.
 pub(super) fn verdicts(objects: &[SourceObject<'_>]) -> Vec<Verdict> {
-    let validators: Vec<_> = objects.iter().map(|source| Validator::of(source, objects)).collect();
-    let verdict = |own: &Validator<'_>| {
-        let mut verdict = Verdict::default();
-        own.check_declared_key(&mut verdict);
-        own.check_entries(&mut verdict);
-        own.check_peers(validators.iter().flatten(), &mut verdict);
-        let others = validators.iter().flatten();
-        for other in others.filter(|other| !std::ptr::eq(own.source, other.source)) {
-            own.compare(other, &mut verdict);
-        }
-        verdict
-    };
-    let verdicts = validators.iter().map(|own| own.as_ref().map(verdict));
-    verdicts.map(Option::unwrap_or_default).collect()
+    let validators: Vec<_> = objects
+        .iter()
+        .map(|source| Validator::from_source(source, objects))
+        .collect();
+    let active: Vec<_> = validators.iter().flatten().collect();
+
+    validators
+        .iter()
+        .map(|validator| match validator {
+            Some(validator) => validator.check(&active),
+            None => Verdict::default(),
+        })
+        .collect()
 }
 
 impl<'a> Validator<'a> {
-    fn of(source: &'a SourceObject<'a>, objects: &[SourceObject<'_>]) -> Option<Self> {
+    fn from_source(source: &'a SourceObject<'a>, objects: &[SourceObject<'_>]) -> Option<Self> {
         let node: StellarNode = source.node().filter(|node| !node.spec.suspended)?;
         let config = node.spec.validator_config?;
         let archives = core_config::writable_archives(config.history.as_ref(), config.core_config.as_deref());
@@ -62,11 +64,25 @@ impl<'a> Validator<'a> {
             source,
             network: Network::parse(&node.spec.network),
             key: seeds::public_key(source, &config, objects).and_then(Result::ok),
-            listed: members(&config).unwrap_or_default(),
-            puts: archives.into_iter().map(|(_, commands)| commands.put).collect(),
-            has_peer: !core_config::pitfalls::has_no_configured_peers(&config),
+            org_members: parse_org_members(&config).unwrap_or_default(),
+            put_commands: archives.into_iter().map(|(_, commands)| commands.put).collect(),
+            has_configured_peers: !core_config::pitfalls::has_no_configured_peers(&config),
             config,
         })
+    }
+
+    fn check(&self, validators: &[&Self]) -> Verdict {
+        let mut verdict = Verdict::default();
+        self.check_declared_key(&mut verdict);
+        self.check_entries(&mut verdict);
+        self.check_peers(validators, &mut verdict);
+
+        for other in validators {
+            if !std::ptr::eq(self.source, other.source) {
+                self.compare(other, &mut verdict);
+            }
+        }
+        verdict
     }
 
     fn metadata(&self, field: &str) -> &Value {
@@ -74,10 +90,9 @@ impl<'a> Validator<'a> {
     }
 
     fn check_declared_key(&self, verdict: &mut Verdict) {
-        let declared = self.metadata("annotations")[labels::PUBLIC_KEY].as_str();
-        if let Some((_, key)) = declared
-            .zip(self.key.as_ref())
-            .filter(|(declared, key)| declared.trim() != *key)
+        if let Some(declared) = self.metadata("annotations")[labels::PUBLIC_KEY].as_str()
+            && let Some(key) = &self.key
+            && declared.trim() != key
         {
             verdict.warnings.push(format!(
                 "metadata.annotations: {} is not the key of its seed: write {key}, or delete the annotation",
@@ -87,17 +102,23 @@ impl<'a> Validator<'a> {
     }
 
     fn check_entries(&self, verdict: &mut Verdict) {
-        let addresses = self.listed.iter().filter_map(|member| member.address.as_deref());
-        let archives = self.listed.iter().filter_map(|member| member.history.as_deref());
-        for (key, repeats) in [("ADDRESS", repeats(addresses)), ("HISTORY", repeats(archives))] {
-            if repeats {
+        let addresses = self.org_members.iter().filter_map(|member| member.address.as_deref());
+        let archives = self.org_members.iter().filter_map(|member| member.history.as_deref());
+        for (key, is_duplicated) in [
+            ("ADDRESS", has_duplicates(addresses)),
+            ("HISTORY", has_duplicates(archives)),
+        ] {
+            if is_duplicated {
                 verdict.warnings.push(format!(
                     "{QUORUM_SET}: two validators of its home domain have the same {key}: give each its own"
                 ));
             }
         }
-        let is_own = |member: &&Member| Some(&member.public_key) == self.key.as_ref();
-        let promises_archive = self.listed.iter().filter(is_own).any(|own| own.history.is_some());
+
+        let promises_archive = self
+            .org_members
+            .iter()
+            .any(|member| Some(&member.public_key) == self.key.as_ref() && member.history.is_some());
         if promises_archive && core_config::published(&self.config, &self.network).is_empty() {
             verdict.warnings.push(
                 "spec.validatorConfig.history: its entry in VALIDATORS names an archive, and it publishes none: write \
@@ -109,10 +130,12 @@ impl<'a> Validator<'a> {
 
     fn compare(&self, other: &Self, verdict: &mut Verdict) {
         let name = format!("validator {} in {}", other.metadata("name"), other.source.file);
-        // The webhook's rules have compared the references and archives of these two.
-        let are_neighbours = self.metadata("namespace") == other.metadata("namespace")
+
+        // The webhook's rules already compare Secret references and archives within a namespace. Two nodes with the
+        // same namespace and name must be meant for different clusters.
+        let is_checked_by_webhook = self.metadata("namespace") == other.metadata("namespace")
             && self.metadata("name") != other.metadata("name");
-        let shares_secret = are_neighbours && self.config.seed_source() == other.config.seed_source();
+        let shares_secret = is_checked_by_webhook && self.config.seed_source() == other.config.seed_source();
         let shares_network = self.network == other.network;
         if shares_network && self.key.is_some() && self.key == other.key && !shares_secret {
             verdict.errors.push(FieldError::duplicate(
@@ -120,10 +143,16 @@ impl<'a> Validator<'a> {
                 format!("{name} has the same seed, and two nodes with one seed harm consensus: give each its own"),
             ));
         }
+
+        // The remaining checks apply within one organisation.
         if self.config.home_domain.is_none() || self.config.home_domain != other.config.home_domain {
             return;
         }
-        if !are_neighbours && self.archives().any(|own| other.archives().any(|theirs| own == theirs)) {
+        if !is_checked_by_webhook
+            && self
+                .archives()
+                .any(|ours| other.archives().any(|theirs| ours == theirs))
+        {
             verdict.errors.push(FieldError::duplicate(
                 "spec.validatorConfig.history.commands.put",
                 format!(
@@ -131,15 +160,19 @@ impl<'a> Validator<'a> {
                 ),
             ));
         }
+
         if !shares_network {
-            if self.places().any(|own| other.places().any(|theirs| own == theirs)) {
+            if self
+                .endpoints()
+                .any(|ours| other.endpoints().any(|theirs| ours == theirs))
+            {
                 verdict.warnings.push(format!(
                     "{QUORUM_SET}: {name} is on {}, and lists the same ADDRESS or HISTORY in their home domain: give each \
                      network its own",
                     other.network.display_name()
                 ));
             }
-        } else if let Some(missing) = self.misses(other) {
+        } else if let Some(missing) = self.missing_members(other) {
             verdict.warnings.push(format!(
                 "{QUORUM_SET}: it lacks {missing}, which {name} runs or lists in their home domain: list the same \
                  VALIDATORS of it in both, with the public keys of their seeds"
@@ -147,23 +180,31 @@ impl<'a> Validator<'a> {
         }
     }
 
-    /// The addresses and archives of its organisation.
-    fn places(&self) -> impl Iterator<Item = &String> {
-        let all = self.listed.iter().flat_map(|member| [&member.address, &member.history]);
-        all.flatten().filter(|place| !place.is_empty())
+    /// Returns the addresses and archives that the quorum set lists for the organisation.
+    fn endpoints(&self) -> impl Iterator<Item = &String> {
+        self.org_members
+            .iter()
+            .flat_map(|member| [&member.address, &member.history])
+            .flatten()
+            .filter(|endpoint| !endpoint.is_empty())
     }
 
-    /// A validator of a public network needs a peer outside of its group, or another validator of its group with one.
-    fn check_peers<'b>(&self, mut all: impl Iterator<Item = &'b Self>, verdict: &mut Verdict)
-    where
-        'a: 'b,
-    {
-        let is_in_group = |other: &Self| {
-            other.network == self.network
-                && other.metadata("namespace") == self.metadata("namespace")
-                && other.config.known_peers_config_map() == self.config.known_peers_config_map()
-        };
-        if !self.network.is_private() && !all.any(|other| other.has_peer && is_in_group(other)) {
+    fn is_in_same_group(&self, other: &Self) -> bool {
+        other.network == self.network
+            && other.metadata("namespace") == self.metadata("namespace")
+            && other.config.known_peers_config_map() == self.config.known_peers_config_map()
+    }
+
+    /// Warns if a group on a public network has no outside peer to connect to. One validator with a peer is enough.
+    fn check_peers(&self, validators: &[&Self], verdict: &mut Verdict) {
+        if self.network.is_private() {
+            return;
+        }
+
+        if !validators
+            .iter()
+            .any(|other| other.has_configured_peers && self.is_in_same_group(other))
+        {
             verdict.warnings.push(format!(
                 "spec.validatorConfig.knownPeers: absent, and no validator of another organisation has an ADDRESS, so it \
                  has nobody to dial on {}: write one of the two",
@@ -173,35 +214,40 @@ impl<'a> Validator<'a> {
     }
 
     fn archives(&self) -> impl Iterator<Item = Vec<&str>> {
-        self.puts.iter().filter_map(|put| destination(put))
+        self.put_commands.iter().filter_map(|put| destination(put))
     }
 
-    /// The keys that it counts to its organisation.
+    /// Returns the public keys that this validator regards as its organisation, including its own key if known.
     fn members(&self) -> BTreeSet<&str> {
-        let listed = self.listed.iter().map(|member| member.public_key.as_str());
-        listed.chain(self.key.as_deref()).collect()
+        let org_members = self.org_members.iter().map(|member| member.public_key.as_str());
+        org_members.chain(self.key.as_deref()).collect()
     }
 
-    /// The keys that the other counts to their organisation, and this one does not.
-    fn misses(&self, other: &Self) -> Option<String> {
+    /// Lists the organisation's keys that `other` knows and this validator does not, for a message.
+    fn missing_members(&self, other: &Self) -> Option<String> {
         // A set without its own organisation says nothing about the members.
-        if self.listed.is_empty() {
+        if self.org_members.is_empty() {
             return None;
         }
+
         let missing: Vec<&str> = other.members().difference(&self.members()).copied().collect();
-        // A set need not list its own validator, so one of them may be the unknown own key.
-        (missing.len() > usize::from(self.key.is_none())).then(|| missing.join(" and "))
+        // A quorum set need not list its own validator. If that key is unknown, it may explain one missing key.
+        let allowed_missing = usize::from(self.key.is_none());
+        if missing.len() <= allowed_missing {
+            return None;
+        }
+        Some(missing.join(" and "))
     }
 }
 
-fn members(config: &ValidatorConfig) -> Option<Vec<Member>> {
+fn parse_org_members(config: &ValidatorConfig) -> Option<Vec<OrgMember>> {
     let mut set = core_config::parse_untrusted("quorumSet", config.quorum_set.as_ref()?).ok()?;
-    let mut members: Vec<Member> = set.remove("VALIDATORS")?.try_into().ok()?;
+    let mut members: Vec<OrgMember> = set.remove("VALIDATORS")?.try_into().ok()?;
     members.retain(|member| Some(&member.home_domain) == config.home_domain.as_ref());
     Some(members)
 }
 
-fn repeats<'a>(mut texts: impl Iterator<Item = &'a str>) -> bool {
+fn has_duplicates<'a>(mut texts: impl Iterator<Item = &'a str>) -> bool {
     let mut seen = BTreeSet::new();
     texts.any(|text| !text.is_empty() && !seen.insert(text))
 }

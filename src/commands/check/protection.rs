@@ -1,5 +1,7 @@
-//! Finds what works against [`PROTECT`](labels::PROTECT) in the manifests. The webhook sees neither a PodDisruptionBudget,
-//! nor whether an update strategy was written or defaulted.
+//! Warns about settings that conflict with the [`PROTECT`](labels::PROTECT) annotation on a user-managed StatefulSet.
+//!
+//! Protection sets the update strategy to `OnDelete` and adds a PodDisruptionBudget. The webhook cannot warn about
+//! conflicts: it sees no budgets, and cannot tell whether a strategy was written by the user or defaulted.
 
 use std::collections::BTreeMap;
 
@@ -15,19 +17,21 @@ use crate::kubernetes::join::MAX_PODS;
 use crate::labels;
 use crate::util::json::Json;
 
-/// A PodDisruptionBudget of the user's.
+/// A PodDisruptionBudget that the operator does not manage.
 pub(super) struct Budget<'a> {
     metadata: &'a Value,
     selector: Selector,
 }
 
 impl<'a> Budget<'a> {
-    /// `None` for another kind, and for a budget without a selector, which selects no pod.
+    /// Returns `None` for any other object, and for a budget without a selector, which selects no pods.
     pub(super) fn from_source(source: &'a SourceObject<'_>) -> Option<Self> {
-        let (object, metadata) = (&source.object, &source.object["metadata"]);
+        let object = &source.object;
+        let metadata = &object["metadata"];
         if object["kind"] != "PodDisruptionBudget" || metadata["labels"][labels::MANAGED_BY] == labels::OPERATOR {
             return None;
         }
+
         let selector = LabelSelector::deserialize(&object["spec"]["selector"])
             .ok()?
             .try_into()
@@ -35,12 +39,11 @@ impl<'a> Budget<'a> {
         Some(Self { metadata, selector })
     }
 
-    /// An object without a namespace gets that of the command that applies it.
-    fn may_share_namespace(&self, set: &Value) -> bool {
-        match [self.metadata, &set["metadata"]].map(|metadata| metadata["namespace"].as_str().unwrap_or_default()) {
-            ["", _] | [_, ""] => true,
-            [own, other] => own == other,
-        }
+    /// Returns `true` unless the two name different namespaces. kubectl chooses the namespace if none is named.
+    fn may_share_namespace(&self, stateful_set: &Value) -> bool {
+        let budget_namespace = self.metadata["namespace"].as_str().unwrap_or_default();
+        let pod_namespace = stateful_set["metadata"]["namespace"].as_str().unwrap_or_default();
+        budget_namespace.is_empty() || pod_namespace.is_empty() || budget_namespace == pod_namespace
     }
 }
 
@@ -48,62 +51,71 @@ pub(super) fn warnings(object: &Value, budgets: &[Budget<'_>]) -> Vec<String> {
     if !is_user_managed(object) || !join::asks_for_protection(&object.into()) {
         return Vec::new();
     }
-    replaced_strategy(object)
+    update_strategy_warning(object)
         .into_iter()
-        .chain(second_budgets(object, budgets))
+        .chain(budget_warnings(object, budgets))
         .collect()
 }
 
-fn replaced_strategy(set: &Value) -> Option<String> {
-    let strategy = &set["spec"]["updateStrategy"];
+fn update_strategy_warning(stateful_set: &Value) -> Option<String> {
+    let strategy = &stateful_set["spec"]["updateStrategy"];
     let is_replaced = strategy["type"] == "RollingUpdate" || strategy["rollingUpdate"].is_object();
-    is_replaced.then(|| {
-        format!(
-            "spec.updateStrategy: {} replaces it with OnDelete, so Argo CD shows this manifest as OutOfSync, and it is refused \
-             while the webhook is down: remove the field, or write only type: OnDelete",
-            labels::PROTECT
-        )
-    })
+    if !is_replaced {
+        return None;
+    }
+
+    Some(format!(
+        "spec.updateStrategy: {} replaces it with OnDelete, so Argo CD shows this manifest as OutOfSync, and it is \
+         refused while the webhook is down: remove the field, or write only type: OnDelete",
+        labels::PROTECT
+    ))
 }
 
-fn second_budgets(set: &Value, budgets: &[Budget<'_>]) -> Vec<String> {
-    let pods = labels_of_pods(set);
-    let selecting = budgets
-        .iter()
-        .filter(|budget| budget.may_share_namespace(set) && pods.iter().any(|pod| budget.selector.matches(pod)));
-    let warning = |budget: &Budget<'_>| {
-        format!(
-            "{}: PodDisruptionBudget {} selects these pods, and the operator adds its own for validators. Kubernetes evicts no pod \
-             with two budgets, so drains fail: remove yours, in SDF's chart core.podDisruptionBudget",
-            labels::PROTECT,
-            budget.metadata["name"]
-        )
-    };
-    selecting.map(warning).collect()
+fn budget_warnings(stateful_set: &Value, budgets: &[Budget<'_>]) -> Vec<String> {
+    let pods = labels_of_pods(stateful_set);
+    let mut warnings = Vec::new();
+    for budget in budgets {
+        if budget.may_share_namespace(stateful_set) && pods.iter().any(|pod| budget.selector.matches(pod)) {
+            warnings.push(format!(
+                "{}: PodDisruptionBudget {} selects these pods, and the operator adds its own for validators. Kubernetes \
+                 evicts no pod with two budgets, so drains fail: remove yours, in SDF's chart core.podDisruptionBudget",
+                labels::PROTECT,
+                budget.metadata["name"]
+            ));
+        }
+    }
+    warnings
 }
 
-/// The labels of each pod, with those that Kubernetes and the operator add.
-fn labels_of_pods(set: &Value) -> Vec<BTreeMap<String, String>> {
-    let written = set["spec"]["template"]["metadata"]["labels"]
+/// Returns the labels of each pod, including those that Kubernetes and the operator add.
+fn labels_of_pods(stateful_set: &Value) -> Vec<BTreeMap<String, String>> {
+    let template_labels = stateful_set["spec"]["template"]["metadata"]["labels"]
         .as_object()
         .into_iter()
         .flatten();
-    let written = written.map(|(name, value)| (name.clone(), value.as_str().unwrap_or_default().to_owned()));
-    let mut shared: BTreeMap<String, String> = written.collect();
-    if let Some((_, list)) = join::label(&Json::from(set)) {
-        shared.insert(labels::JOINED.to_owned(), list.to_owned());
-        shared.insert(labels::PEERS.to_owned(), labels::peers_value(list));
+    let template_labels =
+        template_labels.map(|(name, value)| (name.clone(), value.as_str().unwrap_or_default().to_owned()));
+    let mut shared: BTreeMap<String, String> = template_labels.collect();
+    if let Some((_, peer_list)) = join::label(&Json::from(stateful_set)) {
+        shared.insert(labels::JOINED.to_owned(), peer_list.to_owned());
+        shared.insert(labels::PEERS.to_owned(), labels::peers_value(peer_list));
     }
-    let name = set["metadata"]["name"].as_str().unwrap_or_default();
-    let replicas = set["spec"]["replicas"].as_u64().unwrap_or(1).clamp(1, MAX_PODS.into());
-    let of_pod = |ordinal: u64| {
-        let mut all = shared.clone();
-        all.insert(
+
+    let name = stateful_set["metadata"]["name"].as_str().unwrap_or_default();
+    let replicas = stateful_set["spec"]["replicas"]
+        .as_u64()
+        .unwrap_or(1)
+        .clamp(1, MAX_PODS.into());
+
+    let mut pods = Vec::new();
+    for ordinal in 0..replicas {
+        let mut pod = shared.clone();
+        pod.insert(
             "statefulset.kubernetes.io/pod-name".to_owned(),
             format!("{name}-{ordinal}"),
         );
-        all.insert("apps.kubernetes.io/pod-index".to_owned(), ordinal.to_string());
-        all
-    };
-    (0..replicas).map(of_pod).collect()
+        pod.insert("apps.kubernetes.io/pod-index".to_owned(), ordinal.to_string());
+        pods.push(pod);
+    }
+    pods
 }

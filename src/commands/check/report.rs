@@ -1,72 +1,80 @@
-//! Prints what `check` found: one line per problem, or the annotations of GitHub Actions.
+//! Prints the results of `check` as text, as JSON, or as annotations for GitHub Actions.
 
 use std::io::{self, Write};
 
-use super::{CheckError, Report};
-use crate::util::text::plain;
+use serde_json::{Value, json};
 
-/// One line per problem.
+use super::{CheckError, Report};
+use crate::util::text::{plain, without_seeds};
+
+/// Writes one line per finding, prefixed with the file and the object.
 pub(crate) fn write_text(reports: &[Report], out: &mut dyn Write) -> io::Result<()> {
     for report in reports {
-        let Report {
-            file,
-            document,
-            judged,
-            kind,
-            name,
-            errors,
-            warnings,
-            tolerance,
-        } = report;
-        let place = format!("{file}: document {document}: {kind} {name}");
-        let mut say = |text: &str| writeln!(out, "{}", plain(&format!("{place}: {text}")));
-        if !judged {
-            say("not checked: there are no rules for it")?;
-        } else if errors.is_empty() && warnings.is_empty() {
-            say("fine")?;
-        }
-        for error in errors {
-            say(&format!("error: {error}"))?;
-        }
-        for warning in warnings {
-            say(&format!("warning: {warning}"))?;
-        }
-        if let Some(tolerance) = tolerance {
-            say(&tolerance.to_string())?;
+        let location = format!(
+            "{}: document {}: {} {}",
+            report.file, report.document, report.kind, report.name
+        );
+        for finding in findings(report) {
+            writeln!(out, "{}", plain(&format!("{location}: {finding}")))?;
         }
     }
     Ok(())
 }
 
-/// One workflow command per problem (GitHub docs, "Workflow commands for GitHub Actions").
+fn findings(report: &Report) -> Vec<String> {
+    let mut lines = Vec::new();
+    if !report.judged {
+        lines.push("not checked: there are no rules for it".to_owned());
+    } else if report.errors.is_empty() && report.warnings.is_empty() {
+        lines.push("fine".to_owned());
+    }
+
+    lines.extend(report.errors.iter().map(|error| format!("error: {error}")));
+    lines.extend(report.warnings.iter().map(|warning| format!("warning: {warning}")));
+    if let Some(tolerance) = &report.tolerance {
+        lines.push(tolerance.to_string());
+    }
+    lines
+}
+
+pub(super) fn write_json(reports: &[Report], unreadable: &[CheckError], out: &mut dyn Write) -> io::Result<()> {
+    let mut entries: Vec<Value> = reports.iter().map(|report| json!(report)).collect();
+    for error in unreadable {
+        entries.push(json!({ "unreadable": error.to_string() }));
+    }
+    writeln!(out, "{}", without_seeds(format!("{:#}", Value::Array(entries))))
+}
+
+/// Writes one workflow command per problem (GitHub docs, "Workflow commands for GitHub Actions").
 pub(crate) fn write_github_annotations(
     reports: &[Report],
     unreadable: &[CheckError],
     out: &mut dyn Write,
 ) -> io::Result<()> {
     for report in reports {
-        let place = format!(
+        let properties = format!(
             "file={},title={}",
-            property(&report.file),
-            property(&format!("{} {}", report.kind, report.name))
+            escape_property(&report.file),
+            escape_property(&format!("{} {}", report.kind, report.name))
         );
         for error in &report.errors {
-            writeln!(out, "::error {place}::{}", message(&error.to_string()))?;
+            writeln!(out, "::error {properties}::{}", escape_message(&error.to_string()))?;
         }
         for warning in &report.warnings {
-            writeln!(out, "::warning {place}::{}", message(warning))?;
+            writeln!(out, "::warning {properties}::{}", escape_message(warning))?;
         }
     }
+
     for error in unreadable {
-        writeln!(out, "::error::{}", message(&error.to_string()))?;
+        writeln!(out, "::error::{}", escape_message(&error.to_string()))?;
     }
     Ok(())
 }
 
-fn message(text: &str) -> String {
+fn escape_message(text: &str) -> String {
     plain(text).replace('%', "%25")
 }
 
-fn property(text: &str) -> String {
-    message(text).replace(':', "%3A").replace(',', "%2C")
+fn escape_property(text: &str) -> String {
+    escape_message(text).replace(':', "%3A").replace(',', "%2C")
 }

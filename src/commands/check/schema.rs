@@ -11,30 +11,29 @@ use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::{
 use serde_json::{Map, Value};
 
 use super::formats;
-use crate::kubernetes::field_error::FieldError;
+use crate::kubernetes::field_error::{FieldError, Reason};
 use crate::kubernetes::names::edit_distance;
 
 /// Fields that the API server validates in its own way, or not at all on a create.
-const NOT_OURS: [&str; 4] = ["apiVersion", "kind", "metadata", "status"];
+const SKIPPED_FIELDS: [&str; 4] = ["apiVersion", "kind", "metadata", "status"];
 
-/// What is said of a field that the schema does not know.
-const UNKNOWN: &str = "unknown field: kubectl refuses it, and what other clients send of it is lost; correct its spelling or \
+const UNKNOWN_FIELD: &str = "unknown field: kubectl refuses it, and what other clients send of it is lost; correct its spelling or \
                        remove it";
-/// Most edits between a field and a misspelt form of it.
-const MOST_EDITS: usize = 2;
-/// Length from which a name that begins another one is taken for it.
-const LONG_ENOUGH: usize = 8;
-/// How deep a field that stands in the wrong place is looked for: `spec.validatorConfig.peerPort`.
-const DEEPEST: usize = 3;
+/// The largest edit distance at which a known field is suggested for an unknown field.
+const MAX_EDIT_DISTANCE: usize = 2;
+/// The shortest name that counts as similar to a name that it is a prefix of.
+const MIN_PREFIX_LENGTH: usize = 8;
+/// How many levels are searched for a misplaced field. Three reach `spec.validatorConfig.peerPort`.
+const MAX_SEARCH_DEPTH: usize = 3;
 
 /// Removes nulls where the schema allows none, as the API server does before validation (apiextensions-apiserver,
 /// `PruneNonNullableNullsWithoutDefaults`; with a default, the default replaces the null).
 pub(crate) fn prune(schema: &JSONSchemaProps, value: &mut Value) {
     match value {
         Value::Object(fields) => {
-            fields.retain(|name, value| !value.is_null() || field(schema, name).is_none_or(is_nullable));
+            fields.retain(|name, value| !value.is_null() || field_schema(schema, name).is_none_or(is_nullable));
             for (name, value) in fields {
-                if let Some(schema) = field(schema, name) {
+                if let Some(schema) = field_schema(schema, name) {
                     prune(schema, value);
                 }
             }
@@ -50,11 +49,15 @@ pub(crate) fn prune(schema: &JSONSchemaProps, value: &mut Value) {
 
 /// Removes the fields that the schema does not know, and returns their paths.
 pub(crate) fn remove_unknown(schema: &JSONSchemaProps, value: &mut Value, path: &str) -> Vec<String> {
+    if schema.x_kubernetes_preserve_unknown_fields == Some(true) {
+        return Vec::new();
+    }
+
     let mut removed = Vec::new();
     match (value, &schema.items) {
-        _ if schema.x_kubernetes_preserve_unknown_fields == Some(true) => {}
         (Value::Object(fields), _) => fields.retain(|name, value| {
-            let (known, path) = (field(schema, name), format!("{path}.{name}"));
+            let known = field_schema(schema, name);
+            let path = format!("{path}.{name}");
             match known {
                 Some(schema) => removed.extend(remove_unknown(schema, value, &path)),
                 None => removed.push(path),
@@ -62,8 +65,8 @@ pub(crate) fn remove_unknown(schema: &JSONSchemaProps, value: &mut Value, path: 
             known.is_some()
         }),
         (Value::Array(items), Some(JSONSchemaPropsOrArray::Schema(schema))) => {
-            for (place, item) in items.iter_mut().enumerate() {
-                removed.extend(remove_unknown(schema, item, &format!("{path}[{place}]")));
+            for (index, item) in items.iter_mut().enumerate() {
+                removed.extend(remove_unknown(schema, item, &format!("{path}[{index}]")));
             }
         }
         _ => {}
@@ -71,15 +74,22 @@ pub(crate) fn remove_unknown(schema: &JSONSchemaProps, value: &mut Value, path: 
     removed
 }
 
-/// All schema errors of a new, pruned object.
+/// Returns the schema errors of a new object. Call [`prune`] first.
 pub(crate) fn check(schema: &JSONSchemaProps, object: &Value) -> Vec<FieldError> {
     let mut errors = Vec::new();
     if let Some(fields) = object.as_object() {
-        let judged = fields.iter().filter(|(name, _)| !NOT_OURS.contains(&name.as_str()));
-        let judged: Map<String, Value> = judged.map(|(name, value)| (name.clone(), value.clone())).collect();
-        check_fields(schema, &judged, "", &mut errors);
+        let checked = fields
+            .iter()
+            .filter(|(name, _)| !SKIPPED_FIELDS.contains(&name.as_str()));
+        let checked: Map<String, Value> = checked.map(|(name, value)| (name.clone(), value.clone())).collect();
+        check_fields(schema, &checked, "", &mut errors);
     }
-    for error in errors.iter_mut().filter(|error| error.message == UNKNOWN) {
+
+    // This module uses `Forbidden` only for unknown fields.
+    for error in errors
+        .iter_mut()
+        .filter(|error| error.reason == Reason::FieldValueForbidden)
+    {
         if let Some(hint) = hint(schema, &error.field) {
             error.message = format!("unknown field{hint}");
         }
@@ -87,41 +97,54 @@ pub(crate) fn check(schema: &JSONSchemaProps, object: &Value) -> Vec<FieldError>
     errors
 }
 
-/// What the author of an unknown field may have meant: a field with a similar name there, or one of this name in
-/// another place.
+/// Suggests a correction for an unknown field: a sibling with a similar name, or the same name under another parent.
 fn hint(root: &JSONSchemaProps, path: &str) -> Option<String> {
     let (parent, name) = path.rsplit_once('.').unwrap_or(("", path));
-    let known = at(root, parent)?.properties.as_ref()?.keys();
-    let most = MOST_EDITS.min(name.len() / 2);
-    let edits = |other: &String| edit_distance(&other.to_lowercase(), &name.to_lowercase(), most);
-    // `storageClassName` for `storageClass`.
-    let begins = |other: &String| {
-        let is_long = other.len().min(name.len()) >= LONG_ENOUGH;
-        (is_long && (name.starts_with(other.as_str()) || other.starts_with(name))).then_some(MOST_EDITS + 1)
-    };
-    let near = known.filter_map(|other| Some((edits(other).or_else(|| begins(other))?, other)));
-    let near: Vec<_> = near.collect();
-    if let Some((least, _)) = near.iter().min() {
-        let nearest = near.iter().filter(|(edits, _)| edits == least);
-        let nearest: Vec<&str> = nearest.map(|(_, other)| other.as_str()).collect();
+    let known = schema_at(root, parent)?.properties.as_ref()?.keys();
+
+    let similar: Vec<_> = known
+        .filter_map(|candidate| Some((name_distance(name, candidate)?, candidate)))
+        .collect();
+    if let Some((min_distance, _)) = similar.iter().min() {
+        let nearest: Vec<&str> = similar
+            .iter()
+            .filter(|(distance, _)| distance == min_distance)
+            .map(|(_, candidate)| candidate.as_str())
+            .collect();
         return Some(format!(
             ": did you mean {}? kubectl refuses it, and what other clients send of it is lost",
             nearest.join(" or ")
         ));
     }
-    let place = place_of(root, name, DEEPEST)?;
-    Some(format!(" in this place: write it as {place}"))
+
+    let correct_path = find_field_path(root, name, MAX_SEARCH_DEPTH)?;
+    Some(format!(" in this place: write it as {correct_path}"))
 }
 
-/// The schema of the field with this path.
-fn at<'a>(root: &'a JSONSchemaProps, path: &str) -> Option<&'a JSONSchemaProps> {
+/// Returns how much two field names differ, or `None` if they are not similar.
+fn name_distance(name: &str, candidate: &str) -> Option<usize> {
+    let max_distance = MAX_EDIT_DISTANCE.min(name.len() / 2);
+    if let Some(distance) = edit_distance(&candidate.to_lowercase(), &name.to_lowercase(), max_distance) {
+        return Some(distance);
+    }
+
+    // A match by prefix, such as `storageClassName` for `storageClass`, ranks after any typo.
+    let is_prefix = name.starts_with(candidate) || candidate.starts_with(name);
+    if is_prefix && candidate.len().min(name.len()) >= MIN_PREFIX_LENGTH {
+        return Some(MAX_EDIT_DISTANCE + 1);
+    }
+    None
+}
+
+/// Returns the schema of the field at a path such as `spec.env[0].name`.
+fn schema_at<'a>(root: &'a JSONSchemaProps, path: &str) -> Option<&'a JSONSchemaProps> {
     let mut segments = path.split('.').filter(|segment| !segment.is_empty());
     segments.try_fold(root, |schema, segment| {
         let (name, is_item) = match segment.split_once('[') {
             Some((name, _)) => (name, true),
             None => (segment, false),
         };
-        let found = field(schema, name)?;
+        let found = field_schema(schema, name)?;
         match &found.items {
             Some(JSONSchemaPropsOrArray::Schema(item)) if is_item => Some(&**item),
             _ => Some(found),
@@ -129,14 +152,21 @@ fn at<'a>(root: &'a JSONSchemaProps, path: &str) -> Option<&'a JSONSchemaProps> 
     })
 }
 
-/// The path of the field of this name that is the fewest levels deep, among the fields that are ours.
-fn place_of(schema: &JSONSchemaProps, name: &str, levels: usize) -> Option<String> {
-    let known = schema.properties.as_ref().filter(|_| levels > 0)?;
+/// Returns the shortest path to a field called `name`, searching at most `levels` deep.
+fn find_field_path(schema: &JSONSchemaProps, name: &str, levels: usize) -> Option<String> {
+    if levels == 0 {
+        return None;
+    }
+    let known = schema.properties.as_ref()?;
     if known.contains_key(name) {
         return Some(name.to_owned());
     }
-    let ours = known.iter().filter(|(field, _)| !NOT_OURS.contains(&field.as_str()));
-    let found = ours.filter_map(|(field, schema)| Some(format!("{field}.{}", place_of(schema, name, levels - 1)?)));
+
+    let children = known
+        .iter()
+        .filter(|(field, _)| !SKIPPED_FIELDS.contains(&field.as_str()));
+    let found =
+        children.filter_map(|(field, schema)| Some(format!("{field}.{}", find_field_path(schema, name, levels - 1)?)));
     found.min_by_key(|path| path.matches('.').count())
 }
 
@@ -144,26 +174,30 @@ fn is_nullable(schema: &JSONSchemaProps) -> bool {
     schema.nullable == Some(true)
 }
 
-/// The schema of a field, or of each value of a map.
-fn field<'a>(schema: &'a JSONSchemaProps, name: &str) -> Option<&'a JSONSchemaProps> {
-    let each = match &schema.additional_properties {
-        Some(JSONSchemaPropsOrBool::Schema(each)) => Some(&**each),
+/// Returns the schema of an object's field, or of a map's values.
+fn field_schema<'a>(schema: &'a JSONSchemaProps, name: &str) -> Option<&'a JSONSchemaProps> {
+    let map_values = match &schema.additional_properties {
+        Some(JSONSchemaPropsOrBool::Schema(map_values)) => Some(&**map_values),
         Some(JSONSchemaPropsOrBool::Bool(_)) | None => None,
     };
     let named = schema.properties.as_ref().and_then(|known| known.get(name));
-    named.or(each)
+    named.or(map_values)
 }
 
 fn check_value(schema: &JSONSchemaProps, value: &Value, path: &str, errors: &mut Vec<FieldError>) {
     if value.is_null() && is_nullable(schema) {
         return;
     }
-    if let Some(expected) = wrong_type(schema, value, path) {
-        errors.push(FieldError::invalid(path, format!("{} is not {expected}", shown(value))));
+    if let Some(expected) = describe_type_mismatch(schema, value, path) {
+        errors.push(FieldError::invalid(
+            path,
+            format!("{} is not {expected}", describe_value(value)),
+        ));
         return;
     }
-    let known = errors.len();
-    check_choice(schema, value, path, errors);
+
+    let errors_before = errors.len();
+    check_enum(schema, value, path, errors);
     match value {
         Value::Number(number) => check_range(schema, number.as_f64(), value, path, errors),
         Value::String(text) => check_length(schema, text, path, errors),
@@ -178,68 +212,82 @@ fn check_value(schema: &JSONSchemaProps, value: &Value, path: &str, errors: &mut
         Value::Object(fields) => check_fields(schema, fields, path, errors),
         Value::Null | Value::Bool(_) => {}
     }
-    let format = schema.format.as_deref().filter(|_| errors.len() == known);
-    if let Some(expected) = format.and_then(|format| formats::describe_mismatch(format, value)) {
-        errors.push(FieldError::invalid(path, format!("{} is not {expected}", shown(value))));
+
+    if errors.len() == errors_before
+        && let Some(format) = &schema.format
+        && let Some(expected) = formats::describe_mismatch(format, value)
+    {
+        errors.push(FieldError::invalid(
+            path,
+            format!("{} is not {expected}", describe_value(value)),
+        ));
     }
 }
 
 fn check_fields(schema: &JSONSchemaProps, fields: &Map<String, Value>, path: &str, errors: &mut Vec<FieldError>) {
-    let child = |name: &str| {
-        if path.is_empty() {
-            name.to_owned()
-        } else {
-            format!("{path}.{name}")
-        }
-    };
     for name in schema.required.iter().flatten() {
         if !fields.contains_key(name) {
-            let meaning = field(schema, name).and_then(|field| field.description.as_deref());
-            let meaning = meaning.and_then(|text| text.split(". ").next()).unwrap_or_default();
-            let message = format!("absent, and it must be written. {}", meaning.trim_end_matches('.'));
-            errors.push(FieldError::required(child(name), message.trim_end()));
+            let description = field_schema(schema, name).and_then(|field| field.description.as_deref());
+            let description = description.and_then(|text| text.split(". ").next()).unwrap_or_default();
+            let message = format!("absent, and it must be written. {}", description.trim_end_matches('.'));
+            errors.push(FieldError::required(child_path(path, name), message.trim_end()));
         }
     }
+
     for (name, value) in fields {
-        let path = child(name);
-        if let Some(schema) = field(schema, name) {
+        let path = child_path(path, name);
+        if let Some(schema) = field_schema(schema, name) {
             check_value(schema, value, &path, errors);
         } else if schema.x_kubernetes_preserve_unknown_fields != Some(true) {
-            errors.push(FieldError::forbidden(path, UNKNOWN));
+            errors.push(FieldError::forbidden(path, UNKNOWN_FIELD));
         }
     }
 }
 
-/// The expected type, if the value has another one.
-fn wrong_type(schema: &JSONSchemaProps, value: &Value, path: &str) -> Option<String> {
+fn child_path(parent: &str, name: &str) -> String {
+    if parent.is_empty() {
+        name.to_owned()
+    } else {
+        format!("{parent}.{name}")
+    }
+}
+
+/// Describes the expected type if the value has another type. The text completes the sentence "VALUE is not ...".
+fn describe_type_mismatch(schema: &JSONSchemaProps, value: &Value, path: &str) -> Option<String> {
     if schema.x_kubernetes_int_or_string == Some(true) {
-        return (!value.is_i64() && !value.is_string()).then(|| "a whole number or a text".to_owned());
-    }
-    let (fits, expected) = match schema.type_.as_deref()? {
-        "string" if value.is_object() || value.is_array() => {
-            (false, "a text: write one value, or after | several lines")
+        if value.is_i64() || value.is_string() {
+            return None;
         }
-        "string" => (value.is_string(), "a text: put it in quotes"),
-        "integer" => return (!is_whole(value)).then(|| formats::describe_whole_number(path, value)),
-        "number" => (value.is_number(), "a number: write it without quotes"),
-        "boolean" => (value.is_boolean(), "true or false, without quotes"),
-        "array" => (value.is_array(), "a list"),
-        "object" => (value.is_object(), "a map of fields"),
-        _ => (true, ""),
+        return Some("a whole number or a text".to_owned());
+    }
+
+    let expected = match schema.type_.as_deref()? {
+        "string" if value.is_object() || value.is_array() => "a text: write one value, or after | several lines",
+        "string" if !value.is_string() => "a text: put it in quotes",
+        "integer" if !is_whole(value) => return Some(formats::describe_whole_number(path, value)),
+        "number" if !value.is_number() => "a number: write it without quotes",
+        "boolean" if !value.is_boolean() => "true or false, without quotes",
+        "array" if !value.is_array() => "a list",
+        "object" if !value.is_object() => "a map of fields",
+        _ => return None,
     };
-    (!fits).then(|| expected.to_owned())
+    Some(expected.to_owned())
 }
 
-/// A number without a fraction, including one written as `1.0`.
+/// Returns `true` for a number without a fraction, even if it is written as `1.0`.
 fn is_whole(value: &Value) -> bool {
     value.is_i64() || value.is_u64() || value.as_f64().is_some_and(|number| number.fract() == 0.0)
 }
 
-fn check_choice(schema: &JSONSchemaProps, value: &Value, path: &str, errors: &mut Vec<FieldError>) {
+fn check_enum(schema: &JSONSchemaProps, value: &Value, path: &str, errors: &mut Vec<FieldError>) {
     let choices: Vec<&Value> = schema.enum_.iter().flatten().map(|choice| &choice.0).collect();
     if !choices.is_empty() && !choices.contains(&value) {
-        let choices: Vec<String> = choices.into_iter().map(shown).collect();
-        let message = format!("{} is not supported: write one of {}", shown(value), choices.join(", "));
+        let choices: Vec<String> = choices.into_iter().map(describe_value).collect();
+        let message = format!(
+            "{} is not supported: write one of {}",
+            describe_value(value),
+            choices.join(", ")
+        );
         errors.push(FieldError::invalid(path, message));
     }
 }
@@ -248,42 +296,42 @@ fn check_range(schema: &JSONSchemaProps, number: Option<f64>, value: &Value, pat
     let Some(number) = number else {
         return;
     };
-    if let Some(least) = schema.minimum.filter(|least| number < *least) {
+    if let Some(min) = schema.minimum.filter(|min| number < *min) {
         errors.push(FieldError::invalid(
             path,
-            format!("{value} is too small: write {least} or more"),
+            format!("{value} is too small: write {min} or more"),
         ));
     }
-    if let Some(most) = schema.maximum.filter(|most| number > *most) {
+    if let Some(max) = schema.maximum.filter(|max| number > *max) {
         errors.push(FieldError::invalid(
             path,
-            format!("{value} is too large: write {most} or less"),
+            format!("{value} is too large: write {max} or less"),
         ));
     }
 }
 
 fn check_length(schema: &JSONSchemaProps, text: &str, path: &str, errors: &mut Vec<FieldError>) {
     let length = i64::try_from(text.chars().count()).unwrap_or(i64::MAX);
-    if schema.min_length.is_some_and(|least| length < least) {
+    if schema.min_length.is_some_and(|min| length < min) {
         errors.push(FieldError::invalid(path, "empty: write a value"));
     }
-    if let Some(most) = schema.max_length.filter(|most| length > *most) {
-        errors.push(FieldError::invalid(path, format!("longer than {most} characters")));
+    if let Some(max) = schema.max_length.filter(|max| length > *max) {
+        errors.push(FieldError::invalid(path, format!("longer than {max} characters")));
     }
 }
 
 fn check_count(schema: &JSONSchemaProps, items: &[Value], path: &str, errors: &mut Vec<FieldError>) {
     let count = i64::try_from(items.len()).unwrap_or(i64::MAX);
-    if schema.min_items.is_some_and(|least| count < least) {
+    if schema.min_items.is_some_and(|min| count < min) {
         errors.push(FieldError::invalid(path, "an empty list: write an entry"));
     }
-    if let Some(most) = schema.max_items.filter(|most| count > *most) {
-        errors.push(FieldError::invalid(path, format!("more than {most} entries")));
+    if let Some(max) = schema.max_items.filter(|max| count > *max) {
+        errors.push(FieldError::invalid(path, format!("more than {max} entries")));
     }
 }
 
-/// A value in short form: a whole object would make the message unreadable.
-fn shown(value: &Value) -> String {
+/// Formats a value for a message. Lists and objects are only named, because they may be large.
+fn describe_value(value: &Value) -> String {
     match value {
         Value::Array(_) => "a list".to_owned(),
         Value::Object(_) => "a map of fields".to_owned(),

@@ -1,4 +1,4 @@
-//! The values of the Secrets among the manifests. No message quotes one.
+//! Reads the Secrets in the input, and validates the credentials of a backup. Messages name keys, but never values.
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use serde_json::Value;
@@ -11,6 +11,7 @@ use crate::kubernetes::field_error::FieldError;
 use crate::kubernetes::names::is_key;
 use crate::pod::backup::settings::Settings;
 
+/// The fields that hold a Secret's values, in order of precedence.
 pub(super) const DATA_FIELDS: [&str; 2] = ["stringData", "data"];
 
 pub(super) struct Entry<'a> {
@@ -20,38 +21,44 @@ pub(super) struct Entry<'a> {
     pub(super) value: String,
 }
 
-/// The entries of an object that is a Secret. Of two with one key, the API server keeps the first.
+/// Returns the decoded text entries of a Secret, or nothing for another kind. If a key repeats, the first entry wins.
 pub(super) fn entries(object: &Value) -> impl Iterator<Item = Entry<'_>> {
-    let maps = DATA_FIELDS.into_iter();
-    maps.filter(|_| object["kind"] == "Secret").flat_map(|map| {
+    let maps: &[&'static str] = if object["kind"] == "Secret" { &DATA_FIELDS } else { &[] };
+    maps.iter().flat_map(|&map| {
         let entries = object[map].as_object().into_iter().flatten();
         entries.filter_map(move |(key, value)| {
-            let value = match map {
-                // kustomize breaks a long value into lines.
-                "data" => String::from_utf8(BASE64_STANDARD.decode(value.as_str()?.replace('\n', "")).ok()?).ok()?,
-                _ => value.as_str()?.to_owned(),
+            let text = value.as_str()?;
+            let value = if map == "data" {
+                decode_base64(text)?
+            } else {
+                text.to_owned()
             };
             Some(Entry { map, key, value })
         })
     })
 }
 
-/// The Secret in the node's own file, or else the only one of that name. `None` if the manifests do not show its values.
+fn decode_base64(text: &str) -> Option<String> {
+    // kustomize breaks a long value into lines.
+    let bytes = BASE64_STANDARD.decode(text.replace('\n', "")).ok()?;
+    String::from_utf8(bytes).ok()
+}
+
+/// Finds a Secret in the node's namespace. Returns `None` if it is absent, ambiguous, empty or encrypted.
+///
+/// The node's own file takes precedence, because the files of several clusters may use the same names.
 pub(super) fn find<'a>(node: &SourceObject<'_>, name: &str, objects: &'a [SourceObject<'_>]) -> Option<&'a Value> {
-    let is_named = |secret: &&SourceObject<'_>| {
-        let metadata = &secret.object["metadata"];
-        secret.object["kind"] == "Secret"
-            && metadata["name"] == name
-            && metadata["namespace"] == node.object["metadata"]["namespace"]
-    };
-    let (near, far): (Vec<_>, Vec<_>) = objects
+    let (same_file, other_files): (Vec<_>, Vec<_>) = objects
         .iter()
-        .filter(is_named)
+        .filter(|secret| secret.kind() == "Secret" && secret.object["metadata"]["name"] == name)
+        .filter(|secret| secret.object["metadata"]["namespace"] == node.object["metadata"]["namespace"])
         .partition(|secret| secret.file == node.file);
-    let ((&[secret], _) | ([], &[secret])) = (&near[..], &far[..]) else {
+    let candidates = if same_file.is_empty() { other_files } else { same_file };
+    let [source] = candidates[..] else {
         return None;
     };
-    let secret = &secret.object;
+
+    let secret = &source.object;
     let mut maps = DATA_FIELDS.iter().filter_map(|map| secret[map].as_object());
     // An empty Secret is filled by another program.
     if maps.all(serde_json::Map::is_empty) || Concealment::detect_in_secret(secret).is_some() {
@@ -61,25 +68,30 @@ pub(super) fn find<'a>(node: &SourceObject<'_>, name: &str, objects: &'a [Source
     Some(secret)
 }
 
-/// Names each key of the backup's Secret that the API server or the pod would refuse, or that has no effect.
+/// Reports each key of the backup's Secret that the API server or the pod would reject, or that has no effect.
 pub(super) fn check_backup(node: &SourceObject<'_>, objects: &[SourceObject<'_>], verdict: &mut Verdict) {
     const FIELD: &str = "spec.validatorConfig.history.backup.credentialsSecretRef";
     let backup = &node.object["spec"]["validatorConfig"]["history"]["backup"];
-    let url = backup["url"].as_str().and_then(|url| url.parse::<BackupUrl>().ok());
-    let Some((name, url)) = backup["credentialsSecretRef"].as_str().zip(url) else {
+    let Some(url) = backup["url"].as_str().and_then(|url| url.parse::<BackupUrl>().ok()) else {
+        return;
+    };
+    let Some(name) = backup["credentialsSecretRef"].as_str() else {
         return;
     };
     let Some(secret) = find(node, name, objects) else {
         return;
     };
-    let (given, refused): (Vec<_>, Vec<_>) = entries(secret).partition(|entry| is_key(entry.key));
-    for Entry { key, .. } in refused {
+
+    let (valid, invalid): (Vec<_>, Vec<_>) = entries(secret).partition(|entry| is_key(entry.key));
+    for Entry { key, .. } in invalid {
         let message = format!(
             "key {key:?} of Secret {name}: use only letters, digits and -_. in a key, without `export` or blanks"
         );
         verdict.errors.push(FieldError::invalid(FIELD, message));
     }
-    let settings = Settings::new(given.iter().rev().map(|entry| (entry.key, &entry.value)));
+
+    // The order is reversed so that `stringData` overrides `data`.
+    let settings = Settings::new(valid.iter().rev().map(|entry| (entry.key, &entry.value)));
     for key in settings.unused_variables() {
         verdict.warnings.push(format!(
             "{FIELD}: the backup does not read key {key} of Secret {name}: use one that docs/backup.md lists"

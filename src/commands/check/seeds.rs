@@ -6,12 +6,12 @@ use crate::core_config::Seed;
 use crate::crd::{SeedSource, ValidatorConfig};
 use crate::kubernetes::field_error::FieldError;
 
-/// The error for a seed that the pod would refuse. A suspended validator gets it too, while there is time to mend it.
+/// Returns an error if the pod would reject its seed. Suspended validators are checked too, before they are started.
 pub(super) fn error(node: &SourceObject<'_>, objects: &[SourceObject<'_>]) -> Option<FieldError> {
     public_key(node, &node.node()?.spec.validator_config?, objects)?.err()
 }
 
-/// The key of the validator's seed; `None` if the manifests do not show the seed.
+/// Derives the validator's public key from its seed. Returns `None` if the input does not show the seed.
 pub(super) fn public_key(
     node: &SourceObject<'_>,
     config: &ValidatorConfig,
@@ -20,19 +20,23 @@ pub(super) fn public_key(
     let SeedSource::Secret(reference) = config.seed_source()? else {
         return None;
     };
-    let (secret, key) = (secrets::find(node, &reference.name, objects)?, &*reference.key);
-    let maps = || secrets::DATA_FIELDS.iter().filter_map(|map| secret[map].as_object());
-    let read = match secrets::entries(secret).find(|entry| entry.key == key) {
-        // It has an error of its own.
+    let secret = secrets::find(node, &reference.name, objects)?;
+    let key = reference.key.as_str();
+    let has_key = secrets::DATA_FIELDS
+        .iter()
+        .any(|field| secret[field].get(key).is_some());
+
+    let reason = match secrets::entries(secret).find(|entry| entry.key == key) {
+        // A placeholder is reported separately.
         Some(entry) if has_placeholder(&entry.value) => return None,
-        Some(entry) => Seed::parse(&entry.value).map_err(|error| error.to_string()),
-        None if maps().any(|map| map.contains_key(key)) => {
-            Err("it is not a text: write the seed below stringData, or in base64 below data".to_owned())
-        }
-        None => Err("it is absent: add it, or name the seed's key in seedSecretKey".to_owned()),
+        Some(entry) => match Seed::parse(&entry.value) {
+            Ok(seed) => return Some(Ok(seed.public_key().to_owned())),
+            Err(error) => error.to_string(),
+        },
+        None if has_key => "it is not a text: write the seed below stringData, or in base64 below data".to_owned(),
+        None => "it is absent: add it, or name the seed's key in seedSecretKey".to_owned(),
     };
-    Some(read.map(|seed| seed.public_key().to_owned()).map_err(|reason| {
-        let message = format!("key {key} of Secret {}: {reason}", reference.name);
-        FieldError::invalid("spec.validatorConfig.seedSecretRef", message)
-    }))
+
+    let message = format!("key {key} of Secret {}: {reason}", reference.name);
+    Some(Err(FieldError::invalid("spec.validatorConfig.seedSecretRef", message)))
 }

@@ -1,7 +1,7 @@
-//! `init --add-validator`: one more validator in the directory of a private network.
+//! `init --add-validator`: adds a validator to the directory of a private network.
 //!
-//! The validator and its seed go into new files. Then one rename replaces the kustomization by one that lists them, so an
-//! interruption leaves the network as it was. With `--gitops`, the kustomization of the Secrets is replaced before that.
+//! The manifest and the seed go into new files. The kustomization that lists them is replaced last, atomically, so an
+//! interruption leaves the network unchanged. With `--gitops`, the Secrets' kustomization is replaced just before that.
 
 use std::fs::{self, File};
 use std::io;
@@ -50,90 +50,93 @@ pub(crate) enum AddError {
     Yaml(#[from] serde_saphyr::ser::Error),
 }
 
-/// All that a new validator changes, but for its seed.
+/// The changes that add a validator. They are all computed before any file is written.
 struct Addition {
     name: String,
     manifest: String,
+    /// The new text of the main kustomization.
     kustomization: String,
     /// The new text of the Secrets' kustomization, if they have their own.
-    secrets: Option<String>,
+    secrets_kustomization: Option<String>,
     generator: Generator,
     audit: SecretAudit,
 }
 
-/// Adds a validator, and returns what to do next.
-pub(super) fn add(directory: &Path, shown: &str) -> Result<String, InitError> {
-    let refused = |error| InitError::Add(directory.to_owned(), error);
-    let path = find_kustomization(directory).ok_or_else(|| refused(AddError::NoKustomization))?;
-    // Of two runs at once, the later would undo the earlier. Not each file system has locks.
+/// Adds a validator, and returns the instructions to print.
+pub(super) fn add(directory: &Path, display_path: &str) -> Result<String, InitError> {
+    let path =
+        find_kustomization(directory).ok_or_else(|| InitError::Add(directory.to_owned(), AddError::NoKustomization))?;
+
+    // Concurrent runs would overwrite each other's edits. Errors are ignored, because some file systems have no locks.
     let _lock = File::open(directory).inspect(|directory| drop(directory.lock()));
     let seed = Seed::random()?;
-    let addition = Addition::of(directory, &path, seed.public_key()).map_err(refused)?;
+    let addition = Addition::plan(directory, &path, seed.public_key())
+        .map_err(|error| InitError::Add(directory.to_owned(), error))?;
+
     let name = &addition.name;
-    let [manifest_file, seed_file] = files_of(name);
+    let [manifest_file, seed_file] = new_file_names(name);
     write::ignore_here(&directory.join(SECRETS))?;
     write::new_file(directory, &seed_file, &write::seed_file(&seed))?;
     write::new_file(directory, &manifest_file, &addition.manifest)?;
-    if let Some(text) = &addition.secrets {
+    if let Some(text) = &addition.secrets_kustomization {
         let path = &addition.generator.path;
         write::replace(path, text).map_err(|error| InitError::Write(path.clone(), error))?;
     }
     write::replace(&path, &addition.kustomization).map_err(|error| InitError::Write(path, error))?;
+
     Ok(format!(
         "Added {name}, with the public key {}.\n\
          Its seed is only in {seed_file}, and git ignores it: keep a copy.\n\n\
          {}\n\
          A generated quorum set includes {name} once it votes. If you wrote the quorum sets, add its key to them.\n",
         seed.public_key(),
-        addition.start_instructions(&quote_for_shell(shown))
+        addition.start_instructions(&quote_for_shell(display_path))
     ))
 }
 
-fn files_of(name: &str) -> [String; 2] {
+fn new_file_names(name: &str) -> [String; 2] {
     [format!("{name}.yaml"), format!("{SECRETS}/{name}.env")]
 }
 
 impl Addition {
-    fn of(directory: &Path, path: &Path, key: &str) -> Result<Self, AddError> {
+    /// Computes the changes. `path` is the main kustomization, and `key` is the new validator's public key.
+    fn plan(directory: &Path, path: &Path, key: &str) -> Result<Self, AddError> {
         let text = fs::read_to_string(path)?;
-        let kustomization = objects(path)?.into_iter().next().unwrap_or_default();
-        let mut validators = Vec::new();
-        let resources = list(&kustomization["resources"]).filter_map(|name| Some(directory.join(name.as_str()?)));
-        for file in resources.filter(|file| file.is_file()) {
-            validators.extend(objects(&file)?.into_iter().filter(is_private_validator));
-        }
+        let validators = read_validators(directory, path)?;
         if validators.len() >= MAX_GENERATED_VALIDATORS {
             return Err(AddError::Full);
         }
+
+        // The validator with the highest number is the model for the new name and the new Secret.
         let numbered = validators
             .iter()
             .filter_map(|node| Some((number_and_stem(node)?, node)));
-        let ((number, stem), last) = numbered.max_by_key(|(place, _)| *place).ok_or(AddError::NoValidator)?;
+        let ((number, stem), last) = numbered.max_by_key(|(name, _)| *name).ok_or(AddError::NoValidator)?;
         let secret = &last["spec"]["validatorConfig"]["seedSecretRef"];
-        let generator = Generator::find(directory, path, secret)?;
-        let generator = generator.ok_or_else(|| AddError::NoGenerator(format!("{stem}-{number}")))?;
-        let generators = fs::read_to_string(&generator.path)?;
-        // A file of that name may hold the seed of a removed validator, whose volume may still exist.
-        let is_free = |name: &String| {
-            let is_absent = |file: &String| directory.join(file).symlink_metadata().is_err();
-            files_of(name).iter().all(is_absent) && !generators.contains(&format!("{name}-seed"))
+        let Some(generator) = Generator::find(directory, path, secret)? else {
+            return Err(AddError::NoGenerator(format!("{stem}-{number}")));
         };
-        let mut names = (u32::from(number) + 1..).map(|number| format!("{stem}-{number}"));
-        let name = names.find(is_free).ok_or(AddError::Full)?;
 
-        let [manifest_file, _] = files_of(&name);
-        let edit = |text: &str, key, item: &str| list_edit::with_item(text, key, item).ok_or(AddError::Layout(key));
-        let text = edit(&text, "resources", &manifest_file)?;
+        let generators = fs::read_to_string(&generator.path)?;
+        let name = (u32::from(number) + 1..)
+            .map(|number| format!("{stem}-{number}"))
+            .find(|name| is_name_free(name, directory, &generators))
+            .ok_or(AddError::Full)?;
+
+        let [manifest_file, _] = new_file_names(&name);
         let is_gitops = generator.path != path;
-        let entry = generator_like(&generator.entry, &name, is_gitops);
-        let (kustomization, secrets) = if is_gitops {
-            (text, Some(edit(&generators, "secretGenerator", &entry)?))
+        let entry = generator_entry(&generator.entry, &name, is_gitops);
+        let mut kustomization = add_list_item(&text, "resources", &manifest_file)?;
+        let mut secrets_kustomization = None;
+        if is_gitops {
+            secrets_kustomization = Some(add_list_item(&generators, "secretGenerator", &entry)?);
         } else {
-            (edit(&text, "secretGenerator", &entry)?, None)
-        };
+            kustomization = add_list_item(&kustomization, "secretGenerator", &entry)?;
+        }
+
         Ok(Self {
             kustomization,
-            secrets,
+            secrets_kustomization,
             manifest: manifest(&validators, &name, key)?,
             name,
             audit: SecretAudit::run(&generator.path, &generator.kustomization, &validators),
@@ -143,7 +146,7 @@ impl Addition {
 
     /// Explains how to start the validator without damaging the existing Secrets. `directory` is quoted for a shell.
     fn start_instructions(&self, directory: &str) -> String {
-        let [manifest_file, seed_file] = files_of(&self.name);
+        let [manifest_file, seed_file] = new_file_names(&self.name);
         let has_problems = !self.audit.problems.is_empty();
 
         let mut text = String::new();
@@ -157,7 +160,7 @@ impl Addition {
             );
         }
 
-        let is_gitops = self.secrets.is_some();
+        let is_gitops = self.secrets_kustomization.is_some();
         if !is_gitops && has_problems {
             return text
                 + "The kustomization includes these files. Decrypt or restore them before you apply it with kubectl.\n";
@@ -186,14 +189,14 @@ struct Generator {
 }
 
 impl Generator {
-    /// Looks in the directory's own kustomization, and then in that of its secrets.
-    fn find(directory: &Path, own: &Path, secret: &Value) -> Result<Option<Self>, AddError> {
-        for path in [own.to_owned()]
+    /// Finds the generator of the Secret named `secret`, first in the main kustomization and then in `secrets/`.
+    fn find(directory: &Path, main_kustomization: &Path, secret: &Value) -> Result<Option<Self>, AddError> {
+        for path in [main_kustomization.to_owned()]
             .into_iter()
             .chain(find_kustomization(&directory.join(SECRETS)))
         {
-            let kustomization = objects(&path)?.into_iter().next().unwrap_or_default();
-            let found = list(&kustomization["secretGenerator"]).find(|entry| entry["name"] == *secret);
+            let kustomization = read_objects(&path)?.into_iter().next().unwrap_or_default();
+            let found = array_items(&kustomization["secretGenerator"]).find(|entry| entry["name"] == *secret);
             if let Some(entry) = found.cloned() {
                 return Ok(Some(Self {
                     path,
@@ -226,7 +229,35 @@ impl Generator {
     }
 }
 
-fn objects(path: &Path) -> Result<Vec<Value>, AddError> {
+/// Returns `true` if no file or generator uses the name.
+///
+/// A leftover file may hold the seed of a removed validator, whose volume may still exist.
+fn is_name_free(name: &str, directory: &Path, generators: &str) -> bool {
+    let has_file = new_file_names(name)
+        .iter()
+        .any(|file| directory.join(file).symlink_metadata().is_ok());
+    !has_file && !generators.contains(&format!("{name}-seed"))
+}
+
+fn add_list_item(text: &str, key: &'static str, item: &str) -> Result<String, AddError> {
+    list_edit::with_item(text, key, item).ok_or(AddError::Layout(key))
+}
+
+/// Returns the private validators in the files that the kustomization at `path` lists as resources.
+fn read_validators(directory: &Path, path: &Path) -> Result<Vec<Value>, AddError> {
+    let kustomization = read_objects(path)?.into_iter().next().unwrap_or_default();
+
+    let mut validators = Vec::new();
+    for resource in array_items(&kustomization["resources"]).filter_map(Value::as_str) {
+        let file = directory.join(resource);
+        if file.is_file() {
+            validators.extend(read_objects(&file)?.into_iter().filter(is_private_validator));
+        }
+    }
+    Ok(validators)
+}
+
+fn read_objects(path: &Path) -> Result<Vec<Value>, AddError> {
     let documents = read(path).and_then(|(file, text)| parse_documents(&file, &text));
     Ok(documents
         .map_err(AddError::Read)?
@@ -235,7 +266,7 @@ fn objects(path: &Path) -> Result<Vec<Value>, AddError> {
         .collect())
 }
 
-fn list(value: &Value) -> impl Iterator<Item = &Value> {
+fn array_items(value: &Value) -> impl Iterator<Item = &Value> {
     value.as_array().into_iter().flatten()
 }
 
@@ -247,18 +278,21 @@ fn is_private_validator(object: &Value) -> bool {
     object["kind"] == labels::KIND && spec["nodeType"] == "Validator" && !is_public
 }
 
-/// `(3, "b-validator")` for `b-validator-3`.
+/// Splits a name such as `b-validator-3` into `(3, "b-validator")`.
 fn number_and_stem(node: &Value) -> Option<(u16, &str)> {
     let name = node["metadata"]["name"].as_str().filter(|name| is_dns_label(name))?;
     let (stem, number) = name.rsplit_once('-')?;
-    Some((number.parse().ok()?, stem)).filter(|_| stem.ends_with("validator"))
+    if !stem.ends_with("validator") {
+        return None;
+    }
+    Some((number.parse().ok()?, stem))
 }
 
-/// The entry of `secretGenerator` for a new seed. It keeps the other's `type`, which holds the ID of the network.
-fn generator_like(other: &Value, name: &str, is_gitops: bool) -> String {
+/// Returns the `secretGenerator` entry for the new seed. The `type`, which holds the network ID, comes from `existing`.
+fn generator_entry(existing: &Value, name: &str, is_gitops: bool) -> String {
     let seed_file = format!("{}{name}.env", write::secrets_prefix(is_gitops));
-    let kept = ["namespace", "type", "options"].into_iter().filter_map(|key| {
-        let value = other.get(key)?;
+    let copied_fields = ["namespace", "type", "options"].into_iter().filter_map(|key| {
+        let value = existing.get(key)?;
         Some(format!(
             "{key}: {}, ",
             value.as_str().map_or_else(|| value.to_string(), quoted)
@@ -266,14 +300,14 @@ fn generator_like(other: &Value, name: &str, is_gitops: bool) -> String {
     });
     format!(
         "{{ name: {name}-seed, {}envs: [{seed_file}] }}",
-        kept.collect::<String>()
+        copied_fields.collect::<String>()
     )
 }
 
-/// A validator with the settings that all present ones share, and a seed of its own.
+/// Returns the new validator's YAML, with the settings that all existing validators share.
 fn manifest(validators: &[Value], name: &str, key: &str) -> Result<String, AddError> {
-    let mut node = validators.iter().cloned().reduce(shared).unwrap_or_default();
-    let own = json!({
+    let mut node = validators.iter().cloned().reduce(common_fields).unwrap_or_default();
+    let overrides = json!({
         "metadata": { "name": name, "annotations": { labels::PUBLIC_KEY: key } },
         "spec": {
             "suspended": null,
@@ -282,22 +316,30 @@ fn manifest(validators: &[Value], name: &str, key: &str) -> Result<String, AddEr
             },
         },
     });
-    json_patch::merge(&mut node, &own);
+    json_patch::merge(&mut node, &overrides);
     Ok(serde_saphyr::to_string(&node)?)
 }
 
-/// The fields in which two objects agree; null if there is none.
-fn shared(one: Value, other: Value) -> Value {
-    match (one, other) {
-        (one, other) if one == other => one,
-        (Value::Object(one), Value::Object(mut other)) => {
-            let both = one.into_iter().filter_map(|(key, value)| {
-                let value = shared(value, other.remove(&key)?);
-                (!value.is_null()).then_some((key, value))
-            });
-            let both: Map<_, _> = both.collect();
-            (!both.is_empty()).then_some(both).into()
+/// Returns the fields that are equal in both values, or null if there are none.
+fn common_fields(left: Value, right: Value) -> Value {
+    if left == right {
+        return left;
+    }
+    let (Value::Object(left), Value::Object(mut right)) = (left, right) else {
+        return Value::Null;
+    };
+
+    let mut common = Map::new();
+    for (key, left_value) in left {
+        let value = common_fields(left_value, right.remove(&key).unwrap_or_default());
+        if !value.is_null() {
+            common.insert(key, value);
         }
-        _ => Value::Null,
+    }
+
+    if common.is_empty() {
+        Value::Null
+    } else {
+        Value::Object(common)
     }
 }

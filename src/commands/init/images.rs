@@ -1,4 +1,4 @@
-//! The images of `manifests/images.toml`, as placeholders of the templates.
+//! Supplies the templates with the default container images, which are listed in `manifests/images.toml`.
 
 use std::collections::BTreeMap;
 

@@ -1,55 +1,72 @@
-//! Adds an item to a list in a YAML file, and keeps each other byte. Pure.
+//! Adds an item to a list in a YAML file without changing anything else.
 //!
-//! The YAML library loses comments and layout when it writes. So the text is edited, and the library confirms that the
-//! result differs by that item alone.
+//! Serialising the file again would lose the user's comments and layout. Instead the text is edited directly, and then
+//! parsed to confirm that the new item is the only difference.
 
 use serde_json::Value;
 
 use crate::commands::check::manifests::parse_documents;
 
-/// The text with one more item in the list of a top-level key; `None` if that cannot be done. `item` is one line of YAML.
+/// Returns `text` with `item`, a single line of YAML, added to the list under the top-level `key`.
+///
+/// Returns `None` if the list is missing or has a layout that cannot be edited safely.
 pub(super) fn with_item(text: &str, key: &str, item: &str) -> Option<String> {
     let lines: Vec<&str> = text.split_inclusive('\n').collect();
-    let is_key = |line: &&str| line.trim_start_matches('\u{feff}').split(':').next() == Some(key);
-    let start = lines.iter().position(is_key)?;
-    let (before, added) = (parse(text)?, parse(&format!("item: {item}"))?["item"].take());
-    let has_only_that_more = |edited: &String| {
-        let without_item = parse(edited).and_then(|mut after| {
-            let list = after.get_mut(key)?.as_array_mut()?;
-            list.remove(list.iter().position(|one| *one == added)?);
-            Some(after)
-        });
-        without_item.as_ref() == Some(&before)
-    };
-    let edits = [
-        last_in_block(&lines, start, item),
-        first_in_brackets(&lines, start, item),
+    let key_line = lines
+        .iter()
+        .position(|line| line.trim_start_matches('\u{feff}').split(':').next() == Some(key))?;
+    let original = parse_first_document(text)?;
+    let parsed_item = parse_first_document(&format!("item: {item}"))?["item"].take();
+
+    let candidates = [
+        append_to_block_list(&lines, key_line, item),
+        prepend_to_flow_list(&lines, key_line, item),
     ];
-    edits.into_iter().flatten().find(has_only_that_more)
+    candidates
+        .into_iter()
+        .flatten()
+        .find(|edited| parse_without_item(edited, key, &parsed_item).as_ref() == Some(&original))
 }
 
-/// The first document of a text.
-fn parse(text: &str) -> Option<Value> {
-    let all = parse_documents("", text.trim_start_matches('\u{feff}')).ok()?;
-    all.into_iter().next()
+fn parse_first_document(text: &str) -> Option<Value> {
+    let documents = parse_documents("", text.trim_start_matches('\u{feff}')).ok()?;
+    documents.into_iter().next()
 }
 
-/// For a list with a dash before each item.
-fn last_in_block(lines: &[&str], key: usize, item: &str) -> Option<String> {
-    let has_content = |line: &str| !line.trim().is_empty() && !line.trim_start().starts_with('#');
-    let block = (lines.iter().enumerate().skip(key + 1))
-        .filter(|(_, line)| has_content(line))
+fn parse_without_item(text: &str, key: &str, item: &Value) -> Option<Value> {
+    let mut document = parse_first_document(text)?;
+    let list = document.get_mut(key)?.as_array_mut()?;
+    list.remove(list.iter().position(|existing| existing == item)?);
+    Some(document)
+}
+
+/// Edits a list that has a dash before each item.
+fn append_to_block_list(lines: &[&str], key_line: usize, item: &str) -> Option<String> {
+    let block = lines
+        .iter()
+        .enumerate()
+        .skip(key_line + 1)
+        .filter(|(_, line)| !line.trim().is_empty() && !line.trim_start().starts_with('#'))
         .take_while(|(_, line)| line.starts_with([' ', '-']) && !line.starts_with("---"));
-    let (indent, _) = block.clone().next()?.1.split_once('-')?;
-    let (last, _) = block.last()?;
-    let (head, tail) = (lines[..=last].concat(), lines[last + 1..].concat());
-    let end = if lines[key].ends_with("\r\n") { "\r\n" } else { "\n" };
-    let missing_end = if head.ends_with('\n') { "" } else { end };
-    Some(format!("{head}{missing_end}{indent}- {item}{end}{tail}"))
+    let (_, first_item) = block.clone().next()?;
+    let (indent, _) = first_item.split_once('-')?;
+    let (last_line, _) = block.last()?;
+
+    let head = lines[..=last_line].concat();
+    let tail = lines[last_line + 1..].concat();
+    let newline = if lines[key_line].ends_with("\r\n") {
+        "\r\n"
+    } else {
+        "\n"
+    };
+    let separator = if head.ends_with('\n') { "" } else { newline };
+    Some(format!("{head}{separator}{indent}- {item}{newline}{tail}"))
 }
 
-fn first_in_brackets(lines: &[&str], key: usize, item: &str) -> Option<String> {
-    let (head, rest) = (lines[..key].concat(), lines[key..].concat());
+/// Edits a list in square brackets.
+fn prepend_to_flow_list(lines: &[&str], key_line: usize, item: &str) -> Option<String> {
+    let head = lines[..key_line].concat();
+    let rest = lines[key_line..].concat();
     let (opening, items) = rest.split_once('[')?;
     Some(format!("{head}{opening}[{item}, {items}"))
 }

@@ -1,5 +1,5 @@
-//! `stellar-operator init`: writes the kustomizations of a new private network, or of an organisation on a public one, or
-//! adds a validator to a private network. It talks to no cluster.
+//! `stellar-operator init`: writes the kustomizations for a new private network, or for an organisation on a public
+//! network. It can also add a validator to a private network. The command never contacts a cluster.
 
 mod add_validator;
 #[cfg(test)]
@@ -44,7 +44,7 @@ const MAX_NAME_LENGTH: usize = MAX_NODE_NAME_LENGTH - "-validator-100".len();
 /// An account holds its home domain as a `string32`.
 const MAX_HOME_DOMAIN_LENGTH: usize = 32;
 /// The flags that describe a private network.
-const PRIVATE: [&str; 8] = [
+const PRIVATE_NETWORK_FLAGS: [&str; 8] = [
     "backup",
     "validators",
     "horizon",
@@ -77,10 +77,10 @@ pub(crate) struct InitArgs {
     namespace: String,
     /// Begin each object's name with this one, for a second network in a namespace
     // Horizon and RPC find their validators by the passphrase, so networks in one namespace must differ in it.
-    #[arg(long, value_parser = name, conflicts_with_all = ["passphrase", "quickstart"])]
+    #[arg(long, value_parser = parse_name, conflicts_with_all = ["passphrase", "quickstart"])]
     name: Option<String>,
     /// The passphrase of the network, in place of a new one
-    #[arg(long, value_parser = passphrase, conflicts_with = "quickstart")]
+    #[arg(long, value_parser = parse_passphrase, conflicts_with = "quickstart")]
     passphrase: Option<String>,
     /// Use the passphrase of stellar/quickstart's local network, which the SDKs' examples expect
     #[arg(long)]
@@ -92,17 +92,17 @@ pub(crate) struct InitArgs {
     #[arg(long, conflicts_with = "add_validator")]
     gitops: bool,
     /// Add one validator to the private network that init wrote to the directory
-    #[arg(long, conflicts_with_all = PRIVATE, conflicts_with_all = ["namespace", "network", "home_domain", "trust"])]
+    #[arg(long, conflicts_with_all = PRIVATE_NETWORK_FLAGS, conflicts_with_all = ["namespace", "network", "home_domain", "trust"])]
     add_validator: bool,
     /// Write an organisation of three validators on this network, each for a cluster of its own
-    #[arg(long, value_parser = ["mainnet", "testnet"], requires = "home_domain", conflicts_with_all = PRIVATE)]
+    #[arg(long, value_parser = ["mainnet", "testnet"], requires = "home_domain", conflicts_with_all = PRIVATE_NETWORK_FLAGS)]
     network: Option<String>,
     /// The domain that serves the organisation's stellar.toml
-    #[arg(long, value_name = "DOMAIN", value_parser = home_domain, requires = "network", conflicts_with_all = PRIVATE)]
+    #[arg(long, value_name = "DOMAIN", value_parser = parse_home_domain, requires = "network", conflicts_with_all = PRIVATE_NETWORK_FLAGS)]
     home_domain: Option<String>,
     /// The stellar.toml of an organisation to trust, or a stellar-core.cfg with HOME_DOMAINS and VALIDATORS; - for standard
     /// input. It can be repeated
-    #[arg(long, value_name = "FILE", requires = "network", conflicts_with_all = PRIVATE)]
+    #[arg(long, value_name = "FILE", requires = "network", conflicts_with_all = PRIVATE_NETWORK_FLAGS)]
     trust: Vec<PathBuf>,
 }
 
@@ -130,18 +130,21 @@ pub(crate) enum InitError {
 
 impl InitArgs {
     pub(crate) fn run(&self, out: &mut dyn Write) -> Result<ExitCode, InitError> {
-        let shown = plain(&self.directory.to_string_lossy());
+        let display_path = plain(&self.directory.to_string_lossy());
         let next_steps = if self.add_validator {
-            add_validator::add(&self.directory, &shown)?
-        } else if let Some((network, home_domain)) = self.network.as_ref().zip(self.home_domain.as_ref()) {
+            add_validator::add(&self.directory, &display_path)?
+        } else if let Some(network) = &self.network
+            && let Some(home_domain) = &self.home_domain
+        {
             let organisation = self.organisation(network, home_domain)?;
             write::new_directory(&self.directory, &organisation.files())?;
-            organisation.next_steps(&shown)
+            organisation.next_steps(&display_path)
         } else {
             let network = self.private_network()?;
             write::new_directory(&self.directory, &network.files())?;
-            network.next_steps(&shown)
+            network.next_steps(&display_path)
         };
+
         write!(out, "{next_steps}")?;
         Ok(ExitCode::SUCCESS)
     }
@@ -157,6 +160,7 @@ impl InitArgs {
             is_gitops: self.gitops,
             images: Images::read()?,
         };
+
         let mut files = Vec::new();
         for path in &self.trust {
             files.push(ConfigFile::read(
@@ -164,6 +168,7 @@ impl InitArgs {
                 Keys::PerhapsMore,
             )?);
         }
+
         if !files.is_empty() {
             let names = files
                 .iter()
@@ -172,21 +177,24 @@ impl InitArgs {
                 .join(" with ");
             let trust = Trust::from_files(files, &Network::parse(network), home_domain)?;
             organisation
-                .trust(trust)
+                .set_trust(trust)
                 .map_err(|error| InitError::Trust(names, error))?;
         }
+
         Ok(organisation)
     }
 
     fn private_network(&self) -> Result<NewNetwork, InitError> {
-        let passphrase = match self.passphrase.as_deref().or(self.quickstart.then_some(QUICKSTART)) {
-            Some(given) => given.to_owned(),
+        let passphrase = match &self.passphrase {
+            Some(passphrase) => passphrase.clone(),
+            None if self.quickstart => QUICKSTART.to_owned(),
             None => format!(
                 "Private Network {} ; {}",
                 random_hex(32)?,
                 clock::now().strftime("%B %Y")
             ),
         };
+
         Ok(NewNetwork {
             id: random_hex(12)?,
             prefix: self.name.as_ref().map(|name| format!("{name}-")).unwrap_or_default(),
@@ -195,7 +203,7 @@ impl InitArgs {
             passphrase,
             protocol: self.protocol_version,
             seeds: (0..self.validators).map(|_| Seed::random()).collect::<Result<_, _>>()?,
-            password: self.horizon.then(|| random_hex(32)).transpose()?,
+            horizon_password: if self.horizon { Some(random_hex(32)?) } else { None },
             backup: self.backup.clone(),
             is_throwaway: self.throwaway,
             is_gitops: self.gitops,
@@ -208,14 +216,17 @@ fn random_hex(length: usize) -> Result<String, ConfigError> {
     Seed::random().map(|seed| digest::short_hex(seed.expose().as_bytes(), length))
 }
 
-fn name(text: &str) -> Result<String, String> {
+fn parse_name(text: &str) -> Result<String, String> {
     let starts_with_letter = text.starts_with(|first: char| first.is_ascii_lowercase());
-    (is_dns_label(text) && starts_with_letter && text.len() <= MAX_NAME_LENGTH)
-        .then(|| text.to_owned())
-        .ok_or_else(|| format!("write at most {MAX_NAME_LENGTH} of a-z, 0-9 and -, first a letter, last no -"))
+    if !is_dns_label(text) || !starts_with_letter || text.len() > MAX_NAME_LENGTH {
+        return Err(format!(
+            "write at most {MAX_NAME_LENGTH} of a-z, 0-9 and -, first a letter, last no -"
+        ));
+    }
+    Ok(text.to_owned())
 }
 
-fn passphrase(text: &str) -> Result<String, &'static str> {
+fn parse_passphrase(text: &str) -> Result<String, &'static str> {
     if text.is_empty() || text.trim() != text || plain(text) != text {
         Err("write one line of visible text, without blanks around it")
     } else if !Network::parse(text).is_private() {
@@ -225,13 +236,12 @@ fn passphrase(text: &str) -> Result<String, &'static str> {
     }
 }
 
-fn home_domain(text: &str) -> Result<String, String> {
+fn parse_home_domain(text: &str) -> Result<String, String> {
     let is_domain = is_subdomain(text) && text.contains('.') && text.parse::<std::net::Ipv4Addr>().is_err();
-    (is_domain && text.len() <= MAX_HOME_DOMAIN_LENGTH)
-        .then(|| text.to_owned())
-        .ok_or_else(|| {
-            format!(
-                "write a domain such as example.org, in lower case and of at most {MAX_HOME_DOMAIN_LENGTH} characters"
-            )
-        })
+    if !is_domain || text.len() > MAX_HOME_DOMAIN_LENGTH {
+        return Err(format!(
+            "write a domain such as example.org, in lower case and of at most {MAX_HOME_DOMAIN_LENGTH} characters"
+        ));
+    }
+    Ok(text.to_owned())
 }

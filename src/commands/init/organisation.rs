@@ -1,4 +1,6 @@
-//! The files of a new organisation on a public network: a base, and an overlay for each of three clusters. Pure.
+//! Renders the files for a new organisation on a public network, from `templates/organisation/`.
+//!
+//! The organisation has three validators, each in its own cluster. They share a kustomize base, and each has an overlay.
 
 use serde_json::json;
 
@@ -15,39 +17,40 @@ use crate::util::text::plain;
 /// SEP-1 allows an alias of 16 characters, and a validator's number takes two.
 const MAX_ALIAS_LENGTH: usize = 14;
 
-/// All that differs between two organisations.
+/// The values that go into the templates.
 #[derive(Debug)]
 pub(super) struct NewOrganisation {
-    /// Tells it from a directory with the same names.
+    /// A random ID, with which the cluster rejects another directory that uses the same object names.
     pub(super) id: String,
     pub(super) namespace: String,
     pub(super) network: String,
     pub(super) home_domain: String,
     pub(super) seeds: [Seed; 3],
-    /// `None` if that is left to fill in.
+    /// The other organisations to trust, or `None` to leave a placeholder for them.
     pub(super) trust: Option<Trust>,
-    /// Whether its Secrets are a kustomization of their own.
+    /// Whether the Secrets get a separate kustomization, which stays out of git.
     pub(super) is_gitops: bool,
     pub(super) images: Images,
 }
 
 impl NewOrganisation {
-    /// Adds others to the quorum set. Fails if stellar-core would refuse the result.
-    pub(super) fn trust(&mut self, trust: Trust) -> Result<(), TrustError> {
+    /// Adds other organisations to the quorum set. Fails if stellar-core would reject the result.
+    pub(super) fn set_trust(&mut self, trust: Trust) -> Result<(), TrustError> {
         if !trust.config.contains_key("VALIDATORS") {
             return Err(TrustError::NoOthers);
         }
-        let refused = if trust.only_stellar_tomls {
-            TrustError::OnlyPublished
+
+        let wrap_error = if trust.only_stellar_tomls {
+            TrustError::OnlyStellarTomls
         } else {
             TrustError::Refused
         };
         self.trust = Some(trust);
-        core_config::base_config(&self.spec().ok_or(ConfigError::NoValidator)?).map_err(refused)?;
+        core_config::base_config(&self.spec().ok_or(ConfigError::NoValidator)?).map_err(wrap_error)?;
         Ok(())
     }
 
-    /// The part of the base that decides the quorum set.
+    /// Returns a minimal spec, with the fields that are needed to evaluate the quorum set.
     fn spec(&self) -> Option<StellarNodeSpec> {
         let spec = json!({
             "nodeType": "Validator",
@@ -58,17 +61,45 @@ impl NewOrganisation {
         serde_json::from_value(spec).ok()
     }
 
-    /// The set with which the first validator catches up; `None` if it can do so with that of the base. A stellar-core
-    /// that has not caught up sends no votes, so it cannot help another that needs it.
-    fn first_set(&self) -> Option<String> {
-        let (trust, [first, others @ ..]) = (self.trust.as_ref()?, &self.seeds);
+    /// Returns a temporary quorum set for the first validator, if the regular set needs the other two.
+    ///
+    /// stellar-core sends no votes until it has caught up, so three new validators would otherwise wait for each other.
+    fn first_start_quorum_set(&self) -> Option<String> {
+        let trust = self.trust.as_ref()?;
+        let [first, others @ ..] = &self.seeds;
         let set = QuorumSet::of_validator(&self.spec()?, first.public_key())?;
-        let is_blocked = set.is_blocked_by(&others.iter().map(Seed::public_key).collect());
-        is_blocked.then(|| trust.quorum_set_for_sole_validator(&self.home_domain))
+
+        let needs_others = set.is_blocked_by(&others.iter().map(Seed::public_key).collect());
+        if !needs_others {
+            return None;
+        }
+        Some(trust.quorum_set_for_sole_validator(&self.home_domain))
     }
 
-    /// Path and content of each file.
+    /// Returns the relative path and the content of each file.
     pub(super) fn files(&self) -> Vec<(String, String)> {
+        let mut files = self.shared_files();
+
+        for (number, seed) in self.numbered_seeds() {
+            for (path, text) in self.overlay_files(&number, seed) {
+                files.push((format!("cluster-{number}/{path}"), text));
+            }
+        }
+
+        if let Some(set) = self.first_start_quorum_set() {
+            for (name, template) in [
+                ("kustomization", include_str!("templates/organisation/first-start.yaml")),
+                ("validator", include_str!("templates/organisation/first-validator.yaml")),
+            ] {
+                let text = self.fill(template, &[("{quorum_set}", &indented(&set))]);
+                files.push((format!("first-start/{name}.yaml"), text));
+            }
+        }
+
+        files
+    }
+
+    fn shared_files(&self) -> Vec<(String, String)> {
         let quorum_set = indented(&self.quorum_set());
         let validators = self.for_each_validator(include_str!("templates/organisation/stellar-validator.toml"));
         let shared = [
@@ -87,8 +118,9 @@ impl NewOrganisation {
             ),
             ("base/peers.yaml", include_str!("templates/organisation/peers.yaml")),
         ];
+
         let keys = self.seeds.each_ref().map(|seed| format!("  \"{}\"", seed.public_key()));
-        let more = [
+        let extra_values = [
             ("{quorum_set}", &*quorum_set),
             ("{validators}", &validators),
             ("{keys}", &indented(&keys.join(",\n"))),
@@ -97,47 +129,32 @@ impl NewOrganisation {
             ("{instance}", "validator"),
             ("{port}", &default_peer_port().to_string()),
         ];
-        let mut files = Vec::from(shared.map(|(path, template)| (path.to_owned(), self.fill(template, &more))));
-        for (number, seed) in self.numbered() {
-            let fill = |template| self.fill(template, &[("{number}", &number)]);
-            let own = [
-                (
-                    "validator.yaml".to_owned(),
-                    fill(include_str!("templates/organisation/own.yaml")),
-                ),
-                (
-                    format!("{SECRETS}/archive.env"),
-                    fill(include_str!("templates/organisation/archive.txt")),
-                ),
-                (format!("{SECRETS}/seed.env"), seed_file(seed)),
-            ];
-            let overlay = kustomizations(
-                fill(include_str!("templates/organisation/overlay.yaml")),
-                fill(include_str!("templates/organisation/secrets.yaml")),
-                self.is_gitops,
-            );
-            let own = overlay.into_iter().chain(own);
-            files.extend(own.map(|(path, text)| (format!("cluster-{number}/{path}"), text)));
-        }
-        if let Some(set) = self.first_set() {
-            let first = [
-                ("kustomization", include_str!("templates/organisation/first-start.yaml")),
-                ("validator", include_str!("templates/organisation/first-validator.yaml")),
-            ];
-            let fill = |template| self.fill(template, &[("{quorum_set}", &indented(&set))]);
-            files.extend(first.map(|(name, template)| (format!("first-start/{name}.yaml"), fill(template))));
-        }
+
+        Vec::from(shared.map(|(path, template)| (path.to_owned(), self.fill(template, &extra_values))))
+    }
+
+    fn overlay_files(&self, number: &str, seed: &Seed) -> Vec<(String, String)> {
+        let values = [("{number}", number)];
+        let overlay = self.fill(include_str!("templates/organisation/overlay.yaml"), &values);
+        let generators = self.fill(include_str!("templates/organisation/secrets.yaml"), &values);
+        let validator = self.fill(include_str!("templates/organisation/own.yaml"), &values);
+        let credentials = self.fill(include_str!("templates/organisation/archive.txt"), &values);
+
+        let mut files = kustomizations(overlay, generators, self.is_gitops);
+        files.push(("validator.yaml".to_owned(), validator));
+        files.push((format!("{SECRETS}/archive.env"), credentials));
+        files.push((format!("{SECRETS}/seed.env"), seed_file(seed)));
         files
     }
 
-    /// What to do next.
+    /// Returns the instructions to print after the files are written.
     pub(super) fn next_steps(&self, directory: &str) -> String {
         let template = include_str!("templates/organisation/next.txt");
-        let starts_alone = self.first_set().is_some();
+        let starts_alone = self.first_start_quorum_set().is_some();
         let conditions = [("first start", starts_alone), ("no first start", !starts_alone)];
         let notes = self.trust.iter().flat_map(|trust| &trust.notes);
         let notes: String = notes.map(|note| format!("\n  - {}", plain(note))).collect();
-        self.fill_if(
+        self.fill_with_conditions(
             template,
             &conditions,
             &[("{directory}", &quote_for_shell(directory)), ("{notes}", &notes)],
@@ -148,40 +165,47 @@ impl NewOrganisation {
         self.trust.as_ref().map_or(&[], |trust| &trust.peers)
     }
 
-    /// One text serves all three, because each pod leaves out its own entry.
+    /// Returns the `quorumSet` for all three validators. They can share it because each pod leaves out its own entry.
     fn quorum_set(&self) -> String {
         let others = self
             .trust
             .as_ref()
             .map(|trust| trust.config.to_string())
             .unwrap_or_default();
-        let own = self.for_each_validator(include_str!("templates/organisation/quorum-validator.toml"));
+        let members = self.for_each_validator(include_str!("templates/organisation/quorum-validator.toml"));
         let template = include_str!("templates/organisation/quorum.toml");
-        self.fill(template, &[("{others}", others.trim()), ("{validators}", &own)])
+        self.fill(template, &[("{others}", others.trim()), ("{validators}", &members)])
     }
 
-    fn numbered(&self) -> impl Iterator<Item = (String, &Seed)> {
+    fn numbered_seeds(&self) -> impl Iterator<Item = (String, &Seed)> {
         (1_u8..).map(|number| number.to_string()).zip(&self.seeds)
     }
 
     fn for_each_validator(&self, template: &str) -> String {
         let entries = self
-            .numbered()
+            .numbered_seeds()
             .map(|(number, seed)| self.fill(template, &[("{number}", &number), ("{key}", seed.public_key())]));
         entries.collect::<Vec<_>>().join("\n").trim_end().to_owned()
     }
 
-    fn fill(&self, template: &str, more: &[(&str, &str)]) -> String {
-        self.fill_if(template, &[], more)
+    fn fill(&self, template: &str, extra_values: &[(&str, &str)]) -> String {
+        self.fill_with_conditions(template, &[], extra_values)
     }
 
-    fn fill_if(&self, template: &str, conditions: &[(&str, bool)], more: &[(&str, &str)]) -> String {
+    fn fill_with_conditions(
+        &self,
+        template: &str,
+        conditions: &[(&str, bool)],
+        extra_values: &[(&str, &str)],
+    ) -> String {
         let name = self.home_domain.replace('.', "-");
         let alias: String = name.chars().take(MAX_ALIAS_LENGTH).collect();
-        // A trial on testnet must leave the names and the archives of mainnet free.
+        // A trial on testnet gets its own host names and archive paths, so that those for mainnet stay free.
         let is_testnet = self.network == "testnet";
-        let (subdomain, archives) = if is_testnet { ("testnet.", "testnet/") } else { ("", "") };
-        let texts: [(&str, &str); _] = [
+        let subdomain = if is_testnet { "testnet." } else { "" };
+        let archives = if is_testnet { "testnet/" } else { "" };
+
+        let placeholders: [(&str, &str); _] = [
             ("{hosts}", &format!("{subdomain}{}", self.home_domain)),
             ("{archives}", archives),
             ("{id}", &self.id),
@@ -193,11 +217,12 @@ impl NewOrganisation {
             ("{alias}", alias.trim_end_matches('-')),
             ("{fill_in}", FILL_IN),
         ];
+
         let is_rated = self
             .trust
             .as_ref()
             .is_some_and(|trust| trust.has_quality_for(&self.home_domain));
-        let always = [
+        let common_conditions = [
             ("namespace", self.namespace != NAMESPACE),
             ("gitops", self.is_gitops),
             ("no gitops", !self.is_gitops),
@@ -208,18 +233,22 @@ impl NewOrganisation {
             ("peers", !self.peers().is_empty()),
             ("unrated", !is_rated),
         ];
+
         let values = Values {
             images: &self.images,
-            conditions: &[&always[..], conditions].concat(),
+            conditions: &[&common_conditions[..], conditions].concat(),
             validators: &[],
-            placeholders: &[&texts[..], more].concat(),
+            placeholders: &[&placeholders[..], extra_values].concat(),
         };
         values.fill(template)
     }
 }
 
-/// A text as the block of `quorumSet`.
+/// Indents text for a YAML block inside `validatorConfig`.
 fn indented(text: &str) -> String {
-    let indent = |line: &str| format!("      {line}").trim_end().to_owned();
-    text.lines().map(indent).collect::<Vec<_>>().join("\n")
+    let lines: Vec<_> = text
+        .lines()
+        .map(|line| format!("      {line}").trim_end().to_owned())
+        .collect();
+    lines.join("\n")
 }

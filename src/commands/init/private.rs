@@ -1,4 +1,6 @@
-//! The files of a new private network. Pure.
+//! Renders the files for a new private network, from `templates/private/`.
+//!
+//! The network has validators, Stellar RPC and friendbot, and optionally Horizon with its database.
 
 use super::images::Images;
 use super::template::{Values, quote_for_shell, quote_for_yaml, quoted};
@@ -8,38 +10,40 @@ use crate::core_config::Seed;
 use crate::crd::BackupUrl;
 use crate::labels;
 
-/// All that differs between two networks.
+/// The values that go into the templates.
 #[derive(Debug)]
 pub(super) struct NewNetwork {
-    /// Tells it from a network with the same names, even with the same passphrase.
+    /// A random ID, with which the cluster rejects another directory that has the same names or even the same passphrase.
     pub(super) id: String,
     /// The start of each object's name: empty, or a name and `-`.
     pub(super) prefix: String,
     pub(super) namespace: String,
     pub(super) passphrase: String,
-    /// `None` for the newest.
+    /// The protocol version to vote for, or `None` for the newest.
     pub(super) protocol: Option<u16>,
     pub(super) seeds: Vec<Seed>,
+    /// The seed of the root account, from which friendbot funds new accounts.
     pub(super) root: Seed,
-    /// That of Horizon's database; `None` without Horizon.
-    pub(super) password: Option<String>,
+    /// The password of Horizon's database, or `None` if the network has no Horizon.
+    pub(super) horizon_password: Option<String>,
     pub(super) backup: Option<BackupUrl>,
     pub(super) is_throwaway: bool,
-    /// Whether its Secrets are a kustomization of their own.
+    /// Whether the Secrets get a separate kustomization, which stays out of git.
     pub(super) is_gitops: bool,
     pub(super) images: Images,
 }
 
 impl NewNetwork {
-    /// Path and content of each file.
+    /// Returns the relative path and the content of each file.
     pub(super) fn files(&self) -> Vec<(String, String)> {
-        let validators = self.validators().zip(&self.seeds).map(|(name, seed)| {
+        let validators = self.validator_names().zip(&self.seeds).map(|(name, seed)| {
             let template = include_str!("templates/private/validator.yaml");
             template
                 .replace("{validator}", &name)
                 .replace("{key}", seed.public_key())
         });
         let validators = validators.collect::<Vec<_>>().join("---\n");
+
         let mut templates = vec![
             ("references.yaml", include_str!("templates/private/references.yaml")),
             ("validators.yaml", &validators),
@@ -54,29 +58,33 @@ impl NewNetwork {
         if self.backup.is_some() {
             templates.push(("secrets/backup.env", include_str!("templates/private/backup.txt")));
         }
+
         let mut files = kustomizations(
             self.fill(include_str!("templates/private/kustomization.yaml"), &[]),
             self.fill(include_str!("templates/private/secrets.yaml"), &[]),
             self.is_gitops,
         );
-        if let Some(password) = &self.password {
+        if let Some(horizon_password) = &self.horizon_password {
             templates.push(("horizon.yaml", include_str!("templates/private/horizon.yaml")));
             templates.push(("postgres.yaml", include_str!("templates/private/postgres.yaml")));
-            let url = format!("postgres://horizon:{password}@/horizon?sslmode=disable");
-            let variables = format!("POSTGRES_PASSWORD={password}\n{}={url}\n", labels::DATABASE_URL_KEY);
+            let url = format!("postgres://horizon:{horizon_password}@/horizon?sslmode=disable");
+            let variables = format!(
+                "POSTGRES_PASSWORD={horizon_password}\n{}={url}\n",
+                labels::DATABASE_URL_KEY
+            );
             files.push((format!("{SECRETS}/horizon-database.env"), variables));
         }
-        files.extend(
-            templates
-                .into_iter()
-                .map(|(path, template)| (path.to_owned(), self.fill(template, &[]))),
-        );
-        let seeds = self.validators().zip(&self.seeds);
-        files.extend(seeds.map(|(name, seed)| (format!("{SECRETS}/{name}.env"), seed_file(seed))));
+
+        for (path, template) in templates {
+            files.push((path.to_owned(), self.fill(template, &[])));
+        }
+        for (name, seed) in self.validator_names().zip(&self.seeds) {
+            files.push((format!("{SECRETS}/{name}.env"), seed_file(seed)));
+        }
         files
     }
 
-    /// What to do next.
+    /// Returns the instructions to print after the files are written.
     pub(super) fn next_steps(&self, directory: &str) -> String {
         self.fill(
             include_str!("templates/private/next.txt"),
@@ -84,13 +92,13 @@ impl NewNetwork {
         )
     }
 
-    fn validators(&self) -> impl Iterator<Item = String> {
+    fn validator_names(&self) -> impl Iterator<Item = String> {
         (1..=self.seeds.len()).map(|number| format!("{}validator-{number}", self.prefix))
     }
 
-    fn fill(&self, template: &str, more: &[(&str, &str)]) -> String {
+    fn fill(&self, template: &str, extra_values: &[(&str, &str)]) -> String {
         let protocol = self.protocol.map_or("Newest".to_owned(), |number| number.to_string());
-        let texts: [(&str, &str); _] = [
+        let placeholders: [(&str, &str); _] = [
             ("{id}", &self.id),
             ("{secrets}", &secrets_prefix(self.is_gitops)),
             ("{prefix}", &self.prefix),
@@ -111,10 +119,11 @@ impl NewNetwork {
             ("{root}", self.root.expose()),
             ("{retention}", if self.is_throwaway { "Delete" } else { "Retain" }),
         ];
+
         let values = Values {
             images: &self.images,
             conditions: &[
-                ("horizon", self.password.is_some()),
+                ("horizon", self.horizon_password.is_some()),
                 ("throwaway", self.is_throwaway),
                 ("backup", self.backup.is_some()),
                 ("history", self.backup.is_some() || self.is_throwaway),
@@ -126,8 +135,8 @@ impl NewNetwork {
                 ("name", !self.prefix.is_empty()),
                 ("no name", self.prefix.is_empty()),
             ],
-            validators: &self.validators().collect::<Vec<_>>(),
-            placeholders: &[&texts[..], more].concat(),
+            validators: &self.validator_names().collect::<Vec<_>>(),
+            placeholders: &[&placeholders[..], extra_values].concat(),
         };
         values.fill(template)
     }

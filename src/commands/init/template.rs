@@ -1,13 +1,14 @@
-//! Fills in the files of `templates`. Pure.
+//! A minimal template engine for the files in `templates/`.
 //!
-//! A line that ends with `#if NAME` is written only where that condition holds. A line with `{validator}` is written for
-//! each validator.
+//! - A placeholder such as `{namespace}` is replaced with its value. Other text in braces is left alone.
+//! - A line that ends with `#if NAME` is omitted if that condition is false.
+//! - A line that contains `{validator}` is repeated for each validator.
 
 use serde_json::Value;
 
 use super::images::Images;
 
-/// What a directory puts into its templates.
+/// The inputs for rendering a template.
 pub(super) struct Values<'a> {
     pub(super) images: &'a Images,
     /// The conditions, and whether each holds.
@@ -33,7 +34,7 @@ impl Values<'_> {
     }
 }
 
-/// Replaces the placeholders in one pass, so that a user's `{root}` stays text.
+/// Replaces the placeholders in a single pass, so that a user-supplied value containing `{root}` is not expanded.
 pub(crate) fn substitute(text: &str, values: &[(&str, &str)]) -> String {
     let pieces = text.split_inclusive('}').flat_map(|piece| {
         let found = values
@@ -44,28 +45,33 @@ pub(crate) fn substitute(text: &str, values: &[(&str, &str)]) -> String {
     pieces.collect()
 }
 
-/// A string of JSON, which is also one of YAML and of TOML.
+/// Quotes text as a JSON string, which is also valid in YAML and TOML.
 pub(crate) fn quoted(text: &str) -> String {
     Value::from(text).to_string()
 }
 
-/// A passphrase of the usual form, `Words ; 2026`, needs no quotes.
+/// Quotes a passphrase for YAML, unless it has the usual form `Words ; 2026`, which needs no quotes.
 pub(super) fn quote_for_yaml(text: &str) -> String {
-    let is_plain =
-        |word: &str| !word.is_empty() && word.chars().all(|sign| sign.is_ascii_alphanumeric() || sign == ';');
-    match text.contains(';') && text.split(' ').all(is_plain) {
-        true => text.to_owned(),
-        false => quoted(text),
+    let has_plain_characters = text
+        .bytes()
+        .all(|byte| byte.is_ascii_alphanumeric() || b"; ".contains(&byte));
+    let has_extra_spaces = text.split(' ').any(str::is_empty);
+
+    if text.contains(';') && has_plain_characters && !has_extra_spaces {
+        text.to_owned()
+    } else {
+        quoted(text)
     }
 }
 
-/// A text as one word of a shell.
+/// Quotes text as a single shell word, if it has special characters.
 pub(crate) fn quote_for_shell(text: &str) -> String {
-    match text
-        .chars()
-        .all(|sign| sign.is_ascii_alphanumeric() || "/._-".contains(sign))
-    {
-        true => text.to_owned(),
-        false => format!("'{}'", text.replace('\'', r"'\''")),
+    let is_plain = text
+        .bytes()
+        .all(|byte| byte.is_ascii_alphanumeric() || b"/._-".contains(&byte));
+    if is_plain {
+        text.to_owned()
+    } else {
+        format!("'{}'", text.replace('\'', r"'\''"))
     }
 }

@@ -1,4 +1,7 @@
-//! Whom an organisation trusts besides itself, from files of the user. Pure.
+//! Merges the files of `init --trust` into the part of a quorum set that lists other organisations.
+//!
+//! Each file is a `stellar-core.cfg` or an organisation's `stellar.toml`. stellar-core derives the quorum set from the
+//! `[[VALIDATORS]]` entries, and from the quality that `[[HOME_DOMAINS]]` assigns to each organisation.
 
 use toml::{Table, Value};
 
@@ -8,8 +11,8 @@ use crate::commands::import::reader::{ConfigFile, add_entry, entries, string_fie
 use crate::core_config::{ConfigError, pitfalls, sdf};
 use crate::crd::Network;
 
-/// The keys that count in a file.
-const OF_TRUST: [&str; 6] = [
+/// The config keys that are taken from a file.
+const TRUST_KEYS: [&str; 6] = [
     "VALIDATORS",
     "HOME_DOMAINS",
     "KNOWN_PEERS",
@@ -30,7 +33,7 @@ pub(crate) enum TrustError {
         "a stellar.toml gives one organisation and no settings, so repeat --trust for further ones, or for a file with \
          keys such as UNSAFE_QUORUM"
     )]
-    OnlyPublished(#[source] ConfigError),
+    OnlyStellarTomls(#[source] ConfigError),
 }
 
 /// The part of a quorum set that the user chose.
@@ -40,7 +43,7 @@ pub(super) struct Trust {
     pub(super) peers: Vec<String>,
     /// Whether each file was a stellar.toml.
     pub(super) only_stellar_tomls: bool,
-    /// What was changed or left out.
+    /// Messages for the user about what was changed or ignored.
     pub(super) notes: Vec<String>,
 }
 
@@ -54,19 +57,21 @@ impl Trust {
             only_stellar_tomls: files.iter().all(|file| file.is_stellar_toml),
             ..Self::default()
         };
-        // The user's qualities come before those that follow from a stellar.toml.
+
+        // Configs go first, so that a quality chosen by the user wins over the default for a stellar.toml.
         files.sort_by_key(|file| file.is_stellar_toml);
         for file in &files {
-            check(file, network, home_domain)?;
-            let known = entries(&trust.config, "VALIDATORS").len();
+            validate_file(file, network, home_domain)?;
+            let count_before = entries(&trust.config, "VALIDATORS").len();
             trust.add(file)?;
-            if entries(&trust.config, "VALIDATORS").len() == known {
+            if entries(&trust.config, "VALIDATORS").len() == count_before {
                 trust.notes.push(format!(
                     "{}: it adds no validator to those of the other files",
                     file.input.name
                 ));
             }
         }
+
         let validators = entries(&trust.config, "VALIDATORS");
         for domain in entries(&trust.config, "HOME_DOMAINS").iter().filter_map(domain_of) {
             if domain != home_domain && !validators.iter().any(|entry| domain_of(entry) == Some(domain)) {
@@ -80,12 +85,15 @@ impl Trust {
                 .notes
                 .push("no other organisation has an ADDRESS, so there is nobody to dial: add some".to_owned());
         }
+
         Ok(trust)
     }
 
-    /// The file may be a whole stellar-core.cfg, with a seed and the password of a database.
+    /// Copies only the [`TRUST_KEYS`], because the file may be a complete config with a seed and a database password.
     fn add(&mut self, file: &ConfigFile) -> Result<(), InputError> {
-        let (mut notes, mut left_out) = (file.notes.clone(), Vec::new());
+        let mut notes = file.notes.clone();
+        let mut ignored_keys = Vec::new();
+
         for (key, value) in &file.table {
             let items = entries(&file.table, key).iter();
             match key.as_str() {
@@ -95,20 +103,25 @@ impl Trust {
                         return Err(file.error(key, None, format!("another file has another {key}: keep one")));
                     }
                 }
-                "HOME_DOMAINS" if file.is_stellar_toml => notes.extend(items.filter_map(|entry| self.rate(entry))),
+                "HOME_DOMAINS" if file.is_stellar_toml => {
+                    notes.extend(items.filter_map(|entry| self.add_default_quality(entry)));
+                }
                 "HOME_DOMAINS" | "VALIDATORS" => {
-                    items.for_each(|entry| add_entry(&mut self.config, key, entry.clone()));
+                    for entry in items {
+                        add_entry(&mut self.config, key, entry.clone());
+                    }
                 }
                 "KNOWN_PEERS" | "PREFERRED_PEERS" => {
                     self.peers.extend(items.filter_map(Value::as_str).map(str::to_owned));
                 }
-                _ => left_out.push(key.as_str()),
+                _ => ignored_keys.push(key.as_str()),
             }
         }
-        if !left_out.is_empty() {
+
+        if !ignored_keys.is_empty() {
             notes.push(format!(
                 "these keys do not say whom to trust, and are left out: {}",
-                left_out.join(", ")
+                ignored_keys.join(", ")
             ));
         }
         self.notes
@@ -116,23 +129,23 @@ impl Trust {
         Ok(())
     }
 
-    /// Takes the quality that follows from a stellar.toml, unless the domain has one. Returns the note about that.
-    fn rate(&mut self, entry: &Value) -> Option<String> {
+    /// Adds the quality that was derived from a stellar.toml, unless the domain has a quality. Returns a note if added.
+    fn add_default_quality(&mut self, entry: &Value) -> Option<String> {
         let domain = domain_of(entry).filter(|domain| !self.has_quality_for(domain))?;
         add_entry(&mut self.config, "HOME_DOMAINS", entry.clone());
         Some(format!("{domain} got the quality {}", string_field(entry, "QUALITY")?))
     }
 
-    /// Whether it gives a domain a quality.
     pub(super) fn has_quality_for(&self, domain: &str) -> bool {
         entries(&self.config, "HOME_DOMAINS")
             .iter()
             .any(|entry| domain_of(entry) == Some(domain))
     }
 
-    /// The quorum set of a validator that is the only one of its home domain.
+    /// Returns a quorum set in which the validator is the only member of its home domain.
     pub(super) fn quorum_set_for_sole_validator(&self, home_domain: &str) -> String {
-        let [mut domains, validators] = ["HOME_DOMAINS", "VALIDATORS"].map(|key| entries(&self.config, key).to_vec());
+        let validators = entries(&self.config, "VALIDATORS").to_vec();
+        let mut domains = entries(&self.config, "HOME_DOMAINS").to_vec();
         domains.retain(|entry| domain_of(entry) != Some(home_domain));
         // A higher quality needs three validators.
         domains.push(toml::toml! { HOME_DOMAIN = home_domain QUALITY = "MEDIUM" }.into());
@@ -140,68 +153,80 @@ impl Trust {
     }
 }
 
-/// Refuses a file that is not about other organisations of this network.
-fn check(file: &ConfigFile, network: &Network, home_domain: &str) -> Result<(), InputError> {
+/// Checks that a file describes other organisations on the same network, and is safe to publish.
+fn validate_file(file: &ConfigFile, network: &Network, home_domain: &str) -> Result<(), InputError> {
     if let Some(other) = file
         .text("NETWORK_PASSPHRASE")
         .map(Network::parse)
         .filter(|other| other != network)
     {
-        let (theirs, ours) = (other.display_name(), network.display_name());
+        let theirs = other.display_name();
+        let ours = network.display_name();
         let message =
             format!("it is a file of {theirs}, and --network is {ours}: give a file of {ours}, or correct the flag");
         return Err(file.error("NETWORK_PASSPHRASE", None, message));
     }
+
     if file.table.contains_key("QUORUM_SET") {
         let message = "a [QUORUM_SET] does not say which validators belong to one organisation: replace it by \
                        [[HOME_DOMAINS]] and [[VALIDATORS]], or give their stellar.toml files. `stellar-operator import` \
                        moves a validator with such a set";
         return Err(file.error("QUORUM_SET", None, message));
     }
-    let is_own = |domain: &str| {
-        domain
-            .trim_start_matches("www.")
-            .eq_ignore_ascii_case(home_domain.trim_start_matches("www."))
-    };
-    let taken = format!(
-        "it has validators of {home_domain}, and init would add three with new keys: move yours with `stellar-operator \
-         import DIRECTORY CONFIG...`, or remove them from this file"
-    );
-    if file.text("NODE_HOME_DOMAIN").is_some_and(is_own) {
-        return Err(file.error("NODE_HOME_DOMAIN", None, taken));
+
+    if is_same_domain(file.text("NODE_HOME_DOMAIN"), home_domain) {
+        return Err(file.error("NODE_HOME_DOMAIN", None, describe_existing_validators(home_domain)));
     }
-    let problem = |entry: &Value| {
-        let command = string_field(entry, "HISTORY").unwrap_or_default();
-        if domain_of(entry).is_some_and(is_own) {
-            Some(taken.clone())
-        } else if has_password(command) {
-            Some(
-                "HISTORY seems to hold a password, and the quorum set is public: write a command without one"
-                    .to_owned(),
-            )
-        } else {
-            let of_command =
-                pitfalls::command_warning("get", command, &[]).map(|problem| format!("HISTORY: {problem}"));
-            of_command.or_else(|| sdf::wrong_network_problem(&entry.to_string().replace('#', ""), network))
-        }
-    };
     for key in ["VALIDATORS", "KNOWN_PEERS", "PREFERRED_PEERS"] {
-        let mut all = entries(&file.table, key).iter().enumerate();
-        all.try_for_each(|(place, entry)| {
-            problem(entry).map_or(Ok(()), |message| Err(file.error(key, Some(place), message)))
-        })?;
+        for (index, entry) in entries(&file.table, key).iter().enumerate() {
+            if let Some(message) = entry_problem(entry, network, home_domain) {
+                return Err(file.error(key, Some(index), message));
+            }
+        }
     }
-    let is_set = |key: &&str| {
-        file.table
-            .get(*key)
-            .is_some_and(|value| !value.as_array().is_some_and(Vec::is_empty))
-    };
-    if !OF_TRUST.iter().any(is_set) {
+
+    let has_trust_settings = TRUST_KEYS
+        .iter()
+        .filter_map(|key| file.table.get(*key))
+        .any(|value| !value.as_array().is_some_and(Vec::is_empty));
+    if !has_trust_settings {
         let message = "it names no validator of another organisation and no setting of a quorum set, as after a failed \
                        download: get it again, or leave it out";
         return Err(file.input.error(None, message));
     }
     Ok(())
+}
+
+/// Checks a validator entry or a peer address.
+fn entry_problem(entry: &Value, network: &Network, home_domain: &str) -> Option<String> {
+    if is_same_domain(domain_of(entry), home_domain) {
+        return Some(describe_existing_validators(home_domain));
+    }
+
+    let command = string_field(entry, "HISTORY").unwrap_or_default();
+    if has_password(command) {
+        return Some(
+            "HISTORY seems to hold a password, and the quorum set is public: write a command without one".to_owned(),
+        );
+    }
+    if let Some(problem) = pitfalls::command_warning("get", command, &[]) {
+        return Some(format!("HISTORY: {problem}"));
+    }
+
+    // The entry is formatted on one line, where a `#` in a name would be mistaken for a comment.
+    sdf::wrong_network_problem(&entry.to_string().replace('#', ""), network)
+}
+
+fn is_same_domain(domain: Option<&str>, home_domain: &str) -> bool {
+    let home_domain = home_domain.trim_start_matches("www.");
+    domain.is_some_and(|domain| domain.trim_start_matches("www.").eq_ignore_ascii_case(home_domain))
+}
+
+fn describe_existing_validators(home_domain: &str) -> String {
+    format!(
+        "it has validators of {home_domain}, and init would add three with new keys: move yours with `stellar-operator \
+         import DIRECTORY CONFIG...`, or remove them from this file"
+    )
 }
 
 fn domain_of(entry: &Value) -> Option<&str> {

@@ -1,4 +1,7 @@
-//! Writes the files of a directory. A new file overwrites none, and git sees no secret.
+//! Writes the output of `init` and `import` to disk.
+//!
+//! The files may hold the only copy of a seed. A new file therefore never overwrites an existing file, and secret files
+//! are private to their owner and ignored by git.
 
 use std::collections::BTreeSet;
 use std::fs::{self, OpenOptions};
@@ -11,15 +14,15 @@ use crate::commands::check::manifests::KUSTOMIZATION_FILES;
 use crate::core_config::Seed;
 use crate::labels;
 
-/// The directory, beside a kustomization, of the files that only their owner may read.
+/// The subdirectory of a kustomization that holds its secret files.
 pub(crate) const SECRETS: &str = "secrets";
 
-/// The text from which kustomize generates the Secret of a seed.
+/// Returns the env file from which kustomize generates a seed's Secret.
 pub(super) fn seed_file(seed: &Seed) -> String {
     format!("{}={}\n", labels::SEED_KEY, seed.expose())
 }
 
-/// Path and content of a kustomization with the generators of its Secrets. For GitOps those are a second one, in `secrets`.
+/// Returns the path and content of each kustomization. For GitOps, the Secret generators get their own in `secrets/`.
 pub(super) fn kustomizations(objects: String, generators: String, is_gitops: bool) -> Vec<(String, String)> {
     let [name, ..] = KUSTOMIZATION_FILES;
     if is_gitops {
@@ -29,7 +32,7 @@ pub(super) fn kustomizations(objects: String, generators: String, is_gitops: boo
     }
 }
 
-/// The start of a secret file's path in those generators.
+/// Returns the path from the kustomization with the Secret generators to the secret files.
 pub(super) fn secrets_prefix(is_gitops: bool) -> String {
     if is_gitops {
         String::new()
@@ -38,23 +41,28 @@ pub(super) fn secrets_prefix(is_gitops: bool) -> String {
     }
 }
 
-/// Writes files, given by path and content. Writes none if one exists, or would land in a kustomization.
+/// Writes `files`, given as relative path and content, under `root`.
+///
+/// Writes nothing if any of the files exists, or if any of their directories already has a kustomization.
 pub(crate) fn new_directory(root: &Path, files: &[(String, String)]) -> Result<(), InitError> {
-    let paths = || files.iter().map(|(name, _)| Path::new(name));
-    let directories: BTreeSet<&Path> = paths().flat_map(|path| path.ancestors().skip(1)).collect();
+    let paths = files.iter().map(|(name, _)| Path::new(name));
+    let directories: BTreeSet<&Path> = paths.clone().flat_map(|path| path.ancestors().skip(1)).collect();
+
     let kustomizations = directories
         .iter()
         .flat_map(|directory| KUSTOMIZATION_FILES.map(|name| root.join(directory).join(name)));
-    let mut needed = kustomizations.chain(paths().map(|path| root.join(path)));
-    if let Some(path) = needed.find(|path| path.symlink_metadata().is_ok()) {
+    let mut must_not_exist = kustomizations.chain(paths.map(|path| root.join(path)));
+    if let Some(path) = must_not_exist.find(|path| path.symlink_metadata().is_ok()) {
         return Err(InitError::Exists(path));
     }
-    // First, so that git never sees a secret.
+
+    // The ignore rules are written first, so that git never sees a secret.
     for secrets in directories.iter().filter(|directory| directory.ends_with(SECRETS)) {
         let secrets = root.join(secrets);
         ignore_in_clones(&secrets.with_file_name(".gitignore"))?;
         ignore_here(&secrets)?;
     }
+
     files.iter().try_for_each(|(name, text)| new_file(root, name, text))
 }
 
@@ -64,18 +72,19 @@ pub(super) fn new_file(root: &Path, name: &str, text: &str) -> Result<(), InitEr
     create(&path, text, if is_secret { 0o600 } else { 0o644 }).map_err(|error| InitError::Write(path, error))
 }
 
-/// Replaces the content of a file, so that a reader and a crash find the old text or the new one.
+/// Atomically replaces the content of a file, and keeps its permissions.
 pub(super) fn replace(path: &Path, text: &str) -> io::Result<()> {
-    // A link stays a link.
+    // For a symbolic link, the target is replaced rather than the link.
     let path = path.canonicalize()?;
-    let draft = path.with_file_name(format!(
+    let temporary = path.with_file_name(format!(
         ".kustomization-{}",
         super::random_hex(12).map_err(io::Error::other)?
     ));
-    let replaced = create(&draft, text, 0o600)
-        .and_then(|()| fs::set_permissions(&draft, path.metadata()?.permissions()))
-        .and_then(|()| fs::rename(&draft, &path));
-    replaced.inspect_err(|_| drop(fs::remove_file(&draft)))
+
+    let replaced = create(&temporary, text, 0o600)
+        .and_then(|()| fs::set_permissions(&temporary, path.metadata()?.permissions()))
+        .and_then(|()| fs::rename(&temporary, &path));
+    replaced.inspect_err(|_| drop(fs::remove_file(&temporary)))
 }
 
 /// Adds `secrets` to a `.gitignore`. That file is committed, so it also protects each clone.
@@ -83,18 +92,20 @@ fn ignore_in_clones(path: &Path) -> Result<(), InitError> {
     let line = format!("/{SECRETS}/\n");
     let written = match path.symlink_metadata() {
         Err(_) => create(path, &line, 0o644),
-        // Its last line may have no end.
-        Ok(found) if found.is_file() => OpenOptions::new()
+        // The existing file may not end with a newline.
+        Ok(metadata) if metadata.is_file() => OpenOptions::new()
             .append(true)
             .open(path)
             .and_then(|mut file| write!(file, "\n{line}")),
-        // git follows no link here.
+        // git does not follow a `.gitignore` that is a symbolic link.
         Ok(_) => return Err(InitError::Exists(path.to_owned())),
     };
     written.map_err(|error| InitError::Write(path.to_owned(), error))
 }
 
-/// Protects a copy of the directory `secrets` alone. This `.gitignore` ignores itself, so a clone lacks it.
+/// Writes a `.gitignore` inside `secrets/`, which protects the directory if it is copied into another repository.
+///
+/// The file ignores itself, so it is not present in a clone.
 pub(super) fn ignore_here(secrets: &Path) -> Result<(), InitError> {
     let path = secrets.join(".gitignore");
     match create(&path, "*\n", 0o600) {
@@ -104,7 +115,10 @@ pub(super) fn ignore_here(secrets: &Path) -> Result<(), InitError> {
 }
 
 pub(super) fn create(path: &Path, text: &str, mode: u32) -> io::Result<()> {
-    path.parent().map_or(Ok(()), fs::create_dir_all)?;
+    if let Some(parent) = path.parent() {
+        fs::create_dir_all(parent)?;
+    }
+
     let mut file = OpenOptions::new().write(true).create_new(true).mode(mode).open(path)?;
     file.write_all(text.as_bytes())?;
     file.sync_all()
