@@ -1,4 +1,7 @@
-//! Checks the rights of the account in advance: optional kinds are skipped with a warning.
+//! Checks the user's permissions before `peers` starts its watches.
+//!
+//! A forbidden watch would retry until the command timed out. Checking first turns a missing permission into a clear
+//! error, or into a warning if the command can do without that kind of object.
 
 use std::fmt::Debug;
 
@@ -21,123 +24,143 @@ use crate::crd::StellarNode;
 use crate::kubernetes::api::{ApiError, deadline};
 use crate::labels;
 
-/// Status of an answer if the account lacks a right.
 pub(super) const FORBIDDEN: u16 = 403;
-/// Most lists that are asked for the operator's namespace.
-const MOST_LISTS: u32 = 500;
-/// Status of an answer for an unknown kind.
-const UNKNOWN: u16 = 404;
+const NOT_FOUND: u16 = 404;
 
-/// Requests one object of each kind, and returns the optional kinds that the account may not read.
-///
-/// Other errors are left to the watches, which retry.
+/// How many peer lists one request reads when looking for the operator's namespace.
+const MAX_PEER_LISTS: u32 = 500;
+
+/// Requests one object of each kind, and returns the optional kinds that the user may not read.
 ///
 /// # Errors
-/// Fails if the account may not read a required kind.
+/// Fails if a required kind is forbidden or the CRD is missing. Other errors are left to the watches, which retry.
 pub(crate) async fn check_permissions(
     client: &Client,
     scope: &Scope,
-    slots_in: &str,
+    slots_namespace: &str,
 ) -> Result<Vec<OptionalKind>, PeersCommandError> {
-    let mut refused = Vec::new();
-    let mut without = Vec::new();
+    let mut forbidden = Vec::new();
+    let mut skipped = Vec::new();
+
     for part in scope.parts() {
-        let (nodes, stateful_sets, pods, config_maps, budgets, refusals) = tokio::join!(
-            ask::<StellarNode>(client, &part),
-            ask::<StatefulSet>(client, &part),
-            ask::<Pod>(client, &part),
-            ask::<ConfigMap>(client, &part),
-            ask::<PodDisruptionBudget>(client, &part),
-            ask::<Event>(client, &part),
+        let (nodes, stateful_sets, pods, config_maps, budgets, events) = tokio::join!(
+            probe::<StellarNode>(client, &part),
+            probe::<StatefulSet>(client, &part),
+            probe::<Pod>(client, &part),
+            probe::<ConfigMap>(client, &part),
+            probe::<PodDisruptionBudget>(client, &part),
+            probe::<Event>(client, &part),
         );
-        if nodes == Some(UNKNOWN) {
+        if nodes == Some(NOT_FOUND) {
             return Err(PeersCommandError::NotInstalled);
         }
-        let needed = [
+
+        let required = [
             ("stellarnodes", nodes),
             ("statefulsets", stateful_sets),
             ("pods", pods),
             ("configmaps", config_maps),
         ];
-        refused.extend(needed.into_iter().filter(|(_, answer)| *answer == Some(FORBIDDEN)));
-        if budgets == Some(FORBIDDEN) && !without.contains(&OptionalKind::Budgets) {
-            without.push(OptionalKind::Budgets);
+        for (kind, status) in required {
+            if status == Some(FORBIDDEN) {
+                forbidden.push(kind);
+            }
         }
-        if refusals == Some(FORBIDDEN) && !without.contains(&OptionalKind::Refusals) {
-            without.push(OptionalKind::Refusals);
+
+        if budgets == Some(FORBIDDEN) && !skipped.contains(&OptionalKind::Budgets) {
+            skipped.push(OptionalKind::Budgets);
+        }
+        if events == Some(FORBIDDEN) && !skipped.contains(&OptionalKind::Refusals) {
+            skipped.push(OptionalKind::Refusals);
         }
     }
-    if !refused.is_empty() {
-        let kinds: Vec<&str> = refused.into_iter().map(|(kind, _)| kind).collect();
-        let place = match scope {
-            Scope::All => "in all namespaces".to_owned(),
-            Scope::Namespaces(names) => {
-                let names: Vec<&str> = names.iter().map(String::as_str).collect();
-                format!("in namespace {}", names.join(", "))
-            }
-        };
+
+    if !forbidden.is_empty() {
         return Err(PeersCommandError::Forbidden {
-            kinds: kinds.join(", "),
-            place,
+            kinds: forbidden.join(", "),
+            place: describe_scope(scope),
         });
     }
-    let leases: Api<Lease> = Api::namespaced(client.clone(), slots_in);
-    let slots = code(deadline(leases.list_metadata(&one())).await);
-    without.extend((slots == Some(FORBIDDEN)).then_some(OptionalKind::Slots));
-    let namespaces = namespaces(client, scope).await;
-    without.extend((namespaces == Some(FORBIDDEN)).then_some(OptionalKind::Namespaces));
-    Ok(without)
+
+    let leases: Api<Lease> = Api::namespaced(client.clone(), slots_namespace);
+    if error_code(deadline(leases.list_metadata(&limit_to_one())).await) == Some(FORBIDDEN) {
+        skipped.push(OptionalKind::Slots);
+    }
+    if probe_namespaces(client, scope).await == Some(FORBIDDEN) {
+        skipped.push(OptionalKind::Namespaces);
+    }
+
+    Ok(skipped)
 }
 
-/// The namespace of the operator, as it wrote it on the lists of peers; the most frequent of several.
+fn describe_scope(scope: &Scope) -> String {
+    match scope {
+        Scope::All => "in all namespaces".to_owned(),
+        Scope::Namespaces(names) => {
+            let names: Vec<&str> = names.iter().map(String::as_str).collect();
+            format!("in namespace {}", names.join(", "))
+        }
+    }
+}
+
+/// Returns the operator's namespace as recorded on the peer lists. If the lists disagree, the most frequent wins.
 pub(crate) async fn operator_namespace(client: &Client, scope: &Scope) -> Option<String> {
+    let params = ListParams::default()
+        .labels(labels::LISTS_AND_SLOTS)
+        .limit(MAX_PEER_LISTS);
+
     let mut namespaces = Vec::new();
     for part in scope.parts() {
         let api: Api<ConfigMap> = api_of(&part, client);
-        let selected = ListParams::default().labels(labels::LISTS_AND_SLOTS).limit(MOST_LISTS);
-        // Missing rights are named later.
-        let lists = deadline(api.list_metadata(&selected)).await.ok()?;
-        let settings = lists.iter().filter_map(|list| list.annotations().get(labels::SETTINGS));
-        let settings = settings.filter_map(|settings| PublishedSettings::parse(settings));
-        namespaces.extend(settings.map(|settings| settings.operator_namespace));
+        // A missing permission is reported later, by `check_permissions`.
+        let peer_lists = deadline(api.list_metadata(&params)).await.ok()?;
+        for peer_list in peer_lists {
+            if let Some(annotation) = peer_list.annotations().get(labels::SETTINGS)
+                && let Some(settings) = PublishedSettings::parse(annotation)
+            {
+                namespaces.push(settings.operator_namespace);
+            }
+        }
     }
+
     most_frequent(namespaces.iter().map(String::as_str)).map(str::to_owned)
 }
 
-fn one() -> ListParams {
+fn limit_to_one() -> ListParams {
     ListParams::default().limit(1)
 }
 
-/// The error status of a list of this kind; `None` if it succeeds.
-async fn ask<K>(client: &Client, part: &ScopePart) -> Option<u16>
+/// Tries to list objects of kind `K`, and returns the HTTP status if the API server rejects the request.
+async fn probe<K>(client: &Client, part: &ScopePart) -> Option<u16>
 where
     K: Resource<Scope = NamespaceResourceScope> + Clone + Debug + DeserializeOwned,
     K::DynamicType: Default,
 {
     let api: Api<K> = api_of(part, client);
-    code(Box::pin(deadline(api.list_metadata(&one()))).await)
+    error_code(Box::pin(deadline(api.list_metadata(&limit_to_one()))).await)
 }
 
-/// The same for Namespaces: one list for all, or one request for each selected namespace.
-async fn namespaces(client: &Client, scope: &Scope) -> Option<u16> {
+/// Like [`probe`], for the Namespace objects themselves. Named namespaces need only the `get` permission.
+async fn probe_namespaces(client: &Client, scope: &Scope) -> Option<u16> {
     let api: Api<Namespace> = Api::all(client.clone());
     let Scope::Namespaces(names) = scope else {
-        return code(deadline(api.list_metadata(&one())).await);
+        return error_code(deadline(api.list_metadata(&limit_to_one())).await);
     };
+
     for name in names {
-        let answer = code(deadline(api.get_metadata_opt(name)).await);
-        if answer.is_some() {
-            return answer;
+        let result = error_code(deadline(api.get_metadata_opt(name)).await);
+        if result.is_some() {
+            return result;
         }
     }
     None
 }
 
-fn code<T>(answer: Result<T, ApiError>) -> Option<u16> {
-    answer.err().and_then(|error| error.code())
+fn error_code<T>(result: Result<T, ApiError>) -> Option<u16> {
+    result.err().and_then(|error| error.code())
 }
 
-/// The warning for the slots of another operator than the one whose slots were read.
+/// Returns the warning for a second operator. Slots are read from only one operator's namespace.
 pub(crate) fn unread_slots_warning(namespace: &str) -> String {
     format!(
         "the slots of the operator in namespace {namespace} were not read, so restarts are shown as if no validator had one: \
@@ -145,7 +168,6 @@ pub(crate) fn unread_slots_warning(namespace: &str) -> String {
     )
 }
 
-/// The warning for claims that a decision needs.
 pub(crate) fn unread_pvcs_warning(namespace: &str, error: &ApiError) -> String {
     let cause = match error.code() {
         Some(FORBIDDEN) => "your account may not list",
@@ -156,11 +178,11 @@ pub(crate) fn unread_pvcs_warning(namespace: &str, error: &ApiError) -> String {
     )
 }
 
-/// The warning for a skipped kind.
-pub(crate) fn skipped_kind_warning(what: OptionalKind, slots_in: &str) -> String {
-    match what {
+/// Explains how the output is affected by a kind that the user may not read.
+pub(crate) fn skipped_kind_warning(kind: OptionalKind, slots_namespace: &str) -> String {
+    match kind {
         OptionalKind::Slots => format!(
-            "your account may not list leases in namespace {slots_in}, where the operator keeps the slots: their holders \
+            "your account may not list leases in namespace {slots_namespace}, where the operator keeps the slots: their holders \
              are not shown, and restarts are shown as if no validator had a slot"
         ),
         OptionalKind::Budgets => {

@@ -1,4 +1,4 @@
-//! The loaded peers as a graph for Graphviz. Pure.
+//! `peers -o dot`: draws a Graphviz graph of which validators have loaded each other's addresses.
 //!
 //! | | drawn as |
 //! |---|---|
@@ -19,40 +19,44 @@ use crate::controller::model::snapshot::{Snapshot, Validator};
 use crate::controller::peering::groups::{self, Group};
 use crate::controller::peering::links::Acquaintance;
 
-/// The graph of all groups, one box per group.
-pub(crate) fn graph(parts: &[(OperatorState, Plan)]) -> String {
+/// Renders all groups, each in its own box.
+pub(crate) fn graph(plans: &[(OperatorState, Plan)]) -> String {
     let mut text = "digraph peers {\n  node [shape=box, style=filled];\n".to_owned();
-    let groups = parts.iter().flat_map(|(part, plan)| {
-        let groups = groups::form(&part.observed.snapshot, &part.options);
-        groups
-            .into_iter()
-            .map(move |group| (&part.observed.snapshot, plan, group))
-    });
-    for (number, (snapshot, plan, group)) in groups.enumerate() {
-        let title = format!(
-            "{}/{}, {}",
-            group.id.namespace,
-            group.id.name,
-            group.network.display_name()
-        );
-        let _ = writeln!(text, "  subgraph cluster_{number} {{\n    label={title:?};");
-        for validator in &group.validators {
-            text.push_str(&node(snapshot, &group, plan, validator));
+
+    let mut number = 0;
+    for (operator, plan) in plans {
+        let snapshot = &operator.observed.snapshot;
+        for group in groups::form(snapshot, &operator.options) {
+            text.push_str(&render_group(number, snapshot, &group, plan));
+            number += 1;
         }
-        text.push_str("  }\n");
-        text.push_str(&edges(&group));
     }
+
     text.push_str("}\n");
     text
 }
 
-fn node(snapshot: &Snapshot, group: &Group<'_>, plan: &Plan, validator: &Validator) -> String {
+fn render_group(number: usize, snapshot: &Snapshot, group: &Group<'_>, plan: &Plan) -> String {
+    let network = group.network.display_name();
+    let title = format!("{}/{}, {network}", group.id.namespace, group.id.name);
+
+    let mut text = format!("  subgraph cluster_{number} {{\n    label={title:?};\n");
+    for validator in &group.validators {
+        text.push_str(&render_node(snapshot, group, plan, validator));
+    }
+    text.push_str("  }\n");
+
+    text + &render_edges(group)
+}
+
+fn render_node(snapshot: &Snapshot, group: &Group<'_>, plan: &Plan, validator: &Validator) -> String {
     let member = group.member(validator);
     let report = plan.reports.get(&validator.id);
-    let pending = report.and_then(|report| report.peers.pending_restart.as_deref());
+    let pending_restart = report.and_then(|report| report.peers.pending_restart.as_deref());
     let mut slots = snapshot.slots.values().flat_map(|lease| &lease.slots);
     let has_slot = slots.any(|slot| slot.uid == validator.uid);
-    let color = if pending.is_some() || has_slot {
+
+    let color = if pending_restart.is_some() || has_slot {
         "orange"
     } else if validator.suspended || member.is_none() {
         "lightgrey"
@@ -61,43 +65,55 @@ fn node(snapshot: &Snapshot, group: &Group<'_>, plan: &Plan, validator: &Validat
     } else {
         "tomato"
     };
+
     let address = member
         .and_then(|member| member.address.as_deref())
         .unwrap_or("no address");
     let mut label = format!("{}\n{address}", validator.id.name);
-    if let Some(pending) = pending {
-        label.push_str(&format!("\n{pending}"));
+    if let Some(pending_restart) = pending_restart {
+        label.push_str(&format!("\n{pending_restart}"));
     }
+
     let id = validator.id.to_string();
     format!("    {id:?} [label={label:?}, fillcolor={color}];\n")
 }
 
-/// The arrows from this group's own members. Those from remote members are drawn with their own list.
-fn edges(group: &Group<'_>) -> String {
-    let acquaintance = Acquaintance::of(group);
-    let members = &group.members;
-    let own = |index: &usize| members[*index].validator.list == group.id;
+fn render_edges(group: &Group<'_>) -> String {
+    let loaded_peers = Acquaintance::of(group);
     let mut text = String::new();
-    let mut apart = BTreeSet::new();
-    for a in (0..members.len()).filter(own) {
-        for b in (0..members.len()).filter(|b| *b != a) {
-            let (from, to) = (members[a].validator.id.to_string(), members[b].validator.id.to_string());
-            match acquaintance.knows(a, b) {
+    let mut disconnected_pairs = BTreeSet::new();
+
+    for (source_index, source) in group.members.iter().enumerate() {
+        // A member that comes from another peer list gets its outgoing edges when that list's group is drawn.
+        if source.validator.list != group.id {
+            continue;
+        }
+
+        for (target_index, target) in group.members.iter().enumerate() {
+            if target_index == source_index {
+                continue;
+            }
+
+            let from = source.validator.id.to_string();
+            let to = target.validator.id.to_string();
+            match loaded_peers.knows(source_index, target_index) {
                 Some(true) => {
                     let _ = writeln!(text, "  {from:?} -> {to:?};");
                 }
                 None => {
                     let _ = writeln!(text, "  {from:?} -> {to:?} [style=dotted, color=grey];");
                 }
-                Some(false) if acquaintance.knows(b, a) == Some(false) => {
-                    apart.insert(if from < to { (from, to) } else { (to, from) });
+                Some(false) if loaded_peers.knows(target_index, source_index) == Some(false) => {
+                    // Sort the pair, so that it is drawn only once.
+                    disconnected_pairs.insert(if from < to { (from, to) } else { (to, from) });
                 }
                 Some(false) => {}
             }
         }
     }
-    for (one, other) in apart {
-        let _ = writeln!(text, "  {one:?} -> {other:?} [style=dashed, color=red, dir=none];");
+
+    for (from, to) in disconnected_pairs {
+        let _ = writeln!(text, "  {from:?} -> {to:?} [style=dashed, color=red, dir=none];");
     }
     text
 }

@@ -1,4 +1,4 @@
-//! Prints a plan: the operator's next writes, and the reasons for waiting restarts. Pure.
+//! `peers --dry-run`: describes the writes that the operator would make next, and why pending restarts are waiting.
 
 use std::collections::BTreeSet;
 
@@ -12,40 +12,34 @@ use crate::controller::user_managed::{Change, UserManagedWrite};
 use crate::labels;
 use crate::util::text::plain;
 
-/// One line per write, and one per validator that waits for a restart.
-pub(crate) fn render(parts: &[(OperatorState, Plan)]) -> String {
-    let mut lines: Vec<String> = parts
+/// Returns one line for each write, and one for each validator that is waiting for a restart.
+pub(crate) fn render(plans: &[(OperatorState, Plan)]) -> String {
+    let mut lines: Vec<String> = plans
         .iter()
-        .flat_map(|(part, plan)| of_part(&part.observed.snapshot, plan))
+        .flat_map(|(operator, plan)| describe_plan(&operator.observed.snapshot, plan))
         .collect();
     if lines.is_empty() {
         lines.push("nothing to write, and no restart waits".to_owned());
     }
-    let lines: Vec<String> = lines.iter().map(|line| plain(line)).collect();
-    lines.join("\n") + "\n"
+
+    lines.iter().map(|line| plain(line) + "\n").collect()
 }
 
-fn of_part(snapshot: &Snapshot, plan: &Plan) -> Vec<String> {
+fn describe_plan(snapshot: &Snapshot, plan: &Plan) -> Vec<String> {
     let mut lines = Vec::new();
+
     for record in &plan.records {
-        let what = match &record.member {
+        let membership = match &record.member {
             Some(member) => format!("{} is a member at {}", record.node, member.address),
             None => format!("{} is no longer a member", record.node),
         };
-        lines.push(format!("record on StatefulSet {}: {what}", record.workload));
+        lines.push(format!("record on StatefulSet {}: {membership}", record.workload));
     }
-    lines.extend(
-        plan.user_managed
-            .writes
-            .iter()
-            .filter_map(|UserManagedWrite { change, object, .. }| match change {
-                Change::Records => Some(format!("record on StatefulSet {object}: the state of its pods")),
-                Change::Restart => Some(format!("restart the watcher {object}")),
-                Change::Release => Some(format!("give StatefulSet {object} its update strategy back")),
-                Change::Pod | Change::Watch(_) => None,
-            }),
-    );
-    lines.extend(plan.lists.iter().map(|write| list(snapshot, write)));
+    lines.extend(plan.user_managed.writes.iter().filter_map(describe_user_managed_write));
+
+    for write in &plan.lists {
+        lines.push(describe_peer_list_write(snapshot, write));
+    }
     for removal in &plan.removals {
         let id = &removal.id;
         lines.push(format!(
@@ -53,43 +47,63 @@ fn of_part(snapshot: &Snapshot, plan: &Plan) -> Vec<String> {
             id.namespace, id.name
         ));
     }
-    lines.extend(plan.budgets.iter().map(budget));
+
+    lines.extend(plan.budgets.iter().map(describe_budget_step));
     for (network, slots) in &plan.slots {
-        lines.extend(of_slots(snapshot, network, slots));
+        lines.extend(describe_slots(snapshot, network, slots));
     }
-    let (orders, stops) = (plan.recovery.permits.iter(), plan.recovery.stops.iter());
-    lines.extend(orders.map(|order| format!("let the waiting pod of {} start", order.node)));
-    lines.extend(stops.map(|stop| format!("replace the pod of {}, to compare its ledger", stop.node)));
-    let notes = snapshot
-        .validators
-        .iter()
-        .filter_map(|validator| plan.recovery.conditions.get_key_value(&validator.id));
-    let notes = notes.filter(|(_, note)| note.reason != LedgerReason::NewSeed);
-    lines.extend(notes.map(|(node, note)| format!("{node}: {}: {}", note.reason.as_str(), note.message)));
+
+    for permit in &plan.recovery.permits {
+        lines.push(format!("let the waiting pod of {} start", permit.node));
+    }
+    for stop in &plan.recovery.stops {
+        lines.push(format!("replace the pod of {}, to compare its ledger", stop.node));
+    }
+    for validator in &snapshot.validators {
+        let id = &validator.id;
+        if let Some(condition) = plan.recovery.conditions.get(id)
+            && condition.reason != LedgerReason::NewSeed
+        {
+            lines.push(format!("{id}: {}: {}", condition.reason.as_str(), condition.message));
+        }
+    }
+
     lines
 }
 
-fn list(snapshot: &Snapshot, write: &ListWrite) -> String {
-    let peers = |data: Option<&String>| -> BTreeSet<String> {
-        let lines = data.map(String::as_str).unwrap_or_default().lines();
-        lines.map(str::to_owned).collect()
-    };
-    let seen = snapshot.list(&write.id);
-    let before = peers(seen.and_then(|list| list.data.get(labels::KNOWN_PEERS)));
-    let after = peers(write.data.get(labels::KNOWN_PEERS));
+fn describe_user_managed_write(write: &UserManagedWrite) -> Option<String> {
+    let object = &write.object;
+    match write.change {
+        Change::Records => Some(format!("record on StatefulSet {object}: the state of its pods")),
+        Change::Restart => Some(format!("restart the watcher {object}")),
+        Change::Release => Some(format!("give StatefulSet {object} its update strategy back")),
+        Change::Pod | Change::Watch(_) => None,
+    }
+}
+
+fn describe_peer_list_write(snapshot: &Snapshot, write: &ListWrite) -> String {
+    let stored = snapshot.list(&write.id);
+    let before = parse_addresses(stored.and_then(|list| list.data.get(labels::KNOWN_PEERS)));
+    let after = parse_addresses(write.data.get(labels::KNOWN_PEERS));
+
     let mut text = format!(
         "write ConfigMap {}/{}: {} peers",
         write.id.namespace, write.id.name, write.peers
     );
-    for (sign, more, less) in [('+', &after, &before), ('-', &before, &after)] {
-        for peer in more.difference(less) {
-            text.push_str(&format!(" {sign}{peer}"));
-        }
+    for added in after.difference(&before) {
+        text.push_str(&format!(" +{added}"));
+    }
+    for removed in before.difference(&after) {
+        text.push_str(&format!(" -{removed}"));
     }
     text
 }
 
-fn budget(step: &BudgetStep) -> String {
+fn parse_addresses(known_peers: Option<&String>) -> BTreeSet<&str> {
+    known_peers.map(|text| text.lines().collect()).unwrap_or_default()
+}
+
+fn describe_budget_step(step: &BudgetStep) -> String {
     match step {
         BudgetStep::Write {
             id, max_unavailable, ..
@@ -101,17 +115,40 @@ fn budget(step: &BudgetStep) -> String {
     }
 }
 
-fn of_slots(snapshot: &Snapshot, network: &str, slots: &SlotPlan) -> Vec<String> {
-    let held: &[Slot] = snapshot.slots.get(network).map_or(&[], |lease| &lease.slots);
+fn describe_slots(snapshot: &Snapshot, network: &str, slots: &SlotPlan) -> Vec<String> {
     let mut lines = Vec::new();
-    if let Some(next) = slots.write.as_ref().map(|write| &write.slots) {
-        let is_in = |slot: &Slot, all: &[Slot]| all.iter().any(|other| other.uid == slot.uid);
-        let given = next.iter().filter(|slot| !is_in(slot, held));
-        lines.extend(given.map(|slot| format!("give {} its slot: {}", slot.node, slot.cause.as_str())));
-        let ended = held.iter().filter(|slot| !is_in(slot, next));
-        lines.extend(ended.map(|slot| format!("end the slot of {}", slot.node)));
+
+    if let Some(write) = &slots.write {
+        let current: &[Slot] = snapshot.slots.get(network).map_or(&[], |lease| &lease.slots);
+        for slot in write.slots.iter().filter(|slot| !has_holder(current, &slot.uid)) {
+            lines.push(format!("give {} its slot: {}", slot.node, slot.cause.as_str()));
+        }
+        for slot in current.iter().filter(|slot| !has_holder(&write.slots, &slot.uid)) {
+            lines.push(format!("end the slot of {}", slot.node));
+        }
     }
-    lines.extend(slots.steps.iter().map(|step| match step {
+
+    lines.extend(slots.steps.iter().map(describe_step));
+
+    for (group, holder) in &slots.stalled {
+        lines.push(format!(
+            "stalled: the restart of {holder} is not complete, and no other validator of {}/{} restarts before",
+            group.namespace, group.name
+        ));
+    }
+    for (node, message) in &slots.waiting {
+        lines.push(format!("{node} waits for its restart: {message}"));
+    }
+
+    lines
+}
+
+fn has_holder(slots: &[Slot], uid: &str) -> bool {
+    slots.iter().any(|slot| slot.uid == uid)
+}
+
+fn describe_step(step: &Step) -> String {
+    match step {
         Step::ApplyTemplate(slot) => format!("restart {}: its spec changed", slot.node),
         Step::Restart(slot) => format!("restart {}: {}", slot.node, slot.cause.as_str()),
         Step::GiveBack(slot) => format!(
@@ -119,13 +156,5 @@ fn of_slots(snapshot: &Snapshot, network: &str, slots: &SlotPlan) -> Vec<String>
             slot.node
         ),
         Step::DeletePod { node, name, .. } => format!("delete pod {name} of {node}, which is not Ready"),
-    }));
-    let stalled = slots.stalled.iter();
-    lines.extend(stalled.map(|(group, holder)| {
-        let (namespace, name) = (&group.namespace, &group.name);
-        format!("stalled: the restart of {holder} is not complete, and no other validator of {namespace}/{name} restarts before")
-    }));
-    let waiting = slots.waiting.iter();
-    lines.extend(waiting.map(|(node, why)| format!("{node} waits for its restart: {why}")));
-    lines
+    }
 }

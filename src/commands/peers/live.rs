@@ -1,6 +1,6 @@
-//! `--live`: what the stellar-core of each validator says now, from the metrics of its pod's `health` container.
+//! `peers --live`: reads stellar-core's current state from the Prometheus metrics of each pod's `health` sidecar.
 //!
-//! The API server passes the question on, with the rights of the caller.
+//! Requests go through the API server's pod proxy, so the command also works from outside the cluster.
 
 use std::time::Duration;
 
@@ -16,23 +16,22 @@ use crate::labels;
 use crate::pod::health::metrics::STATES;
 use crate::util::error_chain::on_one_line;
 
-/// Pods that are asked at once.
-const AT_ONCE: usize = 16;
-/// Time limit for one answer.
-const PATIENCE: Duration = Duration::from_secs(5);
-/// Largest part of an answer that is read; all metrics of a validator have some 8 KiB.
-const LARGEST: u64 = 64 << 10;
+const MAX_CONCURRENT_REQUESTS: usize = 16;
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// What a stellar-core says now. A field is `None` if its pod does not know it.
+/// How much of a response is read. A validator's metrics take about 8 KiB.
+const MAX_RESPONSE_BYTES: u64 = 64 << 10;
+
+/// The current state of a stellar-core. A field is `None` if the pod does not report it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct Live {
     pub(crate) state: Option<&'static str>,
-    /// The other members of its group to which it has a connection.
+    /// The number of group members that the validator is connected to.
     pub(crate) connected: Option<u64>,
-    /// The other members of its group.
+    /// The number of other members in the group.
     pub(crate) others: Option<u64>,
-    /// Its last ledger.
+    /// The number of the last closed ledger.
     pub(crate) ledger: Option<u64>,
     /// The age of that ledger in seconds.
     pub(crate) ledger_age: Option<u64>,
@@ -46,54 +45,65 @@ enum LiveError {
     Call(#[source] kube::Error),
     #[error("its answer broke off")]
     Read(#[from] std::io::Error),
-    #[error("no answer within {} s", PATIENCE.as_secs())]
-    Late,
+    #[error("no answer within {} s", REQUEST_TIMEOUT.as_secs())]
+    Timeout,
     #[error("the request cannot be built")]
     Request(#[from] axum::http::Error),
 }
 
-/// Adds to each row what the stellar-core in its pod says. Warns of each pod that does not answer.
+/// Sets [`Row::live`] for each row that has a pod. A failed request causes only a warning.
 pub(crate) async fn fill_in(client: &Client, rows: &mut [Row]) {
-    let all = stream::iter(rows);
-    all.for_each_concurrent(AT_ONCE, |row| async {
-        let Some(pod) = &row.pod else { return };
-        let answer = timeout(PATIENCE, metrics(client, &row.namespace, pod)).await;
-        match answer.unwrap_or(Err(LiveError::Late)) {
-            Ok(text) => row.live = Some(read(&text)),
-            Err(error) => tracing::warn!("{}/{pod} was not asked: {}", row.namespace, on_one_line(&error)),
-        }
-    })
-    .await;
+    stream::iter(rows)
+        .for_each_concurrent(MAX_CONCURRENT_REQUESTS, |row| fill_in_row(client, row))
+        .await;
 }
 
-async fn metrics(client: &Client, namespace: &str, pod: &str) -> Result<String, LiveError> {
-    let port = labels::HEALTH_PORT;
-    let path = format!("/api/v1/namespaces/{namespace}/pods/{pod}:{port}/proxy/metrics");
-    let answer = client.request_stream(Request::get(path).body(Vec::new())?).await;
-    let answer = answer.map_err(|error| match error {
-        kube::Error::Api(status) if status.code == access::FORBIDDEN => LiveError::Forbidden,
-        error => LiveError::Call(error),
-    })?;
-    let mut text = Vec::new();
-    answer.take(LARGEST).read_to_end(&mut text).await?;
-    Ok(String::from_utf8_lossy(&text).into_owned())
-}
+async fn fill_in_row(client: &Client, row: &mut Row) {
+    let Some(pod) = &row.pod else { return };
 
-fn read(text: &str) -> Live {
-    let value = |name: &str| text.lines().find_map(|line| sample(line, name));
-    let mut states = STATES.iter();
-    let state = states.find(|(name, _)| value(&format!("stellar_core_{name}")) == Some(1));
-    Live {
-        state: state.map(|(_, state)| *state),
-        connected: value("stellar_health_group_peers_connected"),
-        others: value("stellar_health_group_peers"),
-        ledger: value("stellar_core_ledger_num"),
-        ledger_age: value("stellar_core_ledger_age"),
+    let result = timeout(REQUEST_TIMEOUT, fetch_metrics(client, &row.namespace, pod)).await;
+    match result.unwrap_or(Err(LiveError::Timeout)) {
+        Ok(text) => row.live = Some(parse_metrics(&text)),
+        Err(error) => tracing::warn!("{}/{pod} was not asked: {}", row.namespace, on_one_line(&error)),
     }
 }
 
-/// The value in a line of this metric, with or without labels.
-fn sample(line: &str, name: &str) -> Option<u64> {
+async fn fetch_metrics(client: &Client, namespace: &str, pod: &str) -> Result<String, LiveError> {
+    let port = labels::HEALTH_PORT;
+    let path = format!("/api/v1/namespaces/{namespace}/pods/{pod}:{port}/proxy/metrics");
+    let response = client.request_stream(Request::get(path).body(Vec::new())?).await;
+    let response = response.map_err(|error| match error {
+        kube::Error::Api(status) if status.code == access::FORBIDDEN => LiveError::Forbidden,
+        error => LiveError::Call(error),
+    })?;
+
+    let mut text = Vec::new();
+    response.take(MAX_RESPONSE_BYTES).read_to_end(&mut text).await?;
+    Ok(String::from_utf8_lossy(&text).into_owned())
+}
+
+fn parse_metrics(text: &str) -> Live {
+    // Each state has its own gauge, which is 1 while stellar-core is in that state.
+    let state = STATES
+        .iter()
+        .find(|(name, _)| find_metric(text, &format!("stellar_core_{name}")) == Some(1))
+        .map(|(_, state)| *state);
+
+    Live {
+        state,
+        connected: find_metric(text, "stellar_health_group_peers_connected"),
+        others: find_metric(text, "stellar_health_group_peers"),
+        ledger: find_metric(text, "stellar_core_ledger_num"),
+        ledger_age: find_metric(text, "stellar_core_ledger_age"),
+    }
+}
+
+fn find_metric(text: &str, name: &str) -> Option<u64> {
+    text.lines().find_map(|line| parse_sample(line, name))
+}
+
+/// Parses a line of the form `name value` or `name{labels} value`.
+fn parse_sample(line: &str, name: &str) -> Option<u64> {
     let rest = line.strip_prefix(name)?;
     let value = match rest.strip_prefix('{') {
         Some(labels) => labels.rsplit_once("} ")?.1,
@@ -122,7 +132,7 @@ mod tests {
             ledger: Some(81),
             ledger_age: Some(3),
         };
-        assert_eq!(read(text), expected);
-        assert_eq!(read("<html>\nstellar_core_ledger_num many\n"), Live::default());
+        assert_eq!(parse_metrics(text), expected);
+        assert_eq!(parse_metrics("<html>\nstellar_core_ledger_num many\n"), Live::default());
     }
 }

@@ -1,8 +1,8 @@
 //! `stellar-operator peers`: shows which peers each validator has loaded, and the operator's next decisions.
 //!
-//! It watches the same objects and runs the same decision function as the operator, with the rights of the caller's
-//! kubeconfig. It writes nothing, reads no Secret, and needs no operator. The ClusterRole `view` is enough for
-//! everything; with fewer rights, warnings name the missing parts.
+//! The command watches the same objects and runs the same planning code as the operator, using the caller's kubeconfig.
+//! It writes nothing, reads no Secret, and does not need a running operator. The `view` ClusterRole is sufficient, except
+//! for `--live`. With fewer permissions, warnings explain what is missing from the output.
 
 mod access;
 mod budgets;
@@ -25,6 +25,7 @@ use std::time::Duration;
 use clap::ValueEnum;
 use tokio::time::sleep;
 
+use crate::controller::discovery::decide::Plan;
 use crate::controller::observe::caches::OptionalKind;
 use crate::kubernetes::api::ApiError;
 use crate::peers::NodeId;
@@ -33,17 +34,21 @@ use crate::util::{clock, error_chain};
 use quorum::QuorumArgs;
 use rows::{Health, Row, rows};
 use select::{LabelMatches, Selection};
+use settings::OperatorState;
 use table::Table;
 use view::{ClusterView, SYNC_TIMEOUT, ViewArgs};
 
-/// Time in which changes are collected before they are shown.
-const SETTLE: Duration = Duration::from_millis(250);
-/// Interval of updates without an event: some decisions wait for a time.
-const LOOK_AGAIN: Duration = Duration::from_secs(2);
-/// Exit code of `--check` if something is still to happen.
-const WAITS: u8 = 1;
-/// Exit code of `--check` if a person has to act, or nothing could be checked.
-const WRONG: u8 = 2;
+/// How long `--watch` collects changes before printing them.
+const DEBOUNCE_DELAY: Duration = Duration::from_millis(250);
+
+/// How often `--watch` refreshes without an event, because some decisions depend on the time.
+const REFRESH_INTERVAL: Duration = Duration::from_secs(2);
+
+/// The exit code of `--check` while something is pending, such as a restart.
+const EXIT_PENDING: u8 = 1;
+
+/// The exit code of `--check` if the user has to act, or if nothing could be checked.
+const EXIT_UNHEALTHY: u8 = 2;
 
 /// Arguments of `peers`.
 #[derive(Clone, Debug, clap::Args)]
@@ -74,12 +79,12 @@ pub struct PeersArgs {
     #[command(flatten)]
     source: ViewArgs,
     #[command(subcommand)]
-    other: Option<OtherView>,
+    subcommand: Option<PeersSubcommand>,
 }
 
-/// Other things to show than the loaded peers.
+/// The subcommands of `peers`.
 #[derive(Clone, Debug, clap::Subcommand)]
-enum OtherView {
+enum PeersSubcommand {
     /// Show how many validators can fail, and which validators depend on each other
     ///
     /// It judges by the quorum sets in the StellarNodes. Validators that it does not see, outside of the cluster or in
@@ -106,7 +111,7 @@ enum Output {
 pub enum PeersCommandError {
     #[error(transparent)]
     Connection(#[from] ConnectionError),
-    /// The account lacks the rights to read the necessary objects.
+    /// The user may not read a required kind of object.
     #[error(
         "your account may not list {kinds} {place}: the ClusterRole view, with what the operator's manifests add to it, has these \
          rights; --namespace looks at one namespace only"
@@ -135,132 +140,167 @@ pub enum PeersCommandError {
 }
 
 impl PeersArgs {
-    /// Prints to `out`; with `--watch`, until `out` is closed. The exit code is 0, or that of `--check`.
+    /// Prints the validators to `out`. With `--watch`, this continues until `out` is closed.
     pub async fn run(&self, out: &mut dyn Write) -> Result<ExitCode, PeersCommandError> {
-        match self.look(out).await {
-            // Exit code 1 would say that something waits.
+        match self.dispatch(out).await {
+            // Errors normally exit with 1, which `--check` reserves for pending changes.
             Err(error) if self.check => {
                 tracing::error!("{}", error_chain::on_one_line(&error));
-                Ok(ExitCode::from(WRONG))
+                Ok(ExitCode::from(EXIT_UNHEALTHY))
             }
             result => result,
         }
     }
 
-    async fn look(&self, out: &mut dyn Write) -> Result<ExitCode, PeersCommandError> {
-        if let Some(OtherView::Quorum(args)) = &self.other {
+    async fn dispatch(&self, out: &mut dyn Write) -> Result<ExitCode, PeersCommandError> {
+        if let Some(PeersSubcommand::Quorum(args)) = &self.subcommand {
             return args.run(out).await;
         }
-        let counts = |what| match what {
-            // Only `--dry-run` depends on budgets.
-            OptionalKind::Budgets => self.dry_run,
-            // The table depends on slots only where a restart is pending.
-            OptionalKind::Slots => self.dry_run || self.source.operator_namespace.is_some(),
-            OptionalKind::Namespaces | OptionalKind::Refusals => true,
-        };
-        let view = self.source.open(counts).await?;
-        self.show(&view, out).await
+
+        let view = self.source.open(|kind| self.warns_if_forbidden(kind)).await?;
+        let plans = view.plans().await;
+
+        if self.dry_run {
+            warn_about_unread_slots(&plans);
+            out.write_all(dry_run::render(&plans).as_bytes())?;
+            Ok(ExitCode::SUCCESS)
+        } else if self.output == Output::Dot {
+            self.show_graph(&plans, out)
+        } else {
+            self.show_rows(&view, &plans, out).await
+        }
     }
 
-    async fn show(&self, view: &ClusterView<'_>, out: &mut dyn Write) -> Result<ExitCode, PeersCommandError> {
-        let parts = view.plans().await;
-        let unread_slots = || {
-            for namespace in parts.iter().filter_map(|(part, _)| part.unread_slots.as_deref()) {
-                tracing::warn!("{}", access::unread_slots_warning(namespace));
-            }
-        };
-        if self.dry_run {
-            unread_slots();
-            out.write_all(dry_run::render(&parts).as_bytes())?;
-            return Ok(ExitCode::SUCCESS);
+    /// Returns `true` if the user should be told at start-up that this kind cannot be read.
+    fn warns_if_forbidden(&self, kind: OptionalKind) -> bool {
+        match kind {
+            OptionalKind::Budgets => self.dry_run,
+            // Otherwise slots matter only if a restart is pending, in which case `show_rows` warns.
+            OptionalKind::Slots => self.dry_run || self.source.operator_namespace.is_some(),
+            OptionalKind::Namespaces | OptionalKind::Refusals => true,
         }
-        if self.output == Output::Dot {
-            if self.watch || self.live || !self.selection.is_all() {
-                tracing::warn!(
-                    "-o dot draws the loaded lists of all groups: --watch, --live, --selector and names are left out"
-                );
-            }
-            out.write_all(dot::graph(&parts).as_bytes())?;
-            let is_unreadable = parts
-                .iter()
-                .any(|(part, _)| !part.observed.snapshot.unreadable.is_empty());
-            return Ok(self.code(&rows(&parts), is_unreadable));
+    }
+
+    fn show_graph(&self, plans: &[(OperatorState, Plan)], out: &mut dyn Write) -> Result<ExitCode, PeersCommandError> {
+        if self.watch || self.live || !self.selection.is_all() {
+            tracing::warn!(
+                "-o dot draws the loaded lists of all groups: --watch, --live, --selector and names are left out"
+            );
         }
-        let labelled = self.selection.list_label_matches(&view.client, &view.scope).await;
-        let labelled = labelled.map_err(PeersCommandError::Selector)?;
-        let mut rows = self.selection.filter(view.rows(&parts), labelled.as_ref());
+        out.write_all(dot::graph(plans).as_bytes())?;
+
+        let has_unparsable_nodes = unparsable_nodes(plans).next().is_some();
+        Ok(self.exit_code(&rows(plans), has_unparsable_nodes))
+    }
+
+    async fn show_rows(
+        &self,
+        view: &ClusterView<'_>,
+        plans: &[(OperatorState, Plan)],
+        out: &mut dyn Write,
+    ) -> Result<ExitCode, PeersCommandError> {
+        let selection = &self.selection;
+        let label_matches = selection
+            .list_label_matches(&view.client, &view.scope)
+            .await
+            .map_err(PeersCommandError::Selector)?;
+        let mut rows = selection.filter(view.rows(plans), label_matches.as_ref());
         if self.live {
             live::fill_in(&view.client, &mut rows).await;
         }
+
         if rows.iter().any(|row| row.pending_restart.is_some()) {
-            unread_slots();
+            warn_about_unread_slots(plans);
             if !view.can_list_slots && self.source.operator_namespace.is_none() {
-                tracing::warn!(
-                    "{}",
-                    access::skipped_kind_warning(OptionalKind::Slots, &view.slots_namespace)
-                );
+                let warning = access::skipped_kind_warning(OptionalKind::Slots, &view.slots_namespace);
+                tracing::warn!("{warning}");
             }
         }
         budgets::warn_about_overlaps(&view.client, &rows).await;
+
         let mut table = Table::new(self.output == Output::Wide);
         table.timed = self.watch;
         table.live = self.live;
         self.print(&rows, &mut table, !self.no_headers, out)?;
-        let unreadable = parts.iter().flat_map(|(part, _)| &part.observed.snapshot.unreadable);
-        let is_shown = |node: &&NodeId| self.selection.includes(&node.namespace, &node.name, labelled.as_ref());
-        let unreadable: Vec<&NodeId> = unreadable.filter(is_shown).collect();
-        let missing = self.selection.missing_names(&rows, &unreadable);
-        if !missing.is_empty() {
-            let names = missing.join(", ");
-            return Err(PeersCommandError::NoSuch { names });
+
+        let unparsable: Vec<&NodeId> = unparsable_nodes(plans)
+            .filter(|node| selection.includes(&node.namespace, &node.name, label_matches.as_ref()))
+            .collect();
+        self.report_missing_rows(&rows, &unparsable)?;
+
+        if self.watch {
+            let Err(error) = self.watch_rows(view, rows, label_matches, table, out).await;
+            return Err(error);
         }
+        Ok(self.exit_code(&rows, !unparsable.is_empty()))
+    }
+
+    /// Fails if a validator named on the command line does not exist, and warns about other gaps in the output.
+    fn report_missing_rows(&self, rows: &[Row], unparsable: &[&NodeId]) -> Result<(), PeersCommandError> {
+        let missing = self.selection.missing_names(rows, unparsable);
+        if !missing.is_empty() {
+            return Err(PeersCommandError::NoSuch {
+                names: missing.join(", "),
+            });
+        }
+
         if rows.is_empty() {
             tracing::warn!("no validators found");
         }
-        if !unreadable.is_empty() {
-            let names = unreadable
+        if !unparsable.is_empty() {
+            let names = unparsable
                 .iter()
                 .map(ToString::to_string)
                 .collect::<Vec<_>>()
                 .join(", ");
             tracing::warn!("these StellarNodes cannot be parsed, and their condition ConfigInvalid says why: {names}");
         }
-        let code = self.code(&rows, !unreadable.is_empty());
-        if self.watch {
-            match self.follow(view, rows, labelled, table, out).await? {}
+        Ok(())
+    }
+
+    /// With `--check`, returns the exit code for the least healthy validator. Finding no validator is a failure.
+    fn exit_code(&self, rows: &[Row], has_unparsable_nodes: bool) -> ExitCode {
+        if !self.check {
+            return ExitCode::SUCCESS;
         }
-        Ok(code)
+        if has_unparsable_nodes {
+            return ExitCode::from(EXIT_UNHEALTHY);
+        }
+
+        match rows.iter().map(|row| row.health).max() {
+            None | Some(Health::Wrong) => ExitCode::from(EXIT_UNHEALTHY),
+            Some(Health::Waits) => ExitCode::from(EXIT_PENDING),
+            Some(Health::Well) => ExitCode::SUCCESS,
+        }
     }
 
-    fn code(&self, rows: &[Row], is_unreadable: bool) -> ExitCode {
-        ExitCode::from(if self.check { exit_code(rows, is_unreadable) } else { 0 })
-    }
-
-    /// Prints changes until the output is closed.
-    async fn follow(
+    /// Prints changed rows until the output is closed.
+    async fn watch_rows(
         &self,
         view: &ClusterView<'_>,
-        mut shown: Vec<Row>,
-        mut labelled: Option<LabelMatches>,
+        mut previous: Vec<Row>,
+        mut label_matches: Option<LabelMatches>,
         mut table: Table,
         out: &mut dyn Write,
     ) -> Result<Infallible, PeersCommandError> {
         loop {
             tokio::select! {
-                () = view.caches.changed() => sleep(SETTLE).await,
-                () = sleep(LOOK_AGAIN) => {}
+                () = view.caches.changed() => sleep(DEBOUNCE_DELAY).await,
+                () = sleep(REFRESH_INTERVAL) => {}
             }
-            // Without an answer the labels stay as they were.
-            if let Ok(found) = self.selection.list_label_matches(&view.client, &view.scope).await {
-                labelled = found;
+
+            // Keep the previous matches if the request fails.
+            if let Ok(matches) = self.selection.list_label_matches(&view.client, &view.scope).await {
+                label_matches = matches;
             }
-            let present = view.rows(&view.plans().await);
-            let present = self.selection.filter(present, labelled.as_ref());
-            let changed = rows::changes(&shown, &present);
+
+            let all_rows = view.rows(&view.plans().await);
+            let current = self.selection.filter(all_rows, label_matches.as_ref());
+            let changed = rows::changes(&previous, &current);
             if !changed.is_empty() {
                 self.print(&changed, &mut table, false, out)?;
             }
-            shown = present;
+            previous = current;
         }
     }
 
@@ -268,13 +308,13 @@ impl PeersArgs {
         &self,
         rows: &[Row],
         table: &mut Table,
-        heading: bool,
+        with_heading: bool,
         out: &mut dyn Write,
     ) -> Result<(), PeersCommandError> {
         match self.output {
             Output::Table | Output::Wide | Output::Dot if rows.is_empty() => {}
             Output::Table | Output::Wide | Output::Dot => {
-                out.write_all(table.render(rows, heading, clock::now()).as_bytes())?;
+                out.write_all(table.render(rows, with_heading, clock::now()).as_bytes())?;
             }
             Output::Json => {
                 serde_json::to_writer_pretty(&mut *out, rows)?;
@@ -282,17 +322,22 @@ impl PeersArgs {
             }
             Output::Yaml => write!(out, "---\n{}", serde_saphyr::to_string(&rows)?)?,
         }
+
         out.flush()?;
         Ok(())
     }
 }
 
-/// The exit code of `--check`: that of the worst validator. Without any there is nothing that could be well.
-fn exit_code(rows: &[Row], is_unreadable: bool) -> u8 {
-    match rows.iter().map(|row| row.health).max() {
-        _ if is_unreadable => WRONG,
-        None | Some(Health::Wrong) => WRONG,
-        Some(Health::Waits) => WAITS,
-        Some(Health::Well) => 0,
+fn unparsable_nodes(plans: &[(OperatorState, Plan)]) -> impl Iterator<Item = &NodeId> {
+    plans
+        .iter()
+        .flat_map(|(operator, _)| &operator.observed.snapshot.unreadable)
+}
+
+fn warn_about_unread_slots(plans: &[(OperatorState, Plan)]) {
+    for (operator, _) in plans {
+        if let Some(namespace) = &operator.unread_slots {
+            tracing::warn!("{}", access::unread_slots_warning(namespace));
+        }
     }
 }

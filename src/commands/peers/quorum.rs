@@ -1,6 +1,6 @@
-//! `peers quorum`: how many validators can fail, and which validators depend on each other.
+//! `peers quorum`: shows how many validators can fail, and which validators depend on each other.
 //!
-//! The same function decides which validators the operator may restart.
+//! The analysis uses [`Quorums`], as the operator does when it decides whether a validator may restart.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
@@ -22,8 +22,10 @@ use crate::core_config::quorum::split::find_disjoint_quorums;
 use crate::crd::Network;
 use crate::util::text::plain;
 
-/// Most names in one cell of the table.
-const MOST_NAMES: usize = 5;
+const MAX_NAMES_PER_CELL: usize = 5;
+
+/// Maps a validator's public key to its `namespace/name`.
+type NamesByKey<'a> = BTreeMap<&'a str, String>;
 
 /// Arguments of `peers quorum`.
 #[derive(Clone, Debug, clap::Args)]
@@ -46,7 +48,7 @@ enum Output {
     Dot,
 }
 
-/// One validator in the output.
+/// One validator in the output. The field names are part of the JSON format.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 struct Row {
@@ -54,124 +56,158 @@ struct Row {
     name: String,
     network: String,
     votes: bool,
-    /// Number of entries of its quorum set that must agree; `None` where the set or a public key is not known.
+    /// The threshold of the validator's quorum set, or `None` if the set or a public key is unknown.
     needs: Option<usize>,
-    /// Number of these entries.
+    /// The number of entries in the quorum set.
     of: Option<usize>,
-    /// Whether enough of them vote now.
+    /// Whether enough entries are voting to meet the threshold.
     goes_on: Option<bool>,
-    /// Number of validators that can still fail before it stops; `None` where validators outside of the cluster decide.
+    /// How many more validators can fail before this validator stops, or `None` if that depends on external validators.
     can_fail: Option<usize>,
-    /// The other validators that vote now and would stop without it.
+    /// The voting validators that would stop without this validator.
     stopped_without_it: Vec<String>,
-    /// The validators of the cluster in its quorum set.
+    /// The members of the quorum set that run in this cluster.
     #[serde(skip)]
     trusts: Vec<String>,
 }
 
+impl Row {
+    fn id(&self) -> String {
+        format!("{}/{}", self.namespace, self.name)
+    }
+
+    fn describe_threshold(&self) -> Option<String> {
+        Some(format!("{} of {}", self.needs?, self.of?))
+    }
+}
+
 impl QuorumArgs {
     pub(crate) async fn run(&self, out: &mut dyn Write) -> Result<ExitCode, PeersCommandError> {
-        let counts = |what| matches!(what, OptionalKind::Slots) && self.source.operator_namespace.is_some();
-        let view = self.source.open(counts).await?;
-        let (rows, warnings) = judge(&view.combined_state());
+        let warn_about_slots = self.source.operator_namespace.is_some();
+        let view = self
+            .source
+            .open(|kind| kind == OptionalKind::Slots && warn_about_slots)
+            .await?;
+
+        let (rows, warnings) = analyse(&view.combined_state());
         for warning in warnings {
             tracing::warn!("{warning}");
         }
+
         match self.output {
-            Output::Table => out.write_all(table(&rows).as_bytes())?,
+            Output::Table => out.write_all(render_table(&rows).as_bytes())?,
             Output::Json => {
                 serde_json::to_writer_pretty(&mut *out, &rows)?;
                 writeln!(out)?;
             }
-            Output::Dot => out.write_all(graph(&rows).as_bytes())?,
+            Output::Dot => out.write_all(render_graph(&rows).as_bytes())?,
         }
         Ok(ExitCode::SUCCESS)
     }
 }
 
-/// The rows of all validators, and what to warn of.
-fn judge(part: &OperatorState) -> (Vec<Row>, Vec<String>) {
-    let (mut rows, mut warnings) = (Vec::new(), Vec::new());
-    let groups = groups::form(&part.observed.snapshot, &part.options);
+/// Returns a row for each validator, and warnings about the quorum configuration.
+fn analyse(state: &OperatorState) -> (Vec<Row>, Vec<String>) {
+    let snapshot = &state.observed.snapshot;
+    let groups = groups::form(snapshot, &state.options);
     let networks: BTreeSet<&Network> = groups.iter().map(|group| &group.network).collect();
+
+    let mut rows = Vec::new();
+    let mut warnings = Vec::new();
     for network in networks {
-        let quorums = Quorums::from_specs(&part.observed.snapshot, &part.options, &groups, network, &[]);
-        let standings = quorums.iter().flat_map(Quorums::health_by_validator);
-        let standings: BTreeMap<&str, QuorumHealth<'_>> = standings
-            .map(|(owner, standing)| (owner.uid.as_str(), standing))
-            .collect();
-        let all = groups.iter().filter(|group| group.network == *network);
-        let all: Vec<&Validator> = all.flat_map(|group| &group.validators).copied().collect();
-        let names: BTreeMap<&str, String> = all
+        let validators: Vec<&Validator> = groups
             .iter()
-            .filter_map(|one| Some((one.public_key.as_deref()?, one.id.to_string())))
+            .filter(|group| group.network == *network)
+            .flat_map(|group| &group.validators)
+            .copied()
             .collect();
-        rows.extend(all.iter().map(|validator| {
-            let stopped = quorums.iter().flat_map(|quorums| quorums.stopped_without(validator));
-            row(validator, standings.get(validator.uid.as_str()), stopped, &names)
-        }));
-        warnings.extend(all.iter().filter_map(|validator| older(validator)));
-        warnings.extend(split_of(network, &all, &names));
+        let names: NamesByKey<'_> = validators
+            .iter()
+            .filter_map(|validator| Some((validator.public_key.as_deref()?, validator.id.to_string())))
+            .collect();
+
+        let quorums = Quorums::from_specs(snapshot, &state.options, &groups, network, &[]);
+        let health_by_uid: BTreeMap<&str, QuorumHealth<'_>> = quorums
+            .iter()
+            .flat_map(Quorums::health_by_validator)
+            .map(|(validator, health)| (validator.uid.as_str(), health))
+            .collect();
+
+        for validator in &validators {
+            let health = health_by_uid.get(validator.uid.as_str());
+            let dependants = quorums.iter().flat_map(|quorums| quorums.stopped_without(validator));
+            rows.push(build_row(validator, health, dependants, &names));
+
+            if validator.pod.as_ref().is_some_and(|pod| pod.has_older_quorum_set) {
+                warnings.push(format!(
+                    "{} runs with an older quorum set until it restarts",
+                    validator.id
+                ));
+            }
+        }
+
+        warnings.extend(split_warning(network, &validators, &names));
     }
-    rows.sort_by(|a: &Row, b: &Row| (&a.namespace, &a.name).cmp(&(&b.namespace, &b.name)));
+
+    rows.sort_by(|a, b| (&a.namespace, &a.name).cmp(&(&b.namespace, &b.name)));
     (rows, warnings)
 }
 
-fn row<'a>(
+fn build_row<'a>(
     validator: &Validator,
-    standing: Option<&QuorumHealth<'_>>,
-    stopped: impl Iterator<Item = &'a Validator>,
-    names: &BTreeMap<&str, String>,
+    health: Option<&QuorumHealth<'_>>,
+    dependants: impl Iterator<Item = &'a Validator>,
+    names: &NamesByKey<'_>,
 ) -> Row {
-    let keys = standing.map(|standing| standing.set.keys()).unwrap_or_default();
+    let keys = health.map(|health| health.set.keys()).unwrap_or_default();
     let trusted = keys.iter().filter_map(|key| names.get(key));
+
     Row {
         namespace: validator.id.namespace.clone(),
         name: validator.id.name.clone(),
         network: plain(validator.network.display_name().trim_matches('"')),
         votes: validator.is_voting(),
-        needs: standing.map(|standing| standing.set.threshold),
-        of: standing.map(|standing| standing.set.entry_count()),
-        goes_on: standing.map(|standing| standing.is_met),
-        can_fail: standing.and_then(|standing| standing.spare),
-        stopped_without_it: stopped.map(|other| other.id.to_string()).collect(),
+        needs: health.map(|health| health.set.threshold),
+        of: health.map(|health| health.set.entry_count()),
+        goes_on: health.map(|health| health.is_met),
+        can_fail: health.and_then(|health| health.spare),
+        stopped_without_it: dependants.map(|other| other.id.to_string()).collect(),
         trusts: trusted.cloned().collect(),
     }
 }
 
-fn older(validator: &Validator) -> Option<String> {
-    let is_older = validator.pod.as_ref().is_some_and(|pod| pod.has_older_quorum_set);
-    is_older.then(|| format!("{} runs with an older quorum set until it restarts", validator.id))
-}
-
-/// A warning that a network can split. Only where all validators in the quorum sets are known.
-fn split_of(network: &Network, all: &[&Validator], names: &BTreeMap<&str, String>) -> Option<String> {
-    let wanted = all.iter().filter(|validator| validator.is_wanted());
-    let sets = wanted.map(|validator| Some((validator.public_key.as_deref()?, validator.quorum_set.as_deref()?)));
-    let sets: Vec<_> = sets.collect::<Option<_>>()?;
-    let is_known = |key: &&str| names.contains_key(key);
-    if !sets.iter().all(|(_, set)| set.keys().iter().all(is_known)) {
-        return None;
+/// Returns a warning if the network has two disjoint quorums. This can be checked only if every quorum set is known.
+fn split_warning(network: &Network, validators: &[&Validator], names: &NamesByKey<'_>) -> Option<String> {
+    let mut quorum_sets = Vec::new();
+    for validator in validators.iter().filter(|validator| validator.is_wanted()) {
+        let quorum_set = validator.quorum_set.as_deref()?;
+        let has_unknown_member = quorum_set.keys().iter().any(|key| !names.contains_key(key));
+        if has_unknown_member {
+            return None;
+        }
+        quorum_sets.push((validator.public_key.as_deref()?, quorum_set));
     }
-    let (one, other) = find_disjoint_quorums(&sets)?;
-    let list = |side: BTreeSet<&str>| {
-        let names: Vec<&str> = side
-            .iter()
-            .filter_map(|key| names.get(key))
-            .map(String::as_str)
-            .collect();
-        names.join(", ")
-    };
+
+    let (first, second) = find_disjoint_quorums(&quorum_sets)?;
     Some(format!(
         "{} can split into two that disagree: {} go on without {}, and the other way round; raise the thresholds of their \
          quorum sets",
         plain(&network.display_name()),
-        list(one),
-        list(other)
+        join_names(&first, names),
+        join_names(&second, names)
     ))
 }
 
-fn table(rows: &[Row]) -> String {
+fn join_names(keys: &BTreeSet<&str>, names: &NamesByKey<'_>) -> String {
+    let names: Vec<&str> = keys
+        .iter()
+        .filter_map(|key| names.get(key))
+        .map(String::as_str)
+        .collect();
+    names.join(", ")
+}
+
+fn render_table(rows: &[Row]) -> String {
     let heading = [
         "NAMESPACE",
         "NAME",
@@ -182,70 +218,73 @@ fn table(rows: &[Row]) -> String {
         "WITHOUT IT",
     ];
     let mut lines = vec![heading.map(str::to_owned).to_vec()];
-    lines.extend(rows.iter().map(|row| {
-        let or_unknown = |text: Option<String>| text.unwrap_or_else(|| "?".to_owned());
-        let needs = row.needs.zip(row.of).map(|(needs, of)| format!("{needs} of {of}"));
-        let can_fail = match row.goes_on {
-            Some(false) => Some("stopped".to_owned()),
-            _ => row.can_fail.map(|count| count.to_string()),
+
+    for row in rows {
+        let can_fail = match (row.goes_on, row.can_fail) {
+            (Some(false), _) => "stopped".to_owned(),
+            (_, Some(count)) => count.to_string(),
+            (_, None) => "?".to_owned(),
         };
-        vec![
+        lines.push(vec![
             row.namespace.clone(),
             row.name.clone(),
             row.network.clone(),
             if row.votes { "yes" } else { "no" }.to_owned(),
-            or_unknown(needs),
-            or_unknown(can_fail),
-            without(row),
-        ]
-    }));
+            row.describe_threshold().unwrap_or_else(|| "?".to_owned()),
+            can_fail,
+            describe_outage(row),
+        ]);
+    }
+
     align_columns(&lines, &mut Vec::new())
 }
 
-/// What happens to the others while it is down.
-fn without(row: &Row) -> String {
-    let stopped = &row.stopped_without_it;
+/// Describes what would happen to the other validators if this validator went down.
+fn describe_outage(row: &Row) -> String {
+    let dependants = &row.stopped_without_it;
     if row.needs.is_none() {
         return "?".to_owned();
     }
     if !row.votes {
         return "it is away already".to_owned();
     }
-    let names: Vec<&str> = stopped.iter().take(MOST_NAMES).map(String::as_str).collect();
+
+    let names: Vec<&str> = dependants.iter().take(MAX_NAMES_PER_CELL).map(String::as_str).collect();
     let names = names.join(", ");
-    match stopped.len() {
+    match dependants.len() {
         0 => "the others go on".to_owned(),
-        // Validators outside of the cluster may keep them going.
+        // Validators outside the cluster may still satisfy the dependants' quorum sets.
         _ if row.can_fail.is_none() => format!("may stop: {names}"),
-        count if count > MOST_NAMES => format!("stop: {names} and {} more", count - MOST_NAMES),
+        count if count > MAX_NAMES_PER_CELL => format!("stop: {names} and {} more", count - MAX_NAMES_PER_CELL),
         _ => format!("stop: {names}"),
     }
 }
 
-/// An arrow from each validator to those in its quorum set; red where it would stop without the other.
-fn graph(rows: &[Row]) -> String {
+/// Draws an arrow from each validator to the members of its quorum set. Red marks a member that it cannot do without.
+fn render_graph(rows: &[Row]) -> String {
     let mut text = "digraph quorum {\n  node [shape=box, style=filled];\n".to_owned();
+
     for row in rows {
-        let id = format!("{}/{}", row.namespace, row.name);
+        let id = row.id();
         let color = match (row.votes, row.goes_on) {
             (true, Some(false)) => "orange",
             (true, _) => "palegreen",
             (false, _) => "tomato",
         };
-        let needs = row
-            .needs
-            .zip(row.of)
-            .map(|(needs, of)| format!("\nneeds {needs} of {of}"));
-        let label = format!("{}{}", row.name, needs.unwrap_or_default());
+        let label = match row.describe_threshold() {
+            Some(threshold) => format!("{}\nneeds {threshold}", row.name),
+            None => row.name.clone(),
+        };
         let _ = writeln!(text, "  {id:?} [label={label:?}, fillcolor={color}];");
-        for other in row.trusts.iter().filter(|other| **other != id) {
-            let is_needed = |one: &Row| format!("{}/{}", one.namespace, one.name) == *other;
-            let needed = rows.iter().find(|one| is_needed(one));
-            let stops = needed.is_some_and(|needed| needed.stopped_without_it.contains(&id));
-            let style = if stops { " [color=red]" } else { "" };
-            let _ = writeln!(text, "  {id:?} -> {other:?}{style};");
+
+        for member in row.trusts.iter().filter(|member| **member != id) {
+            let member_row = rows.iter().find(|other| other.id() == *member);
+            let is_essential = member_row.is_some_and(|other| other.stopped_without_it.contains(&id));
+            let style = if is_essential { " [color=red]" } else { "" };
+            let _ = writeln!(text, "  {id:?} -> {member:?}{style};");
         }
     }
+
     text.push_str("}\n");
     text
 }
@@ -260,7 +299,7 @@ mod tests {
     use crate::core_config::QuorumSet;
 
     /// Voting validators whose public keys are their names.
-    fn judged(names: &[&str], threshold: usize, keys: &[&str], away: &[&str]) -> (Vec<Row>, Vec<String>) {
+    fn analysed(names: &[&str], threshold: usize, keys: &[&str], away: &[&str]) -> (Vec<Row>, Vec<String>) {
         let set = Arc::new(QuorumSet {
             threshold,
             validators: keys.iter().map(|key| (*key).to_owned()).collect(),
@@ -273,23 +312,23 @@ mod tests {
             pod(&mut validator).voting_since = (!away.contains(name)).then(|| at(10));
             validator
         });
-        let part = OperatorState {
+        let state = OperatorState {
             options: Options::default(),
             observed: snapshot(validators.collect()).into(),
             unread_slots: None,
         };
-        judge(&part)
+        analyse(&state)
     }
 
     #[test]
     fn the_table_says_who_can_fail() {
         let four = ["a", "b", "c", "d"];
-        let (rows, warnings) = judged(&four, 3, &four, &[]);
+        let (rows, warnings) = analysed(&four, 3, &four, &[]);
         assert_eq!(warnings, Vec::<String>::new());
-        let text = table(&rows);
+        let text = render_table(&rows);
         assert!(text.contains("yes     3 of 4   1          the others go on"), "{text}");
-        let (rows, _) = judged(&four, 3, &four, &["d"]);
-        let text = table(&rows);
+        let (rows, _) = analysed(&four, 3, &four, &["d"]);
+        let text = render_table(&rows);
         assert!(
             text.contains("3 of 4   0          stop: stellar/b, stellar/c"),
             "{text}"
@@ -298,19 +337,23 @@ mod tests {
             text.contains("no      3 of 4   0          it is away already"),
             "{text}"
         );
-        assert!(graph(&rows).contains("\"stellar/b\" -> \"stellar/a\" [color=red];"));
-        let (rows, _) = judged(&four, 3, &four, &["c", "d"]);
-        assert!(table(&rows).contains("3 of 4   stopped"), "{}", table(&rows));
+        assert!(render_graph(&rows).contains("\"stellar/b\" -> \"stellar/a\" [color=red];"));
+        let (rows, _) = analysed(&four, 3, &four, &["c", "d"]);
+        assert!(
+            render_table(&rows).contains("3 of 4   stopped"),
+            "{}",
+            render_table(&rows)
+        );
     }
 
     #[test]
     fn a_network_that_can_split_is_a_warning() {
         let four = ["a", "b", "c", "d"];
-        let (_, warnings) = judged(&four, 2, &four, &[]);
+        let (_, warnings) = analysed(&four, 2, &four, &[]);
         let expected =
             "testnet can split into two that disagree: stellar/a, stellar/b go on without stellar/c, stellar/d";
         assert!(warnings[0].starts_with(expected), "{warnings:?}");
-        let (rows, warnings) = judged(&four, 2, &["a", "b", "c", "d", "partner"], &[]);
+        let (rows, warnings) = analysed(&four, 2, &["a", "b", "c", "d", "partner"], &[]);
         assert_eq!(warnings, Vec::<String>::new(), "nobody knows whom the partner trusts");
         assert_eq!(rows[0].can_fail, None);
     }

@@ -1,4 +1,7 @@
-//! One row per validator, with the operator's data about it. Pure.
+//! Condenses the operator's plan into one row per validator, for the output of `peers`.
+//!
+//! A validator has many status conditions, and a row shows only the most important. The names of [`Row`]'s fields and
+//! [`Health`]'s variants are part of the JSON and YAML output.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
@@ -20,15 +23,15 @@ use crate::controller::status::report::Report;
 use crate::crd::GuardedNode;
 use crate::util::text::plain;
 
-/// How a validator is, for `--check`.
+/// A validator's health, from best to worst. This determines the exit code of `--check`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum Health {
-    /// Nothing is to be done, or it is suspended.
+    /// The validator is healthy or suspended.
     Well,
-    /// Something is still to happen, such as a restart.
+    /// Something is pending, such as a restart.
     Waits,
-    /// A person has to act.
+    /// The user has to act.
     Wrong,
 }
 
@@ -40,10 +43,10 @@ pub(crate) struct Row {
     pub(crate) name: String,
     /// Display name of the network.
     pub(crate) network: String,
-    /// The ConfigMap of its peer group.
+    /// The name of the peer list.
     pub(crate) list: String,
     pub(crate) pod: Option<String>,
-    /// Its StatefulSet, if that has several pods.
+    /// The user-managed StatefulSet, if the row is one of its several pods.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) stateful_set: Option<String>,
     pub(crate) address: Option<String>,
@@ -51,10 +54,9 @@ pub(crate) struct Row {
     pub(crate) ready: bool,
     /// Number of other members of the group.
     pub(crate) known: i32,
-    /// Number of members that its pod loaded at its start, those that have left since included; `None` without a
-    /// report.
+    /// Number of members that the pod loaded at start-up, including any that have since left. `None` if not reported.
     pub(crate) loaded: Option<i32>,
-    /// Whether its pod loaded the present members; `None` if that is not known.
+    /// Whether the pod loaded the current members, if that is known.
     pub(crate) up_to_date: Option<bool>,
     /// Reason of the pending restart, if any.
     pub(crate) pending_restart: Option<String>,
@@ -64,19 +66,24 @@ pub(crate) struct Row {
     /// The reason for the status, in a sentence.
     pub(crate) why: String,
     pub(crate) created: Timestamp,
-    /// What its stellar-core says, with `--live`.
+    /// stellar-core's current state. Set only with `--live`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) live: Option<Live>,
 }
 
 impl Row {
-    /// The names by which a user can ask for it.
+    /// Returns the names that select this row on the command line.
     pub(crate) fn names(&self) -> impl Iterator<Item = &String> {
         [&self.name].into_iter().chain(&self.stateful_set)
     }
 
-    /// Escapes control characters in all texts.
-    fn plain(mut self) -> Self {
+    fn is_same_validator(&self, other: &Self) -> bool {
+        self.namespace == other.namespace && self.name == other.name
+    }
+
+    /// Escapes control characters, because tenants control most of these strings.
+    fn escaped(mut self) -> Self {
+        // Every field is listed, so that a new field cannot be overlooked.
         let Self {
             namespace,
             name,
@@ -96,63 +103,70 @@ impl Row {
             created: _,
             live: _,
         } = &mut self;
-        let texts = [namespace, name, network, list, status, why].into_iter();
-        for text in texts.chain([pod, stateful_set, address, pending_restart].into_iter().flatten()) {
+
+        let required = [namespace, name, network, list, status, why];
+        let optional = [pod, stateful_set, address, pending_restart];
+        for text in required.into_iter().chain(optional.into_iter().flatten()) {
             *text = plain(text);
         }
         self
     }
 }
 
-/// The rows of all validators, sorted by namespace and name, with control characters escaped.
-pub(crate) fn rows(parts: &[(OperatorState, Plan)]) -> Vec<Row> {
-    let mut rows: Vec<Row> = parts
-        .iter()
-        .flat_map(|(part, plan)| {
-            let validators = part.observed.snapshot.validators.iter();
-            let nodes = validators.filter(|validator| !part.observed.roster.is_user_managed(validator));
-            let guests = part
-                .observed
-                .user_managed_nodes()
-                .filter_map(|(validator, ..)| row_of_guest(validator, plan));
-            nodes
-                .map(|validator| row(validator, plan, part))
-                .chain(guests)
-                .map(Row::plain)
-        })
-        .collect();
+/// Returns the rows of all validators, sorted by namespace and name, with control characters escaped.
+pub(crate) fn rows(plans: &[(OperatorState, Plan)]) -> Vec<Row> {
+    let mut rows = Vec::new();
+    for (operator, plan) in plans {
+        let observed = &operator.observed;
+        for validator in &observed.snapshot.validators {
+            if !observed.roster.is_user_managed(validator) {
+                rows.push(stellar_node_row(validator, plan, operator).escaped());
+            }
+        }
+        for (validator, ..) in observed.user_managed_nodes() {
+            if let Some(row) = user_managed_row(validator, plan) {
+                rows.push(row.escaped());
+            }
+        }
+    }
+
     rows.sort_by(|a, b| (&a.namespace, &a.name).cmp(&(&b.namespace, &b.name)));
     rows
 }
 
-/// Says of each validator that waits for its first pod whether an operator has seen it. The decision assumes one.
+/// Marks the validators that have no pod because no operator has seen them.
+///
+/// The plan assumes that an operator is running, so it would show these validators as starting.
 pub(crate) fn mark_unseen(rows: &mut [Row], nodes: &[Arc<GuardedNode>]) {
-    let nodes = nodes.iter().filter_map(|node| node.0.as_ref().ok());
     let unseen: BTreeSet<(&str, &str)> = nodes
+        .iter()
+        .filter_map(|node| node.0.as_ref().ok())
         .filter(|node| network::is_unseen(node))
-        .filter_map(|node| node.metadata.namespace.as_deref().zip(node.metadata.name.as_deref()))
+        .filter_map(|node| Some((node.metadata.namespace.as_deref()?, node.metadata.name.as_deref()?)))
         .collect();
+
     for row in rows {
-        if row.pod.is_none() && row.health == Health::Waits && unseen.contains(&(&*row.namespace, &*row.name)) {
-            (row.status, row.why) = ("NotSeen".to_owned(), network::unseen_message(&row.namespace));
+        let is_waiting_for_pod = row.pod.is_none() && row.health == Health::Waits;
+        if is_waiting_for_pod && unseen.contains(&(row.namespace.as_str(), row.name.as_str())) {
+            row.status = "NotSeen".to_owned();
+            row.why = network::unseen_message(&row.namespace);
         }
     }
 }
 
-fn row(validator: &Validator, plan: &Plan, part: &OperatorState) -> Row {
-    let report = plan.reports.get(&validator.id).cloned();
-    let report = report.map(|base| plan.complete_report(&validator.id, Some(validator), base, &part.observed));
+fn stellar_node_row(validator: &Validator, plan: &Plan, operator: &OperatorState) -> Row {
+    let report = plan
+        .reports
+        .get(&validator.id)
+        .map(|base| plan.complete_report(&validator.id, Some(validator), base.clone(), &operator.observed));
     let report = report.as_ref();
     let conditions = report.map(Report::conditions).unwrap_or_default();
-    // Another operator has other rules for its StellarNodes.
-    let is_invalid = validator.spec_hash.is_none() && !part.options.no_node_controller;
     let peers = report.map(|report| report.base.peers.clone()).unwrap_or_default();
-    let (status, why) = if is_invalid && !validator.deleting {
-        let why = "no objects can be built from its spec: its condition ConfigInvalid says why";
-        ("ConfigInvalid".to_owned(), why.to_owned())
-    } else {
-        status(validator, &conditions)
-    };
+
+    // Only a valid spec has a hash. With `--no-node-controller`, another operator decides which specs are valid.
+    let is_invalid = validator.spec_hash.is_none() && !operator.options.no_node_controller;
+    let (status, message) = summarise(validator, &conditions, is_invalid);
+
     Row {
         namespace: validator.id.namespace.clone(),
         name: validator.id.name.clone(),
@@ -171,28 +185,36 @@ fn row(validator: &Validator, plan: &Plan, part: &OperatorState) -> Row {
         } else {
             health(validator, &conditions)
         },
-        status,
-        why,
+        status: status.to_owned(),
+        why: message.to_owned(),
         created: validator.created,
         live: None,
     }
 }
 
-fn row_of_guest(validator: &Validator, plan: &Plan) -> Option<Row> {
+fn user_managed_row(validator: &Validator, plan: &Plan) -> Option<Row> {
     let (condition, peers) = plan.user_managed.statuses.get(&validator.id)?.clone();
+    // The network is unknown until the sidecar has reported the node's identity.
+    let network = match validator.public_key {
+        Some(_) => validator.network.display_name().trim_matches('"').to_owned(),
+        None => "-".to_owned(),
+    };
+    let stateful_set = if validator.stateful_set() == validator.id.name {
+        None
+    } else {
+        Some(validator.stateful_set().to_owned())
+    };
+
     Some(Row {
         namespace: validator.id.namespace.clone(),
         name: validator.id.name.clone(),
-        network: match validator.public_key {
-            Some(_) => validator.network.display_name().trim_matches('"').to_owned(),
-            None => "-".to_owned(),
-        },
+        network,
         list: validator.list.name.clone(),
         pod: validator.pod.as_ref().map(|pod| pod.name.clone()),
         address: peers.address,
         ready: validator.is_voting(),
         known: peers.known,
-        stateful_set: Some(validator.stateful_set().to_owned()).filter(|set| *set != validator.id.name),
+        stateful_set,
         loaded: None,
         up_to_date: None,
         pending_restart: peers.pending_restart,
@@ -209,7 +231,7 @@ fn row_of_guest(validator: &Validator, plan: &Plan) -> Option<Row> {
 }
 
 fn health(validator: &Validator, conditions: &[Condition<'_>]) -> Health {
-    match conditions.iter().map(|one| one.severity).max() {
+    match conditions.iter().map(|condition| condition.severity).max() {
         Some(Severity::NeedsUser) => Health::Wrong,
         _ if validator.deleting => Health::Waits,
         Some(Severity::Waiting) if !validator.suspended => Health::Waits,
@@ -217,8 +239,45 @@ fn health(validator: &Validator, conditions: &[Condition<'_>]) -> Health {
     }
 }
 
-/// Reason and message of the gravest condition. Among equals, the more urgent type comes first.
-fn status(validator: &Validator, conditions: &[Condition<'_>]) -> (String, String) {
+/// Returns the status word and the message for a StellarNode's row.
+fn summarise<'a>(validator: &Validator, conditions: &'a [Condition<'a>], is_invalid: bool) -> (&'a str, &'a str) {
+    if validator.deleting {
+        return ("Deleting", "it is being deleted");
+    }
+    if is_invalid {
+        let message = "no objects can be built from its spec: its condition ConfigInvalid says why";
+        return ("ConfigInvalid", message);
+    }
+    let Some(condition) = most_important(conditions) else {
+        return ("", "");
+    };
+
+    // The state of the pod may explain why it has not reported its peers.
+    if condition.reason == <&str>::from(PeersReady::NotReported) {
+        match &validator.pod {
+            None => return ("Starting", "it has no pod yet"),
+            Some(pod) if pod.deleting => return ("Stopping", "its pod is stopping, and a new one follows"),
+            Some(_) => {}
+        }
+    }
+
+    if condition.r#type == upgrade_votes::CONDITION {
+        return ("UpgradeRefused", condition.message);
+    }
+    (condition.reason, condition.message)
+}
+
+/// Returns the most severe condition, or `PeersReady` if all conditions are healthy.
+fn most_important<'a>(conditions: &'a [Condition<'a>]) -> Option<&'a Condition<'a>> {
+    conditions
+        .iter()
+        .filter(|condition| condition.severity > Severity::Healthy || condition.has_type(ConditionType::PeersReady))
+        .filter(|condition| !condition.has_type(ConditionType::Reconciling))
+        .min_by_key(|condition| (Reverse(condition.severity), rank(condition)))
+}
+
+/// Breaks ties between conditions of equal severity. A lower rank is more important.
+fn rank(condition: &Condition<'_>) -> usize {
     let order = [
         ConditionType::SeedInUse.as_str(),
         ledger_condition::CONDITION,
@@ -232,39 +291,27 @@ fn status(validator: &Validator, conditions: &[Condition<'_>]) -> (String, Strin
         ConditionType::UpdatePending.as_str(),
         ConditionType::PeerGroupJoined.as_str(),
     ];
-    let rank = |one: &Condition<'_>| order.iter().take_while(|r#type| **r#type != one.r#type).count();
-    let telling = conditions.iter().filter(|one| {
-        (one.severity > Severity::Healthy || one.has_type(ConditionType::PeersReady))
-            && !one.has_type(ConditionType::Reconciling)
-    });
-    let gravest = telling.min_by_key(|one| (Reverse(one.severity), rank(one)));
-    let is_silent = gravest.is_some_and(|one| one.reason == <&str>::from(PeersReady::NotReported));
-    let (status, why) = match (gravest, &validator.pod) {
-        _ if validator.deleting => ("Deleting", "it is being deleted"),
-        (_, None) if is_silent => ("Starting", "it has no pod yet"),
-        (_, Some(pod)) if is_silent && pod.deleting => ("Stopping", "its pod is stopping, and a new one follows"),
-        (Some(one), _) if one.r#type == upgrade_votes::CONDITION => ("UpgradeRefused", one.message),
-        (Some(one), _) => (one.reason, one.message),
-        (None, _) => ("", ""),
-    };
-    (status.to_owned(), why.to_owned())
+
+    order
+        .iter()
+        .position(|name| *name == condition.r#type)
+        .unwrap_or(order.len())
 }
 
-/// New and changed rows. A removed row appears with its last values and the status Gone.
-pub(crate) fn changes(before: &[Row], now: &[Row]) -> Vec<Row> {
-    let is_same = |a: &Row, b: &Row| a.namespace == b.namespace && a.name == b.name;
-    let mut changed: Vec<Row> = now.iter().filter(|row| !before.contains(row)).cloned().collect();
-    let gone = before
-        .iter()
-        .filter(|row| !now.iter().any(|other| is_same(row, other)))
-        .cloned()
-        .map(|row| Row {
-            status: "Gone".to_owned(),
-            why: "it is no longer there".to_owned(),
-            ready: false,
-            ..row
-        });
-    changed.extend(gone);
+/// Returns the new and changed rows. A removed row is included with its last values and the status `Gone`.
+pub(crate) fn changes(previous: &[Row], current: &[Row]) -> Vec<Row> {
+    let mut changed: Vec<Row> = current.iter().filter(|row| !previous.contains(row)).cloned().collect();
+
+    for row in previous {
+        if !current.iter().any(|other| other.is_same_validator(row)) {
+            changed.push(Row {
+                status: "Gone".to_owned(),
+                why: "it is no longer there".to_owned(),
+                ready: false,
+                ..row.clone()
+            });
+        }
+    }
     changed
 }
 
@@ -300,16 +347,16 @@ mod tests {
             observed.roster.get_mut(&id).volume.ledger_condition = Some(LedgerCondition::new(reason, "the cause"));
             let mut plan = make_plan(&observed, &options);
             stored::fill_in(&mut plan, &observed, &[], &unread.into_iter().collect());
-            let part = OperatorState {
+            let operator = OperatorState {
                 options,
                 observed,
                 unread_slots: None,
             };
-            let parts = [(part, plan)];
-            let row = rows(&parts).remove(0);
+            let plans = [(operator, plan)];
+            let row = rows(&plans).remove(0);
             let is_shown = (row.status.as_str(), row.why.as_str()) == (reason.as_str(), "the cause");
             assert_eq!(is_shown.then_some(row.health), expected, "{row:?}");
-            assert_eq!(dry_run::render(&parts).contains("the cause"), is_shown);
+            assert_eq!(dry_run::render(&plans).contains("the cause"), is_shown);
         }
     }
 
@@ -321,12 +368,12 @@ mod tests {
         let (namespace, options) = (validator.id.namespace.clone(), Options::default());
         let observed = Observed::from(snapshot(vec![validator]));
         let plan = make_plan(&observed, &options);
-        let part = OperatorState {
+        let operator = OperatorState {
             options,
             observed,
             unread_slots: None,
         };
-        let parts = [(part, plan)];
+        let plans = [(operator, plan)];
         let seen = json!({ "conditions": [{ "type": "Joined", "status": "False" }] });
         for (status, is_named) in [(json!({ "observedGeneration": -1 }), true), (seen, false)] {
             let node = json!({
@@ -334,7 +381,7 @@ mod tests {
                 "metadata": { "name": "a", "namespace": namespace }, "status": status,
                 "spec": { "nodeType": "Validator", "network": "A b", "version": "27" },
             });
-            let mut rows = rows(&parts);
+            let mut rows = rows(&plans);
             mark_unseen(&mut rows, &[Arc::new(serde_json::from_value(node).unwrap())]);
             let words = format!("an operator must watch the namespace {namespace}");
             assert_eq!(rows[0].why.ends_with(&words), is_named, "{rows:?}");
@@ -363,7 +410,7 @@ mod tests {
             created: Timestamp::UNIX_EPOCH,
             live: None,
         };
-        let rows = [row.plain()];
+        let rows = [row.escaped()];
         let shown = [
             Table::new(true).render(&rows, true, Timestamp::UNIX_EPOCH),
             serde_json::to_string_pretty(&rows).unwrap(),

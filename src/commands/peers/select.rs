@@ -1,4 +1,4 @@
-//! Chooses validators by the names and labels that a user gives, as kubectl does.
+//! Filters the output of `peers` by name or label selector, as `kubectl get` does.
 
 use std::collections::BTreeSet;
 
@@ -24,7 +24,7 @@ pub(crate) struct Selection {
     selector: Option<String>,
 }
 
-/// Namespaces and names.
+/// The namespace and name of each object that matches `--selector`.
 pub(crate) type LabelMatches = BTreeSet<(String, String)>;
 
 impl Selection {
@@ -32,7 +32,7 @@ impl Selection {
         self.names.is_empty() && self.selector.is_none()
     }
 
-    /// The StellarNodes and guests with the given labels; `None` if none are given. The API server judges the selector.
+    /// Lists the StellarNodes and user-managed StatefulSets that match `--selector`. Returns `None` without that flag.
     pub(crate) async fn list_label_matches(
         &self,
         client: &Client,
@@ -41,41 +41,52 @@ impl Selection {
         let Some(selector) = &self.selector else {
             return Ok(None);
         };
-        let mut labelled = LabelMatches::new();
+        let params = ListParams::default().labels(selector);
+
+        let mut matches = LabelMatches::new();
         for part in scope.parts() {
-            let api: Api<StellarNode> = api_of(&part, client);
-            let found = deadline(api.list_metadata(&ListParams::default().labels(selector))).await?;
-            labelled.extend(
-                found
-                    .iter()
-                    .map(|node| (node.namespace().unwrap_or_default(), node.name_any())),
-            );
-            let api: Api<StatefulSet> = api_of(&part, client);
-            let found = deadline(api.list(&ListParams::default().labels(selector))).await?;
-            let guests = found.iter().filter(|set| set.joined_peer_list().is_some());
-            labelled.extend(guests.map(|set| (set.namespace().unwrap_or_default(), set.name_any())));
+            let nodes: Api<StellarNode> = api_of(&part, client);
+            for node in deadline(nodes.list_metadata(&params)).await? {
+                matches.insert((node.namespace().unwrap_or_default(), node.name_any()));
+            }
+
+            let stateful_sets: Api<StatefulSet> = api_of(&part, client);
+            for set in deadline(stateful_sets.list(&params)).await? {
+                if set.joined_peer_list().is_some() {
+                    matches.insert((set.namespace().unwrap_or_default(), set.name_any()));
+                }
+            }
         }
-        Ok(Some(labelled))
+
+        Ok(Some(matches))
     }
 
-    /// Whether a StellarNode is to be shown.
-    pub(crate) fn includes(&self, namespace: &str, name: &str, labelled: Option<&LabelMatches>) -> bool {
-        let has_labels = labelled.is_none_or(|all| all.contains(&(namespace.to_owned(), name.to_owned())));
-        has_labels && (self.names.is_empty() || self.names.iter().any(|one| one == name))
+    /// Returns `true` if the named validator should be shown.
+    pub(crate) fn includes(&self, namespace: &str, name: &str, label_matches: Option<&LabelMatches>) -> bool {
+        let matches_selector =
+            label_matches.is_none_or(|matches| matches.contains(&(namespace.to_owned(), name.to_owned())));
+        let matches_name = self.names.is_empty() || self.names.iter().any(|selected| selected == name);
+
+        matches_selector && matches_name
     }
 
-    /// The rows to show.
-    pub(crate) fn filter(&self, mut rows: Vec<Row>, labelled: Option<&LabelMatches>) -> Vec<Row> {
-        rows.retain(|row| row.names().any(|name| self.includes(&row.namespace, name, labelled)));
+    pub(crate) fn filter(&self, mut rows: Vec<Row>, label_matches: Option<&LabelMatches>) -> Vec<Row> {
+        rows.retain(|row| {
+            row.names()
+                .any(|name| self.includes(&row.namespace, name, label_matches))
+        });
         rows
     }
 
-    /// The given names that no row and no unreadable StellarNode has.
-    pub(crate) fn missing_names(&self, rows: &[Row], unreadable: &[&NodeId]) -> Vec<&str> {
-        let is_there = |name: &str| {
-            rows.iter().flat_map(Row::names).any(|own| own == name) || unreadable.iter().any(|node| node.name == name)
-        };
-        let names = self.names.iter().map(String::as_str);
-        names.filter(|name| !is_there(name)).collect()
+    /// Returns the requested names that match neither a row nor an unparsable StellarNode.
+    pub(crate) fn missing_names(&self, rows: &[Row], unparsable: &[&NodeId]) -> Vec<&str> {
+        let mut existing: BTreeSet<&String> = rows.iter().flat_map(Row::names).collect();
+        existing.extend(unparsable.iter().map(|node| &node.name));
+
+        self.names
+            .iter()
+            .filter(|name| !existing.contains(name))
+            .map(String::as_str)
+            .collect()
     }
 }

@@ -1,5 +1,7 @@
-//! The settings that `peers` decides with: those of the operator that keeps the lists, and over them the flags that
-//! were given. Pure.
+//! Reconstructs the options of the running operators, so that `peers` reaches the same decisions as they do.
+//!
+//! Each operator publishes its settings in an annotation on the peer lists that it writes. A cluster can have several
+//! operators, so namespaces are grouped by that annotation. Flags passed to `peers` override the published values.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,12 +12,12 @@ use crate::controller::Options;
 use crate::controller::model::published_settings::{PublishedSettings, parse_spacing};
 use crate::controller::observe::observed::Observed;
 
-/// The options, and the flags among them that were given: all others come from the operator.
+/// The operator flags that the user set explicitly, on the command line or in the environment.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct OptionOverrides {
     options: Options,
-    /// Names of the given flags, without their dashes.
-    given: BTreeSet<String>,
+    /// The names of the flags that were set, without the leading `--`.
+    explicit_flags: BTreeSet<String>,
 }
 
 impl FromArgMatches for OptionOverrides {
@@ -24,14 +26,19 @@ impl FromArgMatches for OptionOverrides {
     }
 
     fn from_arg_matches_mut(matches: &mut ArgMatches) -> Result<Self, clap::Error> {
-        let is_given = |name: &&clap::Id| {
-            let source = matches.value_source(name.as_str());
-            matches!(source, Some(ValueSource::CommandLine | ValueSource::EnvVariable))
-        };
-        let given = matches.ids().filter(is_given);
-        let given = given.map(|name| name.as_str().replace('_', "-")).collect();
+        let mut explicit_flags = BTreeSet::new();
+        for id in matches.ids() {
+            let source = matches.value_source(id.as_str());
+            if matches!(source, Some(ValueSource::CommandLine | ValueSource::EnvVariable)) {
+                explicit_flags.insert(id.as_str().replace('_', "-"));
+            }
+        }
+
         let options = Options::from_arg_matches_mut(matches)?;
-        Ok(Self { options, given })
+        Ok(Self {
+            options,
+            explicit_flags,
+        })
     }
 
     fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {
@@ -51,87 +58,114 @@ impl Args for OptionOverrides {
 }
 
 impl OptionOverrides {
-    /// These options, with the given flags in place of theirs.
-    fn over(&self, published: &Options) -> Options {
-        let merge = || {
-            let mut merged = serde_json::to_value(published)?;
-            let own = serde_json::to_value(&self.options)?;
-            for name in &self.given {
-                if let Some(value) = own.get(name) {
-                    merged[name] = value.clone();
-                }
+    /// Returns the published options with the user's flags applied on top.
+    fn apply_to(&self, published: &Options) -> Options {
+        self.merge_as_json(published).unwrap_or_else(|_| self.options.clone())
+    }
+
+    /// Merges field by field, which works because the serialised field names are the same as the flag names.
+    fn merge_as_json(&self, published: &Options) -> serde_json::Result<Options> {
+        let mut merged = serde_json::to_value(published)?;
+        let overrides = serde_json::to_value(&self.options)?;
+
+        for flag in &self.explicit_flags {
+            if let Some(value) = overrides.get(flag) {
+                merged[flag] = value.clone();
             }
-            serde_json::from_value(merged)
-        };
-        merge().unwrap_or_else(|_: serde_json::Error| self.options.clone())
+        }
+        serde_json::from_value(merged)
     }
 }
 
-/// What one operator watches, and its settings.
+/// The inputs to one operator's plan: its options, and the objects in its namespaces.
 #[derive(Debug)]
 pub(crate) struct OperatorState {
     pub(crate) options: Options,
     pub(crate) observed: Observed,
-    /// The namespace of its operator, if its slots were not read.
+    /// The operator's namespace, if the slots that it keeps there were not read.
     pub(crate) unread_slots: Option<String>,
 }
 
-/// Divides what was observed by the settings on the lists of each namespace: each operator decides about its own namespaces. A
-/// namespace without a list goes with the others, as a new one does that an operator for the whole cluster watches. The
-/// slots were read in the namespace `slots_in`; `None` where the user knows them to be everybody's.
+/// Divides the observed objects among the operators that manage them.
+///
+/// `slots_namespace` is where the observed slots were read from. Pass `None` if they apply to every operator.
 pub(crate) fn split_by_operator(
     observed: &Observed,
-    given: &OptionOverrides,
-    slots_in: Option<&str>,
+    overrides: &OptionOverrides,
+    slots_namespace: Option<&str>,
 ) -> Vec<OperatorState> {
-    let mut of_namespaces: BTreeMap<&str, &str> = BTreeMap::new();
-    for (id, list) in observed.snapshot.lists.iter().filter(|(_, list)| list.ours) {
-        let settings = list.settings.as_deref();
-        if let Some(settings) = settings.filter(|text| PublishedSettings::parse(text).is_some()) {
-            of_namespaces.entry(&id.namespace).or_insert(settings);
-        }
-    }
-    let most = most_frequent(of_namespaces.values().copied()).unwrap_or_default();
-    let all: BTreeSet<&str> = of_namespaces.values().copied().chain([most]).collect();
-    let part = |settings: &str| {
-        let is_here = |namespace: &str| of_namespaces.get(namespace).copied().unwrap_or(most) == settings;
-        let published = PublishedSettings::parse(settings);
-        let operator = published.as_ref().map(|settings| settings.operator_namespace.clone());
-        let unread_slots = operator.filter(|namespace| slots_in.is_some_and(|read| read != namespace));
+    let by_namespace = settings_by_namespace(observed);
+    // A namespace without a peer list is assumed to be a new namespace of the operator that has the most.
+    let fallback = most_frequent(by_namespace.values().copied()).unwrap_or_default();
+    let distinct_settings: BTreeSet<&str> = by_namespace.values().copied().chain([fallback]).collect();
+
+    let mut operators = Vec::new();
+    for settings in distinct_settings {
         let mut observed = observed.clone();
-        observed
-            .roster
-            .unlisted
-            .retain(|one| is_here(&one.validator.id.namespace));
         observed.spacing = parse_spacing(settings);
-        let part = &mut observed.snapshot;
-        part.validators.retain(|validator| is_here(&validator.id.namespace));
-        part.unreadable.retain(|node| is_here(&node.namespace));
-        part.lists.retain(|id, _| is_here(&id.namespace));
-        part.budgets.retain(|id, _| is_here(&id.namespace));
-        if unread_slots.is_some() {
-            part.slots.clear();
+        retain_namespaces(&mut observed, |namespace| {
+            by_namespace.get(namespace).copied().unwrap_or(fallback) == settings
+        });
+
+        let published = PublishedSettings::parse(settings);
+        let mut unread_slots = None;
+        if let Some(published) = &published
+            && slots_namespace.is_some_and(|namespace| namespace != published.operator_namespace)
+        {
+            // The observed slots belong to another operator.
+            observed.snapshot.slots.clear();
+            unread_slots = Some(published.operator_namespace.clone());
         }
-        OperatorState {
-            options: given.over(&published.map(|settings| settings.options).unwrap_or_default()),
+
+        let options = published.map(|published| published.options).unwrap_or_default();
+        operators.push(OperatorState {
+            options: overrides.apply_to(&options),
             observed,
             unread_slots,
-        }
-    };
-    all.into_iter().map(part).collect()
+        });
+    }
+    operators
 }
 
-/// The text that occurs most often; of several the first one.
-pub(crate) fn most_frequent<'a>(all: impl Iterator<Item = &'a str>) -> Option<&'a str> {
-    let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
-    for one in all {
-        *counts.entry(one).or_default() += 1;
+/// Returns the first valid settings annotation in each namespace.
+fn settings_by_namespace(observed: &Observed) -> BTreeMap<&str, &str> {
+    let mut by_namespace = BTreeMap::new();
+    for (id, peer_list) in &observed.snapshot.lists {
+        if peer_list.ours
+            && let Some(settings) = peer_list.settings.as_deref()
+            && PublishedSettings::parse(settings).is_some()
+        {
+            by_namespace.entry(id.namespace.as_str()).or_insert(settings);
+        }
     }
+    by_namespace
+}
+
+fn retain_namespaces(observed: &mut Observed, keep: impl Fn(&str) -> bool) {
+    observed
+        .roster
+        .unlisted
+        .retain(|node| keep(&node.validator.id.namespace));
+
+    let snapshot = &mut observed.snapshot;
+    snapshot.validators.retain(|validator| keep(&validator.id.namespace));
+    snapshot.unreadable.retain(|node| keep(&node.namespace));
+    snapshot.lists.retain(|id, _| keep(&id.namespace));
+    snapshot.budgets.retain(|id, _| keep(&id.namespace));
+}
+
+/// Returns the most frequent value. Ties go to the value that sorts first.
+pub(crate) fn most_frequent<'a>(values: impl Iterator<Item = &'a str>) -> Option<&'a str> {
+    let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
+    for value in values {
+        *counts.entry(value).or_default() += 1;
+    }
+
     counts
         .into_iter()
         .rev()
         .max_by_key(|(_, count)| *count)
-        .map(|(one, _)| one)
+        .map(|(value, _)| value)
 }
 
 #[cfg(test)]
@@ -165,8 +199,8 @@ mod tests {
 
     #[test]
     fn a_given_flag_goes_before_the_setting_of_the_operator() {
-        assert_eq!(given(&[]).over(&operator()), operator());
-        let merged = given(&["--restart", "changed", "--max-unavailable=2"]).over(&operator());
+        assert_eq!(given(&[]).apply_to(&operator()), operator());
+        let merged = given(&["--restart", "changed", "--max-unavailable=2"]).apply_to(&operator());
         assert_eq!(merged.restart, RestartMode::Changed, "given, though it is the default");
         assert_eq!((merged.max_unavailable, merged.min_ready), (2, Duration::from_secs(7)));
     }
@@ -205,7 +239,7 @@ mod tests {
             .iter()
             .map(|part| {
                 let validators = part.observed.snapshot.validators.iter();
-                let namespaces: Vec<&str> = validators.map(|one| one.id.namespace.as_str()).collect();
+                let namespaces: Vec<&str> = validators.map(|validator| validator.id.namespace.as_str()).collect();
                 (part.options.restart == RestartMode::Unlinked, namespaces)
             })
             .collect();

@@ -1,4 +1,7 @@
-//! Takes from the stored status what only the operator can know: it asks the pods, and may read every claim. Pure.
+//! Completes a locally computed plan with information that only the operator has.
+//!
+//! `peers` runs the operator's planning code, but it does not poll the pods and may not be allowed to read PVCs. Where
+//! a result depends on those inputs, this module substitutes what the operator last wrote to the StellarNode's status.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -9,85 +12,140 @@ use crate::controller::discovery::decide::Plan;
 use crate::controller::model::conditions::{ConditionType, Finding, PeersReady, Reason};
 use crate::controller::model::problems::Problem;
 use crate::controller::model::severity::{Condition, Severity};
-use crate::controller::model::upgrade_votes::{UpgradeStatus, UpgradedReason};
+use crate::controller::model::upgrade_votes::UpgradedReason;
 use crate::controller::observe::observed::Observed;
 use crate::controller::rollout::gate::Rule;
 use crate::controller::rollout::plan::Step;
 use crate::crd::{GuardedNode, StellarNode};
 use crate::peers::NodeId;
 
-/// The conditions that say what a restart waits for.
-const OF_RESTART: [ConditionType; 4] = [
+/// The conditions that explain what a restart is waiting for.
+const RESTART_CONDITIONS: [ConditionType; 4] = [
     ConditionType::UpdatePending,
     ConditionType::PeersReady,
     ConditionType::Reconciling,
     ConditionType::Stalled,
 ];
 
-/// `unread` are the namespaces whose claims the plan lacked.
-pub(super) fn fill_in(plan: &mut Plan, observed: &Observed, nodes: &[Arc<GuardedNode>], unread: &BTreeSet<String>) {
+/// Updates `plan` from the stored statuses. `unread_pvcs` contains the namespaces whose PVCs could not be read.
+pub(super) fn fill_in(
+    plan: &mut Plan,
+    observed: &Observed,
+    nodes: &[Arc<GuardedNode>],
+    unread_pvcs: &BTreeSet<String>,
+) {
     for node in nodes.iter().filter_map(|node| node.0.as_ref().ok()) {
-        let id = NodeId::new(node.namespace().unwrap_or_default(), node.name_any());
-        let Some(report) = plan.reports.get_mut(&id) else {
+        copy_pod_conditions(plan, node);
+    }
+    copy_ledger_conditions(plan, observed, unread_pvcs);
+    copy_upgrade_statuses(plan, observed);
+}
+
+/// Copies the conditions that the operator derives by contacting the node's pod.
+fn copy_pod_conditions(plan: &mut Plan, node: &StellarNode) {
+    let id = NodeId::new(node.namespace().unwrap_or_default(), node.name_any());
+    let Some(report) = plan.reports.get_mut(&id) else {
+        return;
+    };
+
+    report
+        .conditions
+        .extend(stored_findings(node, &[ConditionType::Reachable]));
+    plan.problems.insert(id.clone(), Problem::all_from_node(node));
+
+    // If only the pod can see the rest of its organisation, the local plan blocks the restart for lack of a report.
+    let needs_pod_report = plan.organisations.reporters.contains(&id);
+    let blocking_rule = plan.rollout.holds.get(&id).map(|hold| hold.rule);
+    if needs_pod_report && blocking_rule == Some(Rule::Organisation) {
+        copy_restart_status(plan, &id, node);
+    }
+}
+
+/// Replaces the plan's account of a pending restart with the operator's.
+fn copy_restart_status(plan: &mut Plan, id: &NodeId, node: &StellarNode) {
+    // A report that is missing only locally is no reason to give the slot back.
+    for slots in plan.slots.values_mut() {
+        slots
+            .steps
+            .retain(|step| !matches!(step, Step::GiveBack(slot) if slot.node == *id));
+    }
+
+    let stored = stored_findings(node, &RESTART_CONDITIONS);
+    let Some(pending) = stored.iter().find(|finding| is_pending_restart(finding)) else {
+        return;
+    };
+
+    for slots in plan.slots.values_mut() {
+        if let Some(message) = slots.waiting.get_mut(id) {
+            *message = pending.message.to_string();
+        }
+    }
+    if let Some(report) = plan.reports.get_mut(id) {
+        report
+            .conditions
+            .retain(|finding| !RESTART_CONDITIONS.contains(&finding.condition()));
+        report.conditions.extend(stored);
+    }
+}
+
+fn is_pending_restart(finding: &Finding) -> bool {
+    let is_update_pending = finding.condition() == ConditionType::UpdatePending && finding.status;
+    is_update_pending || finding.reason == PeersReady::RestartPending.into()
+}
+
+fn copy_ledger_conditions(plan: &mut Plan, observed: &Observed, unread_pvcs: &BTreeSet<String>) {
+    for validator in &observed.snapshot.validators {
+        let id = &validator.id;
+        let Some(stored) = &observed.roster.get(id).volume.ledger_condition else {
             continue;
         };
-        report.conditions.extend(findings(node, &[ConditionType::Reachable]));
-        plan.problems.insert(id.clone(), Problem::all_from_node(node));
-        let rule = plan.rollout.holds.get(&id).map(|hold| hold.rule);
-        if plan.organisations.reporters.contains(&id) && rule == Some(Rule::Organisation) {
-            take_restart(plan, &id, node);
+
+        // States that need the user, such as a halt or a fork, depend on the pods' responses.
+        let needs_user = Condition::from(stored).severity == Severity::NeedsUser;
+        if needs_user || unread_pvcs.contains(&id.namespace) {
+            plan.recovery.conditions.insert(id.clone(), stored.clone());
         }
     }
-    let ids = observed.snapshot.validators.iter().map(|validator| &validator.id);
-    for (node, note) in ids.filter_map(|id| Some((id, observed.roster.get(id).volume.ledger_condition.as_ref()?))) {
-        let needs_answers = Condition::from(note).severity == Severity::NeedsUser;
-        if needs_answers || unread.contains(&node.namespace) {
-            plan.recovery.conditions.insert(node.clone(), note.clone());
-        }
-    }
-    for (node, status) in &mut plan.upgrades.statuses {
-        let generation = |status: &UpgradeStatus| status.condition.as_ref().map(|condition| condition.generation);
-        let reason = status.condition.as_ref().map(|condition| condition.reason);
-        let stored = &observed.roster.get(node).upgrades.stored_status;
-        if reason == Some(UpgradedReason::NotReported) && generation(stored) == generation(status) {
+}
+
+/// Replaces each upgrade status that lacks the pod's report, provided that the stored status is for the same spec.
+fn copy_upgrade_statuses(plan: &mut Plan, observed: &Observed) {
+    for (id, status) in &mut plan.upgrades.statuses {
+        let stored = &observed.roster.get(id).upgrades.stored_status;
+        if let Some(planned_condition) = &status.condition
+            && planned_condition.reason == UpgradedReason::NotReported
+            && let Some(stored_condition) = &stored.condition
+            && stored_condition.generation == planned_condition.generation
+        {
             status.clone_from(stored);
         }
     }
 }
 
-/// Replaces what the plan says of a restart that depends on what its pod hears of its organisation.
-fn take_restart(plan: &mut Plan, id: &NodeId, node: &StellarNode) {
-    let stored = findings(node, &OF_RESTART);
-    let pending = stored.iter().find(|one| {
-        (one.condition() == ConditionType::UpdatePending && one.status)
-            || one.reason == PeersReady::RestartPending.into()
-    });
-    for slots in plan.slots.values_mut() {
-        slots
-            .steps
-            .retain(|step| !matches!(step, Step::GiveBack(slot) if slot.node == *id));
-        if let Some((why, pending)) = slots.waiting.get_mut(id).zip(pending) {
-            *why = pending.message.to_string();
+/// Converts the stored conditions of the given types back into findings, the form in which a plan holds conditions.
+///
+/// Conditions that describe an older spec or have an unknown reason are skipped.
+fn stored_findings(node: &StellarNode, types: &[ConditionType]) -> Vec<Finding> {
+    let mut findings = Vec::new();
+    for (condition, stored) in Condition::stored(node) {
+        let is_current = stored.observed_generation == node.metadata.generation;
+        let is_requested = types.iter().any(|condition_type| condition.has_type(*condition_type));
+        if !is_current || !is_requested {
+            continue;
         }
-    }
-    if let Some(report) = plan.reports.get_mut(id).filter(|_| pending.is_some()) {
-        report.conditions.retain(|one| !OF_RESTART.contains(&one.condition()));
-        report.conditions.extend(stored);
-    }
-}
 
-/// The stored conditions of these types that are about the present spec.
-fn findings(node: &StellarNode, types: &[ConditionType]) -> Vec<Finding> {
-    let current = Condition::stored(node).filter(|(one, stored)| {
-        stored.observed_generation == node.metadata.generation && types.iter().any(|of| one.has_type(*of))
-    });
-    let findings = current.filter_map(|(one, _)| {
         let reason = Reason::all()
             .into_iter()
-            .find(|reason| one.has_type(reason.into()) && one.reason == reason.as_str())?;
-        Some(Finding::new(reason, one.status == "True", one.message.to_owned()))
-    });
-    findings.collect()
+            .find(|reason| condition.has_type(reason.into()) && condition.reason == reason.as_str());
+        if let Some(reason) = reason {
+            findings.push(Finding::new(
+                reason,
+                condition.status == "True",
+                condition.message.to_owned(),
+            ));
+        }
+    }
+    findings
 }
 
 #[cfg(test)]
@@ -127,7 +185,7 @@ mod tests {
                 &[Arc::new(serde_json::from_value(node).unwrap())],
                 &BTreeSet::new(),
             );
-            let parts = [(
+            let plans = [(
                 OperatorState {
                     options,
                     observed,
@@ -135,7 +193,7 @@ mod tests {
                 },
                 plan,
             )];
-            let (row, next) = (rows(&parts).remove(0), dry_run::render(&parts));
+            let (row, next) = (rows(&plans).remove(0), dry_run::render(&plans));
             assert_eq!((row.why == "as stored").then_some(row.health), expected, "{row:?}");
             assert_eq!(
                 next.contains("as stored"),

@@ -1,4 +1,4 @@
-//! Formats rows as a table in the style of kubectl. Pure.
+//! Formats the rows of `peers` as a kubectl-style table.
 
 use jiff::Timestamp;
 
@@ -8,19 +8,19 @@ use super::rows::Row;
 /// Spaces between two columns, as in kubectl.
 const GAP: usize = 3;
 
-/// A table that may grow line by line: a column never becomes narrower, so later lines stand below the earlier ones.
+/// A table that can be printed incrementally. Columns never shrink, so that later lines align with earlier lines.
 #[derive(Debug)]
 pub(crate) struct Table {
     wide: bool,
     /// Whether each line begins with its time, as in `--watch`.
     pub(crate) timed: bool,
-    /// Whether there are columns for what each stellar-core says.
+    /// Whether to include the columns of `--live`.
     pub(crate) live: bool,
     widths: Vec<usize>,
 }
 
 impl Table {
-    /// A table without lines yet; `wide` adds columns.
+    /// Creates an empty table. `wide` adds the columns of `-o wide`.
     pub(crate) fn new(wide: bool) -> Self {
         Self {
             wide,
@@ -30,30 +30,36 @@ impl Table {
         }
     }
 
-    /// The lines of these rows, with or without the heading.
-    pub(crate) fn render(&mut self, rows: &[Row], heading: bool, now: Timestamp) -> String {
-        let heading = heading.then(|| self.heading());
-        let rows = rows.iter().map(|row| self.cells(row, now));
-        let lines: Vec<Vec<String>> = heading.into_iter().chain(rows).collect();
+    pub(crate) fn render(&mut self, rows: &[Row], with_heading: bool, now: Timestamp) -> String {
+        let mut lines = Vec::new();
+        if with_heading {
+            lines.push(self.heading());
+        }
+        lines.extend(rows.iter().map(|row| self.cells(row, now)));
+
         align_columns(&lines, &mut self.widths)
     }
 
     fn heading(&self) -> Vec<String> {
-        let names = ["NAMESPACE", "NAME", "NETWORK", "ADDRESS", "READY", "LOADED"];
-        let first = ["TIME"].iter().filter(|_| self.timed);
-        let live = ["CONNECTED", "STATE", "LEDGER"].iter().filter(|_| self.live);
-        let more = ["POD", "CONFIGMAP", "RESTART"].iter().filter(|_| self.wide);
-        let names = first
-            .chain(&names)
-            .chain(live)
-            .chain(&["STATUS", "AGE"])
-            .chain(more)
-            .chain(&["WHY"]);
-        names.map(|name| (*name).to_owned()).collect()
+        let mut names = Vec::new();
+        if self.timed {
+            names.push("TIME");
+        }
+        names.extend(["NAMESPACE", "NAME", "NETWORK", "ADDRESS", "READY", "LOADED"]);
+        if self.live {
+            names.extend(["CONNECTED", "STATE", "LEDGER"]);
+        }
+        names.extend(["STATUS", "AGE"]);
+        if self.wide {
+            names.extend(["POD", "CONFIGMAP", "RESTART"]);
+        }
+        names.push("WHY");
+
+        names.into_iter().map(str::to_owned).collect()
     }
 
+    /// Returns a row's cells, in the same order as [`Self::heading`].
     fn cells(&self, row: &Row, now: Timestamp) -> Vec<String> {
-        let or_dash = |text: &Option<String>| text.clone().unwrap_or_else(|| "-".to_owned());
         let mut cells = Vec::new();
         if self.timed {
             cells.push(now.strftime("%H:%M:%SZ").to_string());
@@ -62,25 +68,33 @@ impl Table {
             row.namespace.clone(),
             row.name.clone(),
             row.network.clone(),
-            or_dash(&row.address),
+            or_dash(row.address.as_deref()),
             if row.ready { "yes" } else { "no" }.to_owned(),
-            loaded(row),
+            loaded_cell(row),
         ]);
         if self.live {
-            cells.extend(live(row.live.as_ref()));
+            cells.extend(live_cells(row.live.as_ref()));
         }
         cells.extend([row.status.clone(), age(row.created, now)]);
         if self.wide {
-            cells.extend([or_dash(&row.pod), row.list.clone(), or_dash(&row.pending_restart)]);
+            cells.extend([
+                or_dash(row.pod.as_deref()),
+                row.list.clone(),
+                or_dash(row.pending_restart.as_deref()),
+            ]);
         }
         cells.push(row.why.clone());
+
         cells
     }
 }
 
-/// All of the others, or `older`. The number that the pod reports would mislead: it counts members that have left
-/// since.
-fn loaded(row: &Row) -> String {
+fn or_dash(text: Option<&str>) -> String {
+    text.unwrap_or("-").to_owned()
+}
+
+/// Formats the `LOADED` column. The pod's own count is not shown, because it includes members that have since left.
+fn loaded_cell(row: &Row) -> String {
     match row.up_to_date {
         Some(true) if row.address.is_some() => format!("{0}/{0}", row.known),
         Some(false) if row.address.is_some() => "older".to_owned(),
@@ -88,26 +102,25 @@ fn loaded(row: &Row) -> String {
     }
 }
 
-/// Connections with others of the group, state, and the last ledger with its age.
-fn live(said: Option<&Live>) -> [String; 3] {
-    let said = said.cloned().unwrap_or_default();
-    let cells = [
-        said.connected
-            .zip(said.others)
-            .map(|(connected, others)| format!("{connected}/{others}")),
-        said.state.map(str::to_owned),
-        said.ledger
-            .zip(said.ledger_age)
-            .map(|(ledger, age)| format!("{ledger} ({age}s)")),
-    ];
-    cells.map(|cell| cell.unwrap_or_else(|| "-".to_owned()))
+fn live_cells(live: Option<&Live>) -> [String; 3] {
+    let live = live.cloned().unwrap_or_default();
+    let connected = match (live.connected, live.others) {
+        (Some(connected), Some(others)) => format!("{connected}/{others}"),
+        _ => "-".to_owned(),
+    };
+    let ledger = match (live.ledger, live.ledger_age) {
+        (Some(ledger), Some(age)) => format!("{ledger} ({age}s)"),
+        _ => "-".to_owned(),
+    };
+
+    [connected, or_dash(live.state), ledger]
 }
 
 fn width(text: &str) -> usize {
     text.chars().count()
 }
 
-/// The lines with their columns below each other, and below earlier lines with these widths.
+/// Pads the cells into columns. `widths` holds the column widths of earlier output, and grows as needed.
 pub(crate) fn align_columns(lines: &[Vec<String>], widths: &mut Vec<usize>) -> String {
     for line in lines {
         widths.resize(line.len(), 0);
@@ -115,6 +128,7 @@ pub(crate) fn align_columns(lines: &[Vec<String>], widths: &mut Vec<usize>) -> S
             *widest = width(cell).max(*widest);
         }
     }
+
     let mut text = String::new();
     for line in lines {
         let cells = line.iter().zip(&*widths);
@@ -127,7 +141,7 @@ pub(crate) fn align_columns(lines: &[Vec<String>], widths: &mut Vec<usize>) -> S
     text
 }
 
-/// The age in its largest unit, as kubectl prints it.
+/// Formats an age in a single unit, like kubectl's `AGE` column.
 fn age(then: Timestamp, now: Timestamp) -> String {
     let seconds = now.duration_since(then).as_secs().max(0);
     match seconds {

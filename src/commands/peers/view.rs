@@ -1,4 +1,7 @@
-//! What the command reads from the API server, with the rights of the caller, and what each operator decides from it.
+//! Reproduces the operator's view of the cluster on the user's machine, for `peers` and `wait`.
+//!
+//! [`ViewArgs::open`] fills the operator's caches using the caller's permissions. [`ClusterView::plans`] then runs the
+//! planning code once for each operator, because different namespaces can be managed with different settings.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Once;
@@ -18,10 +21,10 @@ use crate::controller::{Caches, Scope};
 use crate::run::connection::Connection;
 use crate::util::clock;
 
-/// Time limit for the first read of all objects. It takes several calls in a row, and in a large cluster many pages.
+/// The time limit for filling the caches, which takes several sequential requests and, in a large cluster, many pages.
 pub(crate) const SYNC_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Where to read, and the settings to decide with.
+/// The flags that select what to read and which operator settings to assume.
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct ViewArgs {
     /// Show the validators of all namespaces
@@ -36,23 +39,23 @@ pub(crate) struct ViewArgs {
     options: OptionOverrides,
 }
 
-/// The caches, and the rights that were missing for them.
+/// A read-only copy of the cluster's state that is kept up to date by watches.
 pub(crate) struct ClusterView<'a> {
     pub(crate) client: Client,
     pub(crate) scope: Scope,
     pub(crate) caches: Caches,
-    /// The namespace of the slots.
+    /// The operator namespace from which the slot Leases are read.
     pub(crate) slots_namespace: String,
-    /// Whether the account may list the slots.
     pub(crate) can_list_slots: bool,
-    /// Whether the user named that namespace.
-    is_named: bool,
+    /// Whether `slots_namespace` comes from `--operator-namespace`, in which case it applies to every operator.
+    is_slots_namespace_explicit: bool,
     options: &'a OptionOverrides,
-    claims_warning: Once,
+    /// Prevents repeated plans from repeating the warning about unreadable PVCs.
+    pvc_warning: Once,
 }
 
 impl ViewArgs {
-    /// One namespace, with the settings of its operator.
+    /// Selects the connection's namespace, with the published settings of its operator.
     pub(crate) fn from_connection(connection: Connection) -> Self {
         Self {
             all_namespaces: false,
@@ -62,88 +65,108 @@ impl ViewArgs {
         }
     }
 
-    /// Reads all objects once, and watches them from then on. Warns of the kinds that the account may not read and
-    /// that count here.
+    /// Starts the watches and waits until the caches are filled.
+    ///
+    /// Optional kinds that the user may not read are skipped, with a warning if `should_warn` returns `true`.
     pub(crate) async fn open(
         &self,
-        counts: impl Fn(OptionalKind) -> bool,
+        should_warn: impl Fn(OptionalKind) -> bool,
     ) -> Result<ClusterView<'_>, PeersCommandError> {
         let (client, namespace) = self.connection.open().await?;
-        let (scope, without_lists) = if self.all_namespaces {
+
+        timeout(SYNC_TIMEOUT, self.sync(client, namespace, should_warn))
+            .await
+            .unwrap_or(Err(PeersCommandError::Incomplete))
+    }
+
+    async fn sync(
+        &self,
+        client: Client,
+        namespace: String,
+        should_warn: impl Fn(OptionalKind) -> bool,
+    ) -> Result<ClusterView<'_>, PeersCommandError> {
+        let (scope, default_operator_namespace) = if self.all_namespaces {
             (Scope::All, "stellar".to_owned())
         } else {
             (Scope::Namespaces([namespace.clone()].into()), namespace)
         };
-        let view = async {
-            let slots_in = match &self.operator_namespace {
-                Some(namespace) => namespace.clone(),
-                None => access::operator_namespace(&client, &scope)
-                    .await
-                    .unwrap_or(without_lists),
-            };
-            let without = access::check_permissions(&client, &scope, &slots_in).await?;
-            for what in without.iter().copied().filter(|what| counts(*what)) {
-                tracing::warn!("{}", access::skipped_kind_warning(what, &slots_in));
-            }
-            let caches = Caches::start_without(&client, &scope, &slots_in, &without);
-            caches.wait_until_complete().await;
-            caches.wait_until_explained().await;
-            Ok((caches, slots_in, without))
+        let slots_namespace = match &self.operator_namespace {
+            Some(namespace) => namespace.clone(),
+            None => access::operator_namespace(&client, &scope)
+                .await
+                .unwrap_or(default_operator_namespace),
         };
-        let view = timeout(SYNC_TIMEOUT, view).await;
-        let (caches, slots_in, without) = view.unwrap_or(Err(PeersCommandError::Incomplete))?;
+
+        let skipped_kinds = access::check_permissions(&client, &scope, &slots_namespace).await?;
+        for &kind in &skipped_kinds {
+            if should_warn(kind) {
+                tracing::warn!("{}", access::skipped_kind_warning(kind, &slots_namespace));
+            }
+        }
+
+        let caches = Caches::start_without(&client, &scope, &slots_namespace, &skipped_kinds);
+        caches.wait_until_complete().await;
+        caches.wait_until_explained().await;
+
         Ok(ClusterView {
             client,
             scope,
             caches,
-            slots_namespace: slots_in,
-            can_list_slots: !without.contains(&OptionalKind::Slots),
-            is_named: self.operator_namespace.is_some(),
+            slots_namespace,
+            can_list_slots: !skipped_kinds.contains(&OptionalKind::Slots),
+            is_slots_namespace_explicit: self.operator_namespace.is_some(),
             options: &self.options,
-            claims_warning: Once::new(),
+            pvc_warning: Once::new(),
         })
     }
 }
 
 impl ClusterView<'_> {
-    /// What each operator decides now.
+    /// Returns the current state of each operator, with the plan that it would make.
     pub(crate) async fn plans(&self) -> Vec<(OperatorState, Plan)> {
-        let mut decided = Vec::new();
-        for mut part in self.parts() {
-            let (mut read, mut unread) = (BTreeMap::new(), BTreeSet::new());
-            for namespace in pvc_namespaces(&part.observed, &part.options) {
-                match self.volumes(namespace).await {
-                    Some(volumes) => _ = read.insert(namespace.to_owned(), volumes),
-                    None => _ = unread.insert(namespace.to_owned()),
+        let mut plans = Vec::new();
+        for mut operator in self.operators() {
+            // PVCs are not cached, so read them in the namespaces where the plan needs them.
+            let mut volumes_by_namespace = BTreeMap::new();
+            let mut unread_pvcs = BTreeSet::new();
+            for namespace in pvc_namespaces(&operator.observed, &operator.options) {
+                if let Some(volumes) = self.read_volumes(namespace).await {
+                    volumes_by_namespace.insert(namespace.to_owned(), volumes);
+                } else {
+                    unread_pvcs.insert(namespace.to_owned());
                 }
             }
-            part.observed.volumes = Volumes::Read(read);
-            let mut plan = make_plan(&part.observed, &part.options);
-            stored::fill_in(&mut plan, &part.observed, &self.caches.nodes(), &unread);
-            decided.push((part, plan));
+            operator.observed.volumes = Volumes::Read(volumes_by_namespace);
+
+            let mut plan = make_plan(&operator.observed, &operator.options);
+            stored::fill_in(&mut plan, &operator.observed, &self.caches.nodes(), &unread_pvcs);
+            plans.push((operator, plan));
         }
-        decided
+        plans
     }
 
-    /// The rows of these decisions.
-    pub(crate) fn rows(&self, parts: &[(OperatorState, Plan)]) -> Vec<Row> {
-        let mut rows = rows::rows(parts);
+    /// Returns an output row for each validator in `plans`.
+    pub(crate) fn rows(&self, plans: &[(OperatorState, Plan)]) -> Vec<Row> {
+        let mut rows = rows::rows(plans);
         rows::mark_unseen(&mut rows, &self.caches.nodes());
         rows
     }
 
-    async fn volumes(&self, namespace: &str) -> Option<Vec<Volume>> {
-        let claims = Api::namespaced(self.client.clone(), namespace);
-        volumes::read(&claims).await.unwrap_or_else(|error| {
-            let warning = access::unread_pvcs_warning(namespace, &error);
-            self.claims_warning.call_once(|| tracing::warn!("{warning}"));
-            None
-        })
+    async fn read_volumes(&self, namespace: &str) -> Option<Vec<Volume>> {
+        let pvcs = Api::namespaced(self.client.clone(), namespace);
+        match volumes::read(&pvcs).await {
+            Ok(volumes) => volumes,
+            Err(error) => {
+                let warning = access::unread_pvcs_warning(namespace, &error);
+                self.pvc_warning.call_once(|| tracing::warn!("{warning}"));
+                None
+            }
+        }
     }
 
-    /// All that was read, whatever operator it belongs to, with the settings of the first one.
+    /// Returns the objects of all operators together, with the options of the first operator.
     pub(crate) fn combined_state(&self) -> OperatorState {
-        let options = self.parts().into_iter().next().map(|part| part.options);
+        let options = self.operators().into_iter().next().map(|operator| operator.options);
         OperatorState {
             options: options.unwrap_or_default(),
             observed: self.caches.observe(clock::now()),
@@ -151,10 +174,14 @@ impl ClusterView<'_> {
         }
     }
 
-    /// What each operator watches now.
-    fn parts(&self) -> Vec<OperatorState> {
+    fn operators(&self) -> Vec<OperatorState> {
         let observed = self.caches.observe(clock::now());
-        let slots_in = Some(self.slots_namespace.as_str()).filter(|_| !self.is_named);
-        settings::split_by_operator(&observed, self.options, slots_in)
+        let slots_namespace = if self.is_slots_namespace_explicit {
+            None
+        } else {
+            Some(self.slots_namespace.as_str())
+        };
+
+        settings::split_by_operator(&observed, self.options, slots_namespace)
     }
 }
