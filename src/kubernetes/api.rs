@@ -1,7 +1,7 @@
-//! Deadlines and parameters of calls to the API server. Every call goes through [`deadline`].
+//! Timeouts, errors and parameters for requests to the API server.
 //!
-//! kube attempts a call other than a watch up to 15 times and sets no read timeout. Without a deadline, an API server
-//! that accepts connections and never answers would block a loop for ever.
+//! kube attempts a request up to 15 times and sets no read timeout, so an unresponsive API server would block a control
+//! loop for ever. Requests other than watches should therefore be wrapped in [`deadline`].
 
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use kube::Resource;
 use kube::api::{DeleteParams, PatchParams, PostParams, Preconditions};
 use kube::runtime::watcher;
 
-/// Longest time of one call, including all its retries.
+/// The time limit for one request, including all its retries.
 pub const DEADLINE: Duration = Duration::from_secs(10);
 
 #[derive(Debug, thiserror::Error)]
@@ -18,10 +18,10 @@ pub enum ApiError {
     Deadline,
     #[error("the API server refused: {} ({})", .0.message, .0.code)]
     Refused(Box<kube::core::Status>),
-    /// Another task read the list. The log has its error.
+    /// A list request shared between several tasks failed. The task that sent it logs the cause.
     #[error("a list that several StellarNodes wait for could not be read")]
     List,
-    /// The API server is unreachable, or its answer cannot be parsed.
+    /// The API server is unreachable, or its response cannot be parsed.
     #[error("the call to the API server failed")]
     Unreachable(#[source] kube::Error),
 }
@@ -36,7 +36,7 @@ impl From<kube::Error> for ApiError {
 }
 
 impl ApiError {
-    /// The HTTP status of the API server's answer, if it answered.
+    /// Returns the HTTP status, if the API server responded.
     pub fn code(&self) -> Option<u16> {
         match self {
             Self::Refused(status) => Some(status.code),
@@ -44,18 +44,18 @@ impl ApiError {
         }
     }
 
-    /// Whether the API server would give this HTTP status again: the object is invalid, or a right is missing.
+    /// Returns `true` if retrying after this HTTP status is pointless, because the request is invalid or forbidden.
     pub fn is_final(code: u16) -> bool {
         matches!(code, 400 | 403 | 422)
     }
 
-    /// Whether another writer was first: read and decide again.
+    /// Returns `true` if another writer changed the object first. The caller should read it and decide again.
     pub fn is_conflict(&self) -> bool {
         self.code() == Some(409)
     }
 }
 
-/// Whether a watch needs a right that is missing.
+/// Returns `true` if a watch failed for lack of permission.
 pub(crate) fn is_watch_forbidden(error: &watcher::Error) -> bool {
     let (watcher::Error::InitialListFailed(error) | watcher::Error::WatchStartFailed(error)) = error else {
         return false;
@@ -63,24 +63,26 @@ pub(crate) fn is_watch_forbidden(error: &watcher::Error) -> bool {
     matches!(error, kube::Error::Api(status) if status.code == 403)
 }
 
-/// Objects in one page of a list. A page is held in memory whole, and an object may have 1.5 MiB. The client of the
-/// program enlarges such a page while the objects are small (`run::pages`).
+/// The page size for list requests. It is small because a page is held in memory and one object can take 1.5 MiB.
+///
+/// The operator's client requests larger pages for as long as the objects are small (see `run::pages`).
 pub const PART: u32 = 16;
 
-/// How long the API server keeps a watch open, in seconds. It then ends the watch, and the next one continues from
-/// there. Each of these is a call, and an operator at rest has some thirty watches.
+/// How long the API server keeps a watch open. Each renewal costs a request, and an idle operator has about 30 watches.
 ///
-/// That end is the only sign of life of a quiet kind: the API server sends a bookmark only after a change, or after a
-/// progress notification of etcd, which by default comes every ten minutes (`--watch-progress-notify-interval`).
-/// `run::client` notices dead watches before.
-const WATCH_SECONDS: u32 = 600;
+/// For a kind that rarely changes, the end of the watch is its only sign of life. The API server sends a bookmark only
+/// after a change or an etcd progress notification, by default every ten minutes (`--watch-progress-notify-interval`).
+/// `run::client` detects dead watches sooner.
+const WATCH_TIMEOUT_SECONDS: u32 = 600;
 
-/// The parameters of every watch. kube reconnects a watch that is silent for 5 s longer than [`WATCH_SECONDS`].
+/// Returns the configuration for all watches. kube reconnects after [`WATCH_TIMEOUT_SECONDS`] plus 5 s without data.
 pub(crate) fn watch_config() -> watcher::Config {
-    watcher::Config::default().page_size(PART).timeout(WATCH_SECONDS)
+    watcher::Config::default()
+        .page_size(PART)
+        .timeout(WATCH_TIMEOUT_SECONDS)
 }
 
-/// Waits for a call to the API server, at most [`DEADLINE`].
+/// Runs a request with a timeout of [`DEADLINE`].
 pub async fn deadline<T>(call: impl Future<Output = kube::Result<T>>) -> Result<T, ApiError> {
     tokio::time::timeout(DEADLINE, call)
         .await
@@ -88,7 +90,7 @@ pub async fn deadline<T>(call: impl Future<Output = kube::Result<T>>) -> Result<
         .map_err(ApiError::from)
 }
 
-/// A merge patch or a JSON patch by this manager.
+/// Returns the parameters for a merge patch or JSON patch with the given field manager.
 pub(crate) fn patch_params(manager: &str) -> PatchParams {
     PatchParams {
         field_manager: Some(manager.to_owned()),
@@ -96,6 +98,7 @@ pub(crate) fn patch_params(manager: &str) -> PatchParams {
     }
 }
 
+/// Returns the parameters for a server-side apply that takes over conflicting fields.
 pub(crate) fn apply_params(manager: &str) -> PatchParams {
     PatchParams::apply(manager).force()
 }
@@ -107,7 +110,7 @@ pub(crate) fn create_params(manager: &str) -> PostParams {
     }
 }
 
-/// What a write onto just this version of an object has to name.
+/// Returns preconditions that make a write fail if the object has changed since it was read.
 pub(crate) fn preconditions_for(object: &impl Resource) -> Preconditions {
     Preconditions {
         uid: object.meta().uid.clone(),
@@ -115,7 +118,7 @@ pub(crate) fn preconditions_for(object: &impl Resource) -> Preconditions {
     }
 }
 
-/// A delete of just this object.
+/// Returns parameters that prevent deleting a newer object with the same name.
 pub(crate) fn delete_params_for_uid(uid: &str) -> DeleteParams {
     DeleteParams {
         preconditions: Some(Preconditions {

@@ -1,6 +1,6 @@
-//! Waits for changes of single objects, so that a loop reads them only then.
+//! Wakes a control loop when one of a few named objects changes, and falls back to polling if they cannot be watched.
 //!
-//! Each object is watched by its name, for which rights to `list` and `watch` can be limited to that name.
+//! Each object has its own watch, so that RBAC can restrict `list` and `watch` to that object's name.
 
 use std::fmt::Debug;
 use std::pin::pin;
@@ -19,88 +19,102 @@ use tracing::debug;
 
 use super::api::{deadline, is_watch_forbidden, watch_config};
 
-/// How long a loop may rest without a change. Only a defect or a lost event makes a difference after that.
+/// The maximum time to sleep without a change. Waking after this time only guards against bugs and lost events.
 pub const LONGEST_REST: Duration = Duration::from_secs(600);
 
-/// How soon a list that fails is tried again.
-const RETRY: Duration = Duration::from_secs(3);
+/// The delay before a failed list request is retried.
+const RETRY_DELAY: Duration = Duration::from_secs(3);
 
-/// The changes of some objects.
+/// Change notifications for a set of objects.
 #[derive(Debug)]
 pub struct Changes {
-    /// The number of objects whose watch works. Each change of an object writes it again.
-    working: watch::Sender<usize>,
-    seen: watch::Receiver<usize>,
-    // Dropping it ends the watches.
+    /// The number of established watches. It is sent again on every change to an object, which wakes `receiver`.
+    established: watch::Sender<usize>,
+    receiver: watch::Receiver<usize>,
+    /// The watch tasks, which are aborted on drop.
     watches: JoinSet<()>,
 }
 
 impl Default for Changes {
     fn default() -> Self {
-        let (working, seen) = watch::channel(0);
+        let (established, receiver) = watch::channel(0);
         Self {
-            working,
-            seen,
+            established,
+            receiver,
             watches: JoinSet::new(),
         }
     }
 }
 
 impl Changes {
-    /// Watches the object `name` as well.
+    /// Starts watching the named object.
     pub fn add<K>(&mut self, api: Api<K>, name: &str)
     where
         K: Resource + Clone + Debug + DeserializeOwned + Send + 'static,
     {
-        self.watches.spawn(follow(api, name.to_owned(), self.working.clone()));
+        self.watches
+            .spawn(watch_object(api, name.to_owned(), self.established.clone()));
     }
 
-    /// Waits until an object has changed since the last call, at most `rest`. While one of them is not watched, as
-    /// without the right to do so, this waits for `poll`.
-    pub async fn wait(&mut self, poll: Duration, rest: Duration) {
-        if *self.seen.borrow() < self.watches.len() {
-            sleep(poll.min(rest)).await;
+    /// Waits until an object has changed since the last call, or until `max_wait` has passed.
+    ///
+    /// While any watch is not established, for example for lack of permission, this sleeps for `poll_interval` instead.
+    pub async fn wait(&mut self, poll_interval: Duration, max_wait: Duration) {
+        if *self.receiver.borrow() < self.watches.len() {
+            sleep(poll_interval.min(max_wait)).await;
         } else {
-            let _ = timeout(rest, self.seen.changed()).await;
+            let _ = timeout(max_wait, self.receiver.changed()).await;
         }
     }
 }
 
-/// Reports each change of an object, and first that its watch works.
-async fn follow<K>(api: Api<K>, name: String, working: watch::Sender<usize>)
+/// Notifies `established` when the watch starts and whenever the object changes. Never returns.
+async fn watch_object<K>(api: Api<K>, name: String, established: watch::Sender<usize>)
 where
     K: Resource + Clone + Debug + DeserializeOwned + Send + 'static,
 {
     let by_name = format!("metadata.name={name}");
     loop {
         wait_until_allowed(&api, &name, &ListParams::default().fields(&by_name)).await;
+
         let mut events = pin!(watcher(api.clone(), watch_config().fields(&by_name)).default_backoff());
-        let mut works = false;
+        let mut is_counted = false;
         while let Some(event) = events.next().await {
             match event {
                 Ok(Event::Apply(_) | Event::Delete(_) | Event::InitDone) => {
-                    working.send_modify(|working| *working += usize::from(!works));
-                    works = true;
+                    // This notifies the receiver even if the count stays the same.
+                    established.send_modify(|count| {
+                        if !is_counted {
+                            *count += 1;
+                        }
+                    });
+                    is_counted = true;
                 }
                 Err(error) if is_watch_forbidden(&error) => break,
                 // After any other error the watch continues where it was, or lists the object again.
                 Ok(Event::Init | Event::InitApply(_)) | Err(_) => {}
             }
         }
-        working.send_modify(|working| *working -= usize::from(works));
+
+        established.send_modify(|count| {
+            if is_counted {
+                *count -= 1;
+            }
+        });
     }
 }
 
-/// Waits until the API server answers the list that begins a watch. kube would log each refusal.
+/// Waits until the object can be listed. Starting the watch earlier would make kube log every rejected attempt.
 async fn wait_until_allowed<K>(api: &Api<K>, name: &str, by_name: &ListParams)
 where
     K: Resource + Clone + Debug + DeserializeOwned,
 {
     while let Err(error) = deadline(api.list(by_name)).await {
         if error.code() != Some(403) {
-            sleep(RETRY).await;
+            sleep(RETRY_DELAY).await;
             continue;
         }
+
         let resource = api.resource_url();
         debug!(
             resource,

@@ -1,5 +1,7 @@
-//! Finds the stellar-core container of a pod, and its ports. The webhook and `import`, which read templates, and
-//! discovery, which reads pods, share these rules.
+//! Identifies the stellar-core container of a pod, and its ports.
+//!
+//! A user's StatefulSet can name its containers and ports freely, so this relies on annotations and conventions. The
+//! webhook, `import` and discovery share these rules, so that they all pick the same container.
 
 use super::field_error::FieldError;
 use crate::labels;
@@ -8,28 +10,37 @@ use crate::util::json::Json;
 /// stellar-core's default `PEER_PORT`.
 pub(crate) const DEFAULT_PEER_PORT: u16 = 11625;
 
-/// The properties of a container that identify it.
+/// The container properties that [`find`] needs, for both raw JSON and typed pods.
 pub trait Described: Copy {
     fn name(&self) -> &str;
-    /// Whether it declares a TCP port with one of the usual names of the peer port.
+    /// Returns `true` if the container declares a TCP port with one of the conventional names for the peer port.
     fn has_peer_port(&self) -> bool;
     fn has_port(&self, number: u16) -> bool;
 }
 
-/// Picks the container with a usual name, else the only container, else the one with a port of a usual name, else the
-/// one that declares the port that peers dial.
-pub fn find<C: Described>(containers: &(impl Iterator<Item = C> + Clone), dialled: impl Fn() -> u16) -> Option<C> {
-    let named = labels::CORE_CONTAINERS
-        .iter()
-        .find_map(|name| containers.clone().find(|one| one.name() == *name));
-    let only = || {
-        let mut all = containers.clone();
-        all.next().filter(|_| all.next().is_none())
-    };
-    named
-        .or_else(only)
-        .or_else(|| containers.clone().find(Described::has_peer_port))
-        .or_else(|| containers.clone().find(|one| one.has_port(dialled())))
+/// Picks the stellar-core container. In order of preference, that is:
+///
+/// 1. A container with a conventional name.
+/// 2. The only container.
+/// 3. A container with a conventionally named peer port.
+/// 4. A container that declares the port number returned by `peer_port`.
+pub fn find<C: Described>(containers: &(impl Iterator<Item = C> + Clone), peer_port: impl Fn() -> u16) -> Option<C> {
+    for name in labels::CORE_CONTAINERS {
+        if let Some(container) = containers.clone().find(|container| container.name() == name) {
+            return Some(container);
+        }
+    }
+
+    let mut remaining = containers.clone();
+    let first = remaining.next()?;
+    if remaining.next().is_none() {
+        return Some(first);
+    }
+
+    containers
+        .clone()
+        .find(Described::has_peer_port)
+        .or_else(|| containers.clone().find(|container| container.has_port(peer_port())))
 }
 
 /// A container of the pod template, with its index.
@@ -45,27 +56,31 @@ pub struct Port<'a> {
     pub index: usize,
     /// The name; empty if it has none.
     pub name: &'a str,
-    /// The number as written, even out of range.
+    /// The number as written, which may be out of range.
     pub number: i64,
 }
 
 impl<'a> Container<'a> {
-    /// The name; empty if it has none.
+    /// Returns the container's name, or an empty string if it has none.
     pub fn name(&self) -> &'a str {
         self.value["name"].as_str().unwrap_or_default()
     }
 
+    /// Returns the container's TCP ports.
     pub fn ports(&self) -> impl Iterator<Item = Port<'a>> + use<'a> {
         let list = self.value["ports"].as_array();
         list.into_iter().flatten().enumerate().filter_map(|(index, port)| {
-            let tcp = port["protocol"].as_str().is_none_or(|protocol| protocol == "TCP");
-            let number = port["containerPort"].as_i64().filter(|_| tcp)?;
+            if port["protocol"].as_str().is_some_and(|protocol| protocol != "TCP") {
+                return None;
+            }
+
+            let number = port["containerPort"].as_i64()?;
             let name = port["name"].as_str().unwrap_or_default();
             Some(Port { index, name, number })
         })
     }
 
-    /// The port with one of the usual names.
+    /// Returns the first port that has a conventional name for the peer port.
     pub fn peer_port(&self) -> Option<Port<'a>> {
         self.ports().find(|port| labels::PEER_PORT_NAMES.contains(&port.name))
     }
@@ -89,39 +104,49 @@ impl Described for Container<'_> {
     }
 }
 
-/// Parses the port of an annotation: digits only, 1 to 65535.
+/// Parses a port number from 1 to 65535. Only digits are allowed, so a leading `+` is rejected.
 pub fn parse_port(text: &str) -> Option<u16> {
-    let digits = !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
-    text.parse().ok().filter(|port| digits && *port > 0)
+    if !text.bytes().all(|byte| byte.is_ascii_digit()) {
+        return None;
+    }
+    text.parse().ok().filter(|port| *port > 0)
 }
 
-/// The field and the value of one of the `labels` or `annotations` of a StatefulSet, or else of its pod template.
-pub(crate) fn find_metadata_value<'a>(object: &'a Json<'a>, kind: &str, name: &str) -> Option<(String, &'a str)> {
-    let mut places = [("", object), ("spec.template.", &object["spec"]["template"])].into_iter();
-    places.find_map(|(path, place)| {
-        let value = place["metadata"][kind][name].as_str()?;
-        Some((format!("{path}metadata.{kind}[{name}]"), value))
-    })
+/// Looks up a label or annotation on a StatefulSet, then on its pod template. Returns the field path and the value.
+///
+/// `section` is either `"labels"` or `"annotations"`.
+pub(crate) fn find_metadata_value<'a>(set: &'a Json<'a>, section: &str, name: &str) -> Option<(String, &'a str)> {
+    for (prefix, object) in [("", set), ("spec.template.", &set["spec"]["template"])] {
+        if let Some(value) = object["metadata"][section][name].as_str() {
+            return Some((format!("{prefix}metadata.{section}[{name}]"), value));
+        }
+    }
+    None
 }
 
-/// The containers of a StatefulSet's pod template.
+/// Returns the containers in a StatefulSet's pod template.
 pub(crate) fn containers<'a>(set: &'a Json<'a>) -> impl Iterator<Item = Container<'a>> + Clone {
     let list = set["spec"]["template"]["spec"]["containers"].as_array();
-    let all = list.into_iter().flatten().enumerate();
-    all.filter(|(_, value)| value.is_object())
+    list.into_iter()
+        .flatten()
+        .enumerate()
+        .filter(|(_, value)| value.is_object())
         .map(|(index, value)| Container { index, value })
 }
 
-/// The container that the annotation of a user's StatefulSet names, else the one that [`find`] picks.
+/// Returns the container named by the StatefulSet's annotation, or else the container that [`find`] picks.
 pub(crate) fn find_in_stateful_set<'a>(set: &'a Json<'a>) -> Result<Container<'a>, FieldError> {
     if let Some((field, name)) = find_metadata_value(set, "annotations", labels::CORE_CONTAINER_NAME) {
-        let message = || format!("the pod has no container {name:?}: write the name of the one that runs stellar-core");
-        return containers(set)
-            .find(|one| one.name() == name)
-            .ok_or_else(|| FieldError::invalid(field, message()));
+        let Some(container) = containers(set).find(|container| container.name() == name) else {
+            let message =
+                format!("the pod has no container {name:?}: write the name of the one that runs stellar-core");
+            return Err(FieldError::invalid(field, message));
+        };
+        return Ok(container);
     }
-    let dialled = find_metadata_value(set, "annotations", labels::PEER_PORT).and_then(|(_, text)| parse_port(text));
-    find(&containers(set), || dialled.unwrap_or(DEFAULT_PEER_PORT)).ok_or_else(|| {
+
+    let peer_port = find_metadata_value(set, "annotations", labels::PEER_PORT).and_then(|(_, text)| parse_port(text));
+    find(&containers(set), || peer_port.unwrap_or(DEFAULT_PEER_PORT)).ok_or_else(|| {
         let message = format!(
             "no container is known as stellar-core: name it in the annotation {}",
             labels::CORE_CONTAINER_NAME
@@ -130,56 +155,65 @@ pub(crate) fn find_in_stateful_set<'a>(set: &'a Json<'a>) -> Result<Container<'a
     })
 }
 
-/// A port of stellar-core, and the field that sets it.
+/// One of stellar-core's ports, with the path of the field that determined it.
 #[derive(Debug)]
 pub(crate) struct CorePort {
     pub(crate) field: String,
     pub(crate) number: u16,
-    /// The warning, if the declared ports leave room for another number.
+    /// A warning for the user, if the declared ports are ambiguous.
     pub(crate) warning: Option<String>,
 }
 
-/// The peer port and the command port of a user's StatefulSet.
+/// Returns the peer port and the command port of a user-managed StatefulSet, in that order.
 pub(crate) fn ports(set: &Json<'_>, core: Container<'_>) -> [Result<CorePort, FieldError>; 2] {
     let peer = PEER.find(set, core, None);
     let command = COMMAND.find(set, core, peer.as_ref().ok().map(|port| port.number));
     [peer, command]
 }
 
-/// The signs of one of stellar-core's ports, in the order in which they count.
-struct Signs {
+/// The ways to recognise one of stellar-core's ports, from highest to lowest priority.
+struct PortHints {
     annotation: &'static str,
     names: [&'static str; 2],
     default: u16,
-    /// A name that other programs in the container use too, such as Horizon in stellar/quickstart.
-    vague_name: Option<&'static str>,
+    /// A port name that another program in the container may use, such as Horizon in stellar/quickstart.
+    generic_name: Option<&'static str>,
 }
 
-const PEER: Signs = Signs {
+const PEER: PortHints = PortHints {
     annotation: labels::PEER_PORT,
     names: labels::PEER_PORT_NAMES,
     default: DEFAULT_PEER_PORT,
-    vague_name: None,
-};
-const COMMAND: Signs = Signs {
-    annotation: labels::COMMAND_PORT,
-    // The first is that of SDF's chart.
-    names: ["core", "command"],
-    default: labels::HTTP_PORT,
-    vague_name: Some("http"),
+    generic_name: None,
 };
 
-impl Signs {
+const COMMAND: PortHints = PortHints {
+    annotation: labels::COMMAND_PORT,
+    // SDF's Helm chart uses `core`.
+    names: ["core", "command"],
+    default: labels::HTTP_PORT,
+    generic_name: Some("http"),
+};
+
+impl PortHints {
+    /// Finds the port, ignoring any declared port with the number `taken`. Falls back to stellar-core's default.
     fn find(&self, set: &Json<'_>, core: Container<'_>, taken: Option<u16>) -> Result<CorePort, FieldError> {
         if let Some((field, text)) = find_metadata_value(set, "annotations", self.annotation) {
             return self.parse(field, text, None);
         }
-        let free = || core.ports().filter(|port| Some(port.number) != taken.map(i64::from));
-        let named = |name: &str| free().find(|port| port.name == name);
-        let by_name = self.names.into_iter().find_map(named);
-        let by_number = free().find(|port| port.number == i64::from(self.default));
+
+        let by_name = self
+            .names
+            .into_iter()
+            .find_map(|name| free_ports(core, taken).find(|port| port.name == name));
+        let by_number = free_ports(core, taken).find(|port| port.number == i64::from(self.default));
+        let best_match = by_name.or(by_number).or_else(|| {
+            let name = self.generic_name?;
+            free_ports(core, taken).find(|port| port.name == name)
+        });
+
         let field = format!("spec.template.spec.containers[{}].ports", core.index);
-        let Some(Port { index, name, number }) = by_name.or(by_number).or_else(|| named(self.vague_name?)) else {
+        let Some(Port { index, name, number }) = best_match else {
             return Ok(CorePort {
                 field,
                 number: self.default,
@@ -187,24 +221,27 @@ impl Signs {
             });
         };
         let field = format!("{field}[{index}].containerPort");
-        let is_clear = by_number.map_or(by_name.is_some(), |usual| usual.number == number);
-        let doubt = (!is_clear).then(|| {
-            format!(
-                "{field}: the name {name:?} suggests that stellar-core listens on {number}, and its default is {}: write \
-                 the right port into the annotation {}",
+
+        // The match is ambiguous if the default port is declared too, or if only the generic name matched.
+        let is_ambiguous = match by_number {
+            Some(default_port) => default_port.number != number,
+            None => by_name.is_none(),
+        };
+        let mut warning = None;
+        if is_ambiguous {
+            warning = Some(format!(
+                "{field}: the name {name:?} suggests that stellar-core listens on {number}, and its default is {}: \
+                 write the right port into the annotation {}",
                 self.default, self.annotation
-            )
-        });
-        self.parse(field, &number.to_string(), doubt)
+            ));
+        }
+
+        self.parse(field, &number.to_string(), warning)
     }
 
-    fn parse(&self, field: String, text: &str, doubt: Option<String>) -> Result<CorePort, FieldError> {
+    fn parse(&self, field: String, text: &str, warning: Option<String>) -> Result<CorePort, FieldError> {
         match parse_port(text) {
-            Some(number) => Ok(CorePort {
-                field,
-                number,
-                warning: doubt,
-            }),
+            Some(number) => Ok(CorePort { field, number, warning }),
             None => Err(FieldError::invalid(
                 field,
                 format!(
@@ -214,6 +251,12 @@ impl Signs {
             )),
         }
     }
+}
+
+fn free_ports(container: Container<'_>, taken: Option<u16>) -> impl Iterator<Item = Port<'_>> {
+    container
+        .ports()
+        .filter(move |port| Some(port.number) != taken.map(i64::from))
 }
 
 #[cfg(test)]

@@ -1,12 +1,13 @@
-//! A field error in the form of the Kubernetes API.
+//! Validation errors for individual fields, in the format of the Kubernetes API.
 
 use serde::Serialize;
 
 use crate::util::text::{plain, truncate};
 
-/// Longest message in characters. A message may quote the author's text, which has no limit.
+/// Messages are truncated to this length, because they may quote user input of any size.
 pub(crate) const MAX_MESSAGE_CHARS: usize = 1000;
-/// Longest path in characters. A path may hold the name of a label.
+
+/// Field paths are truncated to this length, because they may contain a user-supplied label name.
 pub(crate) const MAX_FIELD_CHARS: usize = 400;
 
 /// The machine-readable reason of a field error (`StatusCause`, apimachinery `meta/v1/types.go`).
@@ -22,7 +23,7 @@ pub enum Reason {
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize)]
 pub struct FieldError {
     pub reason: Reason,
-    /// The message for people. It does not repeat the field.
+    /// The human-readable message, which does not repeat the field's path.
     pub message: String,
     pub field: String,
 }

@@ -1,4 +1,11 @@
-//! What admission and discovery both read of a guest: a user's own StatefulSet with the label [`JOIN`](labels::JOIN).
+//! The labels and annotations through which the webhook and discovery track user-managed StatefulSets.
+//!
+//! A user adds a StatefulSet to a peer list with the [`JOIN`](labels::JOIN) label. There is no StellarNode to hold its
+//! state, so that state is kept in annotations:
+//!
+//! - An [`AdmissionRecord`] describes what the webhook found in the pod template, and what it added.
+//! - A [`HoldRecord`] marks a *hold*: the update strategy was set to `OnDelete`, so that the operator controls restarts.
+//! - Per-pod *records* are stored on the StatefulSet, so that they outlive the pod. See [`record_name`].
 
 use std::collections::BTreeMap;
 use std::ops::Not;
@@ -12,40 +19,45 @@ use super::watched::StatefulSet;
 use crate::labels;
 use crate::util::digest;
 
-/// Most pods of one StatefulSet.
+/// The maximum number of pods in a user-managed StatefulSet.
 pub(crate) const MAX_PODS: u32 = 32;
-/// The value of [`HELD`](labels::HELD) with which the operator ends a hold. `kubectl replace` merely omits the annotation.
-pub(crate) const RELEASED: &str = "released";
-/// The annotations that a StatefulSet has for each of its pods, so that they outlive the pod.
-const RECORDS: [&str; 4] = [labels::MEMBER, labels::STANDING, labels::PROVEN, labels::REPLACE];
-/// Most characters of a request for a restart that count.
-const LONGEST_REQUEST: usize = 256;
 
-/// The annotation [`ADDED`](labels::ADDED) of a pod template: what admission found, and what it added.
+/// The value of [`HELD`](labels::HELD) that ends a hold. Removing the annotation cannot serve as the signal, because
+/// `kubectl replace` also omits it.
+pub(crate) const RELEASED: &str = "released";
+
+/// The annotations that a StatefulSet has once for each of its pods.
+const RECORDS: [&str; 4] = [labels::MEMBER, labels::STANDING, labels::PROVEN, labels::REPLACE];
+
+/// How many characters of a restart request are hashed.
+const MAX_RESTART_REQUEST_CHARS: usize = 256;
+
+/// The value of the [`ADDED`](labels::ADDED) annotation on a pod template.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub(crate) struct AdmissionRecord {
+    /// The name of the peer list.
     pub(crate) list: String,
-    /// The container with stellar-core.
+    /// The name of the stellar-core container.
     pub(crate) container: String,
     pub(crate) peer_port: u16,
     pub(crate) command_port: u16,
-    /// Whether that container keeps its ledger on a volume claim. Discovery reads the volumes instead; earlier releases read this.
+    /// Whether the ledger is on a PVC. This is kept for earlier releases; discovery now inspects the volumes itself.
     pub(crate) has_claim: bool,
-    /// Whether its variable `KNOWN_PEERS` is from admission.
+    /// Whether the webhook added the `KNOWN_PEERS` variable.
     pub(crate) added_variable: bool,
-    /// Whether its peer port is.
+    /// Whether the webhook added the peer port.
     pub(crate) added_port: bool,
-    /// The pull secret that is from admission.
+    /// The image pull secret that the webhook added.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) pull_secret: Option<String>,
-    /// The amounts of the sidecar that are not its defaults.
+    /// The sidecar's resource requests and limits, where they differ from the defaults.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) resources: BTreeMap<String, String>,
-    /// Whether it may have several pods. The admission policy on pods reads this field.
+    /// Whether each pod has its own seed, which permits several pods. The admission policy for pods reads this field.
     #[serde(skip_serializing_if = "Not::not")]
     pub(crate) distinct_seeds: bool,
-    /// Whether Kubernetes creates each of them only while the lower ones are Ready.
+    /// Whether Kubernetes creates a pod only while all pods with lower ordinals are Ready.
     #[serde(skip_serializing_if = "Not::not")]
     pub(crate) is_ordered: bool,
 }
@@ -56,18 +68,19 @@ impl AdmissionRecord {
     }
 }
 
-/// The annotation [`HELD`](labels::HELD): the `OnDelete` of this StatefulSet is the operator's.
+/// The value of the [`HELD`](labels::HELD) annotation, which shows that the operator set `OnDelete` on a StatefulSet.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct HoldRecord {
-    /// The `updateStrategy` that its user wants.
+    /// The user's `updateStrategy`, which is restored when the hold ends.
     pub(crate) strategy: Value,
-    /// Describes the pods while the template no longer does.
+    /// Describes the running pods after the record has been removed from the pod template.
     pub(crate) pods: AdmissionRecord,
-    /// The annotation [`LEDGER_VOLUME`](labels::LEDGER_VOLUME), if it was removed together with the label.
+    /// The [`LEDGER_VOLUME`](labels::LEDGER_VOLUME) annotation, if the user removed it together with the join label.
     #[serde(default, rename = "ledgerVolume", skip_serializing_if = "Option::is_none")]
     pub(crate) ledger_volume: Option<String>,
-    /// Whether its template is the one from before the label, but for the operator's labels and annotations. A pod without the
-    /// sidecar tells no key, so only then is its successor taken to have the same.
+    /// Whether the user's template is unchanged since before joining, apart from the operator's labels and annotations.
+    ///
+    /// A pod without the sidecar cannot report its key. Only in this case is its replacement assumed to have the same key.
     #[serde(default, rename = "onlyLabelled", skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_only_labelled: bool,
 }
@@ -78,12 +91,12 @@ impl HoldRecord {
     }
 }
 
-/// The number of pods, from pod 0 on, that this `updateStrategy` keeps at their version.
+/// Returns the `partition` of an `updateStrategy`. Pods with a lower ordinal are not updated.
 pub(crate) fn partition(strategy: &Value) -> u64 {
     strategy["rollingUpdate"]["partition"].as_u64().unwrap_or_default()
 }
 
-/// The name of a record of this pod. That of pod 0 has no number, so it stays when its StatefulSet gets more pods.
+/// Returns the annotation name of a per-pod record. Pod 0 has no suffix, so its records survive scaling up from one pod.
 pub(crate) fn record_name(record: &str, ordinal: u32) -> String {
     match ordinal {
         0 => record.to_owned(),
@@ -91,55 +104,71 @@ pub(crate) fn record_name(record: &str, ordinal: u32) -> String {
     }
 }
 
-/// The pod of which this annotation is a record.
+/// Returns the ordinal of the pod that a record belongs to. This is the inverse of [`record_name`].
 pub(crate) fn ordinal_of_record(name: &str) -> Option<u32> {
     RECORDS.iter().find_map(|record| match name.strip_prefix(record)? {
         "" => Some(0),
-        number => ordinal(number.strip_prefix('.')?).filter(|ordinal| *ordinal != 0),
+        suffix => parse_ordinal(suffix.strip_prefix('.')?).filter(|ordinal| *ordinal != 0),
     })
 }
 
-/// The StatefulSet and the ordinal in the name of a pod, or in the name `POD.STATEFULSET` of its member.
+/// Splits a pod name (`core-1`) or the corresponding member name (`core-1.core`) into StatefulSet name and ordinal.
 pub(crate) fn split_pod_name(name: &str) -> Option<(&str, u32)> {
-    let (pod, owner) = name
-        .split_once('.')
-        .map_or((name, None), |(pod, owner)| (pod, Some(owner)));
-    let (set, number) = pod.rsplit_once('-')?;
-    owner
-        .is_none_or(|owner| owner == set)
-        .then_some((set, ordinal(number)?))
+    let (pod, owner) = match name.split_once('.') {
+        Some((pod, owner)) => (pod, Some(owner)),
+        None => (name, None),
+    };
+
+    let (stateful_set, ordinal) = pod.rsplit_once('-')?;
+    if owner.is_some_and(|owner| owner != stateful_set) {
+        return None;
+    }
+
+    Some((stateful_set, parse_ordinal(ordinal)?))
 }
 
-fn ordinal(text: &str) -> Option<u32> {
+/// Accepts only the canonical spelling of an ordinal, so `01` and `+1` are rejected.
+fn parse_ordinal(text: &str) -> Option<u32> {
     text.parse()
         .ok()
         .filter(|number: &u32| *number < MAX_PODS && number.to_string() == text)
 }
 
-/// What a pod template has of this value of the annotation [`RESTART`](labels::RESTART).
+/// Hashes the value of the [`RESTART`](labels::RESTART) annotation, for storage in a pod template.
 pub(crate) fn restart_digest(request: &str) -> String {
-    let request: String = request.chars().take(LONGEST_REQUEST).collect();
+    let request: String = request.chars().take(MAX_RESTART_REQUEST_CHARS).collect();
     digest::short_hex(request.as_bytes(), 16)
 }
 
 impl StatefulSet {
-    /// The list that it joins, or that its pods leave one at a time; `None` unless it is a guest.
+    /// Returns the peer list of a user-managed StatefulSet, or `None` for any other StatefulSet.
     pub(crate) fn joined_peer_list(&self) -> Option<&String> {
-        let leaves = || {
-            self.labels()
-                .get(labels::JOINED)
-                .filter(|_| self.hold_record().is_some())
-        };
-        let list = self.join_label().or_else(leaves)?;
-        let mut owners = self.owner_references().iter();
-        let is_built = is_ours(self.labels()) || owners.any(|owner| owner.kind == labels::KIND);
-        (!is_built).then_some(list)
+        let peer_list = self.join_label().or_else(|| self.departing_peer_list())?;
+
+        let belongs_to_stellar_node =
+            is_ours(self.labels()) || self.owner_references().iter().any(|owner| owner.kind == labels::KIND);
+        if belongs_to_stellar_node {
+            return None;
+        }
+
+        Some(peer_list)
     }
 
-    /// The label [`JOIN`](labels::JOIN), here or on its pod template.
+    /// A held StatefulSet stays in its peer list after losing the join label, while its pods leave one at a time.
+    fn departing_peer_list(&self) -> Option<&String> {
+        let peer_list = self.labels().get(labels::JOINED)?;
+        if self.hold_record().is_some() {
+            Some(peer_list)
+        } else {
+            None
+        }
+    }
+
+    /// Returns the [`JOIN`](labels::JOIN) label of the StatefulSet or, failing that, of its pod template.
     pub(crate) fn join_label(&self) -> Option<&String> {
-        let of_pods = || self.template()?.labels.as_ref()?.get(labels::JOIN);
-        self.labels().get(labels::JOIN).or_else(of_pods)
+        self.labels()
+            .get(labels::JOIN)
+            .or_else(|| self.template()?.labels.as_ref()?.get(labels::JOIN))
     }
 
     pub(crate) fn template_annotation(&self, annotation: &str) -> Option<&String> {
@@ -150,15 +179,14 @@ impl StatefulSet {
         HoldRecord::parse(self.annotations().get(labels::HELD)?)
     }
 
-    /// What admission last found of its pods.
+    /// Returns the webhook's latest record, from the pod template or else from the hold.
     pub(crate) fn admission_record(&self) -> Option<AdmissionRecord> {
-        let added = self
-            .template_annotation(labels::ADDED)
-            .and_then(|text| AdmissionRecord::parse(text));
-        added.or_else(|| Some(self.hold_record()?.pods))
+        self.template_annotation(labels::ADDED)
+            .and_then(|text| AdmissionRecord::parse(text))
+            .or_else(|| self.hold_record().map(|hold| hold.pods))
     }
 
     pub(crate) fn has_distinct_seeds(&self) -> bool {
-        self.admission_record().is_some_and(|added| added.distinct_seeds)
+        self.admission_record().is_some_and(|record| record.distinct_seeds)
     }
 }

@@ -1,7 +1,8 @@
-//! Whether the ledger of a guest outlives its pod. Admission asks this of a template, and discovery also of the running pod.
+//! Determines whether a user-managed node keeps its ledger when its pod is replaced.
 //!
-//! Only its config says where the ledger is, and the operator cannot read that. So the paths of the mounts decide, unless an
-//! annotation names the volume. On doubt the ledger counts as lost.
+//! The ledger's location is set in stellar-core's config, which the operator cannot read. Unless an annotation names the
+//! volume, the location is therefore inferred from the words in each mount path. If the paths are ambiguous, the ledger
+//! is assumed to be lost. The webhook applies this to pod templates, and discovery also to running pods.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,21 +14,23 @@ use super::core_container;
 use super::names::is_subdomain;
 use crate::util::json::Json;
 
-/// Words of a path that holds a ledger.
-const OF_LEDGER: [&str; 6] = ["stellar", "ledger", "buckets", "data", "database", "db"];
+/// Words that suggest that a path contains the ledger.
+const LEDGER_WORDS: [&str; 6] = ["stellar", "ledger", "buckets", "data", "database", "db"];
+
 /// Words that say nothing about the content of a path.
 #[rustfmt::skip]
-const NEUTRAL: [&str; 27] = [
+const NEUTRAL_WORDS: [&str; 27] = [
     "var", "lib", "opt", "mnt", "srv", "usr", "local", "home", "root", "app", "core", "node", "validator", "watcher", "state",
     "storage", "volume", "vol", "disk", "pv", "pvc", "persistent", "sqlite", "mainnet", "pubnet", "testnet", "futurenet",
 ];
-/// Words of a path that holds something else.
+
+/// Words that show that a path contains something else.
 #[rustfmt::skip]
-const OF_OTHERS: [&str; 14] = [
+const NON_LEDGER_WORDS: [&str; 14] = [
     "log", "logs", "history", "archive", "archives", "backup", "backups", "config", "etc", "secret", "secrets", "tmp", "run", "shm",
 ];
 
-/// A volume of a pod, with the sources that the operator tells apart.
+/// A pod's volume, reduced to the sources that the operator distinguishes.
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct Volume {
@@ -44,9 +47,9 @@ pub(super) struct Volume {
 
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Storage<'a> {
-    /// The PVC of this name; `None` for that of a claim template.
-    Claim(Option<&'a str>),
-    /// A new pod may not find what the old one wrote.
+    /// The PVC with this name, or `None` for a PVC created from a volume claim template.
+    Pvc(Option<&'a str>),
+    /// The data may be lost when the pod is replaced.
     Ephemeral,
     ReadOnly,
 }
@@ -60,18 +63,19 @@ impl Volume {
             self.downward_api,
             self.image,
         ];
+
         match &self.persistent_volume_claim {
-            Some(claim) if claim.read_only == Some(true) => Storage::ReadOnly,
-            // No PVC has such a name. Its length has no limit, and each mount would copy it.
-            Some(claim) if !is_subdomain(&claim.claim_name) => Storage::Ephemeral,
-            Some(claim) => Storage::Claim(Some(&claim.claim_name)),
+            Some(pvc) if pvc.read_only == Some(true) => Storage::ReadOnly,
+            // No PVC can have an invalid name. Discard it, because its length is unbounded and each mount would copy it.
+            Some(pvc) if !is_subdomain(&pvc.claim_name) => Storage::Ephemeral,
+            Some(pvc) => Storage::Pvc(Some(&pvc.claim_name)),
             None if read_only.iter().any(Option::is_some) => Storage::ReadOnly,
             None => Storage::Ephemeral,
         }
     }
 }
 
-/// The storage behind each volume name. As in Kubernetes, a claim template replaces a volume of the same name.
+/// Maps volume names to their storage. As in Kubernetes, a claim template overrides a volume with the same name.
 pub(super) fn storage_by_volume<'a>(
     volumes: &'a [Volume],
     claim_templates: &[&'a str],
@@ -80,57 +84,57 @@ pub(super) fn storage_by_volume<'a>(
         .iter()
         .filter_map(|volume| Some((volume.name.as_deref()?, volume.storage())));
     volumes
-        .chain(claim_templates.iter().map(|name| (*name, Storage::Claim(None))))
+        .chain(claim_templates.iter().map(|name| (*name, Storage::Pvc(None))))
         .collect()
 }
 
 /// The PVCs that one container can write to.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct MountedPvcs {
-    mounts: Vec<MountedClaim>,
-    /// Whether an ephemeral volume has a path like that of a ledger.
-    is_doubted: bool,
+    mounts: Vec<PvcMount>,
+    /// Whether an ephemeral volume is mounted at a path that could contain the ledger.
+    is_ambiguous: bool,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
-struct MountedClaim {
+struct PvcMount {
     volume: String,
-    /// `None` for a claim template.
-    claim: Option<String>,
+    /// The name of the PVC, or `None` if it is created from a claim template.
+    pvc: Option<String>,
     sub_path: String,
     has_ledger_path: bool,
 }
 
 impl MountedPvcs {
     pub(super) fn new(mounts: &[VolumeMount], storage: &BTreeMap<&str, Storage<'_>>) -> Self {
-        let mut claims = Self::default();
+        let mut pvcs = Self::default();
         for mount in mounts.iter().filter(|mount| mount.read_only != Some(true)) {
             let sub_path = mount.sub_path.as_ref().or(mount.sub_path_expr.as_ref());
             match storage.get(mount.name.as_str()) {
-                Some(Storage::Claim(claim)) => claims.mounts.push(MountedClaim {
+                Some(Storage::Pvc(pvc)) => pvcs.mounts.push(PvcMount {
                     volume: mount.name.clone(),
-                    claim: claim.map(str::to_owned),
+                    pvc: pvc.map(str::to_owned),
                     sub_path: sub_path.cloned().unwrap_or_default(),
                     has_ledger_path: is_ledger_path(&mount.mount_path),
                 }),
-                Some(Storage::Ephemeral) => claims.is_doubted |= may_be_ledger_path(&mount.mount_path),
-                Some(Storage::ReadOnly) | None => {}
+                Some(Storage::Ephemeral) if may_be_ledger_path(&mount.mount_path) => pvcs.is_ambiguous = true,
+                Some(Storage::Ephemeral | Storage::ReadOnly) | None => {}
             }
         }
-        claims
+        pvcs
     }
 
-    /// Those of this container in the pod template of a StatefulSet. A list that does not parse counts as empty.
-    pub(crate) fn from_stateful_set(set: &Json<'_>, container: &str) -> Self {
-        let Some(container) = core_container::containers(set).find(|one| one.name() == container) else {
+    /// Reads the mounts of the named container from a StatefulSet's pod template. A malformed list counts as empty.
+    pub(crate) fn from_stateful_set(set: &Json<'_>, name: &str) -> Self {
+        let Some(container) = core_container::containers(set).find(|container| container.name() == name) else {
             return Self::default();
         };
+
         let mounts = Vec::<VolumeMount>::deserialize(&container.value["volumeMounts"]).unwrap_or_default();
         let volumes = Vec::<Volume>::deserialize(&set["spec"]["template"]["spec"]["volumes"]).unwrap_or_default();
         let templates = set["spec"]["volumeClaimTemplates"].as_array().into_iter().flatten();
-        let templates: Vec<&str> = templates
-            .filter_map(|claim| claim["metadata"]["name"].as_str())
-            .collect();
+        let templates: Vec<&str> = templates.filter_map(|pvc| pvc["metadata"]["name"].as_str()).collect();
+
         Self::new(&mounts, &storage_by_volume(&volumes, &templates))
     }
 
@@ -138,24 +142,33 @@ impl MountedPvcs {
         self.mounts.is_empty()
     }
 
-    /// `named` is the value of the annotation [`LEDGER_VOLUME`](crate::labels::LEDGER_VOLUME).
-    pub(crate) fn persists_ledger(&self, named: Option<&str>) -> bool {
-        self.of_ledger(named).next().is_some() && (named.is_some() || !self.is_doubted)
+    /// Returns `true` if the ledger is known to be on a PVC.
+    ///
+    /// `annotated_volume` is the value of the [`LEDGER_VOLUME`](crate::labels::LEDGER_VOLUME) annotation.
+    pub(crate) fn persists_ledger(&self, annotated_volume: Option<&str>) -> bool {
+        if self.is_ambiguous && annotated_volume.is_none() {
+            return false;
+        }
+
+        self.ledger_mounts(annotated_volume).next().is_some()
     }
 
-    /// Each PVC on which the pod of this name keeps its ledger, with the `subPath`.
-    pub(crate) fn ledger_locations(&self, named: Option<&str>, pod: &str) -> BTreeSet<(String, &str)> {
-        let places = self.of_ledger(named).map(|mount| {
-            let claim = mount.claim.clone().unwrap_or_else(|| format!("{}-{pod}", mount.volume));
-            (claim, mount.sub_path.as_str())
-        });
-        places.collect()
+    /// Returns the PVC name and `subPath` of each mount on which the named pod keeps its ledger.
+    pub(crate) fn ledger_locations(&self, annotated_volume: Option<&str>, pod: &str) -> BTreeSet<(String, &str)> {
+        self.ledger_mounts(annotated_volume)
+            .map(|mount| {
+                // Kubernetes names the PVC of a claim template after the template and the pod.
+                let pvc = mount.pvc.clone().unwrap_or_else(|| format!("{}-{pod}", mount.volume));
+                (pvc, mount.sub_path.as_str())
+            })
+            .collect()
     }
 
-    fn of_ledger(&self, named: Option<&str>) -> impl Iterator<Item = &MountedClaim> {
-        self.mounts
-            .iter()
-            .filter(move |mount| named.map_or(mount.has_ledger_path, |name| mount.volume == name))
+    fn ledger_mounts(&self, annotated_volume: Option<&str>) -> impl Iterator<Item = &PvcMount> {
+        self.mounts.iter().filter(move |mount| match annotated_volume {
+            Some(name) => mount.volume == name,
+            None => mount.has_ledger_path,
+        })
     }
 }
 
@@ -165,10 +178,10 @@ fn words(path: &str) -> impl Iterator<Item = &str> {
 }
 
 fn may_be_ledger_path(path: &str) -> bool {
-    words(path).any(|word| OF_LEDGER.contains(&word)) && !words(path).any(|word| OF_OTHERS.contains(&word))
+    words(path).any(|word| LEDGER_WORDS.contains(&word)) && !words(path).any(|word| NON_LEDGER_WORDS.contains(&word))
 }
 
-/// An unknown word, as in `/var/lib/stellar/keys`, may name the real content.
+/// Requires every word to be known. An unknown word, as in `/var/lib/stellar/keys`, may name the real content.
 fn is_ledger_path(path: &str) -> bool {
-    may_be_ledger_path(path) && words(path).all(|word| OF_LEDGER.contains(&word) || NEUTRAL.contains(&word))
+    may_be_ledger_path(path) && words(path).all(|word| LEDGER_WORDS.contains(&word) || NEUTRAL_WORDS.contains(&word))
 }

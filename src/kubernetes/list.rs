@@ -1,4 +1,4 @@
-//! Lists that are read in parts.
+//! Paginated list requests with bounded memory use.
 
 use std::fmt::Debug;
 
@@ -8,17 +8,19 @@ use serde::de::DeserializeOwned;
 
 use super::api::{ApiError, PART, deadline};
 
-/// Lists the selected objects page by page and passes each page to `take`. Tenants control the number and size of the
-/// objects, so the whole list may not fit in memory.
-pub async fn list_in_parts<K>(api: &Api<K>, selected: ListParams, mut take: impl FnMut(Vec<K>)) -> Result<(), ApiError>
+/// Lists the selected objects and passes each page to `on_page`.
+///
+/// Tenants control the number and size of the objects, so the whole list may not fit in memory.
+pub async fn list_in_parts<K>(api: &Api<K>, params: ListParams, mut on_page: impl FnMut(Vec<K>)) -> Result<(), ApiError>
 where
     K: Clone + Debug + DeserializeOwned,
 {
-    let mut next = selected.limit(PART);
+    let mut next = params.limit(PART);
     loop {
-        let part = deadline(api.list(&next)).await?;
-        take(part.items);
-        match part.metadata.continue_.filter(|token| !token.is_empty()) {
+        let page = deadline(api.list(&next)).await?;
+        on_page(page.items);
+
+        match page.metadata.continue_.filter(|token| !token.is_empty()) {
             Some(token) => next = next.continue_token(&token),
             None => return Ok(()),
         }
@@ -49,8 +51,8 @@ mod tests {
         });
         let mut parts = Vec::new();
         let api: Api<ConfigMap> = Api::namespaced(client, "a");
-        let take = |part: Vec<ConfigMap>| parts.push(part.iter().map(ConfigMap::name_any).collect::<Vec<_>>());
-        list_in_parts(&api, ListParams::default().labels("of"), take)
+        let on_page = |page: Vec<ConfigMap>| parts.push(page.iter().map(ConfigMap::name_any).collect::<Vec<_>>());
+        list_in_parts(&api, ListParams::default().labels("of"), on_page)
             .await
             .unwrap();
         assert_eq!(parts, [["first"], ["second"], ["third"]]);

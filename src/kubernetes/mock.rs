@@ -1,4 +1,4 @@
-//! Tests: an API server in the same process that records its calls.
+//! In-process mock API servers for unit tests.
 
 use std::sync::{Arc, Mutex};
 
@@ -15,7 +15,7 @@ pub(crate) struct Call {
 }
 
 impl Call {
-    /// A parameter of the query, still percent-encoded.
+    /// Returns a query parameter, still percent-encoded.
     pub(crate) fn parameter(&self, name: &str) -> Option<&str> {
         let mut pairs = self.query.split('&').filter_map(|pair| pair.split_once('='));
         pairs.find(|(key, _)| *key == name).map(|(_, value)| value)
@@ -33,27 +33,29 @@ impl Calls {
     }
 }
 
-/// A client of an API server that answers every call with `answer`.
-pub(crate) fn api_server(answer: impl Fn(&Call) -> Value + Clone + Send + 'static) -> (Client, Calls) {
+/// Returns a client whose requests are handled by `respond`, and the log of those requests.
+pub(crate) fn api_server(respond: impl Fn(&Call) -> Value + Clone + Send + 'static) -> (Client, Calls) {
     let calls = Calls::default();
-    let noted = calls.clone();
+    let log = calls.clone();
     let service = tower::service_fn(move |request: Request<Body>| {
-        let (answer, noted) = (answer.clone(), noted.clone());
+        let respond = respond.clone();
+        let log = log.clone();
         async move {
             let (head, _) = request.into_parts();
             let call = Call {
                 path: head.uri.path().to_owned(),
                 query: head.uri.query().unwrap_or_default().to_owned(),
             };
-            let body = Body::from(answer(&call).to_string().into_bytes());
-            noted.0.lock().unwrap().push(call);
+            let body = Body::from(respond(&call).to_string().into_bytes());
+            log.0.lock().unwrap().push(call);
             Ok::<_, tower::BoxError>(Response::new(body))
         }
     });
+
     (Client::new(service, "stellar"), calls)
 }
 
-/// A client of an API server that refuses every call with this status.
+/// Returns a client whose requests all fail with the given HTTP status.
 pub(crate) fn refusing(code: u16) -> Client {
     let service = tower::service_fn(move |_: Request<Body>| async move {
         let status = serde_json::json!({

@@ -1,7 +1,7 @@
-//! Kubernetes basics: call deadlines, lists in parts, changes of single objects, names, quantities, field errors, and
-//! readers of stored objects, and the types of those that are watched.
+//! Kubernetes helpers shared by the webhook, the controllers and the commands.
 //!
-//! This module makes no decision and does not depend on peers.
+//! These modules make API requests, validate names and quantities, and interpret stored pods and StatefulSets. They
+//! make no decisions and know nothing about peer discovery.
 
 pub mod api;
 pub mod changes;

@@ -1,45 +1,58 @@
-//! Syntax of Kubernetes names, and the messages for invalid ones (Kubernetes docs, "Object Names and IDs", "Labels and
-//! Selectors").
+//! Validates Kubernetes names, and provides the error messages for invalid names.
+//!
+//! The rules come from "Object Names and IDs" and "Labels and Selectors" in the Kubernetes documentation.
 //!
 //! The operator's own names are in [`labels`](crate::labels).
 
 use crate::labels::LABEL_LIMIT;
 
-/// Longest DNS subdomain (RFC 1123).
+/// The maximum length of a DNS subdomain (RFC 1123).
 pub const SUBDOMAIN_LIMIT: usize = 253;
 
-/// Whether a text is an RFC 1123 label, the name of a namespace or a container.
+/// Returns `true` for an RFC 1123 label, as required for the name of a namespace or container.
 pub fn is_dns_label(text: &str) -> bool {
-    let outer = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit();
-    text.len() <= LABEL_LIMIT && is_framed(text, outer, |c| outer(c) || c == '-')
+    text.len() <= LABEL_LIMIT && has_dns_label_syntax(text)
 }
 
-/// Whether a text is an RFC 1123 subdomain, the name of most objects, such as a ConfigMap or Secret.
+/// Returns `true` for an RFC 1123 subdomain, as required for the names of most objects.
 pub fn is_subdomain(text: &str) -> bool {
-    let outer = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit();
-    let is_part = |part: &str| is_framed(part, outer, |c| outer(c) || c == '-');
-    text.len() <= SUBDOMAIN_LIMIT && text.split('.').all(is_part)
+    text.len() <= SUBDOMAIN_LIMIT && text.split('.').all(has_dns_label_syntax)
 }
 
-/// Whether a text is a valid key of a Secret or a ConfigMap.
+fn has_dns_label_syntax(text: &str) -> bool {
+    has_alphanumeric_ends(text)
+        && text
+            .bytes()
+            .all(|byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'-'))
+}
+
+fn has_alphanumeric_ends(text: &str) -> bool {
+    text.starts_with(|c: char| c.is_ascii_alphanumeric()) && text.ends_with(|c: char| c.is_ascii_alphanumeric())
+}
+
+fn is_key_byte(byte: u8) -> bool {
+    byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'.' | b'_')
+}
+
+/// Returns `true` for a valid key in a Secret or ConfigMap.
 pub fn is_key(text: &str) -> bool {
-    let plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-._".contains(&byte);
-    !text.is_empty() && text.len() <= SUBDOMAIN_LIMIT && text.bytes().all(plain)
+    !text.is_empty() && text.len() <= SUBDOMAIN_LIMIT && text.bytes().all(is_key_byte)
 }
 
-/// The message for a text that is not a [key](is_key) of a Secret.
+/// Returns the error message for a string that fails [`is_key`].
 pub fn not_a_key(key: &str) -> String {
     format!("{key:?} cannot be a key of a Secret: write letters, digits, -, _ and . only")
 }
 
-/// Whether a text is a valid label value. A non-empty label value is also a valid label name.
+/// Returns `true` for a valid label value. A non-empty label value is also a valid label name.
 pub fn is_label_value(text: &str) -> bool {
-    let outer = |c: char| c.is_ascii_alphanumeric();
-    text.is_empty() || text.len() <= LABEL_LIMIT && is_framed(text, outer, |c| outer(c) || "-_.".contains(c))
+    if text.is_empty() {
+        return true;
+    }
+    text.len() <= LABEL_LIMIT && has_alphanumeric_ends(text) && text.bytes().all(is_key_byte)
 }
 
-/// Whether a text is a qualified name, `name` or `domain/name`: the name of a label, an annotation, a taint or a
-/// resource.
+/// Returns `true` for a qualified name (`name` or `domain/name`), as used for labels, annotations, taints and resources.
 pub fn is_qualified(text: &str) -> bool {
     let (prefix, short) = match text.split_once('/') {
         Some((prefix, short)) => (Some(prefix), short),
@@ -48,67 +61,75 @@ pub fn is_qualified(text: &str) -> bool {
     !short.is_empty() && is_label_value(short) && prefix.is_none_or(is_subdomain)
 }
 
-/// The message for a name that is not [qualified](is_qualified).
-pub fn not_qualified(name: &str, what: &str) -> String {
+/// Returns the error message for a name that fails [`is_qualified`].
+pub fn not_qualified(name: &str, kind: &str) -> String {
     format!(
-        "{name:?} cannot be the name of {what}: write at most {LABEL_LIMIT} letters, digits, -, _ and ., first and last a letter \
+        "{name:?} cannot be the name of {kind}: write at most {LABEL_LIMIT} letters, digits, -, _ and ., first and last a letter \
          or digit, behind a domain and / if it has one"
     )
 }
 
-/// Parses a namespace on a command line.
+/// Validates a namespace given on the command line.
 pub(crate) fn parse_namespace(text: &str) -> Result<String, &'static str> {
-    let advice = "write at most 63 of a-z, 0-9 and -, first and last a letter or digit";
-    is_dns_label(text).then(|| text.to_owned()).ok_or(advice)
+    if !is_dns_label(text) {
+        return Err("write at most 63 of a-z, 0-9 and -, first and last a letter or digit");
+    }
+    Ok(text.to_owned())
 }
 
-/// Longer than a name, a tag and a digest together can be.
-const LONGEST_IMAGE: usize = 600;
+/// An upper bound on the combined length of an image's name, tag and digest.
+const MAX_IMAGE_LEN: usize = 600;
 
-/// Whether a text names a container image.
+/// Returns `true` for a valid container image reference.
 pub(crate) fn is_image(text: &str) -> bool {
-    text.len() <= LONGEST_IMAGE && text.is_ascii() && container_image_dist_ref::ImgRef::new(text).is_ok()
+    text.len() <= MAX_IMAGE_LEN && text.is_ascii() && container_image_dist_ref::ImgRef::new(text).is_ok()
 }
 
-/// The message for an object name that is not a [subdomain](is_subdomain).
+/// Returns the error message for an object name that fails [`is_subdomain`].
 pub fn not_a_name(name: &str, kind: &str) -> String {
     format!("{name:?} cannot be the name of a {kind}: write a-z, 0-9, - and . only, first and last a letter or digit")
 }
 
-fn is_framed(text: &str, outer: impl Fn(char) -> bool, inner: impl Fn(char) -> bool) -> bool {
-    text.starts_with(&outer) && text.ends_with(&outer) && text.chars().all(inner)
-}
-
-/// The edit distance (Levenshtein) between two texts, if it is at most `most`.
+/// Returns the Levenshtein distance between two strings if it is at most `max`. This is used to detect typos.
 ///
-/// Its cost is the product of their lengths, and a review may compare 500 names with 240. So two cheap bounds go first.
-pub(crate) fn edit_distance(one: &str, other: &str, most: usize) -> Option<usize> {
-    if one.len().abs_diff(other.len()) > most {
+/// The full computation is quadratic, and one admission review may compare 500 names with 240 others. Two cheap lower
+/// bounds therefore rule out most pairs first.
+pub(crate) fn edit_distance(left: &str, right: &str, max: usize) -> Option<usize> {
+    if left.len().abs_diff(right.len()) > max {
         return None;
     }
-    // A shared beginning, such as a domain, changes no distance.
-    let pairs = one.bytes().zip(other.bytes());
-    let shared = pairs
-        .take_while(|(left, right)| left == right && left.is_ascii())
+
+    // A common prefix, such as a domain, does not affect the distance.
+    let prefix_len = left
+        .bytes()
+        .zip(right.bytes())
+        .take_while(|(a, b)| a == b && a.is_ascii())
         .count();
-    let (one, other) = (one.get(shared..)?, other.get(shared..)?);
-    // An edit adds at most one character, and removes at most one.
-    let is_near = unmatched(one, other) <= 2 * most;
-    is_near
-        .then(|| strsim::levenshtein(one, other))
-        .filter(|distance| *distance <= most)
+    let left = left.get(prefix_len..)?;
+    let right = right.get(prefix_len..)?;
+
+    // One edit accounts for at most two unmatched characters, one in each string.
+    if count_unmatched(left, right) > 2 * max {
+        return None;
+    }
+
+    let distance = strsim::levenshtein(left, right);
+    if distance <= max { Some(distance) } else { None }
 }
 
-/// How many characters at least have no equal in the other text, in whatever order.
-fn unmatched(one: &str, other: &str) -> usize {
-    let mut surplus = [0_isize; 32];
-    for (text, step) in [(one, 1), (other, -1)] {
-        for sign in text.chars() {
-            if let Some(count) = surplus.get_mut(sign as usize % 32) {
-                *count += step;
-            }
-        }
+/// Returns a lower bound on the number of characters that have no counterpart in the other string, ignoring order.
+fn count_unmatched(left: &str, right: &str) -> usize {
+    // Different characters can share a bucket, which only lowers the result.
+    const BUCKETS: usize = 32;
+
+    let mut surplus = [0_isize; BUCKETS];
+    for c in left.chars() {
+        surplus[c as usize % BUCKETS] += 1;
     }
+    for c in right.chars() {
+        surplus[c as usize % BUCKETS] -= 1;
+    }
+
     surplus.iter().map(|count| count.unsigned_abs()).sum()
 }
 

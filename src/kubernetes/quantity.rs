@@ -1,4 +1,6 @@
-//! Kubernetes quantities: `100Gi`, `500m`, `1e3` (apimachinery, `api/resource/quantity.go`).
+//! Parses Kubernetes quantities such as `100Gi`, `500m` and `1e3`, so that they can be compared.
+//!
+//! The format is defined in apimachinery's `api/resource/quantity.go`.
 
 /// A quantity in nano-units, so that the smallest suffix, `n`, is a whole number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -7,7 +9,7 @@ pub(crate) struct Quantity(i128);
 const NANO: i128 = 1_000_000_000;
 
 impl Quantity {
-    /// Parses a quantity; `None` if it is invalid, negative or out of range.
+    /// Returns `None` if the quantity is invalid, negative or out of range.
     pub(crate) fn parse(text: &str) -> Option<Self> {
         let text = text.strip_prefix('+').unwrap_or(text);
         let end = text
@@ -15,22 +17,25 @@ impl Quantity {
             .unwrap_or(text.len());
         let (number, suffix) = text.split_at(end);
         let (numerator, denominator) = scale(suffix)?;
+
         let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
         if (whole.is_empty() && fraction.is_empty()) || fraction.contains('.') || fraction.len() > 9 {
             return None;
         }
+
+        // Parse the number without its decimal point, and divide last to keep the precision.
         let digits: i128 = format!("{whole}{fraction}").parse().ok()?;
-        let places = 10_i128.checked_pow(u32::try_from(fraction.len()).ok()?)?;
+        let decimal_divisor = 10_i128.checked_pow(u32::try_from(fraction.len()).ok()?)?;
         let nanos = digits.checked_mul(NANO)?.checked_mul(numerator)?;
-        Some(Self(nanos / places / denominator))
+        Some(Self(nanos / decimal_divisor / denominator))
     }
 
-    /// Whether it is less than 1Mi and not zero: as a number of bytes it has lost its unit, or has `m` for `Mi`.
+    /// Returns `true` if the quantity is positive but below 1Mi. For a size, that suggests a missing unit or `m` for `Mi`.
     pub(crate) fn is_tiny(self) -> bool {
         (1..NANO << 20).contains(&self.0)
     }
 
-    /// The whole units, such as bytes, as far as they fit.
+    /// Returns the number of whole units, such as bytes, saturating at `u64::MAX`.
     pub(crate) fn whole_units(self) -> u64 {
         u64::try_from(self.0 / NANO).unwrap_or(u64::MAX)
     }
@@ -40,7 +45,7 @@ impl Quantity {
     }
 }
 
-/// The factor of a suffix, as numerator and denominator.
+/// Returns the factor that a suffix stands for, as numerator and denominator.
 fn scale(suffix: &str) -> Option<(i128, i128)> {
     Some(match suffix {
         "" => (1, 1),

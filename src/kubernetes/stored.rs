@@ -1,6 +1,6 @@
-//! Readers of stored StatefulSets, pod templates and labels. Pure.
+//! Accessors for StatefulSets and metadata that were read from the API server.
 //!
-//! Anyone with write access can forge these values, so a value may only affect its own namespace.
+//! Anyone with write access to a namespace can forge these values, so they must not affect other namespaces.
 
 use std::collections::BTreeMap;
 
@@ -10,9 +10,9 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use super::watched;
 use crate::labels;
 
-/// A StatefulSet that was read, whole or with the fields that are watched.
+/// Common accessors for a complete StatefulSet and the reduced [`watched::StatefulSet`].
 pub trait StoredStatefulSet: kube::Resource<DynamicType = ()> {
-    /// The metadata of its pod template.
+    /// Returns the metadata of the pod template.
     fn template(&self) -> Option<&ObjectMeta>;
     fn update_strategy(&self) -> Option<&StatefulSetUpdateStrategy>;
 }
@@ -37,14 +37,14 @@ impl StoredStatefulSet for watched::StatefulSet {
     }
 }
 
-/// Whether the labels mark an object as managed by the operator.
+/// Returns `true` if the labels mark an object as managed by the operator.
 pub fn is_ours(labels: &BTreeMap<String, String>) -> bool {
     labels
         .get(labels::MANAGED_BY)
         .is_some_and(|manager| manager == labels::OPERATOR)
 }
 
-/// Hash of the spec that the pod template with this metadata was built from.
+/// Returns the hash of the StellarNode spec that a pod template was built from.
 pub fn template_from(template: &ObjectMeta) -> Option<&str> {
     template
         .annotations
@@ -53,12 +53,12 @@ pub fn template_from(template: &ObjectMeta) -> Option<&str> {
         .map(String::as_str)
 }
 
-/// Hash of the spec that a StatefulSet was built from.
+/// Returns the hash of the StellarNode spec that a StatefulSet was built from.
 pub fn built_from(stored: &impl StoredStatefulSet) -> Option<&str> {
     stored.template().and_then(template_from)
 }
 
-/// The image of the `render-config` init container.
+/// Returns the operator image that the StatefulSet's pods use, as found in the `render-config` init container.
 pub fn program_of(stored: &StatefulSet) -> Option<&str> {
     let pod = stored.spec.as_ref()?.template.spec.as_ref()?;
     let mut containers = pod.init_containers.iter().flatten();
@@ -68,14 +68,14 @@ pub fn program_of(stored: &StatefulSet) -> Option<&str> {
         .as_deref()
 }
 
-/// Whether a StatefulSet wants pods or still has some.
+/// Returns `true` if a StatefulSet should have pods or still has some.
 pub fn runs(stored: &StatefulSet) -> bool {
-    let wanted = stored.spec.as_ref().and_then(|spec| spec.replicas).unwrap_or(1);
-    let present = stored.status.as_ref().map_or(0, |status| status.replicas);
-    wanted > 0 || present > 0
+    let desired = stored.spec.as_ref().and_then(|spec| spec.replicas).unwrap_or(1);
+    let current = stored.status.as_ref().map_or(0, |status| status.replicas);
+    desired > 0 || current > 0
 }
 
-/// The versions of one object are ordered numbers (Kubernetes docs, "API Concepts", "Resource versions").
+/// Returns the resource version as a number, which orders the versions of one object (Kubernetes docs, "API Concepts").
 pub fn version(metadata: &ObjectMeta) -> Option<u64> {
     metadata.resource_version.as_ref()?.parse().ok()
 }

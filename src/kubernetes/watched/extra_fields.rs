@@ -1,7 +1,8 @@
-//! What discovery reads of a guest beyond the fields of [`Pod`] and [`StatefulSet`]: its PVCs and its `minReadySeconds`.
+//! Carries the mounted PVCs and `minReadySeconds` of user-managed nodes in the cached [`Pod`] and [`StatefulSet`].
 //!
-//! Those structs are public, so they cannot gain a field. They are parsed through the wider types of this file, which leave
-//! notes among the annotations. A note exists only in memory: the API server refuses its name, so no object can bring one.
+//! Those structs are public, so adding a field would break the released API. Instead, objects are deserialised into
+//! the `Wide*` types below, and the conversion stores the extra fields in *synthetic annotations*. These exist only in
+//! memory. Their names contain parentheses, which the API server rejects, so a tenant cannot forge them.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -20,22 +21,26 @@ use super::{
 use crate::kubernetes::ledger_volume::{self, MountedPvcs};
 use crate::labels;
 
-const CLAIMS: &str = "(claims)";
-const MIN_READY: &str = "(minReadySeconds)";
+const PVCS_ANNOTATION: &str = "(claims)";
+const MIN_READY_ANNOTATION: &str = "(minReadySeconds)";
 
 pub(crate) fn is_synthetic_annotation(annotation: &str) -> bool {
-    [CLAIMS, MIN_READY].contains(&annotation)
+    [PVCS_ANNOTATION, MIN_READY_ANNOTATION].contains(&annotation)
 }
 
-/// The PVCs of a container of a guest's pod, or of its StatefulSet's template.
+/// Returns the PVCs that a container of a user-managed pod or StatefulSet can write to.
 pub(crate) fn mounted_pvcs(object: &impl Resource, container: &str) -> Option<MountedPvcs> {
-    let mut all: BTreeMap<String, MountedPvcs> = serde_json::from_str(object.annotations().get(CLAIMS)?).ok()?;
-    all.remove(container)
+    let mut by_container: BTreeMap<String, MountedPvcs> =
+        serde_json::from_str(object.annotations().get(PVCS_ANNOTATION)?).ok()?;
+    by_container.remove(container)
 }
 
-/// The `minReadySeconds` of a guest.
+/// Returns the `minReadySeconds` of a user-managed StatefulSet.
 pub(crate) fn min_ready(set: &StatefulSet) -> Duration {
-    let seconds = set.annotations().get(MIN_READY).and_then(|text| text.parse().ok());
+    let seconds = set
+        .annotations()
+        .get(MIN_READY_ANNOTATION)
+        .and_then(|text| text.parse().ok());
     Duration::from_secs(seconds.unwrap_or_default())
 }
 
@@ -101,11 +106,14 @@ impl From<WidePod> for Pod {
             spec: None,
             status,
         };
+
         if let Some(spec) = &spec
             && pod.labels().contains_key(labels::JOINED)
         {
-            pod.annotations_mut().insert(CLAIMS.to_owned(), spec.claims(&[]));
+            pod.annotations_mut()
+                .insert(PVCS_ANNOTATION.to_owned(), spec.pvcs_annotation(&[]));
         }
+
         pod.spec = spec.map(WidePodSpec::narrow);
         pod
     }
@@ -119,12 +127,16 @@ impl From<WideSet> for StatefulSet {
             status,
         };
         let Some(spec) = spec else { return set };
-        let templates = spec.volume_claim_templates.iter().flatten();
-        let templates: Vec<&str> = templates.filter_map(|claim| claim.metadata.name.as_deref()).collect();
-        let notes = [
-            (CLAIMS, spec.template.spec.as_ref().map(|pod| pod.claims(&templates))),
-            (MIN_READY, spec.min_ready_seconds.map(|seconds| seconds.to_string())),
-        ];
+
+        let claim_templates: Vec<&str> = spec
+            .volume_claim_templates
+            .iter()
+            .flatten()
+            .filter_map(|template| template.metadata.name.as_deref())
+            .collect();
+        let pod_spec = spec.template.spec.as_ref();
+        let pvcs = pod_spec.map(|pod_spec| pod_spec.pvcs_annotation(&claim_templates));
+
         set.spec = Some(StatefulSetSpec {
             replicas: spec.replicas,
             selector: spec.selector.unwrap_or_default(),
@@ -135,43 +147,60 @@ impl From<WideSet> for StatefulSet {
             update_strategy: spec.update_strategy,
             volume_claim_templates: spec.volume_claim_templates,
         });
+
+        // This check needs the spec, because the join label may be on the pod template.
         if set.joined_peer_list().is_some() {
-            let notes = notes
-                .into_iter()
-                .filter_map(|(name, text)| Some((name.to_owned(), text?)));
-            set.annotations_mut().extend(notes);
+            let annotations = set.annotations_mut();
+            if let Some(pvcs) = pvcs {
+                annotations.insert(PVCS_ANNOTATION.to_owned(), pvcs);
+            }
+            if let Some(seconds) = spec.min_ready_seconds {
+                annotations.insert(MIN_READY_ANNOTATION.to_owned(), seconds.to_string());
+            }
         }
+
         set
     }
 }
 
 impl WidePodSpec {
-    /// The note with the PVCs of each container that has any.
-    fn claims(&self, claim_templates: &[&str]) -> String {
+    /// Serialises the PVCs of each container that has any.
+    fn pvcs_annotation(&self, claim_templates: &[&str]) -> String {
         let storage = ledger_volume::storage_by_volume(self.volumes.as_deref().unwrap_or_default(), claim_templates);
-        let all = self
+        let by_container: BTreeMap<_, _> = self
             .containers
             .iter()
-            .map(|one| (&one.name, MountedPvcs::new(&one.volume_mounts, &storage)));
-        let all: BTreeMap<_, _> = all.filter(|(_, claims)| !claims.is_empty()).collect();
-        json!(all).to_string()
+            .map(|container| (&container.name, MountedPvcs::new(&container.volume_mounts, &storage)))
+            .filter(|(_, pvcs)| !pvcs.is_empty())
+            .collect();
+
+        json!(by_container).to_string()
     }
 
+    /// Converts to the public type, dropping the extra fields.
     fn narrow(self) -> PodSpec {
-        let container = |wide: WideContainer| Container {
-            name: wide.name,
-            args: wide.args,
-            env: wide.env,
-            ports: wide.ports,
-        };
-        let volume = |wide: ledger_volume::Volume| Volume {
-            name: wide.name.unwrap_or_default(),
-            csi: wide.csi,
-        };
         PodSpec {
             init_containers: self.init_containers,
-            containers: self.containers.into_iter().map(container).collect(),
-            volumes: self.volumes.map(|all| all.into_iter().map(volume).collect()),
+            containers: self.containers.into_iter().map(narrow_container).collect(),
+            volumes: self
+                .volumes
+                .map(|volumes| volumes.into_iter().map(narrow_volume).collect()),
         }
+    }
+}
+
+fn narrow_container(container: WideContainer) -> Container {
+    Container {
+        name: container.name,
+        args: container.args,
+        env: container.env,
+        ports: container.ports,
+    }
+}
+
+fn narrow_volume(volume: ledger_volume::Volume) -> Volume {
+    Volume {
+        name: volume.name.unwrap_or_default(),
+        csi: volume.csi,
     }
 }

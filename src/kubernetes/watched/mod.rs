@@ -1,8 +1,8 @@
-//! Pods and StatefulSets with only the fields that a watch reads, under the names of k8s-openapi.
+//! Reduced versions of k8s-openapi's `Pod` and `StatefulSet`, which keep the operator's caches small.
 //!
-//! The types of k8s-openapi have all fields in place, so even an empty container takes 2 KiB. Every Helm chart sets the
-//! label by which the operator watches, so it reads the pods of the whole cluster. A reconcile reads its StatefulSets
-//! whole.
+//! The operator selects pods by a label that most Helm charts also set, so it may receive every pod in the cluster.
+//! k8s-openapi stores all fields inline, and even an empty container takes 2 KiB. These types use the same names, but
+//! have only the fields that the watches need. A reconcile fetches its complete StatefulSet separately.
 
 pub(crate) mod extra_fields;
 
@@ -19,14 +19,14 @@ use serde::{Deserialize, Deserializer, Serialize};
 #[resource(inherit = "k8s_openapi::api::core::v1::Pod")]
 #[serde(from = "extra_fields::WidePod")]
 pub struct Pod {
-    /// Without `managedFields`, which are most of it, and some others.
+    /// Reduced metadata. In particular, the large `managedFields` is omitted.
     pub metadata: ObjectMeta,
     pub spec: Option<PodSpec>,
     pub status: Option<PodStatus>,
 }
 
 impl Pod {
-    /// Whether its containers have ended for good.
+    /// Returns `true` if the pod is in a terminal phase.
     pub(crate) fn has_ended(&self) -> bool {
         let phase = self.status.as_ref().and_then(|status| status.phase.as_deref());
         matches!(phase, Some("Failed" | "Succeeded"))
@@ -54,7 +54,7 @@ pub struct Container {
     pub ports: Option<Vec<ContainerPort>>,
 }
 
-/// A volume, and the CSI driver that fills it.
+/// A volume, with its CSI source if it has one.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct Volume {
@@ -63,7 +63,7 @@ pub struct Volume {
     pub csi: Option<CSIVolumeSource>,
 }
 
-/// What the kubelet and the scheduler say about a pod.
+/// The status of a pod.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct PodStatus {
@@ -77,7 +77,7 @@ pub struct PodStatus {
     pub container_statuses: Option<Vec<ContainerStatus>>,
 }
 
-/// What the kubelet says about a container.
+/// The status of a container.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct ContainerStatus {
@@ -96,13 +96,13 @@ pub struct ContainerStatus {
 #[resource(inherit = "k8s_openapi::api::apps::v1::StatefulSet")]
 #[serde(from = "extra_fields::WideSet")]
 pub struct StatefulSet {
-    /// Without `managedFields`, which are most of it, and some others.
+    /// Reduced metadata. In particular, the large `managedFields` is omitted.
     pub metadata: ObjectMeta,
     pub spec: Option<StatefulSetSpec>,
     pub status: Option<StatefulSetStatus>,
 }
 
-/// What a StatefulSet is to be.
+/// The desired state of a StatefulSet.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct StatefulSetSpec {
@@ -115,7 +115,7 @@ pub struct StatefulSetSpec {
     pub volume_claim_templates: Option<Vec<ClaimTemplate>>,
 }
 
-/// What the pods of a StatefulSet are made from.
+/// The pod template of a StatefulSet.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct PodTemplateSpec {
@@ -123,7 +123,7 @@ pub struct PodTemplateSpec {
     pub spec: Option<PodSpec>,
 }
 
-/// What the volume claims of a StatefulSet are made from.
+/// An entry in a StatefulSet's `volumeClaimTemplates`.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct ClaimTemplate {
@@ -131,15 +131,16 @@ pub struct ClaimTemplate {
     pub metadata: ClaimName,
 }
 
-/// The metadata of a volume claim.
+/// The metadata of a claim template, of which only the name is kept.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct ClaimName {
     pub name: Option<String>,
 }
 
-/// How far the controller of StatefulSets is. A change of any field triggers a reconcile, so each field that a
-/// reconcile reads must be here.
+/// The status of a StatefulSet.
+///
+/// Only changes to these status fields trigger a reconcile, so every field that a reconcile reads must be listed here.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, Hash)]
 #[serde(default, rename_all = "camelCase")]
 pub struct StatefulSetStatus {
@@ -151,7 +152,7 @@ pub struct StatefulSetStatus {
     pub update_revision: Option<String>,
 }
 
-/// `null` counts as a field that is absent, as for k8s-openapi: one object that cannot be read would end a watch.
+/// Treats `null` as an absent field, as k8s-openapi does. A single object that fails to parse would end the watch.
 fn or_default<'de, D, T>(from: D) -> Result<T, D::Error>
 where
     D: Deserializer<'de>,
@@ -160,7 +161,7 @@ where
     Option::deserialize(from).map(Option::unwrap_or_default)
 }
 
-/// Reads who an object is, whose it is, its times, labels and annotations. Most of the rest are `managedFields`.
+/// Deserialises only the metadata that the operator uses. Most of the skipped data is `managedFields`.
 pub(crate) fn metadata<'de, D: Deserializer<'de>>(from: D) -> Result<ObjectMeta, D::Error> {
     #[derive(Default, Deserialize)]
     #[serde(default, rename_all = "camelCase")]
@@ -176,6 +177,7 @@ pub(crate) fn metadata<'de, D: Deserializer<'de>>(from: D) -> Result<ObjectMeta,
         resource_version: Option<String>,
         uid: Option<String>,
     }
+
     let read: Read = or_default(from)?;
     Ok(ObjectMeta {
         annotations: read.annotations,
