@@ -1,8 +1,11 @@
-//! The client for the API server. An operator at rest makes few calls, because its watches last long.
+//! Builds the Kubernetes client, with safeguards for long-lived watches.
 //!
-//! A dead watch is noticed before its end. TCP's keepalive finds a lost connection. A watch can also hang on a live
-//! connection, such as one through a proxy: [`Watches::replace`] is for that. [`Pages`] sizes the pages of lists. The
-//! rest of this client is kube's own.
+//! Watches stay open for a long time, so that an idle operator makes few requests. A dead watch must therefore be
+//! detected before it would end by itself. The client adds three things to kube's standard layers:
+//!
+//! - TCP keepalive detects a lost connection.
+//! - [`Watches::replace`] reconnects watches that hang on a live connection, for example behind a proxy.
+//! - [`Pages`] adapts the page size of list requests.
 
 use std::error::Error;
 use std::pin::Pin;
@@ -32,79 +35,87 @@ use tower_service::Service;
 use super::pages::Pages;
 use super::proxy;
 
-/// How long a connection is silent before TCP asks whether the other side is there, and how often it then asks. A load
-/// balancer forgets a connection that is silent for a few minutes.
-const KEEPALIVE: Duration = Duration::from_secs(20);
+/// The idle time before a TCP keepalive probe, and between probes. Load balancers drop connections after a few idle minutes.
+const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(20);
 const KEEPALIVE_RETRIES: u32 = 3;
-/// Longest time for a connection, and for an answer that is no watch. It is longer than any deadline of a call: it is
-/// for the lists that begin a watch.
-const ANSWER_TIME: Duration = Duration::from_secs(75);
+
+/// The time limit for a response (only its headers, for a watch), and the default limit for connecting.
+///
+/// Ordinary requests have a shorter deadline, so this matters for the list request that starts a watch.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(75);
+
 /// How long an unused connection stays open. A burst of reconciles opens dozens, and each keeps its buffers. The leader
-/// renews its Lease more often, so one connection stays.
-const IDLE_TIME: Duration = Duration::from_secs(8);
-/// Most bytes of a connection's read buffer, and so of the headers of an answer. A watch keeps the buffer of its largest
-/// burst, and hyper's default allows 408 KiB.
-const READ_BUFFER: usize = 64 << 10;
+/// renews its Lease more often than this, so one connection remains.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(8);
+
+/// The size limit for a connection's read buffer, and therefore for response headers. A watch never shrinks its buffer
+/// after a burst, and hyper's default allows 408 KiB.
+const MAX_READ_BUFFER_BYTES: usize = 64 << 10;
 
 type BoxError = Box<dyn Error + Send + Sync>;
 
 /// A service that sends requests to the API server.
-pub(super) trait Calls:
+pub(super) trait ApiService:
     Service<Request<kube::client::Body>, Response = Response<Body>, Error = BoxError, Future: Send + 'static>
     + Send
     + 'static
 {
 }
 
-impl<S> Calls for S where
+impl<S> ApiService for S where
     S: Service<Request<kube::client::Body>, Response = Response<Body>, Error = BoxError, Future: Send + 'static>
         + Send
         + 'static
 {
 }
 
-/// The client for this API server; this makes no call yet. The operator adds [`Watches`] as a layer.
-pub(super) fn client(config: Config) -> kube::Result<ClientBuilder<impl Calls + use<>>> {
+/// Creates a client builder without contacting the API server. The operator adds [`Watches`] as a layer.
+pub(super) fn client(config: Config) -> kube::Result<ClientBuilder<impl ApiService + use<>>> {
     let mut connector = HttpConnector::new();
     connector.enforce_http(false);
     connector.set_connect_timeout(config.connect_timeout);
-    connector.set_keepalive(Some(KEEPALIVE));
-    connector.set_keepalive_interval(Some(KEEPALIVE));
+    connector.set_keepalive(Some(KEEPALIVE_INTERVAL));
+    connector.set_keepalive_interval(Some(KEEPALIVE_INTERVAL));
     connector.set_keepalive_retries(Some(KEEPALIVE_RETRIES));
+
     let connector = config.rustls_https_connector_with_connector(proxy::connector(&config, connector)?)?;
     // A proxy or a server can accept a connection and never finish the handshake.
-    let connector = Timeout::new(connector, config.connect_timeout.unwrap_or(ANSWER_TIME));
-    // Without a timer, the pool never closes the connections that no call needs.
+    let connector = Timeout::new(connector, config.connect_timeout.unwrap_or(RESPONSE_TIMEOUT));
+
+    // Without a timer, the pool never closes idle connections.
     let pool = legacy::Client::builder(TokioExecutor::new())
         .pool_timer(TokioTimer::new())
-        .pool_idle_timeout(IDLE_TIME)
-        .http1_max_buf_size(READ_BUFFER)
+        .pool_idle_timeout(IDLE_TIMEOUT)
+        .http1_max_buf_size(MAX_READ_BUFFER_BYTES)
         .build(BoxCloneSyncService::new(connector));
     let service = ServiceBuilder::new()
-        .map_response(|answer: Response<Incoming>| answer.map(Body::new))
+        .map_response(|response: Response<Incoming>| response.map(Body::new))
         .layer(config.base_uri_layer())
         .layer(RetryLayer::new(RetryPolicy::server_retry()))
         .option_layer(config.auth_layer()?)
         .layer(config.extra_headers_layer()?)
         .map_err(BoxError::from)
         .service(pool);
-    let send = move |request| service.clone().oneshot(request).boxed();
+
     let pages = Pages::default();
-    let service = tower::service_fn(move |request| pages.call(request, send.clone()));
+    let service = tower::service_fn(move |request| {
+        let service = service.clone();
+        pages.call(request, move |request| service.clone().oneshot(request).boxed())
+    });
     Ok(ClientBuilder::new(service, config.default_namespace))
 }
 
-/// All watches of a client.
+/// A handle for reconnecting all of a client's watches. It takes effect when added to the client as a layer.
 #[derive(Clone, Debug, Default)]
 pub struct Watches(watch::Sender<()>);
 
 impl Watches {
-    /// Ends the connection of every watch. kube then continues each where it was.
+    /// Ends every open watch response. kube then resumes each watch from its last resource version.
     pub fn replace(&self) {
         self.0.send_replace(());
     }
 
-    /// Reports each replacement.
+    /// Returns a receiver that is notified by [`Self::replace`].
     pub(super) fn subscribe(&self) -> watch::Receiver<()> {
         self.0.subscribe()
     }
@@ -119,7 +130,7 @@ impl<S> Layer<S> for Watches {
     }
 }
 
-/// A service whose answers end in time.
+/// Middleware that applies a timeout to responses, and ends watches when [`Watches::replace`] is called.
 #[derive(Clone, Debug)]
 pub struct Limited<S> {
     inner: S,
@@ -144,22 +155,28 @@ where
         let query = request.uri().query().unwrap_or_default();
         let is_watch = query.split('&').any(|pair| pair == "watch=true");
         let mut replaced = self.watches.subscribe();
-        let answer = self.inner.call(request);
+        let response = self.inner.call(request);
+
         Box::pin(async move {
             if is_watch {
-                let answer = timeout(ANSWER_TIME, answer).await?.map_err(Into::into)?;
-                let end = async move { drop(replaced.changed().await) };
-                return Ok(
-                    answer.map(|body| Body::from_stream(Body::new(body).into_data_stream().take_until(Box::pin(end))))
-                );
+                let (head, body) = timeout(RESPONSE_TIMEOUT, response)
+                    .await?
+                    .map_err(Into::into)?
+                    .into_parts();
+                let on_replace = Box::pin(async move {
+                    let _ = replaced.changed().await;
+                });
+                let events = Body::new(body).into_data_stream().take_until(on_replace);
+                return Ok(Response::from_parts(head, Body::from_stream(events)));
             }
-            // It arrives whole or not at all: kube logs the text of an answer that it cannot parse.
-            let whole = async {
-                let (head, body) = answer.await.map_err(Into::into)?.into_parts();
+
+            // Buffer the body, so that a timeout cannot truncate it. kube logs the text of any response it cannot parse.
+            let buffered = async {
+                let (head, body) = response.await.map_err(Into::into)?.into_parts();
                 let body = Body::new(body).collect().await?.to_bytes();
                 Ok(Response::from_parts(head, Body::from(body)))
             };
-            timeout(ANSWER_TIME, whole).await?
+            timeout(RESPONSE_TIMEOUT, buffered).await?
         })
     }
 }
@@ -192,17 +209,17 @@ mod tests {
         config.root_cert = Some(Vec::new());
         tokio::spawn(async move {
             let mut stream = BufReader::new(listener.accept().await.unwrap().0);
-            for answer in ["HTTP/1.1 200 OK\r\n\r\n", "HTTP/1.1 101 Switching Protocols\r\n\r\n!"] {
+            for response in ["HTTP/1.1 200 OK\r\n\r\n", "HTTP/1.1 101 Switching Protocols\r\n\r\n!"] {
                 while stream.read_line(&mut String::new()).await.unwrap() > "\r\n".len() {}
-                stream.write_all(answer.as_bytes()).await.unwrap();
+                stream.write_all(response.as_bytes()).await.unwrap();
             }
         });
         let request = Request::get("/")
             .header("upgrade", "websocket")
             .body(Vec::new().into())
             .unwrap();
-        let answer = client(config).unwrap().build().send(request).await.unwrap();
-        let mut upgraded = TokioIo::new(hyper::upgrade::on(answer).await.unwrap());
+        let response = client(config).unwrap().build().send(request).await.unwrap();
+        let mut upgraded = TokioIo::new(hyper::upgrade::on(response).await.unwrap());
         assert_eq!(upgraded.read_u8().await.unwrap(), b'!');
     }
 

@@ -1,4 +1,6 @@
-//! The flags of kubectl that select an API server, so that `kubectl stellar-peers --context …` works.
+//! Selects the API server and namespace with the same flags and proxy rules as kubectl.
+//!
+//! This lets the program act as a kubectl plugin, as in `kubectl stellar-peers --context …`.
 
 use std::path::PathBuf;
 
@@ -40,6 +42,7 @@ impl Connection {
         let config = self.config().await?;
         let namespace = self.namespace.clone();
         let namespace = namespace.unwrap_or_else(|| config.default_namespace.clone());
+
         let client = client(config).map_err(|error| ConnectionError::Client(Box::new(error)))?;
         Ok((client.build(), namespace))
     }
@@ -48,49 +51,56 @@ impl Connection {
         if self.kubeconfig.is_none() && self.context.is_none() {
             return infer().await.map_err(|error| ConnectionError::Infer(Box::new(error)));
         }
-        let unusable = |error| ConnectionError::Kubeconfig(Box::new(error));
-        let kubeconfig = match &self.kubeconfig {
-            Some(file) => Kubeconfig::read_from(file),
-            None => Kubeconfig::read(),
-        };
-        of_kubeconfig(kubeconfig.map_err(unusable)?, self.context.clone())
+
+        self.config_from_flags()
             .await
-            .map_err(unusable)
+            .map_err(|error| ConnectionError::Kubeconfig(Box::new(error)))
+    }
+
+    async fn config_from_flags(&self) -> Result<Config, KubeconfigError> {
+        let kubeconfig = match &self.kubeconfig {
+            Some(file) => Kubeconfig::read_from(file)?,
+            None => Kubeconfig::read()?,
+        };
+        from_kubeconfig(kubeconfig, self.context.clone()).await
     }
 }
 
-/// The config of the default kubeconfig, or else of the pod's service account.
+/// Loads the default kubeconfig, and falls back to the pod's service account.
 pub(super) async fn infer() -> Result<Config, InferConfigError> {
     if let Ok(kubeconfig) = Kubeconfig::read()
-        && let Ok(mut config) = of_kubeconfig(kubeconfig, None).await
+        && let Ok(mut config) = from_kubeconfig(kubeconfig, None).await
     {
         config.apply_debug_overrides();
         return Ok(config);
     }
-    // A service account gets no proxy: clusters inject HTTPS_PROXY into pods for the way out, not for their API server.
+
+    // The in-cluster config uses no proxy. Clusters inject HTTPS_PROXY for outbound traffic, not for their API server.
     Config::infer().await
 }
 
-async fn of_kubeconfig(kubeconfig: Kubeconfig, context: Option<String>) -> Result<Config, KubeconfigError> {
-    let names_proxy = proxy_url(&kubeconfig, context.as_deref()).is_some();
+async fn from_kubeconfig(kubeconfig: Kubeconfig, context: Option<String>) -> Result<Config, KubeconfigError> {
+    let has_explicit_proxy = proxy_url(&kubeconfig, context.as_deref()).is_some();
     let options = KubeConfigOptions {
         context,
         ..KubeConfigOptions::default()
     };
     let mut config = Config::from_custom_kubeconfig(kubeconfig, &options).await?;
-    // kube falls back to HTTPS_PROXY for every server.
-    if !names_proxy {
+
+    // kube falls back to HTTPS_PROXY for every server. Apply kubectl's rules instead, which honour NO_PROXY.
+    if !has_explicit_proxy {
         config.proxy_url = proxy::from_environment(&config.cluster_url, |name| std::env::var(name).ok());
     }
     Ok(config)
 }
 
-/// The `proxy-url` of the cluster of this context, or of the current one.
+/// Returns the `proxy-url` of the given context's cluster. The default is the current context.
 fn proxy_url<'a>(kubeconfig: &'a Kubeconfig, context: Option<&str>) -> Option<&'a str> {
     let name = context.or(kubeconfig.current_context.as_deref())?;
     let context = kubeconfig.contexts.iter().find(|context| context.name == name)?;
     let name = &context.context.as_ref()?.cluster;
     let cluster = kubeconfig.clusters.iter().find(|cluster| cluster.name == *name)?;
+
     cluster
         .cluster
         .as_ref()?

@@ -1,14 +1,14 @@
-//! Leader election. The leader runs discovery, the StellarNode controller and the certificate upkeep.
+//! Elects the replica that runs discovery, the StellarNode controller and certificate maintenance.
 //!
-//! The election uses a Lease, like client-go's `tools/leaderelection`. It only saves work: preconditions on each write
-//! prevent double writes, even while two replicas both believe to lead.
+//! The election uses a Lease, like client-go's `tools/leaderelection`. Its only purpose is to avoid duplicate work:
+//! preconditions on each write keep the operator safe even if two replicas both believe that they are the leader.
 //!
-//! This is our own code because the crate for our version of kube (kube-lease-manager 0.13) compares the times in the
-//! Lease with the local clock, and takes over a Lease without a precondition: a clock that jumps would depose a leader.
-//! This code trusts no clock. A replica takes a Lease from its holder only after *this* process has seen it unchanged
-//! for its whole duration, and a holder stops its work before that.
+//! The election does not trust the wall clock. A replica takes over only after it has itself seen the Lease unchanged
+//! for the whole lease duration, and a leader that cannot renew stops working before then. kube-lease-manager 0.13 is not
+//! used because it compares the Lease's timestamps with the local clock and takes over without a precondition, so a
+//! clock jump would depose a leader.
 //!
-//! The others watch the Lease and make no call while it is renewed.
+//! Standby replicas watch the Lease, and send no requests while it is being renewed.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -28,6 +28,7 @@ use tracing::{debug, error, info, warn};
 use super::client::Watches;
 use super::lease_watch::{LeaseWatch, ObservedLease};
 use crate::kubernetes::api::{ApiError, create_params, deadline, patch_params};
+use crate::kubernetes::stored;
 use crate::labels;
 use crate::metrics::Metrics;
 use crate::metrics::probes::Readiness;
@@ -60,10 +61,11 @@ pub enum LeaderError {
     NotOurs,
 }
 
-/// Condition of readiness: this replica can take part in the election.
+/// The readiness check that passes once this replica can take part in the election.
 const ELECTION: &str = "election";
-/// How often a Lease that cannot be acquired is reported.
-const REPORT_INTERVAL: Duration = Duration::from_secs(60);
+
+/// The minimum interval between warnings about errors in acquiring the Lease.
+const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
 /// One replica in the election.
 #[derive(Debug)]
@@ -71,7 +73,7 @@ pub struct Election {
     leases: Api<Lease>,
     identity: String,
     duration: Duration,
-    history: History,
+    history: VersionHistory,
     metrics: Arc<Metrics>,
     readiness: Readiness,
     watches: Watches,
@@ -79,36 +81,38 @@ pub struct Election {
 
 /// The Lease while this replica holds it.
 #[derive(Debug)]
-struct Held {
-    /// When the write was sent. For the holder the Lease starts with the request, for the others with the response, so
-    /// that no replica overestimates its time.
+struct HeldLease {
+    /// When the acquiring request was sent. The holder counts from the request and other replicas from when they see
+    /// its result, so the holder's time always runs out first.
     since: Instant,
-    /// Version of the Lease after that write.
+    /// The resource version after that request.
     version: Option<String>,
 }
 
-/// The newest seen version of the Lease. If the API server returns an older one, its storage was restored to an earlier
-/// state: the caches of this process are then of a lost future, and its watches would wait for it silently.
+/// Detects a restore of etcd, which makes the Lease's resource version go backwards.
+///
+/// After a restore, the caches contain changes that no longer exist, and the watches wait silently for versions that
+/// the API server has not reached. The process has to restart.
 #[derive(Debug, Default)]
-struct History {
+struct VersionHistory {
     newest: AtomicU64,
     went_back: Notify,
 }
 
-impl History {
-    /// Records a version. The versions of one resource are ordered numbers (Kubernetes docs, "API Concepts", "Resource
-    /// versions"); any other form is ignored.
-    fn note(&self, lease: &Lease) {
-        if self.raise(lease) {
+impl VersionHistory {
+    /// Records a Lease from a direct API response, which must never be older than an earlier one.
+    fn check(&self, lease: &Lease) {
+        if self.record(lease) {
             self.went_back.notify_one();
         }
     }
 
-    /// Records a version, which may arrive late. Returns whether a newer one is known.
-    fn raise(&self, lease: &Lease) -> bool {
-        let version = lease.metadata.resource_version.as_deref();
-        let version = version.and_then(|version| version.parse().ok());
-        version.is_some_and(|version| self.newest.fetch_max(version, Ordering::Relaxed) > version)
+    /// Records a version, and returns `true` if a newer version is already known. Non-numeric versions are ignored.
+    fn record(&self, lease: &Lease) -> bool {
+        let Some(version) = stored::version(&lease.metadata) else {
+            return false;
+        };
+        self.newest.fetch_max(version, Ordering::Relaxed) > version
     }
 }
 
@@ -127,25 +131,27 @@ impl Election {
             leases: Api::namespaced(client, namespace),
             identity: config.pod_name.unwrap_or_else(random_name),
             duration: config.lease_duration,
-            history: History::default(),
+            history: VersionHistory::default(),
             metrics,
             readiness,
             watches,
         }
     }
 
-    /// Completes when the API server returns an older Lease than before: its storage was restored to an earlier state.
+    /// Completes when the API server returns an older Lease than before, which means that etcd was restored.
     pub async fn history_went_back(&self) {
         self.history.went_back.notified().await;
     }
 
-    /// Runs `work` whenever this replica leads. On `stop`, it drops the work and releases the Lease, so that another
-    /// replica takes over at once.
+    /// Runs `work` whenever this replica is the leader.
+    ///
+    /// When `stop` completes, the work is dropped and the Lease released, so that another replica can take over at once.
     pub async fn run<W: Future<Output = ()>>(&self, work: impl FnMut() -> W, stop: impl Future<Output = ()>) {
         tokio::select! {
             never = self.campaign(work) => match never {},
             () = stop => {}
         }
+
         self.metrics.leading(false);
         match self.release().await {
             Ok(true) => info!("released the lead"),
@@ -157,41 +163,48 @@ impl Election {
         }
     }
 
+    /// Competes for the Lease for ever, and runs `work` while holding it.
     async fn campaign<W: Future<Output = ()>>(&self, mut work: impl FnMut() -> W) -> std::convert::Infallible {
-        let mut seen = ObservedLease::default();
-        let mut renewals = LeaseWatch::new(self.leases.clone(), self.watches.clone());
-        let mut reported: Option<Instant> = None;
-        let mut silent = false;
+        let mut observed = ObservedLease::default();
+        let mut watch = LeaseWatch::new(self.leases.clone(), self.watches.clone());
+        let mut warned_at: Option<Instant> = None;
+        let mut watch_was_silent = false;
+        let interval = renew_interval(self.duration);
+
         loop {
-            if let Some(lease) = renewals.newest() {
-                self.history.raise(lease);
+            // Watch events can arrive late, so an old version here is no sign of a restore.
+            if let Some(lease) = watch.newest() {
+                self.history.record(lease);
             }
-            let acquired = self.try_acquire(&mut seen).await;
+
+            let acquired = self.try_acquire(&mut observed).await;
             self.report_readiness(&acquired);
+
             match acquired {
                 Ok(Some(held)) => {
-                    reported = None;
+                    warned_at = None;
                     info!(identity = self.identity, "leading");
                     self.metrics.leading(true);
                     tokio::select! {
                         () = work() => error!("the leader's work ended; restarting it"),
                         () = self.keep_renewing(held) => warn!("the lead is lost; the work stops until it is regained"),
-                        () = renewals.detect_hangs(self.duration) => {}
+                        () = watch.detect_hangs(self.duration) => {}
                     }
                     self.metrics.leading(false);
                 }
                 Ok(None) => {
-                    reported = None;
-                    if silent {
-                        renewals.replace_watches();
+                    warned_at = None;
+                    // The Lease is still held although the watch showed no renewal, so the watch must be hanging.
+                    if watch_was_silent {
+                        watch.replace_watches();
                     }
-                    let wait =
-                        renewals.wait_until_available(&mut seen, &self.identity, self.duration, pause(self.duration));
-                    silent = wait.await;
+                    watch_was_silent = watch
+                        .wait_until_available(&mut observed, &self.identity, self.duration, interval)
+                        .await;
                     continue;
                 }
-                Err(error) if reported.is_none_or(|reported| reported.elapsed() >= REPORT_INTERVAL) => {
-                    reported = Some(Instant::now());
+                Err(error) if warned_at.is_none_or(|time| time.elapsed() >= WARNING_INTERVAL) => {
+                    warned_at = Some(Instant::now());
                     let error = &error as &dyn std::error::Error;
                     warn!(
                         error,
@@ -200,42 +213,53 @@ impl Election {
                 }
                 Err(_) => {}
             }
-            silent = false;
-            sleep(pause(self.duration)).await;
+
+            watch_was_silent = false;
+            sleep(interval).await;
         }
     }
 
-    /// A replica becomes ready once it can take part in the election, and then stays ready: its webhook works without a
-    /// leader.
-    fn report_readiness(&self, acquired: &Result<Option<Held>, LeaderError>) {
-        let is_unmet = || self.readiness.missing().iter().any(|(unmet, _)| *unmet == ELECTION);
-        match acquired {
-            Ok(_) => self.readiness.met(ELECTION),
-            Err(error) if is_unmet() => self.readiness.unmet(ELECTION, on_one_line(error)),
-            Err(_) => {}
-        }
-    }
-
-    /// Acquires the Lease if it is available.
-    async fn try_acquire(&self, seen: &mut ObservedLease) -> Result<Option<Held>, LeaderError> {
-        let Some(lease) = deadline(self.leases.get_opt(labels::LEADER_LEASE)).await? else {
-            let asked = Instant::now();
-            let params = create_params(labels::MANAGER_LEADER);
-            return self.acquired(asked, deadline(self.leases.create(&params, &self.first_lease())).await);
+    /// Updates the readiness check. Once it has passed it never fails again, because the webhook needs no leader.
+    fn report_readiness(&self, acquired: &Result<Option<HeldLease>, LeaderError>) {
+        let Err(error) = acquired else {
+            self.readiness.met(ELECTION);
+            return;
         };
-        self.history.note(&lease);
-        if lease.labels().get(labels::MANAGED_BY).map(String::as_str) != Some(labels::OPERATOR) {
+
+        let is_pending = self.readiness.missing().iter().any(|(check, _)| *check == ELECTION);
+        if is_pending {
+            self.readiness.unmet(ELECTION, on_one_line(error));
+        }
+    }
+
+    /// Creates or takes over the Lease. Returns `None` if another replica holds it.
+    async fn try_acquire(&self, observed: &mut ObservedLease) -> Result<Option<HeldLease>, LeaderError> {
+        let Some(lease) = deadline(self.leases.get_opt(labels::LEADER_LEASE)).await? else {
+            let sent_at = Instant::now();
+            let params = create_params(labels::MANAGER_LEADER);
+            let result = deadline(self.leases.create(&params, &self.first_lease())).await;
+            return self.finish_acquire(sent_at, result);
+        };
+
+        self.history.check(&lease);
+        if !stored::is_ours(lease.labels()) {
             return Err(LeaderError::NotOurs);
         }
+
         let spec = lease.spec.unwrap_or_default();
-        let available = seen.may_acquire(&spec, &self.identity, self.duration, Instant::now());
-        seen.log_new_holder(&spec, &self.identity);
-        if !available {
+        let is_available = observed.may_acquire(&spec, &self.identity, self.duration, Instant::now());
+        observed.log_new_holder(&spec, &self.identity);
+        if !is_available {
             return Ok(None);
         }
-        let asked = Instant::now();
-        let transitions = i32::from(spec.holder_identity.as_deref() != Some(self.identity.as_str()));
-        let taken = self
+
+        let mut transitions = spec.lease_transitions.unwrap_or(0);
+        if spec.holder_identity.as_ref() != Some(&self.identity) {
+            transitions = transitions.saturating_add(1);
+        }
+
+        let sent_at = Instant::now();
+        let result = self
             .write(json!({
                 "metadata": { "resourceVersion": lease.metadata.resource_version },
                 "spec": {
@@ -243,46 +267,55 @@ impl Election {
                     "leaseDurationSeconds": self.duration.as_secs(),
                     "acquireTime": MicroTime(clock::now()),
                     "renewTime": MicroTime(clock::now()),
-                    "leaseTransitions": spec.lease_transitions.unwrap_or(0).saturating_add(transitions),
+                    "leaseTransitions": transitions,
                 },
             }))
             .await;
-        self.acquired(asked, taken)
+        self.finish_acquire(sent_at, result)
     }
 
-    /// The result of a write that acquires the Lease. A conflict is no error: another replica wrote first.
-    fn acquired(&self, asked: Instant, written: Result<Lease, ApiError>) -> Result<Option<Held>, LeaderError> {
-        match written {
+    /// Interprets the result of an acquiring write. A conflict is not an error: another replica was faster.
+    fn finish_acquire(
+        &self,
+        sent_at: Instant,
+        result: Result<Lease, ApiError>,
+    ) -> Result<Option<HeldLease>, LeaderError> {
+        match result {
             Ok(lease) => {
-                self.history.note(&lease);
+                self.history.check(&lease);
                 let version = lease.metadata.resource_version;
-                Ok(Some(Held { since: asked, version }))
+                Ok(Some(HeldLease {
+                    since: sent_at,
+                    version,
+                }))
             }
             Err(error) if error.is_conflict() => Ok(None),
             Err(error) => Err(error.into()),
         }
     }
 
-    /// Renews the Lease; returns when it is lost, or could not be renewed for so long that it may be.
-    async fn keep_renewing(&self, held: Held) {
-        let (pause, patience) = (pause(self.duration), patience(self.duration));
-        let Held {
-            since: mut renewed,
-            mut version,
-        } = held;
-        let mut wait = pause;
+    /// Renews the Lease periodically. Returns when it is lost, or has not been renewed within [`renew_deadline`].
+    async fn keep_renewing(&self, held: HeldLease) {
+        let interval = renew_interval(self.duration);
+        let max_age = renew_deadline(self.duration);
+        let mut renewed_at = held.since;
+        let mut version = held.version;
+        let mut delay = interval;
+
         loop {
-            let end = renewed + patience;
-            sleep_until(end.min(Instant::now() + wait)).await;
+            let give_up_at = renewed_at + max_age;
+            sleep_until(give_up_at.min(Instant::now() + delay)).await;
             let now = Instant::now();
-            if now >= end {
+            if now >= give_up_at {
                 return;
             }
-            // A renewal that hangs, such as on a dead API server, must leave time for another attempt.
-            match timeout_at(end.min(now + patience / 2), self.renew(&mut version)).await {
+
+            // A request that hangs, for example on a dead API server, must leave time for another attempt.
+            let attempt_deadline = give_up_at.min(now + max_age / 2);
+            match timeout_at(attempt_deadline, self.renew(&mut version)).await {
                 Ok(Ok(true)) => {
-                    renewed = now;
-                    wait = pause;
+                    renewed_at = now;
+                    delay = interval;
                     continue;
                 }
                 Ok(Ok(false)) => return,
@@ -292,34 +325,38 @@ impl Election {
                 ),
                 Err(_) => debug!("no answer to the renewal of the Lease; retrying"),
             }
+
+            // The failed write may have been applied, so read the Lease again, and retry sooner.
             version = None;
-            wait = pause / 3;
+            delay = interval / 3;
         }
     }
 
-    /// Writes a new renew time; returns whether this replica still holds the Lease. `version` is that of our last
-    /// write, if known.
+    /// Writes a new renew time. Returns `false` if this replica no longer holds the Lease.
+    ///
+    /// `version` is the resource version after the previous write. If it is `None`, the Lease is read first.
     async fn renew(&self, version: &mut Option<String>) -> Result<bool, LeaderError> {
         if version.is_none() {
             let lease = deadline(self.leases.get(labels::LEADER_LEASE)).await?;
-            self.history.note(&lease);
+            self.history.check(&lease);
             if lease.spec.and_then(|spec| spec.holder_identity).as_ref() != Some(&self.identity) {
                 return Ok(false);
             }
             *version = lease.metadata.resource_version;
         }
+
         let renewed = self
             .write(json!({
                 "metadata": { "resourceVersion": version },
                 "spec": { "renewTime": MicroTime(clock::now()) },
             }))
             .await?;
-        self.history.note(&renewed);
+        self.history.check(&renewed);
         *version = renewed.metadata.resource_version;
         Ok(true)
     }
 
-    /// Releases the Lease for any other replica; returns whether it was ours.
+    /// Clears the Lease's holder. Returns `false` if this replica was not the holder.
     async fn release(&self) -> Result<bool, LeaderError> {
         let Some(lease) = deadline(self.leases.get_opt(labels::LEADER_LEASE)).await? else {
             return Ok(false);
@@ -327,6 +364,7 @@ impl Election {
         if lease.spec.and_then(|spec| spec.holder_identity).as_ref() != Some(&self.identity) {
             return Ok(false);
         }
+
         self.write(json!({
             "metadata": { "resourceVersion": lease.metadata.resource_version },
             "spec": { "holderIdentity": null },
@@ -360,20 +398,20 @@ impl Election {
     }
 }
 
-/// How often the holder renews a Lease of this duration, and the others check it.
-fn pause(duration: Duration) -> Duration {
+/// Returns how often the leader renews the Lease. Replicas without a working watch poll at the same rate.
+fn renew_interval(duration: Duration) -> Duration {
     duration / 5
 }
 
-/// How long a holder keeps working without a renewal: less than the others wait.
-fn patience(duration: Duration) -> Duration {
+/// Returns how long the leader keeps working without a renewal. This is shorter than the other replicas wait.
+fn renew_deadline(duration: Duration) -> Duration {
     duration * 2 / 3
 }
 
-/// A random name, unique per process: two replicas with one name would both lead.
+/// Generates a unique identity. Two replicas with the same identity would both act as leader.
 fn random_name() -> String {
     let mut bytes = [0; 8];
-    // Without random bytes there is no TLS either; the time still distinguishes two processes.
+    // If the system has no randomness, TLS fails too. The time still tells two processes apart.
     if SystemRandom::new().fill(&mut bytes).is_err() {
         bytes = clock::now().as_millisecond().to_be_bytes();
     }

@@ -8,11 +8,11 @@ use super::*;
 #[tokio::test]
 async fn an_older_lease_shows_that_history_went_back() {
     let noted = |versions: &[&str]| {
-        let history = History::default();
+        let history = VersionHistory::default();
         for version in versions {
             let mut lease = Lease::default();
             lease.metadata.resource_version = Some((*version).to_owned());
-            history.note(&lease);
+            history.check(&lease);
         }
         history.went_back.notified().now_or_never().is_some()
     };
@@ -92,8 +92,8 @@ fn a_holder_stops_before_it_can_be_deposed() {
     for seconds in [1, 15, 3600] {
         let duration = Duration::from_secs(seconds);
         // Three renewals may fail, and the others look no later than a pause after the holder stopped.
-        assert!(pause(duration) * 3 < patience(duration));
-        assert!(patience(duration) + pause(duration) < duration);
+        assert!(renew_interval(duration) * 3 < renew_deadline(duration));
+        assert!(renew_deadline(duration) + renew_interval(duration) < duration);
     }
 }
 
@@ -137,7 +137,7 @@ async fn one_hanging_renewal_keeps_the_lead_and_many_lose_it() {
     let held = async |silent| {
         let start = Instant::now();
         let election = slow_and_silent_at(Duration::ZERO, silent);
-        let held = Held {
+        let held = HeldLease {
             since: start,
             version: None,
         };
@@ -145,7 +145,7 @@ async fn one_hanging_renewal_keeps_the_lead_and_many_lose_it() {
         start.elapsed()
     };
     assert!(held(&[3, 7]).await >= hour);
-    let longest = Duration::from_secs(6) + patience(MINE);
+    let longest = Duration::from_secs(6) + renew_deadline(MINE);
     let until_lost = held(&[3, 4, 5, 6, 7, 8, 9]).await;
     assert!(
         until_lost > Duration::from_secs(6) && until_lost <= longest,

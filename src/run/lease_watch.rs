@@ -1,4 +1,7 @@
-//! What one process sees of the leader's Lease.
+//! Observes the leader's Lease on behalf of the election.
+//!
+//! [`ObservedLease`] decides when the Lease has expired, using only this process's monotonic clock. [`LeaseWatch`] feeds
+//! it from a watch, so that standby replicas do not have to poll.
 
 use std::pin::Pin;
 use std::time::Duration;
@@ -16,116 +19,140 @@ use super::client::Watches;
 use crate::kubernetes::api::{is_watch_forbidden, watch_config};
 use crate::labels;
 
-/// The last state of the Lease that this process saw, and when.
+/// Tracks how long the Lease has gone without a renewal.
 #[derive(Debug, Default)]
 pub(super) struct ObservedLease {
-    /// Holder and renew time, and when this process first saw these two.
-    last: Option<(Option<String>, Option<Timestamp>, Instant)>,
-    /// When that holder may be deposed.
-    expires: Option<Instant>,
-    /// The holder that was logged last.
-    logged: Option<String>,
+    last_renewal: Option<Renewal>,
+    /// When the Lease may be taken from its current holder.
+    expires_at: Option<Instant>,
+    logged_holder: Option<String>,
+}
+
+#[derive(Debug)]
+struct Renewal {
+    holder: Option<String>,
+    /// The holder's timestamp. It is only compared for equality, because the holder's clock may differ from ours.
+    renew_time: Option<Timestamp>,
+    first_seen_at: Instant,
 }
 
 impl ObservedLease {
-    /// Whether `me` may acquire the Lease at `now`: it has no holder, it is ours already, or its holder has not renewed
-    /// it for as long as it asked for.
-    pub(super) fn may_acquire(&mut self, spec: &LeaseSpec, me: &str, duration: Duration, now: Instant) -> bool {
+    /// Records the Lease, and returns `true` if it is free, already held by `identity`, or expired.
+    ///
+    /// `default_duration` applies if the Lease does not state a valid duration.
+    pub(super) fn may_acquire(
+        &mut self,
+        spec: &LeaseSpec,
+        identity: &str,
+        default_duration: Duration,
+        now: Instant,
+    ) -> bool {
         let holder = spec.holder_identity.clone().filter(|holder| !holder.is_empty());
-        let renewed = spec.renew_time.as_ref().map(|time| time.0);
-        let since = match &self.last {
-            Some((last_holder, last_renewed, since)) if (last_holder, last_renewed) == (&holder, &renewed) => *since,
+        let renew_time = spec.renew_time.as_ref().map(|time| time.0);
+        let first_seen_at = match &self.last_renewal {
+            Some(last) if last.holder == holder && last.renew_time == renew_time => last.first_seen_at,
             _ => now,
         };
-        self.last = Some((holder.clone(), renewed, since));
-        let asked = spec
+        self.last_renewal = Some(Renewal {
+            holder: holder.clone(),
+            renew_time,
+            first_seen_at,
+        });
+
+        let duration = spec
             .lease_duration_seconds
-            .and_then(|seconds| u64::try_from(seconds).ok());
-        let expires = since + asked.map_or(duration, Duration::from_secs);
-        self.expires = Some(expires);
-        holder.is_none_or(|holder| holder == me) || now >= expires
+            .and_then(|seconds| u64::try_from(seconds).ok())
+            .map_or(default_duration, Duration::from_secs);
+        let expires_at = first_seen_at + duration;
+        self.expires_at = Some(expires_at);
+
+        holder.is_none_or(|holder| holder == identity) || now >= expires_at
     }
 
-    /// Logs each holder once.
-    pub(super) fn log_new_holder(&mut self, spec: &LeaseSpec, me: &str) {
+    /// Logs the holder if it has changed.
+    pub(super) fn log_new_holder(&mut self, spec: &LeaseSpec, identity: &str) {
         if let Some(holder) = self.new_holder(spec) {
-            info!(leader = holder, identity = me, "another replica leads");
+            info!(leader = holder, identity, "another replica leads");
         }
     }
 
-    /// The holder, if it differs from the one logged last.
+    /// Returns the holder if it has changed since the previous call.
     pub(super) fn new_holder(&mut self, spec: &LeaseSpec) -> Option<String> {
         let holder = spec.holder_identity.clone().filter(|holder| !holder.is_empty());
-        let is_new = holder != self.logged;
-        self.logged.clone_from(&holder);
-        holder.filter(|_| is_new)
+        if holder == self.logged_holder {
+            return None;
+        }
+
+        self.logged_holder.clone_from(&holder);
+        holder
     }
 }
 
-/// The renewals of the Lease, from a watch.
+/// A watch on the Lease, which doubles as a health check for all watches.
 ///
-/// The leader writes it every few seconds. So this is the one watch whose silence shows that watches hang.
+/// The leader renews the Lease every few seconds, so this is the only watch whose silence reveals a hung connection.
 pub(super) struct LeaseWatch {
     events: Pin<Box<dyn Stream<Item = watcher::Result<Event<Lease>>> + Send>>,
-    /// Whether it had an event, and was not refused since.
-    works: bool,
-    /// The newest version of the Lease in an event.
+    /// Whether the watch has delivered an event, and has not been forbidden since.
+    is_established: bool,
     newest: Option<Lease>,
     watches: Watches,
-    replaced: Option<Instant>,
+    replaced_at: Option<Instant>,
 }
 
 impl LeaseWatch {
-    /// Watches of a client are replaced at most this often.
-    const PAUSE: Duration = Duration::from_secs(60);
+    const MIN_REPLACE_INTERVAL: Duration = Duration::from_secs(60);
 
     pub(super) fn new(leases: Api<Lease>, watches: Watches) -> Self {
         let by_name = watch_config().fields(&format!("metadata.name={}", labels::LEADER_LEASE));
         Self {
             events: watcher(leases, by_name).default_backoff().boxed(),
-            works: false,
+            is_established: false,
             newest: None,
             watches,
-            replaced: None,
+            replaced_at: None,
         }
     }
 
-    /// The newest version of the Lease in an event.
+    /// Returns the last update that [`Self::wait_until_available`] received.
     pub(super) fn newest(&self) -> Option<&Lease> {
         self.newest.as_ref()
     }
 
-    /// Waits until the Lease may be available to `me`: its holder has released it, or not renewed it for its duration.
-    /// That is at least `pause`, and no longer while the watch does not work or begins anew: the storage of the API
-    /// server may have been restored. Returns whether the watch was silent for all that duration.
+    /// Waits until it is worth trying to acquire the Lease, because it was released, was deleted or has expired.
+    ///
+    /// If the watch is not established, this waits only for `poll_interval`. Returns `true` if the wait ended because an
+    /// established watch stayed silent, which means that either the leader or the watch has failed.
     pub(super) async fn wait_until_available(
         &mut self,
-        seen: &mut ObservedLease,
-        me: &str,
+        observed: &mut ObservedLease,
+        identity: &str,
         duration: Duration,
-        pause: Duration,
+        poll_interval: Duration,
     ) -> bool {
-        let soonest = Instant::now() + pause;
+        let next_poll = Instant::now() + poll_interval;
         loop {
-            let end = seen
-                .expires
-                .filter(|_| self.works)
-                .map_or(soonest, |end| end.max(soonest));
-            let Ok(event) = timeout_at(end, self.next()).await else {
-                return self.works;
+            let deadline = match observed.expires_at {
+                Some(expires_at) if self.is_established => expires_at.max(next_poll),
+                _ => next_poll,
             };
+            let Ok(event) = timeout_at(deadline, self.next()).await else {
+                return self.is_established;
+            };
+
             match event {
                 Some(Event::Apply(lease)) => {
                     let spec = lease.spec.clone().unwrap_or_default();
                     self.newest = Some(lease);
-                    seen.log_new_holder(&spec, me);
-                    if seen.may_acquire(&spec, me, duration, Instant::now()) {
+                    observed.log_new_holder(&spec, identity);
+                    if observed.may_acquire(&spec, identity, duration, Instant::now()) {
                         return false;
                     }
                 }
                 Some(Event::Delete(_)) => return false,
                 Some(Event::InitDone) => {
-                    sleep_until(soonest).await;
+                    // The watch has started afresh, perhaps after a restore of etcd. A direct read will show that.
+                    sleep_until(next_poll).await;
                     return false;
                 }
                 Some(Event::Init | Event::InitApply(_)) | None => {}
@@ -133,7 +160,7 @@ impl LeaseWatch {
         }
     }
 
-    /// Replaces the watches of this process whenever this one is silent for `duration`, in which the Lease is renewed.
+    /// Reconnects all watches whenever no event arrives for `duration`. The leader runs this while renewing the Lease.
     pub(super) async fn detect_hangs(&mut self, duration: Duration) {
         loop {
             if timeout_at(Instant::now() + duration, self.next()).await.is_err() {
@@ -142,25 +169,29 @@ impl LeaseWatch {
         }
     }
 
-    /// For a Lease that was renewed while this watch was silent.
+    /// Reconnects all watches. Call this if the Lease is known to have been renewed without an event arriving.
     pub(super) fn replace_watches(&mut self) {
-        let is_late = self.replaced.is_none_or(|replaced| replaced.elapsed() >= Self::PAUSE);
-        if self.works && is_late {
+        let was_replaced_recently = self
+            .replaced_at
+            .is_some_and(|time| time.elapsed() < Self::MIN_REPLACE_INTERVAL);
+        if self.is_established && !was_replaced_recently {
             warn!("the watch of the leader's Lease hangs; replacing all watches");
-            self.replaced = Some(Instant::now());
+            self.replaced_at = Some(Instant::now());
             self.watches.replace();
         }
     }
 
-    /// The next event; `None` for an error, after which the watch tries again.
+    /// Returns the next event, or `None` after an error. The watch retries by itself.
     async fn next(&mut self) -> Option<Event<Lease>> {
         match self.events.next().await? {
             Ok(event) => {
-                self.works = true;
+                self.is_established = true;
                 Some(event)
             }
             Err(error) => {
-                self.works &= !is_watch_forbidden(&error);
+                if is_watch_forbidden(&error) {
+                    self.is_established = false;
+                }
                 None
             }
         }
@@ -193,10 +224,10 @@ mod tests {
         });
         LeaseWatch {
             events: events.chain(stream::pending()).boxed(),
-            works: false,
+            is_established: false,
             newest: None,
             watches: Watches::default(),
-            replaced: None,
+            replaced_at: None,
         }
     }
 
@@ -210,9 +241,9 @@ mod tests {
             ("released", released(), 10 * 3, false),
             ("without a watch", broken(), 3, false),
         ] {
-            let (start, mut seen) = (Instant::now(), ObservedLease::default());
+            let (start, mut observed) = (Instant::now(), ObservedLease::default());
             let was_silent = watch(events)
-                .wait_until_available(&mut seen, "me", DURATION, PAUSE)
+                .wait_until_available(&mut observed, "me", DURATION, PAUSE)
                 .await;
             assert_eq!((start.elapsed().as_secs(), was_silent), (seconds, silent), "{name}");
         }

@@ -1,6 +1,7 @@
-//! `stellar-operator run`: connects, waits for its CRD, and runs the webhook and, on the leader, the controllers.
+//! `stellar-operator run`: starts the operator's components and wires them together.
 //!
-//! This module only wires the parts together; it makes no decisions.
+//! Every replica serves the webhook, keeps its caches up to date and takes part in the leader election. The leader also
+//! runs the controllers and maintains the webhook's certificate.
 
 mod client;
 pub mod connection;
@@ -42,19 +43,22 @@ use client::Watches;
 use leader::{Election, LeaderConfig};
 
 /// How often the CRD is read until it is established.
-const CRD_POLL: Duration = Duration::from_secs(2);
-/// How often `/readyz` lists the caches that are still syncing.
+const CRD_POLL_INTERVAL: Duration = Duration::from_secs(2);
+
+/// How often `/readyz` updates its list of the caches that are still syncing.
 const REPORT_INTERVAL: Duration = Duration::from_secs(1);
-/// Condition of readiness: the CRD is installed.
+
+/// The readiness check that passes once the CRD is installed.
 const CRD: &str = "crd";
-/// Condition of readiness: the caches are complete.
+
+/// The readiness check that passes once the caches have synced.
 const CACHES: &str = "caches";
 
 /// Arguments of `run`.
 #[derive(Clone, Debug, Args)]
 pub struct OperatorArgs {
     /// Namespace to watch; can be repeated; the operator's own if none is given
-    #[arg(long = "namespace", env = "WATCH_NAMESPACE", value_delimiter = ',', value_parser = namespace)]
+    #[arg(long = "namespace", env = "WATCH_NAMESPACE", value_delimiter = ',', value_parser = parse_namespace)]
     namespaces: Vec<String>,
     /// Watch all namespaces
     #[arg(long, env = "WATCH_ALL_NAMESPACES", conflicts_with = "namespaces")]
@@ -82,9 +86,8 @@ pub struct OperatorArgs {
     leader: LeaderConfig,
 }
 
-/// Parses a namespace name, a DNS label (Kubernetes docs, "Object Names and IDs"): a watch of any other name would
-/// never start.
-fn namespace(text: &str) -> Result<String, String> {
+/// Rejects an invalid namespace at start-up, because a watch on it would never start.
+fn parse_namespace(text: &str) -> Result<String, String> {
     if is_dns_label(text) {
         Ok(text.to_owned())
     } else {
@@ -113,8 +116,7 @@ pub enum OperatorError {
     Server(#[from] ServerError),
 }
 
-/// Runs the operator until a signal stops it. Fails when it cannot connect or serve at all. It waits out problems that
-/// can pass.
+/// Runs the operator until a signal stops it. Transient problems are retried, so any returned error is fatal.
 pub async fn run(args: OperatorArgs) -> Result<(), OperatorError> {
     let OperatorArgs {
         namespaces,
@@ -128,23 +130,30 @@ pub async fn run(args: OperatorArgs) -> Result<(), OperatorError> {
         webhook,
         leader,
     } = args;
+
     let config = connection::infer().await?;
     let own_namespace = pod_namespace.unwrap_or_else(|| config.default_namespace.clone());
     let metrics = Arc::new(Metrics::default());
     let watches = Watches::default();
     let client = client::client(config)
         .map_err(OperatorError::Client)?
-        .with_layer(&watches);
-    let client = client.with_layer(&CountCalls(Arc::clone(&metrics))).build();
-    let scope = match (all_namespaces, namespaces.is_empty()) {
-        (true, _) => Scope::All,
-        (false, true) => Scope::Namespaces([own_namespace.clone()].into()),
-        (false, false) => Scope::Namespaces(namespaces.into_iter().collect()),
+        .with_layer(&watches)
+        .with_layer(&CountCalls(Arc::clone(&metrics)))
+        .build();
+
+    let scope = if all_namespaces {
+        Scope::All
+    } else if namespaces.is_empty() {
+        Scope::Namespaces([own_namespace.clone()].into())
+    } else {
+        Scope::Namespaces(namespaces.into_iter().collect())
     };
     info!(version = env!("CARGO_PKG_VERSION"), namespace = own_namespace, ?scope, restart = ?options.restart, "starting");
+
     let readiness = Readiness::default();
     readiness.require(CRD, "the CustomResourceDefinition is not installed");
     readiness.require(CACHES, "the caches are not complete");
+
     let config = ControllerConfig {
         scope: scope.clone(),
         own_namespace: own_namespace.clone(),
@@ -157,9 +166,12 @@ pub async fn run(args: OperatorArgs) -> Result<(), OperatorError> {
         metrics: Arc::clone(&metrics),
     };
     let sidecar = Sidecar::from(&config.settings);
-    let known = Arc::new(OnceComplete::<Caches>::new());
-    let started = Arc::new(SetOnce::new());
-    let shutdown = shutdown()?.shared();
+
+    // The controllers get the caches as soon as they have started. The webhook uses them only once they have synced.
+    let synced_caches = Arc::new(OnceComplete::<Caches>::new());
+    let started_caches = Arc::new(SetOnce::new());
+
+    let shutdown = shutdown_signal()?.shared();
     let election = Election::new(
         client.clone(),
         &own_namespace,
@@ -168,6 +180,7 @@ pub async fn run(args: OperatorArgs) -> Result<(), OperatorError> {
         readiness.clone(),
         watches,
     );
+
     let configurations = Configurations::new(&client, &webhook.webhook_configuration);
     let secret = Store::new(client.clone(), &own_namespace, &webhook.certificate_secret);
     let source = webhook.certificate_source(secret);
@@ -180,129 +193,152 @@ pub async fn run(args: OperatorArgs) -> Result<(), OperatorError> {
         metrics,
     )
     .await?;
-    let work = {
-        let (keeper, client, started) = (webhook.keeper(), client.clone(), Arc::clone(&started));
-        move || {
-            lead(
-                keeper.clone(),
-                client.clone(),
-                config.clone(),
-                spacing,
-                Arc::clone(&started),
-            )
-        }
+
+    let leader_work = LeaderWork {
+        keeper: webhook.keeper(),
+        client: client.clone(),
+        config,
+        spacing,
+        caches: Arc::clone(&started_caches),
     };
-    let reviewer = Arc::new(Rules::with_sidecar(Arc::<OnceComplete<Caches>>::clone(&known), sidecar));
+    let reviewer = Arc::new(Rules::with_sidecar(
+        Arc::<OnceComplete<Caches>>::clone(&synced_caches),
+        sidecar,
+    ));
+
+    // On shutdown, the Lease is released at once, while the webhook drains its connections.
     let serve = webhook.serve(reviewer, shutdown.clone());
-    // The lead is released first; the webhook drains meanwhile.
-    let serve_and_lead = async { tokio::try_join!(serve, election.run(work, shutdown).map(Ok)) };
+    let serve_and_lead = async {
+        let lead = election.run(move || leader_work.clone().run(), shutdown);
+        tokio::try_join!(serve, lead.map(Ok))
+    };
     tokio::select! {
         result = serve_and_lead => {
             result?;
             info!("stopped");
         }
         () = election.history_went_back() => return Err(OperatorError::WentBack),
-        error = observe(&client, &scope, &own_namespace, &started, &known, &readiness) => return Err(error),
+        error = run_caches(&client, &scope, &own_namespace, &started_caches, &synced_caches, &readiness) => {
+            return Err(error);
+        }
     }
+
     Ok(())
 }
 
-/// Starts and keeps the caches, on every replica. Returns only if one of them breaks.
-async fn observe(
+/// Starts the caches and publishes them to the other components. Returns only if a watch ends permanently.
+async fn run_caches(
     client: &Client,
     scope: &Scope,
     own_namespace: &str,
-    started: &SetOnce<Arc<Caches>>,
-    known: &OnceComplete<Caches>,
+    started_caches: &SetOnce<Arc<Caches>>,
+    synced_caches: &OnceComplete<Caches>,
     readiness: &Readiness,
 ) -> OperatorError {
     wait_for_crd(client).await;
     readiness.met(CRD);
+
     let caches = Arc::new(Caches::start(client, scope, own_namespace));
-    // This function runs once.
-    let _ = started.set(Arc::clone(&caches));
-    let complete = async {
-        // A missing namespace or right blocks this forever, so `/readyz` lists what is missing.
-        while tokio::time::timeout(REPORT_INTERVAL, caches.wait_until_complete())
-            .await
-            .is_err()
-        {
-            let incomplete = caches.incomplete().join(", ");
-            readiness.unmet(
-                CACHES,
-                format!("not listed yet: {incomplete}; the log has the API server's answers"),
-            );
-        }
-        known.complete(Arc::clone(&caches));
+    // This cannot fail, because the function is called only once.
+    let _ = started_caches.set(Arc::clone(&caches));
+
+    let sync = async {
+        wait_for_sync(&caches, readiness).await;
+        synced_caches.complete(Arc::clone(&caches));
         readiness.met(CACHES);
         std::future::pending::<()>().await;
     };
     tokio::select! {
-        () = complete => {}
+        () = sync => {}
         () = caches.broken() => {}
     }
+
     OperatorError::Watch
 }
 
-/// Runs the leader-only work. Returns only after a panic; the election then restarts it. The certificate does not wait
-/// for the caches: without it no replica becomes ready.
-async fn lead(
+/// Waits for the caches to sync. A missing namespace or permission blocks this for ever, so `/readyz` lists what is left.
+async fn wait_for_sync(caches: &Caches, readiness: &Readiness) {
+    while tokio::time::timeout(REPORT_INTERVAL, caches.wait_until_complete())
+        .await
+        .is_err()
+    {
+        let incomplete = caches.incomplete().join(", ");
+        let message = format!("not listed yet: {incomplete}; the log has the API server's answers");
+        readiness.unmet(CACHES, message);
+    }
+}
+
+/// The tasks that run only on the leader. They start afresh each time this replica acquires the Lease.
+#[derive(Clone)]
+struct LeaderWork {
+    /// Maintains the webhook's certificate.
     keeper: Keeper,
     client: Client,
     config: ControllerConfig,
     spacing: Spacing,
     caches: Arc<SetOnce<Arc<Caches>>>,
-) {
-    let control =
-        async { controller::run_with_spacing(client, config, spacing, Arc::clone(caches.wait().await)).await };
-    tokio::select! {
-        () = keeper.run() => {}
-        () = control => {}
+}
+
+impl LeaderWork {
+    /// Returns only after a panic, in which case the election restarts the work.
+    async fn run(self) {
+        let controllers = async {
+            let caches = Arc::clone(self.caches.wait().await);
+            controller::run_with_spacing(self.client, self.config, self.spacing, caches).await;
+        };
+
+        // Certificate maintenance must not wait for the caches, because no replica becomes ready without a certificate.
+        tokio::select! {
+            () = self.keeper.run() => {}
+            () = controllers => {}
+        }
     }
 }
 
+/// The reason why the CRD is not usable yet.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Crd {
+enum CrdState {
     Unreadable,
     Missing,
     NotEstablished,
-    Established,
 }
 
-/// Waits until the CRD is established, and logs each state once.
+/// Waits until the CRD is established, and logs each change of state.
 async fn wait_for_crd(client: &Client) {
     let api: Api<CustomResourceDefinition> = Api::all(client.clone());
-    let mut logged = None;
+    let mut logged_state = None;
+
     loop {
-        let answer = deadline(api.get_opt(labels::CRD_NAME)).await;
-        let now = match &answer {
-            Err(_) => Crd::Unreadable,
-            Ok(None) => Crd::Missing,
-            Ok(crd @ Some(_)) if is_crd_established().matches_object(crd.as_ref()) => Crd::Established,
-            Ok(Some(_)) => Crd::NotEstablished,
+        let result = deadline(api.get_opt(labels::CRD_NAME)).await;
+        let state = match &result {
+            Ok(Some(crd)) if is_crd_established().matches_object(Some(crd)) => return,
+            Ok(Some(_)) => CrdState::NotEstablished,
+            Ok(None) => CrdState::Missing,
+            Err(_) => CrdState::Unreadable,
         };
-        let changed = logged != Some(now);
-        match answer {
-            Ok(_) if now == Crd::Established => return,
-            Ok(_) if changed && now == Crd::Missing => error!(
-                crd = labels::CRD_NAME,
-                "not installed; waiting: kubectl apply --server-side -f manifests/crd/stellarnodes.yaml"
-            ),
-            Ok(_) if changed => info!(crd = labels::CRD_NAME, "installed, not established yet; waiting"),
-            Err(error) if changed => error!(
-                crd = labels::CRD_NAME,
-                error = &error as &dyn std::error::Error,
-                "cannot be read; retrying"
-            ),
-            Ok(_) | Err(_) => {}
+
+        if logged_state != Some(state) {
+            logged_state = Some(state);
+            match result {
+                Ok(Some(_)) => info!(crd = labels::CRD_NAME, "installed, not established yet; waiting"),
+                Ok(None) => error!(
+                    crd = labels::CRD_NAME,
+                    "not installed; waiting: kubectl apply --server-side -f manifests/crd/stellarnodes.yaml"
+                ),
+                Err(error) => error!(
+                    crd = labels::CRD_NAME,
+                    error = &error as &dyn std::error::Error,
+                    "cannot be read; retrying"
+                ),
+            }
         }
-        logged = Some(now);
-        tokio::time::sleep(CRD_POLL).await;
+
+        tokio::time::sleep(CRD_POLL_INTERVAL).await;
     }
 }
 
-/// Completes on SIGTERM or SIGINT.
-fn shutdown() -> Result<impl Future<Output = ()> + Send, std::io::Error> {
+/// Returns a future that completes on SIGTERM or SIGINT.
+fn shutdown_signal() -> Result<impl Future<Output = ()> + Send, std::io::Error> {
     let mut terminate = signal(SignalKind::terminate())?;
     let mut interrupt = signal(SignalKind::interrupt())?;
     Ok(async move {

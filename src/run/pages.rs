@@ -1,8 +1,8 @@
-//! Sizes the pages of a list by bytes.
+//! Adapts the page size of list requests to the size of the listed objects.
 //!
-//! A page of [`PART`] objects fits in memory however large they are, but a large cluster then takes a thousand calls.
-//! The API server knows no limit in bytes, and kube's watcher has one page size. So the client asks for more objects in
-//! place of such a page. If the answer grows too large, it stops reading and asks for the small page.
+//! A page of [`PART`] objects always fits in memory, but listing a large cluster would then take a thousand requests.
+//! The API server cannot limit a page by bytes, and kube's watcher uses a fixed page size. This middleware therefore
+//! raises the limit on such requests. If the response turns out too large, it is abandoned and retried with a small page.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -16,62 +16,71 @@ use tower::BoxError;
 
 use crate::kubernetes::api::PART;
 
-const FEWEST: usize = PART as usize;
-/// The page size of kubectl and client-go.
-const MOST: usize = 500;
-/// The bytes that a page should have, and the most of an enlarged one.
-const AIM: usize = 3 << 20;
-const LARGEST: usize = 8 << 20;
+const MIN_PAGE_SIZE: usize = PART as usize;
 
-type Call = Request<kube::client::Body>;
-type Answer = Result<Response<Body>, BoxError>;
+/// The page size that kubectl and client-go use.
+const MAX_PAGE_SIZE: usize = 500;
 
-/// The next page size of each list that needs fewer than [`MOST`] objects in a page.
+/// The response size that the next page aims for.
+const TARGET_PAGE_BYTES: usize = 3 << 20;
+
+/// The response size at which an enlarged page is abandoned.
+const MAX_PAGE_BYTES: usize = 8 << 20;
+
+type ApiRequest = Request<kube::client::Body>;
+type ApiResult = Result<Response<Body>, BoxError>;
+
+/// The next page size for each list, by [`list_key`]. Lists without an entry use [`MAX_PAGE_SIZE`].
 #[derive(Clone, Debug, Default)]
 pub(super) struct Pages(Arc<Mutex<HashMap<String, usize>>>);
 
 impl Pages {
-    /// Makes any call with `send`.
-    pub(super) fn call<F>(&self, request: Call, mut send: F) -> BoxFuture<'static, Answer>
+    /// Sends a request through `send`. Only list requests with a limit of exactly [`PART`] are modified.
+    pub(super) fn call<F>(&self, request: ApiRequest, mut send: F) -> BoxFuture<'static, ApiResult>
     where
-        F: FnMut(Call) -> BoxFuture<'static, Answer> + Send + 'static,
+        F: FnMut(ApiRequest) -> BoxFuture<'static, ApiResult> + Send + 'static,
     {
-        let small = format!("limit={FEWEST}");
-        let pairs = request.uri().query().unwrap_or_default().split('&');
-        if !pairs.clone().any(|pair| pair == small) {
+        let original_limit = format!("limit={MIN_PAGE_SIZE}");
+        if !query_pairs(&request).any(|pair| pair == original_limit) {
             return send(request);
         }
-        let selection: Vec<&str> = pairs.filter(|pair| !pair.starts_with("continue=")).collect();
-        let list = format!(
-            "{} {selection:?} {:?}",
-            request.uri().path(),
-            request.headers().get(ACCEPT)
-        );
-        // If this call fails or takes too long, the next one asks for little.
-        let mut size = self.sizes().insert(list.clone(), FEWEST).unwrap_or(MOST);
-        let (pages, (head, _)) = (self.clone(), request.into_parts());
+
+        // Store the minimum for now, so that the next page is small if this request fails or times out.
+        let key = list_key(&request);
+        let mut size = self.sizes().insert(key.clone(), MIN_PAGE_SIZE).unwrap_or(MAX_PAGE_SIZE);
+
+        let pages = self.clone();
+        let (head, _) = request.into_parts();
         Box::pin(async move {
             loop {
+                let uri = head.uri.to_string().replace(&original_limit, &format!("limit={size}"));
                 let mut request = Request::from_parts(head.clone(), kube::client::Body::empty());
-                *request.uri_mut() = head.uri.to_string().replace(&small, &format!("limit={size}")).parse()?;
-                let (answer, body) = send(request).await?.into_parts();
-                let Some(page) = read(body, if size > FEWEST { LARGEST } else { usize::MAX }).await? else {
-                    size = FEWEST;
+                *request.uri_mut() = uri.parse()?;
+                let (response, body) = send(request).await?.into_parts();
+
+                let max_bytes = if size > MIN_PAGE_SIZE {
+                    MAX_PAGE_BYTES
+                } else {
+                    usize::MAX
+                };
+                let Some(page) = read_body(body, max_bytes).await? else {
+                    size = MIN_PAGE_SIZE;
                     continue;
                 };
-                if answer.status.is_success() {
-                    pages.note(list, size * AIM / page.len().max(1));
+
+                if response.status.is_success() {
+                    pages.set_next_size(key, size * TARGET_PAGE_BYTES / page.len().max(1));
                 }
-                return Ok(Response::from_parts(answer, Body::from(page)));
+                return Ok(Response::from_parts(response, Body::from(page)));
             }
         })
     }
 
-    fn note(&self, list: String, fitting: usize) {
-        if fitting < MOST {
-            self.sizes().insert(list, fitting.max(FEWEST));
+    fn set_next_size(&self, key: String, size: usize) {
+        if size < MAX_PAGE_SIZE {
+            self.sizes().insert(key, size.max(MIN_PAGE_SIZE));
         } else {
-            self.sizes().remove(&list);
+            self.sizes().remove(&key);
         }
     }
 
@@ -80,11 +89,24 @@ impl Pages {
     }
 }
 
-/// The whole body; `None` as soon as it exceeds `most` bytes.
-async fn read(body: Body, most: usize) -> Result<Option<Vec<u8>>, axum::Error> {
-    let (mut chunks, mut page) = (body.into_data_stream(), Vec::new());
+fn query_pairs(request: &ApiRequest) -> impl Iterator<Item = &str> {
+    request.uri().query().unwrap_or_default().split('&')
+}
+
+/// Returns a key that is the same for all pages of a list. `Accept` distinguishes metadata-only lists from full lists.
+fn list_key(request: &ApiRequest) -> String {
+    let query: Vec<&str> = query_pairs(request)
+        .filter(|pair| !pair.starts_with("continue="))
+        .collect();
+    format!("{} {query:?} {:?}", request.uri().path(), request.headers().get(ACCEPT))
+}
+
+/// Reads the whole body, or returns `None` as soon as it exceeds `max_bytes`.
+async fn read_body(body: Body, max_bytes: usize) -> Result<Option<Vec<u8>>, axum::Error> {
+    let mut chunks = body.into_data_stream();
+    let mut page = Vec::new();
     while let Some(chunk) = chunks.next().await.transpose()? {
-        if page.len() + chunk.len() > most {
+        if page.len() + chunk.len() > max_bytes {
             return Ok(None);
         }
         page.extend_from_slice(&chunk);
@@ -112,26 +134,26 @@ mod tests {
             (160, 1 << 10, 200, &[160]),
         ];
         for (step, (limit, bytes, status, expected)) in steps.into_iter().enumerate() {
-            let (note, asked) = std::sync::mpsc::channel();
-            let server = move |request: Call| {
+            let (sender, requested) = std::sync::mpsc::channel();
+            let server = move |request: ApiRequest| {
                 let limit: usize = request.uri().to_string().rsplit('=').next().unwrap().parse().unwrap();
-                note.send(limit).unwrap();
+                sender.send(limit).unwrap();
                 let objects = (0..limit).map(move |sent| {
                     assert!(sent * bytes <= 24 << 20, "the client reads too much");
                     Ok::<_, std::io::Error>(vec![0_u8; bytes])
                 });
-                let answer = Response::builder()
+                let response = Response::builder()
                     .status(status)
                     .body(Body::from_stream(stream::iter(objects)));
-                std::future::ready(Answer::Ok(answer.unwrap())).boxed()
+                std::future::ready(ApiResult::Ok(response.unwrap())).boxed()
             };
             let request = Request::get(format!("/pods?continue={step}&limit={limit}"));
-            let answer = pages
+            let response = pages
                 .call(request.body(Vec::new().into()).unwrap(), server)
                 .await
                 .unwrap();
-            let page = read(answer.into_body(), usize::MAX).await.unwrap().unwrap();
-            assert_eq!(asked.try_iter().collect::<Vec<_>>(), expected, "step {step}");
+            let page = read_body(response.into_body(), usize::MAX).await.unwrap().unwrap();
+            assert_eq!(requested.try_iter().collect::<Vec<_>>(), expected, "step {step}");
             assert_eq!(page.len(), expected.last().unwrap() * bytes);
         }
     }

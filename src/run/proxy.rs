@@ -14,7 +14,7 @@ use tokio::net::TcpStream;
 use tower::util::BoxCloneSyncService;
 use tower::{BoxError, Service, ServiceExt as _};
 
-/// A connection that leads to the API server. It has TLS of its own only with an `https` proxy.
+/// The transport to the API server. TLS at this level is for an `https` proxy; the API server's TLS runs on top of it.
 type Stream = MaybeHttpsStream<TokioIo<TcpStream>>;
 type Connector = BoxCloneSyncService<Uri, Stream, BoxError>;
 
@@ -25,59 +25,86 @@ struct ProxyError {
     source: BoxError,
 }
 
-/// The proxy that the environment names for a server (Go's `golang.org/x/net/http/httpproxy`).
-pub(super) fn from_environment(server: &Uri, variable: impl Fn(&str) -> Option<String>) -> Option<Uri> {
-    let given = |name: &str| variable(name).filter(|value| !value.is_empty());
-    let either = |name: &str| given(name).or_else(|| given(&name.to_ascii_lowercase()));
-    let proxy = either(if server.scheme_str() == Some("http") {
-        "HTTP_PROXY"
-    } else {
-        "HTTPS_PROXY"
-    })?;
-    let is_direct = is_exempt(server, &either("NO_PROXY").unwrap_or_default());
-    proxy.parse().ok().filter(|_| !is_direct)
+/// Returns the proxy that the environment specifies for `server`, following Go's `golang.org/x/net/http/httpproxy`.
+pub(super) fn from_environment(server: &Uri, get_env: impl Fn(&str) -> Option<String>) -> Option<Uri> {
+    let variable = match server.scheme_str() {
+        Some("http") => "HTTP_PROXY",
+        _ => "HTTPS_PROXY",
+    };
+    let proxy = read_variable(variable, &get_env)?;
+
+    let no_proxy = read_variable("NO_PROXY", &get_env).unwrap_or_default();
+    if bypasses_proxy(server, &no_proxy) {
+        return None;
+    }
+
+    proxy.parse().ok()
 }
 
-fn is_exempt(server: &Uri, no_proxy: &str) -> bool {
+/// Reads a variable under its upper-case or lower-case name. An empty value counts as unset.
+fn read_variable(name: &str, get_env: impl Fn(&str) -> Option<String>) -> Option<String> {
+    let lower_case = name.to_ascii_lowercase();
+    [name, &lower_case]
+        .into_iter()
+        .filter_map(get_env)
+        .find(|value| !value.is_empty())
+}
+
+fn bypasses_proxy(server: &Uri, no_proxy: &str) -> bool {
     let host = server.host().unwrap_or_default().trim_matches(['[', ']']);
     if host == "localhost" || host.parse().is_ok_and(|address: IpAddr| address.is_loopback()) {
         return true;
     }
-    // Unlike Go, the matcher knows no port, no `*.`, and no `*` for an address, and lets `.a.org` match `a.org`.
-    let (port, below) = (format!(":{}", port_of(server)), format!(".{host}"));
-    let entries = no_proxy
-        .split(',')
-        .map(str::trim)
-        .map(|entry| match entry.strip_suffix(&port).unwrap_or(entry) {
+
+    // Translate the entries for hyper's matcher. Unlike Go, it supports neither ports, nor `*.`, nor `*` for IP addresses.
+    let port_suffix = format!(":{}", port_or_default(server));
+    let subdomains_only = format!(".{host}");
+    let mut entries = Vec::new();
+    for entry in no_proxy.split(',').map(str::trim) {
+        let entry = match entry.strip_suffix(&port_suffix).unwrap_or(entry) {
             "*" => host,
             entry if entry.starts_with("*.") => &entry[1..],
             entry => entry.trim_matches(['[', ']']),
-        });
-    let entries: Vec<&str> = entries.filter(|entry| !entry.eq_ignore_ascii_case(&below)).collect();
+        };
+
+        // In Go, `.a.org` matches only subdomains. hyper would also match `a.org` itself.
+        if !entry.eq_ignore_ascii_case(&subdomains_only) {
+            entries.push(entry);
+        }
+    }
+
     let matcher = Matcher::builder().all("any-proxy").no(entries.join(",")).build();
     matcher.intercept(server).is_none()
 }
 
-/// Connects with `tcp`, through the proxy of the config if it has one.
+/// Wraps `tcp` so that it connects through the configured proxy, if there is one.
 pub(super) fn connector(config: &Config, tcp: HttpConnector) -> kube::Result<Connector> {
     let direct = boxed(tcp.clone().map_response(Stream::Http));
     let Some(url) = &config.proxy_url else {
         return Ok(direct);
     };
-    let unsupported = || kube::Error::ProxyProtocolUnsupported {
-        proxy_url: Box::new(endpoint(url)),
-    };
+
+    // The matcher is used only to parse the proxy's URL and credentials.
     let matcher = Matcher::builder().all(url.to_string()).build();
-    let proxy = matcher.intercept(&config.cluster_url).ok_or_else(unsupported)?;
-    let through = match proxy.uri().scheme_str() {
+    let proxy = matcher
+        .intercept(&config.cluster_url)
+        .ok_or_else(|| unsupported_proxy(url))?;
+    let proxied = match proxy.uri().scheme_str() {
         Some("http") => tunnel(&proxy, direct),
         Some("https") => tunnel(&proxy, boxed(config.rustls_https_connector_with_connector(tcp)?)),
         Some("socks5" | "socks5h") => socks(&proxy, tcp),
-        _ => return Err(unsupported()),
+        _ => return Err(unsupported_proxy(url)),
     };
+
     let proxy = endpoint(proxy.uri());
-    let through = through.map_request(|server: Uri| endpoint(&server));
-    Ok(boxed(through.map_err(|source| ProxyError { proxy, source })))
+    let proxied = proxied.map_request(|server: Uri| endpoint(&server));
+    Ok(boxed(proxied.map_err(|source| ProxyError { proxy, source })))
+}
+
+fn unsupported_proxy(url: &Uri) -> kube::Error {
+    kube::Error::ProxyProtocolUnsupported {
+        proxy_url: Box::new(endpoint(url)),
+    }
 }
 
 fn tunnel(proxy: &Intercept, to_proxy: Connector) -> Connector {
@@ -103,15 +130,16 @@ where
     Connector::new(connector.map_err(Into::into))
 }
 
-/// A URL without its password, and with its port: the connectors do not know the default of each scheme.
+/// Returns `scheme://host:port`, without credentials. The connectors do not know the default port of every scheme.
 fn endpoint(url: &Uri) -> Uri {
-    let (scheme, host) = (url.scheme_str().unwrap_or("http"), url.host().unwrap_or_default());
-    format!("{scheme}://{host}:{}", port_of(url))
+    let scheme = url.scheme_str().unwrap_or("http");
+    let host = url.host().unwrap_or_default();
+    format!("{scheme}://{host}:{}", port_or_default(url))
         .parse()
         .unwrap_or_default()
 }
 
-fn port_of(url: &Uri) -> u16 {
+fn port_or_default(url: &Uri) -> u16 {
     url.port_u16().unwrap_or(match url.scheme_str() {
         Some("https") => 443,
         Some("socks5" | "socks5h") => 1080,
@@ -144,7 +172,7 @@ mod tests {
             ("[2001:db8::1]:6443", "[2001:db8::1]:6443", true),
         ] {
             let server = format!("https://{server}").parse().unwrap();
-            assert_eq!(is_exempt(&server, no_proxy), exempt, "{server} with {no_proxy}");
+            assert_eq!(bypasses_proxy(&server, no_proxy), exempt, "{server} with {no_proxy}");
         }
     }
 
