@@ -1,7 +1,8 @@
-//! The paths of revision 7f32745 for items that have moved or were renamed since. New code does not use them.
+//! Keeps the public paths of revision 7f32745 working for items that have since been moved or renamed.
 //!
-//! Each module here has the old names of one module of the crate, which re-exports them with `#[doc(hidden)]`.
-//! `tests/local/compatibility` checks them, and docs/library.md names what no alias can restore.
+//! Each module here contains the old names of one module of the crate, which re-exports them with `#[doc(hidden)]`.
+//! New code must not use these names. `tests/local/compatibility` checks them, and docs/library.md lists the changes
+//! that an alias cannot cover.
 
 use kube::runtime::events::EventType;
 

@@ -1,4 +1,4 @@
-//! The command line: subcommands, and the module behind each.
+//! Parses the command line and dispatches to the subcommands.
 //!
 //! Each subcommand's arguments are defined in the module that uses them.
 
@@ -159,7 +159,7 @@ enum Command {
     History(History),
 }
 
-/// A subcommand failed. The message omits its name: the user just typed it.
+/// The error of a subcommand. Messages omit the subcommand's name, which the user has just typed.
 #[derive(Debug, thiserror::Error)]
 pub enum CliError {
     /// `run`
@@ -194,17 +194,20 @@ pub enum CliError {
     History(#[from] HistoryError),
 }
 
-/// The subcommands that people do not type.
-const IN_PODS: [&str; 6] = ["run", "render-config", "start", "await-ledger", "health", "history"];
-/// Name of the program as a plugin of kubectl with all subcommands.
+/// The subcommands that run inside pods. The help lists them separately, because users do not run them.
+const POD_COMMANDS: [&str; 6] = ["run", "render-config", "start", "await-ledger", "health", "history"];
+
+/// The executable name under which the program acts as a kubectl plugin with all subcommands.
 const PLUGIN: &str = "kubectl-stellar";
-/// Name of the program as a plugin of kubectl that has the arguments of `peers` alone.
+
+/// The executable name under which the program acts as a kubectl plugin for `peers` alone.
 const PEERS_PLUGIN: &str = "kubectl-stellar_peers";
-/// What the user of the latter types.
+
+/// The command that invokes [`PEERS_PLUGIN`].
 const PEERS_USAGE: &str = "kubectl stellar-peers";
 
-/// Prints an error for which [`CliError`] has no variant: other programs may match all of them.
-fn printed(result: Result<ExitCode, impl std::error::Error + 'static>) -> ExitCode {
+/// Prints an error that has no [`CliError`] variant. That enum is public and exhaustive, so it cannot gain variants.
+fn report_error(result: Result<ExitCode, impl std::error::Error + 'static>) -> ExitCode {
     result.unwrap_or_else(|error| {
         eprintln!("stellar-operator: {}", plain(&on_one_line(&error)));
         ExitCode::FAILURE
@@ -212,39 +215,47 @@ fn printed(result: Result<ExitCode, impl std::error::Error + 'static>) -> ExitCo
 }
 
 impl Cli {
-    /// Parses a command line. Fails if the arguments are invalid, or ask for help. The error prints the message or the
-    /// help.
+    /// Parses a command line. As usual with clap, `--help` is returned as an error that prints the help.
     pub fn read(arguments: impl IntoIterator<Item = OsString>) -> Result<Self, clap::Error> {
         let arguments = program::without_loader(arguments.into_iter().collect());
-        let called = arguments.first().and_then(|name| Path::new(name).file_stem());
-        if called == Some(PEERS_PLUGIN.as_ref()) {
+        let executable = arguments.first().and_then(|name| Path::new(name).file_stem());
+        if executable == Some(PEERS_PLUGIN.as_ref()) {
             return Self::read_as_peers(arguments);
         }
-        let mut program = Self::grouped();
-        if called == Some(PLUGIN.as_ref()) {
+
+        let mut program = Self::command_with_grouped_help();
+        if executable == Some(PLUGIN.as_ref()) {
             program = program.bin_name("kubectl stellar");
         }
+
         let matches = program.try_get_matches_from_mut(arguments)?;
         Self::from_arg_matches(&matches).map_err(|error| error.format(&mut program))
     }
 
-    /// The command whose help lists those of [`IN_PODS`] apart. clap has one heading for all subcommands.
-    fn grouped() -> clap::Command {
-        let all = Self::command();
-        let heading = all.get_styles().get_header();
-        let pods = all.get_subcommands().filter(|one| IN_PODS.contains(&one.get_name()));
-        let list = clap::Command::new("pods")
-            .subcommands(pods.cloned())
+    /// Builds the command with a separate help section for [`POD_COMMANDS`].
+    ///
+    /// clap supports only one heading for subcommands, so they are hidden and rendered again after the help.
+    fn command_with_grouped_help() -> clap::Command {
+        let mut command = Self::command();
+        let heading = command.get_styles().get_header();
+        let pod_commands = command
+            .get_subcommands()
+            .filter(|subcommand| POD_COMMANDS.contains(&subcommand.get_name()));
+        let section = clap::Command::new("pods")
+            .subcommands(pod_commands.cloned())
             .disable_help_subcommand(true)
             .help_template(format!(
                 "{heading}Commands that run in pods:{heading:#}\n{{subcommands}}"
             ))
             .render_help();
-        let hide = |all: clap::Command, name| all.mut_subcommand(name, |one| one.hide(true));
-        IN_PODS.into_iter().fold(all.after_help(list), hide)
+
+        for name in POD_COMMANDS {
+            command = command.mut_subcommand(name, |subcommand| subcommand.hide(true));
+        }
+        command.after_help(section)
     }
 
-    /// Help and errors name the command that the user typed.
+    /// Parses `peers` as the top-level command, so that help and errors show the command that the user typed.
     fn read_as_peers(arguments: Vec<OsString>) -> Result<Self, clap::Error> {
         let mut all = Self::command();
         let peers = all.find_subcommand_mut("peers").map(std::mem::take).unwrap_or_default();
@@ -252,6 +263,7 @@ impl Cli {
             .name(PEERS_USAGE)
             .bin_name(PEERS_USAGE)
             .version(env!("STELLAR_OPERATOR_VERSION"));
+
         let matches = plugin.try_get_matches_from_mut(arguments)?;
         let args = PeersArgs::from_arg_matches(&matches).map_err(|error| error.format(&mut plugin))?;
         let command = Command::Peers(Box::new(args));
@@ -274,25 +286,25 @@ impl Cli {
                 args.run(&mut std::io::stdout().lock()).await?;
                 Ok(ExitCode::SUCCESS)
             }
-            Command::Reset(args) => Ok(printed(args.run(&mut std::io::stdout().lock()).await)),
-            Command::Backup(args) => Ok(printed(
+            Command::Reset(args) => Ok(report_error(args.run(&mut std::io::stdout().lock()).await)),
+            Command::Backup(args) => Ok(report_error(
                 Box::pin(args.run(&mut std::io::stdout(), &mut std::io::stderr())).await,
             )),
-            Command::Recover(args) => Ok(printed(Box::pin(args.run(&mut std::io::stdout())).await)),
-            Command::Manifests(args) => Ok(printed(args.run(&mut std::io::stdout().lock()))),
-            Command::Init(args) => Ok(printed(args.run(&mut std::io::stdout().lock()))),
-            Command::Import(args) => Ok(printed(args.run(&mut std::io::stdout().lock()))),
+            Command::Recover(args) => Ok(report_error(Box::pin(args.run(&mut std::io::stdout())).await)),
+            Command::Manifests(args) => Ok(report_error(args.run(&mut std::io::stdout().lock()))),
+            Command::Init(args) => Ok(report_error(args.run(&mut std::io::stdout().lock()))),
+            Command::Import(args) => Ok(report_error(args.run(&mut std::io::stdout().lock()))),
             Command::Wait(args) => {
                 let _log = telemetry::start(LogFormat::Pretty);
-                Ok(printed(Box::pin(args.run(&mut std::io::stdout())).await))
+                Ok(report_error(Box::pin(args.run(&mut std::io::stdout())).await))
             }
             Command::Forward(args) => {
                 let _log = telemetry::start(LogFormat::Pretty);
-                Ok(printed(Box::pin(args.run(&mut std::io::stdout())).await))
+                Ok(report_error(Box::pin(args.run(&mut std::io::stdout())).await))
             }
-            Command::SorobanLimits(args) => Ok(printed(Box::pin(args.run(&mut std::io::stdout())).await)),
-            Command::Start(command) => Ok(printed(command.run().await)),
-            Command::AwaitLedger(command) => Ok(printed(Box::pin(command.run()).await)),
+            Command::SorobanLimits(args) => Ok(report_error(Box::pin(args.run(&mut std::io::stdout())).await)),
+            Command::Start(command) => Ok(report_error(command.run().await)),
+            Command::AwaitLedger(command) => Ok(report_error(Box::pin(command.run()).await)),
             Command::Probe(args) => Ok(args.run(&mut std::io::stdout().lock()).await?),
             Command::Check(args) => Ok(args.run(&mut std::io::stdout().lock(), &mut std::io::stderr().lock())?),
             Command::Config(command) => {
@@ -306,11 +318,7 @@ impl Cli {
                 Ok(ExitCode::SUCCESS)
             }
             Command::Completion { shell } => {
-                let (mut command, mut script) = (Self::command(), Vec::new());
-                clap_complete::generate(shell, &mut command, "stellar-operator", &mut script);
-                // For bash, clap_complete 4.6 writes the dash of the program's name in two ways.
-                let script = String::from_utf8_lossy(&script).replace("stellar__subcmd__operator", "stellar__operator");
-                std::io::stdout().lock().write_all(script.as_bytes())?;
+                print_completion(shell)?;
                 Ok(ExitCode::SUCCESS)
             }
             Command::Man { directory } => {
@@ -332,6 +340,15 @@ impl Cli {
     }
 }
 
+fn print_completion(shell: Shell) -> std::io::Result<()> {
+    let mut script = Vec::new();
+    clap_complete::generate(shell, &mut Cli::command(), "stellar-operator", &mut script);
+
+    // For bash, clap_complete 4.6 encodes the hyphen in the program's name in two inconsistent ways.
+    let script = String::from_utf8_lossy(&script).replace("stellar__subcmd__operator", "stellar__operator");
+    std::io::stdout().lock().write_all(script.as_bytes())
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -346,7 +363,7 @@ mod tests {
             let listed = [people, pods].map(|list| list.contains(&format!("\n  {name} ")));
             assert_eq!(
                 listed,
-                [!IN_PODS.contains(&name), IN_PODS.contains(&name)],
+                [!POD_COMMANDS.contains(&name), POD_COMMANDS.contains(&name)],
                 "{name}: {help}"
             );
         }

@@ -1,13 +1,13 @@
 //! `stellar-operator`: connects Stellar validators on Kubernetes.
 //!
-//! stellar-core reads its peers once, at its start, and pods change their addresses each time they restart. This
-//! program notices which validators exist and where they are, puts that list where every validator's pod reads it, and
-//! restarts a validator when – and only when – it must read the list again, one at a time.
+//! stellar-core reads its peers once at start-up, but a pod gets a new address whenever it is replaced. The operator
+//! discovers the validators and their addresses, and publishes them in a peer list that every validator's pod reads.
+//! When validators have to reload that list, the operator restarts them one at a time.
 //!
 //! # Use as a library
 //!
-//! [`crd`] has the types of the StellarNode, and [`controller`] has the single steps of peer discovery. The other modules
-//! belong to the program.
+//! [`crd`] contains the StellarNode types, and [`controller`] exposes the individual steps of peer discovery. The other
+//! modules are internal to the program.
 //!
 //! ```no_run
 //! use stellar_k8s::controller::{discover_peers, ensure_peers_config_map};
@@ -21,32 +21,33 @@
 //! # }
 //! ```
 //!
-//! # A map
+//! # Modules
 //!
-//! A module uses only those below it in this table.
+//! A module depends only on the modules below it in this table.
 //!
-//! | module | what it is for |
+//! | module | purpose |
 //! |---|---|
-//! | [`cli`] | the command line, and which module answers each subcommand |
-//! | [`commands`] | the subcommands that people type, a file or folder each |
-//! | `pod` | the subcommands that run in the pod of a node |
-//! | [`run`] | the subcommand `run`: wires webhook, caches, leader and controllers together |
-//! | [`controller`] | StellarNode → StatefulSet and Service; peer discovery; slots and restarts |
-//! | [`admission`] | the rules of the webhook: what is added to an object, and what is refused. Pure |
-//! | [`webhook`] | the HTTPS server of the webhook; knows nothing of Stellar |
-//! | [`tls`] | the webhook's certificates: issue, share, reload, `caBundle` |
-//! | [`overlay`] | what stellar-cores say to each other first: who answers at an address |
-//! | [`core_config`] | `stellar-core.cfg`: stellar-core's rules, and how the file is rendered |
-//! | [`metrics`] | what is counted, for Prometheus; `/healthz` and `/readyz` |
-//! | `ledger` | what a pod and the operator tell each other about the ledger on its volume |
-//! | [`peers`] | the list of known peers, views of it, and what a pod reports to have loaded |
-//! | [`crd`] | the StellarNode API: types and schema |
-//! | [`kubernetes`] | calls, names, quantities, and what stored objects say |
+//! | [`cli`] | command-line parsing and dispatch |
+//! | [`commands`] | the subcommands that users run |
+//! | `pod` | the subcommands that run in a node's pod |
+//! | [`run`] | the `run` subcommand, which starts the webhook, caches, leader election and controllers |
+//! | [`controller`] | the StellarNode controller, peer discovery, restarts and recovery |
+//! | [`admission`] | the webhook's defaulting and validation rules, without I/O |
+//! | [`webhook`] | the webhook's HTTPS server, which knows nothing about Stellar |
+//! | [`tls`] | issuing, sharing and reloading the webhook's certificates, and the `caBundle` |
+//! | [`overlay`] | stellar-core's peer handshake, which identifies the node at an address |
+//! | [`core_config`] | validating and rendering `stellar-core.cfg` |
+//! | [`metrics`] | Prometheus metrics, `/healthz` and `/readyz` |
+//! | `ledger` | the messages that pods and the operator exchange about a ledger |
+//! | [`peers`] | the peer list, its views, and a pod's report of what it loaded |
+//! | [`crd`] | the StellarNode API types and schema |
+//! | [`kubernetes`] | API requests, names, quantities, and accessors for stored objects |
 //! | [`labels`] | every label, annotation and object name |
-//! | [`util`] | time, text, digests, HTTP servers, the log |
+//! | [`util`] | time, text, hashing, HTTP and logging |
 //!
-//! Everything that decides is a pure function of what the API server holds: *observe* (reflector caches) → *decide*
-//! (pure) → *apply* (server-side apply) → *report* (status, Events). Code that decides takes no client.
+//! The controllers *observe* the cluster, *decide* what to do, *apply* the changes, and *report* through statuses and
+//! Events. Each decision is a pure function of the cluster's state, the latest responses from pods, and the time, so
+//! the code that decides takes no client.
 
 #[doc(hidden)]
 pub mod admission;
@@ -84,5 +85,5 @@ pub mod webhook;
 #[doc(hidden)]
 pub use crate::aliases::root::*;
 
-/// The git revision that this program was built from; empty where it is not known, as in a debug build.
+/// The git revision that this program was built from. It is empty if unknown, as in a debug build.
 pub const REVISION: &str = env!("STELLAR_OPERATOR_REVISION");

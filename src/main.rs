@@ -1,4 +1,4 @@
-//! The `stellar-operator` binary: TLS provider, arguments, telemetry, run, exit code.
+//! The entry point of the `stellar-operator` binary.
 
 use std::process::ExitCode;
 
@@ -6,8 +6,8 @@ use stellar_k8s::cli::Cli;
 use stellar_k8s::util::text::plain;
 use tikv_jemallocator::Jemalloc;
 
-/// Objects of all sizes come and go with each event. This allocator gives their memory back after a burst, and takes
-/// less CPU time than that of the C library.
+/// Every watch event allocates and frees objects of many sizes. jemalloc returns that memory to the system after a
+/// burst, and uses less CPU time than the C library's allocator.
 #[global_allocator]
 static ALLOCATOR: Jemalloc = Jemalloc;
 
@@ -22,8 +22,9 @@ fn main() -> ExitCode {
 }
 
 fn start() -> anyhow::Result<ExitCode> {
-    // One provider for everything that speaks TLS; an error says that it is there already.
+    // Use the same crypto provider for all TLS. This fails only if a provider is already installed.
     let _ = rustls::crypto::ring::default_provider().install_default();
+
     let cli = Cli::read(std::env::args_os()).unwrap_or_else(|error| error.exit());
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
     Ok(runtime.block_on(cli.run())?)

@@ -1,6 +1,8 @@
-//! Released functions that take or return a part of the model. Each converts, and calls what the operator calls.
+//! Adapters that preserve the signatures of released public functions.
 //!
-//! Their modules re-export them under the released paths. A [`StellarNode`] stands for a node without added fields.
+//! The operator's internal functions take more inputs than these signatures provide. Each adapter supplies defaults for
+//! the missing inputs and calls the internal function. In particular, [`StellarNode`] lacks the CRD fields that were
+//! added after its release, so they count as unset. The original modules re-export the adapters under their old paths.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -27,14 +29,14 @@ use crate::controller::status::writer::{Reports, StatusWriter};
 use crate::crd::{AddedSpec, AddedStatus, StellarNode, StellarNodeSpec};
 use crate::kubernetes::watched::{Pod, StatefulSet};
 
-/// Makes the plan for a snapshot, as if no volume of an earlier network existed and no pod waited for an order.
+/// Plans peer discovery for a snapshot, assuming no volumes from an earlier network and no pods awaiting a start permit.
 pub fn decide(snapshot: &Snapshot, options: &Options) -> Plan {
     make_plan(&snapshot.clone().into(), options)
 }
 
-/// Plans the changes of all budgets, as if no validator had an organisation.
+/// Plans the changes to all PodDisruptionBudgets, as if no validator belonged to an organisation.
 pub fn plan(snapshot: &Snapshot, options: &Options, groups: &[Group<'_>]) -> Vec<BudgetStep> {
-    budgets::plan_with(
+    let (steps, ..) = budgets::plan_with(
         snapshot,
         options,
         groups,
@@ -42,24 +44,28 @@ pub fn plan(snapshot: &Snapshot, options: &Options, groups: &[Group<'_>]) -> Vec
         &BTreeMap::new(),
         |_| false,
         |_, limit| limit,
-    )
-    .0
+    );
+    steps
 }
 
 impl Caches {
-    /// The validators, lists and slots in the caches.
+    /// Returns the cached validators, peer lists and slots.
     pub fn snapshot(&self, now: Timestamp) -> Snapshot {
         self.observe(now).snapshot
     }
 }
 
-/// Discovery's part of the status; `None` if it is up to date.
+/// Returns the patch for the status fields that discovery owns, or `None` if they are up to date.
 pub fn peers_part(node: &StellarNode, report: &PeersReport, now: Timestamp) -> Option<Value> {
     let report = Report::from(report.clone());
-    (!report.is_stored(node, &AddedStatus::default())).then(|| report.to_patch(node, now))
+    if report.is_stored(node, &AddedStatus::default()) {
+        return None;
+    }
+
+    Some(report.to_patch(node, now))
 }
 
-/// Whether discovery's part only has an old number of known peers.
+/// Returns `true` if discovery's status fields are up to date, apart from the number of known peers.
 pub fn lacks_only_the_count(node: &StellarNode, report: &PeersReport, _now: Timestamp) -> bool {
     Report::from(report.clone()).is_stored_except_peer_count(node, &AddedStatus::default())
 }
@@ -67,20 +73,20 @@ pub fn lacks_only_the_count(node: &StellarNode, report: &PeersReport, _now: Time
 impl StatusWriter {
     /// Writes each new set of reports until the sender is dropped.
     pub async fn run(self, newest: watch::Receiver<Reports>) {
-        let complete = |reports: &Reports| {
-            let all = reports.iter().map(|(id, report)| (id.clone(), report.clone().into()));
-            Arc::new(all.collect())
-        };
-        self.write_each(newest, complete).await;
+        self.write_each(newest, |reports: &Reports| {
+            let converted = reports.iter().map(|(id, report)| (id.clone(), report.clone().into()));
+            Arc::new(converted.collect())
+        })
+        .await;
     }
 }
 
-/// Hash of the spec fields that determine the pods.
+/// Hashes the spec fields that affect a node's pods.
 pub fn spec_hash(spec: &StellarNodeSpec) -> String {
     resources::hash_spec(spec, &AddedSpec::default())
 }
 
-/// Checks a node by the rules of the webhook.
+/// Validates a node with the webhook's rules.
 pub fn check(node: &StellarNode) -> Result<(), BuildError> {
     resources::check_node(Node::from_base(node))
 }
@@ -96,18 +102,20 @@ pub fn build_server(node: &StellarNode, security: PodSecurity) -> Result<Horizon
 }
 
 impl Built {
+    /// Builds the desired objects for a node of any type.
     pub fn of(node: &StellarNode, settings: &BuildSettings) -> Self {
         Self::new(Node::from_base(node), settings)
     }
 }
 
 impl Objects {
+    /// Converts the objects into the snapshot that discovery plans from.
     pub fn snapshot(&self, now: Timestamp) -> Snapshot {
         self.build_snapshot(&[], now).0
     }
 }
 
-/// Converts a StellarNode with its StatefulSet and pod; `None` if it is no validator. `hash` is its spec hash.
+/// Combines a StellarNode, its spec hash, its StatefulSet and its pod. Returns `None` if the node is not a validator.
 pub fn validator(
     node: &StellarNode,
     hash: &str,

@@ -1,9 +1,8 @@
-//! The only module that reads the system clock. Pure code takes the time as a parameter; its callers read it here.
-//!
+//! The only module that reads the system clock. Code that makes decisions takes the time as a parameter instead.
 
 use jiff::Timestamp;
 
-/// The current time, truncated to milliseconds: log lines and annotations need no finer precision.
+/// Returns the current time, truncated to milliseconds. Logs and annotations need no finer precision.
 #[allow(clippy::disallowed_methods)]
 pub fn now() -> Timestamp {
     let now = Timestamp::now();

@@ -1,14 +1,15 @@
-//! Parsers of durations on the command line.
+//! Parses durations in command-line flags and JSON.
 
 use std::str::FromStr as _;
 use std::time::Duration;
 
 use jiff::{SignedDuration, Span, SpanRelativeTo};
 
-/// The longest lifetime of a certificate.
-const LONGEST_LIFETIME: SignedDuration = SignedDuration::from_hours(24 * 36_500);
-/// The shortest lifetime of a certificate; tests use it.
-const SHORTEST_LIFETIME: SignedDuration = SignedDuration::from_secs(3);
+/// The maximum lifetime of a certificate.
+const MAX_LIFETIME: SignedDuration = SignedDuration::from_hours(24 * 36_500);
+
+/// The minimum lifetime of a certificate, which is short enough for tests.
+const MIN_LIFETIME: SignedDuration = SignedDuration::from_secs(3);
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum NotADuration {
@@ -31,8 +32,9 @@ pub fn duration(text: &str) -> Result<Duration, NotADuration> {
         .ok_or_else(|| NotADuration::Unreadable(text.to_owned()))
 }
 
-/// Durations in JSON, as [`duration`] parses them. A longer one than a hundred years counts as that: sums and multiples
-/// of it still fit.
+/// A `#[serde(with)]` module for the format that [`duration`] parses.
+///
+/// Values are capped at a hundred years, so that adding and multiplying them does not overflow.
 pub mod text {
     use std::time::Duration;
 
@@ -40,19 +42,19 @@ pub mod text {
     use serde::de::Error as _;
     use serde::{Deserialize as _, Deserializer, Serializer};
 
-    const LONGEST: SignedDuration = SignedDuration::from_hours(24 * 36_500);
+    const MAX_DURATION: SignedDuration = SignedDuration::from_hours(24 * 36_500);
 
-    /// For serde.
     pub fn serialize<S: Serializer>(duration: &Duration, serializer: S) -> Result<S::Ok, S::Error> {
-        let duration = SignedDuration::try_from(*duration).unwrap_or(LONGEST).min(LONGEST);
+        let duration = SignedDuration::try_from(*duration)
+            .unwrap_or(MAX_DURATION)
+            .min(MAX_DURATION);
         serializer.collect_str(&format_args!("{duration:#}"))
     }
 
-    /// For serde.
     pub fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Duration, D::Error> {
         let text = String::deserialize(deserializer)?;
         let duration = super::duration(&text).map_err(D::Error::custom)?;
-        Ok(duration.min(LONGEST.unsigned_abs()))
+        Ok(duration.min(MAX_DURATION.unsigned_abs()))
     }
 }
 
@@ -60,7 +62,8 @@ pub mod text {
 pub fn lifetime(text: &str) -> Result<SignedDuration, NotADuration> {
     let span = Span::from_str(text).and_then(|span| span.to_duration(SpanRelativeTo::days_are_24_hours()));
     let lifetime = span.map_err(|_| NotADuration::NoLifetime(text.to_owned()))?;
-    if (SHORTEST_LIFETIME..=LONGEST_LIFETIME).contains(&lifetime) {
+
+    if (MIN_LIFETIME..=MAX_LIFETIME).contains(&lifetime) {
         Ok(lifetime)
     } else {
         Err(NotADuration::Lifetime)

@@ -4,11 +4,11 @@ use std::error::Error;
 
 use super::text::plain;
 
-/// The error and all its sources, joined by `: `.
+/// Joins the messages of an error and its sources with `: `, and escapes the result with [`plain`].
 pub fn on_one_line(error: &dyn Error) -> String {
     let causes = std::iter::successors(Some(error), |error| (*error).source());
-    let words: Vec<String> = causes.map(ToString::to_string).collect();
-    plain(&words.join(": "))
+    let messages: Vec<String> = causes.map(ToString::to_string).collect();
+    plain(&messages.join(": "))
 }
 
 #[cfg(test)]

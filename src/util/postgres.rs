@@ -1,72 +1,89 @@
-//! Connection strings of PostgreSQL (PostgreSQL docs, "Connection Strings").
+//! Converts between the formats of PostgreSQL connection settings (PostgreSQL docs, "Connection Strings").
+//!
+//! Secrets often contain a URI, while stellar-core takes `keyword=value` pairs and psql can read a service file.
 
 use percent_encoding::percent_decode_str;
 
 const SCHEMES: [&str; 2] = ["postgresql://", "postgres://"];
 
-/// The keywords of a connection URI: `host=db user=core` for `postgresql://core@db`. `None` for a text in another form.
+const SERVICE_HEADER: &str = "[core]\n";
+
+/// Converts a connection URI to keywords, for example `postgresql://core@db` to `host=db user=core`.
+///
+/// Returns `None` if the input is not a URI, or if a decoded value is not UTF-8.
 pub(crate) fn keywords(uri: &str) -> Option<String> {
     let rest = SCHEMES.iter().find_map(|scheme| uri.strip_prefix(scheme))?;
-    // Keywords already, behind the scheme by which stellar-core chooses its driver.
-    if rest
-        .split([':', '/', '@', '?'])
-        .next()
-        .is_some_and(|first| first.contains('='))
-    {
+
+    // stellar-core's own format also starts with the scheme, which selects the driver, but continues with keywords.
+    let first_component = rest.split([':', '/', '@', '?']).next().unwrap_or_default();
+    if first_component.contains('=') {
         return None;
     }
-    let (rest, parameters) = rest.split_once('?').unwrap_or((rest, ""));
+
+    let (rest, query) = rest.split_once('?').unwrap_or((rest, ""));
     let (authority, database) = rest.split_once('/').unwrap_or((rest, ""));
-    let (user, hosts) = authority.rsplit_once('@').unwrap_or(("", authority));
-    let (user, password) = user.split_once(':').unwrap_or((user, ""));
-    let (host, port): (Vec<&str>, Vec<&str>) = hosts.split(',').map(host_and_port).unzip();
-    let port = if port.iter().all(|port| port.is_empty()) {
+    let (user_info, addresses) = authority.rsplit_once('@').unwrap_or(("", authority));
+    let (user, password) = user_info.split_once(':').unwrap_or((user_info, ""));
+
+    let (hosts, ports): (Vec<&str>, Vec<&str>) = addresses.split(',').map(host_and_port).unzip();
+    let host = hosts.join(",");
+    let port = if ports.iter().all(|port| port.is_empty()) {
         String::new()
     } else {
-        port.join(",")
+        ports.join(",")
     };
-    let parts = [
-        ("host", host.join(",").as_str()),
+
+    let components = [
+        ("host", host.as_str()),
         ("port", &port),
         ("dbname", database),
         ("user", user),
         ("password", password),
-    ]
-    .map(|(keyword, value)| keyword_of(keyword, value));
-    let parameters = parameters.split('&').filter_map(|pair| pair.split_once('='));
-    let parameters = parameters.map(|(keyword, value)| keyword_of(keyword, value));
-    let all: Option<Vec<String>> = parts.into_iter().chain(parameters).collect();
-    Some(
-        all?.into_iter()
-            .filter(|part| !part.is_empty())
-            .collect::<Vec<_>>()
-            .join(" "),
-    )
+    ];
+    let parameters = query.split('&').filter_map(|pair| pair.split_once('='));
+
+    let mut pairs = Vec::new();
+    for (keyword, encoded) in components.into_iter().chain(parameters) {
+        let value = percent_decode_str(encoded).decode_utf8().ok()?;
+        if !value.is_empty() {
+            pairs.push(format_pair(keyword, &value));
+        }
+    }
+    Some(pairs.join(" "))
 }
 
-/// The same keywords as the service `core` of a connection service file, which keeps the password out of psql's
-/// arguments. `None` for a text that libpq refuses (`conninfo_parse`).
+/// Converts keywords to a service file that defines the service `core`. This keeps the password out of psql's arguments.
+///
+/// Returns `None` for input that libpq's `conninfo_parse` would reject.
 pub(crate) fn service_file(keywords: &str) -> Option<String> {
-    let (mut file, mut rest) = ("[core]\n".to_owned(), keywords.trim_ascii_start());
+    let mut file = SERVICE_HEADER.to_owned();
+    let mut rest = keywords.trim_ascii_start();
+
     while !rest.is_empty() {
-        let (keyword, after) = rest.split_once('=')?;
-        let (value, after) = first_value(after.trim_ascii_start())?;
-        // Of two equal keywords, the last one counts in a string, and the first one in a file.
-        file.insert_str("[core]\n".len(), &format!("{}={value}\n", keyword.trim_ascii_end()));
-        rest = after.trim_ascii_start();
+        let (keyword, after_keyword) = rest.split_once('=')?;
+        let (value, after_value) = parse_value(after_keyword.trim_ascii_start())?;
+        rest = after_value.trim_ascii_start();
+
+        // Reverse the order: for a repeated keyword, the last value wins in a string, but the first wins in a file.
+        file.insert_str(SERVICE_HEADER.len(), &format!("{}={value}\n", keyword.trim_ascii_end()));
     }
+
     Some(file)
 }
 
-/// The value with which a text begins, and the rest.
-fn first_value(text: &str) -> Option<(String, &str)> {
-    let quoted = text.strip_prefix('\'');
-    let (mut value, mut letters) = (String::new(), quoted.unwrap_or(text).chars());
+/// Parses one value, and returns it with the remaining input. Returns `None` if a quote is not closed.
+fn parse_value(text: &str) -> Option<(String, &str)> {
+    let is_quoted = text.starts_with('\'');
+    let terminator = if is_quoted { '\'' } else { ' ' };
+    let mut chars = text.strip_prefix('\'').unwrap_or(text).chars();
+
+    let mut value = String::new();
     loop {
-        match (letters.next(), quoted.is_some()) {
-            (Some('\\'), _) => value.extend(letters.next()),
-            (Some('\''), true) | (Some(' ') | None, false) => return Some((value, letters.as_str())),
-            (letter, _) => value.push(letter?),
+        match chars.next() {
+            Some('\\') => value.extend(chars.next()),
+            Some(c) if c != terminator => value.push(c),
+            None if is_quoted => return None,
+            _ => return Some((value, chars.as_str())),
         }
     }
 }
@@ -79,18 +96,13 @@ fn host_and_port(text: &str) -> (&str, &str) {
     }
 }
 
-/// One keyword with its decoded value; empty without a value. `None` if the value is not UTF-8.
-fn keyword_of(keyword: &str, value: &str) -> Option<String> {
-    let value = percent_decode_str(value).decode_utf8().ok()?;
-    if value.is_empty() {
-        return Some(String::new());
-    }
-    let is_plain = !value.contains(|letter: char| letter.is_whitespace() || "'\\".contains(letter));
-    Some(if is_plain {
-        format!("{keyword}={value}")
-    } else {
+fn format_pair(keyword: &str, value: &str) -> String {
+    let needs_quotes = value.contains(|c: char| c.is_whitespace() || "'\\".contains(c));
+    if needs_quotes {
         format!("{keyword}='{}'", value.replace('\\', r"\\").replace('\'', r"\'"))
-    })
+    } else {
+        format!("{keyword}={value}")
+    }
 }
 
 #[cfg(test)]

@@ -1,76 +1,82 @@
-//! The failures of one cycle. Each outage is logged once, and the wait before the next attempt doubles.
+//! Backoff and failure tracking for control loops.
+//!
+//! A loop retries failed operations in its next cycle. [`Failures`] remembers the previous cycle, so that an outage is
+//! logged once rather than on every attempt, and so that occasional write conflicts can be told from persistent ones.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-/// The first wait after a failure.
 pub(crate) const INITIAL_RETRY_DELAY: Duration = Duration::from_secs(2);
-/// The longest wait. No event signals that writes succeed again, so recovery is noticed up to this much late.
-const LONGEST: Duration = Duration::from_secs(15);
-/// In how many cycles in a row a conflict is usual. A cache lags behind each write, and other controllers write too.
-const USUAL_CONFLICTS: u32 = 3;
 
-/// The wait after this many consecutive failures.
+/// The maximum backoff. No event signals the end of an outage, so noticing it can take this long.
+const MAX_RETRY_DELAY: Duration = Duration::from_secs(15);
+
+/// How many consecutive cycles with a conflict are normal. Caches lag behind writes, and other controllers write too.
+const MAX_NORMAL_CONFLICTS: u32 = 3;
+
+/// Returns the delay after the given number of consecutive failures. It doubles with each failure.
 pub(crate) fn retry_after(failures: u32) -> Duration {
-    let doubled = 2u32.saturating_pow(failures.saturating_sub(1));
-    INITIAL_RETRY_DELAY.saturating_mul(doubled).min(LONGEST)
+    let factor = 2u32.saturating_pow(failures.saturating_sub(1));
+    INITIAL_RETRY_DELAY.saturating_mul(factor).min(MAX_RETRY_DELAY)
 }
 
-/// The failures of one cycle.
+/// The operations that failed in the current and the previous cycle.
 #[derive(Debug, Default)]
 pub(crate) struct Failures {
-    /// The failures of the previous cycle.
-    before: Cycle,
-    now: Mutex<Cycle>,
+    previous: Cycle,
+    current: Mutex<Cycle>,
 }
 
 #[derive(Debug, Default)]
 struct Cycle {
     failed: BTreeSet<String>,
-    /// Each write with a conflict, and in how many cycles in a row it had one.
+    /// The number of consecutive cycles in which each operation has had a conflict.
     conflicts: BTreeMap<String, u32>,
 }
 
 impl Failures {
     pub(crate) fn start_cycle(&mut self) {
-        self.before = std::mem::take(self.now.get_mut().unwrap_or_else(PoisonError::into_inner));
+        self.previous = std::mem::take(self.current.get_mut().unwrap_or_else(PoisonError::into_inner));
     }
 
-    /// Records that `what` failed. Returns true if it did not fail in the previous cycle.
-    pub(crate) fn record_failure(&self, what: impl Into<String>) -> bool {
-        let what = what.into();
-        let news = !self.before.failed.contains(&what);
-        self.now().failed.insert(what);
-        news
+    /// Records a failure. Returns `true` if the operation did not also fail in the previous cycle.
+    pub(crate) fn record_failure(&self, operation: impl Into<String>) -> bool {
+        let operation = operation.into();
+        let is_new = !self.previous.failed.contains(&operation);
+        self.current().failed.insert(operation);
+        is_new
     }
 
-    /// Records that `what` lost to another writer; the next cycle decides again. Returns true if the conflict lasts.
-    pub(crate) fn record_conflict(&self, what: impl Into<String>) -> bool {
-        let what = what.into();
+    /// Records a conflict with another writer. Returns `true` if the conflict has persisted for longer than is normal.
+    pub(crate) fn record_conflict(&self, operation: impl Into<String>) -> bool {
+        let operation = operation.into();
         let cycles = self
-            .before
+            .previous
             .conflicts
-            .get(&what)
+            .get(&operation)
             .map_or(1, |cycles| cycles.saturating_add(1));
-        self.now().conflicts.insert(what, cycles);
-        cycles > USUAL_CONFLICTS
+        self.current().conflicts.insert(operation, cycles);
+        cycles > MAX_NORMAL_CONFLICTS
     }
 
     pub(crate) fn has_failure(&self) -> bool {
-        !self.now().failed.is_empty()
+        !self.current().failed.is_empty()
     }
 
     pub(crate) fn has_conflict(&self) -> bool {
-        !self.now().conflicts.is_empty()
+        !self.current().conflicts.is_empty()
     }
 
     pub(crate) fn has_lasting_conflict(&self) -> bool {
-        self.now().conflicts.values().any(|cycles| *cycles > USUAL_CONFLICTS)
+        self.current()
+            .conflicts
+            .values()
+            .any(|cycles| *cycles > MAX_NORMAL_CONFLICTS)
     }
 
-    fn now(&self) -> MutexGuard<'_, Cycle> {
-        self.now.lock().unwrap_or_else(PoisonError::into_inner)
+    fn current(&self) -> MutexGuard<'_, Cycle> {
+        self.current.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

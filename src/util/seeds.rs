@@ -1,62 +1,92 @@
-//! Finds secret seeds in a text. What is refused and what is hidden both follow from this one definition.
+//! Detects Stellar secret seeds in arbitrary text, both to reject input and to redact output.
+//!
+//! A seed is 56 base32 characters and starts with `SA` to `SD`. The search looks for long *words*, which here are runs
+//! of base32 characters. It is applied to admission reviews and log lines, so it has to be fast on ordinary text.
 
 use std::ops::Range;
 
 use stellar_strkey::ed25519::PrivateKey;
 
-const LENGTH: usize = 56;
-/// A seed that lost a few characters can still be guessed.
-const SHORTEST: usize = 50;
-const BLOCK: usize = 32;
-/// Most checksums that one word costs.
-const MOST_CHECKSUMS: usize = 4;
+const SEED_LEN: usize = 56;
 
-/// Whether a text has a seed. Most texts of a review are too short, and cost one comparison.
+/// The shortest word that counts as a seed. If only a few characters are missing, they can be guessed.
+const MIN_WORD_LEN: usize = 50;
+
+/// The number of bytes that are checked together when measuring a word.
+const BLOCK_LEN: usize = 32;
+
+/// Bounds the work that one long word can cause.
+const MAX_CHECKSUMS_PER_WORD: usize = 4;
+
+/// Returns `true` if the text contains a seed. Most strings are too short, and cost only one comparison.
 #[inline]
 pub(crate) fn has_seed(text: &str) -> bool {
-    text.len() >= SHORTEST && next_seed(text, 0).is_some()
+    text.len() >= MIN_WORD_LEN && next_seed(text, 0).is_some()
 }
 
-/// The places of the words that hold a seed. A word is a run of base32 characters.
+/// Returns the byte range of each word that contains a seed.
 pub(crate) fn seeds(text: &str) -> impl Iterator<Item = Range<usize>> {
     std::iter::successors(next_seed(text, 0), |last| next_seed(text, last.end))
 }
 
 fn next_seed(text: &str, mut start: usize) -> Option<Range<usize>> {
     let bytes = text.as_bytes();
-    let ends_word = |byte: &u8| !matches!(byte, b'A'..=b'Z' | b'2'..=b'7');
     loop {
-        // From the end of the window, so that ordinary text costs a look at one byte in fifty.
-        if let Some(gap) = bytes.get(start..start + SHORTEST)?.iter().rposition(ends_word) {
-            start += gap + 1;
+        // Search the window backwards. In ordinary text its last byte is a separator, so the whole window is skipped.
+        let window = bytes.get(start..start + MIN_WORD_LEN)?;
+        if let Some(separator) = window.iter().rposition(|byte| is_separator(*byte)) {
+            start += separator + 1;
             continue;
         }
-        // Without an early exit, the processor checks a block at once.
-        let is_inside = |block: &&[u8; BLOCK]| !block.iter().fold(false, |ends, byte| ends | ends_word(byte));
-        let blocks = bytes[start..].as_chunks().0.iter().take_while(is_inside).count();
-        let rest = bytes[start + blocks * BLOCK..]
-            .iter()
-            .take_while(|byte| !ends_word(byte));
-        let end = start + blocks * BLOCK + rest.count();
-        if holds_seed(&text[start..end]) {
+
+        let end = start + word_len(&bytes[start..]);
+        if word_contains_seed(&text[start..end]) {
             return Some(start..end);
         }
         start = end;
     }
 }
 
-/// At the start of a word the form is enough, so a mistyped seed counts. Further inside, as after the `%3D` of a URL,
-/// only the checksum tells a seed from a part of another key.
-fn holds_seed(word: &str) -> bool {
-    let has_form = |text: &&str| matches!(text.as_bytes(), [b'S', b'A'..=b'D', ..]);
-    let inner = word
-        .match_indices('S')
-        .map_while(|(start, _)| word.get(start..start + LENGTH));
-    let mut candidates = inner.filter(has_form).take(MOST_CHECKSUMS);
-    has_form(&word) || candidates.any(|text| PrivateKey::from_string(text).is_ok())
+fn is_separator(byte: u8) -> bool {
+    !matches!(byte, b'A'..=b'Z' | b'2'..=b'7')
 }
 
-/// A seed that controls nothing.
+/// Returns the length of the word at the start of `bytes`.
+fn word_len(bytes: &[u8]) -> usize {
+    let (blocks, _) = bytes.as_chunks();
+    let prefix_len = blocks.iter().take_while(|block| !has_separator(block)).count() * BLOCK_LEN;
+
+    prefix_len
+        + bytes[prefix_len..]
+            .iter()
+            .take_while(|byte| !is_separator(**byte))
+            .count()
+}
+
+fn has_separator(block: &[u8; BLOCK_LEN]) -> bool {
+    // Unlike `any`, `fold` has no early exit, so the compiler can vectorise it.
+    block.iter().fold(false, |found, byte| found | is_separator(*byte))
+}
+
+fn word_contains_seed(word: &str) -> bool {
+    // At the start of a word the prefix is enough, so that a mistyped seed is detected too.
+    if has_seed_prefix(word) {
+        return true;
+    }
+
+    // Inside a word, for example after `%3D` in a URL, only the checksum distinguishes a seed from part of another key.
+    word.match_indices('S')
+        .map_while(|(start, _)| word.get(start..start + SEED_LEN))
+        .filter(|candidate| has_seed_prefix(candidate))
+        .take(MAX_CHECKSUMS_PER_WORD)
+        .any(|candidate| PrivateKey::from_string(candidate).is_ok())
+}
+
+fn has_seed_prefix(text: &str) -> bool {
+    matches!(text.as_bytes(), [b'S', b'A'..=b'D', ..])
+}
+
+/// Returns a valid dummy seed for tests.
 #[cfg(test)]
 pub(crate) fn sample(number: u8) -> String {
     PrivateKey([number; 32]).as_unredacted().to_string().as_str().to_owned()
@@ -75,8 +105,8 @@ mod tests {
         let seed = sample(7);
         for (text, count) in [
             (seed.clone(), 1),
-            (seed[..SHORTEST].to_owned(), 1),
-            (seed[..SHORTEST - 1].to_owned(), 0),
+            (seed[..MIN_WORD_LEN].to_owned(), 1),
+            (seed[..MIN_WORD_LEN - 1].to_owned(), 0),
             (format!("{}AAAA", &seed[..52]), 1),
             (format!("seed%3D{seed}%22"), 1),
             (format!("„{seed}“,{seed}"), 2),

@@ -1,11 +1,11 @@
-//! A value that several owners share until one of them changes it.
+//! A copy-on-write pointer that can cache a derived value.
 
 use std::ops::{Deref, DerefMut};
 use std::sync::{Arc, OnceLock};
 
-/// Clones without a copy. A change copies the value first, if another owner has it, too.
+/// A reference-counted value that is cheap to clone. Mutable access copies the value first if it has other owners.
 ///
-/// It also keeps one thing that follows from the value, a `D`, until the value changes.
+/// One result of type `D` can be cached with the value. Mutable access clears that cache.
 #[derive(Debug)]
 pub struct Shared<T, D = ()>(Arc<Inner<T, D>>);
 
@@ -16,7 +16,7 @@ struct Inner<T, D> {
 }
 
 impl<T, D> Shared<T, D> {
-    /// What follows from the value. `derive` is called for the first owner that asks.
+    /// Returns the cached result, calling `derive` only if no owner has computed it yet.
     pub fn derived(&self, derive: impl FnOnce(&T) -> D) -> &D {
         self.0.derived.get_or_init(|| derive(&self.0.value))
     }

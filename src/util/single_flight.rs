@@ -1,49 +1,63 @@
-//! One reading for all who ask for it at the same time.
+//! Lets concurrent tasks share one expensive read without receiving stale data.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 
 use tokio::sync::Mutex;
 
-/// A reading that several tasks need at once. Each gets one that began after it asked, so it is never too old. The
-/// result is forgotten when nobody uses it any more.
+/// Coalesces concurrent reads of the same data.
+///
+/// A caller never gets the result of a read that started before its call. Callers that arrive during a read therefore
+/// wait for it to finish, and share the next one.
 #[derive(Debug)]
 pub(crate) struct SingleFlight<T> {
-    /// The number of readings that began.
-    begun: AtomicU64,
-    /// The number of the last one that ended, and what it found, if it ended well. Locked while one is under way.
-    last: Mutex<(u64, Option<Weak<T>>)>,
+    reads_started: AtomicU64,
+    /// The most recently completed read. The lock is held while a read is in progress.
+    last: Mutex<CompletedRead<T>>,
+}
+
+#[derive(Debug)]
+struct CompletedRead<T> {
+    /// Reads are numbered from 1, in the order in which they start.
+    number: u64,
+    /// `None` if the read failed. The reference is weak, so that the data is freed once no caller uses it.
+    value: Option<Weak<T>>,
 }
 
 impl<T> Default for SingleFlight<T> {
     fn default() -> Self {
         Self {
-            begun: AtomicU64::new(0),
-            last: Mutex::default(),
+            reads_started: AtomicU64::new(0),
+            last: Mutex::new(CompletedRead { number: 0, value: None }),
         }
     }
 }
 
 impl<T> SingleFlight<T> {
-    /// The result of a reading that begins after this call: of `read`, or of another task's. If that one fails, all
-    /// fail that wait for it, and only its own task has the error.
+    /// Returns the result of `read`, or of another task's read that started after this call.
+    ///
+    /// If a shared read fails, the task that ran it gets `Err(Some(error))` and the other tasks get `Err(None)`.
     pub(crate) async fn read<E>(&self, read: impl Future<Output = Result<T, E>>) -> Result<Arc<T>, Option<E>> {
-        let asked = self.begun.load(Ordering::SeqCst);
+        let started_before_call = self.reads_started.load(Ordering::SeqCst);
         let mut last = self.last.lock().await;
-        if last.0 > asked {
-            match &last.1 {
-                None => return Err(None),
-                Some(found) => {
-                    if let Some(found) = found.upgrade() {
-                        return Ok(found);
-                    }
-                }
+
+        if last.number > started_before_call {
+            let Some(value) = &last.value else {
+                return Err(None);
+            };
+            if let Some(value) = value.upgrade() {
+                return Ok(value);
             }
         }
-        let number = self.begun.fetch_add(1, Ordering::SeqCst) + 1;
-        let found = read.await.map(Arc::new);
-        *last = (number, found.as_ref().ok().map(Arc::downgrade));
-        found.map_err(Some)
+
+        let number = self.reads_started.fetch_add(1, Ordering::SeqCst) + 1;
+        let result = read.await.map(Arc::new);
+        *last = CompletedRead {
+            number,
+            value: result.as_ref().ok().map(Arc::downgrade),
+        };
+
+        result.map_err(Some)
     }
 }
 

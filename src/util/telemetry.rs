@@ -1,6 +1,6 @@
 //! Logging to standard error. `RUST_LOG` sets the levels.
 //!
-//! The program never blocks on a reader that stops reading; it drops lines once the buffer is full.
+//! Logging never blocks the program. If nothing reads the output, new lines are dropped once the buffer is full.
 
 use std::io::{self, IsTerminal as _};
 
@@ -20,24 +20,25 @@ pub enum LogFormat {
     Json,
 }
 
-/// Lines that the buffer holds before it drops new ones; some megabytes.
-const MOST_WAITING: usize = 10_000;
+/// The capacity of the log buffer, which amounts to a few megabytes.
+const MAX_BUFFERED_LINES: usize = 10_000;
 
 /// Keeps the log writer alive. Dropping it flushes the buffered lines.
 #[derive(Debug)]
 #[must_use = "without it nothing is logged"]
 pub struct Log(#[allow(dead_code, reason = "its drop is its use")] WorkerGuard);
 
-/// The levels without `RUST_LOG`: INFO for this program and WARN for its libraries. The client for the API server logs
-/// each answer that is an error, without its object; whoever made the call logs it as well.
-const LEVELS: &str = "warn,stellar_k8s=info,kube_client::client::builder=off";
+/// The filter used without `RUST_LOG`. kube's request log is disabled, because it reports every error response without
+/// naming the object, and the caller logs the error anyway.
+const DEFAULT_FILTER: &str = "warn,stellar_k8s=info,kube_client::client::builder=off";
 
-/// Starts the log.
+/// Installs the global logger.
 pub fn start(format: LogFormat) -> Log {
-    let filter = EnvFilter::try_from_default_env().unwrap_or_else(|_| EnvFilter::new(LEVELS));
-    let builder = NonBlockingBuilder::default().buffered_lines_limit(MOST_WAITING);
+    let filter = EnvFilter::try_from_default_env().unwrap_or_else(|_| EnvFilter::new(DEFAULT_FILTER));
+    let builder = NonBlockingBuilder::default().buffered_lines_limit(MAX_BUFFERED_LINES);
     let (writer, guard) = builder.lossy(true).finish(io::stderr());
-    // Neither format of tracing escapes all control characters of a terminal.
+
+    // Neither of tracing's formats escapes every terminal control character, so lines pass through `PlainLines`.
     let coloured = io::stderr().is_terminal() && format == LogFormat::Pretty;
     let log = tracing_subscriber::fmt()
         .with_env_filter(filter)
@@ -46,6 +47,7 @@ pub fn start(format: LogFormat) -> Log {
             inner: writer.clone(),
             coloured,
         });
+
     // Fails only if a logger is already set, as in tests; that logger stays.
     let _ = match format {
         LogFormat::Pretty => log.try_init(),

@@ -1,4 +1,4 @@
-//! Escapes foreign text and hides its seeds before it reaches a terminal, the log, an Event, a condition or a metric.
+//! Sanitises untrusted text before it reaches a terminal, a log, an Event, a condition or a metric.
 
 use std::borrow::Cow;
 use std::fmt::Write as _;
@@ -6,49 +6,51 @@ use std::io::{self, Write};
 
 use super::seeds::{has_seed, seeds};
 
-/// Escapes control and direction characters in Rust's notation. Unescaped, an ESC moves the cursor of a terminal, a
-/// newline starts a new line of the log, and a direction mark reverses the text after it.
+/// Makes untrusted text safe to display, by redacting secret seeds and escaping control and direction characters.
 ///
-/// It also hides secret seeds, because all foreign text passes here on its way out.
+/// Unescaped, an ESC could move a terminal's cursor, a newline could forge a log line, and a direction mark could
+/// reverse the following text. The escapes use Rust's notation.
 pub fn plain(text: &str) -> String {
     plain_text(text).into_owned()
 }
 
-/// Like [`plain`], and copies no text that is plain already.
+/// Like [`plain`], but does not copy printable ASCII text that needs no change.
 pub fn plain_text<'a>(text: impl Into<Cow<'a, str>>) -> Cow<'a, str> {
     let mut text = text.into();
     if has_seed(&text) {
         text = without_seeds(text.into_owned()).into();
     }
-    // Without an early exit, the processor checks many bytes at once.
-    if text
+
+    // Unlike `all`, `fold` has no early exit, so the compiler can vectorise it.
+    let is_printable_ascii = text
         .bytes()
-        .fold(true, |plain, byte| plain & matches!(byte, b' '..=b'~'))
-    {
+        .fold(true, |printable, byte| printable & matches!(byte, b' '..=b'~'));
+    if is_printable_ascii {
         return text;
     }
-    let mut shown = String::with_capacity(text.len());
-    for sign in text.chars() {
-        if is_plain(sign) {
-            shown.push(sign);
+
+    let mut output = String::with_capacity(text.len());
+    for c in text.chars() {
+        if is_plain(c) {
+            output.push(c);
         } else {
             // Writing to a String cannot fail.
-            let _ = write!(shown, "{}", sign.escape_default());
+            let _ = write!(output, "{}", c.escape_default());
         }
     }
-    shown.into()
+    output.into()
 }
 
-fn is_plain(sign: char) -> bool {
-    let changes_layout = matches!(sign, '\u{200e}' | '\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
-    !sign.is_control() && !changes_layout
+fn is_plain(c: char) -> bool {
+    let changes_layout = matches!(c, '\u{200e}' | '\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
+    !c.is_control() && !changes_layout
 }
 
-/// Escapes each line with [`plain`]. Every call of `write` must hold one whole line.
+/// A writer that sanitises each line with [`plain`]. Each call to `write` must pass exactly one line.
 #[derive(Debug)]
 pub(crate) struct PlainLines<W> {
     pub(crate) inner: W,
-    /// Whether lines may hold colour codes, which begin with an ESC.
+    /// Whether to keep ESC characters, which colour codes need.
     pub(crate) coloured: bool,
 }
 
@@ -59,15 +61,17 @@ impl<W: Write> Write for PlainLines<W> {
             Some(text) => (text, "\n"),
             None => (&*text, ""),
         };
-        let mut shown = if self.coloured {
+
+        let mut output = if self.coloured {
             let parts: Vec<String> = text.split('\u{1b}').map(plain).collect();
             parts.join("\u{1b}")
         } else {
             plain(text)
         };
-        shown.push_str(end);
-        // Another thread's line may come between two writes, so a line is one.
-        self.inner.write_all(shown.as_bytes())?;
+        output.push_str(end);
+
+        // Write the line in one call, so that lines from different threads do not interleave.
+        self.inner.write_all(output.as_bytes())?;
         Ok(line.len())
     }
 
@@ -76,28 +80,31 @@ impl<W: Write> Write for PlainLines<W> {
     }
 }
 
-/// Replaces each word that has the form of a secret seed. A message quotes its input, and a seed may be pasted anywhere.
+/// Redacts anything that looks like a secret seed. Messages quote their input, and a seed can be pasted into any field.
 pub(crate) fn without_seeds(text: String) -> String {
     if !has_seed(&text) {
         return text;
     }
-    let (mut shown, mut end) = (String::new(), 0);
+
+    let mut output = String::new();
+    let mut end = 0;
     for seed in seeds(&text) {
-        shown.extend([&text[end..seed.start], "(a secret seed, not shown)"]);
+        output.extend([&text[end..seed.start], "(a secret seed, not shown)"]);
         end = seed.end;
     }
-    shown + &text[end..]
+    output + &text[end..]
 }
 
-/// Truncates a text to `most` characters and marks the cut with `…`.
-pub(crate) fn truncate(mut text: String, most: usize) -> String {
-    // No later step would recognise the first part of a seed.
-    if text.len() > most {
+/// Truncates text to `max_chars` characters, and appends `…` if anything was removed.
+pub(crate) fn truncate(mut text: String, max_chars: usize) -> String {
+    // Redact first, because a truncated seed would no longer be recognised.
+    if text.len() > max_chars {
         text = without_seeds(text);
     }
-    // A character has at least one byte, so a shorter text needs no count.
-    if text.len() > most
-        && let Some((end, _)) = text.char_indices().nth(most)
+
+    // Every character takes at least one byte, so short strings need no counting.
+    if text.len() > max_chars
+        && let Some((end, _)) = text.char_indices().nth(max_chars)
     {
         text.truncate(end);
         text.push('…');
@@ -106,12 +113,19 @@ pub(crate) fn truncate(mut text: String, most: usize) -> String {
     text
 }
 
-/// The value in a Secret or a file, without the byte order mark, blanks and pair of quotes around it. kustomize and
-/// kubectl keep the quotes of `KEY="value"` in an env file.
+/// Strips a byte order mark, surrounding whitespace and one pair of quotes from a value in a Secret or file.
+///
+/// kustomize and kubectl keep the quotes of `KEY="value"` when they read an env file.
 pub(crate) fn bare_value(text: &str) -> &str {
     let text = text.trim_start_matches('\u{feff}').trim();
-    let inside = |quote: char| text.strip_prefix(quote)?.strip_suffix(quote);
-    inside('"').or_else(|| inside('\'')).unwrap_or(text).trim()
+    for quote in ['"', '\''] {
+        if let Some(rest) = text.strip_prefix(quote)
+            && let Some(unquoted) = rest.strip_suffix(quote)
+        {
+            return unquoted.trim();
+        }
+    }
+    text
 }
 
 #[cfg(test)]
@@ -120,14 +134,14 @@ mod tests {
 
     #[test]
     fn signs_that_do_something_are_written_as_text() {
-        for (text, shown) in [
+        for (text, output) in [
             ("stellar-core 26.0.1 – größer", "stellar-core 26.0.1 – größer"),
             ("a\u{1b}[2Jb", r"a\u{1b}[2Jb"),
             ("a\r\n\tb\0", r"a\r\n\tb\u{0}"),
             ("\u{9b}2J\u{7f}", r"\u{9b}2J\u{7f}"),
             ("\u{202e}lanimret", r"\u{202e}lanimret"),
         ] {
-            assert_eq!(plain(text), shown);
+            assert_eq!(plain(text), output);
         }
     }
 
@@ -139,14 +153,14 @@ mod tests {
             coloured: true,
         };
         log.write_all(text.as_bytes()).unwrap();
-        for shown in [plain(&text), truncate(text, 50), String::from_utf8(log.inner).unwrap()] {
-            assert_eq!(shown, "a (a secret seed, not shown) b");
+        for output in [plain(&text), truncate(text, 50), String::from_utf8(log.inner).unwrap()] {
+            assert_eq!(output, "a (a secret seed, not shown) b");
         }
     }
 
     #[test]
     fn a_line_is_one_line() {
-        for (coloured, shown) in [
+        for (coloured, output) in [
             (true, "\u{1b}[2mINFO\u{1b}[0m a\\nb\n"),
             (false, "\\u{1b}[2mINFO\\u{1b}[0m a\\nb\n"),
         ] {
@@ -156,7 +170,7 @@ mod tests {
                 coloured,
             };
             lines.write_all("\u{1b}[2mINFO\u{1b}[0m a\nb\n".as_bytes()).unwrap();
-            assert_eq!(String::from_utf8(inner).unwrap(), shown);
+            assert_eq!(String::from_utf8(inner).unwrap(), output);
         }
     }
 
@@ -187,14 +201,14 @@ mod tests {
 
     #[test]
     fn what_is_cut_says_so() {
-        for (text, shown) in [
+        for (text, output) in [
             ("", ""),
             ("abc", "abc"),
             ("abcd", "abc…"),
             ("äöü", "äöü"),
             ("äöüß", "äöü…"),
         ] {
-            assert_eq!(truncate(text.to_owned(), 3), shown);
+            assert_eq!(truncate(text.to_owned(), 3), output);
         }
     }
 }

@@ -1,4 +1,4 @@
-//! One plain HTTP request over a new connection, with limits on time and size.
+//! A minimal HTTP client without TLS. Each request uses a new connection and is limited in time and response size.
 
 use std::time::Duration;
 
@@ -8,10 +8,10 @@ use hyper::body::Bytes;
 use hyper_util::rt::TokioIo;
 use tokio::net::TcpStream;
 
-/// Longest time of a request: connection, headers and body together.
-const PATIENCE: Duration = Duration::from_secs(2);
+/// The time limit for a whole request, from connecting to reading the body.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// A request got no usable answer.
+/// The reason why a request produced no usable response.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum RequestError {
     #[error("no connection")]
@@ -26,27 +26,27 @@ pub(crate) enum RequestError {
     Status(StatusCode),
     #[error("its answer is not UTF-8")]
     Text(#[from] std::string::FromUtf8Error),
-    #[error("it did not answer within {} s", PATIENCE.as_secs())]
+    #[error("it did not answer within {} s", REQUEST_TIMEOUT.as_secs())]
     Timeout,
 }
 
-/// A text as the value of a parameter in a query.
+/// Percent-encodes the value of a query parameter.
 pub(crate) fn encode_query_value(text: &str) -> String {
     percent_encoding::utf8_percent_encode(text, percent_encoding::NON_ALPHANUMERIC).to_string()
 }
 
-/// The body of a successful answer, of at most `largest` bytes. It follows no redirect.
+/// Sends a request and returns the response body. A body over `max_bytes` and any status but 2xx are errors.
 pub(crate) async fn request(
     method: Method,
     server: (&str, u16),
     path: &str,
-    largest: usize,
+    max_bytes: usize,
 ) -> Result<String, RequestError> {
-    let answer = tokio::time::timeout(PATIENCE, exchange(method, server, path, largest)).await;
-    answer.unwrap_or(Err(RequestError::Timeout))
+    let result = tokio::time::timeout(REQUEST_TIMEOUT, exchange(method, server, path, max_bytes)).await;
+    result.unwrap_or(Err(RequestError::Timeout))
 }
 
-async fn exchange(method: Method, server: (&str, u16), path: &str, largest: usize) -> Result<String, RequestError> {
+async fn exchange(method: Method, server: (&str, u16), path: &str, max_bytes: usize) -> Result<String, RequestError> {
     let stream = TcpStream::connect(server).await?;
     let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await?;
     let request = hyper::Request::builder()
@@ -55,10 +55,11 @@ async fn exchange(method: Method, server: (&str, u16), path: &str, largest: usiz
         .header(hyper::header::HOST, server.0)
         .header(hyper::header::CONNECTION, "close")
         .body(Empty::<Bytes>::new())?;
+
     let exchange = async {
         let response = sender.send_request(request).await?;
         let status = response.status();
-        let body = Limited::new(response.into_body(), largest)
+        let body = Limited::new(response.into_body(), max_bytes)
             .collect()
             .await
             .map_err(RequestError::Body)?;
@@ -67,7 +68,8 @@ async fn exchange(method: Method, server: (&str, u16), path: &str, largest: usiz
         }
         Ok(String::from_utf8(body.to_bytes().into())?)
     };
-    // The connection drives the exchange. It ends once the exchange is complete or dropped.
+
+    // The connection must be polled for the exchange to progress. It may finish first, leaving the response buffered.
     let mut exchange = std::pin::pin!(exchange);
     tokio::select! {
         result = &mut exchange => result,

@@ -1,9 +1,11 @@
-//! The connection limit of a server, in total and for each client.
+//! Limits the number of open connections to a server, in total and per client.
 //!
-//! A new connection is never refused: it may come from the API server or the kubelet. Instead it closes an old one. At
-//! the limit of one client, that is a connection of the same client; at the total limit, one of the client with the
-//! most connections. Within the client, a connection without any request goes first, then the one that is idle for
-//! longest, then the one that has waited longest for its answer.
+//! A new connection is never refused, because it may come from the API server or the kubelet. An existing connection is
+//! closed instead. At the per-client limit, that connection belongs to the same client. At the total limit, it belongs
+//! to the client with the most connections.
+//!
+//! Among a client's connections, those that have sent no request are closed first, then idle ones, then busy ones. Ties
+//! go to the connection that has been in its state the longest.
 
 use std::collections::{BTreeMap, HashMap};
 use std::net::{IpAddr, Ipv6Addr};
@@ -18,10 +20,9 @@ pub(crate) struct ConnectionLimit(Arc<Mutex<Table>>);
 
 #[derive(Debug)]
 struct Table {
-    all: usize,
-    each: usize,
-    /// Number of the next connection.
-    next: u64,
+    max_total: usize,
+    max_per_client: usize,
+    next_id: u64,
     open: BTreeMap<u64, Connection>,
 }
 
@@ -37,33 +38,33 @@ struct Connection {
 /// State of a connection, in the order in which connections are closed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum State {
-    /// Has sent no request yet.
+    /// No request has arrived yet.
     New,
-    /// Its last request was answered.
+    /// The last request has been handled.
     Idle,
-    /// Sends a request, or waits for the answer.
+    /// A request is being received or handled.
     Busy,
 }
 
 impl ConnectionLimit {
-    /// Allows `all` connections in total and `each` of one client.
-    pub(crate) fn new(all: usize, each: usize) -> Self {
+    pub(crate) fn new(max_total: usize, max_per_client: usize) -> Self {
         Self(Arc::new(Mutex::new(Table {
-            all,
-            each,
-            next: 0,
+            max_total,
+            max_per_client,
+            next_id: 0,
             open: BTreeMap::new(),
         })))
     }
 
-    /// Admits a connection of `client`. The receiver completes when the connection must close.
+    /// Admits a connection from `client`. The receiver completes when the connection must close.
     pub(crate) fn take(&self, client: IpAddr) -> (Permit, oneshot::Receiver<()>) {
         let client = client_key(client);
         let mut table = self.lock();
         table.make_room(client);
+
         let (open, closed) = oneshot::channel();
-        let id = table.next;
-        table.next += 1;
+        let id = table.next_id;
+        table.next_id += 1;
         let connection = Connection {
             client,
             state: State::New,
@@ -72,6 +73,7 @@ impl ConnectionLimit {
         };
         table.open.insert(id, connection);
         drop(table);
+
         let inner = Inner {
             limit: self.clone(),
             id,
@@ -86,31 +88,47 @@ impl ConnectionLimit {
 }
 
 impl Table {
-    fn make_room(&mut self, client: IpAddr) {
-        let mut held: HashMap<IpAddr, usize> = HashMap::new();
-        for connection in self.open.values() {
-            *held.entry(connection.client).or_default() += 1;
-        }
-        let closing = if held.get(&client).is_some_and(|own| *own >= self.each) {
-            Some(client)
-        } else if self.open.len() >= self.all {
-            // Of two clients with equally many, the new client gives way.
-            held.into_iter()
-                .max_by_key(|(other, held)| (*held, *other == client))
-                .map(|(other, _)| other)
-        } else {
-            None
+    /// Closes one connection if a new connection from `new_client` would exceed a limit.
+    fn make_room(&mut self, new_client: IpAddr) {
+        let Some(client) = self.client_to_evict(new_client) else {
+            return;
         };
-        let Some(closing) = closing else { return };
-        let candidates = self.open.iter().filter(|(_, connection)| connection.client == closing);
-        let first = candidates.min_by_key(|(id, connection)| (connection.state, connection.since, **id));
-        if let Some(id) = first.map(|(id, _)| *id) {
+
+        let evicted = self
+            .open
+            .iter()
+            .filter(|(_, connection)| connection.client == client)
+            .min_by_key(|(id, connection)| (connection.state, connection.since, **id));
+        if let Some((&id, _)) = evicted {
             self.open.remove(&id);
         }
     }
+
+    fn client_to_evict(&self, new_client: IpAddr) -> Option<IpAddr> {
+        let mut counts: HashMap<IpAddr, usize> = HashMap::new();
+        for connection in self.open.values() {
+            *counts.entry(connection.client).or_default() += 1;
+        }
+
+        if counts
+            .get(&new_client)
+            .is_some_and(|count| *count >= self.max_per_client)
+        {
+            return Some(new_client);
+        }
+        if self.open.len() < self.max_total {
+            return None;
+        }
+
+        // In a tie, the connecting client gives way.
+        counts
+            .into_iter()
+            .max_by_key(|(client, count)| (*count, *client == new_client))
+            .map(|(client, _)| client)
+    }
 }
 
-/// The address that identifies a client: an IPv6 client controls a whole /64.
+/// Returns the address that identifies a client. For IPv6 that is the /64 prefix, all of which one client can control.
 fn client_key(client: IpAddr) -> IpAddr {
     match client.to_canonical() {
         IpAddr::V6(address) if !address.is_loopback() => {

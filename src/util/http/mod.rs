@@ -26,21 +26,21 @@ pub use timeouts::{TimeoutStream, Timeouts};
 
 pub(crate) use connection_limit::ConnectionLimit;
 
-/// Time from the connection to the end of the first request's headers.
-const FIRST_REQUEST: Duration = Duration::from_secs(5);
+/// How long a new connection has to send the headers of its first request.
+const FIRST_REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Connections that the kernel queues before they are accepted. A full queue delays a client by a second, until its
-/// next SYN. The kernel has an upper bound of its own.
+/// The length of the kernel's accept queue, subject to the kernel's own limit. A full queue delays a client by a second,
+/// until its next SYN.
 const BACKLOG: u32 = 4096;
 
 /// Opens a non-blocking listener. It must be called inside a Tokio runtime.
 ///
-/// `[::]` serves IPv4, too, and nothing but IPv4 on a machine without IPv6.
+/// A listener on `[::]` also accepts IPv4. On a machine without IPv6, it falls back to `0.0.0.0`.
 pub fn listen(address: SocketAddr) -> io::Result<TcpListener> {
-    or_ipv4(address, open)
+    with_ipv4_fallback(address, open)
 }
 
-fn or_ipv4<T>(address: SocketAddr, open: impl Fn(SocketAddr) -> io::Result<T>) -> io::Result<T> {
+fn with_ipv4_fallback<T>(address: SocketAddr, open: impl Fn(SocketAddr) -> io::Result<T>) -> io::Result<T> {
     match open(address) {
         Err(error) if address.ip() == Ipv6Addr::UNSPECIFIED && error.kind() != io::ErrorKind::AddrInUse => {
             open((Ipv4Addr::UNSPECIFIED, address.port()).into())
@@ -58,12 +58,13 @@ fn open(address: SocketAddr) -> io::Result<TcpListener> {
         // The default is a setting of the machine (`net.ipv6.bindv6only`).
         SockRef::from(&socket).set_only_v6(false)?;
     }
+
     socket.set_reuseaddr(true)?;
     socket.bind(address)?;
     socket.listen(BACKLOG)?.into_std()
 }
 
-/// Limits what the kernel buffers for each connection of a listener, in each direction, to twice `bytes` (socket(7)).
+/// Limits the kernel's send and receive buffers for each connection. Linux doubles the value (see socket(7)).
 ///
 /// These buffers count against the container's memory, and grow to several MiB for a client that reads nothing.
 pub(crate) fn limit_socket_buffers(listener: &TcpListener, bytes: usize) -> io::Result<()> {
@@ -75,15 +76,15 @@ pub(crate) fn limit_socket_buffers(listener: &TcpListener, bytes: usize) -> io::
 /// Limits of a server without TLS.
 #[derive(Clone, Copy, Debug)]
 pub struct PlainLimits {
-    /// Open connections. One more closes a connection of the client that has most.
+    /// The maximum number of connections. Exceeding it closes a connection of the client that has the most.
     pub connections: usize,
-    /// Open connections of one client. One more closes another connection of that client.
+    /// The maximum number of connections per client. Exceeding it closes another connection of that client.
     pub per_client: usize,
-    /// Time from one request to the end of the next request's headers.
+    /// The maximum time from one request to the end of the next request's headers.
     pub idle: Duration,
-    /// Buffer of each connection in bytes, once for requests and once for answers.
+    /// The size limit in bytes for each of a connection's read and write buffers.
     pub buffer: usize,
-    /// Time in which a client must read part of a pending answer.
+    /// How long a client may go without reading any part of a pending response.
     pub write_timeout: Duration,
     /// Lifetime of a connection; `None` sets no limit.
     pub lifetime: Option<Duration>,
@@ -93,12 +94,12 @@ impl Default for PlainLimits {
     /// Defaults for a few small routes.
     fn default() -> Self {
         Self {
-            // A kubelet and a Prometheus or two need a few. This many silent connections cost some MiB.
+            // The kubelet and Prometheus need only a few. This many idle connections cost a few MiB.
             connections: 256,
             per_client: 64,
             // Longer than the scrape interval of Prometheus.
             idle: Duration::from_secs(150),
-            // A client can fill it with an unfinished header. hyper's default of 408 KiB would add up to 102 MiB.
+            // A client can fill the buffer with an unfinished header. hyper's default of 408 KiB would total 102 MiB.
             buffer: 16 * 1024,
             write_timeout: Duration::from_secs(30),
             lifetime: None,
@@ -124,21 +125,24 @@ pub async fn serve_within(
         lifetime: limits.lifetime,
     };
     let acceptor = Acceptor::new(limits.connections, limits.per_client, timeouts);
+
     let mut server = axum_server::from_tcp(listener)?
         .acceptor(acceptor)
         .handle(handle)
-        .first_request_timeout(FIRST_REQUEST)
+        .first_request_timeout(FIRST_REQUEST_TIMEOUT)
         .http1_only();
     let http = server.http_builder();
     http.http1()
         .timer(TokioTimer::new())
         .header_read_timeout(limits.idle)
         .max_buf_size(limits.buffer);
+
     server.serve(routes.into_make_service()).await
 }
 
-/// Takes a [`Permit`] for each connection, applies the [`Timeouts`], and sets TCP_NODELAY. An answer goes out in
-/// several writes; without TCP_NODELAY the last one would wait for the client's delayed acknowledgement.
+/// Takes a [`Permit`] for each connection, applies the [`Timeouts`], and sets `TCP_NODELAY`.
+///
+/// A response takes several writes. Without `TCP_NODELAY`, the last would wait for the client's delayed acknowledgement.
 #[derive(Clone, Debug)]
 pub struct Acceptor {
     limit: ConnectionLimit,
@@ -146,7 +150,7 @@ pub struct Acceptor {
 }
 
 impl Acceptor {
-    /// Limits the open connections in total and of each client.
+    /// Creates an acceptor that limits open connections in total and per client.
     pub fn new(connections: usize, per_client: usize, timeouts: Timeouts) -> Self {
         Self {
             limit: ConnectionLimit::new(connections, per_client),
@@ -196,11 +200,12 @@ where
         let permit = self.permit.clone();
         permit.mark_busy();
         request.extensions_mut().insert(permit.clone());
-        let answered = self.inner.call(request);
+
+        let future = self.inner.call(request);
         Box::pin(async move {
-            let answer = answered.await;
+            let response = future.await;
             permit.mark_idle();
-            answer
+            response
         })
     }
 }
@@ -234,12 +239,15 @@ mod tests {
         };
         let any: SocketAddr = "[::]:9443".parse().unwrap();
         let unsupported = without_ipv6(io::ErrorKind::Unsupported);
-        assert_eq!(or_ipv4(any, unsupported).unwrap(), "0.0.0.0:9443".parse().unwrap());
+        assert_eq!(
+            with_ipv4_fallback(any, unsupported).unwrap(),
+            "0.0.0.0:9443".parse().unwrap()
+        );
         assert!(
-            or_ipv4("[::1]:9443".parse().unwrap(), unsupported).is_err(),
+            with_ipv4_fallback("[::1]:9443".parse().unwrap(), unsupported).is_err(),
             "named by a person"
         );
-        assert!(or_ipv4(any, without_ipv6(io::ErrorKind::AddrInUse)).is_err());
+        assert!(with_ipv4_fallback(any, without_ipv6(io::ErrorKind::AddrInUse)).is_err());
     }
 
     #[tokio::test]
@@ -267,10 +275,10 @@ mod tests {
         address
     }
 
-    async fn answer(stream: &mut TcpStream) -> String {
+    async fn response(stream: &mut TcpStream) -> String {
         let mut text = String::new();
         let reading = stream.read_to_string(&mut text);
-        tokio::time::timeout(FIRST_REQUEST * 6, reading)
+        tokio::time::timeout(FIRST_REQUEST_TIMEOUT * 6, reading)
             .await
             .expect("an end")
             .unwrap();
@@ -283,15 +291,15 @@ mod tests {
         let mut silent = TcpStream::connect(address).await.unwrap();
         let mut slow = TcpStream::connect(address).await.unwrap();
         slow.write_all(b"GET / HT").await.unwrap();
-        assert_eq!(answer(&mut silent).await, "");
-        assert!(!answer(&mut slow).await.contains("200 OK"));
+        assert_eq!(response(&mut silent).await, "");
+        assert!(!response(&mut slow).await.contains("200 OK"));
     }
 
     async fn ask(address: SocketAddr) -> String {
         let mut stream = TcpStream::connect(address).await.unwrap();
         let request = b"GET / HTTP/1.1\r\nHost: here\r\nConnection: close\r\n\r\n";
         stream.write_all(request).await.unwrap();
-        answer(&mut stream).await
+        response(&mut stream).await
     }
 
     /// A kubelet sends requests while another client holds as many connections as possible.
@@ -305,7 +313,7 @@ mod tests {
         for _ in 0..3 {
             assert!(ask(address).await.ends_with("here"));
         }
-        assert_eq!(answer(&mut held[0]).await, "", "the first of them had to go");
+        assert_eq!(response(&mut held[0]).await, "", "the first of them had to go");
     }
 
     /// The crowd has another address: all of 127.0.0.0/8 is this machine.

@@ -1,7 +1,7 @@
 //! A stream that fails when a write takes too long, when its lifetime ends, or when the connection limit closes it.
 //!
-//! hyper limits the time for reading a request, but not for writing an answer. A client that reads nothing would hold
-//! its connection for ever.
+//! hyper limits the time for reading a request, but not for writing a response. Without this wrapper, a client that
+//! reads nothing would hold its connection for ever.
 
 use std::io;
 use std::pin::Pin;
@@ -15,9 +15,9 @@ use tokio::time::Sleep;
 /// Time limits of one connection.
 #[derive(Clone, Copy, Debug)]
 pub struct Timeouts {
-    /// Longest time of a write.
+    /// The time limit for a write.
     pub write: Duration,
-    /// Whether `write` limits the whole buffer of a write, and not the wait until the client takes part of it.
+    /// If `true`, a whole buffer must be written within the limit. Otherwise, any partial write resets the timer.
     pub whole_write: bool,
     /// Lifetime of a connection; `None` sets no limit.
     pub lifetime: Option<Duration>,
@@ -28,7 +28,7 @@ pub struct Timeouts {
 pub struct TimeoutStream<S> {
     inner: S,
     timeouts: Timeouts,
-    /// Completes when the connection limit closes this connection.
+    /// Completes when the connection limit closes this connection. It is then cleared, as it cannot be polled again.
     closed: Option<oneshot::Receiver<()>>,
     /// Runs while a write waits for the client.
     write_timer: Option<Pin<Box<Sleep>>>,
@@ -37,7 +37,7 @@ pub struct TimeoutStream<S> {
 }
 
 impl<S> TimeoutStream<S> {
-    /// A stream that fails once `closed` completes or a timeout expires.
+    /// Wraps `inner` in a stream that fails once `closed` completes or a timeout expires.
     pub(crate) fn new(inner: S, timeouts: Timeouts, closed: oneshot::Receiver<()>) -> Self {
         Self {
             inner,
@@ -50,31 +50,33 @@ impl<S> TimeoutStream<S> {
 
     /// Fails once the stream must end; otherwise registers this task to be woken at that time.
     fn check_open(&mut self, context: &mut Context<'_>) -> io::Result<()> {
-        let open = self.closed.as_mut();
-        if open.is_none_or(|closed| Pin::new(closed).poll(context).is_ready()) {
+        let is_closed = match &mut self.closed {
+            Some(closed) => Pin::new(closed).poll(context).is_ready(),
+            None => true,
+        };
+        if is_closed {
             self.closed = None;
             return Err(io::ErrorKind::ConnectionAborted.into());
         }
-        let ended = self
-            .lifetime
-            .as_mut()
-            .is_some_and(|lifetime| lifetime.as_mut().poll(context).is_ready());
-        if ended {
-            Err(io::ErrorKind::TimedOut.into())
-        } else {
-            Ok(())
+
+        if let Some(lifetime) = &mut self.lifetime
+            && lifetime.as_mut().poll(context).is_ready()
+        {
+            return Err(io::ErrorKind::TimedOut.into());
         }
+
+        Ok(())
     }
 
-    /// Applies the write timeout to the outcome of a write of `asked` bytes.
+    /// Applies the write timeout to the outcome of an attempt to write `requested` bytes.
     fn check_write(
         &mut self,
         context: &mut Context<'_>,
-        asked: usize,
+        requested: usize,
         outcome: Poll<io::Result<usize>>,
     ) -> Poll<io::Result<usize>> {
         let is_done = match &outcome {
-            Poll::Ready(Ok(written)) => *written >= asked || !self.timeouts.whole_write,
+            Poll::Ready(Ok(written)) => *written >= requested || !self.timeouts.whole_write,
             Poll::Ready(Err(_)) => true,
             Poll::Pending => false,
         };
@@ -82,6 +84,7 @@ impl<S> TimeoutStream<S> {
             self.write_timer = None;
             return outcome;
         }
+
         let write = self.timeouts.write;
         let write_timer = self
             .write_timer
@@ -118,8 +121,8 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for TimeoutStream<S> {
     ) -> Poll<io::Result<usize>> {
         self.check_open(context)?;
         let outcome = Pin::new(&mut self.inner).poll_write_vectored(context, parts);
-        let asked = parts.iter().map(|part| part.len()).sum();
-        self.check_write(context, asked, outcome)
+        let requested = parts.iter().map(|part| part.len()).sum();
+        self.check_write(context, requested, outcome)
     }
 
     fn is_write_vectored(&self) -> bool {

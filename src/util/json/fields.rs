@@ -1,14 +1,14 @@
-//! The fields of a JSON object, in one list.
+//! Stores the fields of a JSON object in a vector instead of a map.
 //!
-//! Nearly all objects of Kubernetes have a few fields. A search along the list then costs less than a map does, because
-//! most names differ in length. A longer list is sorted, so a stranger's object costs at most n log n.
+//! Most JSON objects in Kubernetes have only a few fields. A linear search is then faster than a map, because most names
+//! differ in length. Larger objects are sorted for binary search, so that hostile input costs at most O(n log n).
 
 use std::borrow::Cow;
 
 use super::Json;
 
-/// The most fields that stay in their given order.
-const FEW: usize = 16;
+/// Objects with more fields than this are kept sorted by name.
+const MAX_UNSORTED: usize = 16;
 
 /// A name and its value.
 pub type Field<'a> = (Cow<'a, str>, Json<'a>);
@@ -18,25 +18,27 @@ pub type Field<'a> = (Cow<'a, str>, Json<'a>);
 pub struct Fields<'a>(Vec<Field<'a>>);
 
 impl<'a> Fields<'a> {
-    /// Takes these fields. The error is a name that occurs twice.
+    /// Creates an object. If a name occurs twice, that name is returned as the error.
     #[inline]
     pub fn new(fields: Vec<Field<'a>>) -> Result<Self, String> {
         let Self(fields) = Self::from_distinct(fields);
-        // In a sorted list, equal names are neighbours.
-        let reach = if fields.len() > FEW { 1 } else { FEW };
+
+        // In a sorted list, duplicates are adjacent. Otherwise, each name is compared with all earlier names.
+        let look_back = if fields.len() > MAX_UNSORTED { 1 } else { MAX_UNSORTED };
         for (index, (name, _)) in fields.iter().enumerate().skip(1) {
-            let mut earlier = fields[index.saturating_sub(reach)..index].iter();
+            let mut earlier = fields[index.saturating_sub(look_back)..index].iter();
             if earlier.any(|(other, _)| other == name) {
                 return Err(name.to_string());
             }
         }
+
         Ok(Self(fields))
     }
 
-    /// Takes fields whose names are known to differ.
+    /// Creates an object without checking for duplicate names.
     #[inline]
     pub(super) fn from_distinct(mut fields: Vec<Field<'a>>) -> Self {
-        if fields.len() > FEW {
+        if fields.len() > MAX_UNSORTED {
             fields.sort_by(|a, b| a.0.cmp(&b.0));
         }
         Self(fields)
@@ -44,7 +46,7 @@ impl<'a> Fields<'a> {
 
     #[inline]
     fn position(&self, name: &str) -> Option<usize> {
-        if self.0.len() > FEW {
+        if self.0.len() > MAX_UNSORTED {
             self.0.binary_search_by(|(other, _)| (**other).cmp(name)).ok()
         } else {
             self.0.iter().position(|(other, _)| other == name)
@@ -60,7 +62,7 @@ impl<'a> Fields<'a> {
         self.position(name).map(|index| &mut self.0[index].1)
     }
 
-    /// Adds a field, unless one has this name.
+    /// Adds a field, unless a field with this name exists.
     pub fn insert_if_absent(&mut self, name: &'a str, value: Json<'a>) {
         if self.position(name).is_none() {
             self.0.push((name.into(), value));
@@ -111,7 +113,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn few_and_many_fields_behave_as_a_map(pairs in vec(("[a-t]{2}", any::<bool>()), 1..2 * FEW)) {
+        fn few_and_many_fields_behave_as_a_map(pairs in vec(("[a-t]{2}", any::<bool>()), 1..2 * MAX_UNSORTED)) {
             let mut map: BTreeMap<_, _> = pairs.iter().cloned().collect();
             let made = fields(pairs.iter());
             prop_assert_eq!(made.is_ok(), map.len() == pairs.len());

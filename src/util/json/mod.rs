@@ -1,5 +1,6 @@
-//! A JSON value that borrows its texts: most of a Kubernetes object is text, and a copy of each costs more than the
-//! rules that read it.
+//! A JSON value that borrows its strings from the input.
+//!
+//! A Kubernetes object consists mostly of strings, and copying them would cost more than running the webhook's rules.
 
 mod fields;
 
@@ -14,7 +15,7 @@ use serde_json::{Number, Value};
 
 pub use fields::{Field, Fields};
 
-/// A [`Value`] with borrowed texts. Only a text with an escape is a copy.
+/// Like [`Value`], but with borrowed strings. Only strings that contain an escape sequence are copied.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Json<'a> {
     Null,
@@ -26,7 +27,7 @@ pub enum Json<'a> {
 }
 
 impl<'a> Json<'a> {
-    /// The field of an object; `None` if it is absent, or if this is no object.
+    /// Returns the named field, or `None` if it is absent or this value is not an object.
     pub fn get(&self, name: &str) -> Option<&Self> {
         self.as_object()?.get(name)
     }
@@ -38,7 +39,7 @@ impl<'a> Json<'a> {
         }
     }
 
-    /// The names of the fields; none if this is no object.
+    /// Returns the field names. The iterator is empty if this value is not an object.
     pub fn names(&self) -> impl Iterator<Item = &str> {
         self.as_object().into_iter().flatten().map(|(name, _)| &**name)
     }
@@ -84,7 +85,7 @@ impl<'a> Json<'a> {
     }
 }
 
-/// The field of an object, otherwise null.
+/// As with [`Value`], a missing field yields `Null` instead of a panic.
 impl<'a> Index<&str> for Json<'a> {
     type Output = Self;
 
