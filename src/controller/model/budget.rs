@@ -1,4 +1,7 @@
-//! The validators that the PodDisruptionBudget of a group counts.
+//! Counts the pods that the PodDisruptionBudget of each peer group should cover.
+//!
+//! A budget selects pods by their [`PEERS`](labels::PEERS) label. The count includes validators whose pod is currently
+//! missing, so that a missing pod uses up the budget instead of shrinking it.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -7,7 +10,7 @@ use super::snapshot::{ListId, Validator};
 use crate::labels;
 use crate::util::shared::Shared;
 
-/// How many validators should have a pod, by namespace and by the label [`PEERS`](labels::PEERS) that budgets select.
+/// The number of validators that should have a pod, keyed by namespace and label value.
 #[derive(Debug)]
 pub(crate) struct ExpectedPods<'a>(BTreeMap<(&'a str, Cow<'a, str>), u32>);
 
@@ -15,41 +18,57 @@ impl<'a> ExpectedPods<'a> {
     pub(crate) fn new(validators: &'a [Shared<Validator>]) -> Self {
         let mut counts = BTreeMap::new();
         for validator in validators {
-            if let Some(label) = label_of(validator) {
+            if let Some(label) = budget_label(validator) {
                 *counts.entry((validator.id.namespace.as_str(), label)).or_default() += 1;
             }
         }
         Self(counts)
     }
 
-    /// The number of pods that the budget of this list should find.
+    /// Returns the number of pods that the budget of the given peer list should cover.
     pub(crate) fn count(&self, list: &ListId) -> u32 {
         let label = labels::peers_value(&list.name);
         let key = (list.namespace.as_str(), Cow::Borrowed(label.as_str()));
+
+        // The explicit type shortens the lifetime of the map's keys to that of `key`.
         let counts: &BTreeMap<(&str, Cow<'_, str>), u32> = &self.0;
         counts.get(&key).copied().unwrap_or_default()
     }
 }
 
-/// Whether a budget of the operator counts the pod of this validator.
+/// Returns `true` if one of the operator's budgets counts this validator.
 pub(crate) fn covers(validator: &Validator) -> bool {
-    label_of(validator).is_some()
+    budget_label(validator).is_some()
 }
 
-/// The label of a validator's pod, or of the pod that it lacks; `None` if it should have no pod, or one without the
-/// label. A suspended validator counts until its StatefulSet is scaled to 0: the others may still need it.
-fn label_of(validator: &Validator) -> Option<Cow<'_, str>> {
-    let workload = validator.workload.as_ref();
-    let runs = workload.map_or(!validator.suspended, |workload| workload.replicas > 0);
-    if validator.deleting || !runs {
+/// Returns the label value of the validator's pod, or of its next pod if it has none.
+///
+/// Returns `None` if the validator should have no pod, or if its pods do not have the label.
+fn budget_label(validator: &Validator) -> Option<Cow<'_, str>> {
+    // A suspended validator counts until its StatefulSet is scaled to zero, because the others may still need it.
+    let should_have_pod = match &validator.workload {
+        Some(workload) => workload.replicas > 0,
+        None => !validator.suspended,
+    };
+    if validator.deleting || !should_have_pod {
         return None;
     }
-    match &validator.pod {
-        Some(pod) => pod.list.as_deref().map(Cow::Borrowed),
-        None => workload
-            .map_or(validator.mirror.is_some(), |workload| workload.reports)
-            .then(|| labels::peers_value(&validator.list.name).into()),
+
+    if let Some(pod) = &validator.pod {
+        return pod.list.as_deref().map(Cow::Borrowed);
     }
+
+    let expects_labelled_pod = match &validator.workload {
+        // `reports` means that the pod template has the operator's containers.
+        Some(workload) => workload.reports,
+        // Without a StatefulSet, a validator counts only if its status shows that it was a member.
+        None => validator.mirror.is_some(),
+    };
+    if !expects_labelled_pod {
+        return None;
+    }
+
+    Some(labels::peers_value(&validator.list.name).into())
 }
 
 #[cfg(test)]
@@ -62,14 +81,18 @@ mod tests {
         type Change = fn(&mut Validator);
         let cases: [(&str, Change, u32); 7] = [
             ("it runs", |_| {}, 1),
-            ("its pod is refused", |one| one.pod = None, 1),
-            ("it is suspended and still runs", |one| one.suspended = true, 1),
-            ("it is scaled to 0", |one| workload(one).replicas = 0, 0),
-            ("it is being deleted", |one| one.deleting = true, 0),
-            ("its pod has no label", |one| pod(one).list = None, 0),
+            ("its pod is refused", |validator| validator.pod = None, 1),
+            (
+                "it is suspended and still runs",
+                |validator| validator.suspended = true,
+                1,
+            ),
+            ("it is scaled to 0", |validator| workload(validator).replicas = 0, 0),
+            ("it is being deleted", |validator| validator.deleting = true, 0),
+            ("its pod has no label", |validator| pod(validator).list = None, 0),
             (
                 "its pod reads another list",
-                |one| pod(one).list = Some("other".to_owned()),
+                |validator| pod(validator).list = Some("other".to_owned()),
                 0,
             ),
         ];

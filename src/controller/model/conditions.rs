@@ -1,7 +1,8 @@
-//! The conditions of a StellarNode: their types, owners and reasons.
+//! The types and reasons of a StellarNode's status conditions, and which component writes each of them.
 //!
-//! This module holds names only. `status` decides which condition a node gets. `docs/status.md` says what to do
-//! about each, and a test compares it with this file.
+//! This module only defines the names; `status` decides which conditions a node gets. Every reason is explained in
+//! `docs/status.md`, and a test keeps that page in sync. The names are public API: in them, a *turn* is a restart slot
+//! and a *person* is the user.
 
 use std::borrow::Cow;
 
@@ -10,46 +11,47 @@ use strum::{EnumDiscriminants, IntoStaticStr, VariantArray};
 use crate::crd::NodeType;
 use crate::util::text::plain_text;
 
-/// A condition's type together with its reason. No reason belongs to two types.
+/// A condition's type (the variant) together with its reason (the payload).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, EnumDiscriminants, IntoStaticStr)]
 #[strum_discriminants(name(ConditionType))]
-#[strum_discriminants(doc = "What a condition is about.")]
+#[strum_discriminants(doc = "The type of a status condition.")]
 #[strum_discriminants(derive(IntoStaticStr, VariantArray, PartialOrd, Ord))]
 pub enum Reason {
-    /// Whether its pods are Ready.
+    /// Whether the node's pods are Ready.
     Ready(Ready),
-    /// Whether a change of its spec is being rolled out.
+    /// Whether a spec change is being rolled out.
     Progressing(Progressing),
-    /// Whether something other than its spec blocks it.
+    /// Whether something other than the spec blocks the node.
     Degraded(Degraded),
-    /// Whether its spec is invalid, so that no objects can be built from it.
+    /// Whether the spec is invalid, so that no objects can be built from it.
     ConfigInvalid(ConfigInvalid),
-    /// Whether it has joined its peer group.
+    /// Whether the validator has joined its peer group.
     Joined(Joined),
-    /// Whether its group is joined with every namespace that it lists.
+    /// Whether the validator's group is joined with every namespace that the spec lists.
     PeerGroupJoined(PeerGroupJoined),
-    /// Whether it takes part in consensus.
+    /// Whether the validator takes part in consensus.
     Voting(Voting),
-    /// Whether its pod has loaded the peers that it needs.
+    /// Whether the pod has loaded the peers that it needs.
     PeersReady(PeersReady),
-    /// Whether a new pod template waits to be rolled out.
+    /// Whether a new pod template is waiting to be rolled out.
     UpdatePending(UpdatePending),
-    /// Whether a restart in its group has passed its deadline.
+    /// Whether a restart in the validator's group has passed its deadline.
     RolloutStalled(RolloutStalled),
-    /// Whether something keeps its pod from running.
+    /// Whether something prevents the pod from running.
     PodBlocked(PodBlocked),
     /// Whether another running pod reports the same public key.
     SeedInUse(SeedInUse),
-    /// Whether its stellar-core answers the operator as a peer.
+    /// Whether stellar-core responds to the operator's probes of its peer port.
     Reachable(Reachable),
-    /// Whether something is still being rolled out. kstatus reads it; the reason is the condition that says more.
+    /// Tells kstatus, which GitOps tools use, that a rollout is ongoing. The reason names the condition with the details.
     Reconciling(Reconciling),
-    /// Whether nothing goes on until a person acts. kstatus reads it; the reason is the condition that says more.
+    /// Tells kstatus that the user has to act. The reason names the condition with the details.
     Stalled(Stalled),
 }
 
-/// The component that writes a condition. Each has its own field manager: an apply deletes the conditions of its
-/// manager that it omits.
+/// The component that writes a condition.
+///
+/// Each has its own field manager, because a server-side apply deletes any condition of that manager that it omits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Owner {
     Controller,
@@ -57,16 +59,16 @@ pub enum Owner {
 }
 
 impl ConditionType {
-    /// The type as the status spells it.
+    /// Returns the type as it appears in the status.
     pub fn as_str(self) -> &'static str {
         self.into()
     }
 
-    /// The component that writes this condition of a node of this type.
+    /// Returns the component that writes this condition for the given type of node.
     pub fn owner(self, node: NodeType) -> Owner {
         match self {
             Self::Ready | Self::Progressing | Self::Degraded | Self::ConfigInvalid => Owner::Controller,
-            // Only discovery knows what a validator still waits for.
+            // For a validator, only discovery knows whether a restart is still pending.
             Self::Reconciling | Self::Stalled if node != NodeType::Validator => Owner::Controller,
             Self::Joined
             | Self::PeerGroupJoined
@@ -82,14 +84,14 @@ impl ConditionType {
         }
     }
 
-    /// The component that writes the condition of this name; `None` for conditions of other programs.
+    /// Returns the component that writes the named condition, or `None` if the name is not a [`ConditionType`].
     pub fn owner_of(name: &str, node: NodeType) -> Option<Owner> {
-        let mut all = Self::VARIANTS.iter();
-        all.find(|one| one.as_str() == name).map(|one| one.owner(node))
+        let condition = Self::VARIANTS.iter().find(|condition| condition.as_str() == name)?;
+        Some(condition.owner(node))
     }
 }
 
-/// A condition without its timestamps.
+/// A condition as a decision produces it. Timestamps are added when the status is written.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Finding {
     pub reason: Reason,
@@ -97,12 +99,12 @@ pub struct Finding {
     pub status: bool,
     /// A sentence for the user.
     pub message: Cow<'static, str>,
-    /// Whether a person has to act. The log and an Event then report the condition when it begins.
+    /// Whether the user has to act. If so, a warning is logged and emitted as an Event when the condition appears.
     pub warns: bool,
 }
 
 impl Finding {
-    /// Creates the condition that has this reason.
+    /// Creates a condition. Its type follows from `reason`.
     pub fn new(reason: impl Into<Reason>, status: bool, message: impl Into<Cow<'static, str>>) -> Self {
         Self {
             reason: reason.into(),
@@ -112,7 +114,7 @@ impl Finding {
         }
     }
 
-    /// Marks the condition as a warning, which the log and an Event report.
+    /// Marks the condition as a warning, to be logged and emitted as an Event.
     pub fn warning(self) -> Self {
         Self { warns: true, ..self }
     }
@@ -122,14 +124,14 @@ impl Finding {
     }
 }
 
-/// Defines the reasons of each condition as one enum, and [`Reason::all`] over all of them.
+/// Defines an enum of reasons for each condition type, along with [`Reason::all`] and [`Reason::as_str`].
 macro_rules! reasons {
-    ($($condition:ident { $($word:ident,)+ })+) => {
+    ($($condition:ident { $($reason:ident,)+ })+) => {
         $(
             #[doc = concat!("The reasons of `", stringify!($condition), "`.")]
             #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, IntoStaticStr, VariantArray)]
             #[allow(missing_docs, reason = "docs/status.md has a sentence for each")]
-            pub enum $condition { $($word,)+ }
+            pub enum $condition { $($reason,)+ }
 
             impl From<$condition> for Reason {
                 fn from(reason: $condition) -> Self {
@@ -139,14 +141,14 @@ macro_rules! reasons {
         )+
 
         impl Reason {
-            /// All reasons of all conditions.
+            /// Returns the reasons of all condition types.
             pub fn all() -> Vec<Self> {
                 let mut all = Vec::new();
                 $(all.extend($condition::VARIANTS.iter().copied().map(Self::$condition));)+
                 all
             }
 
-            /// The reason as the status spells it.
+            /// Returns the reason as it appears in the status.
             pub fn as_str(self) -> &'static str {
                 match self {
                     $(Self::$condition(reason) => reason.into(),)+

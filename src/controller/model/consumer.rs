@@ -1,4 +1,7 @@
-//! A Horizon or SorobanRpc of a private network.
+//! The state of a *consumer*: a Horizon or RPC node that ingests the ledgers of a private network.
+//!
+//! A recovery may discard ledgers that a consumer has already ingested. It uses this state to decide which consumers to
+//! stop, and which of them need their data reset before they start again.
 
 use crate::crd::{RecoveryStatus, ServerHold};
 use crate::ledger::Ledger;
@@ -8,32 +11,34 @@ use crate::peers::NodeId;
 pub(crate) struct Consumer {
     pub(crate) node: NodeId,
     pub(crate) uid: String,
-    /// The short hash of its network.
+    /// The short hash of the network passphrase.
     pub(crate) network: String,
-    /// The uid of each pod that has not ended, and its address.
+    /// The UID and IP address of each pod that has not terminated.
     pub(crate) pods: Vec<(String, Option<String>)>,
     pub(crate) data: PersistentData,
-    /// The last ledger that one of its pods reported.
+    /// The last ledger that any of the pods reported.
     pub(crate) last_ledger: Option<Ledger>,
-    /// The ledger that all of them report now.
+    /// The ledger that all pods currently report, if they agree.
     pub(crate) current_ledger: Option<Ledger>,
     /// The stored `status.recovery`.
     pub(crate) recovery_status: Option<RecoveryStatus>,
-    /// The plan for which a person has deleted its data.
+    /// The recovery plan for which the user has deleted this node's data.
     pub(crate) reset_for_plan: Option<String>,
 }
 
 impl Consumer {
+    /// Returns the status entry with which a recovery keeps this node stopped, if there is one.
     pub(crate) fn hold(&self) -> Option<&ServerHold> {
         self.recovery_status.as_ref()?.hold.as_ref()
     }
 }
 
-/// What outlives its pods.
+/// Whether a consumer has data that outlives its pods.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum PersistentData {
     Nothing,
-    /// A volume or database with which this StellarNode has never been Ready.
+    /// The node has a volume or database, but has never been Ready with it.
     Unused,
+    /// The node has a volume or database that may contain ingested ledgers.
     Used,
 }

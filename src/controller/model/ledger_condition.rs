@@ -1,6 +1,7 @@
-//! The condition `Ledger` of a node on a private network. It is absent while there is nothing to say.
+//! The `Ledger` condition, which reports halts, forks and the progress of a recovery on a private network.
 //!
-//! It has its own type: other programs may match all variants of the released conditions.
+//! The condition is absent while there is nothing to report. It is not part of [`super::conditions::Reason`], because
+//! adding a variant to that public enum would break programs that match on it exhaustively.
 
 use strum::{IntoStaticStr, VariantArray};
 
@@ -10,25 +11,32 @@ use crate::util::text::plain;
 /// The type of the condition.
 pub(crate) const CONDITION: &str = "Ledger";
 
-/// What stands before the hash of a plan in a message. The `recover` of format 3 looks for it.
-const PLAN: &str = " Plan: ";
+/// Precedes the plan's hash in a message. It must not change: older `recover` commands (format 3) search for it.
+const PLAN_HASH_PREFIX: &str = " Plan: ";
 
-/// Its reasons; the manual has a sentence for each.
+/// The reasons of the condition. `docs/recovery.md` explains each of them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, IntoStaticStr, VariantArray)]
 pub(crate) enum LedgerReason {
+    /// The pod is waiting while the ledgers of its group are compared.
     Comparing,
+    /// A recovery plan is waiting for the user's confirmation.
     NeedsConfirmation,
+    /// A recovery plan is being carried out.
     Recovering,
+    /// The validator trusts a single other validator until its next restart.
     Following,
+    /// No quorum is voting, and the operator will not recover the network on its own.
     Halted,
+    /// Two validators have different ledgers with the same number.
     Forked,
     ArchiveAhead,
     ArchiveUnreadable,
     ForeignArchive,
+    /// The pod started with a new seed.
     NewSeed,
-    /// Of a Horizon or SorobanRpc.
+    /// A Horizon or RPC node is waiting for the network's first checkpoint.
     AwaitingCheckpoint,
-    /// Likewise.
+    /// A Horizon or RPC node stays stopped until the user resets its data.
     NeedsReset,
 }
 
@@ -37,7 +45,7 @@ impl LedgerReason {
         self.into()
     }
 
-    /// Whether an external archive keeps the validator from starting.
+    /// Returns `true` if an external archive or a backup prevents the validator from starting.
     pub(crate) fn is_about_archive(self) -> bool {
         matches!(
             self,
@@ -61,12 +69,15 @@ impl LedgerCondition {
         }
     }
 
-    /// A plan that a person has to confirm, with the hash that does so.
+    /// Creates the condition for a plan that the user must confirm by its `hash`.
     pub(crate) fn needs_confirmation(message: &str, hash: &str) -> Self {
-        Self::new(LedgerReason::NeedsConfirmation, &format!("{message}{PLAN}{hash}"))
+        Self::new(
+            LedgerReason::NeedsConfirmation,
+            &format!("{message}{PLAN_HASH_PREFIX}{hash}"),
+        )
     }
 
-    /// The condition in the status of a node.
+    /// Parses the condition from the node's status. Returns `None` if it is absent or has an unknown reason.
     pub(crate) fn from_node(node: &StellarNode) -> Option<Self> {
         let stored = stored(node)?;
         let mut reasons = LedgerReason::VARIANTS.iter().copied();
@@ -77,16 +88,17 @@ impl LedgerCondition {
     }
 }
 
+/// Returns the unparsed condition from the node's status.
 pub(crate) fn stored(node: &StellarNode) -> Option<&Condition> {
     let conditions = &node.status.as_ref()?.conditions;
-    conditions.iter().find(|one| one.r#type == CONDITION)
+    conditions.iter().find(|condition| condition.r#type == CONDITION)
 }
 
-/// The command that brings back the halted network of a group.
-pub(crate) fn recover_command(namespace: &str, list: &str) -> String {
-    let group = match list == crate::labels::DEFAULT_PEERS_CONFIG_MAP {
-        true => String::new(),
-        false => format!(" --group {list}"),
-    };
-    format!("stellar-operator recover --namespace {namespace}{group}")
+/// Returns the command line that recovers the halted group with the given peer list.
+pub(crate) fn recover_command(namespace: &str, peer_list: &str) -> String {
+    let mut command = format!("stellar-operator recover --namespace {namespace}");
+    if peer_list != crate::labels::DEFAULT_PEERS_CONFIG_MAP {
+        command += &format!(" --group {peer_list}");
+    }
+    command
 }

@@ -1,13 +1,19 @@
-//! The input of all decisions: [`snapshot`], [`options`], [`template`], [`times`], [`scope`],
-//! [`verdict`], conditions, and what quorum sets are made from ([`quorum`]). Pure.
-//! [`records`] are the annotations that the operator keeps on StatefulSets, `volumes` those on volume claims.
-//! `starts` is what pods say about their ledgers, and `ledger_note` the condition that follows from it.
-//! `votes` is what validators want of upgrades. `upstream` is what a Horizon or SorobanRpc takes from its validators.
-//! `budget` counts the pods that a disruption budget should find. `organisation` is what is known of the other
-//! validators of a home domain. `troubles` are those of volumes and old releases. `severity` rates each condition.
-//! `node` is a StellarNode with its whole spec, `guest` a user's own StatefulSet, and `roster` has the record of each validator.
-//! `hearing` is what each stellar-core hears of the others, and `rollout` what a Lease remembers beyond its slots.
-//! [`published_settings`] lets `stellar-operator peers` decide as the operator does.
+//! The plain data that the controller's decisions are based on. Nothing here performs I/O or reads a clock.
+//!
+//! Start with [`snapshot`], which describes the validators, their pods, peer lists and restart slots. `roster` adds the
+//! details of each validator that are not part of the public API.
+//!
+//! | topic | modules |
+//! |---|---|
+//! | The operator's settings | [`options`], [`scope`], [`published_settings`] |
+//! | Kinds of nodes | `node` (a StellarNode), `user_managed`, `consumer` and `upstream` (Horizon and RPC) |
+//! | State kept in annotations | [`records`] (StatefulSets), `volumes` (PVCs), `rollout` (Leases) |
+//! | Restarts and evictions | [`template`], `budget`, `organisation`, `quorum_report` |
+//! | Generated quorum sets | [`quorum`] |
+//! | Recovery of a private network | `starts`, `ledger_condition`, `plan_text` |
+//! | Network upgrades | `upgrade_votes` |
+//! | Status conditions | [`conditions`], `problems`, `severity`, [`verdict`] |
+//! | Time arithmetic | [`times`] |
 
 pub(crate) mod budget;
 pub mod conditions;

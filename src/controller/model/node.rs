@@ -1,5 +1,8 @@
-//! A StellarNode with its whole spec. The hash, the checks and the builders take nothing less, so that both loops agree on
-//! a pod template.
+//! A borrowed view of a StellarNode with its complete spec.
+//!
+//! Adding a field to the public [`StellarNode`] struct would be a breaking change, so newer spec fields live in
+//! [`AddedSpec`]. Hashing, validation and the object builders all take a [`Node`], which pairs the two. That way
+//! discovery and the StellarNode controller cannot miss a field and disagree about a pod template.
 
 use std::sync::LazyLock;
 
@@ -14,13 +17,13 @@ pub(crate) struct Node<'a> {
 }
 
 impl<'a> Node<'a> {
-    /// A node from a released function, which has no added field.
+    /// Wraps a node that was passed to the public API, and therefore has none of the added fields.
     pub(crate) fn from_base(base: &'a StellarNode) -> Self {
-        static NONE: LazyLock<AddedSpec> = LazyLock::new(AddedSpec::default);
-        Self { base, added: &NONE }
+        static EMPTY: LazyLock<AddedSpec> = LazyLock::new(AddedSpec::default);
+        Self { base, added: &EMPTY }
     }
 
-    /// The object as the webhook sees it.
+    /// Merges both parts into a single JSON object, as the admission webhook would receive it.
     pub(crate) fn to_json(self) -> Result<Value, serde_json::Error> {
         let mut object = serde_json::to_value(self.base)?;
         json_patch::merge(&mut object["spec"], &serde_json::to_value(self.added)?);
@@ -38,10 +41,11 @@ impl<'a> From<&'a CompleteNode> for Node<'a> {
 }
 
 impl AddedSpec {
-    /// The fields that determine the pods. A running pod gets `upgrades` as an annotation.
+    /// Returns the fields that affect the pod template. `upgrades` does not, because it reaches a running pod as an
+    /// annotation.
     pub(crate) fn pod_template_fields(&self) -> Self {
-        let mut of_pods = self.clone();
-        of_pods.validator_config.upgrades = None;
-        of_pods
+        let mut fields = self.clone();
+        fields.validator_config.upgrades = None;
+        fields
     }
 }

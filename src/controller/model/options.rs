@@ -1,6 +1,6 @@
-//! What an administrator can set: the times, limits and modes of discovery and rollout.
+//! The command-line options that control peer discovery and restarts.
 //!
-//! Every option has an environment variable and a sentence in `--help`.
+//! Each option can also be set by an environment variable. The doc comments on fields and variants are the `--help` text.
 
 use std::time::Duration;
 
@@ -8,6 +8,10 @@ use clap::{Args, ValueEnum};
 use serde::{Deserialize, Serialize};
 
 use crate::util::durations::{self, duration};
+
+/// The probe interval if `--probe-before-listing` is set without `--probe-peers`.
+const DEFAULT_PROBE_INTERVAL: Duration = Duration::from_secs(60);
+const MIN_PROBE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Which changes restart a validator.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum, Serialize, Deserialize)]
@@ -169,7 +173,7 @@ pub(crate) struct Spacing {
 }
 
 impl Spacing {
-    /// A time in which at least that many ledgers close: stellar-core aims at 5 s for each.
+    /// Returns a duration in which this many ledgers should close. It adds a margin to stellar-core's target of 5 s each.
     pub(crate) fn duration(self) -> Duration {
         Duration::from_secs(6) * self.ledgers.into()
     }
@@ -178,17 +182,20 @@ impl Spacing {
 }
 
 impl Default for Spacing {
-    /// Two checkpoints, so that a version has published a whole one.
+    /// Spans two checkpoints, so that a new version has published a complete checkpoint before it spreads.
     fn default() -> Self {
         Self { ledgers: 128 }
     }
 }
 
 impl Options {
-    /// How often validators are asked whether they answer as peers; `None` if they are not.
+    /// Returns how often the validators' peer ports are probed, or `None` if probing is disabled.
     pub fn probe_interval(&self) -> Option<Duration> {
-        let needed = self.probe_before_listing.then_some(Duration::from_secs(60));
-        Some(self.probe_peers.or(needed)?.max(Duration::from_secs(1)))
+        match self.probe_peers {
+            Some(interval) => Some(interval.max(MIN_PROBE_INTERVAL)),
+            None if self.probe_before_listing => Some(DEFAULT_PROBE_INTERVAL),
+            None => None,
+        }
     }
 }
 

@@ -1,4 +1,7 @@
-//! What specs, pods and statuses say about organisations. All of it is untrusted input (rule R10).
+//! What the operator knows about a validator's organisation: the validators that share its home domain.
+//!
+//! A validator may restart only while the other members take part in consensus. They can run in other clusters, so the
+//! validator's own sidecar monitors them and sends a [`MaintenanceReport`]. All of this is untrusted input (rule R10).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -7,20 +10,21 @@ use crate::core_config::quorum::organisation::Members;
 use crate::crd::OrganisationStatus;
 use crate::ledger::maintenance::MaintenanceReport;
 
-/// The last answer of each pod that was asked, by its uid; `None` where it gave none.
+/// The latest result for each polled pod, keyed by pod UID. `None` means that the pod did not respond.
 pub(crate) type MaintenanceReports = BTreeMap<String, Option<MaintenanceReport>>;
 
 /// The organisation of one validator.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct OrgMembership {
-    /// As its spec lists it.
+    /// The members according to the validator's spec.
     pub(crate) desired_members: Arc<Members>,
-    /// The keys on which its pod reports; `None` for a pod that reports on none, such as one of an earlier release.
+    /// The public keys that the running pod reports on. `None` if it monitors none, as with pods from older releases.
     pub(crate) monitored_keys: Option<BTreeSet<String>>,
+    /// The stored `status.organisation`.
     pub(crate) stored_status: OrganisationStatus,
 }
 
-/// What the leader has heard from the pod of a validator.
+/// The result of polling a validator's pod for its maintenance report.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) enum MaintenancePoll {
     #[default]
@@ -30,8 +34,8 @@ pub(crate) enum MaintenancePoll {
 }
 
 impl From<Option<MaintenanceReport>> for MaintenancePoll {
-    fn from(answer: Option<MaintenanceReport>) -> Self {
-        answer.map_or(Self::NoResponse, Self::Report)
+    fn from(response: Option<MaintenanceReport>) -> Self {
+        response.map_or(Self::NoResponse, Self::Report)
     }
 }
 

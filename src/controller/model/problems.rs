@@ -1,7 +1,10 @@
-//! The conditions `StorageHealthy`, `ProtocolSupported` and `BackupCurrent`, and their inputs. Each is False, or absent.
+//! The `StorageHealthy`, `ProtocolSupported` and `BackupCurrent` conditions, and the data that they are derived from.
 //!
-//! They have their own type: other programs may match all variants of the released conditions. No other decision reads
-//! them, so a false claim restarts nobody.
+//! Each condition is `False` while there is a problem, and absent otherwise. They only inform the user, so a false
+//! report from a pod cannot cause a restart.
+//!
+//! They are not part of [`super::conditions::Reason`], because adding a variant to that public enum would break
+//! programs that match on it exhaustively.
 
 use std::collections::BTreeMap;
 
@@ -20,10 +23,10 @@ pub(crate) const BACKUP: &str = "BackupCurrent";
 /// The types of the conditions.
 pub(crate) const CONDITIONS: [&str; 3] = [STORAGE, PROTOCOL, BACKUP];
 
-/// Most characters of a message. A stored one may be anybody's.
-const LONGEST_MESSAGE: usize = 700;
+/// Messages are truncated because they may be read back from a status, which tenants can write.
+const MAX_MESSAGE_LENGTH: usize = 700;
 
-/// Their reasons; `docs/status.md` has a sentence for each.
+/// The reasons of the three conditions. `docs/status.md` explains each of them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, IntoStaticStr, VariantArray)]
 pub(crate) enum ProblemReason {
     BytesLow,
@@ -51,7 +54,7 @@ impl ProblemReason {
         }
     }
 
-    /// Why it keeps a pod from being Ready; `None` if it only warns.
+    /// Returns a short explanation if this problem keeps a pod from being Ready, or `None` if it is only a warning.
     pub(crate) fn not_ready_cause(self) -> Option<&'static str> {
         match self {
             Self::BytesLow
@@ -67,10 +70,21 @@ impl ProblemReason {
         }
     }
 
-    /// The reason in the status of a node that keeps its pod from being Ready.
+    /// Returns the first problem in the node's status that keeps its pod from being Ready.
     pub(crate) fn find_blocking(node: &StellarNode) -> Option<Self> {
         let mut reasons = stored(node).map(|(reason, _)| reason);
         reasons.find(|reason| reason.not_ready_cause().is_some())
+    }
+
+    fn from_condition(condition: &Condition) -> Option<Self> {
+        if !CONDITIONS.contains(&condition.r#type.as_str()) {
+            return None;
+        }
+
+        Self::VARIANTS
+            .iter()
+            .copied()
+            .find(|reason| reason.condition_type() == condition.r#type && reason.as_str() == condition.reason)
     }
 }
 
@@ -85,48 +99,41 @@ impl Problem {
     pub(crate) fn new(reason: ProblemReason, message: &str) -> Self {
         Self {
             reason,
-            message: truncate(plain(message), LONGEST_MESSAGE),
+            message: truncate(plain(message), MAX_MESSAGE_LENGTH),
         }
     }
 
-    /// Those in the status of a node.
+    /// Returns the problems that are recorded in the node's status.
     pub(crate) fn all_from_node(node: &StellarNode) -> Vec<Self> {
-        let all = stored(node).map(|(reason, condition)| Self::new(reason, &condition.message));
-        all.collect()
+        stored(node)
+            .map(|(reason, condition)| Self::new(reason, &condition.message))
+            .collect()
     }
 }
 
 fn stored(node: &StellarNode) -> impl Iterator<Item = (ProblemReason, &Condition)> {
     let conditions = node.status.iter().flat_map(|status| &status.conditions);
-    conditions
-        .filter(|one| CONDITIONS.contains(&&*one.r#type))
-        .filter_map(|one| {
-            let mut reasons = ProblemReason::VARIANTS.iter().copied();
-            let reason =
-                reasons.find(|reason| (reason.condition_type(), reason.as_str()) == (&*one.r#type, &*one.reason))?;
-            Some((reason, one))
-        })
+    conditions.filter_map(|condition| Some((ProblemReason::from_condition(condition)?, condition)))
 }
 
-/// A node and one of its pods, in which there may be trouble.
+/// A pod to check for problems, with the relevant parts of its node.
 #[derive(Clone, Debug)]
 pub(crate) struct DiagnosticsTarget {
     pub(crate) node: NodeId,
     pub(crate) network: Network,
-    /// The protocol that `spec.version` names.
+    /// The protocol version that `spec.version` implies.
     pub(crate) release_protocol: Option<u32>,
-    /// The size of the volume that a validator asks for.
+    /// The volume size in a validator's spec.
     pub(crate) volume_size: Option<Quantity>,
-    /// What its status says now.
+    /// The problems currently in the node's status.
     pub(crate) stored_problems: Vec<Problem>,
-    /// The uid of the pod.
     pub(crate) pod_uid: String,
     pub(crate) is_ready: bool,
-    /// Where its `health` container answers; `None` if it has none.
+    /// The host and port of the pod's `health` sidecar, if it has one.
     pub(crate) sidecar: Option<(String, u16)>,
-    /// What a container that uses the volume said when it failed.
+    /// The termination message of a failed container that uses the volume.
     pub(crate) termination_message: Option<String>,
 }
 
-/// The answer of each pod that was asked, by its uid; `None` if it gives none.
+/// The latest result for each polled pod, keyed by pod UID. `None` means that the pod does not respond.
 pub(crate) type DiagnosticsByPod = BTreeMap<String, Option<Diagnostics>>;

@@ -1,58 +1,65 @@
-//! The settings of a running operator, as an annotation of each list of peers.
+//! The operator's settings, published as an annotation on every peer list.
 //!
-//! `stellar-operator peers` makes the decisions of the operator again, and needs its settings for that. The lists are
-//! in the namespaces of the validators, so whoever may view a validator can read them there, wherever the operator
-//! runs. Whoever may edit a list can write other settings: they are believed only for its own namespace, and only by
-//! `peers`.
+//! `stellar-operator peers` explains the operator's decisions by computing them again, so it needs the same settings.
+//! Peer lists are in the validators' namespaces, where users can read them without access to the operator's namespace.
+//!
+//! Anyone who may edit a peer list can forge the annotation. Only `peers` acts on it, and only for that namespace.
 
 use serde::{Deserialize, Serialize};
 
 use super::options::{Options, Spacing};
 use crate::kubernetes::names::is_dns_label;
 
-/// Longest annotation to parse; the caches keep no longer one either.
-const LONGEST: usize = 1024;
+/// Longer annotations are ignored. The caches drop them too.
+const MAX_ANNOTATION_BYTES: usize = 1024;
 
 /// The settings that decisions depend on.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct PublishedSettings {
-    /// The operator's own namespace, which has the slots.
+    /// The namespace that the operator runs in, which contains the Leases of the restart slots.
     pub operator_namespace: String,
     pub options: Options,
 }
 
-/// The same with the settings that the released type lacks.
+/// Adds the newer settings, which cannot go into the public [`PublishedSettings`] without a breaking change.
 #[derive(Serialize)]
-struct Complete<'a> {
+struct CompleteSettings<'a> {
     #[serde(flatten)]
     base: &'a PublishedSettings,
     #[serde(flatten)]
     spacing: Spacing,
 }
 
-/// The spacing in an annotation. An operator of an earlier release has none.
+/// Reads the rollout spacing from the annotation. Older operators publish none, and do not space their rollouts.
 pub(crate) fn parse_spacing(text: &str) -> Spacing {
     serde_json::from_str(text).unwrap_or(Spacing::NONE)
 }
 
 impl PublishedSettings {
-    /// The value of the annotation, as this release writes it.
+    /// Serialises the settings together with the rollout spacing.
     pub(crate) fn to_annotation_with(&self, spacing: Spacing) -> String {
-        serde_json::to_string(&Complete { base: self, spacing }).unwrap_or_default()
+        serde_json::to_string(&CompleteSettings { base: self, spacing }).unwrap_or_default()
     }
 
-    /// The value of the annotation.
+    /// Serialises the settings as the value of the annotation.
     pub fn to_annotation(&self) -> String {
-        // Maps with string keys always serialise; an empty annotation would count as none.
+        // Serialisation cannot fail, because all map keys are strings.
         serde_json::to_string(self).unwrap_or_default()
     }
 
-    /// Parses the annotation; `None` for anything that no operator writes.
+    /// Parses the annotation. Returns `None` for any value that an operator could not have written.
     pub fn parse(text: &str) -> Option<Self> {
-        let settings: Self = serde_json::from_str(text).ok().filter(|_| text.len() <= LONGEST)?;
-        let is_possible = is_dns_label(&settings.operator_namespace) && settings.options.max_unavailable > 0;
-        is_possible.then_some(settings)
+        if text.len() > MAX_ANNOTATION_BYTES {
+            return None;
+        }
+
+        let settings: Self = serde_json::from_str(text).ok()?;
+        if !is_dns_label(&settings.operator_namespace) || settings.options.max_unavailable == 0 {
+            return None;
+        }
+
+        Some(settings)
     }
 }
 
@@ -85,7 +92,7 @@ mod tests {
             "{text}"
         );
         assert_eq!(PublishedSettings::parse(&text), Some(settings));
-        assert!(text.len() <= LONGEST, "{}", text.len());
+        assert!(text.len() <= MAX_ANNOTATION_BYTES, "{}", text.len());
     }
 
     #[test]
@@ -112,6 +119,9 @@ mod tests {
             PublishedSettings::parse(&settings("{}").replace("stellar", "a/../b")),
             None
         );
-        assert_eq!(PublishedSettings::parse(&(settings("{}") + &" ".repeat(LONGEST))), None);
+        assert_eq!(
+            PublishedSettings::parse(&(settings("{}") + &" ".repeat(MAX_ANNOTATION_BYTES))),
+            None
+        );
     }
 }

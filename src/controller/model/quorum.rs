@@ -1,4 +1,7 @@
-//! What the operator makes the quorum set of a validator from.
+//! Reads the state of a generated quorum set from a StellarNode.
+//!
+//! With `validatorConfig.quorum`, the user lets the operator generate a quorum set from the public keys of the group.
+//! Discovery writes that set to `status.peers.quorum`, from where it goes into the validator's config.
 
 use kube::ResourceExt as _;
 use stellar_strkey::ed25519::PublicKey;
@@ -7,40 +10,48 @@ use super::conditions::ConditionType;
 use crate::crd::{QuorumStatus, StellarNode};
 use crate::labels;
 
-/// The wish of a spec for a quorum set, and the set that was made for it.
+/// A request for a generated ("made") quorum set, and the set that was generated for it.
 #[derive(Clone, Debug, PartialEq)]
 pub struct MadeQuorum {
-    /// How many percent are to agree.
+    /// The requested threshold, as a percentage of the validators.
     pub percent: u8,
-    /// The present set; `None` until there is one.
+    /// The current set, or `None` if none has been generated yet.
     pub present: Option<QuorumStatus>,
 }
 
 impl MadeQuorum {
-    /// That of a validator; `None` if its spec does not ask for one.
+    /// Returns `None` if the node's spec does not request a generated set.
     pub fn of(node: &StellarNode) -> Option<Self> {
-        let wish = node.spec.validator_config.as_ref()?.quorum.as_ref()?;
+        let requested = node.spec.validator_config.as_ref()?.quorum.as_ref()?;
         let peers = node.status.as_ref().and_then(|status| status.peers.as_ref());
         Some(Self {
-            percent: wish.percent(),
+            percent: requested.percent(),
             present: peers.and_then(|peers| peers.quorum.clone()),
         })
     }
 }
 
-/// The public key that a validator names while it has no generated set yet. It then needs no pod before that set. From
-/// the set on only its pods tell its key, because the annotation outlives a change of seed.
+/// Returns the public key that the user declared in an annotation, while the validator awaits its first generated set.
+///
+/// A declared key saves starting a pod just to learn the key. Once the set exists, only the key that the pod reports
+/// counts, because the annotation would be wrong after a change of seed.
 pub(crate) fn declared_key(node: &StellarNode) -> Option<&str> {
-    MadeQuorum::of(node).filter(|made| made.present.is_none())?;
+    if MadeQuorum::of(node)?.present.is_some() {
+        return None;
+    }
+
     let key = node.annotations().get(labels::PUBLIC_KEY)?.trim();
     PublicKey::from_string(key).is_ok().then_some(key)
 }
 
-/// Whether a suspended validator must not stop yet, because a generated quorum set may need it. Discovery decides that,
-/// and releases the validator by taking its condition `Joined` back.
+/// Returns `true` if a suspended validator must keep running, because a generated quorum set may still need its vote.
+///
+/// Discovery decides when the validator may stop, and signals that by withdrawing its `Joined` condition.
 pub(crate) fn awaits_release(node: &StellarNode) -> bool {
+    node.spec.suspended && MadeQuorum::of(node).is_some_and(|quorum| quorum.present.is_some()) && is_joined(node)
+}
+
+fn is_joined(node: &StellarNode) -> bool {
     let mut conditions = node.status.iter().flat_map(|status| &status.conditions);
-    node.spec.suspended
-        && MadeQuorum::of(node).is_some_and(|made| made.present.is_some())
-        && conditions.any(|one| one.r#type == ConditionType::Joined.as_str() && one.status == "True")
+    conditions.any(|condition| condition.r#type == ConditionType::Joined.as_str() && condition.status == "True")
 }

@@ -1,4 +1,7 @@
-//! Which votes the stellar-core of each pod hears. It is a claim (rule R10), so it can delay a stop and never permit one.
+//! Tracks from which members of its quorum set each stellar-core receives votes.
+//!
+//! Before a validator is restarted, the operator checks that the other nodes would still have a quorum without it. The
+//! reports come from pods and are untrusted (rule R10), so they can veto a restart but never permit one.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -10,21 +13,25 @@ use stellar_strkey::ed25519::PublicKey;
 use crate::core_config::QuorumSet;
 use crate::ledger::quorum_report::{Entry, QuorumReport, Set};
 
-/// By the uid of each pod that was asked; `None` where it gave no report.
+/// The state of each polled pod, keyed by pod UID. `None` means that the pod gave no report.
 pub(crate) type QuorumReports = BTreeMap<String, Option<TrackedQuorumReport>>;
 
+/// A pod's last valid report, together with what changed since earlier polls.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct TrackedQuorumReport {
     pub(crate) quorum_set: Arc<QuorumSet>,
+    /// The public keys in `quorum_set` from which the pod receives no votes.
     pub(crate) missing: BTreeSet<String>,
-    /// When it began to hear each key that it once missed.
+    /// For each key that was once missing, when its votes began to arrive again.
     pub(crate) returned_at: BTreeMap<String, Timestamp>,
-    /// Whether the pod has stopped answering since.
+    /// Whether the pod has stopped responding since this report.
     pub(crate) is_stale: bool,
 }
 
 impl TrackedQuorumReport {
-    /// Since when it hears this key of its set; `None` if it misses it.
+    /// Returns since when the pod has received votes from `key`, or `None` if they are missing.
+    ///
+    /// For a key that was never missing, this is the Unix epoch.
     pub(crate) fn receives_votes_since(&self, key: &str) -> Option<Timestamp> {
         if self.missing.contains(key) {
             return None;
@@ -32,47 +39,56 @@ impl TrackedQuorumReport {
         Some(self.returned_at.get(key).copied().unwrap_or(Timestamp::UNIX_EPOCH))
     }
 
-    /// What is known after one more question. A pod that missed a validator does not take that back by its silence.
-    pub(crate) fn after_poll(before: Option<&Self>, answer: Option<QuorumReport>, now: Timestamp) -> Option<Self> {
-        let Some((set, missing)) = answer.and_then(checked) else {
-            let before = before.filter(|before| !before.missing.is_empty())?;
+    /// Combines the result of a poll with the previous state. An invalid response is treated as no response.
+    pub(crate) fn after_poll(previous: Option<&Self>, response: Option<QuorumReport>, now: Timestamp) -> Option<Self> {
+        let Some((quorum_set, missing)) = response.and_then(validate) else {
+            // A report of missing votes stays in force until the pod says otherwise. Any other report expires.
+            let previous = previous.filter(|previous| !previous.missing.is_empty())?;
             return Some(Self {
                 is_stale: true,
-                ..before.clone()
+                ..previous.clone()
             });
         };
-        let Some(before) = before.filter(|before| *before.quorum_set == set) else {
+
+        // The history applies only as long as the quorum set stays the same.
+        let Some(previous) = previous.filter(|previous| *previous.quorum_set == quorum_set) else {
             return Some(Self {
-                quorum_set: Arc::new(set),
+                quorum_set: Arc::new(quorum_set),
                 missing,
                 returned_at: BTreeMap::new(),
                 is_stale: false,
             });
         };
-        let mut returned = before.returned_at.clone();
-        returned.extend(before.missing.difference(&missing).map(|key| (key.clone(), now)));
+
+        let mut returned_at = previous.returned_at.clone();
+        for key in previous.missing.difference(&missing) {
+            returned_at.insert(key.clone(), now);
+        }
         Some(Self {
-            quorum_set: Arc::clone(&before.quorum_set),
+            quorum_set: Arc::clone(&previous.quorum_set),
             missing,
-            returned_at: returned,
+            returned_at,
             is_stale: false,
         })
     }
 }
 
-/// The set and the missing keys; `None` if no stellar-core can have said this. Messages quote those keys.
-fn checked(QuorumReport { set, missing }: QuorumReport) -> Option<(QuorumSet, BTreeSet<String>)> {
+/// Returns the sorted quorum set and the missing keys, or `None` if stellar-core could not have produced this report.
+fn validate(QuorumReport { set, missing }: QuorumReport) -> Option<(QuorumSet, BTreeSet<String>)> {
+    // Status messages quote the missing keys, so they must not be arbitrary text.
     let keys = set.keys();
-    if !missing
+    let are_keys_valid = missing
         .iter()
-        .all(|key| keys.contains(&key) && PublicKey::from_string(key).is_ok())
-    {
+        .all(|key| keys.contains(&key) && PublicKey::from_string(key).is_ok());
+    if !are_keys_valid {
         return None;
     }
+
     let mut set = to_quorum_set(set);
     if set.sanity_problem(false).is_some() {
         return None;
     }
+
     set.sort();
     Some((set, missing))
 }
@@ -91,11 +107,15 @@ fn to_quorum_set(Set { threshold, entries }: Set) -> QuorumSet {
     set
 }
 
-/// Annotation [`VETO`](crate::labels::VETO) of a pod. With it, a program that asks no pod decides as the leader did.
+/// The [`VETO`](crate::labels::VETO) annotation, which records on a pod that quorum reports block its restart.
+///
+/// It lets programs that do not poll pods, such as `stellar-operator peers`, reach the same decision as the leader.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct Veto {
+    /// The message for the user.
     pub(crate) why: String,
+    /// Whether the user has to act, because waiting will not help.
     pub(crate) needs_person: bool,
 }
 

@@ -1,42 +1,45 @@
-//! What the operator remembers of a validator, as JSON in annotations of its StatefulSet.
+//! The state that the operator persists for each validator, as JSON annotations on its StatefulSet.
+//!
+//! These records survive both pod restarts and a change of leader. A [`View`] identifies the peers that a pod loads from
+//! the peer list when it starts.
 
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use crate::peers::View;
 
-/// Annotation `stellar.org/member`: when the validator joined its group, and its last known address.
+/// The `stellar.org/member` annotation: when the validator joined its group, and its last known address.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct MemberRecord {
-    /// When its pod was first ready.
+    /// When the validator first served its peer port.
     pub joined: Timestamp,
     pub port: u16,
     pub address: String,
-    /// Since when it has had this address.
+    /// When the validator got this address.
     pub since: Timestamp,
-    /// Since when it has had no running pod with an address; `None` while it has one.
+    /// When the validator stopped having a running pod with an address. `None` while it has one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lost: Option<Timestamp>,
-    /// Whether it has not voted since it joined. Absent means that it has voted, or that an earlier version wrote the
-    /// record: other validators wait for any member that may have voted once.
+    /// Whether the validator has not voted since it joined. Records from older releases lack this field. They default to
+    /// `false`, which is safe: restarts wait for any member that may have voted.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub never_voted: bool,
 }
 
-/// Annotation `stellar.org/last-restart`: prevents a second restart for the same view.
+/// The `stellar.org/last-restart` annotation, which prevents a second restart for the same view.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LastRestart {
-    /// The `since` of the slot in which the restart happened.
+    /// When the slot for this restart was granted.
     pub at: Timestamp,
-    /// The view that the new pod had to load.
+    /// The view that the new pod was meant to load.
     pub view: View,
-    /// The pod that the restart had to replace. Absent in records of earlier versions.
+    /// The pod that the restart was meant to replace. Records from older releases lack this field.
     #[serde(default, rename = "podUID", skip_serializing_if = "Option::is_none")]
     pub pod_uid: Option<String>,
 }
 
-/// Annotation `stellar.org/loaded-peers`: the view that a pod without a report is assumed to have loaded at its start.
+/// The `stellar.org/loaded-peers` annotation: the view that a pod is assumed to have, if it does not report its view.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AssumedLoad {
     #[serde(rename = "podUID")]

@@ -1,4 +1,7 @@
-//! What the Lease of a network remembers beyond its slots, and what a waiting template would change.
+//! The history of a rollout, which is stored in the network's Lease next to its restart slots.
+//!
+//! If a change breaks one validator, it must not reach the rest of the group (rule R18). A slot ends or disappears with
+//! its validator, so the Lease separately records which validators received a change and which were deleted.
 
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
@@ -6,14 +9,15 @@ use serde::{Deserialize, Serialize};
 use super::snapshot::ListId;
 use crate::peers::NodeId;
 
-/// Annotation [`ROLLOUT`](crate::labels::ROLLOUT). It outlives the validators that it names.
+/// The [`ROLLOUT`](crate::labels::ROLLOUT) annotation of a Lease. It outlives the validators that it names.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct RolloutRecord {
-    /// The oldest first.
+    /// Ordered from oldest to newest.
     pub(crate) changed: Vec<ChangedValidator>,
     pub(crate) deleted: Vec<DeletedValidator>,
-    /// The beginning of each slot that it covers. Any other slot is from an earlier release, which leaves the record alone.
+    /// The start times of the slots that this record accounts for. Any other slot was granted by an older release, which
+    /// does not update the record.
     pub(crate) slots: Vec<Timestamp>,
 }
 
@@ -23,35 +27,39 @@ impl RolloutRecord {
     }
 }
 
-/// A voter that got a changed template in the present rollout of its group (rule R18).
+/// A voting validator that received a new pod template during its group's current rollout.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct ChangedValidator {
     pub(crate) group: ListId,
     pub(crate) node: NodeId,
-    /// The uid of the slot's holder; `None` if that was gone before it came on record.
+    /// The validator's UID, or `None` if it was deleted before it could be recorded.
     pub(crate) uid: Option<String>,
-    /// When its slot began.
+    /// When the validator's slot began.
     pub(crate) since: Timestamp,
-    /// The key with which it voted; `None` for a pod without the sidecar.
+    /// The public key with which the validator voted, or `None` if its pod had no sidecar.
     pub(crate) key: Option<String>,
-    /// The hash or revision of the template that it had before. A return to that one is a revert.
+    /// The hash or revision of the previous template. Going back to that template counts as a revert.
     pub(crate) earlier: Option<String>,
-    /// Whether it has voted elsewhere, or with a template that ends its protection. It may then be out of sight, and still run.
+    /// Whether the validator has since voted in another group, or with a template that ends its protection. It may then
+    /// still be running even though the operator no longer sees it.
     #[serde(default, rename = "hasLeft")]
     pub(crate) has_left: bool,
 }
 
-/// The key of a deleted validator that a quorum set still names. It would otherwise look like one outside the cluster.
+/// A deleted validator whose key is still in a quorum set. Without this entry, the key would be mistaken for that of a
+/// validator outside the cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct DeletedValidator {
     pub(crate) group: ListId,
     pub(crate) key: String,
 }
 
-/// The two specs of a StellarNode whose template waits, as hashes that leave out peers and the quorum set.
+/// The old and new spec hashes of a StellarNode whose pod template is waiting to be rolled out.
+///
+/// The hashes exclude the peers and the quorum set, so they are equal if nothing else changes.
 #[derive(Clone, Debug)]
 pub(crate) struct PendingUpdate {
-    /// `None` for a template of an earlier release.
+    /// `None` if the current template was built by an older release.
     pub(crate) from: Option<String>,
     pub(crate) to: String,
 }

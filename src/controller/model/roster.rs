@@ -1,7 +1,8 @@
-//! One record for each validator: its workload, volume, upgrades, organisation, and the answers of its pod.
+//! The roster: everything that discovery knows about each validator beyond the public [`Validator`] struct.
 //!
-//! The released [`Validator`] can gain no field, so a record has that and its [`Details`]. Each source of validators makes
-//! whole records. All of it is untrusted input (rule R10).
+//! Adding a field to `Validator` would be a breaking change, so newer data lives in [`Details`]. StellarNodes and
+//! user-managed nodes are both converted into a [`Record`] with these two parts. The `Validator` then goes into the
+//! snapshot, and the `Details` into the [`Roster`]. All of this is untrusted input (rule R10).
 
 use std::sync::{Arc, LazyLock};
 
@@ -40,67 +41,69 @@ impl Record {
     }
 }
 
-/// Each cycle copies it to add the answers, so its large parts are shared.
+/// The private half of a validator's record. Every cycle clones it to add poll results, so the large fields are shared.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Details {
     /// `None` for a StellarNode.
     pub(crate) user_managed: Option<Box<UserManagedNode>>,
-    /// Whether the pod of a StellarNode has a `health` container to ask.
+    /// Whether the node is a StellarNode whose pod has a `health` sidecar.
     pub(crate) has_sidecar: bool,
-    /// `None` if nothing can be learnt from its pod.
+    /// `None` if the pod offers nothing to diagnose.
     pub(crate) diagnostics_target: Option<Arc<DiagnosticsTarget>>,
     pub(crate) volume: Shared<VolumeState>,
     pub(crate) upgrades: Shared<UpgradeState>,
-    /// `None` unless its spec or its pod names a validator of its home domain.
+    /// `None` unless the spec or the pod names a validator with the same home domain.
     pub(crate) organisation: Option<OrgMembership>,
-    /// The annotation [`RESTART_ANYWAY`](crate::labels::RESTART_ANYWAY).
+    /// The value of the [`RESTART_ANYWAY`](crate::labels::RESTART_ANYWAY) annotation.
     pub(crate) restart_anyway: Option<String>,
+    /// The reason, as recorded on the pod, why quorum reports block its restart.
     pub(crate) veto: Option<Arc<Veto>>,
-    /// `None` unless the template of a StellarNode is of another spec than the present one.
+    /// Set if the pod template of a StellarNode was built from an older spec.
     pub(crate) pending_update: Option<Arc<PendingUpdate>>,
     pub(crate) polled: PollResults,
 }
 
-/// What its spec, pod and status say about its ledger.
+/// What a validator's spec, pod and status say about the storage of its ledger.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct VolumeState {
-    /// Whether its data is deleted with its pod.
+    /// Whether the data is deleted together with the pod.
     pub(crate) is_ephemeral: bool,
-    /// Whether it publishes to an archive outside of its volume.
+    /// Whether the validator publishes to a history archive outside its volume.
     pub(crate) has_external_archive: bool,
     pub(crate) has_backup: bool,
     /// The stored `status.backup`.
     pub(crate) backup_status: Option<BackupStatus>,
-    /// `None` unless its pod has the container `await-ledger`.
+    /// `None` unless the pod has the `await-ledger` container, which waits for a start permit.
     pub(crate) start: Option<StartState>,
     pub(crate) comparison_request: Option<ComparisonRequest>,
-    /// The stored condition `Ledger`.
+    /// The stored `Ledger` condition.
     pub(crate) ledger_condition: Option<LedgerCondition>,
     /// The stored `status.recovery`.
     pub(crate) recovery_status: Option<RecoveryStatus>,
 }
 
-/// What the leader has heard from its pod.
+/// The results of polling a validator's sidecar.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct PollResults {
-    /// The answer of the last round. No answer means unknown.
+    /// The report from the last polling round. `None` means that the ledger is unknown.
     pub(crate) ledger_report: Option<Report>,
-    /// `None` if the pod was not asked.
+    /// `None` if the pod was not polled.
     pub(crate) progress: Option<LedgerProgress>,
-    /// The last ledger that it reported. It outlasts the pod.
+    /// The last ledger that the validator reported. It is remembered after the pod is gone.
     pub(crate) last_ledger: Option<Ledger>,
     pub(crate) maintenance: MaintenancePoll,
-    /// `None` until the pod of a guest was asked.
+    /// Set only for a user-managed node, once it has been polled.
     pub(crate) identity_report: Option<IdentityReport>,
 }
 
-/// The details of the validators of a snapshot.
+/// The details of each validator in a snapshot.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Roster {
     details: AHashMap<Arc<NodeId>, Shared<Details>>,
-    /// Without guests, no decision needs to look a validator up to tell its kind.
-    has_guests: bool,
-    /// The guests that are in no snapshot and on no list: watchers, and those whose network is not known.
+    /// Lets [`Self::user_managed`] skip its lookup in a cluster that has only StellarNodes.
+    has_user_managed: bool,
+    /// The user-managed nodes that are neither in the snapshot nor on a peer list: watchers, and nodes whose network is
+    /// still unknown.
     pub(crate) unlisted: Vec<Record>,
 }
 
@@ -112,43 +115,47 @@ impl Roster {
         }
     }
 
-    /// Takes a record, and returns its part for the snapshot.
+    /// Stores the record's details, and returns its validator for the snapshot.
     pub(crate) fn insert(&mut self, record: Record) -> Shared<Validator> {
-        self.has_guests |= record.details.user_managed.is_some();
+        self.has_user_managed |= record.details.user_managed.is_some();
         self.details.insert(record.id, record.details);
         record.validator
     }
 
-    /// A validator from a released function has the default details.
+    /// Returns a validator's details. A validator that was passed to the public API has none, and gets the defaults.
     pub(crate) fn get(&self, id: &NodeId) -> &Details {
-        static NONE: LazyLock<Details> = LazyLock::new(Details::default);
-        self.details.get(id).map_or(&NONE, |details| details)
+        static DEFAULT: LazyLock<Details> = LazyLock::new(Details::default);
+        self.details.get(id).map_or(&DEFAULT, |details| details)
     }
 
     pub(crate) fn get_mut(&mut self, id: &NodeId) -> &mut Details {
-        let known = self.details.get_key_value(id).map(|(id, _)| Arc::clone(id));
-        self.details
-            .entry(known.unwrap_or_else(|| Arc::new(id.clone())))
-            .or_default()
+        // Reuse the existing key to avoid an allocation.
+        let key = match self.details.get_key_value(id) {
+            Some((key, _)) => Arc::clone(key),
+            None => Arc::new(id.clone()),
+        };
+        self.details.entry(key).or_default()
     }
 
     pub(crate) fn user_managed(&self, validator: &Validator) -> Option<&UserManagedNode> {
-        self.has_guests
-            .then(|| self.get(&validator.id).user_managed.as_deref())?
+        if !self.has_user_managed {
+            return None;
+        }
+        self.get(&validator.id).user_managed.as_deref()
     }
 
     pub(crate) fn is_user_managed(&self, validator: &Validator) -> bool {
         self.user_managed(validator).is_some()
     }
 
-    /// In no order.
+    /// Returns the pods to diagnose, in arbitrary order.
     pub(crate) fn diagnostics_targets(&self) -> impl Iterator<Item = &DiagnosticsTarget> + Clone {
         self.details
             .values()
             .filter_map(|details| details.diagnostics_target.as_deref())
     }
 
-    pub(crate) fn any(&self, test: impl Fn(&Details) -> bool) -> bool {
-        self.details.values().any(|details| test(details))
+    pub(crate) fn any(&self, predicate: impl Fn(&Details) -> bool) -> bool {
+        self.details.values().any(|details| predicate(details))
     }
 }

@@ -1,4 +1,7 @@
-//! The namespaces that the operator watches: all, or some.
+//! The namespaces that the operator watches.
+//!
+//! A Kubernetes watch covers either the whole cluster or a single namespace, so a [`Scope`] of several namespaces is
+//! split into one [`ScopePart`] for each watch.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -7,7 +10,7 @@ use std::fmt;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Scope {
     All,
-    /// These namespaces. A set, because each must be watched only once.
+    /// Only these namespaces.
     Namespaces(BTreeSet<String>),
 }
 
@@ -39,7 +42,7 @@ impl ScopePart {
         Self(Some(name.to_owned()))
     }
 
-    /// Its namespace; `None` for all.
+    /// Returns the namespace, or `None` if this part covers the whole cluster.
     pub fn name(&self) -> Option<&str> {
         self.0.as_deref()
     }

@@ -1,6 +1,8 @@
-//! One type for all conditions, and the severity of each reason.
+//! Rates every status condition as healthy, waiting, or in need of the user's attention.
 //!
-//! `Stalled`, `peers` and `wait` learn only here what needs a person.
+//! The conditions are defined by several unrelated enums. This module converts them all to a single [`Condition`] type
+//! with a [`Severity`]. The `Stalled` condition and the `peers` and `wait` commands all use this rating, so they agree on
+//! when the user has to act.
 
 use std::collections::HashMap;
 use std::sync::LazyLock;
@@ -17,12 +19,12 @@ use Severity::{Healthy, NeedsUser, Waiting};
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Severity {
     Healthy,
-    /// It passes by itself.
+    /// The condition is expected to resolve without intervention.
     Waiting,
     NeedsUser,
 }
 
-/// A condition of any type, without time and generation.
+/// A condition of any type, without its timestamp and generation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Condition<'a> {
     pub(crate) r#type: &'static str,
@@ -30,17 +32,17 @@ pub(crate) struct Condition<'a> {
     pub(crate) reason: &'static str,
     pub(crate) message: &'a str,
     pub(crate) severity: Severity,
-    /// Whether the log and an Event report it when it begins.
+    /// Whether a warning is logged and emitted as an Event when the condition appears.
     pub(crate) warns: bool,
 }
 
 impl<'a> Condition<'a> {
-    /// The conditions in the status of a node that the operator can have written.
+    /// Returns each condition in the node's status that the operator could have written, paired with its raw form.
     pub(crate) fn stored(node: &'a StellarNode) -> impl Iterator<Item = (Self, &'a crd::Condition)> {
-        let all = node.status.iter().flat_map(|status| &status.conditions);
-        all.filter_map(|stored| {
-            let known = *KNOWN.get(&[&*stored.r#type, &*stored.status, &*stored.reason])?;
-            Some((known.saying(&stored.message), stored))
+        let conditions = node.status.iter().flat_map(|status| &status.conditions);
+        conditions.filter_map(|stored| {
+            let known = *KNOWN_CONDITIONS.get(&[&*stored.r#type, &*stored.status, &*stored.reason])?;
+            Some((known.with_message(&stored.message), stored))
         })
     }
 
@@ -48,7 +50,8 @@ impl<'a> Condition<'a> {
         self.r#type == r#type.as_str()
     }
 
-    /// What tells kstatus of this condition: `Stalled` if it needs a person, and else `Reconciling`.
+    /// Summarises this condition for kstatus, which GitOps tools use to judge health: as `Stalled` if the user has to
+    /// act, and as `Reconciling` otherwise.
     pub(crate) fn as_kstatus(self) -> Self {
         let r#type = if self.severity == NeedsUser {
             ConditionType::Stalled
@@ -64,41 +67,52 @@ impl<'a> Condition<'a> {
         }
     }
 
-    /// What is left of `Voting=True` if only a probe of somebody else says so; `None` for any other condition.
+    /// Downgrades `Voting=True` to `Unknown`, for a pod whose readiness probe is not the operator's and so does not prove
+    /// that it votes. Returns `None` for any other condition.
     pub(crate) fn as_unverified_voting(self) -> Option<Self> {
-        (self.has_type(ConditionType::Voting) && self.status == "True").then_some(Self {
+        if !self.has_type(ConditionType::Voting) || self.status != "True" {
+            return None;
+        }
+
+        Some(Self {
             status: "Unknown",
             ..self
         })
     }
 
-    fn saying(self, message: &'a str) -> Self {
+    fn with_message(self, message: &'a str) -> Self {
         Self { message, ..self }
     }
 }
 
-/// Each condition without its message, by type, status and reason.
-static KNOWN: LazyLock<HashMap<[&str; 3], Condition<'static>>> = LazyLock::new(|| {
-    let released = Reason::all().into_iter();
-    let all = released
-        .flat_map(|reason| [true, false].map(|status| of_reason(reason, status)))
-        .chain(LedgerReason::VARIANTS.iter().copied().map(of_ledger))
-        .chain(UpgradedReason::VARIANTS.iter().copied().map(of_upgrade))
-        .chain(ProblemReason::VARIANTS.iter().copied().map(of_trouble));
-    let progress = all
+/// Every condition that the operator can write, with an empty message, keyed by type, status and reason.
+static KNOWN_CONDITIONS: LazyLock<HashMap<[&str; 3], Condition<'static>>> = LazyLock::new(|| {
+    let conditions = Reason::all()
+        .into_iter()
+        .flat_map(|reason| [from_reason(reason, true), from_reason(reason, false)])
+        .chain(LedgerReason::VARIANTS.iter().copied().map(from_ledger_reason))
+        .chain(UpgradedReason::VARIANTS.iter().copied().map(from_upgraded_reason))
+        .chain(ProblemReason::VARIANTS.iter().copied().map(from_problem_reason));
+    let summaries = conditions
         .clone()
-        .filter(|one| one.severity > Healthy)
+        .filter(|condition| condition.severity > Healthy)
         .map(Condition::as_kstatus);
-    all.chain(progress)
-        .chain(of_reason(Voting::PodReady.into(), true).as_unverified_voting())
-        .map(|one| ([one.r#type, one.status, one.reason], one))
+    let unverified_voting = from_reason(Voting::PodReady.into(), true).as_unverified_voting();
+
+    conditions
+        .chain(summaries)
+        .chain(unverified_voting)
+        .map(|condition| ([condition.r#type, condition.status, condition.reason], condition))
         .collect()
 });
 
-fn of_reason(reason: Reason, status: bool) -> Condition<'static> {
-    let when = |holds: bool, severity| if holds { severity } else { Healthy };
+fn healthy_unless(is_abnormal: bool, severity: Severity) -> Severity {
+    if is_abnormal { severity } else { Healthy }
+}
+
+fn from_reason(reason: Reason, status: bool) -> Condition<'static> {
     let severity = match reason {
-        // Another condition says why these do not hold.
+        // These are normally `True`. If the user has to act, another condition gives the cause.
         Reason::Ready(_)
         | Reason::Joined(_)
         | Reason::PeerGroupJoined(_)
@@ -110,27 +124,30 @@ fn of_reason(reason: Reason, status: bool) -> Condition<'static> {
             | PeersReady::RestartPending
             | PeersReady::NotJoined
             | PeersReady::NotReported,
-        ) => when(!status, Waiting),
+        ) => healthy_unless(!status, Waiting),
         Reason::Reachable(_)
         | Reason::Voting(Voting::LeftBehind)
         | Reason::PeersReady(PeersReady::ListUnreadable | PeersReady::NetworkConflict | PeersReady::NotOurs) => {
-            when(!status, NeedsUser)
+            healthy_unless(!status, NeedsUser)
         }
+
+        // These are normally `False` or absent.
         Reason::Progressing(_)
         | Reason::Reconciling(_)
         | Reason::PodBlocked(PodBlocked::AwaitsQuorumSet)
         | Reason::Degraded(Degraded::NoArchive)
         | Reason::UpdatePending(
             UpdatePending::WaitsForTurn | UpdatePending::Rolling | UpdatePending::NotWritten | UpdatePending::Drifted,
-        ) => when(status, Waiting),
+        ) => healthy_unless(status, Waiting),
         Reason::ConfigInvalid(_)
         | Reason::Degraded(_)
         | Reason::PodBlocked(_)
         | Reason::RolloutStalled(_)
         | Reason::SeedInUse(_)
         | Reason::Stalled(_)
-        | Reason::UpdatePending(_) => when(status, NeedsUser),
+        | Reason::UpdatePending(_) => healthy_unless(status, NeedsUser),
     };
+
     Condition {
         r#type: ConditionType::from(reason).as_str(),
         status: if status { "True" } else { "False" },
@@ -141,7 +158,7 @@ fn of_reason(reason: Reason, status: bool) -> Condition<'static> {
     }
 }
 
-fn of_ledger(reason: LedgerReason) -> Condition<'static> {
+fn from_ledger_reason(reason: LedgerReason) -> Condition<'static> {
     use LedgerReason as R;
     let (severity, warns) = match reason {
         R::NewSeed => (Healthy, true),
@@ -155,6 +172,7 @@ fn of_ledger(reason: LedgerReason) -> Condition<'static> {
         | R::ArchiveUnreadable
         | R::ForeignArchive => (NeedsUser, true),
     };
+
     Condition {
         r#type: ledger_condition::CONDITION,
         status: if severity == Healthy { "True" } else { "False" },
@@ -165,14 +183,15 @@ fn of_ledger(reason: LedgerReason) -> Condition<'static> {
     }
 }
 
-/// A vote can be weeks ahead, so no rollout waits for one.
-fn of_upgrade(reason: UpgradedReason) -> Condition<'static> {
+/// A pending upgrade counts as healthy. Its vote may be weeks away, and no rollout should wait for that.
+fn from_upgraded_reason(reason: UpgradedReason) -> Condition<'static> {
     use UpgradedReason as R;
     let (severity, warns) = match reason {
         R::Applied | R::Armed | R::Waiting | R::NotReported | R::Expired => (Healthy, false),
         R::ProtocolZero => (Healthy, true),
         R::Refused => (NeedsUser, true),
     };
+
     Condition {
         r#type: upgrade_votes::CONDITION,
         status: reason.status(),
@@ -183,7 +202,7 @@ fn of_upgrade(reason: UpgradedReason) -> Condition<'static> {
     }
 }
 
-fn of_trouble(reason: ProblemReason) -> Condition<'static> {
+fn from_problem_reason(reason: ProblemReason) -> Condition<'static> {
     Condition {
         r#type: reason.condition_type(),
         status: "False",
@@ -196,9 +215,10 @@ fn of_trouble(reason: ProblemReason) -> Condition<'static> {
 
 impl<'a> From<&'a Finding> for Condition<'a> {
     fn from(finding: &'a Finding) -> Self {
-        let mut condition = of_reason(finding.reason, finding.status).saying(&finding.message);
+        let mut condition = from_reason(finding.reason, finding.status).with_message(&finding.message);
         condition.warns = finding.warns;
-        // Such as a pod whose volume is still being made.
+
+        // A blocked pod without a warning is only waiting, for example for its volume to be provisioned.
         if condition.has_type(ConditionType::PodBlocked) && !finding.warns {
             condition.severity = Waiting;
         }
@@ -207,19 +227,19 @@ impl<'a> From<&'a Finding> for Condition<'a> {
 }
 
 impl<'a> From<&'a LedgerCondition> for Condition<'a> {
-    fn from(note: &'a LedgerCondition) -> Self {
-        of_ledger(note.reason).saying(&note.message)
+    fn from(ledger: &'a LedgerCondition) -> Self {
+        from_ledger_reason(ledger.reason).with_message(&ledger.message)
     }
 }
 
 impl<'a> From<&'a UpgradedCondition> for Condition<'a> {
     fn from(upgraded: &'a UpgradedCondition) -> Self {
-        of_upgrade(upgraded.reason).saying(&upgraded.message)
+        from_upgraded_reason(upgraded.reason).with_message(&upgraded.message)
     }
 }
 
 impl<'a> From<&'a Problem> for Condition<'a> {
-    fn from(trouble: &'a Problem) -> Self {
-        of_trouble(trouble.reason).saying(&trouble.message)
+    fn from(problem: &'a Problem) -> Self {
+        from_problem_reason(problem.reason).with_message(&problem.message)
     }
 }

@@ -1,6 +1,7 @@
-//! The input of one discovery cycle: validators, their StatefulSets and pods, published lists, and slots.
+//! The state of the cluster that one discovery cycle works on: validators, peer lists, budgets and restart slots.
 //!
-//! Plain data without a client. `observe` fills it from the reflector caches; tests build it by hand.
+//! These types are plain data, reduced to the fields that decisions need. `observe` fills them from the reflector
+//! caches, and tests build them directly.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -26,347 +27,366 @@ use crate::util::shared::Shared;
 pub struct Snapshot {
     /// The time at which the snapshot was taken.
     pub now: Timestamp,
-    /// Every StellarNode of type Validator in the watched namespaces.
+    /// The validators in the watched namespaces.
     pub validators: Vec<Shared<Validator>>,
-    /// StellarNodes that cannot be parsed. Decisions keep everything known about them unchanged.
+    /// The StellarNodes that cannot be parsed. Decisions keep everything known about them unchanged.
     pub unreadable: BTreeSet<NodeId>,
-    /// Namespace and public key of each pod that runs without a StellarNode, such as on a machine that cannot be
-    /// reached.
+    /// The namespace and public key of each pod that outlived its StellarNode, for example on an unreachable machine.
     pub keys_without_node: BTreeSet<(String, String)>,
-    /// The ConfigMaps that hold a list, or whose name a validator refers to.
+    /// The ConfigMaps that contain a peer list, or that a validator names as its peer list.
     pub lists: BTreeMap<ListId, SharedList>,
-    /// The PodDisruptionBudgets of this operator, by the list whose name they have.
+    /// The operator's PodDisruptionBudgets. Each has the name of its group's peer list.
     pub budgets: BTreeMap<ListId, PublishedBudget>,
-    /// The slots, by the short hash of their network.
+    /// The restart slots, keyed by the short hash of their network.
     pub slots: BTreeMap<String, SlotLease>,
     /// Namespaces whose restarts are paused.
     pub paused_namespaces: BTreeSet<String>,
 }
 
 impl Snapshot {
-    /// The known-peers ConfigMap of this name; `None` if there is none.
+    /// Returns the ConfigMap of a peer list, if it exists.
     pub fn list(&self, id: &ListId) -> Option<&PublishedList> {
         self.lists.get(id).map(|published| &**published)
     }
 
-    /// These namespaces, and those whose lists are joined with theirs.
+    /// Extends `namespaces` with all namespaces whose peer lists are joined with theirs, directly or indirectly.
     pub(crate) fn with_joined_namespaces(&self, mut namespaces: BTreeSet<String>) -> BTreeSet<String> {
         let pairs = self.slots.values().flat_map(|lease| &lease.joined);
-        let pairs = pairs.map(|(one, other)| [&one.namespace, &other.namespace]);
-        while let Some(pair) = pairs
+
+        // Repeat until no pair has just one of its two sides in the set.
+        while let Some((left, right)) = pairs
             .clone()
-            .find(|[one, other]| namespaces.contains(*one) != namespaces.contains(*other))
+            .find(|(left, right)| namespaces.contains(&left.namespace) != namespaces.contains(&right.namespace))
         {
-            namespaces.extend(pair.map(String::clone));
+            namespaces.insert(left.namespace.clone());
+            namespaces.insert(right.namespace.clone());
         }
+
         namespaces
     }
 }
 
-/// The key of a known-peers ConfigMap.
+/// Identifies the ConfigMap of a peer list, and thereby its group.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct ListId {
     pub namespace: String,
     pub name: String,
 }
 
-/// A StellarNode of type Validator with its StatefulSet and pod.
+/// A validator with its StatefulSet and pod.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Validator {
     pub id: NodeId,
-    /// Its uid: a node that was deleted and created again has another one.
+    /// Distinguishes the node from an earlier node with the same name.
     pub uid: String,
     pub created: Timestamp,
-    /// The network it takes part in.
     pub network: Network,
-    /// The ConfigMap with its peer list; validators of one ConfigMap form a group.
+    /// The peer list. Validators that share a peer list form a group.
     pub list: ListId,
-    /// The peer group across namespaces that its spec asks for.
+    /// The cross-namespace peer group that the spec requests.
     pub peer_group: Option<PeerGroup>,
-    /// The peer port in its spec; the running pod may still use another.
+    /// The peer port in the spec. The running pod may still use a different port.
     pub spec_port: u16,
-    /// Whether it is suspended: it has no pod then.
+    /// Whether the spec requests that the validator be stopped.
     pub suspended: bool,
     pub deleting: bool,
+    /// Whether the user has paused this validator's restarts.
     pub paused: bool,
-    /// The hash of the pending change that a person approved.
+    /// The hash of the pending change that the user approved.
     pub approved: Option<String>,
-    /// When anything but its status last changed; `None` if unknown.
+    /// When any part of the node other than its status last changed, if known.
     pub changed: Option<Timestamp>,
-    /// Identity of the pod template that it is to have, see [`template`](super::template); `None` for an invalid spec.
+    /// The [identity](super::template) of the desired pod template, or `None` if the spec is invalid.
     pub spec_hash: Option<String>,
-    /// Name of another validator's pod or StatefulSet that still has the seed of this validator's new spec.
+    /// The name of another validator's pod or StatefulSet that still uses the seed in this validator's new spec.
     pub seed_held_by: Option<String>,
-    /// The public key that its pod reports, or reported last; `None` if it never did.
+    /// The public key that the validator's pod last reported.
     pub public_key: Option<String>,
-    /// The quorum set of its spec; `None` if the spec is invalid or its public key unknown. Validators with equal sets
-    /// share one.
+    /// The desired quorum set, or `None` if the spec is invalid or the public key is unknown. Equal sets are shared.
     pub quorum_set: Option<Arc<QuorumSet>>,
-    /// What that set is made from; `None` if the spec has a set of its own, or none.
+    /// Set if the spec requests a generated quorum set.
     pub made_quorum: Option<MadeQuorum>,
-    /// The membership recorded in its status, the fallback while its StatefulSet is missing.
+    /// The copy of the membership record in the node's status, which is used while the StatefulSet is missing.
     pub mirror: Option<MemberRecord>,
-    /// What the StellarNode controller said in its status.
+    /// The progress that the StellarNode controller reported in the node's status.
     pub verdict: Verdict,
+    /// The StatefulSet.
     pub workload: Option<Workload>,
-    /// Its pod, terminating ones included.
+    /// The pod, even if it is terminating.
     pub pod: Option<Pod>,
 }
 
 impl Validator {
-    /// Whether the spec asks for a running pod.
+    /// Returns `true` if the validator is active: it is not suspended, being deleted or scaled to zero.
     pub fn is_wanted(&self) -> bool {
         !self.suspended && !self.deleting && self.workload.as_ref().is_none_or(|workload| workload.replicas > 0)
     }
 
-    /// When its pod template was last to change: by its spec, or by a quorum set that the operator made.
+    /// Returns when a change was last requested, either by an edit of the node or by a newly generated quorum set.
     pub fn asked(&self) -> Option<Timestamp> {
-        let made = self.made_quorum.as_ref().and_then(|made| made.present.as_ref());
-        self.changed.max(made.map(|made| made.since.0))
+        let generated = self
+            .made_quorum
+            .as_ref()
+            .and_then(|generated| generated.present.as_ref());
+        self.changed.max(generated.map(|generated| generated.since.0))
     }
 
-    /// Whether its pod is Ready, which means that it takes part in consensus.
+    /// Returns `true` if the pod is Ready, which means that the validator takes part in consensus.
     pub fn is_voting(&self) -> bool {
         self.pod
             .as_ref()
             .is_some_and(|pod| !pod.deleting && pod.voting_since.is_some())
     }
 
-    /// Whether the operator has neither built its StatefulSet nor been given it.
+    /// Returns `true` if the StatefulSet was neither built by the operator nor handed over to it.
     pub(crate) fn has_foreign_pod(&self) -> bool {
         self.workload
             .as_ref()
             .is_some_and(|workload| !workload.ours && !workload.reports)
     }
 
-    /// Whether its pod votes and may be replaced at any moment: its StatefulSet has a newer template than the pod, or
-    /// the StatefulSet controller has not observed the newest spec yet.
+    /// Returns `true` if the pod is voting, but Kubernetes may replace it at any moment.
+    ///
+    /// That is the case if the pod is outdated, or if the StatefulSet controller has not yet seen the latest spec.
     pub fn is_about_to_go(&self) -> bool {
         let (Some(workload), Some(pod)) = (&self.workload, &self.pod) else {
             return false;
         };
-        let pending = !workload.observed || workload.is_outdated(pod);
-        self.is_wanted() && self.is_voting() && pending && !workload.waits_for_person
+
+        let is_update_pending = !workload.observed || workload.is_outdated(pod);
+        self.is_wanted() && self.is_voting() && is_update_pending && !workload.waits_for_person
     }
 
-    /// What keeps its pod from running, or from being created; `None` while nothing is known to.
+    /// Returns what prevents the pod from being created or from running, if anything is known to.
     pub fn blocked(&self) -> Option<&Blocked> {
-        match &self.pod {
-            Some(pod) => pod.blocked.as_ref(),
-            None => {
-                let workload = self.workload.as_ref().filter(|_| self.is_wanted())?;
-                let (at, blocked) = workload.refused.as_ref()?;
-                // An Event outlives its cause. It counts if it is newer than the pod that a member had; Events have
-                // whole seconds.
-                let is_new = workload.member.as_ref().is_none_or(|member| {
-                    let lost = member.lost.map(Timestamp::as_second);
-                    lost.is_some_and(|lost| at.as_second() >= lost)
-                });
-                is_new.then_some(blocked)
+        if let Some(pod) = &self.pod {
+            return pod.blocked.as_ref();
+        }
+        if !self.is_wanted() {
+            return None;
+        }
+
+        let workload = self.workload.as_ref()?;
+        let (refused_at, blocked) = workload.refused.as_ref()?;
+
+        // The rejection comes from an Event, which outlives its cause. Ignore it if it predates the loss of a member's
+        // last pod. Event timestamps have a resolution of one second.
+        if let Some(member) = &workload.member {
+            let pod_lost_at = member.lost?;
+            if refused_at.as_second() < pod_lost_at.as_second() {
+                return None;
             }
         }
+
+        Some(blocked)
     }
 
-    /// The end of the time in which a validator that serves its peers is expected to start voting; `None` for all
-    /// others.
+    /// Returns the time by which a validator that is catching up should vote, unless that time has passed.
     ///
-    /// The pod only shows that its stellar-core serves its peers. A stellar-core that is behind its network may have to
-    /// wait for the next checkpoint in a history archive. That time counts from the start of its container.
+    /// A stellar-core that is behind its network may have to wait for the next checkpoint in a history archive. The pod
+    /// does not show this, so it is simply allowed `catch_up` from the start of its container.
     pub fn catches_up_until(&self, now: Timestamp, catch_up: Duration) -> Option<Timestamp> {
-        let pod = self.pod.as_ref().filter(|pod| pod.ready && !pod.deleting)?;
+        let pod = self.pod.as_ref().filter(|pod| pod.serves_without_voting())?;
         let started = pod.started.filter(|started| is_credible(*started, now))?;
-        let end = later(started, catch_up);
-        (pod.voting_since.is_none() && end > now).then_some(end)
+
+        let deadline = later(started, catch_up);
+        if deadline > now { Some(deadline) } else { None }
     }
 
-    /// The time from which the validator counts as left behind: its stellar-core has served and not voted for twice
-    /// `catch_up`. An archive that a running network only just got needs that long until its first checkpoint.
+    /// Returns the time from which a validator that serves its peer port without voting counts as left behind.
+    ///
+    /// The limit is twice `catch_up`, because an archive that was just added to a running network needs that long to
+    /// publish its first checkpoint.
     pub fn left_behind_from(&self, now: Timestamp, catch_up: Duration) -> Option<Timestamp> {
-        let pod = self
-            .pod
-            .as_ref()
-            .filter(|pod| pod.ready && !pod.deleting && pod.voting_since.is_none())?;
+        let pod = self.pod.as_ref().filter(|pod| pod.serves_without_voting())?;
         let started = pod.started.filter(|started| is_credible(*started, now))?;
-        let silent = pod.silent_since.filter(|since| is_credible(*since, now));
-        Some(later(
-            started.max(silent.unwrap_or(started)),
-            catch_up.saturating_mul(2),
-        ))
+
+        let not_voting_since = match pod.silent_since {
+            Some(since) if is_credible(since, now) => started.max(since),
+            _ => started,
+        };
+        Some(later(not_voting_since, catch_up.saturating_mul(2)))
     }
 }
 
+/// A validator's StatefulSet.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Workload {
     pub name: String,
     pub resource_version: String,
-    /// Whether it carries our managed-by label. The operator never writes one without it (rule R7).
+    /// Whether the StatefulSet has the operator's `managed-by` label. If not, it is left alone (rule R7).
     pub ours: bool,
     pub replicas: i32,
     /// Whether the StatefulSet controller has observed the current spec, so that `update_revision` is up to date.
     pub observed: bool,
     pub update_revision: Option<String>,
-    /// Whether the update strategy is `OnDelete` or has a partition: each update then needs a person.
+    /// Whether the update strategy is `OnDelete` or has a partition, so that Kubernetes does not replace the pod itself.
     pub waits_for_person: bool,
-    /// Whether Kubernetes accepts an update to the StatefulSet that we build: some fields are immutable.
+    /// Whether the immutable fields allow an update to the StatefulSet that the operator would build.
     pub convertible: bool,
-    /// Whether its pods report which peers they loaded (they have our `render-config`).
+    /// Whether the pods have the operator's `render-config` container, which reports the peers that they loaded.
     pub reports: bool,
-    /// The port on which its pods serve their history archive.
+    /// The port on which the pods serve their history archive.
     pub history: Option<u16>,
-    /// Identity of the stored pod template.
+    /// The [identity](super::template) of the stored pod template.
     pub spec_hash: Option<String>,
-    /// What another program changed in that template.
+    /// The changes that another program made to the pod template.
     pub drift: Option<Drift>,
-    /// The membership, which must outlive pods and operator restarts.
+    /// The validator's group membership, which must outlive pods and operator restarts.
     pub member: Option<MemberRecord>,
-    /// The last restart for peers.
+    /// The last restart that was made to load new peers.
     pub last_restart: Option<LastRestart>,
-    /// The `since` of the slot that the operator last gave back unused.
+    /// Identifies the last slot that was returned unused, by its [`Slot::since`].
     pub given_back: Option<Timestamp>,
-    /// The peers that a pod without a report is assumed to have loaded.
+    /// The peers that the pod is assumed to have loaded, if it does not report them.
     pub assumed: Option<AssumedLoad>,
-    /// Why the API server refused its pod the last time, and when that was.
+    /// When and why the API server last refused to create the pod.
     pub refused: Option<(Timestamp, Blocked)>,
 }
 
 impl Workload {
-    /// Whether the pod is not of the current template and is not terminating.
+    /// Returns `true` if the pod was created from an older template and is not terminating yet.
     pub fn is_outdated(&self, pod: &Pod) -> bool {
-        let known = self.observed && self.update_revision.is_some();
-        known && !pod.deleting && pod.revision != self.update_revision
+        let is_revision_known = self.observed && self.update_revision.is_some();
+        is_revision_known && !pod.deleting && pod.revision != self.update_revision
     }
 }
 
+/// A validator's pod.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Pod {
     pub uid: String,
     pub resource_version: String,
     pub name: String,
     pub deleting: bool,
-    /// Whether its phase is Running.
+    /// Whether the pod's phase is `Running`.
     pub running: bool,
     pub ip: Option<String>,
     /// The peer port that the pod declares.
     pub port: Option<u16>,
-    /// The label `controller-revision-hash`.
+    /// The value of the `controller-revision-hash` label.
     pub revision: Option<String>,
-    /// The list that it mounts, as the value of the label [`PEERS`](labels::PEERS); `None` without that label.
+    /// The value of the [`PEERS`](labels::PEERS) label, which identifies the peer list that the pod mounts.
     pub list: Option<String>,
-    /// Whether it has another quorum set than the spec has now.
+    /// Whether the pod's quorum set differs from the desired set.
     pub has_older_quorum_set: bool,
-    /// Whether its `health` container makes stellar-core dial members that join or move.
+    /// Whether the `health` sidecar makes stellar-core connect to members that join or move.
     pub dials_peers: bool,
-    /// When its `render-config` finished reading the list.
+    /// When the `render-config` container finished reading the peer list.
     pub rendered: Option<Timestamp>,
-    /// Start time of its core container.
+    /// When the stellar-core container started.
     pub started: Option<Timestamp>,
-    /// Whether its core container is ready, which means that it serves the peer port.
+    /// Whether the stellar-core *container* is ready, which only means that it serves the peer port.
     pub ready: bool,
-    /// Since when the pod is Ready, which means that stellar-core takes part in consensus.
+    /// When the whole *pod* became Ready, which means that stellar-core takes part in consensus.
     pub voting_since: Option<Timestamp>,
-    /// Since when the pod is not Ready; `None` where it is Ready or has no such condition.
+    /// Since when the pod has not been Ready. `None` if it is Ready or has no such condition.
     pub silent_since: Option<Timestamp>,
-    /// How long this process has seen it vote, by a monotonic clock; `None` without such a measurement, and for a
-    /// validator without a slot.
+    /// How long this process has seen the pod vote, by a monotonic clock. It is measured only for the holder of a slot.
     pub voted_for: Option<Duration>,
-    /// Whether its stellar-core answers the operator as a peer; false if it was not asked.
+    /// Whether stellar-core responds to probes of its peer port. `false` if it has not been probed.
     pub answers: bool,
-    /// The peers that it reports to have loaded; `None` without a report.
+    /// The pod's report of the peers that it loaded.
     pub report: Option<Report>,
-    /// What keeps it from running; `None` while nothing is known to.
     pub blocked: Option<Blocked>,
 }
 
-/// What keeps a pod from running.
+/// A problem that prevents a pod from running.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Blocked {
     pub reason: PodBlocked,
-    /// The container, and the words of the scheduler or the kubelet.
+    /// The affected container, and the message from the scheduler or the kubelet.
     pub message: String,
-    /// Whether it usually passes within seconds, as while a new volume is made.
+    /// Whether the problem is usually transient, such as the wait for a new volume.
     pub passes: bool,
 }
 
 impl Pod {
-    /// Whether the pod mounts another list than `list`: a restart would not load `list`.
+    /// Returns `true` if the pod mounts a peer list other than `list`, so that a restart would not load `list`.
     pub fn mounts_another(&self, list: &ListId) -> bool {
         let value = labels::peers_value(&list.name);
         self.list.as_ref().is_some_and(|mounted| *mounted != value)
     }
 
-    /// The current peer address; `fallback` is the port of a pod that declares none.
+    /// Returns the peer address (`IP:PORT`) and the port of a running pod. `fallback` is used if it declares no port.
     pub fn address(&self, fallback: u16) -> Option<(String, u16)> {
+        if !self.running || self.deleting {
+            return None;
+        }
+
+        let ip = self.ip.as_ref()?;
         let port = self.port.unwrap_or(fallback);
-        let ip = self.ip.as_ref().filter(|_| self.running && !self.deleting)?;
         Some(([ip, ":", &port.to_string()].concat(), port))
+    }
+
+    fn serves_without_voting(&self) -> bool {
+        self.ready && !self.deleting && self.voting_since.is_none()
     }
 }
 
-/// A known-peers ConfigMap, with what [`peering::lists`](crate::controller::peering::lists) derives from it.
+/// A peer list ConfigMap, with a cache for what [`peering::lists`](crate::controller::peering::lists) derives from it.
 pub type SharedList = Shared<PublishedList, FromList>;
 
-/// What follows from a published list. It costs more than the rest of a decision about a group at rest.
+/// Data derived from a peer list. It is cached because it costs more than the rest of planning an unchanged group.
 #[derive(Debug)]
 pub struct FromList {
     /// The view of each member.
     pub views: Arc<Views>,
-    /// Whether the ConfigMap is as the operator writes it for that list.
+    /// Whether the ConfigMap contains exactly what the operator would write for this peer list.
     pub intact: bool,
 }
 
-/// A known-peers ConfigMap, as stored in the API server.
+/// A peer list ConfigMap, as stored in the API server.
 #[derive(Clone, Debug, PartialEq)]
 pub struct PublishedList {
-    /// Uid for the precondition of a delete.
     pub uid: String,
     pub resource_version: String,
-    /// Whether it carries our managed-by label.
+    /// Whether the ConfigMap has the operator's `managed-by` label.
     pub ours: bool,
-    /// The short hash of the network, from its label.
+    /// The short hash of the network, from the ConfigMap's label.
     pub network: Option<String>,
-    /// The settings of the operator that wrote it, see `PublishedSettings`.
+    /// The serialised `PublishedSettings` of the operator that wrote the list.
     pub settings: Option<String>,
     pub data: BTreeMap<String, String>,
-    /// Its parsed `peers.json`; `None` if it cannot be parsed.
+    /// The parsed `peers.json`, or `None` if it is invalid.
     pub list: Option<PeerList>,
 }
 
 /// The Lease that stores the slots of one network.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SlotLease {
-    /// Version for the precondition of a write; `None` while the Lease does not exist.
+    /// `None` if the Lease does not exist yet.
     pub resource_version: Option<String>,
     /// Whether the Lease could be parsed. Otherwise no validator gets a slot.
     pub readable: bool,
-    /// When the Lease was created. An earlier one may have been deleted with slots in use.
+    /// When the Lease was created. A previous Lease may have been deleted while its slots were in use.
     pub created: Option<Timestamp>,
     pub slots: Vec<Slot>,
-    /// When each namespace last got or ended a slot. Namespaces without a recent one go first.
+    /// When each namespace last started or finished a slot. For fairness, namespaces without a recent slot go first.
     pub served: BTreeMap<String, Timestamp>,
-    /// The pairs of lists in different namespaces that were joined at the request of both, each pair sorted.
+    /// The sorted pairs of peer lists in different namespaces that were joined at the request of both.
     ///
-    /// The operator keeps it in its own namespace, where users with rights in one other namespace cannot write it.
+    /// They are stored here because the Lease is in the operator's namespace, where tenants cannot write.
     pub joined: BTreeSet<(ListId, ListId)>,
 }
 
-/// Permission for one validator to go down.
+/// Permission for one validator, the *holder*, to go down for a restart.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Slot {
     pub node: NodeId,
     pub uid: String,
     pub group: ListId,
-    /// When the slot was given.
+    /// When the slot was granted.
     pub since: Timestamp,
-    /// Start of the holder's first slot, where several followed each other without a pause; absent where that is
-    /// `since`.
+    /// When the holder got its first slot, if it has held several in a row.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub began: Option<Timestamp>,
     pub cause: Cause,
     /// The spec hash that the new pod must have, if the slot is for a changed spec.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub spec_hash: Option<String>,
-    /// Uid of the pod that the slot replaces.
+    /// The UID of the pod to replace.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pod_uid: Option<String>,
     /// Whether the holder voted when it got the slot, or began to vote before it went down. The slot then ends only
@@ -375,7 +395,7 @@ pub struct Slot {
 }
 
 impl Slot {
-    /// Since when the holder has blocked the others. A spec that changes again and again does not reset it.
+    /// Returns since when the holder has blocked other restarts. Repeated spec changes do not reset this time.
     pub fn began(&self) -> Timestamp {
         self.began.unwrap_or(self.since)
     }
@@ -384,18 +404,18 @@ impl Slot {
 /// Why a validator is restarted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Cause {
-    /// Its pod template changed.
+    /// The pod template changed.
     SpecChanged,
-    /// Its pod loaded an older member list of its group.
+    /// The group's members changed after the pod loaded its peer list.
     PeersChanged,
-    /// Its group is not connected, and it lacks links.
+    /// The group is not connected, and this validator lacks links to other members.
     NotLinked,
 }
 
 impl Cause {
     pub const ALL: [Self; 3] = [Self::SpecChanged, Self::PeersChanged, Self::NotLinked];
 
-    /// The name in status, Events and metrics.
+    /// Returns the name that is used in the status, in Events and in metrics.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::SpecChanged => "SpecChanged",
@@ -408,10 +428,8 @@ impl Cause {
 /// A PodDisruptionBudget, as stored in the API server.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PublishedBudget {
-    /// Uid for the precondition of a delete.
     pub uid: String,
-    /// Version for the precondition of an update.
     pub resource_version: String,
-    /// How many of its group's validators it lets go down; `None` if any other field differs from what we write.
+    /// How many validators may be evicted. `None` if any other field differs from what the operator would write.
     pub max_unavailable: Option<u32>,
 }

@@ -1,4 +1,11 @@
-//! What the pods and StellarNodes of private networks say about their ledgers. All of it is untrusted input (rule R10).
+//! The inputs for deciding whether a validator of a private network may start.
+//!
+//! The pod template gives the volume a *name*, which a pod saves in a marker file on the volume when it starts. If the
+//! marker does not match, the volume is unverified: the pod reports its last ledger and waits for a [`StartPermit`]. So
+//! the operator can force that check by putting a new name in the template.
+//!
+//! Whether the permit is granted depends on the ledgers of the running pods ([`LiveLedgers`]) and on any request from
+//! the user ([`ComparisonRequest`]). All of this is untrusted input (rule R10).
 
 use std::collections::BTreeMap;
 
@@ -9,70 +16,75 @@ use crate::ledger::live::Report;
 use crate::ledger::start::{StartPermit, Started, VolumeReport};
 use crate::util::digest;
 
-/// Characters of a digest that tell names and requests apart.
+/// The number of hex digits in the digest of a volume name or a request.
 const DIGEST_LENGTH: usize = 16;
 
-/// What the leader has heard from running pods.
+/// The results of polling the running pods for their ledgers.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct LiveLedgers {
-    /// The answers of the last round, by the uid of the pod. No answer means unknown.
+    /// The reports of the last round, keyed by pod UID. A missing entry means that the ledger is unknown.
     pub(crate) reports: BTreeMap<String, Report>,
-    /// By the uid of each pod that was asked.
+    /// The progress of each polled pod, keyed by pod UID.
     pub(crate) progress: BTreeMap<String, LedgerProgress>,
-    /// The last ledger that a pod of each StellarNode reported, by the uid of the node. It outlasts the pod.
+    /// The last ledger that each node reported, keyed by node UID. It is remembered after the pod is gone.
     pub(crate) last_ledgers: BTreeMap<String, Ledger>,
 }
 
-/// How the ledger number of a pod moves, by the leader's own clock.
+/// Whether a pod is closing ledgers, as measured by the leader's clock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum LedgerProgress {
-    /// It stands still, or the pod does not answer.
+    /// The ledger number has stopped changing, or the pod does not respond.
     Stalled,
-    /// It has risen lately, or it has not been watched for long enough to exclude that.
+    /// The ledger number changed recently, or the pod has not been observed for long enough to call it stalled.
     Advancing,
-    /// It has risen since the last of the waiting pods of its group began to wait.
+    /// The pod has closed ledgers since the last of its group's waiting pods began to wait for a start permit.
     AdvancedSinceWait,
 }
 
-/// How far the start of a pod is.
+/// How far a pod has come in the exchange of volume report and start permit.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct StartState {
-    /// The name that its template gives its volume.
+    /// The volume name in the pod's template.
     pub(crate) volume_name: String,
-    /// What its volume held, and when it said so; `None` before that, and for a volume that needs no order.
+    /// The pod's report on its volume, and when it was made. `None` before then, or if the pod needs no permit.
     pub(crate) report: Option<(VolumeReport, Timestamp)>,
-    /// The order for that report.
+    /// The permit that the operator issued for that report.
     pub(crate) permit: Option<StartPermit>,
-    /// How and when `await-ledger` let it go on.
+    /// How and when the `await-ledger` container let the pod continue.
     pub(crate) started: Option<(Started, Timestamp)>,
-    /// Whether it lacks the container `report-ledger`, so that the kubelet can lose its report.
+    /// Whether the pod predates the `report-ledger` container, in which case the kubelet can lose its report.
     pub(crate) is_legacy: bool,
 }
 
 impl StartState {
-    /// Whether this pod was made to be compared.
+    /// Returns `true` if the pod was created for a comparison. Only [`inspected_volume_name`] puts a `+` in the name.
     pub(crate) fn is_for_inspection(&self) -> bool {
         self.volume_name.contains('+')
     }
 }
 
-/// A name for a volume in a pod template. No marker has it until a pod has started after this `occasion`.
+/// Derives a volume name from text that uniquely identifies an event, such as a resume.
+///
+/// No marker matches the name until a pod has started after that event.
 pub(crate) fn volume_name(occasion: &str) -> String {
     digest::short_hex(occasion.as_bytes(), DIGEST_LENGTH)
 }
 
-/// The same for the successor of a pod that is stopped for a comparison.
-pub(crate) fn inspected_volume_name(pod: &str) -> String {
-    format!("recalled+{}", volume_name(pod))
+/// Returns the volume name for the successor of a pod that is stopped for a comparison.
+pub(crate) fn inspected_volume_name(pod_uid: &str) -> String {
+    format!("recalled+{}", volume_name(pod_uid))
 }
 
-/// The annotation `stellar.org/recover`: a person asks for a comparison. Its words are the uid of the pod that is to stop
-/// for it, any text that tells this request from earlier ones, and maybe [`ComparisonRequest::STOPS_VOTERS`].
+/// The `stellar.org/recover` annotation, with which the user requests a comparison.
+///
+/// The format is `<pod UID> <unique text> [stop-voters]`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct ComparisonRequest {
+    /// The pod to stop for the comparison.
     pub(crate) pod_uid: String,
-    /// Whether the person confirmed that validators stop which may close ledgers.
+    /// Whether the user agreed to stop validators that may still be closing ledgers.
     pub(crate) stops_voters: bool,
+    /// A digest of the whole annotation, which distinguishes this request from earlier requests.
     pub(crate) digest: String,
 }
 

@@ -1,5 +1,8 @@
-//! The identity of a pod template: the spec that it was built from, and the restart that a person asked for. Discovery
-//! applies a template whose identity is not the wanted one, in the validator's slot.
+//! Identifies pod templates, to tell whether a validator needs a new one.
+//!
+//! A template's *identity* is the hash of the spec that it was built from. If the user requested a restart, a digest of
+//! that request is appended: `<spec hash>.<restart digest>`. When the stored identity differs from the desired one, or
+//! the template has [drifted](Drift), discovery applies a new template in the validator's restart slot.
 
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
@@ -11,39 +14,50 @@ use crate::kubernetes::join::restart_digest;
 use crate::kubernetes::stored::{StoredStatefulSet, built_from};
 use crate::labels;
 
-/// The restart that a person asked for, by the annotation [`RESTART`](labels::RESTART) with any value.
+/// Returns a digest of the [`RESTART`](labels::RESTART) annotation. Setting it to any new value requests a restart.
 pub fn requested_restart(node: &StellarNode) -> Option<String> {
     node.annotations().get(labels::RESTART).map(|text| restart_digest(text))
 }
 
 pub(crate) fn identity(spec_hash: &str, restart: Option<&str>) -> String {
-    restart.map_or_else(|| spec_hash.to_owned(), |restart| format!("{spec_hash}.{restart}"))
+    match restart {
+        Some(restart) => format!("{spec_hash}.{restart}"),
+        None => spec_hash.to_owned(),
+    }
 }
 
-/// The hash of the spec in an identity.
+/// Returns an identity without its restart digest.
 pub(crate) fn spec_hash_part(identity: &str) -> &str {
     identity.split_once('.').map_or(identity, |(spec, _)| spec)
 }
 
-/// The identity of the template that is built from a node, whose spec has this hash.
+/// Returns the identity of the template that would be built from the node now.
 pub fn of_node(node: &StellarNode, spec_hash: &str) -> String {
     identity(spec_hash, requested_restart(node).as_deref())
 }
 
-/// The identity of the stored template.
+/// Returns the identity of the StatefulSet's current template.
 pub fn of_stored(stored: &impl StoredStatefulSet) -> Option<String> {
     let restart = stored
         .template()?
         .annotations
         .as_ref()
-        .and_then(|all| all.get(labels::RESTART));
+        .and_then(|annotations| annotations.get(labels::RESTART));
     Some(identity(built_from(stored)?, restart.map(String::as_str)))
 }
 
-/// The identity that the stored template should have. An annotation that is removed restarts nothing.
+/// Returns the identity that the StatefulSet's template should have.
 pub fn wanted(node: &StellarNode, spec_hash: &str, stored: Option<&impl StoredStatefulSet>) -> String {
-    let stored = stored.filter(|stored| requested_restart(node).is_none() && built_from(*stored) == Some(spec_hash));
-    stored.and_then(of_stored).unwrap_or_else(|| of_node(node, spec_hash))
+    // Removing the restart annotation must not cause another restart, so the stored identity stays valid.
+    if let Some(stored) = stored
+        && requested_restart(node).is_none()
+        && built_from(stored) == Some(spec_hash)
+        && let Some(identity) = of_stored(stored)
+    {
+        return identity;
+    }
+
+    of_node(node, spec_hash)
 }
 
 /// Fields of a stored template that another program changed after the operator had applied it.
@@ -51,29 +65,33 @@ pub fn wanted(node: &StellarNode, spec_hash: &str, stored: Option<&impl StoredSt
 pub struct Drift {
     /// When the operator last changed the StatefulSet.
     pub applied: Timestamp,
-    /// The fields, each with the program that changed it.
+    /// A list of the fields for the user, each with the program that changed it.
     pub fields: String,
 }
 
 impl Drift {
-    /// The value of the annotation [`DRIFTED`](labels::DRIFTED). It names the generation of the StatefulSet that has
-    /// these fields, so that the next write to its spec makes it void.
+    /// Formats the [`DRIFTED`](labels::DRIFTED) annotation. It includes the StatefulSet's generation, so that the next
+    /// change to the StatefulSet's spec invalidates it.
     pub fn record(&self, stored: &ObjectMeta) -> String {
         let generation = stored.generation.unwrap_or_default();
         format!("{generation} {} {}", self.applied, self.fields)
     }
 
-    /// The drift that a StatefulSet has on record.
+    /// Parses the annotation of a StatefulSet. Returns `None` if it is absent, malformed or for another generation.
     pub fn of(stored: &ObjectMeta) -> Option<Self> {
-        let mut words = stored.annotations.as_ref()?.get(labels::DRIFTED)?.splitn(3, ' ');
-        let generation: i64 = words.next()?.parse().ok()?;
-        let applied = words.next()?.parse().ok()?;
-        let fields = words.next()?.to_owned();
-        (stored.generation == Some(generation)).then_some(Self { applied, fields })
+        let mut parts = stored.annotations.as_ref()?.get(labels::DRIFTED)?.splitn(3, ' ');
+        let generation: i64 = parts.next()?.parse().ok()?;
+        if stored.generation != Some(generation) {
+            return None;
+        }
+
+        let applied = parts.next()?.parse().ok()?;
+        let fields = parts.next()?.to_owned();
+        Some(Self { applied, fields })
     }
 }
 
-/// Why the template of a validator is to be applied.
+/// Explains to the user why the validator needs a new pod template.
 pub fn reason(validator: &Validator) -> String {
     let workload = validator.workload.as_ref();
     if let Some(drift) = workload.and_then(|workload| workload.drift.as_ref()) {
@@ -82,15 +100,14 @@ pub fn reason(validator: &Validator) -> String {
             drift.fields
         );
     }
-    let spec = |identity: Option<&String>| {
-        identity
-            .and_then(|identity| identity.split('.').next())
-            .map(str::to_owned)
-    };
-    let stored = workload.and_then(|workload| workload.spec_hash.as_ref());
-    if stored.is_some() && stored != validator.spec_hash.as_ref() && spec(stored) == spec(validator.spec_hash.as_ref())
+
+    if let Some(stored) = workload.and_then(|workload| workload.spec_hash.as_ref())
+        && let Some(desired) = &validator.spec_hash
+        && stored != desired
+        && spec_hash_part(stored) == spec_hash_part(desired)
     {
         return format!("a restart was requested by the annotation {}", labels::RESTART);
     }
+
     "its spec changed".to_owned()
 }

@@ -1,4 +1,7 @@
-//! What a decision about upgrades knows, and the condition `Upgraded`.
+//! The inputs for planning network upgrades, and the `Upgraded` condition that reports the result.
+//!
+//! A Stellar network changes its protocol version or settings when its validators vote for the change. The operator
+//! passes the desired values to each pod in an annotation, and the sidecar *arms* stellar-core to vote for them.
 
 use strum::{IntoStaticStr, VariantArray};
 
@@ -13,23 +16,23 @@ pub(crate) const CONDITION: &str = "Upgraded";
 /// What the spec, pod and status of one validator say about upgrades.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct UpgradeState {
-    /// Its field `upgrades`, or why that cannot be read.
+    /// The `upgrades` field of the spec, or an error message if it is invalid.
     pub(crate) desired: Option<Result<Upgrades, String>>,
     pub(crate) stored_status: UpgradeStatus,
-    /// Whether the `health` container of its pod arms upgrades.
+    /// Whether the pod has a `health` sidecar that can arm upgrades.
     pub(crate) can_arm: bool,
-    /// The annotation of that pod.
+    /// The current value of the pod's upgrades annotation.
     pub(crate) parameters: Option<String>,
 }
 
-/// The program that a node runs.
+/// The software version of a node, which limits the protocol that its network can be upgraded to.
 #[derive(Clone, Debug)]
 pub(crate) struct NodeVersion {
     pub(crate) node: NodeId,
     pub(crate) network: Network,
-    /// The tag of its image.
+    /// The image tag.
     pub(crate) version: String,
-    /// Whether a pod of an earlier spec still exists, which may have another version.
+    /// Whether a pod from an older spec still exists. That pod may run a different version.
     pub(crate) has_outdated_pod: bool,
 }
 
@@ -60,12 +63,19 @@ impl UpgradedCondition {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, IntoStaticStr, VariantArray)]
 pub(crate) enum UpgradedReason {
+    /// The ledger has the desired values.
     Applied,
+    /// stellar-core is set to vote, and is waiting for a quorum or for the scheduled time.
     Armed,
+    /// A node is too old for the upgrade, or this pod has no sidecar that can arm it.
     Waiting,
+    /// The `upgrades` field is invalid, or stellar-core rejected it.
     Refused,
+    /// The private network is still on protocol 0, and no validator requests an upgrade.
     ProtocolZero,
+    /// The pod has not reported on the desired values.
     NotReported,
+    /// The vote on a public network is over, and the operator did not see the upgrade applied.
     Expired,
 }
 
@@ -84,7 +94,7 @@ impl UpgradedReason {
 }
 
 impl UpgradeState {
-    /// Whether its condition is expected to change soon.
+    /// Returns `true` if an upgrade is requested, and has neither been applied nor expired.
     pub(crate) fn is_pending(&self) -> bool {
         let reason = self.stored_status.condition.as_ref().map(|condition| condition.reason);
         self.desired.is_some() && !matches!(reason, Some(UpgradedReason::Applied | UpgradedReason::Expired))

@@ -1,6 +1,8 @@
-//! The validators that a Horizon or SorobanRpc of a private network follows. Pure.
+//! Finds the validators that a Horizon or RPC node (a *consumer*) follows on a private network.
 //!
-//! Such a consumer only reads their specs and statuses. It is on no list, in no slot and in no budget of theirs.
+//! A consumer ingests ledgers through an embedded stellar-core, called a *captive core*, which needs peers, a quorum set
+//! and history archives. If the spec omits them, they are derived from the validators in the same namespace. This has no
+//! effect on those validators: a consumer is not in their peer list, restart slots or disruption budget.
 
 use std::collections::BTreeSet;
 
@@ -13,18 +15,19 @@ use crate::crd::{Network, NodeType, Publish, StellarNode, StellarNodeSpec, Valid
 use crate::labels;
 use crate::peers::{NodeId, PeerRecord};
 
-/// How many percent of validators with hand-written quorum sets a consumer needs. A quorum also satisfies the sets of its
-/// members, so a majority is no less safe than they are, and no less live.
-const MAJORITY: u8 = 51;
+/// A consumer's threshold if the user wrote the validators' quorum sets. A quorum must also satisfy the sets of its
+/// members, so a simple majority is as safe and as live as those sets are.
+const MAJORITY_PERCENT: u8 = 51;
 
-/// What a consumer takes from its validators.
+/// The configuration that a consumer derives from its validators.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Upstream {
-    /// They have no addresses: a consumer finds them by name, so a new address changes nothing here.
+    /// The records have no addresses. A consumer finds validators by DNS name, so a moved pod changes nothing here.
     pub(crate) members: Vec<PeerRecord>,
     pub(crate) quorum_set: CaptiveQuorumSet,
-    /// The archives that the validators read, if none of them serves its own.
+    /// The archive URLs that the validators read from. Empty if any validator serves its own archive.
     pub(crate) archives: Vec<String>,
+    /// The validators' test settings, such as accelerated time, which the captive core must share.
     pub(crate) testing: TestingKeys,
 }
 
@@ -37,14 +40,20 @@ pub(crate) struct CaptiveQuorumSet {
 }
 
 impl CaptiveQuorumSet {
-    /// Whether this set can stand in for a newer one: it is met whenever that one is, and only with a majority of that
-    /// one's validators.
+    /// Returns `true` if a consumer can keep this set although the validators now use `newer`, which saves a restart.
     pub(crate) fn can_stand_in_for(&self, newer: &Self) -> bool {
-        let (own, new) = (self.keys(), newer.keys());
-        let (left, joined) = (own.difference(&new).count(), new.difference(&own).count());
-        let is_live = newer.threshold() >= self.threshold() + joined;
-        let is_safe = 2 * self.threshold().saturating_sub(left) > new.len();
-        is_live && is_safe && own.len() == self.validators.len()
+        let old_keys = self.keys();
+        let new_keys = newer.keys();
+        let removed = old_keys.difference(&new_keys).count();
+        let added = new_keys.difference(&old_keys).count();
+
+        // Any validators that satisfy the new set also satisfy this one, even if they include all the added keys.
+        let is_live = newer.threshold() >= self.threshold() + added;
+        // Any validators that satisfy this set are a majority of the new one, even if they include all the removed keys.
+        let is_safe = 2 * self.threshold().saturating_sub(removed) > new_keys.len();
+        let has_duplicates = old_keys.len() != self.validators.len();
+
+        is_live && is_safe && !has_duplicates
     }
 
     fn keys(&self) -> BTreeSet<&String> {
@@ -70,98 +79,146 @@ pub(crate) enum NoUpstream {
     NotYet,
 }
 
-/// Whether a node leaves its validators or its archives to the operator.
+/// Returns `true` if the node ingests a private network, and its spec omits the validators or the archives.
 pub(crate) fn is_consumer(spec: &StellarNodeSpec) -> bool {
-    let (captive, archives) = match (spec.node_type, &spec.horizon_config, &spec.soroban_config) {
+    let (captive_config, archives) = match (spec.node_type, &spec.horizon_config, &spec.soroban_config) {
         (NodeType::Horizon, Some(config), _) if config.enable_ingest => {
             (&config.captive_core_config, &config.history_archive_urls)
         }
         (NodeType::SorobanRpc, _, Some(config)) => (&config.captive_core_config, &config.history_archive_urls),
         _ => return false,
     };
+
     Network::parse(&spec.network).is_private()
-        && (archives.is_empty() || !captive.as_deref().is_some_and(core_config::names_validators))
+        && (archives.is_empty() || !captive_config.as_deref().is_some_and(core_config::names_validators))
+}
+
+/// A validator that a consumer may follow.
+struct Candidate<'a> {
+    node: &'a StellarNode,
+    config: &'a ValidatorConfig,
+}
+
+impl Candidate<'_> {
+    fn group(&self) -> &str {
+        self.config.known_peers_config_map()
+    }
+
+    fn peer_record(&self, network: &Network) -> PeerRecord {
+        let serves_archive = core_config::publishes(self.config, network) == Publish::Volume;
+        PeerRecord {
+            node: NodeId::new(self.node.namespace().unwrap_or_default(), self.node.name_any()),
+            port: self.config.peer_port(),
+            address: None,
+            since: Timestamp::UNIX_EPOCH,
+            history: serves_archive.then_some(labels::HISTORY_PORT),
+        }
+    }
 }
 
 impl Upstream {
-    /// The validators among `nodes` that are in the consumer's namespace and on its network.
+    /// Derives the configuration from the validators among `nodes` that share the consumer's namespace and network.
     pub(crate) fn for_consumer<'a>(
         consumer: &StellarNode,
         nodes: impl Iterator<Item = &'a StellarNode>,
     ) -> Result<Self, NoUpstream> {
         let network = Network::parse(&consumer.spec.network);
-        let is_near = |node: &&StellarNode| {
-            node.metadata.namespace == consumer.metadata.namespace
+
+        let mut validators = Vec::new();
+        for node in nodes {
+            if node.metadata.namespace == consumer.metadata.namespace
                 && node.metadata.deletion_timestamp.is_none()
                 && Network::parse(&node.spec.network) == network
-        };
-        let validators = nodes
-            .filter(is_near)
-            .filter_map(|node| Some((node, node.spec.validator_config.as_ref()?)));
-        let mut validators: Vec<(&StellarNode, &ValidatorConfig)> = validators.collect();
-        let group = group_of(&validators)?;
-        validators.retain(|(node, config)| {
-            config.known_peers_config_map() == group && !node.spec.suspended && public_key(node).is_some()
-        });
-        validators.sort_by_key(|(node, _)| &node.metadata.name);
-        let trusted = quorum(&validators).ok_or(NoUpstream::NotYet)?;
-        let members = validators.iter().map(|(node, config)| PeerRecord {
-            node: NodeId::new(node.namespace().unwrap_or_default(), node.name_any()),
-            port: config.peer_port(),
-            address: None,
-            since: Timestamp::UNIX_EPOCH,
-            history: (core_config::publishes(config, &network) == Publish::Volume).then_some(labels::HISTORY_PORT),
-        });
-        let members: Vec<PeerRecord> = members.collect();
-        let readers = validators.iter().filter(|(_, config)| config.enable_history_archive);
-        let mut archives: BTreeSet<&String> = readers.flat_map(|(_, config)| &config.history_archive_urls).collect();
-        if members.iter().any(|member| member.history.is_some()) {
-            archives.clear();
+                && let Some(config) = &node.spec.validator_config
+            {
+                validators.push(Candidate { node, config });
+            }
         }
-        let core_config = validators.first().and_then(|(_, config)| config.core_config.as_deref());
+
+        let group = choose_group(&validators)?;
+        validators.retain(|validator| {
+            validator.group() == group && !validator.node.spec.suspended && public_key(validator.node).is_some()
+        });
+        validators.sort_by(|a, b| a.node.metadata.name.cmp(&b.node.metadata.name));
+
+        let quorum_set = derive_quorum_set(&validators).ok_or(NoUpstream::NotYet)?;
+        let members: Vec<PeerRecord> = validators
+            .iter()
+            .map(|validator| validator.peer_record(&network))
+            .collect();
+        let archives = if members.iter().any(|member| member.history.is_some()) {
+            Vec::new()
+        } else {
+            archive_urls(&validators)
+        };
+        let core_config = validators
+            .first()
+            .and_then(|validator| validator.config.core_config.as_deref());
+
         Ok(Self {
             members,
-            quorum_set: trusted,
-            archives: archives.into_iter().cloned().collect(),
+            quorum_set,
+            archives,
             testing: TestingKeys::from_config(core_config),
         })
     }
 }
 
-fn group_of<'a>(validators: &[(&StellarNode, &'a ValidatorConfig)]) -> Result<&'a str, NoUpstream> {
-    let groups: BTreeSet<&str> = validators
+/// Chooses the default group if it exists, and otherwise the only group.
+fn choose_group<'a>(validators: &[Candidate<'a>]) -> Result<&'a str, NoUpstream> {
+    let groups: BTreeSet<&'a str> = validators
         .iter()
-        .map(|(_, config)| config.known_peers_config_map())
+        .map(|validator| validator.config.known_peers_config_map())
         .collect();
-    match (
-        groups.get(labels::DEFAULT_PEERS_CONFIG_MAP).or(groups.first()),
-        groups.len(),
-    ) {
-        (None, _) => Err(NoUpstream::NoGroup),
-        (Some(&group), count) if count == 1 || group == labels::DEFAULT_PEERS_CONFIG_MAP => Ok(group),
-        (Some(_), _) => Err(NoUpstream::SeveralGroups),
+
+    if groups.contains(labels::DEFAULT_PEERS_CONFIG_MAP) {
+        return Ok(labels::DEFAULT_PEERS_CONFIG_MAP);
     }
+    if groups.len() > 1 {
+        return Err(NoUpstream::SeveralGroups);
+    }
+    groups.first().copied().ok_or(NoUpstream::NoGroup)
 }
 
+/// Returns the archive URLs that the validators read from, sorted and without duplicates.
+fn archive_urls(validators: &[Candidate<'_>]) -> Vec<String> {
+    let urls: BTreeSet<&String> = validators
+        .iter()
+        .filter(|validator| validator.config.enable_history_archive)
+        .flat_map(|validator| &validator.config.history_archive_urls)
+        .collect();
+    urls.into_iter().cloned().collect()
+}
+
+/// Returns the public key from a validator's status.
 pub(crate) fn public_key(node: &StellarNode) -> Option<&String> {
     node.status.as_ref()?.peers.as_ref()?.public_key.as_ref()
 }
 
-/// The newest generated quorum set of these validators, or else a majority of them.
-fn quorum(validators: &[(&StellarNode, &ValidatorConfig)]) -> Option<CaptiveQuorumSet> {
-    if validators.iter().any(|(_, config)| config.quorum.is_some()) {
-        let sets = validators
+/// Returns the validators' newest generated quorum set if they use one, and otherwise a majority of the validators.
+fn derive_quorum_set(validators: &[Candidate<'_>]) -> Option<CaptiveQuorumSet> {
+    let uses_generated_set = validators.iter().any(|validator| validator.config.quorum.is_some());
+    if uses_generated_set {
+        let newest = validators
             .iter()
-            .filter_map(|(node, _)| node.status.as_ref()?.peers.as_ref()?.quorum.as_ref());
-        let newest = sets.max_by_key(|set| set.since.0)?;
+            .filter_map(|validator| validator.node.status.as_ref()?.peers.as_ref()?.quorum.as_ref())
+            .max_by_key(|set| set.since.0)?;
         return Some(CaptiveQuorumSet {
             threshold_percent: newest.threshold_percent,
             validators: newest.validators.clone(),
         });
     }
-    let keys: BTreeSet<&String> = validators.iter().filter_map(|(node, _)| public_key(node)).collect();
-    (!keys.is_empty()).then(|| CaptiveQuorumSet {
-        threshold_percent: MAJORITY,
+
+    let keys: BTreeSet<&String> = validators
+        .iter()
+        .filter_map(|validator| public_key(validator.node))
+        .collect();
+    if keys.is_empty() {
+        return None;
+    }
+
+    Some(CaptiveQuorumSet {
+        threshold_percent: MAJORITY_PERCENT,
         validators: keys.into_iter().cloned().collect(),
     })
 }

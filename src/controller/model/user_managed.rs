@@ -1,5 +1,11 @@
-//! A guest is a pod of a user's own StatefulSet with the label [`JOIN`](crate::labels::JOIN), through all its lives. It has
-//! no spec that the operator can read, so its sidecar tells what a StellarNode would.
+//! The state of user-managed nodes: replicas of a user's StatefulSet that has the [`JOIN`](crate::labels::JOIN) label.
+//!
+//! Such a node has no StellarNode spec. The admission webhook injects a sidecar, which reports the node's network, public
+//! key and sync state. The operator saves that report on the StatefulSet as the node's [`RecordedStatus`].
+//!
+//! The user can also have the StatefulSet *protected*. Its update strategy is then set to `OnDelete`, and the operator
+//! rolls out changes by deleting one pod at a time. It remembers the revision and the [`Role`] with which each node was
+//! last up (its [`ProvenState`]), so that it notices when a change breaks the node or gives it a different key.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,89 +19,91 @@ use crate::crd::Network;
 use crate::kubernetes::join::AdmissionRecord;
 use crate::ledger::identity_report::{Identity, IdentityReport, State};
 
-/// Stands for the hash of a spec where a slot deletes a pod, and writes no template.
+/// The placeholder in [`Slot::spec_hash`] for a restart that deletes the pod instead of writing a template.
 pub(crate) const DELETE_POD_SPEC_HASH: &str = "pod";
 
-/// What the guests of one StatefulSet share.
+/// The state that all nodes of one StatefulSet share.
 #[derive(Debug, Default)]
 pub(crate) struct UserManagedStatefulSet {
     pub(crate) uid: String,
     pub(crate) replicas: u32,
-    /// What admission added to its pod template; `None` if that was stored while the webhook was down.
+    /// What the webhook added to the pod template. `None` if the template was stored while the webhook was down.
     pub(crate) injected: Option<AdmissionRecord>,
-    /// Whether its template and its hold are as admission makes them for its label and annotations.
+    /// Whether the template and update strategy are what the webhook would produce for the current label and annotations.
     pub(crate) is_admitted: bool,
-    /// The StellarNode that has its name, or that its labels name. That one stands for it.
+    /// A StellarNode that has the same name or is named by the labels. If set, that StellarNode represents the workload.
     pub(crate) claimed_by: Option<String>,
     pub(crate) protection: Option<Protection>,
-    /// The `partition` of the update strategy that the protection replaced.
+    /// The `partition` of the user's original update strategy.
     pub(crate) partition: u64,
-    /// Whether the upgrade that brought the label changed nothing else.
+    /// Whether the update that added the join label changed nothing else.
     pub(crate) only_label_changed: bool,
-    /// Its `minReadySeconds`.
+    /// The value of `minReadySeconds`.
     pub(crate) min_ready: Duration,
-    /// The digest of a request for a restart that the operator has not acted on.
+    /// The digest of a restart request that the operator has not handled yet.
     pub(crate) requested_restart: Option<String>,
-    /// Whether Kubernetes counts pods of it that no watch has.
+    /// Whether the StatefulSet's status counts pods that are not in the operator's caches.
     pub(crate) has_unseen_pods: bool,
-    /// Whether Kubernetes says that each of its pods has its template.
+    /// Whether the StatefulSet's status says that all pods have the current template.
     pub(crate) is_up_to_date: bool,
-    /// Its annotations about pods that it no longer has.
+    /// The operator's annotations for replicas that no longer exist.
     pub(crate) stale_records: Vec<String>,
 }
 
 #[derive(Debug)]
 pub(crate) enum Protection {
     Active,
-    /// Its user no longer asks for it. This update strategy returns after the last pod.
+    /// The user turned protection off. This original update strategy is restored after the last pod has been replaced.
     Ending(Value),
 }
 
+/// One replica of a user's StatefulSet. It keeps its identity when its pod is replaced.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct UserManagedNode {
     pub(crate) stateful_set: Arc<UserManagedStatefulSet>,
     pub(crate) ordinal: u32,
     pub(crate) recorded_status: Option<RecordedStatus>,
     pub(crate) proven: Option<ProvenState>,
-    /// The uid of the pod whose restart a person asked for.
+    /// The UID of the pod that the user asked to restart.
     pub(crate) pod_to_replace: Option<String>,
-    /// Whether it has a pod, or is to get one.
+    /// Whether the node has a pod or should get one.
     pub(crate) is_active: bool,
-    /// Whether its sidecar runs, so that it can be asked.
     pub(crate) is_sidecar_running: bool,
-    /// Whether its pod is of a template without the sidecar.
+    /// Whether the pod was created from a template without the sidecar.
     pub(crate) lacks_sidecar: bool,
-    /// Since when its pod is Ready by its user's probes.
+    /// When the pod became Ready according to the user's own probes.
     pub(crate) ready_since: Option<Timestamp>,
     pub(crate) ledger_retention: LedgerRetention,
+    /// Whether the user allows a restart that loses the ledger.
     pub(crate) accepts_data_loss: bool,
-    /// The annotation [`LIST_VERSION`](crate::labels::LIST_VERSION) of its pod.
+    /// The pod's [`LIST_VERSION`](crate::labels::LIST_VERSION) annotation.
     pub(crate) peer_list_version: Option<String>,
-    /// The label [`PEERS`](crate::labels::PEERS) of its pod, by which a budget selects it.
+    /// The pod's [`PEERS`](crate::labels::PEERS) label, by which a PodDisruptionBudget selects it.
     pub(crate) budget_label: Option<String>,
-    /// The labels of its pod that are from the operator.
+    /// The labels that the operator added to the pod.
     pub(crate) operator_labels: Vec<&'static str>,
 }
 
-/// What becomes of a guest's ledger when its pod is replaced.
+/// What happens to a node's ledger when its pod is replaced.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum LedgerRetention {
     Kept,
-    /// The next pod looks for it on another PVC, or below another `subPath`.
+    /// The data survives, but the next pod mounts a different PVC or `subPath`.
     LeftBehind,
-    /// Its pod or its template has no PVC that is known to hold it.
+    /// The pod or the new template has no PVC that is known to contain the ledger.
     #[default]
     Lost,
 }
 
-/// Whether a guest does its work: a validator votes, and a watcher follows the ledger.
+/// Whether a node is working: voting if it is a validator, or following the ledger if it is a watcher.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Availability {
+    /// The node has been working since this time.
     Up(Timestamp),
     Down,
-    /// No other may count on it, and yet it may vote.
+    /// The node may be voting, but other restarts must not rely on that.
     Unverified,
-    /// Its sidecar has not been asked yet.
+    /// The sidecar has not been polled yet.
     NotPolled,
 }
 
@@ -121,81 +129,101 @@ impl UserManagedNode {
         self.identity().is_some_and(|core| core.is_validator == Some(false))
     }
 
-    /// Whether the others count on its vote. A new role counts only once a person has approved it.
+    /// Returns `true` if other validators rely on this node's vote. A changed role counts only once the user approves it.
     pub(crate) fn is_expected_to_vote(&self) -> bool {
-        self.proven_role()
-            .map_or(!self.is_watcher() || self.had_unknown_role(), |role| role.key.is_some())
+        match self.proven_role() {
+            Some(role) => role.key.is_some(),
+            None => !self.is_watcher() || self.had_unknown_role(),
+        }
     }
 
     pub(crate) fn is_protected(&self) -> bool {
         self.stateful_set.protection.is_some()
     }
 
+    /// Returns `true` if the user declared that each replica has its own seed, which allows several replicas.
     pub(crate) fn has_distinct_seeds(&self) -> bool {
         self.stateful_set
             .injected
             .as_ref()
-            .is_some_and(|added| added.distinct_seeds)
+            .is_some_and(|injected| injected.distinct_seeds)
     }
 
-    /// Whether the operator restarts it by deleting its pod. Otherwise it changes the template.
+    /// Returns `true` if the operator restarts this node by deleting its pod instead of changing the template.
     pub(crate) fn restarts_by_pod_deletion(&self) -> bool {
         self.stateful_set.claimed_by.is_none() && (self.is_protected() || self.has_distinct_seeds())
     }
 
+    /// Returns the role that the sidecar last reported.
     pub(crate) fn role(&self) -> Option<Role> {
-        let core = self.identity()?;
-        Some(Role::of(core, core.is_validator?))
+        let identity = self.identity()?;
+        Some(Role::new(identity, identity.is_validator?))
     }
 
+    /// Returns the role with which a protected node was last up.
     pub(crate) fn proven_role(&self) -> Option<&Role> {
-        self.proven.as_ref().filter(|_| self.is_protected())?.role.as_ref()
+        if !self.is_protected() {
+            return None;
+        }
+        self.proven.as_ref()?.role.as_ref()
     }
 
-    /// Whether it was last up without the sidecar, and its template has changed in more than the label. Only a person knows then
-    /// whether a new pod has the old key and role.
+    /// Returns `true` if the node was last up without the sidecar, and more than the join label has changed since.
+    ///
+    /// In that case only the user can tell whether the new pod has the same key and role as the old pod.
     pub(crate) fn had_unknown_role(&self) -> bool {
-        let was_bare = self
+        let was_up_without_sidecar = self
             .proven
             .as_ref()
             .is_some_and(|proven| proven.revision.is_some() && proven.role.is_none());
-        was_bare && self.is_protected() && !self.stateful_set.only_label_changed
+        was_up_without_sidecar && self.is_protected() && !self.stateful_set.only_label_changed
     }
 
-    /// What this pod is, if the one before was something else, or may have been.
+    /// Returns the pod's role if it differs, or may differ, from the role with which the node was last up.
     pub(crate) fn changed_role(&self, pod: Option<&Pod>) -> Option<Role> {
-        let standing = self
-            .recorded_status_for(pod)
-            .filter(|standing| standing.state.is_serving())?;
+        let status = self.recorded_status_for(pod)?;
+        if !status.state.is_serving() {
+            return None;
+        }
         if self.had_unknown_role() {
             return self.role();
         }
-        let (before, core) = (self.proven_role()?, standing.core.as_ref()?);
-        // Alone on another network, stellar-core never shows whether it validates.
-        let role = Role::of(core, core.is_validator.unwrap_or(before.key.is_some()));
-        (role != *before).then_some(role)
+
+        let proven = self.proven_role()?;
+        let identity = status.core.as_ref()?;
+        // A stellar-core that is alone on the wrong network never shows whether it validates, so assume no change.
+        let is_validator = identity.is_validator.unwrap_or(proven.key.is_some());
+        let role = Role::new(identity, is_validator);
+
+        if role == *proven { None } else { Some(role) }
     }
 
     pub(crate) fn availability(&self, pod: Option<&Pod>) -> Availability {
-        if let Some(since) = self.ready_since.filter(|_| self.lacks_sidecar) {
+        // Without the sidecar, the user's readiness probe is the only evidence.
+        if self.lacks_sidecar
+            && let Some(since) = self.ready_since
+        {
             return Availability::Up(since);
         }
         if pod.is_none_or(|pod| pod.deleting || pod.started.is_none()) {
             return Availability::Down;
         }
-        let has_role = self.identity().is_some_and(|core| core.is_validator.is_some());
-        match self
-            .recorded_status_for(pod)
-            .map(|standing| (standing.state, standing.since))
-        {
-            None if self.is_sidecar_running => Availability::NotPolled,
-            Some((State::InSync, since)) if has_role && self.changed_role(pod).is_none() => Availability::Up(since),
-            Some((State::Behind | State::Undelivered, _)) => Availability::Down,
+        if !self.is_sidecar_running {
+            return Availability::Unverified;
+        }
+        let Some(status) = self.recorded_status_for(pod) else {
+            return Availability::NotPolled;
+        };
+
+        let is_role_known = self.identity().is_some_and(|identity| identity.is_validator.is_some());
+        match status.state {
+            State::InSync if is_role_known && self.changed_role(pod).is_none() => Availability::Up(status.since),
+            State::Behind | State::Undelivered => Availability::Down,
             _ => Availability::Unverified,
         }
     }
 
-    /// Whether it is a validator of a snapshot. The others only read their list.
+    /// Returns `true` if the node belongs among the snapshot's validators. Other nodes only read the peer list.
     pub(crate) fn is_validator(&self) -> bool {
         self.stateful_set.injected.is_some()
             && self.stateful_set.claimed_by.is_none()
@@ -203,62 +231,68 @@ impl UserManagedNode {
             && !self.is_watcher()
     }
 
-    /// The standing of this pod, while its stellar-core and its sidecar run.
+    /// Returns the recorded status if it describes `pod`, and both stellar-core and the sidecar are running.
     pub(crate) fn recorded_status_for(&self, pod: Option<&Pod>) -> Option<&RecordedStatus> {
-        let pod = pod.filter(|pod| pod.started.is_some() && !pod.deleting && self.is_sidecar_running)?;
-        self.recorded_status.as_ref().filter(|standing| standing.pod == pod.uid)
+        let pod = pod?;
+        if pod.started.is_none() || pod.deleting || !self.is_sidecar_running {
+            return None;
+        }
+
+        self.recorded_status.as_ref().filter(|status| status.pod == pod.uid)
     }
 }
 
-/// Annotation `stellar.org/standing`: what its sidecar said last. With it a new leader, and `stellar-operator peers`,
-/// decide as the last leader did.
+/// The `stellar.org/standing` annotation, which holds the sidecar's last report.
+///
+/// It lets a new leader and `stellar-operator peers` reach the same decisions as the leader that polled the pod.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct RecordedStatus {
     #[serde(rename = "podUID")]
     pub(crate) pod: String,
     pub(crate) state: State,
-    /// Since when that pod is in that state.
+    /// When the pod entered `state`.
     pub(crate) since: Timestamp,
-    /// It may be from an earlier pod.
+    /// The last known identity of stellar-core, which may come from an earlier pod.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) core: Option<Identity>,
 }
 
 impl RecordedStatus {
-    /// Whether this answer of its sidecar would change no decision about a restart.
-    pub(crate) fn agrees_with(&self, answer: &IdentityReport) -> bool {
-        let [stored, now] = [self.state, answer.state].map(|state| (state.is_serving(), state == State::InSync));
-        stored == now
+    /// Returns `true` if a fresh report matches this status in everything that matters for a restart.
+    pub(crate) fn agrees_with(&self, report: &IdentityReport) -> bool {
+        let was_in_sync = self.state == State::InSync;
+        let is_in_sync = report.state == State::InSync;
+        self.state.is_serving() == report.state.is_serving() && was_in_sync == is_in_sync
     }
 }
 
-/// Annotation `stellar.org/proven`: what a protected guest had when it was last up.
+/// The `stellar.org/proven` annotation: the configuration with which a protected node was last up.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct ProvenState {
-    /// The revision of its pod.
+    /// The revision of the pod.
     pub(crate) revision: Option<String>,
-    /// The last other revision with which it was up.
+    /// The previous revision with which the node was up.
     pub(crate) earlier: Option<String>,
-    /// The revision of its template. Any other one came after it stopped, and so may be a repair.
+    /// The StatefulSet's revision at that time. Any other revision came after the node went down, so it may be a repair.
     pub(crate) template: Option<String>,
     pub(crate) role: Option<Role>,
 }
 
-/// What a new pod must share with the old one.
+/// The network and key of a node. A replacement pod must keep both.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Role {
-    /// The short hash of its passphrase.
+    /// The short hash of the network passphrase.
     pub(crate) network: String,
-    /// `None` for a watcher: without a seed, it has another key at each start.
+    /// The public key. `None` for a watcher, which has no seed and so gets a new key at every start.
     pub(crate) key: Option<String>,
 }
 
 impl Role {
-    fn of(core: &Identity, validates: bool) -> Self {
+    fn new(identity: &Identity, is_validator: bool) -> Self {
         Self {
-            network: Network::parse(&core.network).short_hash().to_owned(),
-            key: validates.then(|| core.public_key.clone()),
+            network: Network::parse(&identity.network).short_hash().to_owned(),
+            key: is_validator.then(|| identity.public_key.clone()),
         }
     }
 }
@@ -270,12 +304,15 @@ impl Slot {
 }
 
 impl Validator {
-    /// Whether its pod runs an older template than its StatefulSet has.
+    /// Returns `true` if the pod was created from an older template than the StatefulSet now has.
     pub(crate) fn is_outdated(&self) -> bool {
-        let objects = self.workload.as_ref().zip(self.pod.as_ref());
-        objects.is_some_and(|(workload, pod)| workload.is_outdated(pod))
+        match (&self.workload, &self.pod) {
+            (Some(workload), Some(pod)) => workload.is_outdated(pod),
+            _ => false,
+        }
     }
 
+    /// Returns the name of the validator's StatefulSet.
     pub(crate) fn stateful_set(&self) -> &str {
         self.workload.as_ref().map_or(&self.id.name, |workload| &workload.name)
     }

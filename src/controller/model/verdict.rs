@@ -1,67 +1,95 @@
-//! What the StellarNode controller said of a node in its conditions, as far as the node's readiness depends on it.
+//! Summarises the conditions that the StellarNode controller wrote for a node.
+//!
+//! Discovery reports whether a validator's rollout is complete, which also depends on the controller's work. The two
+//! loops are independent, so discovery reads the controller's progress back from the node's status.
 
 use super::conditions::{ConditionType, Degraded, Finding, Stalled};
-use crate::crd::{StellarNode, StellarNodeStatus};
+use crate::crd::{Condition, StellarNode};
 
-/// The conditions that the StellarNode controller wrote, and the spec that they are about.
+/// The controller's progress, and the generation of the spec that it applies to.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Verdict {
-    /// Generation of the spec that was read together with these conditions.
+    /// The node's generation when the conditions were read.
     pub generation: Option<i64>,
-    /// Generation of the spec that the controller handled last; `None` until it handled one.
+    /// The generation that the controller last reconciled, if any.
     pub observed: Option<i64>,
     pub progress: Progress,
 }
 
-/// How far the controller is with a node's objects.
+/// How far the controller has come with a node's objects.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub enum Progress {
-    /// They are those of its spec, or wait for its slot.
+    /// The objects match the spec, or only wait for a restart slot.
     #[default]
     Done,
-    /// They are being created or replaced; the message of the condition.
+    /// The objects are being created or replaced. Contains the message of the `Progressing` condition.
     Moving(String),
-    /// A person has to act: the condition that says why, and its message.
+    /// The user has to act. Contains the condition that gives the cause, and its message.
     Stalled(Stalled, String),
 }
 
+/// A condition whose status is `True`.
+struct TrueCondition<'a> {
+    reason: &'a str,
+    message: &'a str,
+}
+
 impl Verdict {
-    /// The verdict in the status of a node.
+    /// Reads the verdict from the node's status.
     pub fn of(node: &StellarNode) -> Self {
-        let none = StellarNodeStatus::default();
-        let conditions = &node.status.as_ref().unwrap_or(&none).conditions;
-        let find = |about: ConditionType| conditions.iter().find(|one| one.r#type == about.as_str());
+        let progress = Progress::from_conditions(|condition_type| {
+            let condition = find_condition(node, condition_type).filter(|condition| condition.status == "True")?;
+            Some(TrueCondition {
+                reason: &condition.reason,
+                message: &condition.message,
+            })
+        });
+
         Self {
             generation: node.metadata.generation,
-            observed: find(ConditionType::Ready).and_then(|ready| ready.observed_generation),
-            progress: Progress::of(|about| {
-                let found = find(about).filter(|one| one.status == "True")?;
-                Some((found.reason.as_str(), &*found.message))
-            }),
+            observed: find_condition(node, ConditionType::Ready).and_then(|ready| ready.observed_generation),
+            progress,
         }
     }
 }
 
+fn find_condition(node: &StellarNode, condition_type: ConditionType) -> Option<&Condition> {
+    let conditions = &node.status.as_ref()?.conditions;
+    conditions
+        .iter()
+        .find(|condition| condition.r#type == condition_type.as_str())
+}
+
 impl Progress {
-    /// The progress that these findings of the controller show.
+    /// Derives the progress from conditions that the controller has computed but not yet written.
     pub fn found(findings: &[Finding]) -> Self {
-        Self::of(|about| {
-            let mut all = findings.iter();
-            let found = all.find(|one| one.condition() == about && one.status)?;
-            Some((found.reason.as_str(), &*found.message))
+        Self::from_conditions(|condition_type| {
+            let finding = findings
+                .iter()
+                .find(|finding| finding.condition() == condition_type && finding.status)?;
+            Some(TrueCondition {
+                reason: finding.reason.as_str(),
+                message: &finding.message,
+            })
         })
     }
 
-    /// `holds` returns reason and message of a condition that is True.
-    fn of<'a>(holds: impl Fn(ConditionType) -> Option<(&'a str, &'a str)>) -> Self {
-        if let Some((_, message)) = holds(ConditionType::ConfigInvalid) {
-            return Self::Stalled(Stalled::ConfigInvalid, message.to_owned());
+    fn from_conditions<'a>(find_true: impl Fn(ConditionType) -> Option<TrueCondition<'a>>) -> Self {
+        if let Some(invalid) = find_true(ConditionType::ConfigInvalid) {
+            return Self::Stalled(Stalled::ConfigInvalid, invalid.message.to_owned());
         }
-        // A validator without an archive may vote all the same: it is no reason to call a rollout failed.
+
+        // A validator can vote without a history archive, so that alone does not stall a rollout.
         let no_archive: &str = Degraded::NoArchive.into();
-        if let Some((_, message)) = holds(ConditionType::Degraded).filter(|(reason, _)| *reason != no_archive) {
-            return Self::Stalled(Stalled::Degraded, message.to_owned());
+        if let Some(degraded) = find_true(ConditionType::Degraded)
+            && degraded.reason != no_archive
+        {
+            return Self::Stalled(Stalled::Degraded, degraded.message.to_owned());
         }
-        holds(ConditionType::Progressing).map_or(Self::Done, |(_, message)| Self::Moving(message.to_owned()))
+
+        match find_true(ConditionType::Progressing) {
+            Some(progressing) => Self::Moving(progressing.message.to_owned()),
+            None => Self::Done,
+        }
     }
 }

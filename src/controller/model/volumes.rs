@@ -1,13 +1,14 @@
-//! What the volume claims of validators say about the ledger on them.
+//! What the validators' PVCs reveal about the ledgers on them.
 //!
-//! A claim outlives its StellarNode, that node's status and the operator's namespace. So the claim records that a
-//! network has begun.
+//! The operator must not mistake an existing private network for a new one. A PVC outlives its StellarNode, that node's
+//! status and even the operator's namespace, so the fact that a validator has voted is recorded on the PVC itself.
 
 use std::collections::BTreeMap;
 
 use jiff::Timestamp;
 use kube::core::ObjectMeta;
 use serde::{Deserialize, Serialize};
+use stellar_strkey::ed25519::PublicKey;
 
 use crate::core_config::QuorumSet;
 use crate::core_config::quorum::generated::MAX_GENERATED_VALIDATORS;
@@ -16,30 +17,32 @@ use crate::kubernetes::stored::is_ours;
 use crate::labels;
 use crate::util::digest;
 
-/// Longest record that the operator writes: some 60 bytes for each public key.
-const LONGEST_RECORD: usize = 8 * 1024;
+/// An upper bound for the records that the operator writes, which take about 60 bytes for each public key.
+const MAX_RECORD_BYTES: usize = 8 * 1024;
 
-/// Annotation `stellar.org/ledger`: a validator has voted on this volume.
+/// The `stellar.org/ledger` annotation, which records that a validator has voted with this volume.
+///
+/// Records from older releases (format 3) lack `claim` and `written`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct LedgerRecord {
     /// The short hash of the network.
     pub(crate) network: String,
-    /// The name of the group's ConfigMap.
+    /// The name of the group's peer list.
     pub(crate) list: String,
     pub(crate) public_key: String,
-    /// The generated quorum set with which it voted last; absent for a set that a person wrote.
+    /// The generated quorum set with which the validator last voted. `None` if the user wrote the set.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) quorum: Option<QuorumStatus>,
-    /// The uid of the claim with which it voted. A restore copies this record to another claim. Format 3 lacks it.
+    /// The UID of the PVC at that time. It differs from the current UID if the PVC was restored with its annotations.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) claim: Option<String>,
-    /// The [`quorum_set_digest`] of the written quorum set with which it voted last. Format 3 lacks it.
+    /// The [`quorum_set_digest`] of the user-written quorum set with which the validator last voted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) written: Option<String>,
 }
 
-/// Tells one sorted quorum set from another. Claims store it, so its input must stay as it is.
+/// Returns a digest of a sorted quorum set. Digests are stored on PVCs, so the hashed text must never change.
 pub(crate) fn quorum_set_digest(set: &QuorumSet) -> String {
     let inner: Vec<String> = set.inner.iter().map(quorum_set_digest).collect();
     let text = format!("{} {} {}", set.threshold, set.validators.join(","), inner.join(","));
@@ -47,68 +50,87 @@ pub(crate) fn quorum_set_digest(set: &QuorumSet) -> String {
 }
 
 impl LedgerRecord {
-    /// The record of a claim; `None` without one, and for one that the operator cannot have written.
-    pub(crate) fn from_pvc(claim: &ObjectMeta) -> Option<Self> {
-        let text = claim.annotations.as_ref()?.get(labels::LEDGER)?;
-        let record: Self = serde_json::from_str(Some(text).filter(|text| text.len() <= LONGEST_RECORD)?).ok()?;
-        let is_key = |key: &String| stellar_strkey::ed25519::PublicKey::from_string(key).is_ok();
-        let is_sound = |set: &QuorumStatus| {
-            (1..=MAX_GENERATED_VALIDATORS).contains(&set.validators.len())
-                && set.validators.is_sorted_by(|one, next| one < next)
-                && set.validators.iter().all(is_key)
-                && (51..=100).contains(&set.threshold_percent)
-        };
-        record.quorum.as_ref().is_none_or(is_sound).then_some(record)
+    /// Parses a PVC's record. Returns `None` if it has none, or if the operator could not have written it.
+    pub(crate) fn from_pvc(pvc: &ObjectMeta) -> Option<Self> {
+        let text = pvc.annotations.as_ref()?.get(labels::LEDGER)?;
+        if text.len() > MAX_RECORD_BYTES {
+            return None;
+        }
+
+        let record: Self = serde_json::from_str(text).ok()?;
+        match &record.quorum {
+            Some(set) if !is_valid_generated_set(set) => None,
+            _ => Some(record),
+        }
     }
 }
 
-/// A volume claim that a validator uses, or would use.
+/// Returns `true` if the set has a majority threshold, and its keys are valid, sorted and unique.
+fn is_valid_generated_set(set: &QuorumStatus) -> bool {
+    (1..=MAX_GENERATED_VALIDATORS).contains(&set.validators.len())
+        && set.validators.is_sorted_by(|key, next| key < next)
+        && set.validators.iter().all(|key| PublicKey::from_string(key).is_ok())
+        && (51..=100).contains(&set.threshold_percent)
+}
+
+/// A PVC whose name matches that of a validator's data volume.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Volume {
-    /// The name of that validator. Its StellarNode need not exist.
+    /// The name of the validator that would use the PVC. Its StellarNode need not exist.
     pub(crate) node: String,
     pub(crate) uid: String,
     pub(crate) created: Timestamp,
-    /// Whether its labels say that it is a validator's. A claim of another program may have the same form of name.
+    /// Whether the PVC has the operator's label. Another program's PVC may follow the same naming pattern.
     pub(crate) is_labelled: bool,
     pub(crate) record: Option<LedgerRecord>,
 }
 
 impl Volume {
-    /// `None` for a claim that no validator would use, and for one that is being deleted.
-    pub(crate) fn from_pvc(claim: &ObjectMeta) -> Option<Self> {
-        let node = labels::node_name_from_pvc(claim.name.as_deref()?)?;
-        claim.deletion_timestamp.is_none().then(|| Self {
+    /// Returns `None` if no validator would use a PVC with this name, or if the PVC is being deleted.
+    pub(crate) fn from_pvc(pvc: &ObjectMeta) -> Option<Self> {
+        let node = labels::node_name_from_pvc(pvc.name.as_deref()?)?;
+        if pvc.deletion_timestamp.is_some() {
+            return None;
+        }
+
+        Some(Self {
             node: node.to_owned(),
-            uid: claim.uid.clone().unwrap_or_default(),
-            created: claim.creation_timestamp.as_ref().map(|time| time.0).unwrap_or_default(),
-            is_labelled: claim.labels.as_ref().is_some_and(is_ours),
-            record: LedgerRecord::from_pvc(claim),
+            uid: pvc.uid.clone().unwrap_or_default(),
+            created: pvc.creation_timestamp.as_ref().map(|time| time.0).unwrap_or_default(),
+            is_labelled: pvc.labels.as_ref().is_some_and(is_ours),
+            record: LedgerRecord::from_pvc(pvc),
         })
     }
 
-    /// Whether its validator has voted with this claim. A claim without our label gets no record, and counts as such.
+    /// Returns `true` if the validator has voted with this very PVC, and not only with a PVC that it was restored from.
     pub(crate) fn has_voted(&self) -> bool {
-        let is_own = |record: &LedgerRecord| record.claim.as_ref().is_none_or(|claim| *claim == self.uid);
-        !self.is_labelled || self.record.as_ref().is_some_and(is_own)
+        // The operator never writes a record on an unlabelled PVC, so it assumes that the validator has voted.
+        if !self.is_labelled {
+            return true;
+        }
+
+        match &self.record {
+            Some(record) => record.claim.as_ref().is_none_or(|pvc_uid| *pvc_uid == self.uid),
+            None => false,
+        }
     }
 }
 
-/// The volumes that a decision knows of.
+/// The PVCs that are available to a decision.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Volumes {
-    /// The caller reads none. The decision takes every namespace to have no volumes.
+    /// The caller does not read PVCs, so every namespace is treated as having none.
     Ignored,
-    /// By namespace. A namespace that is missing has not been read yet.
+    /// The PVCs of each namespace that has been read so far.
     Read(BTreeMap<String, Vec<Volume>>),
 }
 
 impl Volumes {
-    /// The volumes of a namespace; `None` while they are not known.
+    /// Returns the PVCs of a namespace, or `None` if they have not been read yet.
     pub(crate) fn in_namespace(&self, namespace: &str) -> Option<&[Volume]> {
         match self {
             Self::Ignored => Some(&[]),
-            Self::Read(read) => read.get(namespace).map(Vec::as_slice),
+            Self::Read(by_namespace) => by_namespace.get(namespace).map(Vec::as_slice),
         }
     }
 }
@@ -116,7 +138,6 @@ impl Volumes {
 #[cfg(test)]
 mod tests {
     use serde_json::{Value, json};
-    use stellar_strkey::ed25519::PublicKey;
 
     use super::*;
 
@@ -148,7 +169,7 @@ mod tests {
             (json!({ "validators": ["\"]\nNODE_SEED=\"S"] }), false),
             (json!({ "thresholdPercent": 50 }), false),
             (json!({ "since": null }), false),
-            (json!({ "padding": "x".repeat(LONGEST_RECORD) }), false),
+            (json!({ "padding": "x".repeat(MAX_RECORD_BYTES) }), false),
         ] {
             let volume = Volume::from_pvc(&claim(&quorum)).unwrap();
             assert_eq!(
