@@ -1,79 +1,99 @@
-//! The backup that the validators share, and a lost cluster that still writes to it. Each ledger is a checkpoint.
+//! Simulates the backup that the validators share, and what a starting pod finds in it.
+//!
+//! For simplicity, every ledger is a checkpoint. The backup may also receive uploads from a *lost cluster*: the original
+//! network, which the user believes to be gone but which keeps running for a while.
 
 use super::oracle::{Fork, GENESIS, LedgerId};
 use super::world::{TICK, World};
 use crate::ledger::backup::BackupContents;
 
-/// Seconds without a checkpoint after which the backup stands still.
-const SILENCE: i64 = 3 * TICK;
+/// Seconds without an upload after which the backup counts as idle.
+const IDLE_TIMEOUT: i64 = 3 * TICK;
 
-/// Ledgers that a lost cluster closes before it ends.
+/// The number of ledgers that a lost cluster closes before it stops.
 pub(super) const LOST_CLUSTER_LEDGERS: usize = 12;
 
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Backup {
     pub(super) newest: LedgerId,
-    /// It has no ledger below this number.
+    /// The lowest ledger number in the backup.
     pub(super) first: u32,
-    written: i64,
-    /// Ledgers that a lost cluster will still close.
+    uploaded_at: i64,
+    /// The number of ledgers that a lost cluster has yet to close and upload.
     pub(super) remaining_uploads: usize,
 }
 
 impl World {
-    /// Gives the last members the backup.
+    /// Configures the backup on the last `count` validators.
     pub(super) fn with_backup(mut self, count: usize) -> Self {
-        self.instances
-            .iter_mut()
-            .rev()
-            .take(count)
-            .for_each(|place| place.has_backup = true);
+        for instance in self.instances.iter_mut().rev().take(count) {
+            instance.has_backup = true;
+        }
         self
     }
 
-    /// A pod never overwrites the backup. But a network that leaves its history loses those ledgers just the same.
+    /// Uploads the ledger `tip` if it extends the backup.
     pub(super) fn back_up(&mut self, tip: LedgerId) {
         let newest = self.backup.newest;
         if !self.oracle.leads_to(newest, tip) {
+            // Pods never overwrite the backup, but a network that diverges from it loses those ledgers all the same.
             self.oracle.is_overwritten |= !self.oracle.leads_to(tip, newest);
         } else if !self.faults.is_store_down && tip != newest {
-            (self.backup.newest, self.backup.written) = (tip, self.now);
+            self.backup.newest = tip;
+            self.backup.uploaded_at = self.now;
         }
     }
 
+    /// Lets a lost cluster close and upload one more ledger.
     pub(super) fn run_lost_cluster(&mut self) {
-        if let Some(left) = self.backup.remaining_uploads.checked_sub(1) {
-            self.backup.remaining_uploads = left;
-            let closed = self.oracle.close(self.oracle.head, Fork::Violation);
-            self.back_up(closed);
+        if self.backup.remaining_uploads == 0 {
+            return;
         }
+
+        self.backup.remaining_uploads -= 1;
+        let closed = self.oracle.close(self.oracle.head, Fork::Violation);
+        self.back_up(closed);
     }
 
-    /// What the excerpt of an external archive says. `read_backup` stands for the wait until one is at rest.
+    /// Returns what a validator without a backup reports instead: its external archive, if that is ahead of its volume.
+    ///
+    /// The archive always counts as idle, because [`Self::read_backup`] already exercises the wait for that.
     pub(super) fn read_archive(&self, index: usize) -> Option<BackupContents> {
-        let (own, newest) = (self.instances[index].tip(), self.instances[index].archive?);
-        let is_ahead = self.oracle.number(newest) > self.oracle.number(own);
-        let reading = match self.oracle.leads_to(own, newest) {
-            true => BackupContents::Holds {
-                ledger: self.oracle.ledger(newest),
-                rests_in: 0,
-            },
-            false => BackupContents::Foreign,
-        };
-        (is_ahead && !self.faults.is_store_down && !self.faults.lacks_headers).then_some(reading)
+        let tip = self.instances[index].tip();
+        let newest = self.instances[index].archive?;
+        let is_ahead = self.oracle.number(newest) > self.oracle.number(tip);
+        if !is_ahead || self.faults.is_store_down || self.faults.lacks_headers {
+            return None;
+        }
+        if !self.oracle.leads_to(tip, newest) {
+            return Some(BackupContents::Foreign);
+        }
+
+        Some(BackupContents::Holds {
+            ledger: self.oracle.ledger(newest),
+            rests_in: 0,
+        })
     }
 
-    pub(super) fn read_backup(&self, own: LedgerId) -> BackupContents {
-        let Backup { newest, written, .. } = self.backup;
-        match newest {
-            _ if self.faults.is_store_down => BackupContents::Unreadable,
-            GENESIS => BackupContents::Empty,
-            _ if own != GENESIS && self.oracle.number(own) + 1 < self.backup.first => BackupContents::OutOfReach,
-            _ if !self.oracle.leads_to(own, newest) && !self.oracle.leads_to(newest, own) => BackupContents::Foreign,
-            _ => BackupContents::Holds {
+    /// Returns what a pod reports about the backup if the last ledger on its volume is `tip`.
+    pub(super) fn read_backup(&self, tip: LedgerId) -> BackupContents {
+        let newest = self.backup.newest;
+
+        if self.faults.is_store_down {
+            BackupContents::Unreadable
+        } else if newest == GENESIS {
+            BackupContents::Empty
+        } else if tip != GENESIS && self.oracle.number(tip) + 1 < self.backup.first {
+            BackupContents::OutOfReach
+        } else if !self.oracle.leads_to(tip, newest) && !self.oracle.leads_to(newest, tip) {
+            BackupContents::Foreign
+        } else {
+            BackupContents::Holds {
                 ledger: self.oracle.ledger(newest),
-                rests_in: (written + SILENCE - self.now).try_into().unwrap_or(0),
-            },
+                rests_in: (self.backup.uploaded_at + IDLE_TIMEOUT - self.now)
+                    .try_into()
+                    .unwrap_or(0),
+            }
         }
     }
 }

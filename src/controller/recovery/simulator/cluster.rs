@@ -1,4 +1,8 @@
-//! Kubernetes, the StellarNode controller, and the init containers of a pod.
+//! Simulates everything between a StellarNode and its running stellar-core: the StellarNode controller, the StatefulSet
+//! controller, the init containers and the readiness probe.
+//!
+//! The init containers use the production [`Marker`] to decide whether a pod needs a start permit. Throughout, `index`
+//! selects a validator in [`World::instances`].
 
 use super::keys::{Key, Keys};
 use super::operator::network;
@@ -11,20 +15,24 @@ use crate::labels;
 use crate::ledger::marker::Marker;
 use crate::ledger::start::{Archives, Role, Started};
 
-/// How long a pod stays Ready after its last ledger.
-const STALE: i64 = 45;
+/// Seconds for which a pod stays Ready after its last ledger.
+const READINESS_TIMEOUT: i64 = 45;
 
-/// The number with which a tenant's own history begins. It claims to be far ahead.
-const TENANT_AHEAD: u32 = 100_000;
+/// The length of a hostile tenant's own history, which makes it appear to be far ahead of the network.
+const TENANT_HISTORY_LENGTH: u32 = 100_000;
 
 impl Instance {
-    /// The quorum set of its spec.
+    /// Returns the written quorum set, or else the generated set in the status.
     pub(super) fn desired_set(&self) -> Option<Keys> {
-        let generated = || Some(Keys::parse(&self.node.as_ref()?.quorum.as_ref()?.validators));
-        self.written_set.or_else(generated)
+        if self.written_set.is_some() {
+            return self.written_set;
+        }
+
+        let generated = self.node.as_ref()?.quorum.as_ref()?;
+        Some(Keys::parse(&generated.validators))
     }
 
-    /// The template of its spec.
+    /// Returns the pod template for the current spec.
     pub(super) fn desired_template(&self) -> Template {
         let node = self.node.as_ref().unwrap();
         let stored = node.template.as_ref();
@@ -38,50 +46,68 @@ impl Instance {
 }
 
 impl World {
+    /// Runs the StellarNode controller for one validator.
     pub(super) fn reconcile(&mut self, index: usize) {
-        let occasion = self.next_serial();
-        let place = &mut self.instances[index];
-        if place.node.is_none() {
+        let serial = self.next_serial();
+        let instance = &mut self.instances[index];
+        if instance.node.is_none() {
             return;
         }
-        let (mut wanted, is_stopped) = (place.desired_template(), place.is_stopped());
-        let node = place.node.as_mut().unwrap();
-        if node.replicas == 0 && !node.suspended {
-            wanted.volume = volume_name(&occasion.to_string());
-            node.template = Some(wanted.clone());
+        let mut desired = instance.desired_template();
+        let is_stopped = instance.is_stopped();
+        let node = instance.node.as_mut().unwrap();
+
+        // Starting or resuming gives the volume a new name, which makes it unverified.
+        let is_starting = node.replicas == 0 && !node.suspended;
+        if is_starting {
+            desired.volume = volume_name(&serial.to_string());
         }
-        if is_stopped || node.template.as_ref().is_none_or(|stored| stored.set.is_none()) {
-            node.template = Some(wanted.clone());
+
+        // The template of a running validator changes only in a restart slot, and so not here.
+        let has_no_quorum_set = node.template.as_ref().is_none_or(|stored| stored.set.is_none());
+        if is_starting || is_stopped || has_no_quorum_set {
+            node.template = Some(desired.clone());
         }
+
+        // A suspended validator with a generated set keeps running until it is no longer a member.
         let awaits_release = node.quorum.is_some() && node.is_joined && node.replicas > 0;
         node.replicas = i32::from(!node.suspended || awaits_release);
+
+        // Record on the PVC that the validator has voted with it.
         let pod = node.pod.as_ref();
-        if let (Some(claim), Some(key)) = (&mut place.pvc, node.public_key)
-            && pod.is_some_and(|pod| pod.voting_since.is_some() && pod.template == wanted)
+        if let (Some(pvc), Some(key)) = (&mut instance.pvc, node.public_key)
+            && pod.is_some_and(|pod| pod.voting_since.is_some() && pod.template == desired)
         {
-            claim.record = Some(LedgerRecord {
+            pvc.record = Some(LedgerRecord {
                 network: network().short_hash().to_owned(),
                 list: labels::DEFAULT_PEERS_CONFIG_MAP.to_owned(),
                 public_key: key.to_string(),
                 quorum: node.quorum.clone(),
-                claim: Some(claim.uid.clone()),
-                written: place.written_set.map(|set| quorum_set_digest(&set.quorum_set())),
+                claim: Some(pvc.uid.clone()),
+                written: instance.written_set.map(|set| quorum_set_digest(&set.quorum_set())),
             });
         }
     }
 
-    /// Takes one step in the life of a pod.
+    /// Advances the validator's pod by one step: creates, replaces or deletes it, or runs its init containers.
     pub(super) fn run_pod(&mut self, index: usize) {
         let Some(node) = &self.instances[index].node else {
             return;
         };
-        let template = node.template.as_ref().filter(|_| node.replicas > 0);
-        match &node.pod {
-            Some(pod) if pod.is_frozen || self.faults.is_controller_late => {}
-            pod if pod.as_ref().map(|pod| &pod.template) != template => self.replace_pod(index, template.cloned()),
-            Some(pod) if node.bad_version == Some(pod.template.version) => {}
-            Some(pod) if pod.core.is_none() => self.initialise(index),
-            Some(_) | None => {}
+        let pod = node.pod.as_ref();
+        if pod.is_some_and(|pod| pod.is_frozen || self.faults.is_controller_late) {
+            return;
+        }
+
+        let template = if node.replicas > 0 {
+            node.template.as_ref()
+        } else {
+            None
+        };
+        if pod.map(|pod| &pod.template) != template {
+            self.replace_pod(index, template.cloned());
+        } else if pod.is_some_and(|pod| pod.core.is_none() && node.bad_version != Some(pod.template.version)) {
+            self.run_init_containers(index);
         }
     }
 
@@ -101,15 +127,18 @@ impl World {
             tracker: None,
         });
         self.pods_created += usize::from(pod.is_some());
-        let place = &mut self.instances[index];
-        place.pvc.take_if(|_| self.is_ephemeral);
-        place.node.as_mut().unwrap().pod = pod;
+
+        let instance = &mut self.instances[index];
+        if self.is_ephemeral {
+            instance.pvc = None;
+        }
+        instance.node.as_mut().unwrap().pod = pod;
     }
 
     fn provision(&mut self, index: usize) {
         let is_tenant = self.instances[index].kind == Kind::Tenant;
         let tip = if is_tenant {
-            self.oracle.add(GENESIS, TENANT_AHEAD)
+            self.oracle.add(GENESIS, TENANT_HISTORY_LENGTH)
         } else {
             GENESIS
         };
@@ -121,67 +150,70 @@ impl World {
         });
     }
 
-    /// The init containers, up to the start of stellar-core or the wait for an order.
-    fn initialise(&mut self, index: usize) {
+    /// Runs the init containers until the pod has to wait, or until stellar-core starts.
+    fn run_init_containers(&mut self, index: usize) {
         if self.instances[index].pvc.is_none() {
             self.provision(index);
         }
-        let backup = self.instances[index]
-            .has_backup
-            .then(|| self.read_backup(self.instances[index].tip()))
-            .or_else(|| self.read_archive(index));
-        let (now, place) = (self.now, &mut self.instances[index]);
-        let pod = place.node.as_mut().unwrap().pod.as_mut().unwrap();
-        let (key, _) = *pod.rendered.get_or_insert((place.key, now));
+        let now = self.now;
+        let instance = &mut self.instances[index];
+        let pod = instance.node.as_mut().unwrap().pod.as_mut().unwrap();
+        let data = &mut instance.pvc.as_mut().unwrap().data;
+
+        // Without a quorum set, the pod only reports its key.
+        let (key, _) = *pod.rendered.get_or_insert((instance.key, now));
         let Some(mut set) = pod.template.set else { return };
-        let (data, volume) = (&mut place.pvc.as_mut().unwrap().data, &pod.template.volume);
-        let (ledger, name) = (self.oracle.ledger(data.tip), key.to_string());
-        let admitted = match place.kind {
+
+        let volume = &pod.template.volume;
+        let ledger = self.oracle.ledger(data.tip);
+        let verified_marker = match instance.kind {
+            // A hostile tenant runs its own image, which does not wait for a permit.
             Kind::Tenant => Some(Marker::default()),
-            _ => (data.marker.as_ref()).and_then(|marker| marker.admit(volume, Some(ledger))),
+            _ => data
+                .marker
+                .as_ref()
+                .and_then(|marker| marker.admit(volume, Some(ledger))),
         };
+
         let mut started = Started::default();
-        let mut marker = match (admitted, &pod.start.permit) {
+        let mut marker = match (verified_marker, &pod.start.permit) {
             (Some(marker), _) => marker,
-            (None, Some(order)) => {
-                started.ledger = order.ledger;
-                place.is_lagging &= order.reached.is_none() || self.faults.has_gaps;
-                match &order.role {
+            (None, Some(permit)) => {
+                started.ledger = permit.ledger;
+                let fetches_checkpoint = permit.reached.is_some() && !self.faults.has_gaps;
+                if fetches_checkpoint {
+                    instance.is_lagging = false;
+                }
+
+                match &permit.role {
                     Role::Start => {}
                     Role::Resume => data.vote = None,
                     Role::Restore(_) if self.faults.is_store_down => return,
-                    Role::Restore(ledger) => (data.tip, data.vote) = (ledger.hash as LedgerId, None),
+                    Role::Restore(ledger) => {
+                        data.tip = ledger.hash as LedgerId;
+                        data.vote = None;
+                    }
                     Role::Follow(source) => {
                         set = Keys::default().with(Key::parse(&source.key));
                         started.follows = Some(source.key.clone());
                     }
                 }
-                Marker::from_permit(data.marker.clone(), volume, order)
+                Marker::from_permit(data.marker.clone(), volume, permit)
             }
             (None, None) => {
-                let mut report = Marker::report(data.marker.as_ref(), Some(ledger), &name);
-                report.backup = backup;
-                let has_unread = self.faults.is_store_down;
-                report.archives = place.archive.map(|newest| Archives {
-                    checkpoint: if has_unread || newest == GENESIS {
-                        0
-                    } else {
-                        self.oracle.number(newest)
-                    },
-                    has_unread,
-                });
-                // `new-db` holds a new volume until it has read the archive.
-                if !(has_unread && report.archives.is_some() && data.marker.is_none()) {
-                    pod.start.report.get_or_insert((report, at(now)));
-                }
+                self.report_volume(index, key);
                 return;
             }
         };
-        started.has_new_seed = marker.record_key(&name);
-        started.earlier_keys = marker.earlier_keys(&name);
+
+        let public_key = key.to_string();
+        started.has_new_seed = marker.record_key(&public_key);
+        started.earlier_keys = marker.earlier_keys(&public_key);
         data.marker = Some(marker);
-        data.vote.take_if(|vote| vote.key != key);
         pod.start.started = Some((started, at(now)));
+
+        // stellar-core discards a saved vote that was signed with another key.
+        data.vote.take_if(|vote| vote.key != key);
         pod.core = Some(Core {
             set,
             started: now,
@@ -190,12 +222,47 @@ impl World {
         });
     }
 
+    /// Sends the report of a pod that needs a start permit, unless it has already sent one.
+    fn report_volume(&mut self, index: usize, key: Key) {
+        let instance = &self.instances[index];
+        let data = &instance.pvc.as_ref().unwrap().data;
+        let has_unread = self.faults.is_store_down;
+
+        // On a new volume, the `new-db` container does not finish until it has read the external archive.
+        if has_unread && instance.archive.is_some() && data.marker.is_none() {
+            return;
+        }
+
+        let mut report = Marker::report(
+            data.marker.as_ref(),
+            Some(self.oracle.ledger(data.tip)),
+            &key.to_string(),
+        );
+        report.backup = if instance.has_backup {
+            Some(self.read_backup(data.tip))
+        } else {
+            self.read_archive(index)
+        };
+        report.archives = instance.archive.map(|newest| Archives {
+            checkpoint: if has_unread || newest == GENESIS {
+                0
+            } else {
+                self.oracle.number(newest)
+            },
+            has_unread,
+        });
+
+        let pod = self.instances[index].pod_mut().unwrap();
+        pod.start.report.get_or_insert((report, at(self.now)));
+    }
+
+    /// Runs the readiness probes.
     pub(super) fn update_readiness(&mut self) {
         let now = self.now;
         let pods = self.instances.iter_mut().filter_map(Instance::pod_mut);
         for pod in pods.filter(|pod| !pod.is_frozen) {
             let closed = pod.core.and_then(|core| core.closed);
-            if closed.is_some_and(|closed| now - closed < STALE) {
+            if closed.is_some_and(|closed| now - closed < READINESS_TIMEOUT) {
                 pod.voting_since.get_or_insert(now);
             } else if pod.voting_since.take().is_some() {
                 pod.not_voting_since = now;
@@ -203,11 +270,14 @@ impl World {
         }
     }
 
-    /// When each pod that is Ready without closing ledgers ceases to be.
+    /// Returns the times at which pods that have stopped closing ledgers will cease to be Ready.
     pub(super) fn readiness_deadlines(&self) -> impl Iterator<Item = i64> {
-        let pods = self.instances.iter().filter_map(Instance::pod);
-        let ready = pods.filter(|pod| pod.voting_since.is_some() && !pod.is_frozen);
-        let closed = ready.filter_map(|pod| pod.core?.closed);
-        closed.filter(|closed| *closed < self.now).map(|closed| closed + STALE)
+        self.instances
+            .iter()
+            .filter_map(Instance::pod)
+            .filter(|pod| pod.voting_since.is_some() && !pod.is_frozen)
+            .filter_map(|pod| pod.core?.closed)
+            .filter(|closed_at| *closed_at < self.now)
+            .map(|closed_at| closed_at + READINESS_TIMEOUT)
     }
 }

@@ -1,4 +1,7 @@
-//! What goes wrong, and what people do without being asked by a status.
+//! The events that the simulator injects into a network: failures, and actions that the user takes unprompted.
+//!
+//! Most take effect at once. Procedures with several steps, such as a rollback, queue [`Task`]s that the simulated user
+//! carries out over the following ticks. Throughout, `index` selects a validator in [`World::instances`].
 
 use std::fmt;
 
@@ -7,16 +10,16 @@ use super::oracle::{GENESIS, Unseen};
 use super::user::Task;
 use super::world::{Data, Instance, Kind, Node, Operator, Pvc, World};
 
-/// Seconds by which a clock may be wrong, and still count as normal.
+/// The largest clock error, in seconds, that still counts as normal.
 const SKEW: i64 = 60;
 
-/// A network has at most eight places, so a new seed has the number of the old one plus this.
-const NEXT_SEED: usize = 8;
+/// The amount added to a key's number for a new seed. A world has at most eight instances, so keys never collide.
+const NEW_KEY_OFFSET: usize = 8;
 
-/// Ledgers of an earlier network.
+/// The number of ledgers in an archive that is left over from an earlier network.
 pub(super) const EARLIER_LENGTH: u32 = 200;
 
-/// Some of the members.
+/// Selects the members that a disturbance affects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Who {
     First,
@@ -25,37 +28,38 @@ pub(super) enum Who {
     Half,
     AllButLast,
     All,
-    /// One bit for each place.
+    /// A bit mask of instance indices.
     These(u64),
 }
 
+/// An event to inject. The `Display` implementation describes every variant.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Disturbance {
     LosePods(Who),
-    /// All pods are lost after a ledger was decided, which only the first of these has applied.
+    /// All pods are lost just after a ledger is decided, when only the first selected validator has applied it.
     PowerCutInALedger(Who),
-    /// Their pods stay as they are in the API server, Ready included.
+    /// The pods stop running, but their status in the API server does not change, so they stay Ready.
     LoseMachines(Who),
     LoseReports,
     Wipe(Who),
     Suspend(Who),
     Resume(Who),
     Delete(Who),
-    /// Deletes their StellarNodes and claims, and applies the StellarNodes again.
+    /// Deletes the StellarNodes and their PVCs, and applies the StellarNodes again.
     Replace(Who),
     Create(Who),
     NewSeeds(Who),
     Restart,
     TakeSnapshots(Who),
-    /// docs/snapshots.md, "Restore": new StellarNodes, and new claims from the snapshots.
+    /// Recreates the StellarNodes with new PVCs from the snapshots (docs/snapshots.md, "Restore").
     Restore(Who),
-    /// Suspends them, makes new claims from the snapshots, and resumes them.
+    /// Suspends the validators, creates new PVCs from the snapshots, and resumes them.
     ReplaceClaims(Who),
-    /// Suspends all, rolls these back under their claims, and resumes all.
+    /// Suspends all validators, rolls the selected volumes back without replacing their PVCs, and resumes all.
     RollBack(Who),
-    /// The same in the safe order of docs/snapshots.md: `recover` runs before they resume.
+    /// Like `RollBack`, but runs `recover` before resuming, as docs/snapshots.md recommends.
     RollBackAndRecover(Who),
-    /// Makes new claims from the snapshots, while the StatefulSets keep their templates.
+    /// Creates new PVCs from the snapshots, while the StatefulSets keep their pod templates.
     SwapClaims(Who),
     /// The spare validators are applied with the set of the grown network. The others keep theirs.
     Grow,
@@ -70,15 +74,15 @@ pub(super) enum Disturbance {
     StopOperator,
     KillOperatorInAPlan,
     SkewClock,
-    /// The port has been blocked for so long that the leader remembers no answer.
+    /// The sidecars' port has been blocked for so long that the leader remembers no response.
     BlockReportPort,
     PauseRestarts,
     LoseSavedMessages,
     StopStore,
     LoseHeaders,
-    /// Gives these an empty volume, and the archive of an earlier network with the same passphrase.
+    /// Gives the validators an empty volume, and the archive of an earlier network with the same passphrase.
     ReuseArchives(Who),
-    /// Applies the network in a new cluster, while the old one runs on for a while.
+    /// Recreates the network in a new cluster, while the old cluster keeps running for a while.
     LoseSightOfCluster,
 }
 
@@ -138,18 +142,30 @@ impl fmt::Display for Disturbance {
     }
 }
 
+fn bit_mask(indices: &[usize]) -> u64 {
+    indices.iter().fold(0, |mask, index| mask | 1 << index)
+}
+
+fn has_trace_of_ledger(instance: &Instance) -> bool {
+    instance.node.as_ref().is_some_and(|node| node.has_shown_a_ledger)
+        || instance
+            .pvc
+            .as_ref()
+            .is_some_and(|pvc| pvc.data.tip != GENESIS || pvc.record.is_some())
+}
+
 impl World {
+    /// Returns the selected members as a bit mask of instance indices.
     fn select(&self, who: Who) -> u64 {
         let members: Vec<usize> = self.members().collect();
-        let mask = |some: &[usize]| some.iter().fold(0, |mask, index| mask | 1 << index);
         let last = members.len() - 1;
         match who {
-            Who::First => mask(&members[..1]),
-            Who::Last => mask(&members[last..]),
-            Who::Half => mask(&members[..members.len() / 2]),
-            Who::AllButLast => mask(&members[..last]),
-            Who::All => mask(&members),
-            Who::These(these) => mask(&members) & these,
+            Who::First => bit_mask(&members[..1]),
+            Who::Last => bit_mask(&members[last..]),
+            Who::Half => bit_mask(&members[..members.len() / 2]),
+            Who::AllButLast => bit_mask(&members[..last]),
+            Who::All => bit_mask(&members),
+            Who::These(mask) => bit_mask(&members) & mask,
         }
     }
 
@@ -157,15 +173,15 @@ impl World {
         Bits(self.select(who)).for_each(|index| action(self, index));
     }
 
-    /// A disturbance that is not possible now changes nothing.
+    /// Applies a disturbance. One that is not possible in the current state changes nothing.
     pub(super) fn disturb(&mut self, disturbance: Disturbance) {
         use Disturbance as D;
+
         match disturbance {
             D::LosePods(who) => self.for_selected(who, Self::lose_pod),
             D::PowerCutInALedger(who) => {
-                if Bits(self.select(who))
-                    .next()
-                    .is_some_and(|index| self.close_only_on(index))
+                if let Some(index) = Bits(self.select(who)).next()
+                    && self.close_only_on(index)
                 {
                     self.for_each_member(Self::lose_pod);
                 }
@@ -191,23 +207,30 @@ impl World {
                 self.for_selected(who, Self::create);
             }
             D::ReplaceClaims(who) => {
-                let these = Who::These(self.select(who));
-                self.begin(these, &[Task::ReplaceClaims(these), Task::Resume(these)]);
+                let selected = Who::These(self.select(who));
+                self.begin_procedure(selected, &[Task::ReplaceClaims(selected), Task::Resume(selected)]);
             }
-            D::RollBack(who) | D::RollBackAndRecover(who) => {
-                let (these, all) = (Who::These(self.select(who)), Who::These(self.select(Who::All)));
-                match disturbance {
-                    D::RollBack(_) => self.begin(all, &[Task::RollBack(these), Task::Resume(all)]),
-                    _ => self.begin(all, &[Task::RollBack(these), Task::Recover, Task::Resume(all)]),
-                }
+            D::RollBack(who) => {
+                let selected = Who::These(self.select(who));
+                let all = Who::These(self.select(Who::All));
+                self.begin_procedure(all, &[Task::RollBack(selected), Task::Resume(all)]);
             }
-            D::SwapClaims(who) => self.for_selected(who, Self::swap_claim),
+            D::RollBackAndRecover(who) => {
+                let selected = Who::These(self.select(who));
+                let all = Who::These(self.select(Who::All));
+                self.begin_procedure(all, &[Task::RollBack(selected), Task::Recover, Task::Resume(all)]);
+            }
+            D::SwapClaims(who) => self.for_selected(who, Self::swap_pvc),
             D::Grow => self.grow(),
             D::GrowAndEditSets => {
                 self.grow();
                 self.edit_sets(self.members().map(|index| self.instances[index].key).collect());
             }
-            D::AddTenant => (self.indices(|place| place.kind == Kind::Tenant)).for_each(|index| self.create(index)),
+            D::AddTenant => {
+                for index in self.indices(|instance| instance.kind == Kind::Tenant) {
+                    self.create(index);
+                }
+            }
             D::RestoreACopy => self.restore_a_copy(),
             D::Recover => self.run_recover(),
             D::Decline if self.prompt().is_some() => self.end_recover(),
@@ -240,11 +263,15 @@ impl World {
             D::PauseRestarts => self.faults.is_paused = true,
             D::LoseSavedMessages => self.faults.has_gaps = true,
         }
-        self.notice_if_all_is_gone();
+
+        // If nothing is left of the network, the operator cannot be blamed for treating it as new.
+        if !self.members().any(|index| has_trace_of_ledger(&self.instances[index])) {
+            self.oracle.is_forgotten = true;
+        }
     }
 
-    /// Suspends these, and notes what follows. A person follows one procedure at a time.
-    fn begin(&mut self, who: Who, tasks: &[Task]) {
+    /// Suspends validators, and queues `tasks` for when they have stopped. The user follows one procedure at a time.
+    fn begin_procedure(&mut self, who: Who, tasks: &[Task]) {
         if self.tasks.is_empty() {
             self.for_selected(who, Self::suspend);
             self.tasks.push_back(Task::AwaitStop(self.select(who)));
@@ -252,18 +279,7 @@ impl World {
         }
     }
 
-    /// Nothing is left of the network, so nobody can tell a new one from it.
-    fn notice_if_all_is_gone(&mut self) {
-        let is_blank = |claim: &Pvc| claim.data.tip == GENESIS && claim.record.is_none();
-        let is_gone = |place: &Instance| {
-            let is_new = place.node.as_ref().is_none_or(|node| !node.has_shown_a_ledger);
-            is_new && place.pvc.as_ref().is_none_or(is_blank)
-        };
-        if self.members().all(|index| is_gone(&self.instances[index])) {
-            self.oracle.is_forgotten = true;
-        }
-    }
-
+    /// Changes a StellarNode, if it exists, and records the time of the edit.
     fn edit(&mut self, index: usize, change: impl FnOnce(&mut Node)) {
         if let Some(node) = &mut self.instances[index].node {
             change(node);
@@ -281,12 +297,12 @@ impl World {
         self.instances[index].node.get_or_insert(node);
     }
 
-    /// The status goes with the StellarNode, and with it what shows a rollback.
+    /// Deletes a StellarNode. This loses its status, and with it any evidence of a rollback.
     fn delete(&mut self, index: usize) {
-        let place = &mut self.instances[index];
-        place.node = None;
-        if let Some(claim) = place.pvc.as_mut().filter(|claim| claim.data.is_rolled_back) {
-            claim.data.unseen = Some(Unseen::RolledBack);
+        let instance = &mut self.instances[index];
+        instance.node = None;
+        if let Some(pvc) = instance.pvc.as_mut().filter(|pvc| pvc.data.is_rolled_back) {
+            pvc.data.unseen = Some(Unseen::RolledBack);
         }
     }
 
@@ -310,7 +326,7 @@ impl World {
         }
     }
 
-    /// The kubelet runs an init container again whose status is gone.
+    /// Discards a waiting pod's report. The kubelet will rerun the init container that produced it.
     fn lose_report(&mut self, index: usize) {
         let pod = self.instances[index].pod_mut();
         if let Some(pod) = pod.filter(|pod| !pod.is_frozen && pod.start.permit.is_none()) {
@@ -323,11 +339,11 @@ impl World {
         self.instances[index].pvc = None;
     }
 
-    /// A person who writes quorum sets would have to change them, too.
+    /// Rotates the seed of a validator with a generated set. Written sets are skipped, as they would need editing too.
     fn new_seed(&mut self, index: usize) {
-        let place = &mut self.instances[index];
-        if place.written_set.is_none() && place.key.0 + NEXT_SEED < 64 {
-            place.key = Key(place.key.0 + NEXT_SEED);
+        let instance = &mut self.instances[index];
+        if instance.written_set.is_none() && instance.key.0 + NEW_KEY_OFFSET < 64 {
+            instance.key = Key(instance.key.0 + NEW_KEY_OFFSET);
             self.restart(index);
         }
     }
@@ -337,17 +353,21 @@ impl World {
     }
 
     pub(super) fn take_snapshot(&mut self, index: usize) {
-        let place = &mut self.instances[index];
-        place.snapshot = place.pvc.clone().or(place.snapshot.take());
+        let instance = &mut self.instances[index];
+        instance.snapshot = instance.pvc.clone().or(instance.snapshot.take());
     }
 
-    /// Makes a new claim from the snapshot.
+    /// Creates a new PVC from the validator's snapshot, if it has one.
     pub(super) fn restore(&mut self, index: usize) {
-        let (uid, created) = (self.uid("claim"), self.now - 1);
-        let place = &mut self.instances[index];
-        if let Some(mut snapshot) = place.snapshot.clone() {
-            (snapshot.data.has_caught_up, snapshot.data.unseen) = (false, None);
-            place.pvc = Some(Pvc {
+        let uid = self.uid("claim");
+        // The PVC is restored before any new StellarNode is applied.
+        let created = self.now - 1;
+
+        let instance = &mut self.instances[index];
+        if let Some(mut snapshot) = instance.snapshot.clone() {
+            snapshot.data.has_caught_up = false;
+            snapshot.data.unseen = None;
+            instance.pvc = Some(Pvc {
                 uid,
                 created,
                 ..snapshot
@@ -355,22 +375,25 @@ impl World {
         }
     }
 
-    fn swap_claim(&mut self, index: usize) {
+    fn swap_pvc(&mut self, index: usize) {
         self.lose_pod(index);
         self.restore(index);
-        if let Some(claim) = &mut self.instances[index].pvc {
-            claim.data.unseen = Some(Unseen::TemplateKept);
+        if let Some(pvc) = &mut self.instances[index].pvc {
+            pvc.data.unseen = Some(Unseen::TemplateKept);
         }
     }
 
-    /// The volume holds the ledger of its snapshot again. `is_told` if a request of `recover` follows.
-    pub(super) fn roll_back(&mut self, index: usize, is_told: bool) {
-        let place = &mut self.instances[index];
-        let tip = place.snapshot.as_ref().map_or(GENESIS, |snapshot| snapshot.data.tip);
-        let status = place.node.as_ref().and_then(|node| node.recovery.as_ref());
-        let recorded = status.and_then(|status| status.last_reported.as_ref());
-        let is_shown = is_told || recorded.is_some_and(|ledger| ledger.number > self.oracle.number(tip));
-        let Some(Pvc { data, .. }) = &mut place.pvc else {
+    /// Reverts a volume to its snapshot in place. `is_declared` is whether the user will run `recover` afterwards.
+    pub(super) fn roll_back(&mut self, index: usize, is_declared: bool) {
+        let instance = &mut self.instances[index];
+        let tip = instance.snapshot.as_ref().map_or(GENESIS, |snapshot| snapshot.data.tip);
+
+        let is_visible = instance.node.as_ref().is_some_and(|node| {
+            let recorded = node.recovery.as_ref().and_then(|status| status.last_reported.as_ref());
+            is_declared || recorded.is_some_and(|ledger| ledger.number > self.oracle.number(tip))
+        });
+
+        let Some(Pvc { data, .. }) = &mut instance.pvc else {
             return;
         };
         if tip != data.tip && self.oracle.leads_to(tip, data.tip) {
@@ -378,29 +401,29 @@ impl World {
                 tip,
                 marker: data.marker.take(),
                 is_rolled_back: true,
-                unseen: (!is_shown || place.node.is_none()).then_some(Unseen::RolledBack),
+                unseen: if is_visible { None } else { Some(Unseen::RolledBack) },
                 ..Data::default()
             };
         }
     }
 
     fn grow(&mut self) {
-        for index in self.indices(|place| place.kind == Kind::Spare) {
+        for index in self.indices(|instance| instance.kind == Kind::Spare) {
             self.instances[index].kind = Kind::Member;
             self.create(index);
         }
     }
 
-    /// Writes this set into the manifest of each member that has one.
+    /// Replaces the written quorum set of every member that has one.
     pub(super) fn edit_sets(&mut self, set: Keys) {
-        for index in self.indices(|place| place.kind == Kind::Member && place.written_set.is_some()) {
+        for index in self.indices(|instance| instance.kind == Kind::Member && instance.written_set.is_some()) {
             self.instances[index].written_set = Some(set);
             self.edit(index, |_| {});
         }
     }
 
     fn restore_a_copy(&mut self) {
-        let copies = self.indices(|place| place.kind == Kind::Copy && place.node.is_none());
+        let copies = self.indices(|instance| instance.kind == Kind::Copy && instance.node.is_none());
         for (original, copy) in self.members().zip(copies) {
             self.instances[copy].snapshot = self.instances[original].snapshot.clone();
             self.restore(copy);

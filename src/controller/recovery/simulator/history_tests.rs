@@ -36,19 +36,19 @@ fn disturbance() -> impl Strategy<Value = Disturbance> {
 
 /// Each disturbance comes with the number of steps until the next.
 fn live_through(world: World, history: &[(Disturbance, usize)]) -> Result<(), Box<Violation>> {
-    let mut course = Trace::new(world);
+    let mut trace = Trace::new(world);
     for (disturbance, steps) in history {
-        course.disturb(*disturbance);
+        trace.disturb(*disturbance);
         for _ in 0..*steps {
-            match course.step()? {
+            match trace.step()? {
                 Progress::Changed => {}
                 Progress::AtRest => break,
                 Progress::Excused => return Ok(()),
             }
         }
     }
-    course.world.faults.fails_every = None;
-    course.finish().map(drop)
+    trace.world.faults.fails_every = None;
+    trace.finish().map(drop)
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! Public keys and quorum sets, as bits: the search compares them at each step.
+//! Represents simulated public keys as small numbers and quorum sets as bit masks, which are cheap to copy and compare.
 
 use std::fmt;
 
@@ -7,7 +7,7 @@ use crate::core_config::QuorumSet;
 /// The threshold of every simulated quorum set.
 pub(super) const PERCENT: u8 = 67;
 
-/// The numbers below 64 whose bits are set.
+/// An iterator over the positions of the set bits in a mask, lowest first.
 #[derive(Clone, Debug)]
 pub(super) struct Bits(pub(super) u64);
 
@@ -15,7 +15,11 @@ impl Iterator for Bits {
     type Item = usize;
 
     fn next(&mut self) -> Option<usize> {
-        let bit = (self.0 != 0).then_some(self.0.trailing_zeros() as usize)?;
+        if self.0 == 0 {
+            return None;
+        }
+
+        let bit = self.0.trailing_zeros() as usize;
         self.0 &= self.0 - 1;
         Some(bit)
     }
@@ -38,12 +42,12 @@ impl fmt::Display for Key {
     }
 }
 
-/// Some keys. As a quorum set, they have a threshold of [`PERCENT`].
+/// A set of keys. When used as a quorum set, its threshold is [`PERCENT`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Keys(pub(super) u64);
 
 impl Keys {
-    /// The keys with which the first validators begin.
+    /// Returns the initial keys of the first `count` validators.
     pub(super) fn first(count: usize) -> Self {
         Self((1 << count) - 1)
     }
@@ -56,14 +60,20 @@ impl Keys {
         Self(self.0 | 1 << key.0)
     }
 
+    pub(super) fn intersects(self, other: Self) -> bool {
+        self.0 & other.0 != 0
+    }
+
     fn threshold(self) -> usize {
         QuorumSet::threshold(self.0.count_ones() as usize, PERCENT.into())
     }
 
+    /// Returns `true` if the `present` validators reach this quorum set's threshold.
     pub(super) fn is_met_by(self, present: Self) -> bool {
         (self.0 & present.0).count_ones() as usize >= self.threshold()
     }
 
+    /// Returns `true` if this quorum set cannot be satisfied without any of `others`.
     pub(super) fn is_blocked_by(self, others: Self) -> bool {
         !self.is_met_by(Self(!others.0))
     }

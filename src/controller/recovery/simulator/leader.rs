@@ -1,148 +1,199 @@
-//! What the leader hears at port 11628, and keeps in its memory. The rules are those of `discovery::pace`.
+//! Simulates how the leader polls each pod's sidecar for its last ledger, and tracks whether that ledger advances.
+//!
+//! The rules mirror `discovery::ledger_progress`. In particular, a validator is proven to vote without the pods that are
+//! waiting for start permits if its ledger advances after they began to wait. The results are kept only in memory, and
+//! are lost when the operator stops.
 
 use super::world::{Instance, Operator, Pod, World};
 use crate::controller::model::starts::{LedgerProgress, LiveLedgers};
 use crate::ledger::live::Report;
 
-/// Seconds without a new ledger after which a pod stands still.
-const STILL_AFTER: i64 = crate::ledger::live::STALL_TIMEOUT.as_secs().cast_signed();
+/// Seconds without a new ledger after which a pod counts as stalled.
+const STALL_TIMEOUT: i64 = crate::ledger::live::STALL_TIMEOUT.as_secs().cast_signed();
 
-/// Seconds for which the last ledger of a node is kept without an answer.
-const KEPT_FOR: i64 = 600;
+/// Seconds for which the leader remembers the last ledger of a node that no longer responds.
+const LEDGER_RETENTION: i64 = 600;
 
-/// Ledgers by which a pod must rise during a wait.
-const PROOF: u32 = 2;
+/// The number of ledgers by which a pod must advance during a wait to prove that it is voting.
+const REQUIRED_ADVANCE: u32 = 2;
 
-/// How the ledger number of one pod has moved.
+/// Tracks the ledger number of one pod.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct ProgressTracker {
     number: u32,
-    changed: i64,
-    /// When the last of the waiting pods began to wait, and the first number since then.
-    baseline: Option<(jiff::Timestamp, u32)>,
+    changed_at: i64,
+    baseline: Option<Baseline>,
+}
+
+/// The point from which progress during a wait is measured.
+#[derive(Clone, Copy, Debug)]
+struct Baseline {
+    /// When the most recent of the waiting pods began to wait.
+    wait_began: jiff::Timestamp,
+    /// The first ledger number that the tracked pod reported after that.
+    number: u32,
 }
 
 impl ProgressTracker {
-    /// By how many ledgers it has risen during the wait, as far as that matters.
+    /// Returns by how many ledgers the pod has advanced during the wait, capped at [`REQUIRED_ADVANCE`].
     pub(super) fn ledgers_since_wait(self) -> u32 {
-        let risen = |(_, first): (_, u32)| self.number.saturating_sub(first).min(PROOF);
-        self.baseline.map_or(0, risen)
+        self.baseline.map_or(0, |baseline| {
+            self.number.saturating_sub(baseline.number).min(REQUIRED_ADVANCE)
+        })
     }
 }
 
 impl Pod {
-    /// Whether its stellar-core has had the time to open its ports.
+    /// Returns `true` if stellar-core has opened its ports, which takes one tick.
     pub(super) fn is_serving(&self, now: i64) -> bool {
         self.core.is_some_and(|core| core.started < now)
     }
 
     pub(super) fn progress(&self, now: i64) -> LedgerProgress {
-        match self.tracker.filter(|watch| now - watch.changed < STILL_AFTER) {
-            Some(watch) if watch.ledgers_since_wait() == PROOF => LedgerProgress::AdvancedSinceWait,
+        match self.tracker.filter(|tracker| now - tracker.changed_at < STALL_TIMEOUT) {
+            Some(tracker) if tracker.ledgers_since_wait() == REQUIRED_ADVANCE => LedgerProgress::AdvancedSinceWait,
             Some(_) => LedgerProgress::Advancing,
             None => LedgerProgress::Stalled,
         }
     }
 
-    fn waits_since(&self) -> Option<jiff::Timestamp> {
-        let (_, since) = self.start.report.as_ref()?;
-        (self.start.permit.is_none() && self.start.started.is_none()).then_some(*since)
+    fn waiting_since(&self) -> Option<jiff::Timestamp> {
+        if self.start.permit.is_some() || self.start.started.is_some() {
+            return None;
+        }
+
+        self.start.report.as_ref().map(|(_, reported_at)| *reported_at)
     }
 }
 
 impl World {
-    fn answers(&self, place: &Instance) -> bool {
+    fn responds(&self, instance: &Instance) -> bool {
         !self.faults.is_port_blocked
-            && place
+            && instance
                 .pod()
                 .is_some_and(|pod| !pod.is_frozen && pod.is_serving(self.now))
     }
 
     pub(super) fn forget_responses(&mut self) {
-        for node in self.instances.iter_mut().filter_map(|place| place.node.as_mut()) {
+        for node in self.instances.iter_mut().filter_map(|instance| instance.node.as_mut()) {
             node.last_polled = None;
-            node.pod.iter_mut().for_each(|pod| pod.tracker = None);
+            if let Some(pod) = &mut node.pod {
+                pod.tracker = None;
+            }
         }
     }
 
-    /// One round of questions.
+    /// Runs one polling round.
     pub(super) fn poll_pods(&mut self) {
         if self.faults.operator == Operator::Down {
-            return self.forget_responses();
+            self.forget_responses();
+            return;
         }
-        let now = self.now;
+
         for index in 0..self.instances.len() {
-            let place = &self.instances[index];
-            let (tip, answers) = (place.tip(), self.answers(place));
-            let neighbours = self.instances.iter().filter(|other| other.namespace == place.namespace);
-            let wait = neighbours.filter_map(|other| other.pod()?.waits_since()).max();
-            let number = self.oracle.number(tip);
-            let Some(node) = &mut self.instances[index].node else {
-                continue;
-            };
-            node.last_polled.take_if(|(_, time)| now - *time >= KEPT_FOR);
-            let Some(pod) = &mut node.pod else { continue };
-            if let Some(watch) = &mut pod.tracker {
-                watch
-                    .baseline
-                    .take_if(|(since, _)| wait.is_none_or(|wait| wait > *since));
-            }
-            if answers {
-                let (before, first) = (pod.tracker, wait.map(|wait| (wait, number)));
-                node.last_polled = Some((tip, now));
-                pod.tracker = Some(ProgressTracker {
-                    number,
-                    changed: before.filter(|it| it.number == number).map_or(now, |it| it.changed),
-                    baseline: before.and_then(|before| before.baseline).or(first),
-                });
-            }
+            self.poll_pod(index);
         }
     }
 
-    /// When each pod whose ledger has stopped rising counts as still.
-    pub(super) fn stall_deadlines(&self) -> impl Iterator<Item = i64> {
-        let changes = self
+    fn poll_pod(&mut self, index: usize) {
+        let now = self.now;
+        let instance = &self.instances[index];
+        let tip = instance.tip();
+        let number = self.oracle.number(tip);
+        let responds = self.responds(instance);
+        let latest_wait = self
             .instances
             .iter()
-            .filter_map(|place| Some(place.pod()?.tracker?.changed));
-        let earlier = changes.filter(|changed| (1..STILL_AFTER).contains(&(self.now - changed)));
-        earlier.map(|changed| changed + STILL_AFTER)
+            .filter(|other| other.namespace == instance.namespace)
+            .filter_map(|other| other.pod()?.waiting_since())
+            .max();
+
+        let Some(node) = &mut self.instances[index].node else {
+            return;
+        };
+        node.last_polled
+            .take_if(|(_, polled_at)| now - *polled_at >= LEDGER_RETENTION);
+
+        // Discard the baseline when the wait ends, or when another pod begins to wait.
+        let Some(pod) = &mut node.pod else { return };
+        if let Some(tracker) = &mut pod.tracker {
+            tracker
+                .baseline
+                .take_if(|baseline| latest_wait.is_none_or(|began| began > baseline.wait_began));
+        }
+        if !responds {
+            return;
+        }
+
+        node.last_polled = Some((tip, now));
+        let tracker = pod.tracker.get_or_insert(ProgressTracker {
+            number,
+            changed_at: now,
+            baseline: None,
+        });
+        if tracker.number != number {
+            tracker.number = number;
+            tracker.changed_at = now;
+        }
+        if let Some(wait_began) = latest_wait {
+            tracker.baseline.get_or_insert(Baseline { wait_began, number });
+        }
     }
 
+    /// Returns the times at which pods whose ledgers have stopped advancing will count as stalled.
+    pub(super) fn stall_deadlines(&self) -> impl Iterator<Item = i64> {
+        self.instances
+            .iter()
+            .filter_map(|instance| Some(instance.pod()?.tracker?.changed_at))
+            .filter(|changed_at| (1..STALL_TIMEOUT).contains(&(self.now - changed_at)))
+            .map(|changed_at| changed_at + STALL_TIMEOUT)
+    }
+
+    /// Returns the polling results in the form that the planner takes.
     pub(super) fn live(&self) -> LiveLedgers {
         let mut live = LiveLedgers::default();
-        for place in &self.instances {
-            let Some(node) = &place.node else { continue };
-            let last = node
-                .last_polled
-                .map(|(id, _)| (node.uid.clone(), self.oracle.ledger(id)));
-            live.last_ledgers.extend(last);
-            let Some(pod) = place.pod().filter(|pod| pod.is_serving(self.now)) else {
+
+        for instance in &self.instances {
+            let Some(node) = &instance.node else { continue };
+            if let Some((id, _)) = node.last_polled {
+                live.last_ledgers.insert(node.uid.clone(), self.oracle.ledger(id));
+            }
+
+            let Some(pod) = instance.pod().filter(|pod| pod.is_serving(self.now)) else {
                 continue;
             };
             live.progress.insert(pod.uid.clone(), pod.progress(self.now));
-            if self.answers(place) {
-                live.reports.insert(pod.uid.clone(), self.report(place, pod));
+            if self.responds(instance) {
+                live.reports.insert(pod.uid.clone(), self.report(instance, pod));
             }
         }
+
         live
     }
 
-    /// An answer has the ledgers at which the others stand, as far as this pod saw them.
-    fn report(&self, place: &Instance, pod: &Pod) -> Report {
-        let ledger = self.oracle.ledger(place.tip());
-        let seen = pod.core.unwrap().first..ledger.number;
-        let others = self.instances.iter().filter(|other| other.namespace == place.namespace);
-        let numbers = others
-            .filter(|other| self.answers(other))
-            .map(|other| self.oracle.number(other.tip()));
-        let asked = numbers.filter(|number| seen.contains(number));
-        let earlier = asked.map(|number| self.oracle.ledger(self.oracle.ancestor(place.tip(), number)));
+    /// Builds a sidecar's response. To reveal forks, it includes the pod's version of each ledger that another pod is at.
+    fn report(&self, instance: &Instance, pod: &Pod) -> Report {
+        let ledger = self.oracle.ledger(instance.tip());
+        let seen_numbers = pod.core.unwrap().first..ledger.number;
+        let earlier = self
+            .instances
+            .iter()
+            .filter(|other| other.namespace == instance.namespace && self.responds(other))
+            .map(|other| self.oracle.number(other.tip()))
+            .filter(|number| seen_numbers.contains(number))
+            .map(|number| self.oracle.ledger(self.oracle.ancestor(instance.tip(), number)))
+            .collect();
+
         Report {
             ledger,
             protocol: 0,
-            earlier: earlier.collect(),
-            heard: place.is_lagging.then_some(ledger.number + 30),
+            earlier,
+            // A lagging stellar-core believes that the network is only slightly ahead of it.
+            heard: if instance.is_lagging {
+                Some(ledger.number + 30)
+            } else {
+                None
+            },
             upgrades: Default::default(),
         }
     }

@@ -1,18 +1,23 @@
-//! Tests: private networks under the operator's own decision and the pods' own markers (rules R13, R14, R16).
+//! A model checker for the recovery of private networks, used only in tests.
 //!
-//! | module | what it is for |
+//! It runs the production planner and volume markers against a simulated cluster, applies sequences of failures and user
+//! actions, and checks that the network never forks (rule R13), can always be recovered by following the status (R14),
+//! and never overwrites an archive (R16).
+//!
+//! | module | purpose |
 //! |---|---|
-//! | `world` | the objects, and the passing of time |
-//! | `keys` | public keys and quorum sets |
-//! | `cluster` | Kubernetes, the StellarNode controller and the init containers |
-//! | `consensus` | stellar-core, as it was seen to behave |
-//! | `operator` | shows the objects to the decision, and makes its writes |
-//! | `leader` | what the operator hears from running pods, and forgets when it stops |
-//! | `oracle` | every ledger that was closed, and whether another one is a fork |
-//! | `disturbance` | what goes wrong, and what people do unasked |
-//! | `person` | does what the status says |
-//! | `fingerprint` | which states count as one |
-//! | `search` | tries every sequence of disturbances within bounds |
+//! | `world` | holds the simulated state and advances time |
+//! | `keys` | represents public keys and quorum sets as bits |
+//! | `cluster` | simulates Kubernetes, the StellarNode controller and the init containers |
+//! | `consensus` | simulates stellar-core |
+//! | `backup`, `rpc` | simulate the backup and an RPC node |
+//! | `operator` | runs the production planner and applies its writes |
+//! | `leader` | simulates the operator's polling of running pods |
+//! | `oracle` | records every closed ledger and detects forks |
+//! | `disturbance` | injects failures and unprompted user actions |
+//! | `user` | does what the status tells the user to do |
+//! | `fingerprint` | decides which states are equivalent |
+//! | `search` | tries every sequence of disturbances up to a bound |
 #![allow(clippy::unwrap_used)]
 
 mod backup;

@@ -1,4 +1,7 @@
-//! Shows the simulated objects to the operator's decision, and makes the writes of its plan. Some of them fail.
+//! Connects the simulated world to the operator's production planner.
+//!
+//! In each tick, [`World::operate`] converts the simulated objects into the planner's input, calls [`make_plan`], and
+//! applies the planned writes to the world. Injected faults can fail individual writes, or kill the operator midway.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, LazyLock};
@@ -30,7 +33,7 @@ fn name(index: usize) -> String {
     format!("v{index}")
 }
 
-/// The place of the validator `v3` or `stellar/v3`.
+/// Returns the instance index for a validator name such as `v3` or `stellar/v3`.
 pub(super) fn index_of(name: &str) -> usize {
     usize::from(name.as_bytes()[name.len() - 1] - b'0')
 }
@@ -50,14 +53,17 @@ fn revision(template: &Template) -> String {
 }
 
 impl World {
+    /// Converts a simulated node into the planner's model. Fields that do not matter here come from a test fixture.
     fn validator(&self, index: usize, node: &Node) -> Validator {
-        let place = &self.instances[index];
+        let instance = &self.instances[index];
         let mut sample = samples::member(&name(index), &format!("10.0.0.{}", index + 1));
-        let (set, rendered) = (place.desired_set(), node.pod.as_ref().and_then(|pod| pod.rendered));
+        let set = instance.desired_set();
+        let rendered = node.pod.as_ref().and_then(|pod| pod.rendered);
         let key = rendered.map(|(key, _)| key).or(node.public_key);
+
         let workload = node.template.as_ref().map(|template| Workload {
             replicas: node.replicas,
-            observed: !self.faults.is_controller_late || place.pod().is_some_and(|pod| pod.template == *template),
+            observed: !self.faults.is_controller_late || instance.pod().is_some_and(|pod| pod.template == *template),
             update_revision: Some(revision(template)),
             spec_hash: Some(spec_hash(template.set, template.version)),
             member: node.member.clone(),
@@ -65,26 +71,25 @@ impl World {
             given_back: node.given_back,
             ..sample.workload.take().unwrap()
         });
-        let pod = (node.pod.as_ref()).map(|pod| self.pod(node, pod, set, sample.pod.take().unwrap()));
-        let is_joined =
-            (self.instances.iter()).any(|other| other.namespace == REMOTE_NAMESPACE && other.kind != Kind::Copy);
+        let pod = node
+            .pod
+            .as_ref()
+            .map(|pod| self.pod(node, pod, set, sample.pod.take().unwrap()));
+        let made_quorum = match instance.written_set {
+            Some(_) => None,
+            None => Some(MadeQuorum {
+                percent: PERCENT,
+                present: node.quorum.clone(),
+            }),
+        };
+
         Validator {
-            id: NodeId::new(place.namespace, name(index)),
+            id: NodeId::new(instance.namespace, name(index)),
             uid: node.uid.clone(),
             created: at(node.created),
             network: network().clone(),
-            list: list_id(place.namespace),
-            peer_group: is_joined.then(|| PeerGroup {
-                name: "joined".to_owned(),
-                namespaces: vec![
-                    if place.namespace == LOCAL_NAMESPACE {
-                        REMOTE_NAMESPACE
-                    } else {
-                        LOCAL_NAMESPACE
-                    }
-                    .to_owned(),
-                ],
-            }),
+            list: list_id(instance.namespace),
+            peer_group: self.peer_group(instance.namespace),
             suspended: node.suspended,
             changed: Some(at(node.changed)),
             paused: self.faults.is_paused,
@@ -92,46 +97,68 @@ impl World {
             spec_hash: Some(spec_hash(set, node.version)),
             quorum_set: key.and(set).map(|set| Arc::new(set.quorum_set())),
             public_key: key.map(|key| key.to_string()),
-            made_quorum: place.written_set.is_none().then(|| MadeQuorum {
-                percent: PERCENT,
-                present: node.quorum.clone(),
-            }),
+            made_quorum,
             workload,
             pod,
             ..sample
         }
     }
 
-    fn pod(&self, node: &Node, pod: &Pod, wanted: Option<Keys>, sample: snapshot::Pod) -> snapshot::Pod {
+    /// Returns the `peerGroup` that joins the two namespaces, unless the remote one is empty or holds only a copy.
+    fn peer_group(&self, namespace: &str) -> Option<PeerGroup> {
+        let is_joined = self
+            .instances
+            .iter()
+            .any(|other| other.namespace == REMOTE_NAMESPACE && other.kind != Kind::Copy);
+        if !is_joined {
+            return None;
+        }
+
+        let other_namespace = if namespace == LOCAL_NAMESPACE {
+            REMOTE_NAMESPACE
+        } else {
+            LOCAL_NAMESPACE
+        };
+        Some(PeerGroup {
+            name: "joined".to_owned(),
+            namespaces: vec![other_namespace.to_owned()],
+        })
+    }
+
+    fn pod(&self, node: &Node, pod: &Pod, desired_set: Option<Keys>, sample: snapshot::Pod) -> snapshot::Pod {
         let set = pod.core.map(|core| core.set).or(pod.template.set);
-        let fails = node.bad_version == Some(pod.template.version);
+        let is_crashing = node.bad_version == Some(pod.template.version);
+        let blocked_reason = if is_crashing {
+            Some(PodBlocked::CrashLoopBackOff)
+        } else if pod.template.set.is_none() {
+            Some(PodBlocked::AwaitsQuorumSet)
+        } else {
+            None
+        };
+
         snapshot::Pod {
             uid: pod.uid.clone(),
             deleting: pod.is_frozen && (node.replicas == 0 || node.template.as_ref() != Some(&pod.template)),
             running: pod.core.is_some(),
             revision: Some(revision(&pod.template)),
-            has_older_quorum_set: set != wanted,
+            has_older_quorum_set: set != desired_set,
             rendered: pod.template.set.and(pod.rendered).map(|(_, time)| at(time)),
             started: pod.core.map(|core| at(core.started)),
             ready: pod.is_serving(self.now),
             voting_since: pod.voting_since.map(at),
             silent_since: pod.voting_since.is_none().then(|| at(pod.not_voting_since)),
-            blocked: (fails || pod.template.set.is_none()).then(|| Blocked {
-                reason: if fails {
-                    PodBlocked::CrashLoopBackOff
-                } else {
-                    PodBlocked::AwaitsQuorumSet
-                },
+            blocked: blocked_reason.map(|reason| Blocked {
+                reason,
                 message: String::new(),
-                passes: !fails,
+                passes: !is_crashing,
             }),
             ..sample
         }
     }
 
     fn snapshot(&self) -> Snapshot {
-        let places = self.instances.iter().enumerate();
-        let validators = places.filter_map(|(index, place)| Some(self.validator(index, place.node.as_ref()?)));
+        let instances = self.instances.iter().enumerate();
+        let validators = instances.filter_map(|(index, instance)| Some(self.validator(index, instance.node.as_ref()?)));
         let lease = self
             .lease
             .clone()
@@ -146,14 +173,14 @@ impl World {
 
     fn roster(&self) -> Roster {
         let mut roster = Roster::default();
-        for (index, place) in self.instances.iter().enumerate() {
-            let Some(node) = &place.node else { continue };
-            let details = roster.get_mut(&NodeId::new(place.namespace, name(index)));
+        for (index, instance) in self.instances.iter().enumerate() {
+            let Some(node) = &instance.node else { continue };
+            let details = roster.get_mut(&NodeId::new(instance.namespace, name(index)));
             details.has_sidecar = true;
             *details.volume = VolumeState {
                 is_ephemeral: self.is_ephemeral,
-                has_external_archive: place.archive.is_some(),
-                has_backup: place.has_backup,
+                has_external_archive: instance.archive.is_some(),
+                has_backup: instance.has_backup,
                 backup_status: None,
                 start: node.pod.as_ref().map(|pod| pod.start.clone()),
                 comparison_request: node.request.as_deref().map(ComparisonRequest::parse),
@@ -165,53 +192,70 @@ impl World {
     }
 
     fn volumes(&self, namespace: &str) -> Vec<Volume> {
-        let places = self.indices(|place| place.namespace == namespace && !self.is_ephemeral);
-        let volume = |index: usize| {
-            self.instances[index].pvc.as_ref().map(|claim| Volume {
+        let mut volumes = Vec::new();
+        for index in self.indices(|instance| instance.namespace == namespace && !self.is_ephemeral) {
+            let Some(pvc) = &self.instances[index].pvc else {
+                continue;
+            };
+            volumes.push(Volume {
                 node: name(index),
-                uid: claim.uid.clone(),
-                created: at(claim.created),
+                uid: pvc.uid.clone(),
+                created: at(pvc.created),
                 is_labelled: true,
-                record: claim.record.clone(),
-            })
-        };
-        places.filter_map(volume).collect()
+                record: pvc.record.clone(),
+            });
+        }
+        volumes
     }
 
-    /// The decision, with only the claims that it asks for.
+    /// Runs the planner. As in production, it sees PVCs only in the namespaces for which it requests them.
     pub(super) fn plan(&self) -> Plan {
         let mut observed = Observed::new(self.snapshot(), self.roster());
         observed.record_responses(&self.live(), &BTreeMap::new(), &BTreeMap::new());
         observed.consumers.extend(self.consumer());
+
         let namespaces = pvc_namespaces(&observed, &self.options).into_iter();
         let volumes = namespaces.map(|namespace| (namespace.to_owned(), self.volumes(namespace)));
         observed.volumes = Volumes::Read(volumes.collect());
+
         make_plan(&observed, &self.options)
     }
 
-    /// One cycle of the operator.
+    /// Runs one planning cycle and applies its writes.
     pub(super) fn operate(&mut self) {
         self.requeue_at = None;
         if self.faults.operator == Operator::Down {
             return;
         }
+
         let plan = self.plan();
-        self.requeue_at = (plan.wake).map(|wake| wake.as_second() - at(self.faults.skew).as_second());
+        self.requeue_at = plan
+            .wake
+            .map(|time| time.as_second() - at(self.faults.skew).as_second());
+
         self.write_lists(&plan);
         self.write_slots(&plan);
         self.write_starts(&plan);
         self.write_statuses(plan);
     }
 
-    /// The node to write to; `None` if this write fails.
+    /// Begins a write to a node. Returns `None` if the write fails, or if the node does not exist.
     fn writable(&mut self, id: &NodeId) -> Option<&mut Node> {
+        // Scramble the counter, so that the same write does not fail in every cycle.
         let serial = self.next_serial();
-        // Scrambled, so that no write fails in each cycle.
-        let fails = (self.faults.fails_every).is_some_and(|every| (serial * serial / 7).is_multiple_of(every));
-        // The operator tries again.
-        self.requeue_at = fails.then_some(self.now).or(self.requeue_at);
-        let node = self.instances[index_of(&id.name)].node.as_mut();
-        node.filter(|_| !fails && self.faults.operator != Operator::Down)
+        let fails = self
+            .faults
+            .fails_every
+            .is_some_and(|every| (serial * serial / 7).is_multiple_of(every));
+        if fails {
+            self.requeue_at = Some(self.now);
+            return None;
+        }
+        if self.faults.operator == Operator::Down {
+            return None;
+        }
+
+        self.instances[index_of(&id.name)].node.as_mut()
     }
 
     fn write_lists(&mut self, plan: &Plan) {
@@ -220,9 +264,11 @@ impl World {
                 node.member.clone_from(&record.member);
             }
         }
+
         for write in &plan.lists {
             let mut list = samples::published_as(PeerList::parse(&write.data[labels::PEERS_JSON]).unwrap());
-            (list.network, list.data) = (Some(write.network.short_hash().to_owned()), write.data.clone());
+            list.network = Some(write.network.short_hash().to_owned());
+            list.data.clone_from(&write.data);
             self.lists.insert(write.id.clone(), list.into());
         }
         for removal in &plan.removals {
@@ -232,7 +278,10 @@ impl World {
 
     fn write_slots(&mut self, plan: &Plan) {
         for slots in plan.slots.values() {
-            slots.steps.iter().for_each(|step| self.take_step(step, plan));
+            for step in &slots.steps {
+                self.take_step(step, plan);
+            }
+
             let Some(write) = &slots.write else { continue };
             self.lease = Some(SlotLease {
                 resource_version: Some("1".to_owned()),
@@ -279,15 +328,16 @@ impl World {
     }
 
     fn write_starts(&mut self, plan: &Plan) {
-        for permit in &plan.recovery.permits {
-            let pod = self.writable(&permit.node).and_then(|node| node.pod.as_mut());
+        for issued in &plan.recovery.permits {
+            let pod = self.writable(&issued.node).and_then(|node| node.pod.as_mut());
             if let Some(pod) = pod {
-                pod.start.permit = Some(permit.permit.clone());
+                pod.start.permit = Some(issued.permit.clone());
             }
             self.die_if_due();
         }
-        for recall in &plan.recovery.stops {
-            self.apply_template(&recall.node, Some(&recall.volume));
+
+        for stop in &plan.recovery.stops {
+            self.apply_template(&stop.node, Some(&stop.volume));
             self.die_if_due();
         }
     }
@@ -299,18 +349,27 @@ impl World {
     }
 
     fn write_statuses(&mut self, mut plan: Plan) {
-        if let Some(rpc) = self.rpc.as_mut().filter(|_| self.faults.operator != Operator::Down) {
+        if self.faults.operator != Operator::Down
+            && let Some(rpc) = &mut self.rpc
+        {
             rpc.status = plan.recovery.statuses.remove(&Rpc::id());
         }
+
         for (id, report) in plan.reports {
             let has_ledger = self.instances[index_of(&id.name)].tip() != GENESIS;
             let Some(node) = self.writable(&id) else { continue };
-            let shows = |pod: &Pod| pod.voting_since.is_some() || pod.start.report.is_some();
-            node.has_shown_a_ledger |= has_ledger && !node.suspended && node.pod.as_ref().is_some_and(shows);
+
+            let reveals_volume = node
+                .pod
+                .as_ref()
+                .is_some_and(|pod| pod.voting_since.is_some() || pod.start.report.is_some());
+            node.has_shown_a_ledger |= has_ledger && !node.suspended && reveals_volume;
+
             let mut conditions = report.conditions.iter();
             node.is_joined = conditions.any(|finding| finding.condition() == ConditionType::Joined && finding.status);
             node.public_key = report.peers.public_key.as_deref().map(Key::parse);
-            (node.quorum, node.quorum_held) = (report.peers.quorum, report.peers.quorum_held);
+            node.quorum = report.peers.quorum;
+            node.quorum_held = report.peers.quorum_held;
             node.condition = plan.recovery.conditions.remove(&id);
             node.recovery = plan.recovery.statuses.remove(&id);
         }

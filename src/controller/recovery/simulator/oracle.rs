@@ -1,57 +1,68 @@
-//! Every ledger that was ever closed, and whether another one breaks rule R13.
+//! The simulator's ground truth: a tree of every ledger that any validator has closed.
+//!
+//! One branch of the tree is the *canonical* history. Closing a ledger anywhere but at its head reuses a ledger number,
+//! which is a fork (rule R13) unless the user has agreed to resume from that point. The operator never sees this state.
 
 use strum::VariantArray;
 
 use crate::ledger::Ledger;
 
-/// A ledger of the [`Oracle`]. It is also its hash.
+/// The index of a ledger in the [`Oracle`], which also serves as its hash.
 pub(super) type LedgerId = usize;
 
 pub(super) const GENESIS: LedgerId = 0;
 
-/// The restores that no operator can see. docs/snapshots.md has the same list.
+/// The kinds of restore that the operator cannot detect. docs/snapshots.md has the same list.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, VariantArray)]
 pub(super) enum Unseen {
-    /// The storage rolls a volume back under the same claim, and neither a recorded ledger nor a request shows it.
+    /// A volume is rolled back within the same PVC, and neither a recorded ledger nor a user's request reveals it.
     RolledBack,
-    /// A claim is replaced while its StatefulSet keeps its template.
+    /// A PVC is replaced while its StatefulSet keeps its pod template.
     TemplateKept,
-    /// A volume that a confirmed plan left out returns with a quorum set that does not need those that went on.
+    /// A validator that a confirmed plan left out returns with a quorum set that does not need the others.
     LeftOut,
-    /// All StellarNodes and claims that showed a ledger are gone, so a new network begins.
+    /// Every StellarNode and PVC with a trace of a ledger is gone, so a new network begins.
     AllGone,
 }
 
-/// Why a ledger number was used twice, although no person confirmed that.
+/// The cause of a fork.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Fork {
     Unseen(Unseen),
-    /// A person wrote sets that have two disjoint quorums, and neither had a doubted volume.
+    /// The user wrote quorum sets that allow two disjoint quorums, and no unverified volume was involved.
     WrittenSets,
-    /// Nothing excuses it.
+    /// The operator should have prevented the fork.
     Violation,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct TreeNode {
+    number: u32,
+    parent: LedgerId,
 }
 
 #[derive(Clone, Debug)]
 pub(super) struct Oracle {
-    /// The number and the parent of each ledger.
-    ledgers: Vec<(u32, LedgerId)>,
-    /// The newest ledger of the history that counts.
+    ledgers: Vec<TreeNode>,
+    /// The newest ledger of the canonical history.
     pub(super) head: LedgerId,
-    /// The ledger from which a person agreed to go on, whatever came after it.
+    /// The ledger from which the user has agreed to resume, giving up any later ones.
     pub(super) consent: Option<LedgerId>,
-    /// Whether all StellarNodes and claims were gone, and no ledger was closed since.
+    /// Whether every trace of the network has been deleted since the last ledger closed.
     pub(super) is_forgotten: bool,
-    /// Whether a checkpoint was replaced by that of another history (rule R16).
+    /// Whether a checkpoint has been replaced by one from another history (rule R16).
     pub(super) is_overwritten: bool,
-    /// The first fork.
+    /// The cause of the first fork, if there has been one.
     pub(super) fork: Option<Fork>,
 }
 
 impl Oracle {
     pub(super) fn new() -> Self {
         Self {
-            ledgers: vec![(1, GENESIS)],
+            ledgers: vec![TreeNode {
+                number: 1,
+                parent: GENESIS,
+            }],
             head: GENESIS,
             consent: None,
             is_forgotten: false,
@@ -61,7 +72,7 @@ impl Oracle {
     }
 
     pub(super) fn number(&self, id: LedgerId) -> u32 {
-        self.ledgers[id].0
+        self.ledgers[id].number
     }
 
     pub(super) fn ledger(&self, id: LedgerId) -> Ledger {
@@ -71,32 +82,32 @@ impl Oracle {
         }
     }
 
-    /// The ledger with this number in the history of another; that other one if it is not newer.
+    /// Returns the newest ledger in the history of `id`, including itself, whose number is at most `number`.
     pub(super) fn ancestor(&self, mut id: LedgerId, number: u32) -> LedgerId {
         let ledgers = self.ledgers.as_slice();
-        while ledgers[id].0 > number {
-            id = ledgers[id].1;
+        while ledgers[id].number > number {
+            id = ledgers[id].parent;
         }
         id
     }
 
-    /// Whether one ledger is the other, or comes before it in one history.
+    /// Returns `true` if `early` is `late` or one of its ancestors.
     pub(super) fn leads_to(&self, early: LedgerId, late: LedgerId) -> bool {
         early == GENESIS || self.ancestor(late, self.number(early)) == early
     }
 
-    /// Whether a ledger belongs to the history that counts.
     pub(super) fn is_canonical(&self, id: LedgerId) -> bool {
         self.leads_to(id, self.head)
     }
 
-    /// Adds a ledger that is none of the network's business, so many numbers after its parent.
+    /// Adds a ledger `distance` numbers after `parent`, without checking for a fork. This builds unrelated histories.
     pub(super) fn add(&mut self, parent: LedgerId, distance: u32) -> LedgerId {
-        self.ledgers.push((self.number(parent) + distance, parent));
+        let number = self.number(parent) + distance;
+        self.ledgers.push(TreeNode { number, parent });
         self.ledgers.len() - 1
     }
 
-    /// Publishes a ledger to an archive, and returns the newest one there.
+    /// Publishes `ledger` to an archive that ends at `newest`, and returns the archive's new last ledger.
     pub(super) fn publish(&mut self, newest: LedgerId, ledger: LedgerId) -> LedgerId {
         if self.number(ledger) > self.number(newest) {
             return ledger;
@@ -105,16 +116,20 @@ impl Oracle {
         newest
     }
 
-    /// Closes the ledger after `parent`. `blame` says what it is if that uses a number again without consent.
-    pub(super) fn close(&mut self, parent: LedgerId, blame: Fork) -> LedgerId {
+    /// Closes the ledger after `parent`. If that turns out to be a fork, it is recorded with `cause_if_fork`.
+    pub(super) fn close(&mut self, parent: LedgerId, cause_if_fork: Fork) -> LedgerId {
         let closed = self.add(parent, 1);
-        if self.consent.take_if(|from| *from == parent).is_some() || parent == self.head {
-            (self.head, self.is_forgotten) = (closed, false);
+        let has_consent = self.consent.take_if(|from| *from == parent).is_some();
+
+        if has_consent || parent == self.head {
+            self.head = closed;
+            self.is_forgotten = false;
         } else if self.is_forgotten && parent == GENESIS {
             self.fork.get_or_insert(Fork::Unseen(Unseen::AllGone));
         } else {
-            self.fork.get_or_insert(blame);
+            self.fork.get_or_insert(cause_if_fork);
         }
+
         closed
     }
 }

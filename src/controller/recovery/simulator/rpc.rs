@@ -1,4 +1,8 @@
-//! An RPC with a volume. While it runs, it remembers the votes of all that it has seen.
+//! Simulates a Stellar RPC node with a persistent volume.
+//!
+//! If a recovery gives up ledgers that the node has ingested, the operator must stop it (put it on *hold*) until the
+//! user has reset its data. Otherwise the node would serve those ledgers, or relay their votes to the validators. The
+//! simulator counts either as a fork.
 
 use super::operator::network;
 use super::oracle::{Fork, GENESIS, LedgerId};
@@ -9,9 +13,11 @@ use crate::peers::NodeId;
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Rpc {
-    pub(super) runs: bool,
+    pub(super) is_running: bool,
+    /// The last ledger in the node's database.
     pub(super) tip: LedgerId,
     pub(super) status: Option<RecoveryStatus>,
+    /// The hash of the plan for which the user last reset the node.
     reset_for: Option<String>,
 }
 
@@ -30,7 +36,8 @@ impl Rpc {
     }
 
     pub(super) fn reset(&mut self) {
-        (self.tip, self.reset_for) = (GENESIS, self.hold().map(|hold| hold.plan.clone()));
+        self.tip = GENESIS;
+        self.reset_for = self.hold().map(|hold| hold.plan.clone());
     }
 }
 
@@ -40,28 +47,42 @@ impl World {
         self
     }
 
-    /// One that runs with a lost ledger hands its votes back, or serves it. Either is a second history.
+    /// Lets the node ingest new ledgers, and then stops or starts it according to its hold.
     pub(super) fn run_rpc(&mut self) {
         let Some(rpc) = &mut self.rpc else { return };
-        match rpc.runs {
-            true if self.oracle.is_canonical(rpc.tip) => rpc.tip = self.oracle.head,
-            true => _ = self.oracle.fork.get_or_insert(Fork::Violation),
-            false => {}
+
+        if rpc.is_running {
+            if self.oracle.is_canonical(rpc.tip) {
+                rpc.tip = self.oracle.head;
+            } else {
+                self.oracle.fork.get_or_insert(Fork::Violation);
+            }
         }
-        rpc.runs = rpc.hold().is_none();
+
+        rpc.is_running = rpc.hold().is_none();
     }
 
+    /// Returns the node as the planner sees it.
     pub(super) fn consumer(&self) -> Option<Consumer> {
         let rpc = self.rpc.as_ref()?;
-        let heard = (rpc.runs && !self.faults.is_port_blocked).then(|| self.oracle.ledger(rpc.tip));
+
+        let mut pods = Vec::new();
+        let mut polled_ledger = None;
+        if rpc.is_running {
+            pods.push(("rpc".to_owned(), None));
+            if !self.faults.is_port_blocked {
+                polled_ledger = Some(self.oracle.ledger(rpc.tip));
+            }
+        }
+
         Some(Consumer {
             node: Rpc::id(),
             uid: "rpc".to_owned(),
             network: network().short_hash().to_owned(),
-            pods: Vec::from_iter(rpc.runs.then(|| ("rpc".to_owned(), None))),
+            pods,
             data: PersistentData::Used,
-            last_ledger: heard,
-            current_ledger: heard,
+            last_ledger: polled_ledger,
+            current_ledger: polled_ledger,
             recovery_status: rpc.status.clone(),
             reset_for_plan: rpc.reset_for.clone(),
         })

@@ -1,8 +1,10 @@
-//! Tries every sequence of disturbances within bounds, the shorter ones first.
+//! Searches for a violation of the recovery rules by trying every sequence of disturbances, shortest first.
 //!
-//! Left alone, a world has one course: it runs until it is at rest, a person does what the status says, and so on until
-//! all vote. Each state of a course is checked for a fork (rule R13), and each course must end well (rule R14). A
-//! disturbance starts another course. A course ends early at a state that an earlier one has passed.
+//! Without disturbances, a simulated world is deterministic. It runs until nothing changes (it is *at rest*), the user
+//! applies the *remedy* that the status suggests, and this repeats until all validators vote. Such a run is a [`Trace`].
+//! No state of a trace may contain a fork (rule R13), and every trace must end with a healthy network (rule R14).
+//!
+//! Each disturbance branches off a new trace. A trace ends early if it reaches a state that has already been explored.
 
 use std::collections::HashMap;
 use std::fmt::{self, Write as _};
@@ -13,17 +15,17 @@ use super::oracle::Fork;
 use super::user::Remedy;
 use super::world::World;
 
-/// Most remedies in one course.
+/// Maximum number of remedies after a disturbance, before they count as ineffective.
 const MAX_REMEDIES: usize = 12;
 
-/// Most changes of a world between two rests.
+/// Maximum number of state changes before a world must come to rest.
 const MAX_CHANGES: usize = 400;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Bounds {
-    /// Most disturbances in a sequence. Each comes at a rest, or together with the one before.
+    /// Maximum number of disturbances in a sequence. Each occurs at rest, or immediately after the previous one.
     pub(super) depth: usize,
-    /// How many of them may come at any other step instead.
+    /// How many of those disturbances may instead occur *midway*, while the world is still changing.
     pub(super) midway: usize,
 }
 
@@ -65,6 +67,7 @@ impl fmt::Display for Violation {
                 Event::Remedy(remedy) => writeln!(f, "{:6} s  ({remedy})", time - start)?,
             }
         }
+
         let failure = match self.failure {
             Failure::Fork => "a ledger number is used twice, and no person has confirmed that (R13)",
             Failure::Overwritten => "a checkpoint of an archive is overwritten, or one of the backup is given up (R16)",
@@ -82,14 +85,15 @@ impl fmt::Display for Violation {
 }
 
 impl World {
-    /// One line for each validator.
+    /// Describes the state of each validator, for the message of a failed test.
     pub(super) fn describe(&self) -> String {
         let mut text = format!(
             "          the newest ledger is {}\n",
             self.oracle.number(self.oracle.head)
         );
-        for (index, place) in self.instances.iter().enumerate() {
-            let Some(node) = &place.node else { continue };
+
+        for (index, instance) in self.instances.iter().enumerate() {
+            let Some(node) = &instance.node else { continue };
             let state = match &node.pod {
                 None => "has no pod".to_owned(),
                 Some(pod) => pod.core.map_or("waits".to_owned(), |core| {
@@ -98,20 +102,22 @@ impl World {
                 }),
             };
             let suspended = if node.suspended { "is suspended, " } else { "" };
-            let history = if self.oracle.is_canonical(place.tip()) {
+            let history = if self.oracle.is_canonical(instance.tip()) {
                 ""
             } else {
                 " of another history"
             };
-            let said = node.condition.as_ref().map(|note| note.message.as_str());
-            let said = said.or(node.quorum_held.as_deref()).unwrap_or("no status");
-            let (key, number) = (place.key, self.oracle.number(place.tip()));
+            let condition = node.condition.as_ref().map(|condition| condition.message.as_str());
+            let status = condition.or(node.quorum_held.as_deref()).unwrap_or("no status");
+            let key = instance.key;
+            let number = self.oracle.number(instance.tip());
             writeln!(
                 text,
-                "          v{index} ({key}) {suspended}holds {number}{history}, {state}: {said}"
+                "          v{index} ({key}) {suspended}holds {number}{history}, {state}: {status}"
             )
             .unwrap();
         }
+
         let slots = self.plan().slots.into_values();
         for (node, wait) in slots.flat_map(|slots| slots.waiting) {
             writeln!(text, "          the restart of {node} waits: {wait}").unwrap();
@@ -120,22 +126,24 @@ impl World {
     }
 }
 
-/// A world, and how it came about.
+/// A world, and the events that led to it.
 #[derive(Clone, Debug)]
 pub(super) struct Trace {
     pub(super) world: World,
     events: Vec<(i64, Event)>,
     fingerprint: u64,
+    /// The number of remedies since the last disturbance.
     remedies: usize,
+    /// The number of steps since the last disturbance or remedy.
     changes: usize,
 }
 
-/// What one step of a course has led to.
+/// The result of one step of a trace.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Progress {
     Changed,
     AtRest,
-    /// A fork that no operator can prevent.
+    /// The network has forked in a way that the operator cannot prevent.
     Excused,
 }
 
@@ -161,22 +169,31 @@ impl Trace {
     pub(super) fn disturb(&mut self, disturbance: Disturbance) {
         self.events.push((self.world.now, Event::Disturbance(disturbance)));
         self.world.disturb(disturbance);
-        (self.fingerprint, self.remedies, self.changes) = (self.world.fingerprint(), 0, 0);
+
+        self.fingerprint = self.world.fingerprint();
+        self.remedies = 0;
+        self.changes = 0;
     }
 
+    /// Runs the world until its state changes or it is at rest, and checks the rules.
     pub(super) fn step(&mut self) -> Result<Progress, Box<Violation>> {
-        let next = self.world.run_until_change(self.fingerprint);
-        (self.fingerprint, self.changes) = (next.unwrap_or(self.fingerprint), self.changes + 1);
+        let new_fingerprint = self.world.run_until_change(self.fingerprint);
+        self.fingerprint = new_fingerprint.unwrap_or(self.fingerprint);
+        self.changes += 1;
+
+        if self.world.oracle.is_overwritten {
+            return Err(self.violation(Failure::Overwritten));
+        }
         match self.world.oracle.fork {
-            _ if self.world.oracle.is_overwritten => Err(self.violation(Failure::Overwritten)),
             Some(Fork::Violation) => Err(self.violation(Failure::Fork)),
             Some(_) => Ok(Progress::Excused),
             None if self.changes > MAX_CHANGES => Err(self.violation(Failure::NoRest)),
-            None => Ok(next.map_or(Progress::AtRest, |_| Progress::Changed)),
+            None if new_fingerprint.is_some() => Ok(Progress::Changed),
+            None => Ok(Progress::AtRest),
         }
     }
 
-    /// Runs to the end of the course. Returns the remedies that it took; `None` if it ends in an excused fork.
+    /// Runs the trace to its end. Returns the remedies that were needed, or `None` if it ends in an excused fork.
     pub(super) fn finish(&mut self) -> Result<Option<Vec<Remedy>>, Box<Violation>> {
         let mut remedies = Vec::new();
         loop {
@@ -189,15 +206,19 @@ impl Trace {
         }
     }
 
-    /// Does what the status of a world at rest says.
+    /// Applies the remedy that the status suggests. The world must be at rest.
     pub(super) fn remedy(&mut self) -> Result<Remedy, Box<Violation>> {
         let remedy = self.world.remedy().ok_or_else(|| self.violation(Failure::NoRemedy))?;
         if self.remedies == MAX_REMEDIES {
             return Err(self.violation(Failure::RemediesFail));
         }
+
         self.events.push((self.world.now, Event::Remedy(remedy)));
         self.world.apply_remedy(remedy);
-        (self.fingerprint, self.remedies, self.changes) = (self.world.fingerprint(), self.remedies + 1, 0);
+
+        self.fingerprint = self.world.fingerprint();
+        self.remedies += 1;
+        self.changes = 0;
         Ok(remedy)
     }
 }
@@ -206,98 +227,124 @@ impl Trace {
 #[derive(Debug, Default)]
 pub(super) struct Outcome {
     pub(super) states: usize,
-    pub(super) courses: usize,
-    /// The courses that end in a fork which no operator can prevent.
+    pub(super) traces: usize,
+    /// The number of traces that end in a fork which the operator cannot prevent.
     pub(super) excused: usize,
-    /// One with the fewest disturbances.
+    /// A violation with the fewest possible disturbances, if any was found.
     pub(super) violation: Option<Box<Violation>>,
 }
 
-/// A state at which disturbances are tried, and how many of those that led to it came midway.
-type Branch = (Rc<Trace>, usize);
+/// A state in which every disturbance will be tried.
+struct Branch {
+    trace: Rc<Trace>,
+    /// The number of midway disturbances in a sequence that continues from here.
+    midway: usize,
+}
 
 struct Search {
     bounds: Bounds,
-    /// For each state, the fewest midway disturbances with which it was reached.
-    passed: HashMap<u64, usize>,
-    /// The same for the states at which disturbances are tried.
+    /// The fingerprint of each explored state, with the fewest midway disturbances that have reached it.
+    explored: HashMap<u64, usize>,
+    /// Like `explored`, for the states that have become branches.
     branched: HashMap<u64, usize>,
+    /// The branches for the next depth.
     branches: Vec<Branch>,
     outcome: Outcome,
 }
 
-/// Searches until it finds a violation.
+/// Explores all sequences of `disturbances` within `bounds`, and stops at the first violation.
 pub(super) fn search(world: World, disturbances: &[Disturbance], bounds: Bounds) -> Outcome {
     let mut search = Search {
         bounds,
-        passed: HashMap::new(),
+        explored: HashMap::new(),
         branched: HashMap::new(),
         branches: Vec::new(),
         outcome: Outcome::default(),
     };
-    search.follow(Trace::new(world), 0, false);
+    search.explore(Trace::new(world), 0, false);
+
     'search: for depth in 1..=bounds.depth {
         let mut branches = std::mem::take(&mut search.branches);
-        branches.sort_by_key(|(_, midway)| *midway);
-        for (from, midway) in branches {
+        branches.sort_by_key(|branch| branch.midway);
+
+        for branch in branches {
             for disturbance in disturbances {
                 if search.outcome.violation.is_some() {
                     break 'search;
                 }
-                let mut course = Trace::clone(&from);
-                course.disturb(*disturbance);
-                if course.fingerprint != from.fingerprint {
-                    search.follow(course, midway, depth == bounds.depth);
+
+                let mut trace = Trace::clone(&branch.trace);
+                trace.disturb(*disturbance);
+                if trace.fingerprint != branch.trace.fingerprint {
+                    search.explore(trace, branch.midway, depth == bounds.depth);
                 }
             }
         }
     }
-    search.outcome.states = search.passed.len();
+
+    search.outcome.states = search.explored.len();
     search.outcome
 }
 
 impl Search {
-    fn branch(&mut self, course: &Trace, midway: usize) {
-        let is_new = (self.branched.get(&course.fingerprint)).is_none_or(|before| midway < *before);
+    fn add_branch(&mut self, trace: &Trace, midway: usize) {
+        let is_new = self
+            .branched
+            .get(&trace.fingerprint)
+            .is_none_or(|previous| midway < *previous);
         if is_new && midway <= self.bounds.midway {
-            self.branched.insert(course.fingerprint, midway);
-            self.branches.push((Rc::new(course.clone()), midway));
+            self.branched.insert(trace.fingerprint, midway);
+            self.branches.push(Branch {
+                trace: Rc::new(trace.clone()),
+                midway,
+            });
         }
     }
 
-    fn follow(&mut self, course: Trace, midway: usize, is_last: bool) {
+    /// Runs a trace and records its result.
+    fn explore(&mut self, trace: Trace, midway: usize, at_max_depth: bool) {
         let mut states = Vec::new();
-        if let Err(violation) = self.run(course, midway, is_last, &mut states) {
+        if let Err(violation) = self.run(trace, midway, at_max_depth, &mut states) {
             self.outcome.violation = Some(violation);
         }
-        self.outcome.courses += usize::from(!states.is_empty());
-        // Only now, so that a course that runs in a circle does not take its own states for checked.
-        self.passed.extend(states.into_iter().map(|state| (state, midway)));
+        if !states.is_empty() {
+            self.outcome.traces += 1;
+        }
+
+        // Mark the states only now. Otherwise, a trace that loops forever would end early at one of its own states.
+        self.explored.extend(states.into_iter().map(|state| (state, midway)));
     }
 
+    /// Runs a trace until it ends or reaches an explored state, and collects the new fingerprints in `states`.
     fn run(
         &mut self,
-        mut course: Trace,
+        mut trace: Trace,
         midway: usize,
-        is_last: bool,
+        at_max_depth: bool,
         states: &mut Vec<u64>,
     ) -> Result<(), Box<Violation>> {
         let mut progress = None;
         loop {
-            if !is_last {
-                self.branch(&course, midway + usize::from(progress == Some(Progress::Changed)));
+            if !at_max_depth {
+                let is_midway = progress == Some(Progress::Changed);
+                self.add_branch(&trace, midway + usize::from(is_midway));
             }
+
             if progress == Some(Progress::AtRest) {
-                if course.world.is_healthy() {
+                if trace.world.is_healthy() {
                     return Ok(());
                 }
-                course.remedy()?;
+                trace.remedy()?;
             }
-            if (self.passed.get(&course.fingerprint)).is_some_and(|before| is_last || *before <= midway) {
+
+            // A known state is worth revisiting only if it now has more midway disturbances left to branch with.
+            let previous_midway = self.explored.get(&trace.fingerprint);
+            if previous_midway.is_some_and(|previous| at_max_depth || *previous <= midway) {
                 return Ok(());
             }
-            states.push(course.fingerprint);
-            progress = Some(course.step()?);
+            states.push(trace.fingerprint);
+
+            progress = Some(trace.step()?);
             if progress == Some(Progress::Excused) {
                 self.outcome.excused += 1;
                 return Ok(());

@@ -190,7 +190,7 @@ fn assert_no_violation(jobs: impl IntoIterator<Item = Vec<Job>>) {
             let line = format!(
                 "{:?}: up to {depth} of {kinds} disturbances, {midway} of them at any step: {} states in {} courses, of \
                  which {} end in a fork that no operator can prevent",
-                job.network, outcome.states, outcome.courses, outcome.excused
+                job.network, outcome.states, outcome.traces, outcome.excused
             );
             println!("{line}");
             let violation = outcome.violation.map(|found| format!("{line}\n{found}"));

@@ -33,10 +33,10 @@ impl World {
     /// Asserts that all vote after exactly these remedies.
     #[track_caller]
     fn needs(self, remedies: &[Remedy]) -> Self {
-        let (before, mut course) = (self.describe(), Trace::new(self));
-        let taken = course.finish().map_err(|violation| violation.to_string());
+        let (before, mut trace) = (self.describe(), Trace::new(self));
+        let taken = trace.finish().map_err(|violation| violation.to_string());
         assert_eq!(taken, Ok(Some(remedies.to_vec())), "\n{before}");
-        course.world
+        trace.world
     }
 
     #[track_caller]
@@ -55,14 +55,17 @@ impl World {
     fn generated_set(&self) -> Keys {
         self.instances
             .iter()
-            .find(|place| place.active_node().is_some())
+            .find(|instance| instance.active_node().is_some())
             .unwrap()
             .desired_set()
             .unwrap()
     }
 
     fn cores(&self) -> usize {
-        self.instances.iter().filter_map(|place| place.pod()?.core).count()
+        self.instances
+            .iter()
+            .filter_map(|instance| instance.pod()?.core)
+            .count()
     }
 
     /// The reasons of the condition `Ledger` during so many steps.
@@ -152,7 +155,7 @@ fn validators_that_are_suspended_one_by_one_keep_their_set() {
         world
             .instances
             .iter()
-            .all(|place| place.desired_set() == Some(Keys::first(4)))
+            .all(|instance| instance.desired_set() == Some(Keys::first(4)))
     );
 }
 
@@ -232,9 +235,9 @@ fn the_oldest_volume_that_comes_back_first_waits_for_the_others() {
         let head = world.oracle.head;
         let world = world.after(&[Delete(All), Create(First)]);
         assert_eq!(world.cores(), 0);
-        let mut course = Trace::new(world.after(&[Create(All)]));
-        assert!(course.finish().unwrap().is_some());
-        course.world.keeps(head);
+        let mut trace = Trace::new(world.after(&[Create(All)]));
+        assert!(trace.finish().unwrap().is_some());
+        trace.world.keeps(head);
     }
 }
 
@@ -284,7 +287,7 @@ fn no_stale_ready_clock_or_tenant_releases_empty_volumes() {
         let world = network.world().after(&[cause]).after(&[Wipe(All), cause]);
         assert!(world.active_nodes().all(|node| !world.is_closing_ledgers(node)));
         let world = Running(4, Generated).world().after(&[cause]).after(&[Wipe(AllButLast)]);
-        assert!(world.instances[..3].iter().all(|place| place.tip() == GENESIS));
+        assert!(world.instances[..3].iter().all(|instance| instance.tip() == GENESIS));
     }
 }
 
@@ -316,9 +319,9 @@ fn no_plan_starts_written_sets_that_split_the_network() {
     let head = world.oracle.head;
     let world = world.after(&[Suspend(All)]).after(&[Resume(All)]);
     assert_eq!((world.cores(), world.remedy()), (0, Some(EditSets)));
-    let mut course = Trace::new(world);
-    assert!(course.finish().unwrap().is_some());
-    course.world.keeps(head);
+    let mut trace = Trace::new(world);
+    assert!(trace.finish().unwrap().is_some());
+    trace.world.keeps(head);
 }
 
 #[test]
@@ -334,8 +337,12 @@ fn a_validator_that_trusts_only_itself_is_told_to_name_those_that_went_on() {
     let mut world = Growing(Written).world().after(&[GrowAndEditSets]);
     world.instances[0].written_set = Some(Keys::first(1));
     let world = world.after(&[Wipe(First)]);
-    let note = world.instances[0].active_node().unwrap().condition.clone().unwrap();
-    assert!(note.message.ends_with("Add them to spec.validatorConfig.quorumSet"));
+    let condition = world.instances[0].active_node().unwrap().condition.clone().unwrap();
+    assert!(
+        condition
+            .message
+            .ends_with("Add them to spec.validatorConfig.quorumSet")
+    );
     world.needs(&[EditSets]);
 }
 
@@ -400,7 +407,7 @@ fn new_seeds_end_by_themselves_and_are_told() {
         let world = world.needs(&[]).keeps(head);
         assert_eq!(
             world.generated_set(),
-            world.instances.iter().map(|place| place.key).collect()
+            world.instances.iter().map(|instance| instance.key).collect()
         );
     }
 }
@@ -446,9 +453,9 @@ fn a_validator_that_shares_a_later_ledger_gets_the_same_side_of_a_fork() {
         }
         let known = sides(&world);
         assert!(known.iter().all(Option::is_some) && known[0] != known[3]);
-        for place in &mut world.instances[..2] {
-            place.node.as_mut().unwrap().recovery.as_mut().unwrap().fork = None;
-            if let Some(core) = &mut place.pod_mut().unwrap().core {
+        for instance in &mut world.instances[..2] {
+            instance.node.as_mut().unwrap().recovery.as_mut().unwrap().fork = None;
+            if let Some(core) = &mut instance.pod_mut().unwrap().core {
                 core.first = u32::MAX;
             }
         }
@@ -537,22 +544,22 @@ fn suspended_validators_that_a_recovery_left_out_stop_and_hold_no_follower() {
     let head = world.oracle.head;
     world.disturb(Suspend(These(0b00101)));
     world.tick();
-    let mut course = Trace::new(world.after(&[Wipe(These(0b01001))]));
-    assert!(course.finish().unwrap().is_some());
-    assert_eq!(course.world.keeps(head).cores(), 3);
+    let mut trace = Trace::new(world.after(&[Wipe(These(0b01001))]));
+    assert!(trace.finish().unwrap().is_some());
+    assert_eq!(trace.world.keeps(head).cores(), 3);
 }
 
 #[test]
 fn followers_that_cannot_catch_up_are_named_and_join_again_later() {
     let world = Running(3, Generated).world().after(&[LoseSavedMessages, Wipe(First)]);
-    let (head, note) = (
+    let (head, condition) = (
         world.oracle.head,
         world.instances[1].active_node().unwrap().condition.clone().unwrap(),
     );
     assert!(
-        note.message.contains("have not caught up: stellar/v0."),
+        condition.message.contains("have not caught up: stellar/v0."),
         "{}",
-        note.message
+        condition.message
     );
     let world = world.needs(&[SuspendFollowers, LOSSY]).keeps(head);
     assert_eq!(world.generated_set(), Keys::first(3));
@@ -568,9 +575,9 @@ fn a_pod_is_not_replaced_while_its_containers_start() {
     for _ in 0..60 {
         let before = world.instances[2].desired_template().volume;
         world.tick();
-        let place = &world.instances[2];
-        let is_recalled = place.desired_template().volume != before;
-        assert!(!is_recalled || place.pod().unwrap().is_serving(world.now));
+        let instance = &world.instances[2];
+        let is_recalled = instance.desired_template().volume != before;
+        assert!(!is_recalled || instance.pod().unwrap().is_serving(world.now));
         recalls += usize::from(is_recalled);
     }
     assert!(recalls > 0 && world.all_vote());
@@ -580,7 +587,7 @@ fn a_pod_is_not_replaced_while_its_containers_start() {
 #[test]
 fn nobody_is_restarted_during_a_fork() {
     let pods = |world: &World| -> Vec<String> {
-        let pods = world.instances.iter().filter_map(|place| place.pod());
+        let pods = world.instances.iter().filter_map(|instance| instance.pod());
         pods.map(|pod| pod.uid.clone()).collect()
     };
     for last_is_ready in [true, false] {

@@ -1,4 +1,10 @@
-//! A person who does what the status says (rule R14), and the command `recover` that this person runs.
+//! Simulates a user who does what the status says, and the `stellar-operator recover` command that they run.
+//!
+//! Rule R14 promises that the status of a halted network always names a way out. The search checks this by calling
+//! [`World::remedy`] whenever an unhealthy world stops changing, and applying the result.
+//!
+//! Where a remedy appears only in a message, the user recognises it by its command, or by a constant that is shared with
+//! the operator. Rewording a message therefore does not change what the search covers.
 
 use std::fmt;
 
@@ -8,24 +14,26 @@ use super::operator::index_of;
 use super::oracle::{GENESIS, Unseen};
 use super::rpc::Rpc;
 use super::world::{Instance, Kind, LOCAL_NAMESPACE, Node, Operator, REMOTE_NAMESPACE, World};
-use crate::controller::model::ledger_condition::LedgerReason;
+use crate::controller::model::ledger_condition::{LedgerReason, recover_command};
 use crate::controller::model::starts::ComparisonRequest;
+use crate::controller::recovery::split::SAME_SET_HINT;
 use crate::crd::{RecoveryPhase, RecoveryPlan};
+use crate::labels;
 
-/// A step of a procedure of the manual.
+/// A step in one of the manual's procedures.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Task {
-    /// Waits until the pods of these places are gone.
+    /// Waits until the instances in this bit mask have stopped.
     AwaitStop(u64),
     ReplaceClaims(Who),
     RollBack(Who),
     Recover,
-    /// Waits until the validators that are to run vote.
+    /// Waits until all active validators vote.
     AwaitVotes,
     Resume(Who),
 }
 
-/// What a person does in a world that is at rest.
+/// An action that the user takes to repair the network. The `Display` implementation describes every variant.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Remedy {
     Confirm { lossless: bool },
@@ -66,37 +74,67 @@ fn phase(node: &Node) -> Option<RecoveryPhase> {
     node.recovery.as_ref()?.phase
 }
 
-/// The plan that waits for a person.
-fn plan(node: &Node) -> Option<&RecoveryPlan> {
+fn any_in_phase(nodes: &[&Node], expected: RecoveryPhase) -> bool {
+    nodes.iter().any(|node| phase(node) == Some(expected))
+}
+
+fn any_with_reason(nodes: &[&Node], reason: LedgerReason) -> bool {
+    nodes
+        .iter()
+        .filter_map(|node| node.condition.as_ref())
+        .any(|condition| condition.reason == reason)
+}
+
+fn unconfirmed_plan(node: &Node) -> Option<&RecoveryPlan> {
     let plan = node.recovery.as_ref()?.plan.as_ref();
     plan.filter(|plan| phase(node) != Some(RecoveryPhase::Recovering) && node.approved.as_ref() != Some(&plan.hash))
 }
 
-/// The hash in the command that `status.peers.quorumHeld` names.
+/// Returns the hash from the approval command in `status.peers.quorumHeld`, unless it has already been approved.
 fn first_set_hash(node: &Node) -> Option<&str> {
-    let (_, hash) = node.quorum_held.as_ref()?.split_once("approve-restart=")?;
-    (node.approved.as_deref() != Some(hash)).then_some(hash)
+    let (_, value) = node.quorum_held.as_ref()?.split_once(labels::APPROVE_RESTART)?;
+    value
+        .strip_prefix('=')
+        .filter(|hash| node.approved.as_deref() != Some(hash))
+}
+
+fn suggests_same_set(node: &Node) -> bool {
+    node.condition
+        .as_ref()
+        .is_some_and(|condition| condition.message.contains(SAME_SET_HINT))
+}
+
+/// Returns `true` if `status.peers.quorumHeld` tells the user to run `recover`.
+fn suggests_recover(instance: &Instance) -> bool {
+    let message = instance.active_node().and_then(|node| node.quorum_held.as_ref());
+    message
+        .is_some_and(|message| message.contains(&recover_command(instance.namespace, labels::DEFAULT_PEERS_CONFIG_MAP)))
+}
+
+fn has_reported_volume(node: &Node) -> bool {
+    node.recovery.as_ref().is_some_and(|status| status.volume.is_some())
 }
 
 impl World {
-    /// Takes the steps of a procedure that are due, and ends a `recover` that is done.
+    /// Ends `recover` if it has succeeded, and carries out queued tasks until one has to wait.
     pub(super) fn advance_tasks(&mut self) {
         if self.is_recovering && self.all_vote() && self.active_nodes().all(|node| phase(node).is_none()) {
             self.end_recover();
         }
+
         while let Some(&task) = self.tasks.front() {
             match task {
                 Task::AwaitStop(mask) if Bits(mask).all(|index| self.instances[index].is_stopped()) => {}
                 Task::AwaitVotes if self.all_vote() => {}
-                // Somebody has resumed them, so the procedure is off.
+                // The validators were resumed in the meantime, so abandon the procedure.
                 Task::AwaitStop(mask) if Bits(mask).any(|index| self.instances[index].active_node().is_some()) => {
                     self.tasks.clear();
                 }
                 Task::AwaitStop(_) | Task::AwaitVotes => return,
                 Task::ReplaceClaims(who) => self.for_selected(who, Self::restore),
                 Task::RollBack(who) => {
-                    let is_told = self.tasks.contains(&Task::Recover);
-                    self.for_selected(who, |world, index| world.roll_back(index, is_told));
+                    let is_declared = self.tasks.contains(&Task::Recover);
+                    self.for_selected(who, |world, index| world.roll_back(index, is_declared));
                 }
                 Task::Recover => self.run_recover(),
                 Task::Resume(who) => self.for_selected(who, Self::resume),
@@ -108,28 +146,51 @@ impl World {
     /// Starts `recover` in each namespace.
     pub(super) fn run_recover(&mut self) {
         for namespace in [LOCAL_NAMESPACE, REMOTE_NAMESPACE] {
-            let own = self.indices(|place| place.kind == Kind::Member && place.namespace == namespace);
-            let nodes = own.clone().filter_map(|index| self.instances[index].node.as_ref());
-            let shows = |wanted| nodes.clone().any(|node| phase(node) == Some(wanted));
-            let is_ready = |node: &Node| node.pod.as_ref().is_some_and(|pod| pod.voting_since.is_some());
-            let may_close = |node: &Node| node.recovery.as_ref().is_some_and(|status| status.may_close_ledgers);
-            let (votes, is_live) = (nodes.clone().any(is_ready), nodes.clone().any(may_close));
-            let is_stuck = shows(RecoveryPhase::Halted) || shows(RecoveryPhase::Forked);
-            if !is_stuck && (shows(RecoveryPhase::Recovering) || shows(RecoveryPhase::Following)) {
+            let members = self.indices(|instance| instance.kind == Kind::Member && instance.namespace == namespace);
+            let nodes = self.nodes(members.clone());
+
+            // If a recovery is already making progress, the command only watches it.
+            let is_stuck = any_in_phase(&nodes, RecoveryPhase::Halted) || any_in_phase(&nodes, RecoveryPhase::Forked);
+            let is_under_way =
+                any_in_phase(&nodes, RecoveryPhase::Recovering) || any_in_phase(&nodes, RecoveryPhase::Following);
+            if is_under_way && !is_stuck {
                 self.is_recovering = true;
-            } else if nodes.count() > 0 && (is_stuck || !votes) {
-                self.is_recovering = true;
-                own.for_each(|index| self.request(index, votes || is_live));
+                continue;
+            }
+
+            let has_ready_pod = nodes
+                .iter()
+                .filter_map(|node| node.pod.as_ref())
+                .any(|pod| pod.voting_since.is_some());
+            if nodes.is_empty() || (has_ready_pod && !is_stuck) {
+                continue;
+            }
+
+            let may_close_ledgers = nodes
+                .iter()
+                .filter_map(|node| node.recovery.as_ref())
+                .any(|status| status.may_close_ledgers);
+            self.is_recovering = true;
+            for index in members {
+                self.request(index, has_ready_pod || may_close_ledgers);
             }
         }
     }
 
-    /// Asks to stop exactly the pod that exists now.
+    /// Returns the existing StellarNodes of the given instances.
+    fn nodes(&self, indices: Bits) -> Vec<&Node> {
+        indices
+            .filter_map(|index| self.instances[index].node.as_ref())
+            .collect()
+    }
+
+    /// Sets the annotation that requests a comparison, naming the validator's current pod.
     fn request(&mut self, index: usize, stops_voters: bool) {
         let time = self.uid("time");
         let Some(node) = &mut self.instances[index].node else {
             return;
         };
+
         let pod = node.pod.as_ref().map_or("none", |pod| &pod.uid);
         let voters = if stops_voters {
             ComparisonRequest::STOPS_VOTERS
@@ -141,113 +202,176 @@ impl World {
 
     pub(super) fn end_recover(&mut self) {
         self.is_recovering = false;
-        let nodes = self.instances.iter_mut().filter_map(|place| place.node.as_mut());
-        nodes.for_each(|node| node.request = None);
+        for node in self.instances.iter_mut().filter_map(|instance| instance.node.as_mut()) {
+            node.request = None;
+        }
     }
 
-    /// The plan for which `recover` asks, and its namespace. All validators of that namespace show it.
+    /// Returns the namespace and the plan that `recover` is asking the user to confirm, if any.
+    ///
+    /// The command asks only once every active validator in the namespace shows the same plan.
     pub(super) fn prompt(&self) -> Option<(&'static str, &RecoveryPlan)> {
-        let mut places = self.instances.iter().filter(|_| self.is_recovering);
-        places.find_map(|place| {
-            let first = plan(place.active_node()?)?;
-            let neighbours = self.instances.iter().filter(|other| other.namespace == place.namespace);
-            let mut plans = neighbours.filter_map(Instance::active_node).map(plan);
-            let is_agreed = plans.all(|plan| plan.is_some_and(|plan| plan.hash == first.hash));
-            is_agreed.then_some((place.namespace, first))
-        })
+        if !self.is_recovering {
+            return None;
+        }
+
+        for instance in &self.instances {
+            let Some(plan) = instance.active_node().and_then(unconfirmed_plan) else {
+                continue;
+            };
+            let all_agree = self
+                .instances
+                .iter()
+                .filter(|other| other.namespace == instance.namespace)
+                .filter_map(Instance::active_node)
+                .all(|node| unconfirmed_plan(node).is_some_and(|other| other.hash == plan.hash));
+            if all_agree {
+                return Some((instance.namespace, plan));
+            }
+        }
+
+        None
     }
 
+    /// Returns `true` if there is a fault in the infrastructure, which the user repairs without being told.
     fn is_broken(&self) -> bool {
-        let is_broken = |place: &Instance| place.is_cut_off || place.pod().is_some_and(|pod| pod.is_frozen);
         self.faults.operator != Operator::Up
             || self.faults.is_paused
             || self.faults.is_store_down
-            || self.instances.iter().any(is_broken)
+            || self
+                .instances
+                .iter()
+                .any(|instance| instance.is_cut_off || instance.pod().is_some_and(|pod| pod.is_frozen))
     }
 
-    /// Whether nothing is left to do.
+    /// Returns `true` if there is nothing left for the user to do.
     pub(super) fn is_healthy(&self) -> bool {
-        self.all_vote() && !self.is_broken() && self.tasks.is_empty() && self.rpc.as_ref().is_none_or(|rpc| rpc.runs)
+        self.all_vote()
+            && !self.is_broken()
+            && self.tasks.is_empty()
+            && self.rpc.as_ref().is_none_or(|rpc| rpc.is_running)
     }
 
-    fn is_follower(place: &Instance) -> bool {
-        let status = place.active_node().and_then(|node| node.recovery.as_ref());
+    fn is_follower(instance: &Instance) -> bool {
+        let status = instance.active_node().and_then(|node| node.recovery.as_ref());
         status.is_some_and(|status| status.follows.is_some())
     }
 
-    fn holds_another_history(&self, place: &Instance) -> bool {
-        place.active_node().is_some() && !self.oracle.is_canonical(place.tip())
+    fn holds_another_history(&self, instance: &Instance) -> bool {
+        instance.active_node().is_some() && !self.oracle.is_canonical(instance.tip())
     }
 
-    /// Whether a validator that follows or does not vote has a written set that meets a condition.
-    fn has_a_set(&self, counts: impl Fn(u64) -> bool) -> bool {
-        let is_out = |place: &&Instance| {
-            Self::is_follower(place) || place.active_node().is_some_and(|node| !self.is_closing_ledgers(node))
-        };
-        (self.instances.iter().filter(is_out)).any(|place| place.written_set.is_some_and(|set| counts(set.0)))
+    fn is_stalled(&self, instance: &Instance) -> bool {
+        instance
+            .active_node()
+            .is_some_and(|node| !self.is_closing_ledgers(node))
     }
 
-    /// What the status asks for; `None` if it names nothing.
+    fn member_keys(&self, predicate: impl Fn(&Instance) -> bool) -> Keys {
+        self.members()
+            .map(|index| &self.instances[index])
+            .filter(|instance| predicate(instance))
+            .map(|instance| instance.key)
+            .collect()
+    }
+
+    /// Returns the written quorum sets of the validators that are followers or are not voting.
+    fn sets_of_excluded_validators(&self) -> impl Iterator<Item = Keys> {
+        self.instances
+            .iter()
+            .filter(|instance| Self::is_follower(instance) || self.is_stalled(instance))
+            .filter_map(|instance| instance.written_set)
+    }
+
+    /// Returns the user's next action, or `None` if the status suggests nothing.
     pub(super) fn remedy(&self) -> Option<Remedy> {
-        let nodes = self.members().filter_map(|index| self.instances[index].node.as_ref());
-        let shows = |wanted| nodes.clone().any(|node| phase(node) == Some(wanted));
-        let says = |reason| {
-            nodes
-                .clone()
-                .flat_map(|node| &node.condition)
-                .any(|note| note.reason == reason)
-        };
-        let names_recover = |node: &Node| {
-            node.quorum_held
-                .as_ref()
-                .is_some_and(|held| held.contains("operator recover"))
-        };
-        let names_one_set = |node: &Node| {
-            node.condition
-                .as_ref()
-                .is_some_and(|note| note.message.contains("the same spec."))
-        };
-        let has_reported = |node: &Node| node.recovery.as_ref().is_some_and(|status| status.volume.is_some());
-        let keys = |counts: &dyn Fn(&Instance) -> bool| {
-            let members = self
-                .instances
-                .iter()
-                .filter(|place| place.kind == Kind::Member && counts(place));
-            members.map(|place| place.key).collect::<Keys>().0
-        };
-        let absent = keys(&|place| place.active_node().is_none());
-        let voters = keys(&|place| place.active_node().is_some_and(|node| self.is_closing_ledgers(node)));
-        let has_stragglers = self.instances.iter().any(|place| self.holds_another_history(place));
-        Some(match self.prompt() {
-            Some((_, plan)) if plan.lacks.is_empty() => Remedy::Confirm {
+        let prompt = self.prompt();
+        if let Some((_, plan)) = prompt
+            && plan.lacks.is_empty()
+        {
+            return Some(Remedy::Confirm {
                 lossless: plan.lossless,
-            },
-            _ if self.is_broken() => Remedy::Repair,
-            None if says(LedgerReason::ArchiveAhead) || says(LedgerReason::ForeignArchive) => Remedy::MoveArchives,
-            None if says(LedgerReason::ArchiveUnreadable) => Remedy::ReadArchivesAgain,
-            None if self.active_nodes().any(names_one_set) => Remedy::EditSets,
-            Some(_) => Remedy::EditSets,
-            None if self.active_nodes().next().is_none() => Remedy::BringBack,
-            None if self.active_nodes().any(|node| first_set_hash(node).is_some()) => Remedy::ApproveFirstSet,
-            // The condition Voting has the reason LeftBehind then, and offers the wipe.
-            None if has_stragglers && !shows(RecoveryPhase::Forked) && voters != 0 => Remedy::WipeDiverged,
-            None if shows(RecoveryPhase::Forked) && has_stragglers && self.active_nodes().all(has_reported) => {
+            });
+        }
+        if self.is_broken() {
+            return Some(Remedy::Repair);
+        }
+        // `recover` refuses a plan whose written quorum sets need missing validators.
+        if prompt.is_some() {
+            return Some(Remedy::EditSets);
+        }
+
+        let nodes = self.nodes(self.members());
+        self.remedy_for_configuration(&nodes)
+            .or_else(|| self.remedy_for_consensus(&nodes))
+    }
+
+    fn remedy_for_configuration(&self, nodes: &[&Node]) -> Option<Remedy> {
+        if any_with_reason(nodes, LedgerReason::ArchiveAhead) || any_with_reason(nodes, LedgerReason::ForeignArchive) {
+            Some(Remedy::MoveArchives)
+        } else if any_with_reason(nodes, LedgerReason::ArchiveUnreadable) {
+            Some(Remedy::ReadArchivesAgain)
+        } else if self.active_nodes().any(suggests_same_set) {
+            Some(Remedy::EditSets)
+        } else if self.active_nodes().next().is_none() {
+            Some(Remedy::BringBack)
+        } else if self.active_nodes().any(|node| first_set_hash(node).is_some()) {
+            Some(Remedy::ApproveFirstSet)
+        } else {
+            None
+        }
+    }
+
+    fn remedy_for_consensus(&self, nodes: &[&Node]) -> Option<Remedy> {
+        let voters =
+            self.member_keys(|instance| instance.active_node().is_some_and(|node| self.is_closing_ledgers(node)));
+        let has_voters = voters != Keys::default();
+        let has_diverged = self
+            .instances
+            .iter()
+            .any(|instance| self.holds_another_history(instance));
+
+        if any_in_phase(nodes, RecoveryPhase::Forked) {
+            let can_choose_side = has_diverged && self.active_nodes().all(has_reported_volume);
+            return Some(if can_choose_side {
                 Remedy::GiveUpAHistory
+            } else {
+                Remedy::Recover
+            });
+        }
+        // In this case the `Voting` condition has the reason `LeftBehind`, and suggests wiping the volume.
+        if has_diverged && has_voters {
+            return Some(Remedy::WipeDiverged);
+        }
+
+        let is_halted = any_in_phase(nodes, RecoveryPhase::Halted);
+        if is_halted && self.instances.iter().any(Self::is_follower) {
+            return Some(Remedy::SuspendFollowers);
+        }
+        if is_halted || any_in_phase(nodes, RecoveryPhase::NeedsConfirmation) {
+            return Some(Remedy::Recover);
+        }
+
+        // The network is voting, but a validator's written set may be keeping it out.
+        if has_voters {
+            let absent = self.member_keys(|instance| instance.active_node().is_none());
+            if self.sets_of_excluded_validators().any(|set| set.intersects(absent)) {
+                return Some(Remedy::BringBack);
             }
-            None if shows(RecoveryPhase::Forked) => Remedy::Recover,
-            None if shows(RecoveryPhase::Halted) && self.instances.iter().any(Self::is_follower) => {
-                Remedy::SuspendFollowers
+            if any_in_phase(nodes, RecoveryPhase::Comparing)
+                && self.sets_of_excluded_validators().any(|set| !set.intersects(voters))
+            {
+                return Some(Remedy::EditSets);
             }
-            None if shows(RecoveryPhase::Halted) || shows(RecoveryPhase::NeedsConfirmation) => Remedy::Recover,
-            // The network votes, and somebody's written set keeps that one out.
-            None if voters != 0 && self.has_a_set(|set| set & absent != 0) => Remedy::BringBack,
-            None if shows(RecoveryPhase::Comparing) && voters != 0 && self.has_a_set(|set| set & voters == 0) => {
-                Remedy::EditSets
-            }
-            None if self.active_nodes().any(names_recover) => Remedy::Recover,
-            None if self.rpc.as_ref().is_some_and(Rpc::needs_reset) => Remedy::Reset,
-            None => return None,
-        })
+        }
+
+        if self.instances.iter().any(suggests_recover) {
+            Some(Remedy::Recover)
+        } else if self.rpc.as_ref().is_some_and(Rpc::needs_reset) {
+            Some(Remedy::Reset)
+        } else {
+            None
+        }
     }
 
     pub(super) fn apply_remedy(&mut self, remedy: Remedy) {
@@ -255,13 +379,17 @@ impl World {
             Remedy::Confirm { .. } => self.confirm(),
             Remedy::EditSets => {
                 self.end_recover();
-                let present = self.instances.iter().filter(|place| place.active_node().is_some());
-                self.edit_sets(present.map(|place| place.key).collect());
+                let present = self
+                    .instances
+                    .iter()
+                    .filter(|instance| instance.active_node().is_some());
+                self.edit_sets(present.map(|instance| instance.key).collect());
             }
             Remedy::MoveArchives | Remedy::ReadArchivesAgain => {
                 self.end_recover();
-                let is_out = |place: &Instance| place.active_node().is_some_and(|node| !self.is_closing_ledgers(node));
-                for index in self.indices(|place| (place.archive.is_some() || place.has_backup) && is_out(place)) {
+                for index in self.indices(|instance| {
+                    (instance.archive.is_some() || instance.has_backup) && self.is_stalled(instance)
+                }) {
                     if remedy == Remedy::MoveArchives {
                         self.instances[index].archive = self.instances[index].archive.map(|_| GENESIS);
                         self.backup.newest = GENESIS;
@@ -278,54 +406,66 @@ impl World {
                 self.for_each_member(Self::resume);
             }
             Remedy::ApproveFirstSet => {
-                for node in self.instances.iter_mut().filter_map(|place| place.node.as_mut()) {
-                    node.approved = first_set_hash(node).map(str::to_owned).or(node.approved.take());
+                for node in self.instances.iter_mut().filter_map(|instance| instance.node.as_mut()) {
+                    if let Some(hash) = first_set_hash(node) {
+                        node.approved = Some(hash.to_owned());
+                    }
                 }
             }
             Remedy::Recover => self.run_recover(),
-            Remedy::SuspendFollowers => self.go_on_without(self.indices(Self::is_follower)),
+            Remedy::SuspendFollowers => self.recover_without(self.indices(Self::is_follower)),
             Remedy::GiveUpAHistory | Remedy::WipeDiverged => {
                 self.end_recover();
-                let stragglers = self.indices(|place| self.holds_another_history(place));
-                stragglers.for_each(|index| self.wipe(index));
+                for index in self.indices(|instance| self.holds_another_history(instance)) {
+                    self.wipe(index);
+                }
             }
         }
     }
 
-    /// Suspends these, runs `recover`, and resumes them once the others vote.
-    fn go_on_without(&mut self, Bits(mask): Bits) {
+    /// Suspends the given validators, runs `recover`, and resumes them once the others vote.
+    fn recover_without(&mut self, Bits(mask): Bits) {
         self.for_selected(Who::These(mask), Self::suspend);
         self.end_recover();
         self.tasks = [Task::Recover, Task::AwaitVotes, Task::Resume(Who::These(mask))].into();
     }
 
-    /// Only a plan that does not claim to be lossless gives up what came after its ledger.
+    /// Confirms the plan at the prompt.
     fn confirm(&mut self) {
         let (namespace, plan) = self.prompt().unwrap();
-        let (hash, from) = (plan.hash.clone(), self.instances[index_of(&plan.source)].tip());
-        let from = if plan.from_backup {
-            let archive = self.instances[index_of(&plan.source)].archive;
-            self.oracle.ancestor(archive.unwrap_or(self.backup.newest), plan.ledger)
-        } else {
-            from
-        };
-        let is_lossless = plan.lossless;
-        if !is_lossless {
-            self.oracle.consent = Some(from);
+        let plan = plan.clone();
+
+        // The user consents to losing ledgers only if the plan admits that it may lose some.
+        if !plan.lossless {
+            let source = &self.instances[index_of(&plan.source)];
+            let resume_from = if plan.from_backup {
+                self.oracle
+                    .ancestor(source.archive.unwrap_or(self.backup.newest), plan.ledger)
+            } else {
+                source.tip()
+            };
+            self.oracle.consent = Some(resume_from);
         }
-        for place in &mut self.instances {
-            if place.active_node().is_none() {
-                let claims = place.pvc.iter_mut().filter(|_| !is_lossless);
-                claims.for_each(|claim| claim.data.unseen = claim.data.unseen.or(Some(Unseen::LeftOut)));
-            } else if place.namespace == namespace {
-                place.node.as_mut().unwrap().approved = Some(hash.clone());
+
+        for instance in &mut self.instances {
+            let is_active = instance.active_node().is_some();
+            if is_active && instance.namespace == namespace {
+                instance.node.as_mut().unwrap().approved = Some(plan.hash.clone());
+            }
+            if !is_active
+                && !plan.lossless
+                && let Some(pvc) = &mut instance.pvc
+            {
+                pvc.data.unseen.get_or_insert(Unseen::LeftOut);
             }
         }
     }
 
     fn repair(&mut self) {
-        (self.faults.operator, self.faults.is_paused) = (Operator::Up, false);
+        self.faults.operator = Operator::Up;
+        self.faults.is_paused = false;
         self.faults.is_store_down = false;
+
         for index in 0..self.instances.len() {
             self.instances[index].is_cut_off = false;
             if self.instances[index].pod().is_some_and(|pod| pod.is_frozen) {

@@ -1,4 +1,8 @@
-//! The objects of one simulated network, and the passing of time.
+//! The complete state of a simulated private network, and the loop that advances it.
+//!
+//! A [`World`] has an [`Instance`] for each validator, which holds its StellarNode, pod and volume. [`World::tick`] lets
+//! every simulated component act once; the sibling modules implement those components as further methods of `World`.
+//! Times are seconds since the start of the simulation.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -17,37 +21,37 @@ use crate::controller::model::volumes::LedgerRecord;
 use crate::crd::{QuorumStatus, RecoveryStatus};
 use crate::ledger::marker::Marker;
 
-/// Seconds of one step, in which a quorum closes one ledger.
+/// The length of a tick in seconds. A quorum closes one ledger per tick.
 pub(super) const TICK: i64 = 5;
 
-/// Seconds without a change after which the world is at rest. No wait of the operator is longer.
-const REST: i64 = 1000;
+/// Seconds without a change after which the world is *at rest*. None of the operator's timeouts is longer.
+const REST_TIMEOUT: i64 = 1000;
 
 pub(super) const LOCAL_NAMESPACE: &str = "stellar";
 pub(super) const REMOTE_NAMESPACE: &str = "other";
 
-/// What a stellar-core has saved of the open ledger.
+/// The vote that stellar-core has saved for the ledger in progress.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Vote {
     pub(super) key: Key,
-    /// The set that it had when it first voted on that ledger.
+    /// The quorum set with which the validator first voted on this ledger.
     pub(super) set: Keys,
-    /// The ledger that was decided, and that it has not applied.
+    /// The result, if the ledger was decided but this validator has not applied it.
     pub(super) decided: Option<LedgerId>,
 }
 
-/// The content of a volume, and what only the oracle knows of it.
+/// The contents of a volume, with facts about its past that the operator cannot see.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Data {
-    /// Its last ledger.
+    /// The last ledger on the volume.
     pub(super) tip: LedgerId,
     pub(super) marker: Option<Marker>,
     pub(super) vote: Option<Vote>,
-    /// Whether it has had the newest ledger since it was made or restored.
+    /// Whether the volume has reached the network's newest ledger since it was created or restored.
     pub(super) has_caught_up: bool,
-    /// Whether it was rolled back, and has not caught up since.
+    /// Whether the volume was rolled back and has not caught up since.
     pub(super) is_rolled_back: bool,
-    /// What the operator cannot know of it, until it has caught up.
+    /// An undetectable restore, which can excuse a fork until the volume has caught up.
     pub(super) unseen: Option<Unseen>,
 }
 
@@ -59,23 +63,25 @@ pub(super) struct Pvc {
     pub(super) data: Data,
 }
 
+/// A pod template. Changing any field replaces the pod.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct Template {
     /// `None` for a pod that only reports its key.
     pub(super) set: Option<Keys>,
     pub(super) version: u32,
+    /// The volume name that the pod compares with the marker file on its volume.
     pub(super) volume: String,
     pub(super) restarts: usize,
 }
 
-/// A stellar-core that was started.
+/// A stellar-core process.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Core {
     pub(super) set: Keys,
     pub(super) started: i64,
-    /// The number of the ledger with which it started.
+    /// The ledger number at which the process started.
     pub(super) first: u32,
-    /// When it last got a ledger that had just been closed.
+    /// When the process last applied a ledger that had just closed.
     pub(super) closed: Option<i64>,
 }
 
@@ -83,13 +89,13 @@ pub(super) struct Core {
 pub(super) struct Pod {
     pub(super) uid: String,
     pub(super) template: Template,
-    /// The key that it read, and when.
+    /// The key with which the pod rendered its config, and when it did so.
     pub(super) rendered: Option<(Key, i64)>,
     pub(super) start: StartState,
     pub(super) core: Option<Core>,
     pub(super) voting_since: Option<i64>,
     pub(super) not_voting_since: i64,
-    /// Whether its machine is gone. Nothing runs in it, and its status stays as it was.
+    /// Whether the pod's machine is gone, so that nothing runs and its status no longer changes.
     pub(super) is_frozen: bool,
     pub(super) tracker: Option<ProgressTracker>,
 }
@@ -99,14 +105,18 @@ pub(super) struct Pod {
 pub(super) struct Node {
     pub(super) uid: String,
     pub(super) created: i64,
-    /// When a person last changed it.
+    /// When the user last edited the StellarNode.
     pub(super) changed: i64,
     pub(super) suspended: bool,
+    /// Stands for the rest of the spec. Incrementing it causes a rollout.
     pub(super) version: u32,
     /// The version with which an init container keeps failing.
     pub(super) bad_version: Option<u32>,
+    /// The `stellar.org/approve-restart` annotation.
     pub(super) approved: Option<String>,
+    /// The `stellar.org/recover` annotation.
     pub(super) request: Option<String>,
+
     pub(super) public_key: Option<Key>,
     pub(super) quorum: Option<QuorumStatus>,
     /// `status.peers.quorumHeld`.
@@ -114,14 +124,17 @@ pub(super) struct Node {
     pub(super) is_joined: bool,
     pub(super) condition: Option<LedgerCondition>,
     pub(super) recovery: Option<RecoveryStatus>,
-    /// The last ledger that the leader has heard of it, and when.
+
+    /// The last ledger that the leader polled from this node, and when.
     pub(super) last_polled: Option<(LedgerId, i64)>,
-    /// Whether the operator has seen its pod on a volume with a ledger.
+    /// Whether the operator has seen the node's pod on a volume that is not empty.
     pub(super) has_shown_a_ledger: bool,
+
     pub(super) template: Option<Template>,
     pub(super) replicas: i32,
     pub(super) member: Option<MemberRecord>,
     pub(super) last_restart: Option<LastRestart>,
+    /// The start time of the restart slot that the node last released.
     pub(super) given_back: Option<jiff::Timestamp>,
     pub(super) pod: Option<Pod>,
 }
@@ -129,32 +142,32 @@ pub(super) struct Node {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Kind {
     Member,
-    /// It becomes a member when the network grows.
+    /// A validator that is created, and becomes a member, when the network grows.
     Spare,
-    /// A validator of a joined namespace that runs its own image, trusts only itself, and has its own history.
+    /// A hostile validator in a joined namespace. It runs its own image, trusts only itself and has its own history.
     Tenant,
-    /// A member's backup, restored into a namespace that is not joined.
+    /// A copy of a member, restored from its snapshot into a namespace that is not joined.
     Copy,
 }
 
-/// What has the name of one validator.
+/// Everything that belongs to one validator name. It persists when the StellarNode or the PVC is deleted.
 #[derive(Clone, Debug)]
 pub(super) struct Instance {
     pub(super) kind: Kind,
     pub(super) namespace: &'static str,
-    /// The public key of the seed in its Secret.
+    /// The public key of the seed in the validator's Secret.
     pub(super) key: Key,
-    /// The quorum set in its manifest; `None` where the operator generates it.
+    /// The quorum set in the manifest, or `None` if the operator generates it.
     pub(super) written_set: Option<Keys>,
     pub(super) node: Option<Node>,
     pub(super) pvc: Option<Pvc>,
     pub(super) snapshot: Option<Pvc>,
-    /// The newest ledger in its external archive, if it has one. Each ledger is a checkpoint.
+    /// The newest ledger in the validator's external archive, if it has one. Every ledger is a checkpoint.
     pub(super) archive: Option<LedgerId>,
     pub(super) has_backup: bool,
-    /// Whether its stellar-core hears only the slot after a gap, until a pod fetches a checkpoint.
+    /// Whether stellar-core is stuck on an old ledger until a new pod fetches a checkpoint.
     pub(super) is_lagging: bool,
-    /// Whether a partition separates it from those without this mark.
+    /// Whether a network partition separates this validator from those without the flag.
     pub(super) is_cut_off: bool,
 }
 
@@ -168,29 +181,29 @@ pub(super) enum Sets {
 pub(super) enum Operator {
     #[default]
     Up,
-    /// It goes down after the next order or recall that it writes.
+    /// The operator goes down after it next issues a start permit or stops a pod for a comparison.
     Dying,
     Down,
 }
 
-/// What is wrong around the validators.
+/// The injected faults that affect the whole network.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Faults {
     pub(super) operator: Operator,
     /// Seconds by which the operator's clock is ahead.
     pub(super) skew: i64,
-    /// Whether the operator cannot reach port 11628.
+    /// Whether the operator cannot reach the sidecars on port 11628.
     pub(super) is_port_blocked: bool,
-    /// Whether the external archives tell the number of their last ledger, and no hash.
+    /// Whether the external archives reveal only the number of their last ledger, and not its hash.
     pub(super) lacks_headers: bool,
-    /// Whether the external archives cannot be read.
+    /// Whether the external archives and the backup cannot be read.
     pub(super) is_store_down: bool,
     pub(super) is_paused: bool,
     /// Whether the StatefulSet controller sees no new template.
     pub(super) is_controller_late: bool,
     /// Whether the saved messages have gaps, so that a validator catches up only while ledgers close.
     pub(super) has_gaps: bool,
-    /// Every n-th write of the operator fails.
+    /// If set to `n`, roughly one in `n` of the operator's writes fails.
     pub(super) fails_every: Option<usize>,
 }
 
@@ -206,11 +219,11 @@ pub(super) struct World {
     pub(super) lists: BTreeMap<ListId, SharedList>,
     pub(super) lease: Option<SlotLease>,
     pub(super) options: Options,
-    /// When the operator wants to decide again.
+    /// When the operator has asked to plan again.
     pub(super) requeue_at: Option<i64>,
-    /// The rest of the procedure that a person has begun.
+    /// The remaining steps of the procedure that the user is following.
     pub(super) tasks: VecDeque<Task>,
-    /// Whether `stellar-operator recover` runs.
+    /// Whether `stellar-operator recover` is running.
     pub(super) is_recovering: bool,
     pub(super) pods_created: usize,
     serial: usize,
@@ -242,13 +255,14 @@ impl Instance {
     }
 
     pub(super) fn tip(&self) -> LedgerId {
-        self.pvc.as_ref().map_or(GENESIS, |claim| claim.data.tip)
+        self.pvc.as_ref().map_or(GENESIS, |pvc| pvc.data.tip)
     }
 
-    /// Its StellarNode, if it is a member that is to run.
+    /// Returns the StellarNode if this is a member that should be running.
     pub(super) fn active_node(&self) -> Option<&Node> {
-        let node = self.node.as_ref()?;
-        (self.kind == Kind::Member && !node.suspended).then_some(node)
+        self.node
+            .as_ref()
+            .filter(|node| self.kind == Kind::Member && !node.suspended)
     }
 
     pub(super) fn is_stopped(&self) -> bool {
@@ -258,14 +272,19 @@ impl Instance {
 }
 
 impl World {
-    /// Validators that have just been applied together.
+    /// Creates a world in which `count` validators have just been applied together.
     pub(super) fn applied(count: usize, sets: Sets) -> Self {
-        let written = (sets == Sets::Written).then_some(Keys::first(count));
-        let place = |key| Instance::new(Kind::Member, LOCAL_NAMESPACE, key, written);
+        let written_set = match sets {
+            Sets::Written => Some(Keys::first(count)),
+            Sets::Generated => None,
+        };
         let tick = Duration::from_secs(TICK.unsigned_abs());
+
         let mut world = Self {
             now: 0,
-            instances: (0..count).map(place).collect(),
+            instances: (0..count)
+                .map(|key| Instance::new(Kind::Member, LOCAL_NAMESPACE, key, written_set))
+                .collect(),
             is_ephemeral: false,
             faults: Faults::default(),
             oracle: Oracle::new(),
@@ -289,10 +308,11 @@ impl World {
         world
     }
 
-    /// Lets the network vote for a while. Each volume gets a snapshot, and that of the last is one ledger newer.
+    /// Runs the network until it votes, and snapshots each volume. The last member's snapshot is one ledger newer.
     pub(super) fn started(mut self) -> Self {
         self.settle();
         assert!(self.all_vote(), "{self:#?}");
+
         self.for_each_member(Self::take_snapshot);
         self.tick();
         self.take_snapshot(self.members().last().unwrap());
@@ -300,41 +320,50 @@ impl World {
         self
     }
 
-    /// Moves the last members into a joined namespace.
+    /// Moves the last `count` members into a joined namespace.
     pub(super) fn with_remote_members(mut self, count: usize) -> Self {
-        let last = self.instances.iter_mut().rev().take(count);
-        last.for_each(|place| place.namespace = REMOTE_NAMESPACE);
+        for instance in self.instances.iter_mut().rev().take(count) {
+            instance.namespace = REMOTE_NAMESPACE;
+        }
         self
     }
 
-    /// Adds places for more validators. Their written sets are those of the grown network.
+    /// Adds `count` spare instances. If quorum sets are written, theirs name all validators of the grown network.
     pub(super) fn with_room_for(mut self, count: usize) -> Self {
-        let (before, after) = (self.instances.len(), self.instances.len() + count);
-        let written = self.instances[0].written_set.map(|_| Keys::first(after));
-        let spare = |key| Instance::new(Kind::Spare, LOCAL_NAMESPACE, key, written);
-        self.instances.extend((before..after).map(spare));
+        let old_size = self.instances.len();
+        let new_size = old_size + count;
+        let written_set = self.instances[0].written_set.map(|_| Keys::first(new_size));
+
+        for key in old_size..new_size {
+            self.instances
+                .push(Instance::new(Kind::Spare, LOCAL_NAMESPACE, key, written_set));
+        }
         self
     }
 
-    /// Gives the last members an external archive each.
+    /// Gives each of the last `count` members an external archive.
     pub(super) fn with_archives(mut self, count: usize) -> Self {
-        let last = self.instances.iter_mut().rev().take(count);
-        last.for_each(|place| place.archive = Some(GENESIS));
+        for instance in self.instances.iter_mut().rev().take(count) {
+            instance.archive = Some(GENESIS);
+        }
         self
     }
 
     pub(super) fn with_tenant(mut self) -> Self {
         let index = self.instances.len();
-        let own = Keys::default().with(Key(index));
+        let only_itself = Keys::default().with(Key(index));
         self.instances
-            .push(Instance::new(Kind::Tenant, REMOTE_NAMESPACE, index, Some(own)));
+            .push(Instance::new(Kind::Tenant, REMOTE_NAMESPACE, index, Some(only_itself)));
         self
     }
 
-    /// Adds a place for the copy of each member.
+    /// Adds an instance for a restored copy of each member.
     pub(super) fn with_room_for_a_copy(mut self) -> Self {
-        let copy = |place: &Instance| Instance::new(Kind::Copy, REMOTE_NAMESPACE, place.key.0, place.written_set);
-        let copies: Vec<Instance> = self.instances.iter().map(copy).collect();
+        let copies: Vec<Instance> = self
+            .instances
+            .iter()
+            .map(|original| Instance::new(Kind::Copy, REMOTE_NAMESPACE, original.key.0, original.written_set))
+            .collect();
         self.instances.extend(copies);
         self
     }
@@ -348,16 +377,21 @@ impl World {
         format!("{kind}-{}", self.next_serial())
     }
 
-    pub(super) fn indices(&self, counts: impl Fn(&Instance) -> bool) -> Bits {
-        let places = self.instances.iter().enumerate();
-        Bits(places.fold(0, |mask, (index, place)| mask | u64::from(counts(place)) << index))
+    /// Returns the indices of the instances that match `predicate`. The result does not borrow the world.
+    pub(super) fn indices(&self, predicate: impl Fn(&Instance) -> bool) -> Bits {
+        let mut mask = 0;
+        for (index, instance) in self.instances.iter().enumerate() {
+            if predicate(instance) {
+                mask |= 1 << index;
+            }
+        }
+        Bits(mask)
     }
 
     pub(super) fn members(&self) -> Bits {
-        self.indices(|place| place.kind == Kind::Member)
+        self.indices(|instance| instance.kind == Kind::Member)
     }
 
-    /// Does the same to each member.
     pub(super) fn for_each_member(&mut self, action: impl Fn(&mut Self, usize)) {
         self.members().for_each(|index| action(self, index));
     }
@@ -366,57 +400,72 @@ impl World {
         self.instances.iter().filter_map(Instance::active_node)
     }
 
-    /// Whether its stellar-core got the ledger of this step.
+    /// Returns `true` if the node's stellar-core applied a new ledger in this tick.
     pub(super) fn is_closing_ledgers(&self, node: &Node) -> bool {
         let core = node.pod.as_ref().filter(|pod| !pod.is_frozen).and_then(|pod| pod.core);
         core.is_some_and(|core| core.closed == Some(self.now))
     }
 
-    /// Whether some are to run, and all of them close ledgers with their own quorum sets.
+    /// Returns `true` if there are active validators, and all of them are closing ledgers with their own quorum sets.
     pub(super) fn all_vote(&self) -> bool {
-        let has_own_set = |pod: &Pod| pod.core.map(|core| core.set) == pod.template.set;
-        let votes = |node: &Node| self.is_closing_ledgers(node) && node.pod.as_ref().is_some_and(has_own_set);
-        self.active_nodes().next().is_some() && self.active_nodes().all(votes)
+        self.active_nodes().next().is_some()
+            && self.active_nodes().all(|node| {
+                let uses_own_set = node
+                    .pod
+                    .as_ref()
+                    .is_some_and(|pod| pod.core.map(|core| core.set) == pod.template.set);
+                self.is_closing_ledgers(node) && uses_own_set
+            })
     }
 
+    /// Advances time by one tick. Kubernetes acts first, then the network, the operator and the user.
     pub(super) fn tick(&mut self) {
         self.now += TICK;
+
         for index in 0..self.instances.len() {
             if self.faults.operator != Operator::Down {
                 self.reconcile(index);
             }
             self.run_pod(index);
         }
+
         self.close_ledgers();
         self.run_lost_cluster();
         self.run_rpc();
         self.update_readiness();
+
         self.poll_pods();
         self.operate();
         self.advance_tasks();
     }
 
     pub(super) fn run(&mut self, ticks: usize) {
-        (0..ticks).for_each(|_| self.tick());
+        for _ in 0..ticks {
+            self.tick();
+        }
     }
 
-    /// Runs until the world has another fingerprint than this one, and returns that; `None` if it is at rest. Time in
-    /// which nothing is due is skipped.
+    /// Runs until the world's fingerprint differs from `fingerprint`. Returns the new one, or `None` if it is at rest.
     pub(super) fn run_until_change(&mut self, fingerprint: u64) -> Option<u64> {
-        let end = self.now + REST;
+        let rests_at = self.now + REST_TIMEOUT;
         loop {
             self.tick();
             let next = self.fingerprint();
             if next != fingerprint {
                 return Some(next);
             }
-            let due = self
+
+            // Nothing changed, so skip ahead to the tick in which the next timer expires.
+            let next_timer = self
                 .requeue_at
                 .into_iter()
                 .chain(self.readiness_deadlines())
                 .chain(self.stall_deadlines())
-                .min();
-            self.now = self.now.max(due.filter(|due| *due < end)? - TICK);
+                .min()?;
+            if next_timer >= rests_at {
+                return None;
+            }
+            self.now = self.now.max(next_timer - TICK);
         }
     }
 
