@@ -1,7 +1,8 @@
-//! The operator's last write of each StellarNode's status, until the watch cache has it.
+//! Remembers the operator's latest write to each StellarNode's status until the watch has delivered it.
 //!
-//! A status is written only if it differs from the stored one. The watch cache may still hold the status before our
-//! last write; compared with that, a validator that was down for a moment would keep its old condition forever.
+//! A status is written only if it differs from the stored status, but the watch cache can lag behind. Suppose that a
+//! validator goes down briefly and the operator records that. When the validator recovers, the watch cache may still
+//! show it as healthy. The operator would then skip the second write, and the status would stay wrong.
 
 use std::borrow::Cow;
 use std::collections::HashMap;
@@ -13,95 +14,126 @@ use kube::runtime::reflector::{ObjectRef, Store};
 
 use crate::controller::apply::WrittenStatus;
 use crate::controller::observe::cached_node::CachedNode;
-use crate::crd::{AddedStatus, GuardedNode, StellarNode};
+use crate::crd::{AddedStatus, GuardedNode, StellarNode, StellarNodeStatus};
 use crate::kubernetes::stored::version;
 
-/// The statuses that are newer than the watch cache.
+/// The statuses that the operator has written and that may be newer than the watch cache.
 #[derive(Debug)]
 pub struct StatusCache {
     nodes: Stores,
-    /// What the API server answered to our writes, by uid.
-    written: Mutex<HashMap<String, (WrittenStatus, AddedStatus)>>,
+    /// The API server's response to the latest write, keyed by the node's UID.
+    written: Mutex<HashMap<String, LastWrite>>,
 }
 
-/// The watch caches of the operator, or those of another program.
+#[derive(Debug)]
+struct LastWrite {
+    response: WrittenStatus,
+    /// The status fields that the released `StellarNode` type lacks.
+    added: AddedStatus,
+}
+
+/// The watch caches of StellarNodes.
 #[derive(Debug)]
 enum Stores {
+    /// The operator's own caches, which have every field.
     Complete(Vec<Store<CachedNode>>),
+    /// The caches of another program that uses this crate.
     Base(Vec<Store<GuardedNode>>),
 }
 
 impl StatusCache {
-    /// A cache in front of these watch caches.
+    /// Creates a cache in front of the given watch caches.
     pub fn new(nodes: Vec<Store<GuardedNode>>) -> Self {
-        let (nodes, written) = (Stores::Base(nodes), Mutex::default());
-        Self { nodes, written }
+        Self {
+            nodes: Stores::Base(nodes),
+            written: Mutex::default(),
+        }
     }
 
-    /// A cache in front of the operator's own watch caches.
+    /// Creates a cache in front of the operator's own watch caches.
     pub(crate) fn from_cached_nodes(nodes: Vec<Store<CachedNode>>) -> Self {
-        let (nodes, written) = (Stores::Complete(nodes), Mutex::default());
-        Self { nodes, written }
+        Self {
+            nodes: Stores::Complete(nodes),
+            written: Mutex::default(),
+        }
     }
 
-    /// The node with the newest known status: its own, the watch cache's, or that of our last write.
+    /// Returns `node` with the newest known status, which is its own, the latest write's or the watch cache's.
     pub fn freshest<'a>(&self, node: &'a StellarNode) -> Cow<'a, StellarNode> {
         let written = self.written.lock().unwrap_or_else(PoisonError::into_inner);
-        let ours = node.metadata.uid.as_ref().and_then(|uid| written.get(uid));
-        let watched = self.watched(&node.metadata);
-        let watched = watched.as_ref().and_then(|watched| watched.0.as_ref().ok());
-        let known = [
-            ours.map(|(ours, _)| (&ours.metadata, &ours.status)),
-            watched.map(|watched| (&watched.metadata, &watched.status)),
-        ];
-        let mut node = Cow::Borrowed(node);
-        for (metadata, status) in known.into_iter().flatten() {
-            if version(metadata) > version(&node.metadata) {
-                let node = node.to_mut();
-                node.status.clone_from(status);
-                node.metadata.resource_version.clone_from(&metadata.resource_version);
-            }
+        let mut freshest = Cow::Borrowed(node);
+
+        if let Some(uid) = &node.metadata.uid
+            && let Some(LastWrite { response, .. }) = written.get(uid)
+        {
+            take_status_if_newer(&mut freshest, &response.metadata, response.status.as_ref());
         }
-        node
+
+        if let Some(watched) = self.watched(&node.metadata)
+            && let Ok(watched) = &watched.0
+        {
+            take_status_if_newer(&mut freshest, &watched.metadata, watched.status.as_ref());
+        }
+
+        freshest
     }
 
-    /// The added fields of the newest known status: the node's own, or those of our last write.
+    /// Returns the status fields that `StellarNode` lacks, from the latest write if that is newer than `node`.
     pub(crate) fn freshest_added(&self, node: &CachedNode) -> AddedStatus {
         let written = self.written.lock().unwrap_or_else(PoisonError::into_inner);
-        let ours = node.meta().uid.as_ref().and_then(|uid| written.get(uid));
-        let newer = ours.filter(|(ours, _)| version(&ours.metadata) > version(node.meta()));
-        newer.map_or(&node.added.status, |(_, added)| added).clone()
-    }
 
-    /// Records the answer to a write, for a writer that reads no added field.
-    pub fn wrote(&self, answer: WrittenStatus) {
-        self.record(answer, AddedStatus::default());
-    }
-
-    /// Records the answer to a write. Forgets the answers that the watch cache has by now, and those of deleted nodes.
-    pub(crate) fn record(&self, mut answer: WrittenStatus, added: AddedStatus) {
-        // A tenant decides their size.
-        (answer.metadata.annotations, answer.metadata.labels) = (None, None);
-        answer.metadata.owner_references = None;
-        let mut written = self.written.lock().unwrap_or_else(PoisonError::into_inner);
-        // Only a full map is searched. While a watch hangs, a search at each write would cost n × n.
-        if written.len() == written.capacity() {
-            written.retain(|_, (ours, _)| {
-                let watched = self.watched(&ours.metadata);
-                watched.is_some_and(|watched| version(watched.meta()) < version(&ours.metadata))
-            });
+        match node.meta().uid.as_ref().and_then(|uid| written.get(uid)) {
+            Some(write) if version(&write.response.metadata) > version(node.meta()) => write.added.clone(),
+            _ => node.added.status.clone(),
         }
-        written.insert(answer.metadata.uid.clone().unwrap_or_default(), (answer, added));
     }
 
-    /// The same node in the watch cache.
+    /// Records the API server's response to a write, for a caller that uses only the fields of `StellarNode`.
+    pub fn wrote(&self, response: WrittenStatus) {
+        self.record(response, AddedStatus::default());
+    }
+
+    /// Records the API server's response to a write.
+    pub(crate) fn record(&self, mut response: WrittenStatus, added: AddedStatus) {
+        // These fields are not needed, and a tenant could make them very large.
+        response.metadata.annotations = None;
+        response.metadata.labels = None;
+        response.metadata.owner_references = None;
+
+        // Drop the writes that the watch has delivered, and those of deleted nodes. This is done only when the map is
+        // full, because scanning it on every write would take quadratic time while a watch hangs.
+        let mut written = self.written.lock().unwrap_or_else(PoisonError::into_inner);
+        if written.len() == written.capacity() {
+            written.retain(|_, write| self.is_ahead_of_watch(&write.response.metadata));
+        }
+
+        let uid = response.metadata.uid.clone().unwrap_or_default();
+        written.insert(uid, LastWrite { response, added });
+    }
+
+    fn is_ahead_of_watch(&self, node: &ObjectMeta) -> bool {
+        self.watched(node)
+            .is_some_and(|watched| version(watched.meta()) < version(node))
+    }
+
+    /// Returns the watch cache's copy of a node. A different node that has the same name does not count.
     fn watched(&self, node: &ObjectMeta) -> Option<Arc<GuardedNode>> {
-        let (name, namespace) = (node.name.as_ref()?, node.namespace.as_ref()?);
+        let name = node.name.as_ref()?;
+        let namespace = node.namespace.as_ref()?;
+
         let found = match &self.nodes {
             Stores::Complete(stores) => find(stores, namespace, name).map(|found| Arc::clone(&found.base)),
             Stores::Base(stores) => find(stores, namespace, name),
         };
         found.filter(|found| found.meta().uid == node.uid)
+    }
+}
+
+fn take_status_if_newer(node: &mut Cow<'_, StellarNode>, metadata: &ObjectMeta, status: Option<&StellarNodeStatus>) {
+    if version(metadata) > version(&node.metadata) {
+        let node = node.to_mut();
+        node.status = status.cloned();
+        node.metadata.resource_version.clone_from(&metadata.resource_version);
     }
 }
 

@@ -1,4 +1,7 @@
-//! Kubernetes Events on StellarNodes and guests. They are sent in the background; a lost Event has no consequence.
+//! Publishes Kubernetes Events about StellarNodes and user-managed StatefulSets.
+//!
+//! Events are queued and sent in the background, so that a slow API server does not delay the caller. Delivery is best
+//! effort, because nothing in the operator depends on an Event arriving.
 
 use std::fmt;
 use std::sync::Arc;
@@ -20,7 +23,7 @@ use crate::kubernetes::join::split_pod_name;
 use crate::peers::NodeId;
 use crate::util::text::plain;
 
-/// The reasons of Events that report no condition.
+/// The reasons of Events that do not correspond to a status condition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, IntoStaticStr, VariantArray)]
 pub enum EventReason {
     Restarting,
@@ -36,16 +39,20 @@ pub enum EventReason {
 }
 
 impl EventReason {
-    /// The reason as the Event spells it.
+    /// Returns the value of the Event's `reason` field.
     pub fn as_str(self) -> &'static str {
         self.into()
     }
 }
 
-/// Capacity of the queue. Further Events are dropped: the API server has not accepted any for long.
+/// The capacity of the queue. It fills up if the API server stops accepting Events, and further Events are then dropped.
 const QUEUE_LENGTH: usize = 1024;
-/// Events sent concurrently.
+
+/// The maximum number of Events that are sent concurrently.
 const CONCURRENCY: usize = 8;
+
+/// The longest note that the API server accepts in an Event.
+const MAX_NOTE_BYTES: usize = 1024;
 
 /// Queues Events for [`Reporting`].
 #[derive(Clone)]
@@ -66,10 +73,10 @@ impl fmt::Debug for Events {
 }
 
 impl Events {
-    /// Events on the StellarNodes of these caches, and what reports them.
+    /// Creates both ends of the queue. The caller must [run](Reporting::run) the second for Events to be sent.
     pub fn new(recorder: Recorder, caches: Arc<Caches>) -> (Self, Reporting) {
-        let (queue, waiting) = mpsc::channel(QUEUE_LENGTH);
-        (Self { caches, queue }, Reporting { recorder, waiting })
+        let (queue, receiver) = mpsc::channel(QUEUE_LENGTH);
+        (Self { caches, queue }, Reporting { recorder, receiver })
     }
 
     /// Logs each new warning among these conditions and queues an Event for it. A warning is new unless the node's
@@ -78,23 +85,33 @@ impl Events {
         self.warn(node, conditions.iter().map(Condition::from));
     }
 
-    /// The same for the condition `Ledger`.
+    /// Like [`warn_of`](Self::warn_of), for the `Ledger` condition.
     pub(crate) fn warn_of_ledger(&self, node: &StellarNode, condition: &LedgerCondition) {
         self.warn(node, [Condition::from(condition)]);
     }
 
-    /// The same for conditions of any type.
+    /// Like [`warn_of`](Self::warn_of), for conditions of any type.
     pub(super) fn warn<'a>(&self, node: &StellarNode, conditions: impl IntoIterator<Item = Condition<'a>>) {
         let id = NodeId::new(node.namespace().unwrap_or_default(), node.name_any());
         let stored = &super::stored_status(node).conditions;
-        let is_news = |new: &Condition<'_>| new.warns && new.find(stored).is_none_or(|old| old.reason != new.reason);
-        for new in conditions.into_iter().filter(is_news) {
-            tracing::warn!(validator = %id, reason = new.reason, "{}", new.message);
-            self.report(&id, EventType::Warning, new.reason, new.r#type, new.message);
+
+        for condition in conditions {
+            let is_new_warning =
+                condition.warns && condition.find(stored).is_none_or(|old| old.reason != condition.reason);
+            if is_new_warning {
+                let Condition {
+                    r#type,
+                    reason,
+                    message,
+                    ..
+                } = condition;
+                tracing::warn!(validator = %id, reason, "{message}");
+                self.report(&id, EventType::Warning, reason, r#type, message);
+            }
         }
     }
 
-    /// Queues an Event without waiting.
+    /// Queues an Event about the StellarNode `id`, or else about the user-managed node of that name. Never blocks.
     pub fn report(&self, id: &NodeId, kind: EventType, reason: &str, action: &str, note: impl Into<String>) {
         let Some(guarded) = self.caches.guarded(id) else {
             return self.report_on_user_managed(id, kind, reason, action, &note.into());
@@ -104,17 +121,21 @@ impl Events {
         }
     }
 
-    /// The same on the StatefulSet of a guest.
+    /// Queues an Event about the StatefulSet of a user-managed node.
     pub(crate) fn report_on_user_managed(&self, id: &NodeId, kind: EventType, reason: &str, action: &str, note: &str) {
         let Some(set) = self.caches.user_managed_stateful_set(id) else {
             return;
         };
-        // Events with the same action show only the first note.
-        let (action, note) = match split_pod_name(&id.name).filter(|_| set.name_any() != id.name) {
-            Some((name, ordinal)) => (format!("{action}{ordinal}"), format!("pod {name}-{ordinal}: {note}")),
-            None => (action.to_owned(), note.to_owned()),
-        };
-        self.queue(set.object_ref(&()), kind, reason, &action, &note);
+
+        let is_one_of_several_pods = set.name_any() != id.name;
+        if is_one_of_several_pods && let Some((name, ordinal)) = split_pod_name(&id.name) {
+            // Each pod needs its own action, because Events with the same action are merged and show only the first note.
+            let action = format!("{action}{ordinal}");
+            let note = format!("pod {name}-{ordinal}: {note}");
+            self.queue(set.object_ref(&()), kind, reason, &action, &note);
+        } else {
+            self.queue(set.object_ref(&()), kind, reason, action, note);
+        }
     }
 
     fn queue(&self, reference: ObjectReference, kind: EventType, reason: &str, action: &str, note: &str) {
@@ -125,28 +146,28 @@ impl Events {
             action: action.to_owned(),
             secondary: None,
         };
+
         if self.queue.try_send(QueuedEvent { event, reference }).is_err() {
             tracing::debug!(reason, "Event dropped: the queue is full");
         }
     }
 }
 
-/// Cuts a note to the 1 kB that the API server accepts.
+/// Shortens a note to at most [`MAX_NOTE_BYTES`], without splitting a character.
 fn truncate_note(mut note: String) -> String {
-    const MOST_BYTES: usize = 1024;
-    let ends = (0..=MOST_BYTES.min(note.len())).rev();
-    note.truncate(
-        ends.into_iter()
-            .find(|end| note.is_char_boundary(*end))
-            .unwrap_or_default(),
-    );
+    let mut end = MAX_NOTE_BYTES.min(note.len());
+    while !note.is_char_boundary(end) {
+        end -= 1;
+    }
+
+    note.truncate(end);
     note
 }
 
 /// Sends the queued Events.
 pub struct Reporting {
     recorder: Recorder,
-    waiting: mpsc::Receiver<QueuedEvent>,
+    receiver: mpsc::Receiver<QueuedEvent>,
 }
 
 impl fmt::Debug for Reporting {
@@ -159,11 +180,11 @@ impl Reporting {
     /// Sends Events until the last [`Events`] is dropped.
     pub async fn run(mut self) {
         let recorder = &self.recorder;
-        stream::poll_fn(|context| self.waiting.poll_recv(context))
+        stream::poll_fn(|context| self.receiver.poll_recv(context))
             .for_each_concurrent(CONCURRENCY, |QueuedEvent { event, reference }| async move {
                 if let Err(error) = deadline(recorder.publish(&event, &reference)).await {
-                    let (node, reason) = (&reference.name, &event.reason);
-                    tracing::debug!(node, reason, error = &error as &dyn std::error::Error, "Event not sent");
+                    let error = &error as &dyn std::error::Error;
+                    tracing::debug!(node = reference.name, reason = event.reason, error, "Event not sent");
                 }
             })
             .await;

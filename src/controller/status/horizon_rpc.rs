@@ -1,25 +1,26 @@
-//! A Deployment's state → the status of a Horizon or SorobanRpc.
+//! Derives the status of a Horizon or RPC node from its Deployment.
 //!
-//! Pure. No message contains a value that changes by itself, so that an idle node's status stays unchanged.
+//! No message includes a value that changes by itself, such as an age, so an idle node causes no status writes.
 
 use k8s_openapi::api::apps::v1::{Deployment, DeploymentCondition, DeploymentStatus};
 
 use super::node::NodeReport;
 use crate::controller::model::conditions::{Degraded, Finding, Progressing, Ready};
 
-/// The state of one server.
+/// The desired and actual state of a Horizon or RPC node.
 #[derive(Debug)]
 pub struct Serving<'a> {
     pub suspended: bool,
     /// Desired number of pods.
     pub replicas: i32,
-    /// The URL at which it serves.
+    /// The in-cluster URL of the node's API.
     pub endpoint: &'a str,
-    /// Its Deployment as it was read; `None` where it does not exist yet.
+    /// The stored Deployment, or `None` if it does not exist yet.
     pub deployment: Option<&'a Deployment>,
 }
 
 impl Serving<'_> {
+    /// Returns the node's replica counts and its `Ready`, `Progressing` and `Degraded` conditions.
     pub fn report(&self) -> NodeReport {
         let status = self.status();
         NodeReport {
@@ -34,16 +35,18 @@ impl Serving<'_> {
     fn ready(&self) -> Finding {
         let status = self.status();
         let ready = status.and_then(|status| status.ready_replicas).unwrap_or(0);
+        let are_all_ready = self.is_observed() && ready >= self.replicas;
         let is_rolled_out = self.progressing().reason == Progressing::RolloutComplete.into();
+
         if self.suspended {
-            // Ready is what its spec asks for: kstatus takes False for a rollout that goes on.
+            // A suspended node is Ready once it has stopped. GitOps tools would take `False` for an unfinished rollout.
             let message = "it is suspended: its Deployment is scaled to 0, Service and storage stay";
             Finding::new(Ready::Suspended, is_rolled_out, message)
         } else if self.replicas == 0 {
             Finding::new(Ready::NoReplicas, is_rolled_out, "spec.replicas is 0")
-        } else if self.is_observed() && ready >= self.replicas && is_rolled_out {
+        } else if are_all_ready && is_rolled_out {
             Finding::new(Ready::PodsReady, true, "its pods are Ready")
-        } else if self.is_observed() && ready >= self.replicas {
+        } else if are_all_ready {
             let message = "its pods are Ready, and are still being replaced by those of its spec";
             Finding::new(Ready::NotRolledOut, false, message)
         } else {
@@ -53,48 +56,51 @@ impl Serving<'_> {
     }
 
     fn progressing(&self) -> Finding {
-        let status = self.status().cloned().unwrap_or_default();
-        let (all, updated) = (status.replicas.unwrap_or(0), status.updated_replicas.unwrap_or(0));
-        let scaled = self.is_observed() && all == self.replicas && updated == self.replicas;
-        let progress = self.condition("Progressing");
-        if is_stuck(progress) {
-            Finding::new(
-                Progressing::ProgressDeadlineExceeded,
-                false,
-                "its rollout makes no progress",
-            )
-        } else if scaled && (self.replicas == 0 || progress.and_then(reason) == Some("NewReplicaSetAvailable")) {
-            Finding::new(
-                Progressing::RolloutComplete,
-                false,
-                "all its pods are of its current spec",
-            )
+        if self.deadline_exceeded().is_some() {
+            let message = "its rollout makes no progress";
+            Finding::new(Progressing::ProgressDeadlineExceeded, false, message)
+        } else if self.is_rollout_complete() {
+            let message = "all its pods are of its current spec";
+            Finding::new(Progressing::RolloutComplete, false, message)
         } else {
-            Finding::new(
-                Progressing::RollingOut,
-                true,
-                "its pods are being replaced by those of its current spec",
-            )
+            let message = "its pods are being replaced by those of its current spec";
+            Finding::new(Progressing::RollingOut, true, message)
         }
     }
 
     fn degraded(&self) -> Finding {
-        let message_of = |condition: &DeploymentCondition| condition.message.clone().unwrap_or_default();
-        let failure = self.condition("ReplicaFailure").filter(|found| found.status == "True");
-        if let Some(failure) = failure {
-            return Finding::new(
-                Degraded::ReplicaFailure,
-                true,
-                format!("pods cannot be created: {}", message_of(failure)),
-            );
+        if let Some(failure) = self.condition("ReplicaFailure")
+            && failure.status == "True"
+        {
+            let detail = failure.message.as_deref().unwrap_or_default();
+            let message = format!("pods cannot be created: {detail}");
+            return Finding::new(Degraded::ReplicaFailure, true, message);
         }
-        if let Some(stuck) = self.condition("Progressing").filter(|found| is_stuck(Some(found))) {
-            return Finding::new(Degraded::ProgressDeadlineExceeded, true, message_of(stuck));
+
+        if let Some(condition) = self.deadline_exceeded() {
+            let message = condition.message.clone().unwrap_or_default();
+            return Finding::new(Degraded::ProgressDeadlineExceeded, true, message);
         }
-        Finding::new(Degraded::AsExpected, false, "nothing stands in its way".to_owned())
+
+        Finding::new(Degraded::AsExpected, false, "nothing stands in its way")
     }
 
-    /// Whether the Deployment's status is that of its current spec.
+    fn is_rollout_complete(&self) -> bool {
+        let Some(status) = self.status() else { return false };
+
+        let has_only_updated_pods =
+            status.replicas.unwrap_or(0) == self.replicas && status.updated_replicas.unwrap_or(0) == self.replicas;
+        let is_available = self.condition("Progressing").and_then(reason) == Some("NewReplicaSetAvailable");
+        self.is_observed() && has_only_updated_pods && (self.replicas == 0 || is_available)
+    }
+
+    /// Returns the Deployment's `Progressing` condition if it reports that the rollout is stuck.
+    fn deadline_exceeded(&self) -> Option<&DeploymentCondition> {
+        self.condition("Progressing")
+            .filter(|condition| condition.status == "False" && reason(condition) == Some("ProgressDeadlineExceeded"))
+    }
+
+    /// Returns `true` if the Deployment's status reflects its current spec.
     fn is_observed(&self) -> bool {
         let observed = self.status().and_then(|status| status.observed_generation);
         let generation = self.deployment.and_then(|deployment| deployment.metadata.generation);
@@ -113,10 +119,6 @@ impl Serving<'_> {
 
 fn reason(condition: &DeploymentCondition) -> Option<&str> {
     condition.reason.as_deref()
-}
-
-fn is_stuck(progress: Option<&DeploymentCondition>) -> bool {
-    progress.is_some_and(|found| found.status == "False" && reason(found) == Some("ProgressDeadlineExceeded"))
 }
 
 #[cfg(test)]

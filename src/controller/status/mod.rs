@@ -1,6 +1,13 @@
-//! Findings → the part of a StellarNode's status that one field manager owns, or nothing without a change.
+//! Computes and writes the status of StellarNodes.
 //!
-//! Pure. Each part has its own field manager: an apply deletes the fields of its manager that it omits.
+//! A status has two *parts*. Each is applied with its own field manager, because a server-side apply removes the fields
+//! that the same manager set earlier and now omits.
+//!
+//! - The StellarNode controller reports on the workload. [`validator`], [`horizon_rpc`] and [`node`] produce a
+//!   [`NodeReport`], which [`node_part`] turns into a patch.
+//! - Peer discovery reports on membership, voting and restarts. [`peers`] produces its report, and [`writer`] applies it.
+//!
+//! A [`Finding`] is a status condition that does not have its timestamp yet.
 
 pub mod cache;
 pub(crate) mod conditions;
@@ -32,36 +39,38 @@ use node::NodeReport;
 
 pub use crate::released::{lacks_only_the_count, peers_part};
 
-/// The controller's part of the status; `None` if it is up to date.
+/// Returns the patch for the StellarNode controller's part of the status, or `None` if that part is up to date.
 pub fn node_part(node: &StellarNode, report: &NodeReport, now: Timestamp) -> Option<Value> {
-    let before = stored_status(node);
+    let stored = stored_status(node);
     let generation = node.metadata.generation;
-    // Whether a validator is done, discovery says: it knows of the restarts that are still to come.
-    let says_whether_done = node.spec.node_type != NodeType::Validator;
-    let mut desired: Vec<Condition<'_>> = report.conditions.iter().map(Condition::from).collect();
-    let found = readiness::consumer_condition(&report.conditions);
-    let stall = readiness::consumer_stall(node)
-        .filter(|(_, from)| *from <= now)
-        .map(|(cause, _)| cause.as_kstatus());
-    let progress = stall.into_iter().chain(found.as_ref().map(Condition::from));
-    desired.extend(progress.max_by_key(|one| one.severity).filter(|_| says_whether_done));
     let selector = labels::pod_selector(&node.name_any());
-    let same = before.replicas == Some(report.replicas)
-        && before.selector.as_ref() == Some(&selector)
-        && before.ready_replicas == Some(report.ready_replicas)
-        && before.endpoint == report.endpoint
-        && before.storage == report.storage
-        && (!says_whether_done || before.observed_generation == generation);
-    if same && has_findings(&before.conditions, &desired, node.spec.node_type, generation) {
+
+    // GitOps tools judge progress by `observedGeneration` and the `Reconciling` and `Stalled` conditions. For a
+    // validator, peer discovery writes those, because only it knows which restarts are still to come.
+    let reports_progress = node.spec.node_type != NodeType::Validator;
+    let rollout_progress = readiness::consumer_condition(&report.conditions);
+    let mut desired: Vec<Condition<'_>> = report.conditions.iter().map(Condition::from).collect();
+    if reports_progress {
+        desired.extend(consumer_progress(node, rollout_progress.as_ref(), now));
+    }
+
+    let are_fields_current = stored.replicas == Some(report.replicas)
+        && stored.selector.as_ref() == Some(&selector)
+        && stored.ready_replicas == Some(report.ready_replicas)
+        && stored.endpoint == report.endpoint
+        && stored.storage == report.storage
+        && (!reports_progress || stored.observed_generation == generation);
+    if are_fields_current && are_conditions_current(&stored.conditions, &desired, node.spec.node_type, generation) {
         return None;
     }
+
     let mut part = json!({
         "replicas": report.replicas,
         "readyReplicas": report.ready_replicas,
         "selector": selector,
-        "conditions": conditions::to_json(&desired, &before.conditions, generation, now),
+        "conditions": conditions::to_json(&desired, &stored.conditions, generation, now),
     });
-    if says_whether_done {
+    if reports_progress {
         part["observedGeneration"] = json!(generation);
     }
     if let Some(endpoint) = &report.endpoint {
@@ -70,11 +79,29 @@ pub fn node_part(node: &StellarNode, report: &NodeReport, now: Timestamp) -> Opt
     if let Some(storage) = &report.storage {
         part["storage"] = json!(storage);
     }
+
     Some(part)
 }
 
-/// The status of a node that cannot be parsed: its conditions, and the stored values, which stay. `None` if `stored`,
-/// the current status, is up to date.
+/// Returns the `Reconciling` or `Stalled` condition of a Horizon or RPC node.
+///
+/// The rollout's own condition is used, unless a lasting fault in the pods is more severe.
+fn consumer_progress<'a>(node: &'a StellarNode, rollout: Option<&'a Finding>, now: Timestamp) -> Option<Condition<'a>> {
+    let rollout = rollout.map(Condition::from);
+
+    if let Some((fault, stalled_from)) = readiness::consumer_stall(node)
+        && stalled_from <= now
+    {
+        let stall = fault.as_kstatus();
+        if rollout.is_none_or(|rollout| stall.severity > rollout.severity) {
+            return Some(stall);
+        }
+    }
+
+    rollout
+}
+
+/// Returns the status patch for a node that cannot be parsed, or `None` if its `stored` status is up to date.
 pub fn unreadable_part(invalid: &InvalidObject, stored: &Value, now: Timestamp) -> Option<Value> {
     let message = format!(
         "this object cannot be read, and what belongs to it stays as it is: {}; correct it, or install the \
@@ -85,15 +112,20 @@ pub fn unreadable_part(invalid: &InvalidObject, stored: &Value, now: Timestamp) 
         Finding::new(Ready::ConfigInvalid, false, message.clone()),
         Finding::new(ConfigInvalid::Unreadable, true, message),
     ];
-    // The status may be the part that cannot be parsed.
-    let before: Vec<crd::Condition> = serde_json::from_value(stored["conditions"].clone()).unwrap_or_default();
     let desired = findings.each_ref().map(Condition::from);
     let generation = invalid.metadata.generation;
-    // Its type cannot be read either. Discovery writes nothing on such a node.
-    if has_findings(&before, &desired, NodeType::Validator, generation) {
+
+    // The status itself may be what cannot be parsed.
+    let stored_conditions: Vec<crd::Condition> =
+        serde_json::from_value(stored["conditions"].clone()).unwrap_or_default();
+    // The node's type is unknown, so it is treated as a validator. Peer discovery writes nothing to such a node.
+    if are_conditions_current(&stored_conditions, &desired, NodeType::Validator, generation) {
         return None;
     }
-    let mut part = json!({ "conditions": conditions::to_json(&desired, &before, generation, now) });
+
+    let mut part = json!({ "conditions": conditions::to_json(&desired, &stored_conditions, generation, now) });
+
+    // Repeat the stored values that are valid, because the apply would otherwise remove them.
     for field in ["observedGeneration", "replicas", "readyReplicas"] {
         if stored[field].is_i64() {
             part[field] = stored[field].clone();
@@ -107,26 +139,31 @@ pub fn unreadable_part(invalid: &InvalidObject, stored: &Value, now: Timestamp) 
     if let Ok(storage) = serde_json::from_value::<StorageStatus>(stored["storage"].clone()) {
         part["storage"] = json!(storage);
     }
+
     Some(part)
 }
 
-/// Whether a node currently has a condition with this reason.
+/// Returns `true` if the node's status has a condition with this reason.
 pub fn has_reason(node: &StellarNode, reason: Reason) -> bool {
-    let conditions = node.status.as_ref().map_or(&[][..], |status| &status.conditions[..]);
-    let about = ConditionType::from(reason).as_str();
-    conditions
-        .iter()
-        .any(|condition| condition.r#type == about && condition.reason == reason.as_str())
+    let condition_type = ConditionType::from(reason).as_str();
+    let mut conditions = node.status.iter().flat_map(|status| &status.conditions);
+    conditions.any(|condition| condition.r#type == condition_type && condition.reason == reason.as_str())
 }
 
 fn stored_status(node: &StellarNode) -> Cow<'_, StellarNodeStatus> {
     node.status.as_ref().map_or_else(Cow::default, Cow::Borrowed)
 }
 
-/// Whether the controller's conditions on a node of this type are these already.
-fn has_findings(stored: &[crd::Condition], desired: &[Condition<'_>], node: NodeType, generation: Option<i64>) -> bool {
-    let owns = |name: &str| ConditionType::owner_of(name, node) == Some(Owner::Controller);
-    conditions::are_stored(desired, stored, generation, owns)
+/// Returns `true` if the stored conditions that the StellarNode controller owns are exactly the desired ones.
+fn are_conditions_current(
+    stored: &[crd::Condition],
+    desired: &[Condition<'_>],
+    node_type: NodeType,
+    generation: Option<i64>,
+) -> bool {
+    conditions::are_stored(desired, stored, generation, |condition_type| {
+        ConditionType::owner_of(condition_type, node_type) == Some(Owner::Controller)
+    })
 }
 
 #[cfg(test)]

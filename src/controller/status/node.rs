@@ -1,6 +1,6 @@
-//! The report of the StellarNode controller on a node, and the reports that do not follow from its workload. Pure.
+//! Defines the StellarNode controller's report on a node, and builds the reports for nodes that cannot be reconciled.
 //!
-//! `validator` and `horizon_rpc` report on a workload; the reconciler writes the status.
+//! The reports for all other nodes come from [`validator`](super::validator) and [`horizon_rpc`](super::horizon_rpc).
 
 use crate::controller::exclusivity::{Exclusive, InUse};
 use crate::controller::model::conditions::{ConfigInvalid, Degraded, Finding, Ready};
@@ -9,25 +9,25 @@ use crate::crd::StorageStatus;
 use crate::labels;
 use crate::util::error_chain;
 
-/// The report of the StellarNode controller on a node.
+/// The status fields and conditions that the StellarNode controller reports for a node.
 #[derive(Clone, Debug)]
 pub struct NodeReport {
     /// Number of pods.
     pub replicas: i32,
     /// Number of pods ready.
     pub ready_replicas: i32,
-    /// Where it is reached.
+    /// The node's address inside the cluster.
     pub endpoint: Option<String>,
-    /// Its volume claim, and what is in force for it; the decision adds it.
+    /// The node's PVC and the settings that are in force for it. This is filled in after the report has been built.
     pub storage: Option<StorageStatus>,
     /// The conditions that the controller owns.
     pub conditions: Vec<Finding>,
 }
 
-/// Another validator has its seed or its database.
-pub(crate) fn in_use(found: &InUse) -> NodeReport {
-    let holder = &found.holder;
-    let (reason, message) = match found.what {
+/// Reports that a validator cannot start because another validator is using its seed or its database.
+pub(crate) fn in_use(conflict: &InUse) -> NodeReport {
+    let holder = &conflict.holder;
+    let (reason, message) = match conflict.what {
         Exclusive::Seed => (
             Ready::SeedInUse,
             format!(
@@ -43,6 +43,7 @@ pub(crate) fn in_use(found: &InUse) -> NodeReport {
             ),
         ),
     };
+
     NodeReport {
         storage: None,
         replicas: 0,
@@ -52,7 +53,7 @@ pub(crate) fn in_use(found: &InUse) -> NodeReport {
     }
 }
 
-/// An object of another owner has the name of one of its objects.
+/// Reports that someone else's object already has a name that the node needs.
 pub(crate) fn name_conflict(replicas: i32, obstacle: &Obstacle) -> NodeReport {
     let operator = labels::OPERATOR;
     let message = match obstacle {
@@ -65,10 +66,11 @@ pub(crate) fn name_conflict(replicas: i32, obstacle: &Obstacle) -> NodeReport {
              of its ownerReferences to hand it over, or delete it",
         ),
     };
+
     not_ours(replicas, message)
 }
 
-/// An object that it needs is not its own.
+/// Reports that the node needs an object which the operator does not own.
 pub(crate) fn not_ours(replicas: i32, message: String) -> NodeReport {
     let conditions = vec![
         Finding::new(Ready::Degraded, false, message.clone()),
@@ -83,7 +85,7 @@ pub(crate) fn not_ours(replicas: i32, message: String) -> NodeReport {
     }
 }
 
-/// The API server refuses one of its objects for a reason outside its spec.
+/// Reports that the API server rejects one of the node's objects for a reason outside the spec, such as a quota.
 pub(crate) fn refused(replicas: i32, ready_replicas: i32, message: &str) -> NodeReport {
     let message = format!("the API server refuses its objects: {message}");
     NodeReport {
@@ -98,7 +100,7 @@ pub(crate) fn refused(replicas: i32, ready_replicas: i32, message: &str) -> Node
     }
 }
 
-/// Nothing can be built from its spec.
+/// Reports that the node's objects cannot be built from its spec.
 pub(crate) fn invalid(error: &resources::BuildError, replicas: i32, ready_replicas: i32) -> NodeReport {
     let message = error_chain::on_one_line(error);
     let conditions = vec![

@@ -1,52 +1,64 @@
-//! Limits the writes of statuses that only have an old number of known peers. Pure.
+//! Rate-limits *count-only writes*: status writes that change nothing but `status.peers.known`.
 //!
-//! Without a limit, each of a thousand validators that join would cost a thousand writes. It must delay no other change
-//! of a status.
+//! That count changes for the whole group whenever a validator joins. Without a limit, starting a thousand validators
+//! would cost up to a thousand writes each. Writes that change anything else are never delayed.
 
 use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// How many such statuses are written in a second.
+/// The normal rate of count-only writes.
 pub(super) const COUNT_WRITES_PER_SECOND: usize = 8;
-/// The time between two rounds that write nothing else: each of them looks at the whole group.
+
+/// The time between rounds while only counts remain to be written. Each round has to examine the whole group.
 pub(super) const COUNT_WRITE_INTERVAL: Duration = Duration::from_secs(5);
-/// The seconds in which all are written once the numbers are steady: a very large group needs more writes a second.
-const ALL_WITHIN: usize = 128;
-/// The numbers are steady after this time without a change. While a group grows, each written number is soon old again.
+
+/// Once the counts are steady, the rate rises if necessary so that all of them are written in about this many seconds.
+const CATCH_UP_SECONDS: usize = 128;
+
+/// How long the counts must stay unchanged to be steady. While a group is growing, each write is soon outdated again.
 const STEADY_AFTER: Duration = Duration::from_secs(30);
 
-/// The number of such writes that each round may make.
+/// Decides how many count-only writes each round of the status writer may make.
 #[derive(Debug)]
 pub(super) struct Quota {
     last_round: Instant,
-    /// The sum of all numbers in that round.
-    sum: i64,
-    /// When the sum last changed.
-    changed: Instant,
+    /// The sum of all validators' counts in the last round, which is used to detect changes.
+    total: i64,
+    total_changed_at: Instant,
 }
 
 impl Quota {
     pub(super) fn new(now: Instant) -> Self {
         Self {
             last_round: now,
-            sum: 0,
-            changed: now,
+            total: 0,
+            total_changed_at: now,
         }
     }
 
-    /// The quota of a round that begins now. `known` has the number of known peers of each validator.
-    pub(super) fn next_round(&mut self, now: Instant, known: impl ExactSizeIterator<Item = i32>) -> usize {
-        let (validators, sum) = (known.len(), known.map(i64::from).sum());
-        if std::mem::replace(&mut self.sum, sum) != sum {
-            self.changed = now;
+    /// Returns the quota for a round that begins now. `peer_counts` yields each validator's number of known peers.
+    pub(super) fn next_round(&mut self, now: Instant, peer_counts: impl ExactSizeIterator<Item = i32>) -> usize {
+        let validators = peer_counts.len();
+        let total: i64 = peer_counts.map(i64::from).sum();
+        if total != self.total {
+            self.total = total;
+            self.total_changed_at = now;
         }
-        let a_second = match now - self.changed < STEADY_AFTER {
-            true => COUNT_WRITES_PER_SECOND,
-            false => COUNT_WRITES_PER_SECOND.max(validators / ALL_WITHIN),
+
+        let is_steady = now - self.total_changed_at >= STEADY_AFTER;
+        let writes_per_second = if is_steady {
+            COUNT_WRITES_PER_SECOND.max(validators / CATCH_UP_SECONDS)
+        } else {
+            COUNT_WRITES_PER_SECOND
         };
-        let waited = (now - std::mem::replace(&mut self.last_round, now)).min(COUNT_WRITE_INTERVAL);
-        a_second * usize::try_from(waited.as_secs()).unwrap_or_default().max(1)
+
+        // The cap prevents a burst after an idle period.
+        let elapsed = (now - self.last_round).min(COUNT_WRITE_INTERVAL);
+        self.last_round = now;
+
+        let seconds = usize::try_from(elapsed.as_secs()).unwrap_or_default();
+        writes_per_second * seconds.max(1)
     }
 }
 

@@ -1,4 +1,17 @@
-//! The peer status of a validator: conditions and `status.peers`, as a pure function of the decision.
+//! Turns peer discovery's decisions into each validator's `status.peers` and conditions.
+//!
+//! | condition | tells the user |
+//! |---|---|
+//! | `Voting` | whether the validator takes part in consensus |
+//! | `PeersReady` | whether its pod knows enough peers, or has to restart to load them |
+//! | `UpdatePending` | whether a new pod template is waiting to be rolled out |
+//! | `Joined` | whether it is a member of its group |
+//! | `PeerGroupJoined` | whether the other namespaces in its `peerGroup` have agreed to join |
+//! | `PodBlocked` | why its pod is not running |
+//! | `RolloutStalled` | why no validator in its group can restart |
+//!
+//! The rollout supplies the inputs. A [`Need`] is a reason to restart a validator, along with the [`Wait`] that delays
+//! the restart, if any. A [`SlotPlan`] says which validators of a network may restart now.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -6,12 +19,13 @@ use std::collections::BTreeMap;
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
-use super::{readiness, update_pending};
+use super::readiness;
+use super::update_pending::{self, SlotState};
 use crate::controller::model::conditions::{
     Finding, Joined, PeerGroupJoined, PeersReady, PodBlocked, RolloutStalled, Voting,
 };
 use crate::controller::model::options::{Options, RestartMode};
-use crate::controller::model::snapshot::{Blocked, Cause, Snapshot, Validator};
+use crate::controller::model::snapshot::{Cause, SlotLease, Snapshot, Validator};
 use crate::controller::peering::groups::{Group, Member};
 use crate::controller::peering::lists::ListAction;
 use crate::controller::rollout::gate::Hold;
@@ -23,26 +37,28 @@ use crate::crd::{LostAddress, PeersStatus};
 use crate::labels;
 use crate::peers::{NodeId, Report};
 
-/// The number of conditions of a member at rest.
-const USUAL_CONDITIONS: usize = 4;
+/// The number of conditions that a healthy member has.
+const TYPICAL_CONDITION_COUNT: usize = 4;
 
-/// The report of discovery and rollout on one validator.
+/// What peer discovery and the rollout report about one validator.
 #[derive(Clone, Debug, PartialEq)]
 pub struct PeersReport {
     pub peers: PeersStatus,
-    /// The conditions that discovery and rollout own.
+    /// The conditions that peer discovery and the rollout own.
     pub conditions: Vec<Finding>,
-    /// Generation of the spec that they are about.
+    /// The generation of the spec that the conditions describe.
     pub generation: Option<i64>,
-    /// Whether the conditions say if it is done. Where another operator has the StellarNodes, that one does.
+    /// Whether this report is responsible for the `Reconciling` and `Stalled` conditions. It is not if another operator
+    /// manages the StellarNodes.
     pub tells_progress: bool,
-    /// Generation of the spec that the StellarNode controller has handled as well: the status says that it is observed.
-    /// `None` where another operator has the StellarNodes.
+    /// The value for `status.observedGeneration`, which is the generation that the StellarNode controller has also
+    /// handled. `None` if another operator manages the StellarNodes.
     pub observed: Option<i64>,
 }
 
-/// The reports of all validators of a group, those of another network included. `connected` tells whether all members
-/// can reach each other.
+/// Returns a report for every validator that uses the group's peer list, even if it is on the wrong network.
+///
+/// `connected` says whether all members can reach each other.
 pub fn of_group(
     snapshot: &Snapshot,
     options: &Options,
@@ -51,11 +67,11 @@ pub fn of_group(
     plans: &BTreeMap<String, SlotPlan>,
     connected: bool,
 ) -> impl Iterator<Item = (NodeId, PeersReport)> {
-    static NONE: BTreeMap<NodeId, Hold> = BTreeMap::new();
-    group_reports(snapshot, options, group, needs, plans, &NONE, connected)
+    static NO_HOLDS: BTreeMap<NodeId, Hold> = BTreeMap::new();
+    group_reports(snapshot, options, group, needs, plans, &NO_HOLDS, connected)
 }
 
-/// The same, with the answers of the gate. They tell whether a restart waits for a person.
+/// Like [`of_group`], but includes the restarts that the gate holds back, some of which need action from the user.
 pub(crate) fn group_reports(
     snapshot: &Snapshot,
     options: &Options,
@@ -65,107 +81,109 @@ pub(crate) fn group_reports(
     holds: &BTreeMap<NodeId, Hold>,
     connected: bool,
 ) -> impl Iterator<Item = (NodeId, PeersReport)> {
-    let linking_action = linking_action(options, group, needs, plans);
-    let all = group.validators.iter().chain(&group.other_network);
-    all.map(move |validator| {
-        // A validator of another network gets its slots in the queue of its own network.
+    let reconnection = describe_reconnection(options, group, needs, plans);
+
+    let validators = group.validators.iter().chain(&group.other_network);
+    validators.map(move |validator| {
+        // Slots belong to the validator's own network, which may differ from the group's.
         let network = validator.network.short_hash();
         let slot_plan = plans.get(network);
         let lease = snapshot.slots.get(network);
-        let slot = lease.and_then(|lease| lease.slots.iter().find(|slot| slot.uid == validator.uid));
-        let waiting = slot_plan.and_then(|plan| plan.waiting.get(&validator.id));
-        let mut needs = Cow::from(needs.get(&validator.id).map_or(&[][..], |needs| &needs[..]));
-        // The gate has judged the first need that has no wait of its own.
-        if let Some(hold) = holds.get(&validator.id)
-            && let Some(need) = needs.to_mut().iter_mut().find(|need| need.wait.is_none())
-        {
-            need.wait = Some(hold.wait.clone());
-        }
-        let subject = Subject {
-            group,
-            links: if connected { None } else { Some(linking_action.as_str()) },
-            catches_up: validator.catches_up_until(snapshot.now, options.catch_up),
-            left_behind: validator
-                .left_behind_from(snapshot.now, options.catch_up)
-                .is_some_and(|from| from <= snapshot.now),
+
+        let needs = needs.get(&validator.id).map(Vec::as_slice).unwrap_or_default();
+        let needs = apply_hold(needs, holds.get(&validator.id));
+        let left_behind_from = validator.left_behind_from(snapshot.now, options.catch_up);
+
+        let reporter = Reporter {
             validator,
+            group,
+            reconnection: if connected { None } else { Some(reconnection.as_str()) },
+            catch_up_deadline: validator.catches_up_until(snapshot.now, options.catch_up),
+            is_left_behind: left_behind_from.is_some_and(|from| from <= snapshot.now),
             needs: &needs,
-            slot: update_pending::SlotState {
-                is_held: slot.is_some(),
-                is_for_peers: slot.is_some_and(|slot| slot.cause != Cause::SpecChanged),
-                is_retrying_write: slot.is_some_and(|slot| {
-                    progress::failed_recently(validator, snapshot.now) && !progress::is_triggered(slot, validator)
-                }),
-                waiting: waiting.map(String::as_str),
-            },
+            slot: slot_state(validator, lease, slot_plan, snapshot.now),
             pause: wait_if_paused(snapshot, validator),
-            halts: slot_plan
-                .and_then(|plan| plan.halting.get(&validator.id))
-                .map(String::as_str),
-            slots: slot_plan,
-            broken_lease: lease
-                .filter(|lease| !lease.readable)
-                .map(|_| labels::slots_lease_name(network)),
+            slot_plan,
+            is_lease_unreadable: lease.is_some_and(|lease| !lease.readable),
         };
-        let mut report = subject.report();
+        let mut report = reporter.report();
+
         if !options.no_node_controller {
-            let progress = readiness::validator_condition(
-                snapshot.now,
-                validator,
-                &report.conditions,
-                subject.needs,
-                subject.slot.is_held,
-            );
+            let has_slot = reporter.slot.is_held;
+            let progress =
+                readiness::validator_condition(snapshot.now, validator, &report.conditions, &needs, has_slot);
             report.conditions.extend(progress);
             report.tells_progress = true;
             report.observed = validator.verdict.observed;
         }
+
         (validator.id.clone(), report)
     })
 }
 
-/// One validator and the decisions about it.
-struct Subject<'a> {
-    group: &'a Group<'a>,
-    /// The action that connects its group; `None` if the group is connected.
-    links: Option<&'a str>,
-    /// The time until which it is expected to start voting.
-    catches_up: Option<Timestamp>,
-    /// Whether it serves its peers, and has not voted for longer than the next checkpoint takes.
-    left_behind: bool,
-    validator: &'a Validator,
-    needs: &'a [Need],
-    slot: update_pending::SlotState<'a>,
-    /// What pauses its restarts.
-    pause: Option<Wait>,
-    /// Why the network halts during its restart; `None` if it does not.
-    halts: Option<&'a str>,
-    slots: Option<&'a SlotPlan>,
-    /// The name of its network's Lease, if that cannot be parsed.
-    broken_lease: Option<String>,
+/// Attaches the gate's reason for waiting to the need that the gate examined: the first that has no wait of its own.
+fn apply_hold<'a>(needs: &'a [Need], hold: Option<&Hold>) -> Cow<'a, [Need]> {
+    let mut needs = Cow::Borrowed(needs);
+    if let Some(hold) = hold
+        && let Some(need) = needs.to_mut().iter_mut().find(|need| need.wait.is_none())
+    {
+        need.wait = Some(hold.wait.clone());
+    }
+    needs
 }
 
-impl Subject<'_> {
+fn slot_state<'a>(
+    validator: &Validator,
+    lease: Option<&SlotLease>,
+    plan: Option<&'a SlotPlan>,
+    now: Timestamp,
+) -> SlotState<'a> {
+    let slot = lease.and_then(|lease| lease.slots.iter().find(|slot| slot.uid == validator.uid));
+    let wait_reason = plan.and_then(|plan| plan.waiting.get(&validator.id));
+
+    SlotState {
+        is_held: slot.is_some(),
+        is_for_peers: slot.is_some_and(|slot| slot.cause != Cause::SpecChanged),
+        is_retrying_write: slot
+            .is_some_and(|slot| progress::failed_recently(validator, now) && !progress::is_triggered(slot, validator)),
+        wait_reason: wait_reason.map(String::as_str),
+    }
+}
+
+/// Builds the report for one validator. Most methods are named after the condition that they return.
+struct Reporter<'a> {
+    validator: &'a Validator,
+    group: &'a Group<'a>,
+    /// What the operator is doing to reconnect the group, or `None` if the group is connected.
+    reconnection: Option<&'a str>,
+    /// The time by which a validator that is catching up should have started voting.
+    catch_up_deadline: Option<Timestamp>,
+    /// Whether the validator accepts peers, but has not voted for longer than it takes to reach the next checkpoint.
+    is_left_behind: bool,
+    needs: &'a [Need],
+    slot: SlotState<'a>,
+    /// Why the validator's restarts are paused, if they are.
+    pause: Option<Wait>,
+    slot_plan: Option<&'a SlotPlan>,
+    /// Whether the Lease that records the network's slots cannot be parsed.
+    is_lease_unreadable: bool,
+}
+
+impl Reporter<'_> {
     fn report(&self) -> PeersReport {
         let member = self.group.member(self.validator);
-        let update = update_pending::condition(
-            self.validator,
-            self.needs,
-            &self.slot,
-            self.pause.as_ref(),
-            &self.halt(),
-        );
-        let mut conditions = Vec::with_capacity(USUAL_CONDITIONS);
-        conditions.extend([self.voting(), self.peers_ready(member), update]);
-        // A validator of another network than its list has no membership to report.
-        if !self.is_of_another_network() {
+
+        let mut conditions = Vec::with_capacity(TYPICAL_CONDITION_COUNT);
+        conditions.extend([self.voting(), self.peers_ready(member), self.update_pending()]);
+        if !self.is_on_wrong_network() {
             conditions.push(self.joined(member));
-            conditions.extend(self.joined_with());
+            conditions.extend(self.peer_group_joined());
         }
-        conditions.extend(self.blocked());
-        conditions.extend(self.stalled());
+        conditions.extend(self.pod_blocked());
+        conditions.extend(self.rollout_stalled());
+
         PeersReport {
-            peers: self.peers(member),
+            peers: self.peers_status(member),
             conditions,
             generation: self.validator.verdict.generation,
             tells_progress: false,
@@ -173,169 +191,193 @@ impl Subject<'_> {
         }
     }
 
-    /// The end of a message about its restart.
-    fn halt(&self) -> String {
-        self.halts.map_or_else(String::new, |reason| format!("; {reason}"))
+    /// Returns a suffix for restart messages that explains why the network will halt. It is empty if there is no halt.
+    fn halt_suffix(&self) -> String {
+        match self.slot_plan.and_then(|plan| plan.halting.get(&self.validator.id)) {
+            Some(reason) => format!("; {reason}"),
+            None => String::new(),
+        }
     }
 
-    fn is_of_another_network(&self) -> bool {
+    /// Returns `true` if the validator's peer list serves a different network, so that it cannot become a member.
+    fn is_on_wrong_network(&self) -> bool {
         self.validator.network != self.group.network
     }
 
-    fn blocked(&self) -> Option<Finding> {
-        let Validator {
-            workload,
-            made_quorum,
-            public_key,
-            ..
-        } = self.validator;
-        let awaits_set = made_quorum.as_ref().is_some_and(|made| made.present.is_none());
-        if awaits_set && workload.is_none() && public_key.is_some() && self.validator.is_wanted() {
+    fn update_pending(&self) -> Finding {
+        let pause = self.pause.as_ref();
+        update_pending::condition(self.validator, self.needs, &self.slot, pause, &self.halt_suffix())
+    }
+
+    fn pod_blocked(&self) -> Option<Finding> {
+        let validator = self.validator;
+
+        // A validator whose public key is already known gets no StatefulSet until the quorum set has been generated.
+        let awaits_quorum_set = validator
+            .made_quorum
+            .as_ref()
+            .is_some_and(|quorum| quorum.present.is_none());
+        if awaits_quorum_set && validator.workload.is_none() && validator.public_key.is_some() && validator.is_wanted()
+        {
             let message = "it gets a pod once the quorum set of its group is made";
             return Some(Finding::new(PodBlocked::AwaitsQuorumSet, true, message));
         }
-        let Blocked {
-            reason,
-            message,
-            passes,
-        } = self.validator.blocked()?;
-        let finding = Finding::new(*reason, true, message.clone());
-        Some(if *passes { finding } else { finding.warning() })
+
+        let blocker = validator.blocked()?;
+        let is_transient = blocker.passes;
+        let finding = Finding::new(blocker.reason, true, blocker.message.clone());
+        Some(if is_transient { finding } else { finding.warning() })
     }
 
-    fn stalled(&self) -> Option<Finding> {
-        if let Some(lease) = &self.broken_lease {
+    fn rollout_stalled(&self) -> Option<Finding> {
+        if self.is_lease_unreadable {
+            let lease = labels::slots_lease_name(self.validator.network.short_hash());
             let message =
                 format!("the Lease {lease} cannot be read: no validator on this network restarts until it is deleted");
             return Some(Finding::new(RolloutStalled::TurnsUnreadable, true, message).warning());
         }
-        let mut stalled = self.slots?.stalled.iter();
-        let (_, holder) = stalled.find(|(list, _)| self.group.includes(list))?;
+
+        let mut stalled_restarts = self.slot_plan?.stalled.iter();
+        let (_, holder) = stalled_restarts.find(|(peer_list, _)| self.group.includes(peer_list))?;
         let message = format!(
-            "the restart of {holder} has not ended within its deadline: no other restarts in its group until it does. Revert or correct its spec"
+            "the restart of {holder} has not ended within its deadline: no other restarts in its group until it does. \
+             Revert or correct its spec"
         );
         Some(Finding::new(RolloutStalled::DeadlineExceeded, true, message).warning())
     }
 
-    fn peers(&self, member: Option<&Member<'_>>) -> PeersStatus {
-        let pod = self.validator.pod.as_ref();
-        let loaded = match pod.and_then(|pod| pod.report.as_ref()) {
+    fn peers_status(&self, member: Option<&Member<'_>>) -> PeersStatus {
+        let loaded = match self.pod_report() {
             Some(Report::Loaded { peers: Some(peers), .. }) => i32::try_from(peers.len()).ok(),
             _ => None,
         };
-        let others = self.group.list.members.len().saturating_sub(1);
-        let need = self.needs.first();
+        let other_members = match member {
+            Some(_) => self.group.list.members.len().saturating_sub(1),
+            None => 0,
+        };
+        let next_restart = self.needs.first();
+
         PeersStatus {
             address: member.and_then(|member| member.address.clone()),
-            lost: member.and_then(lost),
+            lost: member.and_then(lost_address),
             public_key: self.validator.public_key.clone(),
-            known: member.map_or(0, |_| i32::try_from(others).unwrap_or(i32::MAX)),
+            known: i32::try_from(other_members).unwrap_or(i32::MAX),
             loaded,
-            pending_restart: need.map(|need| need.cause.as_str().to_owned()),
-            pending_hash: need.map(|need| need.hash.clone()),
+            pending_restart: next_restart.map(|need| need.cause.as_str().to_owned()),
+            pending_hash: next_restart.map(|need| need.hash.clone()),
             ..PeersStatus::default()
         }
     }
 
-    /// Whether it is listed by name before its pod serves, and its StatefulSet does not record that yet. A status that said
-    /// `Joined` would stand in for the record, and read as a member that has voted.
-    fn awaits_record(&self) -> bool {
-        let Validator {
-            workload, mirror, pod, ..
-        } = self.validator;
-        workload
-            .as_ref()
-            .is_some_and(|workload| workload.ours && workload.member.is_none())
-            && mirror.is_none()
-            && pod.as_ref().is_none_or(|pod| !pod.ready)
+    /// Returns what the pod reported about the peer list that it loaded at startup.
+    fn pod_report(&self) -> Option<&Report> {
+        self.validator.pod.as_ref()?.report.as_ref()
+    }
+
+    /// Returns `true` if the validator's pod is not yet ready and its membership has not been recorded anywhere.
+    ///
+    /// Such a validator can already be listed by its DNS name, but must not be reported as `Joined`. The status serves
+    /// as a fallback for the StatefulSet's membership record, and would be read back as a member that has voted.
+    fn awaits_member_record(&self) -> bool {
+        let workload = self.validator.workload.as_ref();
+        let is_missing_from_stateful_set = workload.is_some_and(|workload| workload.ours && workload.member.is_none());
+        let is_missing_from_status = self.validator.mirror.is_none();
+        let is_pod_ready = self.validator.pod.as_ref().is_some_and(|pod| pod.ready);
+
+        is_missing_from_stateful_set && is_missing_from_status && !is_pod_ready
     }
 
     fn joined(&self, member: Option<&Member<'_>>) -> Finding {
-        match member.filter(|_| !self.awaits_record()) {
-            Some(member) => Finding::new(Joined::Ready, true, format!("joined at {}", member.record.joined)),
-            None if self.validator.suspended => Finding::new(Joined::Suspended, false, "it is suspended"),
-            None => Finding::new(Joined::NeverReady, false, "its pod has not been ready yet"),
+        if let Some(member) = member
+            && !self.awaits_member_record()
+        {
+            Finding::new(Joined::Ready, true, format!("joined at {}", member.record.joined))
+        } else if self.validator.suspended {
+            Finding::new(Joined::Suspended, false, "it is suspended")
+        } else {
+            Finding::new(Joined::NeverReady, false, "its pod has not been ready yet")
         }
     }
 
-    /// Whether its group is joined with the namespaces that it names; `None` if it names none.
-    fn joined_with(&self) -> Option<Finding> {
-        let wanted = self.validator.peer_group.as_ref()?;
-        let own = &self.validator.id.namespace;
-        let is_joined = |namespace: &&String| self.group.joined.iter().any(|list| list.namespace == **namespace);
-        let missing: Vec<&str> = wanted
-            .namespaces
-            .iter()
-            .filter(|namespace| *namespace != own && !is_joined(namespace))
-            .map(String::as_str)
-            .collect();
-        Some(if missing.is_empty() {
-            let message = format!("group {} reaches over all namespaces that it names", wanted.name);
-            Finding::new(PeerGroupJoined::Joined, true, message)
-        } else {
-            let message = format!(
-                "not joined with {}: a validator on this network there has to list {own} under the name {}, the operator to \
-                 watch it and to run with --cross-namespace-groups",
-                missing.join(", "),
-                wanted.name
-            );
-            Finding::new(PeerGroupJoined::NoConsent, false, message)
-        })
+    /// Returns `None` unless the spec asks for a group that spans namespaces.
+    fn peer_group_joined(&self) -> Option<Finding> {
+        let peer_group = self.validator.peer_group.as_ref()?;
+        let local_namespace = &self.validator.id.namespace;
+
+        let mut missing = Vec::new();
+        for namespace in &peer_group.namespaces {
+            if namespace != local_namespace && !self.group.joined.iter().any(|list| list.namespace == *namespace) {
+                missing.push(namespace.as_str());
+            }
+        }
+
+        if missing.is_empty() {
+            let message = format!("group {} reaches over all namespaces that it names", peer_group.name);
+            return Some(Finding::new(PeerGroupJoined::Joined, true, message));
+        }
+
+        let message = format!(
+            "not joined with {}: a validator on this network there has to list {local_namespace} under the name {}, \
+             the operator to watch it and to run with --cross-namespace-groups",
+            missing.join(", "),
+            peer_group.name
+        );
+        Some(Finding::new(PeerGroupJoined::NoConsent, false, message))
     }
 
     fn voting(&self) -> Finding {
         if self.validator.is_voting() {
-            let message = match self.validator.workload.as_ref().is_none_or(|workload| workload.reports) {
-                true => "its pod is Ready",
-                false => "its pod is Ready by its own probe, which may pass without a vote",
+            let has_operator_probe = self.validator.workload.as_ref().is_none_or(|workload| workload.reports);
+            let message = if has_operator_probe {
+                "its pod is Ready"
+            } else {
+                "its pod is Ready by its own probe, which may pass without a vote"
             };
             return Finding::new(Voting::PodReady, true, message);
         }
-        if let Some(end) = self.catches_up {
+
+        if let Some(end) = self.catch_up_deadline {
             let message = format!(
                 "its stellar-core serves its peers and does not vote yet: it waits for a quorum of them, or for the next checkpoint \
                  in a history archive; from {end} on it counts as one that does not vote"
             );
             return Finding::new(Voting::CatchingUp, false, message);
         }
-        if self.left_behind && self.others_vote() {
+
+        if self.is_left_behind && self.are_others_voting() {
             let message = "its stellar-core serves its peers and has not voted for longer than the next checkpoint takes, while others \
                            of its network do. Either no archive that it reads answers or has the ledgers after its own last one, or \
                            its quorum set is not met, or it holds another ledger than they do. Keep its volume until you know which: \
                            docs/archives.md, \"A validator that stays behind\"";
             return Finding::new(Voting::LeftBehind, false, message).warning();
         }
-        let message = match self.validator.pod.as_ref().filter(|pod| pod.ready && !pod.deleting) {
-            Some(_) => "its stellar-core serves its peers and does not vote: its log says what it waits for",
-            None => "its pod is not Ready",
+
+        let accepts_peers = self
+            .validator
+            .pod
+            .as_ref()
+            .is_some_and(|pod| pod.ready && !pod.deleting);
+        let message = if accepts_peers {
+            "its stellar-core serves its peers and does not vote: its log says what it waits for"
+        } else {
+            "its pod is not Ready"
         };
         Finding::new(Voting::PodNotReady, false, message)
     }
 
-    /// Whether other validators of its group and network vote: the network then has ledgers that it lacks.
-    fn others_vote(&self) -> bool {
-        let Group {
-            validators,
-            remote_members,
-            other_network,
-            ..
-        } = self.group;
-        let mut all = validators.iter().chain(remote_members).chain(other_network);
-        all.any(|other| other.id != self.validator.id && other.network == self.validator.network && other.is_voting())
-    }
-
-    /// The state of a pod that loaded other members than there are now.
-    fn linked(&self) -> &'static str {
-        let pod = self.validator.pod.as_ref();
-        if pod.is_some_and(|pod| pod.dials_peers) {
-            "its pod loaded an older list and dials later members while it runs; its group is connected"
-        } else {
-            "its pod loaded an older list, and its group is connected"
-        }
+    /// Returns `true` if another validator on the same network is voting, and so closing ledgers that this one lacks.
+    fn are_others_voting(&self) -> bool {
+        let group = self.group;
+        group
+            .validators
+            .iter()
+            .chain(&group.remote_members)
+            .chain(&group.other_network)
+            .any(|other| other.id != self.validator.id && other.network == self.validator.network && other.is_voting())
     }
 
     fn peers_ready(&self, member: Option<&Member<'_>>) -> Finding {
-        if self.is_of_another_network() {
+        if self.is_on_wrong_network() {
             let message = format!(
                 "ConfigMap {} serves {}, and this validator is on {}: give it another validatorConfig.knownPeersRef.name",
                 self.group.id.name,
@@ -344,6 +386,7 @@ impl Subject<'_> {
             );
             return Finding::new(PeersReady::NetworkConflict, false, message).warning();
         }
+
         if self.group.action == ListAction::NotOurs {
             let message = format!(
                 "ConfigMap {} is not managed by {}: rename it, or give another validatorConfig.knownPeersRef.name",
@@ -352,64 +395,78 @@ impl Subject<'_> {
             );
             return Finding::new(PeersReady::NotOurs, false, message).warning();
         }
+
         if member.is_none() {
             return Finding::new(PeersReady::NotJoined, false, "it is not a member of its group");
         }
-        let pending = self.needs.iter().find(|need| need.cause != Cause::SpecChanged);
-        if let Some(need) = pending {
-            let wait = need.wait.as_ref().map(Wait::reason).or(self.slot.waiting);
-            let what = match need.cause {
-                Cause::NotLinked if self.links.is_none() => "it does not follow its network, and needs a restart",
-                Cause::NotLinked => "its group is not connected, and it has to load the list again",
-                Cause::PeersChanged | Cause::SpecChanged => "the members of its group changed since it started",
-            };
-            let message = match wait {
-                Some(wait) if !self.slot.is_held => format!("{what}; {wait}"),
-                _ => format!("{what}; it is being restarted{}", self.halt()),
-            };
-            return Finding::new(PeersReady::RestartPending, false, message);
+
+        if let Some(need) = self.needs.iter().find(|need| need.cause != Cause::SpecChanged) {
+            return Finding::new(PeersReady::RestartPending, false, self.describe_pending_restart(need));
         }
-        let loaded = loaded_view(self.validator);
-        if let Some(linking_action) = self.links.filter(|_| loaded.is_some()) {
+
+        let Some(loaded_view) = loaded_view(self.validator) else {
+            return self.peers_not_loaded();
+        };
+
+        if let Some(reconnection) = self.reconnection {
             let message = format!(
-                "not all members of its group vote or can reach each other by the addresses that they loaded; {linking_action}"
+                "not all members of its group vote or can reach each other by the addresses that they loaded; \
+                 {reconnection}"
             );
             return Finding::new(PeersReady::NotConnected, false, message);
         }
-        match loaded {
-            Some(view) if Some(view) == self.group.views.get(&self.validator.id) => {
-                Finding::new(PeersReady::Loaded, true, "its pod loaded all members of its group")
-            }
-            Some(_) => Finding::new(PeersReady::Linked, true, self.linked()),
-            None if self
-                .validator
-                .pod
-                .as_ref()
-                .is_some_and(|pod| pod.report == Some(Report::Unreadable)) =>
-            {
-                let message = "its pod could not read the list of peers and runs with its own knownPeers: delete the pod to try again";
-                Finding::new(PeersReady::ListUnreadable, false, message.to_owned()).warning()
-            }
-            None if self.validator.has_foreign_pod() => {
-                let message = format!(
-                    "the operator can neither restart its pod nor tell it of peers. To keep this StatefulSet, delete the \
-                     StellarNode and label the StatefulSet {}={}",
-                    labels::JOIN,
-                    self.group.id.name
-                );
-                Finding::new(PeersReady::NotReported, false, message)
-            }
-            None => Finding::new(
-                PeersReady::NotReported,
-                false,
-                "its pod has not reported yet what it loaded".to_owned(),
-            ),
+
+        if self.group.views.get(&self.validator.id) == Some(loaded_view) {
+            return Finding::new(PeersReady::Loaded, true, "its pod loaded all members of its group");
         }
+
+        let message = if self.validator.pod.as_ref().is_some_and(|pod| pod.dials_peers) {
+            "its pod loaded an older list and dials later members while it runs; its group is connected"
+        } else {
+            "its pod loaded an older list, and its group is connected"
+        };
+        Finding::new(PeersReady::Linked, true, message)
+    }
+
+    fn describe_pending_restart(&self, need: &Need) -> String {
+        let is_group_connected = self.reconnection.is_none();
+        let cause = match need.cause {
+            Cause::NotLinked if is_group_connected => "it does not follow its network, and needs a restart",
+            Cause::NotLinked => "its group is not connected, and it has to load the list again",
+            Cause::PeersChanged | Cause::SpecChanged => "the members of its group changed since it started",
+        };
+
+        match need.wait.as_ref().map(Wait::reason).or(self.slot.wait_reason) {
+            Some(wait) if !self.slot.is_held => format!("{cause}; {wait}"),
+            _ => format!("{cause}; it is being restarted{}", self.halt_suffix()),
+        }
+    }
+
+    /// Returns the `PeersReady` condition for a member whose pod is not known to have loaded the peer list.
+    fn peers_not_loaded(&self) -> Finding {
+        if self.pod_report() == Some(&Report::Unreadable) {
+            let message = "its pod could not read the list of peers and runs with its own knownPeers: delete the pod \
+                           to try again";
+            return Finding::new(PeersReady::ListUnreadable, false, message).warning();
+        }
+
+        if self.validator.has_foreign_pod() {
+            let message = format!(
+                "the operator can neither restart its pod nor tell it of peers. To keep this StatefulSet, delete the \
+                 StellarNode and label the StatefulSet {}={}",
+                labels::JOIN,
+                self.group.id.name
+            );
+            return Finding::new(PeersReady::NotReported, false, message);
+        }
+
+        let message = "its pod has not reported yet what it loaded";
+        Finding::new(PeersReady::NotReported, false, message)
     }
 }
 
-/// The action that connects a group that is not connected: the next validator to restart, and the reason why it waits.
-fn linking_action(
+/// Describes how a disconnected group will be reconnected: which validator restarts next, and what it is waiting for.
+fn describe_reconnection(
     options: &Options,
     group: &Group<'_>,
     needs: &BTreeMap<NodeId, Vec<Need>>,
@@ -418,37 +475,60 @@ fn linking_action(
     if options.restart == RestartMode::Never {
         return "no validator is restarted for it, because of --restart never".to_owned();
     }
-    let all = group.validators.iter().chain(&group.remote_members);
-    let mut needs: Vec<(&NodeId, &Need)> = all
+
+    let next_restart = group
+        .validators
+        .iter()
+        .chain(&group.remote_members)
         .filter_map(|validator| {
             let mut needs = needs.get(&validator.id)?.iter();
-            Some((&validator.id, needs.find(|need| need.cause == Cause::NotLinked)?))
+            let need = needs.find(|need| need.cause == Cause::NotLinked)?;
+            Some((&validator.id, need))
         })
-        .collect();
-    // First the needs that wait for nothing, then those that wait for a time.
-    needs.sort_by_key(|(_, need)| match &need.wait {
-        None => (0, Timestamp::MIN),
-        Some(Wait::Until(time, _)) => (1, *time),
-        Some(Wait::For(_) | Wait::ForPerson(_)) => (2, Timestamp::MAX),
-    });
-    let Some((node, need)) = needs.first() else {
+        .min_by_key(|(_, need)| ExpectedStart::from_need(need));
+    let Some((node, need)) = next_restart else {
         return "no member that lacks links may be restarted for it".to_owned();
     };
-    let network = group.network.short_hash();
-    let no_slot = || plans.get(network)?.waiting.get(*node).map(String::as_str);
-    match need.wait.as_ref().map(Wait::reason).or_else(no_slot) {
+
+    let wait_reason = need.wait.as_ref().map(Wait::reason).or_else(|| {
+        let slot_plan = plans.get(group.network.short_hash())?;
+        slot_plan.waiting.get(node).map(String::as_str)
+    });
+    match wait_reason {
         Some(wait) => format!("{node} is to be restarted for it; {wait}"),
         None => format!("{node} is being restarted for it"),
     }
 }
 
-/// A member's last address, and since when it has no pod there, in whole seconds. The StatefulSet remembers both, but
-/// may be deleted; after the grace period the list no longer has the address either.
-fn lost(member: &Member<'_>) -> Option<LostAddress> {
+/// When a restart can begin, ordered from soonest to latest.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+enum ExpectedStart {
+    Now,
+    At(Timestamp),
+    Unknown,
+}
+
+impl ExpectedStart {
+    fn from_need(need: &Need) -> Self {
+        match &need.wait {
+            None => Self::Now,
+            Some(Wait::Until(time, _)) => Self::At(*time),
+            Some(Wait::For(_) | Wait::ForPerson(_)) => Self::Unknown,
+        }
+    }
+}
+
+/// Returns the last address of a member that has lost its pod, and the time of the loss.
+///
+/// The status needs these only if they could otherwise be forgotten. The StatefulSet records both but may be deleted,
+/// and the peer list drops the address after a grace period.
+fn lost_address(member: &Member<'_>) -> Option<LostAddress> {
     let workload = member.validator.workload.as_ref();
     if member.address.is_some() && workload.is_some_and(|workload| workload.ours) {
         return None;
     }
+
+    // Kubernetes stores timestamps in whole seconds.
     let since = Timestamp::from_second(member.record.lost?.as_second()).ok()?;
     Some(LostAddress {
         address: member.record.address.clone(),

@@ -1,14 +1,14 @@
-//! `Reconciling` and `Stalled`: the conditions by which kstatus tells whether a node is done. Flux, Helm and the health
-//! script for Argo CD wait by it. Pure.
+//! Derives the `Reconciling` and `Stalled` conditions, which tell GitOps tools whether a node has finished rolling out.
 //!
-//! At most one of them is there. A node with neither is done once its condition `Ready` is True. docs/gitops.md has the
-//! table.
+//! The conditions follow the kstatus convention, on which Flux, Helm and the health script for Argo CD rely.
+//! `Reconciling` means that the operator is making progress, and `Stalled` that the user has to act. A node has at most
+//! one of the two. With neither, it is done once its `Ready` condition is true. docs/gitops.md lists all cases.
 
 use jiff::Timestamp;
 
 use crate::controller::model::conditions::{ConditionType, Finding, PeersReady, Reconciling, Stalled};
 use crate::controller::model::severity::Condition;
-use crate::controller::model::snapshot::{Pod, Validator};
+use crate::controller::model::snapshot::Validator;
 use crate::controller::model::times::{BLOCKED_POD_TIMEOUT, is_past, later};
 use crate::controller::model::verdict::Progress;
 use crate::controller::observe::consumer_pods::stored_fault;
@@ -16,35 +16,40 @@ use crate::controller::observe::convert::last_modified;
 use crate::controller::rollout::needs::{Need, Wait};
 use crate::crd::StellarNode;
 
-/// The condition of a Horizon or SorobanRpc, from what the controller found.
+/// Returns the condition for a Horizon or RPC node, given the StellarNode controller's other conditions.
 pub(super) fn consumer_condition(findings: &[Finding]) -> Option<Finding> {
-    of_progress(Progress::found(findings))
+    progress_condition(Progress::found(findings))
 }
 
-/// What discovery has found wrong with the pods of a Horizon or SorobanRpc, and from when that stalls it. A change of the
-/// node may be the correction, so the time begins again.
+/// Returns the fault that peer discovery has found in a Horizon or RPC node, and the time from which it stalls the node.
 pub(crate) fn consumer_stall(node: &StellarNode) -> Option<(Condition<'_>, Timestamp)> {
-    let (fault, since) = stored_fault(node)?;
-    Some((
-        fault,
-        later(
-            last_modified(node).map_or(since, |changed| changed.max(since)),
-            BLOCKED_POD_TIMEOUT,
-        ),
-    ))
+    let (fault, mut since) = stored_fault(node)?;
+
+    // Any edit of the node may be the fix, so it restarts the timeout.
+    if let Some(modified) = last_modified(node) {
+        since = since.max(modified);
+    }
+
+    Some((fault, later(since, BLOCKED_POD_TIMEOUT)))
 }
 
-/// Whether the pod of a validator is of its present spec. What is wrong with an older pod may be what the new one corrects.
+/// Returns `true` unless the validator has a pending update or an outdated pod.
+///
+/// A fault in an outdated pod should not stall the validator, because the new pod may fix it.
 pub(crate) fn pod_matches_spec(validator: &Validator, findings: &[Finding]) -> bool {
-    let is_outdated = |pod: &Pod| {
-        let workload = validator.workload.as_ref();
-        workload.is_none_or(|workload| !workload.observed || workload.is_outdated(pod))
-    };
-    let is_pending = |one: &Finding| one.condition() == ConditionType::UpdatePending && one.status;
-    !findings.iter().any(is_pending) && !validator.pod.as_ref().is_some_and(is_outdated)
+    let is_update_pending = findings
+        .iter()
+        .any(|finding| finding.condition() == ConditionType::UpdatePending && finding.status);
+    if is_update_pending {
+        return false;
+    }
+
+    let Some(pod) = &validator.pod else { return true };
+    let workload = validator.workload.as_ref();
+    workload.is_some_and(|workload| workload.observed && !workload.is_outdated(pod))
 }
 
-fn of_progress(progress: Progress) -> Option<Finding> {
+fn progress_condition(progress: Progress) -> Option<Finding> {
     match progress {
         Progress::Done => None,
         Progress::Moving(message) => Some(Finding::new(Reconciling::Progressing, true, message)),
@@ -52,7 +57,10 @@ fn of_progress(progress: Progress) -> Option<Finding> {
     }
 }
 
-/// The condition of a validator, from what discovery found of it, and what the controller said before.
+/// Returns the condition for a validator, or `None` if its rollout is done.
+///
+/// This combines peer discovery's other conditions (`findings`) and the validator's reasons to restart (`needs`) with
+/// the progress that the StellarNode controller last reported. The first matching case wins.
 pub(super) fn validator_condition(
     now: Timestamp,
     validator: &Validator,
@@ -60,52 +68,75 @@ pub(super) fn validator_condition(
     needs: &[Need],
     has_slot: bool,
 ) -> Option<Finding> {
-    let told = validator.verdict.progress.clone();
-    if !validator.is_wanted() || matches!(told, Progress::Stalled(..)) {
-        let stops = || Finding::new(Reconciling::Progressing, true, "its pod is being stopped");
-        return of_progress(told).or_else(|| validator.pod.as_ref().map(|_| stops()));
+    let controller_progress = validator.verdict.progress.clone();
+    if matches!(controller_progress, Progress::Stalled(..)) {
+        return progress_condition(controller_progress);
     }
-    let find = |about: ConditionType| findings.iter().find(|one| one.condition() == about);
-    let stalled = |reason: Stalled, why: &Finding| Some(Finding::new(reason, true, why.message.clone()));
-    let moving = |reason: Reconciling, why: &Finding| Some(Finding::new(reason, true, why.message.clone()));
-    let update = find(ConditionType::UpdatePending).filter(|update| update.status);
-    let restart = find(ConditionType::PeersReady).filter(|peers| peers.reason == PeersReady::RestartPending.into());
-    let is_of_its_spec = pod_matches_spec(validator, findings);
-    let blocked = find(ConditionType::PodBlocked).filter(|blocked| blocked.warns && is_of_its_spec);
-    if let Some(blocked) = blocked {
-        let silent_since = validator.pod.as_ref().and_then(|pod| pod.silent_since);
-        return match silent_since.is_none_or(|since| is_past(since, BLOCKED_POD_TIMEOUT, now)) {
-            true => stalled(Stalled::PodBlocked, blocked),
-            false => moving(Reconciling::Progressing, blocked),
-        };
+
+    let is_active = validator.is_wanted();
+    if !is_active {
+        if matches!(controller_progress, Progress::Done) && validator.pod.is_some() {
+            return Some(Finding::new(Reconciling::Progressing, true, "its pod is being stopped"));
+        }
+        return progress_condition(controller_progress);
     }
-    let waits_for_person = needs.iter().any(|need| matches!(need.wait, Some(Wait::ForPerson(_))));
-    if let Some(update) = update.filter(|_| waits_for_person) {
-        return stalled(Stalled::UpdatePending, update);
+
+    let is_pod_current = pod_matches_spec(validator, findings);
+    if let Some(blocked) = find(findings, ConditionType::PodBlocked)
+        && blocked.warns
+        && is_pod_current
+    {
+        let not_voting_since = validator.pod.as_ref().and_then(|pod| pod.silent_since);
+        if not_voting_since.is_none_or(|since| is_past(since, BLOCKED_POD_TIMEOUT, now)) {
+            return Some(stalled(Stalled::PodBlocked, blocked));
+        }
+        return Some(reconciling(Reconciling::Progressing, blocked));
     }
-    if let Some(restart) = restart.filter(|_| waits_for_person) {
-        return stalled(Stalled::PeersReady, restart);
+
+    let pending_update = find(findings, ConditionType::UpdatePending).filter(|update| update.status);
+    let pending_restart =
+        find(findings, ConditionType::PeersReady).filter(|peers| peers.reason == PeersReady::RestartPending.into());
+
+    let is_waiting_for_user = needs.iter().any(|need| matches!(need.wait, Some(Wait::ForPerson(_))));
+    if is_waiting_for_user {
+        if let Some(update) = pending_update {
+            return Some(stalled(Stalled::UpdatePending, update));
+        }
+        if let Some(restart) = pending_restart {
+            return Some(stalled(Stalled::PeersReady, restart));
+        }
     }
-    let others = find(ConditionType::RolloutStalled).filter(|_| has_slot || !needs.is_empty());
-    if let Some(rollout) = others {
-        return stalled(Stalled::RolloutStalled, rollout);
+
+    let is_part_of_rollout = has_slot || !needs.is_empty();
+    if is_part_of_rollout && let Some(rollout) = find(findings, ConditionType::RolloutStalled) {
+        return Some(stalled(Stalled::RolloutStalled, rollout));
     }
-    if let Some(update) = update {
-        return moving(Reconciling::UpdatePending, update);
+
+    if let Some(update) = pending_update {
+        return Some(reconciling(Reconciling::UpdatePending, update));
     }
-    if let Some(restart) = restart {
-        return moving(Reconciling::PeersReady, restart);
+    if let Some(restart) = pending_restart {
+        return Some(reconciling(Reconciling::PeersReady, restart));
     }
-    let is_replaced = has_slot || !is_of_its_spec;
-    of_progress(told).or_else(|| {
-        is_replaced.then(|| {
-            Finding::new(
-                Reconciling::Progressing,
-                true,
-                "its pod is being replaced, and its slot is not over",
-            )
-        })
-    })
+
+    let is_being_replaced = has_slot || !is_pod_current;
+    if matches!(controller_progress, Progress::Done) && is_being_replaced {
+        let message = "its pod is being replaced, and its slot is not over";
+        return Some(Finding::new(Reconciling::Progressing, true, message));
+    }
+    progress_condition(controller_progress)
+}
+
+fn find(findings: &[Finding], condition_type: ConditionType) -> Option<&Finding> {
+    findings.iter().find(|finding| finding.condition() == condition_type)
+}
+
+fn stalled(reason: Stalled, cause: &Finding) -> Finding {
+    Finding::new(reason, true, cause.message.clone())
+}
+
+fn reconciling(reason: Reconciling, cause: &Finding) -> Finding {
+    Finding::new(reason, true, cause.message.clone())
 }
 
 #[cfg(test)]

@@ -1,4 +1,8 @@
-//! All that discovery says in the status of one node. Pure.
+//! Combines everything that peer discovery reports about one node into a single status patch.
+//!
+//! Conditions come from several sources: peering and rollouts, ledger recovery, network upgrades and diagnostics. This
+//! module merges them, and summarises them in one *progress condition*, either `Reconciling` or `Stalled`. GitOps tools
+//! read that condition (following the kstatus convention) to tell whether a rollout is still under way or has failed.
 
 use std::cmp::Reverse;
 
@@ -15,24 +19,27 @@ use crate::controller::model::severity::{Condition, Severity};
 use crate::controller::model::upgrade_votes::{self, UpgradedCondition};
 use crate::crd::{AddedStatus, NodeType, PeersStatus, RecoveryStatus, StellarNode};
 
-/// The types that tell kstatus whether a node is done. Each reason is the condition that says more.
-const PROGRESS: [ConditionType; 2] = [ConditionType::Reconciling, ConditionType::Stalled];
-/// `readiness` knows from when these stall a validator.
-const TIMED: [ConditionType; 2] = [ConditionType::PodBlocked, ConditionType::RolloutStalled];
+/// The types of the progress condition. Its reason names the condition that has the details.
+const PROGRESS_TYPES: [ConditionType; 2] = [ConditionType::Reconciling, ConditionType::Stalled];
 
-/// Discovery's whole part of a status. What it lacks is removed.
+/// Conditions that do not always stall a validator. [`readiness`](super::readiness) has already decided whether they do.
+const JUDGED_BY_READINESS: [ConditionType; 2] = [ConditionType::PodBlocked, ConditionType::RolloutStalled];
+
+/// Peer discovery's whole part of a node's status. Applying it removes any field or condition that it omits.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Report {
+    /// The report on peering and rollouts.
     pub(crate) base: PeersReport,
     pub(crate) ledger: Option<LedgerCondition>,
     pub(crate) upgraded: Option<UpgradedCondition>,
     pub(crate) problems: Vec<Problem>,
-    /// Whether its pod is about to go, which may end what is wrong with it.
+    /// Whether the pod is about to be replaced. Its faults then do not stall the node, as the new pod may fix them.
     pub(crate) is_pod_being_replaced: bool,
-    /// Whether Ready is all that is known of its vote.
+    /// Whether the pod uses a readiness probe that is not the operator's, so that being Ready does not prove voting.
     pub(crate) has_foreign_probe: bool,
+    /// The status fields that the released `StellarNode` type lacks.
     pub(crate) added: AddedStatus,
-    /// The `status.recovery` that the decision read.
+    /// The `status.recovery` on which the decision was based.
     pub(crate) observed_recovery: Option<RecoveryStatus>,
 }
 
@@ -52,92 +59,141 @@ impl From<PeersReport> for Report {
 }
 
 impl Report {
-    /// All conditions.
+    /// Returns all conditions, with the progress condition last.
     pub(crate) fn conditions(&self) -> Vec<Condition<'_>> {
-        let findings = self.base.conditions.iter().map(Condition::from);
-        let findings = findings.map(|one| {
-            one.as_unverified_voting()
-                .filter(|_| self.has_foreign_probe)
-                .unwrap_or(one)
-        });
-        let (found, mut all): (Vec<_>, Vec<_>) = findings.partition(|one| PROGRESS.iter().any(|of| one.has_type(*of)));
-        let found = found.first().copied();
-        // The reason of a pending restart does not tell whether it waits for a person.
-        for (cause, progress) in all.iter_mut().filter_map(|one| Some((one, found?))) {
-            if cause.r#type == progress.reason {
-                cause.severity = cause.severity.max(progress.severity);
+        let mut conditions = Vec::new();
+        let mut rollout_progress = None;
+        for finding in &self.base.conditions {
+            let mut condition = Condition::from(finding);
+            if self.has_foreign_probe
+                && let Some(unverified) = condition.as_unverified_voting()
+            {
+                condition = unverified;
+            }
+
+            if !is_one_of(condition.r#type, &PROGRESS_TYPES) {
+                conditions.push(condition);
+            } else if rollout_progress.is_none() {
+                rollout_progress = Some(condition);
             }
         }
-        all.extend(self.ledger.iter().map(Condition::from));
-        all.extend(self.upgraded.iter().map(Condition::from));
-        all.extend(self.problems.iter().map(Condition::from));
-        all.extend(self.progress(&all, found).filter(|_| self.base.tells_progress));
-        all
+
+        // A pending restart has the same reason whether or not it needs the user. Only the progress condition shows
+        // the difference, so its severity is passed on to the condition that it names.
+        if let Some(progress) = rollout_progress {
+            for condition in &mut conditions {
+                if condition.r#type == progress.reason {
+                    condition.severity = condition.severity.max(progress.severity);
+                }
+            }
+        }
+
+        conditions.extend(self.ledger.iter().map(Condition::from));
+        conditions.extend(self.upgraded.iter().map(Condition::from));
+        conditions.extend(self.problems.iter().map(Condition::from));
+        if self.base.tells_progress {
+            conditions.extend(self.overall_progress(&conditions, rollout_progress));
+        }
+
+        conditions
     }
 
-    /// The one condition among [`PROGRESS`]: the gravest, and among equals that of the ledger. `found` is that of its rollout.
-    fn progress<'a>(&'a self, all: &[Condition<'a>], found: Option<Condition<'a>>) -> Option<Condition<'a>> {
-        let ledger = self
+    /// Returns the most severe progress condition. Ties go to the ledger, then to the rollout, and then to other faults.
+    fn overall_progress<'a>(
+        &'a self,
+        conditions: &[Condition<'a>],
+        rollout_progress: Option<Condition<'a>>,
+    ) -> Option<Condition<'a>> {
+        let ledger_progress = self
             .ledger
             .iter()
             .map(Condition::from)
-            .filter(|one| one.severity > Severity::Healthy);
-        let faults = all.iter().copied().filter(|one| {
-            one.severity == Severity::NeedsUser
-                && !self.is_pod_being_replaced
-                && !TIMED.iter().any(|of| one.has_type(*of))
-        });
-        let candidates = ledger
-            .map(Condition::as_kstatus)
-            .chain(found)
-            .chain(faults.map(Condition::as_kstatus));
-        candidates.min_by_key(|one| Reverse(one.severity))
+            .filter(|condition| condition.severity > Severity::Healthy)
+            .map(Condition::as_kstatus);
+        let faults = conditions
+            .iter()
+            .copied()
+            .filter(|condition| self.stalls_node(condition))
+            .map(Condition::as_kstatus);
+
+        // `min_by_key` returns the first of equal elements, whereas `max_by_key` would return the last.
+        ledger_progress
+            .chain(rollout_progress)
+            .chain(faults)
+            .min_by_key(|condition| Reverse(condition.severity))
     }
 
-    /// A Horizon or SorobanRpc has no peers.
+    fn stalls_node(&self, condition: &Condition<'_>) -> bool {
+        condition.severity == Severity::NeedsUser
+            && !self.is_pod_being_replaced
+            && !is_one_of(condition.r#type, &JUDGED_BY_READINESS)
+    }
+
+    /// Returns the value for `status.peers`, which only validators have.
     fn peers(&self, node: &StellarNode) -> Option<&PeersStatus> {
-        (node.spec.node_type == NodeType::Validator).then_some(&self.base.peers)
+        match node.spec.node_type {
+            NodeType::Validator => Some(&self.base.peers),
+            NodeType::Horizon | NodeType::SorobanRpc => None,
+        }
     }
 
-    /// Whether the status of a node says all this already.
+    /// Returns `true` if the node's status, whose extra fields are in `added`, already matches this report.
     pub(crate) fn is_stored(&self, node: &StellarNode, added: &AddedStatus) -> bool {
         let stored = stored_status(node);
-        let owns = |name: &str| {
-            let is_left = !self.base.tells_progress && PROGRESS.map(ConditionType::as_str).contains(&name);
-            [ledger_condition::CONDITION, upgrade_votes::CONDITION].contains(&name)
-                || problems::CONDITIONS.contains(&name)
-                || (!is_left && ConditionType::owner_of(name, node.spec.node_type) == Some(Owner::Discovery))
-        };
-        *added == self.added
+        let are_fields_current = *added == self.added
             && stored.peers.as_ref() == self.peers(node)
-            && (self.base.observed.is_none() || stored.observed_generation == self.base.observed)
-            && are_stored(&self.conditions(), &stored.conditions, self.base.generation, owns)
-    }
+            && (self.base.observed.is_none() || stored.observed_generation == self.base.observed);
+        if !are_fields_current {
+            return false;
+        }
 
-    /// Whether the status only has an old number of known peers. That changes for a whole group with each validator
-    /// that joins.
-    pub(crate) fn is_stored_except_peer_count(&self, node: &StellarNode, added: &AddedStatus) -> bool {
-        let stored = node.status.as_ref().and_then(|status| status.peers.as_ref());
-        stored.is_some_and(|stored| {
-            let mut without = self.clone();
-            without.base.peers.known = stored.known;
-            without.is_stored(node, added)
+        are_stored(&self.conditions(), &stored.conditions, self.base.generation, |name| {
+            self.owns_condition(name, node.spec.node_type)
         })
     }
 
-    /// The status to apply.
+    /// Returns `true` if conditions of this type belong to peer discovery's part of the status.
+    fn owns_condition(&self, condition_type: &str, node_type: NodeType) -> bool {
+        if !self.base.tells_progress && is_one_of(condition_type, &PROGRESS_TYPES) {
+            return false;
+        }
+
+        [ledger_condition::CONDITION, upgrade_votes::CONDITION].contains(&condition_type)
+            || problems::CONDITIONS.contains(&condition_type)
+            || ConditionType::owner_of(condition_type, node_type) == Some(Owner::Discovery)
+    }
+
+    /// Like [`is_stored`](Self::is_stored), but ignores the number of known peers.
+    ///
+    /// That number changes for a whole group whenever a validator joins, so the writer limits how often it is updated.
+    pub(crate) fn is_stored_except_peer_count(&self, node: &StellarNode, added: &AddedStatus) -> bool {
+        let Some(stored_peers) = node.status.as_ref().and_then(|status| status.peers.as_ref()) else {
+            return false;
+        };
+
+        let mut with_stored_count = self.clone();
+        with_stored_count.base.peers.known = stored_peers.known;
+        with_stored_count.is_stored(node, added)
+    }
+
+    /// Returns the status fields for a server-side apply.
     pub(crate) fn to_patch(&self, node: &StellarNode, now: Timestamp) -> Value {
-        let mut part = json!(self.added);
         let stored = stored_status(node);
-        part["conditions"] = to_json(&self.conditions(), &stored.conditions, self.base.generation, now);
+
+        let mut patch = json!(self.added);
+        patch["conditions"] = to_json(&self.conditions(), &stored.conditions, self.base.generation, now);
         if let Some(peers) = self.peers(node) {
-            part["peers"] = json!(peers);
+            patch["peers"] = json!(peers);
         }
         if let Some(observed) = self.base.observed {
-            part["observedGeneration"] = json!(observed);
+            patch["observedGeneration"] = json!(observed);
         }
-        part
+        patch
     }
+}
+
+fn is_one_of(condition_type: &str, types: &[ConditionType]) -> bool {
+    types.iter().any(|candidate| candidate.as_str() == condition_type)
 }
 
 #[cfg(test)]

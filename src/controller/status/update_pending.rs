@@ -1,65 +1,71 @@
-//! `UpdatePending`: whether the pod template of a validator is still to be applied, and what that waits for. Pure.
+//! Derives a validator's `UpdatePending` condition.
+//!
+//! A new pod template is not applied at once, because the validator first needs a restart slot. The condition tells the
+//! user whether such an update is outstanding, and what it is waiting for.
 
 use crate::controller::model::conditions::{Finding, UpdatePending};
 use crate::controller::model::snapshot::{Cause, Validator};
 use crate::controller::model::template;
 use crate::controller::rollout::needs::{Need, Wait};
 
-/// What is known of the slot of a validator.
+/// The state of a validator's restart slot.
 pub(super) struct SlotState<'a> {
+    /// Whether the validator currently holds a slot.
     pub(super) is_held: bool,
-    /// Whether its restart keeps the running template.
+    /// Whether the slot is only for reloading the peer list. Such a restart keeps the current pod template.
     pub(super) is_for_peers: bool,
-    /// Whether nothing is written in it yet, and the validator returned its last slot unused.
+    /// Whether the validator's previous slot ended without a successful write, and this slot has had none yet either.
     pub(super) is_retrying_write: bool,
-    /// Why the validator has none.
-    pub(super) waiting: Option<&'a str>,
+    /// Why the validator has not been given a slot.
+    pub(super) wait_reason: Option<&'a str>,
 }
 
-/// The condition. `pause` is what pauses the restarts of the validator, `halt` says what its restart halts.
+/// Returns the condition.
+///
+/// `needs` are the validator's reasons to restart, and `pause` is set if its restarts are paused. `halt_suffix` is
+/// appended to messages about an ongoing restart. It is empty unless that restart halts the network.
 pub(super) fn condition(
     validator: &Validator,
     needs: &[Need],
     slot: &SlotState<'_>,
     pause: Option<&Wait>,
-    halt: &str,
+    halt_suffix: &str,
 ) -> Finding {
-    let need = needs.iter().find(|need| need.cause == Cause::SpecChanged);
-    let Some(need) = need else {
-        return match pause {
-            Some(pause) => Finding::new(
-                UpdatePending::Paused,
-                false,
-                format!("nothing waits; {}", pause.reason()),
-            ),
-            None => Finding::new(UpdatePending::UpToDate, false, "its pod template is that of its spec"),
-        };
+    let Some(need) = needs.iter().find(|need| need.cause == Cause::SpecChanged) else {
+        if let Some(pause) = pause {
+            let message = format!("nothing waits; {}", pause.reason());
+            return Finding::new(UpdatePending::Paused, false, message);
+        }
+        return Finding::new(UpdatePending::UpToDate, false, "its pod template is that of its spec");
     };
+
     if slot.is_retrying_write {
         let message = "its last slot ended with nothing written, and it is tried again; what the API server refused is in its Events";
         return Finding::new(UpdatePending::NotWritten, true, message);
     }
-    let drifted = validator
-        .workload
-        .as_ref()
-        .is_some_and(|workload| workload.drift.is_some());
-    if slot.is_held && !slot.is_for_peers && !drifted {
-        return Finding::new(
-            UpdatePending::Rolling,
-            true,
-            format!("its new pod template is being rolled out{halt}"),
-        );
+
+    // A template has drifted if someone other than the operator has edited it.
+    let workload = validator.workload.as_ref();
+    let has_drifted = workload.is_some_and(|workload| workload.drift.is_some());
+    if slot.is_held && !slot.is_for_peers && !has_drifted {
+        let message = format!("its new pod template is being rolled out{halt_suffix}");
+        return Finding::new(UpdatePending::Rolling, true, message);
     }
+
     let wait = match &need.wait {
         Some(wait) => wait.reason().to_owned(),
-        None if slot.is_for_peers => format!("it first restarts for its peers, with its running template{halt}"),
-        None => slot.waiting.unwrap_or("it waits for its slot").to_owned(),
+        None if slot.is_for_peers => format!("it first restarts for its peers, with its running template{halt_suffix}"),
+        None => slot.wait_reason.unwrap_or("it waits for its slot").to_owned(),
     };
     let message = format!("{}; {wait}", template::reason(validator));
-    match need.wait {
-        _ if drifted => Finding::new(UpdatePending::Drifted, true, message).warning(),
-        Some(Wait::ForPerson(_)) if pause.is_some() => Finding::new(UpdatePending::Paused, true, message),
-        Some(Wait::ForPerson(_)) => Finding::new(UpdatePending::WaitsForPerson, true, message),
-        _ => Finding::new(UpdatePending::WaitsForTurn, true, message),
+    if has_drifted {
+        return Finding::new(UpdatePending::Drifted, true, message).warning();
     }
+
+    let reason = match need.wait {
+        Some(Wait::ForPerson(_)) if pause.is_some() => UpdatePending::Paused,
+        Some(Wait::ForPerson(_)) => UpdatePending::WaitsForPerson,
+        _ => UpdatePending::WaitsForTurn,
+    };
+    Finding::new(reason, true, message)
 }

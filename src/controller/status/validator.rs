@@ -1,7 +1,7 @@
-//! A StatefulSet's state → what a validator is said to be doing.
+//! Derives a validator's `Ready`, `Progressing` and `Degraded` conditions from its StatefulSet.
 //!
-//! Pure. Every message depends on nothing that changes by itself, so that a node at rest has a status at rest. Whether
-//! the validator votes, and what its restart waits for, discovery says.
+//! No message includes a value that changes by itself, such as an age, so an idle validator causes no status writes.
+//! Peer discovery separately reports whether the validator is voting and what its restart is waiting for.
 
 use k8s_openapi::api::apps::v1::StatefulSet;
 use kube::ResourceExt as _;
@@ -15,45 +15,46 @@ use crate::crd::{Network, Publish, StellarNode};
 use crate::kubernetes::stored::{built_from, runs};
 use crate::{core_config, labels};
 
-/// What there is to say about one validator.
+/// The desired and actual state of a validator. Despite the name, the validator need not be running.
 #[derive(Debug)]
 pub struct Running<'a> {
     /// The validator.
     pub node: &'a StellarNode,
-    /// Number of pods that it is to have.
+    /// The desired number of pods.
     pub replicas: i32,
-    /// Hash of its spec.
+    /// The hash of the current spec.
     pub spec_hash: &'a str,
-    /// Its StatefulSet as it was read; `None` where it does not exist yet.
+    /// The stored StatefulSet, or `None` if it does not exist yet.
     pub stored: Option<&'a StatefulSet>,
 }
 
-/// Where other pods reach a validator: name and peer port of its pod.
+/// Returns the DNS name and peer port at which other pods can reach the validator.
 pub fn endpoint(node: &StellarNode) -> Option<String> {
     let port = node.spec.validator_config.as_ref()?.peer_port();
-    let (name, namespace) = (node.name_any(), node.namespace()?);
-    Some(format!("{}.svc:{port}", labels::pod_host(&name, &namespace)))
+    let host = labels::pod_host(&node.name_any(), &node.namespace()?);
+    Some(format!("{host}.svc:{port}"))
 }
 
-/// Number of pods of a StatefulSet that are Ready.
+/// Returns the number of a StatefulSet's pods that are Ready.
 pub fn ready_replicas(stored: &StatefulSet) -> i32 {
     let status = stored.status.as_ref();
     status.and_then(|status| status.ready_replicas).unwrap_or(0)
 }
 
-/// Whether the pods of a StatefulSet serve a history archive.
+/// Returns `true` if the StatefulSet's pods serve a history archive.
 fn serves_history(stored: &StatefulSet) -> bool {
     let pod = stored.spec.as_ref().and_then(|spec| spec.template.spec.as_ref());
     let mut sidecars = pod.into_iter().flat_map(|pod| pod.init_containers.iter().flatten());
-    let history = sidecars.find(|one| one.name == labels::HISTORY_CONTAINER);
+    let history = sidecars.find(|container| container.name == labels::HISTORY_CONTAINER);
     history.is_some_and(|history| convert::history_port(history.ports.as_deref()).is_some())
 }
 
 impl Running<'_> {
-    /// The report on it.
+    /// Returns the validator's replica counts, endpoint and conditions.
     pub fn report(&self) -> NodeReport {
         let mut conditions = vec![self.ready(), self.progressing()];
-        conditions.extend(self.no_archive());
+        conditions.extend(self.missing_archive());
+
         NodeReport {
             storage: None,
             replicas: self
@@ -72,15 +73,16 @@ impl Running<'_> {
 
     fn ready(&self) -> Finding {
         let is_rolled_out = self.progressing().reason == Progressing::RolloutComplete.into();
+
         if awaits_release(self.node) {
             let message = "it is suspended, and stops once the quorum set of its group can spare it";
             Finding::new(Ready::Suspended, false, message)
         } else if self.node.spec.suspended {
-            // Ready is what its spec asks for: kstatus takes False for a rollout that goes on.
+            // A suspended node is Ready once it has stopped. GitOps tools would take `False` for an unfinished rollout.
             let message = "it is suspended: its StatefulSet is scaled to 0, Service and storage stay";
             Finding::new(Ready::Suspended, is_rolled_out, message)
         } else if self.ready_replicas() < self.replicas {
-            Finding::new(Ready::PodNotReady, false, self.why_not_ready())
+            Finding::new(Ready::PodNotReady, false, self.not_ready_message())
         } else if is_rolled_out {
             Finding::new(Ready::PodReady, true, "its pod is Ready")
         } else {
@@ -89,51 +91,58 @@ impl Running<'_> {
         }
     }
 
-    fn why_not_ready(&self) -> String {
-        let trouble = ProblemReason::find_blocking(self.node);
-        match trouble.and_then(|reason| Some((reason.not_ready_cause()?, reason.condition_type()))) {
-            Some((cause, condition)) => format!("{cause}: the condition {condition} has the way out"),
-            None => "its pod is not Ready".to_owned(),
+    fn not_ready_message(&self) -> String {
+        if let Some(problem) = ProblemReason::find_blocking(self.node)
+            && let Some(cause) = problem.not_ready_cause()
+        {
+            let condition = problem.condition_type();
+            return format!("{cause}: the condition {condition} has the way out");
         }
+
+        "its pod is not Ready".to_owned()
     }
 
-    /// A pod template of a version that gave private networks no archive stays until the spec changes, where the
-    /// validator runs.
-    fn no_archive(&self) -> Option<Finding> {
+    /// Warns if the pod template comes from an earlier release that gave private networks no history archive.
+    ///
+    /// The user has to act, because a running validator keeps its template until its spec changes.
+    fn missing_archive(&self) -> Option<Finding> {
         let stored = self.stored?;
         let config = self.node.spec.validator_config.as_ref()?;
         let network = Network::parse(&self.node.spec.network);
-        let lacks = runs(stored)
+
+        let is_archive_missing = runs(stored)
             && core_config::publishes(config, &network) == Publish::Volume
             && built_from(stored) == Some(self.spec_hash)
             && !serves_history(stored);
-        lacks.then(|| {
-            let message = "its pod template is of a version that gave private networks no history archive, and stellar-core \
-                           does not start without one: write validatorConfig.history.publish: Volume, and it gets one in its slot";
-            Finding::new(Degraded::NoArchive, true, message).warning()
-        })
+        if !is_archive_missing {
+            return None;
+        }
+
+        let message = "its pod template is of a version that gave private networks no history archive, and stellar-core \
+                       does not start without one: write validatorConfig.history.publish: Volume, and it gets one in its slot";
+        Some(Finding::new(Degraded::NoArchive, true, message).warning())
     }
 
     fn progressing(&self) -> Finding {
         let Some(stored) = self.stored else {
             return Finding::new(Progressing::Creating, true, "its StatefulSet is being created");
         };
+
         let status = stored.status.clone().unwrap_or_default();
-        let observed = status.observed_generation >= stored.metadata.generation;
-        // With `OnDelete` the current revision never catches up, so the pods of the update revision count.
-        let to_a_person = convert::leaves_updates_to_a_person(stored);
-        let outdated = status.current_revision != status.update_revision;
-        if !observed || status.replicas != self.replicas || (outdated && !to_a_person) {
+        let is_observed = status.observed_generation >= stored.metadata.generation;
+        let has_new_revision = status.current_revision != status.update_revision;
+        let is_updated_manually = convert::leaves_updates_to_a_person(stored);
+        // With `OnDelete`, `currentRevision` never catches up, so only the pod count shows that an update is complete.
+        let has_outdated_pod = has_new_revision && status.updated_replicas.unwrap_or(0) < self.replicas;
+
+        if !is_observed || status.replicas != self.replicas || (has_new_revision && !is_updated_manually) {
             Finding::new(Progressing::RollingOut, true, "waiting for the pod to become ready")
-        } else if outdated && status.updated_replicas.unwrap_or(0) < self.replicas {
+        } else if has_outdated_pod {
             let message = "its StatefulSet's updateStrategy leaves it to a person to delete the pod";
             Finding::new(Progressing::WaitsForPerson, false, message)
         } else if self.replicas > 0 && built_from(stored) != Some(self.spec_hash) {
-            Finding::new(
-                Progressing::WaitsForTurn,
-                false,
-                "its changed spec waits for its slot to restart",
-            )
+            let message = "its changed spec waits for its slot to restart";
+            Finding::new(Progressing::WaitsForTurn, false, message)
         } else {
             Finding::new(Progressing::RolloutComplete, false, "its pod is that of its spec")
         }

@@ -1,7 +1,9 @@
-//! Writes each validator's discovery status, and Events for new warnings.
+//! Writes peer discovery's part of each StellarNode's status, and publishes Events for new warnings.
 //!
-//! It runs in its own task, so that a thousand status writes never delay the next peer list. It writes only the newest
-//! decision and skips reports that a newer one replaces. It makes no decisions.
+//! The writer runs in its own task, so that a thousand status writes never delay the next peer list. It works in
+//! *rounds*, each of which writes the reports of the latest decision. If a newer decision arrives during a round, the
+//! remaining reports are skipped. *Count-only writes*, which change nothing but the number of known peers, are subject
+//! to a quota.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -30,29 +32,36 @@ use crate::util::clock;
 use crate::util::retry::retry_after;
 use crate::util::survive::survive;
 
+/// The maximum number of concurrent status writes.
 const CONCURRENCY: usize = 8;
-/// Shortest time between two rounds of writes. While a validator restarts, its conditions change several times a
-/// second; only the last ones of a second are written.
+
+/// The minimum time between rounds that write. A restarting validator's conditions change several times a second, and
+/// only the latest are worth writing.
 const MIN_ROUND_INTERVAL: Duration = Duration::from_secs(1);
 
-/// What became of one report, or the most of several.
+/// The result of handling a report. The order matters, because a round's outcome is the maximum over its reports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Outcome {
-    /// The status says so already.
+    /// There was nothing to write.
     Unchanged,
-    /// A newer report replaces this one.
+    /// The report was skipped because a newer decision has arrived.
     Superseded,
     Written,
-    /// It is left to the next round.
+    /// A count-only write exceeded the quota, and is left for a later round.
     Postponed,
     Failed,
 }
 
+/// The report on each validator's peering and rollout.
 pub type Reports = Arc<BTreeMap<NodeId, PeersReport>>;
+
+/// Peer discovery's whole report on each node.
 pub(crate) type CompleteReports = Arc<BTreeMap<NodeId, Report>>;
 
-/// The reports of a round, and the cached nodes whose status agreed with them. The cache replaces a node that changes, so
-/// its address identifies it, and the weak pointer reserves that address.
+/// The nodes whose status already matched their report in a round.
+///
+/// The next round skips such a node unless the node or its report has changed. The cache allocates a new `Arc` whenever
+/// a node changes, so nodes are keyed by address. The weak pointer prevents that address from being reused.
 #[derive(Default)]
 struct Settled {
     reports: CompleteReports,
@@ -74,7 +83,7 @@ pub struct StatusWriter {
     patcher: StatusPatcher,
     caches: Arc<Caches>,
     events: Events,
-    writes: StatusCache,
+    status_cache: StatusCache,
 }
 
 impl fmt::Debug for StatusWriter {
@@ -87,135 +96,157 @@ impl StatusWriter {
     pub fn new(patcher: StatusPatcher, caches: Arc<Caches>, events: Events) -> Self {
         Self {
             patcher,
-            writes: StatusCache::from_cached_nodes(caches.node_stores().to_vec()),
+            status_cache: StatusCache::from_cached_nodes(caches.node_stores().to_vec()),
             caches,
             events,
         }
     }
 
-    /// Writes the `reports` of each new decision until the sender is dropped.
-    pub(crate) async fn write_each<T>(self, mut newest: watch::Receiver<T>, reports: fn(&T) -> CompleteReports) {
-        let mut failed: u32 = 0;
+    /// Writes the reports of each new decision, until the sender of `decisions` is dropped.
+    pub(crate) async fn write_each<T>(self, mut decisions: watch::Receiver<T>, reports_of: fn(&T) -> CompleteReports) {
+        let mut consecutive_failures: u32 = 0;
         let mut settled = Settled::default();
-        let (mut first, mut quota) = (0_usize, Quota::new(Instant::now()));
+        let mut quota = Quota::new(Instant::now());
+        let mut offset = 0_usize;
+
         loop {
-            let reports = reports(&newest.borrow_and_update());
-            let begin = Instant::now();
-            let counts = quota.next_round(begin, reports.values().map(|report| report.base.peers.known));
-            let outcome = self.write_all(&reports, first, counts, &newest, &mut settled).await;
-            first = first.wrapping_add(counts);
-            failed = if outcome == Outcome::Failed {
-                failed.saturating_add(1)
-            } else {
-                0
+            let reports = reports_of(&decisions.borrow_and_update());
+            let started_at = Instant::now();
+            let count_quota = quota.next_round(started_at, reports.values().map(|report| report.base.peers.known));
+
+            let outcome = self
+                .write_round(&reports, offset, count_quota, &decisions, &mut settled)
+                .await;
+            // Start the next round further along, so that the same nodes do not always use up the quota.
+            offset = offset.wrapping_add(count_quota);
+            consecutive_failures = match outcome {
+                Outcome::Failed => consecutive_failures.saturating_add(1),
+                _ => 0,
             };
+
             if matches!(outcome, Outcome::Written | Outcome::Postponed) {
-                sleep(MIN_ROUND_INTERVAL.saturating_sub(begin.elapsed())).await;
+                sleep(MIN_ROUND_INTERVAL.saturating_sub(started_at.elapsed())).await;
             }
-            // What failed or was left out is written even without a new decision.
-            let again = match outcome {
+
+            // Failed and postponed writes are retried even if there is no new decision.
+            let retry_delay = match outcome {
                 Outcome::Unchanged | Outcome::Superseded | Outcome::Written => None,
                 Outcome::Postponed => Some(COUNT_WRITE_INTERVAL),
-                Outcome::Failed => Some(retry_after(failed)),
+                Outcome::Failed => Some(retry_after(consecutive_failures)),
             };
-            let newer = match again {
-                None => newest.changed().await,
-                Some(again) => timeout(again, newest.changed()).await.unwrap_or(Ok(())),
+            let is_closed = match retry_delay {
+                None => decisions.changed().await.is_err(),
+                Some(delay) => matches!(timeout(delay, decisions.changed()).await, Ok(Err(_))),
             };
-            if newer.is_err() {
+            if is_closed {
                 return;
             }
         }
     }
 
-    /// Writes all reports, but at most `counts` that only have another number of known peers. The report at `first`
-    /// comes first, so that all have their turn.
-    async fn write_all<T>(
+    /// Writes all reports, starting at `offset` and wrapping around. At most `count_quota` writes are count-only.
+    async fn write_round<T>(
         &self,
         reports: &CompleteReports,
-        first: usize,
-        counts: usize,
-        newest: &watch::Receiver<T>,
+        offset: usize,
+        count_quota: usize,
+        decisions: &watch::Receiver<T>,
         settled: &mut Settled,
     ) -> Outcome {
-        let counts = &AtomicUsize::new(counts);
-        let first = first.checked_rem(reports.len()).unwrap_or_default();
-        let before = std::mem::take(settled);
+        let count_quota = &AtomicUsize::new(count_quota);
+        let offset = offset.checked_rem(reports.len()).unwrap_or_default();
+        let previously_settled = std::mem::take(settled);
         settled.reports = Arc::clone(reports);
+
         let mut writes = Vec::new();
-        for (id, report) in reports.iter().skip(first).chain(reports.iter().take(first)) {
+        for (id, report) in reports.iter().skip(offset).chain(reports.iter().take(offset)) {
             let Some(node) = self.caches.cached_node(id).as_ref().map(Arc::downgrade) else {
                 continue;
             };
-            if before.has(id, &node, report) {
+            if previously_settled.has(id, &node, report) {
                 settled.add(node);
                 continue;
             }
+
             writes.push(async move {
-                if newest.has_changed().unwrap_or(true) {
+                if decisions.has_changed().unwrap_or(true) {
                     return (node, Outcome::Superseded);
                 }
-                // A panic in one report must not keep the others from being written. The box keeps this future small: all
-                // of a group exist from the start.
-                let outcome = survive(Box::pin(self.write(id, report, counts)))
-                    .await
-                    .unwrap_or_else(|| {
-                        tracing::error!(validator = %id, "writing the status panicked; retrying");
-                        Outcome::Failed
-                    });
+
+                // Boxing keeps the enclosing future small, which matters because one is created up front for every node.
+                let write = Box::pin(self.write(id, report, count_quota));
+                // A panic in one write must not prevent the others.
+                let outcome = survive(write).await.unwrap_or_else(|| {
+                    tracing::error!(validator = %id, "writing the status panicked; retrying");
+                    Outcome::Failed
+                });
                 (node, outcome)
             });
         }
-        drop(before);
-        let (mut outcomes, mut most) = (stream::iter(writes).buffer_unordered(CONCURRENCY), Outcome::Unchanged);
+        drop(previously_settled);
+
+        let mut round_outcome = Outcome::Unchanged;
+        let mut outcomes = stream::iter(writes).buffer_unordered(CONCURRENCY);
         while let Some((node, outcome)) = outcomes.next().await {
             if outcome == Outcome::Unchanged {
                 settled.add(node);
             }
-            most = most.max(outcome);
+            round_outcome = round_outcome.max(outcome);
         }
-        most
+        round_outcome
     }
 
-    /// Writes one report. `counts` is how many may still be written only for their number of known peers.
-    async fn write(&self, id: &NodeId, report: &Report, counts: &AtomicUsize) -> Outcome {
+    /// Writes one report if necessary. `count_quota` is the number of count-only writes that remain in this round.
+    async fn write(&self, id: &NodeId, report: &Report, count_quota: &AtomicUsize) -> Outcome {
         let Some(cached) = self.caches.cached_node(id) else {
             return Outcome::Unchanged;
         };
         let Ok(node) = &cached.base.0 else {
             return Outcome::Unchanged;
         };
-        let (node, added) = (&*self.writes.freshest(node), self.writes.freshest_added(&cached));
+
+        let node = &*self.status_cache.freshest(node);
+        let added = self.status_cache.freshest_added(&cached);
         let report = with_newest_state(node, &added, report);
-        let is_ours_alone = cached.former_managers.is_empty();
-        if is_ours_alone && report.is_stored(node, &added) {
-            return Outcome::Unchanged;
-        }
-        if is_ours_alone && report.is_stored_except_peer_count(node, &added) {
-            let one_less = |left: usize| left.checked_sub(1);
-            if counts
-                .fetch_update(Ordering::Relaxed, Ordering::Relaxed, one_less)
-                .is_err()
-            {
+
+        // Fields that an earlier release's field managers own have to be taken over, even if their values are correct.
+        if cached.former_managers.is_empty() {
+            if report.is_stored(node, &added) {
+                return Outcome::Unchanged;
+            }
+            if report.is_stored_except_peer_count(node, &added) && !try_consume(count_quota) {
                 return Outcome::Postponed;
             }
         }
-        // A replica that led before may still decide from an old cache: its state must not replace a newer one.
-        let config = node.spec.validator_config.as_ref();
-        let has_state = config.is_some_and(|config| config.quorum.is_some())
-            || report.added.recovery.is_some()
-            || added.recovery.is_some();
-        let seen = node.metadata.resource_version.as_deref().filter(|_| has_state);
-        let part = report.to_patch(node, clock::now());
-        let written = self
+
+        // Later decisions depend on the generated quorum set and the recovery state. A former leader may still be
+        // working from a stale cache, and the precondition stops it from overwriting newer values.
+        let has_durable_state =
+            uses_generated_quorum(node) || report.added.recovery.is_some() || added.recovery.is_some();
+        let expected_version = if has_durable_state {
+            node.metadata.resource_version.as_deref()
+        } else {
+            None
+        };
+
+        let patch = report.to_patch(node, clock::now());
+        let response = self
             .patcher
-            .patch_discovery_status(&node.metadata, &part, seen)
-            .await
-            .map(|(answer, added)| {
-                self.writes.record(answer, added);
+            .patch_discovery_status(&node.metadata, &patch, expected_version)
+            .await;
+        let result = match response {
+            Ok((status, added)) => {
+                self.status_cache.record(status, added);
                 self.events.warn(node, report.conditions());
-            });
-        match self.release(node, &cached.former_managers, written).await {
+                Ok(())
+            }
+            Err(error) => Err(error),
+        };
+
+        match self
+            .release_former_managers(node, &cached.former_managers, result)
+            .await
+        {
             Ok(()) => Outcome::Written,
             Err(error) => {
                 log_failure(&error, id);
@@ -224,47 +255,63 @@ impl StatusWriter {
         }
     }
 
-    /// Releases the fields of former managers after our own write, so that a condition that stays is never missing.
+    /// Releases the fields that an earlier release's field managers own, and then passes `write_result` on.
     ///
-    /// Also after a write that was invalid: it may have removed the fields of a condition whose key such a manager kept.
-    async fn release(
+    /// This comes after the status write, so that a condition is never missing in between. It also runs if the write was
+    /// rejected as invalid, which can happen when it removes a condition whose key a former manager still owns.
+    async fn release_former_managers(
         &self,
         node: &StellarNode,
         managers: &[&str],
-        written: Result<(), ApplyError>,
+        write_result: Result<(), ApplyError>,
     ) -> Result<(), ApplyError> {
-        let is_invalid = matches!(&written, Err(ApplyError::Api(error)) if error.code() == Some(422));
-        if written.is_ok() || is_invalid {
+        let was_invalid = matches!(&write_result, Err(ApplyError::Api(error)) if error.code() == Some(422));
+        if write_result.is_ok() || was_invalid {
             for manager in managers {
                 self.patcher.release_fields(&node.metadata, manager).await?;
             }
         }
-        written
+
+        write_result
     }
 }
 
-/// The report with the stored quorum set and `status.recovery`, where those are newer than what the decision read: a
-/// cache may lag behind what was written. Its next change starts another decision.
+/// Takes one unit from `quota`. Returns `false` if none is left.
+fn try_consume(quota: &AtomicUsize) -> bool {
+    quota
+        .fetch_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1))
+        .is_ok()
+}
+
+fn uses_generated_quorum(node: &StellarNode) -> bool {
+    let config = node.spec.validator_config.as_ref();
+    config.is_some_and(|config| config.quorum.is_some())
+}
+
+/// Returns the report, but keeps the stored quorum set and `status.recovery` if they are newer than the decision.
+///
+/// A decision may be based on a cache that has not yet seen the latest write. Once the cache catches up, the change
+/// triggers another decision. `added` holds the stored status fields that the released `StellarNode` type lacks.
 fn with_newest_state<'a>(node: &StellarNode, added: &AddedStatus, report: &'a Report) -> Cow<'a, Report> {
     let mut report = Cow::Borrowed(report);
-    if added.recovery != report.observed_recovery && added.recovery != report.added.recovery {
+
+    let has_recovery_moved_on = added.recovery != report.observed_recovery && added.recovery != report.added.recovery;
+    if has_recovery_moved_on {
         let report = report.to_mut();
-        // The condition says the same as the phase.
-        (report.added.recovery, report.ledger) = (added.recovery.clone(), LedgerCondition::from_node(node));
+        report.added.recovery.clone_from(&added.recovery);
+        // The `Ledger` condition describes the recovery's phase, so the two have to stay together.
+        report.ledger = LedgerCondition::from_node(node);
     }
-    let config = node.spec.validator_config.as_ref();
-    let peers = node.status.as_ref().and_then(|status| status.peers.as_ref());
-    if config.is_some_and(|config| config.quorum.is_some())
-        && let Some(stored) = peers.and_then(|peers| peers.quorum.as_ref())
-        && report
-            .base
-            .peers
-            .quorum
-            .as_ref()
-            .is_none_or(|made| made.since.0 < stored.since.0)
+
+    let stored_peers = node.status.as_ref().and_then(|status| status.peers.as_ref());
+    let reported_quorum = report.base.peers.quorum.as_ref();
+    if uses_generated_quorum(node)
+        && let Some(stored_quorum) = stored_peers.and_then(|peers| peers.quorum.as_ref())
+        && reported_quorum.is_none_or(|reported| reported.since.0 < stored_quorum.since.0)
     {
-        report.to_mut().base.peers.quorum = Some(stored.clone());
+        report.to_mut().base.peers.quorum = Some(stored_quorum.clone());
     }
+
     report
 }
 
