@@ -1,4 +1,7 @@
-//! What admission adds to the StatefulSet of a StellarNode and to a guest alike.
+//! Building blocks for patching a validator's StatefulSet.
+//!
+//! Every validator needs the peer list and a declared peer port. `mutate` adds them to the StatefulSet of a
+//! StellarNode, and `join` adds them to a user-managed StatefulSet.
 
 use json_patch::Patch;
 use serde_json::{Value, json};
@@ -7,23 +10,25 @@ use super::stateful_set::Container;
 use crate::labels;
 use crate::util::json::Json;
 
-/// The additions to an object, and the warnings for its author.
+/// The result of the mutating webhook: a patch for the object, and warnings for its author.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Mutation {
-    /// Operations on the object; empty if nothing is missing.
+    /// The JSON patch to apply. It is empty if the object is already complete.
     pub patch: Patch,
     /// Warnings, one line each.
     pub warnings: Vec<String>,
 }
 
-/// Whether Kubernetes replaces the pods of a StatefulSet when its template changes.
+/// Returns `true` if Kubernetes itself replaces the StatefulSet's pods when the template changes.
 pub(super) fn replaces_pods(set: &Json<'_>) -> bool {
     let strategy = &set["spec"]["updateStrategy"];
     let partition = strategy["rollingUpdate"]["partition"].as_i64().unwrap_or_default();
     set["spec"]["replicas"] != 0 && strategy["type"] != "OnDelete" && partition == 0
 }
 
-/// The variable with the list. It is optional: a pod must start before the first discovery.
+/// Returns the `KNOWN_PEERS` environment variable, which reads the peer list from `config_map`.
+///
+/// The reference is optional, because a pod must be able to start before the first peer list is written.
 pub(super) fn known_peers_env(config_map: &str) -> Value {
     json!({
         "name": labels::KNOWN_PEERS,
@@ -31,7 +36,7 @@ pub(super) fn known_peers_env(config_map: &str) -> Value {
     })
 }
 
-/// The warning for a container with another such variable.
+/// Returns the warning for a container that already sets `KNOWN_PEERS` to something else.
 pub(super) fn known_peers_override_warning(core: Container<'_>, config_map: &str) -> String {
     format!(
         "container {:?} sets {} itself and was left alone: remove that env to have the peers that the operator finds, \

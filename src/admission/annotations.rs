@@ -1,56 +1,80 @@
-//! Warns of annotations that are mistyped, or written as labels.
+//! Warns about metadata that is meant for the operator but has no effect.
+//!
+//! Kubernetes accepts any annotation, so a misspelt annotation, or one written as a label, would be ignored silently.
 
 use crate::kubernetes::join::ordinal_of_record;
 use crate::kubernetes::names::edit_distance;
 use crate::labels;
 use crate::util::json::Json;
 
-/// A warning for each label and annotation that `old` lacks, and that is meant for the operator but has no effect.
+/// The maximum edit distance at which a name still counts as a typo.
+const MAX_TYPO_DISTANCE: usize = 3;
+
+/// Returns a warning for each ineffective annotation and label. Those that `old` already has are skipped.
 pub(super) fn ignored_setting_warnings<'a>(
     object: &'a Json<'a>,
     old: Option<&'a Json<'a>>,
 ) -> impl Iterator<Item = String> + 'a {
-    let new = move |map: &'static str| {
-        let names = object["metadata"][map].names();
-        names.filter(move |name| old.is_none_or(|old| old["metadata"][map].get(name).is_none()))
-    };
-    new("annotations")
-        .filter_map(unknown_annotation)
-        .chain(new("labels").filter_map(annotation_as_label))
+    let annotation_warnings = added_keys(object, old, "annotations").filter_map(unknown_annotation_warning);
+    let label_warnings = added_keys(object, old, "labels").filter_map(misplaced_annotation_warning);
+    annotation_warnings.chain(label_warnings)
 }
 
-/// The annotations that people write.
-fn settings() -> impl Iterator<Item = &'static str> {
-    let all = labels::USER_ANNOTATIONS.into_iter().chain(labels::JOIN_ANNOTATIONS);
-    all.chain([labels::RESTART_ANYWAY, labels::PUBLIC_KEY])
+/// Returns the keys of `metadata.{map}` that `object` has and `old` lacks.
+fn added_keys<'a>(object: &'a Json<'a>, old: Option<&'a Json<'a>>, map: &'static str) -> impl Iterator<Item = &'a str> {
+    let names = object["metadata"][map].names();
+    names.filter(move |name| old.is_none_or(|old| old["metadata"][map].get(name).is_none()))
 }
 
-fn unknown_annotation(name: &str) -> Option<String> {
+/// Returns the annotations that users set, as opposed to those that the operator writes.
+fn user_annotations() -> impl Iterator<Item = &'static str> {
+    labels::USER_ANNOTATIONS
+        .into_iter()
+        .chain(labels::JOIN_ANNOTATIONS)
+        .chain([labels::RESTART_ANYWAY, labels::PUBLIC_KEY])
+}
+
+fn unknown_annotation_warning(name: &str) -> Option<String> {
     let (domain, _) = name.split_once('/')?;
-    if edit_distance(domain, labels::GROUP, 3).is_none()
-        || labels::is_annotation(name)
-        || ordinal_of_record(name).is_some()
-    {
+    let is_meant_for_operator = edit_distance(domain, labels::GROUP, MAX_TYPO_DISTANCE).is_some();
+    if !is_meant_for_operator || is_known_annotation(name) {
         return None;
     }
-    let nearest = settings()
-        .filter_map(|candidate| Some((edit_distance(name, candidate, 3)?, candidate)))
-        .min();
-    let advice = match nearest {
-        _ if name == labels::JOIN => "write it as a label".to_owned(),
-        Some((_, candidate)) => format!("did you mean {candidate}?"),
-        None if domain == labels::GROUP => format!("the operator reads {}", labels::USER_ANNOTATIONS.join(", ")),
-        None => return None,
+
+    let advice = if name == labels::JOIN {
+        "write it as a label".to_owned()
+    } else if let Some(candidate) = closest_annotation(name) {
+        format!("did you mean {candidate}?")
+    } else if domain == labels::GROUP {
+        format!("the operator reads {}", labels::USER_ANNOTATIONS.join(", "))
+    } else {
+        return None;
     };
     Some(format!(
         "metadata.annotations: {name} means nothing to the operator; {advice}"
     ))
 }
 
-/// A similar spelling is no sign here: people have labels of their own, such as `stellar.org/project`.
-fn annotation_as_label(name: &str) -> Option<String> {
-    let meant = settings().filter(|setting| name.starts_with(setting)).max()?;
+/// Returns `true` for the operator's annotations, including the per-pod records that end in an ordinal.
+fn is_known_annotation(name: &str) -> bool {
+    labels::is_annotation(name) || ordinal_of_record(name).is_some()
+}
+
+fn closest_annotation(name: &str) -> Option<&'static str> {
+    let (_, closest) = user_annotations()
+        .filter_map(|candidate| Some((edit_distance(name, candidate, MAX_TYPO_DISTANCE)?, candidate)))
+        .min()?;
+    Some(closest)
+}
+
+/// Returns a warning for a label that starts with the name of an annotation.
+///
+/// Similar spellings are not reported, because users have labels of their own, such as `stellar.org/project`.
+fn misplaced_annotation_warning(name: &str) -> Option<String> {
+    let annotation = user_annotations()
+        .filter(|annotation| name.starts_with(annotation))
+        .max()?;
     Some(format!(
-        "metadata.labels[{name}]: {meant} works only as an annotation: move it to the annotations"
+        "metadata.labels[{name}]: {annotation} works only as an annotation: move it to the annotations"
     ))
 }

@@ -1,4 +1,7 @@
-//! Other objects that the rules may read: lookups in warm caches, never a call.
+//! Gives the admission rules read access to the other StellarNodes in the cluster.
+//!
+//! Some rules compare a node with its neighbours, for example to find a shared seed. The API server is waiting for the
+//! webhook's response, so every lookup is served from memory and none makes an API call.
 
 use std::sync::Arc;
 
@@ -9,29 +12,33 @@ use tokio::sync::SetOnce;
 use crate::crd::{Network, StellarNode};
 use crate::util::clock;
 
-/// The known StellarNodes of the cluster. An unknown node never causes a refusal.
+/// The StellarNodes that the rules can see. The absence of a node never causes a refusal.
 pub trait Context: Send + Sync + 'static {
-    /// The StellarNode `name` in `namespace`.
+    /// Returns the StellarNode `name` in `namespace`.
     fn node(&self, namespace: &str, name: &str) -> Option<StellarNode>;
-    /// Calls `visit` for each StellarNode of a namespace with `nodeType: Validator`, without a copy: a tenant may have
-    /// many large ones.
+
+    /// Calls `visit` for each StellarNode in the namespace that has `nodeType: Validator`.
+    ///
+    /// A visitor avoids cloning the nodes, of which a tenant may have many large ones.
     fn each_validator(&self, namespace: &str, visit: &mut dyn FnMut(&StellarNode));
-    /// The newest protocol that a validator of this namespace reports for the ledger of this network.
+
+    /// Returns the newest ledger protocol that a validator in this namespace reports for the network.
     fn ledger_protocol(&self, _namespace: &str, _network: &Network) -> Option<u32> {
         None
     }
-    /// Whether a StellarNode that it lacks does not exist.
+
+    /// Returns `true` if the context is complete, so that a StellarNode missing from it does not exist.
     fn knows_all_nodes(&self) -> bool {
         false
     }
 
-    /// The time of the review. Only warnings depend on it.
+    /// Returns the time of the review. Only warnings depend on the time.
     fn review_time(&self) -> Timestamp {
         clock::now()
     }
 }
 
-/// Contains nothing: for manifests that are checked without a cluster, and until the caches are complete.
+/// An empty context, for checking an object without a cluster.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct NoContext;
 
@@ -43,20 +50,20 @@ impl Context for NoContext {
     fn each_validator(&self, _namespace: &str, _visit: &mut dyn FnMut(&StellarNode)) {}
 }
 
-/// Contains one StellarNode: for the objects that are built from it.
+/// A context with a single StellarNode, for checking the objects that are built from that node.
 #[derive(Clone, Debug)]
 pub struct OneNode(pub StellarNode);
 
 impl Context for OneNode {
     fn node(&self, namespace: &str, name: &str) -> Option<StellarNode> {
-        let same = self.0.namespace().as_deref() == Some(namespace) && self.0.name_any() == name;
-        same.then(|| self.0.clone())
+        let is_match = self.0.namespace().as_deref() == Some(namespace) && self.0.name_any() == name;
+        is_match.then(|| self.0.clone())
     }
 
     fn each_validator(&self, _namespace: &str, _visit: &mut dyn FnMut(&StellarNode)) {}
 }
 
-/// Contains nothing until its caches are complete.
+/// A context that is empty until the caches `C` have finished loading, and then delegates to them.
 #[derive(Debug)]
 pub struct OnceComplete<C>(SetOnce<Arc<C>>);
 
@@ -71,6 +78,7 @@ impl<C> OnceComplete<C> {
         let _ = self.0.set(caches);
     }
 
+    /// Waits until [`Self::complete`] has been called, and returns the caches.
     pub async fn wait(&self) -> Arc<C> {
         Arc::clone(self.0.wait().await)
     }

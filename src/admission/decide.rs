@@ -1,7 +1,8 @@
-//! Decides a review: handles requests that always pass, and calls the rules for the rest.
+//! Turns an AdmissionReview into a response, by deciding which rules apply to the request.
 //!
-//! Deletes, requests for a subresource, updates that change nothing the rules check, and updates of an object that is
-//! being deleted always pass. So the webhook never blocks the removal of an object. It may warn of one.
+//! Some requests are always allowed: deletions, requests for a subresource, updates that change nothing the rules
+//! check, and updates of an object that is being deleted. The webhook may therefore warn about the removal of an
+//! object, but never blocks it.
 
 use super::context::Context;
 use super::join::{self, Sidecar};
@@ -15,106 +16,130 @@ use crate::util::json::Json;
 use crate::webhook::wire::response::Response;
 use crate::webhook::wire::review::{BadReview, Operation, Request, Review};
 
-const NO_NODE: &str = "no StellarNode belongs to this StatefulSet, so no list of peers will have it: to connect it \
+const NO_NODE_WARNING: &str = "no StellarNode belongs to this StatefulSet, so no list of peers will have it: to connect it \
                        without one, add the label stellar.org/join=stellar-peers";
 
-/// Answers a review to `/mutate`.
+/// The objects in a create or update request.
+struct Objects<'a> {
+    object: Json<'a>,
+    /// The stored object, or `None` for a create.
+    old: Option<Json<'a>>,
+}
+
+/// Handles a review sent to `/mutate`.
 pub fn decide_mutate(review: &mut Review<'_>, context: &dyn Context) -> Result<Response, BadReview> {
     decide_mutate_with_sidecar(review, context, &Sidecar::default())
 }
 
-/// The same, with the sidecar that guests get.
+/// Like [`decide_mutate`], with the settings of the sidecar that is added to user-managed StatefulSets.
 pub(super) fn decide_mutate_with_sidecar(
     review: &mut Review<'_>,
     context: &dyn Context,
     sidecar: &Sidecar,
 ) -> Result<Response, BadReview> {
     let request = &mut review.request;
-    let Some((object, old)) = subject(request)? else {
-        return Ok(pass(request));
+    let Some(Objects { object, old }) = take_objects(request)? else {
+        return Ok(allow_unchecked(request));
     };
+
     let Mutation { patch, mut warnings } = if join::applies_to(&object, old.as_ref()) {
         match join::mutate(&object, old.as_ref(), sidecar) {
             Ok(mutation) => mutation,
-            Err(error) => return Ok(answer(request, &object, Verdict::from_error(error))),
+            Err(error) => return Ok(respond(request, &object, Verdict::from_error(error))),
         }
     } else {
         mutate(&object, old.as_ref(), context)
     };
-    // The validating webhook is not registered for such an update, so that annotations work while it is down.
-    if let Some(mut verdict) = of_metadata(&object, old.as_ref()) {
+
+    // The validating webhook is not registered for metadata-only updates, so that annotations can be set while it is
+    // down. Those updates are validated here instead.
+    if let Some(mut verdict) = check_metadata_only_update(&object, old.as_ref()) {
         verdict.warnings.append(&mut warnings);
-        return Ok(answer(request, &object, verdict));
+        return Ok(respond(request, &object, verdict));
     }
+
     Response::patched(&request.uid, &patch, warnings).map_err(BadReview::Json)
 }
 
-/// Answers a review to `/validate`.
+/// Handles a review sent to `/validate`.
 pub fn decide_validate(review: &mut Review<'_>, context: &dyn Context) -> Result<Response, BadReview> {
     let request = &mut review.request;
     if request.operation == Operation::Delete && request.is_whole_object() && request.kind.kind == labels::KIND {
-        // Without a stored object that can be read there is nothing to warn of.
+        // An unreadable stored object costs only the warning. It must not block the deletion.
         let old = request.take_old_object().ok().flatten();
         let warning = old.and_then(|old| suspension::deletion_warning(&old, context));
         return Ok(Response::allow(&request.uid, warning.into_iter().collect()));
     }
-    let Some((object, old)) = subject(request)? else {
-        return Ok(pass(request));
+
+    let Some(Objects { object, old }) = take_objects(request)? else {
+        return Ok(allow_unchecked(request));
     };
-    let mut verdict = of_metadata(&object, old.as_ref()).unwrap_or_else(|| validate(&object, old.as_ref(), context));
-    if old.is_none() && verdict.passes() && leads_nowhere(&object, context) {
-        verdict.warnings.push(NO_NODE.to_owned());
+
+    let mut verdict =
+        check_metadata_only_update(&object, old.as_ref()).unwrap_or_else(|| validate(&object, old.as_ref(), context));
+    if old.is_none() && verdict.passes() && lacks_stellar_node(&object, context) {
+        verdict.warnings.push(NO_NODE_WARNING.to_owned());
     }
-    Ok(answer(request, &object, verdict))
+
+    Ok(respond(request, &object, verdict))
 }
 
-/// Whether a StatefulSet has the labels of a StellarNode that does not exist. Only the cluster can tell.
-fn leads_nowhere(object: &Json<'_>, context: &dyn Context) -> bool {
-    let is_alone = |set: ValidatorSet<'_>| set.owner().is_none() && set.config(context).is_none();
-    context.knows_all_nodes()
-        && object["kind"] == "StatefulSet"
-        && join::label(object).is_none()
-        && ValidatorSet::new(object).is_some_and(is_alone)
+/// Returns `true` if a StatefulSet is labelled as part of a StellarNode that is known not to exist.
+fn lacks_stellar_node(object: &Json<'_>, context: &dyn Context) -> bool {
+    if !context.knows_all_nodes() || object["kind"] != "StatefulSet" || join::label(object).is_some() {
+        return false;
+    }
+
+    ValidatorSet::new(object).is_some_and(|set| set.owner().is_none() && set.config(context).is_none())
 }
 
-/// The verdict on an update that keeps the spec of a StellarNode; `None` for any other request.
-fn of_metadata(object: &Json<'_>, old: Option<&Json<'_>>) -> Option<Verdict> {
-    let old = old.filter(|old| object["kind"] == labels::KIND && object["spec"] == old["spec"])?;
+/// Validates an update of a StellarNode that leaves the spec unchanged. Returns `None` for any other request.
+fn check_metadata_only_update(object: &Json<'_>, old: Option<&Json<'_>>) -> Option<Verdict> {
+    let old = old?;
+    if object["kind"] != labels::KIND || object["spec"] != old["spec"] {
+        return None;
+    }
+
     let mut verdict = Verdict::default();
     pasted_seeds::check(object, Some(old), &mut verdict);
     Some(verdict)
 }
 
-fn answer(request: &Request<'_>, object: &Json<'_>, verdict: Verdict) -> Response {
+fn respond(request: &Request<'_>, object: &Json<'_>, verdict: Verdict) -> Response {
     if verdict.passes() {
         return Response::allow(&request.uid, verdict.warnings);
     }
+
     let name = object["metadata"]["name"].as_str().unwrap_or_default();
     Response::deny(request, name, verdict.errors, verdict.warnings)
 }
 
-/// The new object and the stored one; `None` if the request always passes.
-fn subject<'a>(request: &mut Request<'a>) -> Result<Option<(Json<'a>, Option<Json<'a>>)>, BadReview> {
-    let decides = matches!(request.operation, Operation::Create | Operation::Update);
-    if !decides || !request.is_whole_object() || !is_supported_kind(request) {
+/// Moves the objects out of the request. Returns `None` if the request is always allowed.
+fn take_objects<'a>(request: &mut Request<'a>) -> Result<Option<Objects<'a>>, BadReview> {
+    let is_write = matches!(request.operation, Operation::Create | Operation::Update);
+    if !is_write || !request.is_whole_object() || !is_supported_kind(request) {
         return Ok(None);
     }
+
     let mut object = request.take_object()?;
     if !object["metadata"]["deletionTimestamp"].is_null() {
         return Ok(None);
     }
+
     let old = request.take_old_object()?;
-    if old.as_ref().is_some_and(|old| is_untouched(&object, old)) {
+    if old.as_ref().is_some_and(|old| is_unchanged(&object, old)) {
         return Ok(None);
     }
+
     // On a create, the object may omit the namespace of the request.
     if let (Some(namespace), Some(Json::Object(metadata))) = (&request.namespace, object.get_mut("metadata")) {
         metadata.insert_if_absent("namespace", Json::String(namespace.clone()));
     }
-    Ok(Some((object, old)))
+
+    Ok(Some(Objects { object, old }))
 }
 
-/// Whether the rules cover objects of this kind.
+/// Returns `true` if there are rules for the kind of object in the request.
 pub(super) fn is_supported_kind(request: &Request<'_>) -> bool {
     matches!(
         (request.kind.group.as_ref(), request.kind.kind.as_ref()),
@@ -122,7 +147,7 @@ pub(super) fn is_supported_kind(request: &Request<'_>) -> bool {
     )
 }
 
-fn pass(request: &Request<'_>) -> Response {
+fn allow_unchecked(request: &Request<'_>) -> Response {
     let warnings = if is_supported_kind(request) {
         Vec::new()
     } else {
@@ -134,15 +159,16 @@ fn pass(request: &Request<'_>) -> Response {
     Response::allow(&request.uid, warnings)
 }
 
-/// Whether an update keeps everything that the rules check: the spec, and the metadata of a StellarNode or a guest,
-/// or a StatefulSet's annotation with the peer port.
-fn is_untouched(object: &Json<'_>, old: &Json<'_>) -> bool {
-    let [now, before] =
-        [object, old].map(
-            |one| match object["kind"] == labels::KIND || join::applies_to(object, Some(old)) {
-                true => &one["metadata"],
-                false => &one["metadata"]["annotations"][labels::PEER_PORT],
-            },
-        );
-    object["spec"] == old["spec"] && now == before
+/// Returns `true` if an update changes nothing that the rules check.
+fn is_unchanged(object: &Json<'_>, old: &Json<'_>) -> bool {
+    if object["spec"] != old["spec"] {
+        return false;
+    }
+
+    let rules_read_all_metadata = object["kind"] == labels::KIND || join::applies_to(object, Some(old));
+    if rules_read_all_metadata {
+        object["metadata"] == old["metadata"]
+    } else {
+        object["metadata"]["annotations"][labels::PEER_PORT] == old["metadata"]["annotations"][labels::PEER_PORT]
+    }
 }

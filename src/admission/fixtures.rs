@@ -18,12 +18,12 @@ pub(crate) fn cases() -> ProptestConfig {
     }
 }
 
-/// The additions to an object that a test owns.
+/// Runs the mutating rules on a [`Value`].
 pub(crate) fn mutate(object: &Value, old: Option<&Value>, context: &dyn Context) -> Mutation {
     super::mutate::mutate(&object.into(), old.map(Json::from).as_ref(), context)
 }
 
-/// The verdict on an object that a test owns.
+/// Runs the validating rules on a [`Value`].
 pub(crate) fn validate(object: &Value, old: Option<&Value>, context: &dyn Context) -> Verdict {
     super::validate::validate(&object.into(), old.map(Json::from).as_ref(), context)
 }
@@ -58,7 +58,7 @@ pub(crate) fn horizon() -> Value {
     })
 }
 
-/// A validator's StatefulSet as a person would write it, with these containers.
+/// A validator's StatefulSet as a user would write it, with these containers.
 pub(crate) fn stateful_set(containers: &Value) -> Value {
     json!({
         "apiVersion": "apps/v1",
@@ -80,16 +80,16 @@ pub(crate) fn stateful_set(containers: &Value) -> Value {
     })
 }
 
-/// The object with `value` at `pointer`.
+/// Returns the object with `value` set at the JSON pointer. Missing parent objects are created.
 pub(crate) fn with(mut object: Value, pointer: &str, value: &Value) -> Value {
-    let mut place = &mut object;
+    let mut target = &mut object;
     for token in pointer.split('/').skip(1) {
-        place = match token.parse::<usize>() {
-            Ok(index) => &mut place[index],
-            Err(_) => &mut place[token.replace("~1", "/")],
+        target = match token.parse::<usize>() {
+            Ok(index) => &mut target[index],
+            Err(_) => &mut target[token.replace("~1", "/")],
         };
     }
-    *place = value.clone();
+    *target = value.clone();
     object
 }
 
@@ -100,7 +100,7 @@ impl Known {
     fn nodes(&self) -> impl Iterator<Item = StellarNode> {
         self.0.iter().map(|node| {
             let mut node: StellarNode = serde_json::from_value(node.clone()).expect("a StellarNode");
-            // As the caches do.
+            // The real caches also fill in the generated quorum set.
             node.fill_made_quorum();
             node
         })

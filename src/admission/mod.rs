@@ -4,14 +4,15 @@
 //! |---|---|
 //! | [`mutate`](mod@mutate) | adds defaults and injected fields |
 //! | [`validate`](mod@validate) | refuses invalid objects |
-//! | `join` | does both for a user's own StatefulSet |
-//! | `additions`, `annotations` | what these three share |
-//! | [`rules`] | the rules, one file per subject |
-//! | `verdict` | what the rules found |
-//! | [`context`] | the other objects that the rules may read |
-//! | [`stateful_set`] | reads a validator's StatefulSet |
-//! | [`decide`] | decides a review |
-//! | [`reviewer`] | the interface to the [`webhook`](crate::webhook) |
+//! | `join` | mutates and validates user-managed StatefulSets |
+//! | `additions` | builds the fields that are added to every validator's StatefulSet |
+//! | `annotations` | warns about misspelt or misplaced annotations |
+//! | [`rules`] | contains the validation rules, one file per subject |
+//! | `verdict` | collects the errors and warnings that the rules find |
+//! | [`context`] | gives the rules access to other StellarNodes |
+//! | `raw`, [`stateful_set`] | read objects from unvalidated JSON |
+//! | [`decide`] | turns an AdmissionReview into a response |
+//! | [`reviewer`] | connects all of this to the [`webhook`](crate::webhook) server |
 
 mod additions;
 mod annotations;
@@ -19,6 +20,7 @@ pub mod context;
 pub mod decide;
 pub(crate) mod join;
 pub mod mutate;
+mod raw;
 pub mod reviewer;
 pub mod rules;
 pub mod stateful_set;

@@ -1,4 +1,7 @@
-//! The rules as a [`Reviewer`]: the body of a review in, the body of an answer out.
+//! Connects the admission rules to the webhook server.
+//!
+//! The server deals only in HTTP bodies. [`Rules`] parses a body as an AdmissionReview, runs the rules, and returns an
+//! [`Answer`]: the HTTP response, together with the [`Facts`] about the review that go into logs and metrics.
 
 use std::fmt;
 use std::sync::Arc;
@@ -13,17 +16,18 @@ use crate::webhook::wire::review::{self, BadReview, Review};
 #[doc(hidden)]
 pub use crate::webhook::reviewer::{Answer, Facts, Reviewer};
 
-/// Decides reviews by the rules of this program.
+/// The [`Reviewer`] that applies the operator's admission rules.
 #[derive(Clone)]
 pub struct Rules {
     context: Arc<dyn Context>,
     sidecar: Sidecar,
 }
 
-/// Largest review in bytes that is decided on the thread that read it; nearly all reviews are smaller. It takes some
-/// tenths of a millisecond, the most expensive one some milliseconds. Handing it to another thread would cost as much
-/// as most reviews.
-const QUICK: usize = 8 << 10;
+/// The size up to which a review is handled on the thread that read it. Nearly all reviews are smaller.
+///
+/// Such a review usually takes a fraction of a millisecond, and a few milliseconds at worst. Handing it to another
+/// thread would cost about as much as handling it.
+const MAX_QUICK_REVIEW_BYTES: usize = 8 << 10;
 
 impl Rules {
     pub fn new(context: Arc<dyn Context>) -> Self {
@@ -34,19 +38,21 @@ impl Rules {
         Self { context, sidecar }
     }
 
-    fn answer(
+    /// Parses `body` and calls `decide`. A refusal has status 200 too; status 400 means that the review is malformed.
+    fn handle(
         &self,
         body: &[u8],
         decide: impl Fn(&mut Review<'_>, &dyn Context) -> Result<Response, BadReview>,
     ) -> Answer {
         let mut facts = Facts::default();
-        let decided = review::parse(body).and_then(|mut review| {
-            facts = facts_of(&review);
+        let result = review::parse(body).and_then(|mut review| {
+            facts = request_facts(&review);
             let response = decide(&mut review, &*self.context)?;
             let json = response.to_json().map_err(BadReview::Json)?;
             Ok((response, json))
         });
-        match decided {
+
+        match result {
             Ok((response, body)) => Answer {
                 status: 200,
                 body,
@@ -67,17 +73,17 @@ impl Rules {
 
 impl Reviewer for Rules {
     fn mutate(&self, body: &[u8]) -> Answer {
-        self.answer(body, |review, context| {
+        self.handle(body, |review, context| {
             decide_mutate_with_sidecar(review, context, &self.sidecar)
         })
     }
 
     fn validate(&self, body: &[u8]) -> Answer {
-        self.answer(body, decide_validate)
+        self.handle(body, decide_validate)
     }
 
     fn is_quick(&self, body: &[u8]) -> bool {
-        body.len() <= QUICK
+        body.len() <= MAX_QUICK_REVIEW_BYTES
     }
 }
 
@@ -87,7 +93,7 @@ impl fmt::Debug for Rules {
     }
 }
 
-fn facts_of(review: &Review<'_>) -> Facts {
+fn request_facts(review: &Review<'_>) -> Facts {
     let request = &review.request;
     Facts {
         uid: request.uid.to_string(),

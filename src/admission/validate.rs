@@ -1,6 +1,6 @@
 //! Validates objects and reports all problems at once.
 //!
-//! Pure: the webhook, `check` and the controller share these rules.
+//! The rules are pure functions, so the webhook, the `check` command and the controller can all share them.
 
 use std::collections::HashMap;
 
@@ -21,70 +21,82 @@ use crate::util::json::Json;
 /// A problem that the stored object already has is only a warning, so a new rule never blocks updates of an existing
 /// object.
 pub fn validate(object: &Json<'_>, old: Option<&Json<'_>>, context: &dyn Context) -> Verdict {
-    let mut verdict = usability(object, old, context);
+    let mut verdict = check_can_run(object, old, context);
     if object["kind"] == labels::KIND {
         pasted_seeds::check(object, old, &mut verdict);
         if old.is_none() {
             storage::check_new(&object["spec"], &mut verdict);
         }
     }
-    counted(verdict)
+    with_omitted_count(verdict)
 }
 
-/// Validates a stored object, by the rules that decide whether it can run. A pasted seed does not stop it.
+/// Validates a stored object before the controller runs it. A seed pasted into the spec does not stop a stored node.
 pub(crate) fn validate_stored(object: &Json<'_>) -> Verdict {
-    counted(usability(object, None, &NoContext))
+    with_omitted_count(check_can_run(object, None, &NoContext))
 }
 
-/// The rules about whether an object, or a change of it, can work.
-fn usability(object: &Json<'_>, old: Option<&Json<'_>>, context: &dyn Context) -> Verdict {
-    let mut verdict = alone(object, context);
+/// Applies the rules that decide whether an object, or a change to it, can work.
+fn check_can_run(object: &Json<'_>, old: Option<&Json<'_>>, context: &dyn Context) -> Verdict {
+    let is_stellar_node = object["kind"] == labels::KIND;
+    let mut verdict = check_object(object, context);
+
     if let Some(old) = old {
-        let before = alone(old, context);
-        verdict.more = verdict.more.saturating_sub(before.more);
-        let known = take_known(&mut verdict.errors, before.errors);
-        verdict
-            .warnings
-            .extend(known.iter().map(|error| format!("as before, {error}")));
-        if object["kind"] == labels::KIND {
+        demote_existing_errors(&mut verdict, check_object(old, context));
+        if is_stellar_node {
             stellar_node::check_change(object, old, context, &mut verdict);
             suspension::check(object, old, context, &mut verdict);
             testing_keys::check_change(object, old, context, &mut verdict);
         }
-    } else if object["kind"] == labels::KIND {
+    } else if is_stellar_node {
         stellar_node::check_new(object, context, &mut verdict);
     }
+
     verdict
 }
 
-/// Adds the number of the errors that were not kept.
-fn counted(mut verdict: Verdict) -> Verdict {
-    if verdict.more > 0 {
-        let message = format!("there are {} more problems: fix these first", verdict.more);
+/// Turns the errors that the stored object already has into warnings.
+fn demote_existing_errors(verdict: &mut Verdict, old_verdict: Verdict) {
+    verdict.omitted_errors = verdict.omitted_errors.saturating_sub(old_verdict.omitted_errors);
+    for error in take_existing_errors(&mut verdict.errors, old_verdict.errors) {
+        verdict.warnings.push(format!("as before, {error}"));
+    }
+}
+
+/// Appends an error that says how many errors did not fit into the verdict.
+fn with_omitted_count(mut verdict: Verdict) -> Verdict {
+    if verdict.omitted_errors > 0 {
+        let message = format!("there are {} more problems: fix these first", verdict.omitted_errors);
         verdict.errors.push(FieldError::invalid("spec", message));
     }
     verdict
 }
 
-/// Removes from `errors` those that the stored object already has. A change of a list moves a problem to another index;
-/// each known problem excuses one such error.
-fn take_known(errors: &mut Vec<FieldError>, before: Vec<FieldError>) -> Vec<FieldError> {
-    let mut left: HashMap<FieldError, usize> = HashMap::new();
-    for error in before {
-        *left.entry(error).or_default() += 1;
+/// Removes and returns the errors that match one of `old_errors`. Each old error matches at most once.
+fn take_existing_errors(errors: &mut Vec<FieldError>, old_errors: Vec<FieldError>) -> Vec<FieldError> {
+    let mut unmatched: HashMap<FieldError, usize> = HashMap::new();
+    for error in old_errors {
+        *unmatched.entry(error).or_default() += 1;
     }
-    let mut known: Vec<FieldError> = errors.extract_if(.., |error| excuses(&mut left, error)).collect();
-    let mut elsewhere: HashMap<FieldError, usize> = HashMap::new();
-    for (error, count) in left {
-        *elsewhere.entry(unplaced(&error)).or_default() += count;
+    let mut existing: Vec<FieldError> = errors
+        .extract_if(.., |error| consume_match(&mut unmatched, error))
+        .collect();
+
+    // Editing a list can move a problem to another index, so match the remaining errors with their indices ignored.
+    let mut unmatched_at_any_index: HashMap<FieldError, usize> = HashMap::new();
+    for (error, count) in unmatched {
+        *unmatched_at_any_index.entry(error_without_indices(&error)).or_default() += count;
     }
-    known.extend(errors.extract_if(.., |error| excuses(&mut elsewhere, &unplaced(error))));
-    known
+    existing.extend(errors.extract_if(.., |error| {
+        consume_match(&mut unmatched_at_any_index, &error_without_indices(error))
+    }));
+
+    existing
 }
 
-/// Whether an equal error is left; uses it up.
-fn excuses(left: &mut HashMap<FieldError, usize>, error: &FieldError) -> bool {
-    match left.get_mut(error) {
+/// Returns `true` if `error` has an unmatched occurrence left, and uses that occurrence up.
+fn consume_match(unmatched: &mut HashMap<FieldError, usize>, error: &FieldError) -> bool {
+    match unmatched.get_mut(error) {
         Some(count) if *count > 0 => {
             *count -= 1;
             true
@@ -93,8 +105,8 @@ fn excuses(left: &mut HashMap<FieldError, usize>, error: &FieldError) -> bool {
     }
 }
 
-/// An error without list indices, as in `spec.sidecars[1].name`.
-fn unplaced(error: &FieldError) -> FieldError {
+/// Removes list indices, such as the `[1]` in `spec.sidecars[1].name`, from the field and the message.
+fn error_without_indices(error: &FieldError) -> FieldError {
     FieldError {
         reason: error.reason,
         message: without_indices(&error.message),
@@ -102,8 +114,8 @@ fn unplaced(error: &FieldError) -> FieldError {
     }
 }
 
-/// Validates an object without its stored version.
-fn alone(object: &Json<'_>, context: &dyn Context) -> Verdict {
+/// Applies the rules that do not compare the object with its stored version.
+fn check_object(object: &Json<'_>, context: &dyn Context) -> Verdict {
     let mut verdict = Verdict::default();
     match object["kind"].as_str() {
         Some(labels::KIND) => {
@@ -124,5 +136,7 @@ fn alone(object: &Json<'_>, context: &dyn Context) -> Verdict {
 }
 
 fn check_annotations(object: &Json<'_>, verdict: &mut Verdict) {
-    ignored_setting_warnings(object, None).for_each(|warning| verdict.warn(warning));
+    for warning in ignored_setting_warnings(object, None) {
+        verdict.warn(warning);
+    }
 }

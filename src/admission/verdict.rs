@@ -3,22 +3,25 @@
 use crate::kubernetes::field_error::{FieldError, MAX_MESSAGE_CHARS};
 use crate::util::text::{truncate, without_seeds};
 
+/// The result of validating an object.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Verdict {
     /// Each error refuses the object.
     pub errors: Vec<FieldError>,
     /// Warnings do not refuse the object; one line each.
     pub warnings: Vec<String>,
-    /// Number of errors that are not kept.
-    pub(super) more: usize,
+    /// The number of errors that were dropped because `errors` was full.
+    pub(super) omitted_errors: usize,
 }
 
-/// Most errors, and most warnings, that are kept: a short object can cause many, and each is a sentence.
-const MOST: usize = 1000;
+/// The limit on errors, and separately on warnings. It bounds memory, because a small object can have very many
+/// problems.
+const MAX_MESSAGES: usize = 1000;
 
 impl Verdict {
+    /// Returns `true` if the object has no errors.
     pub fn passes(&self) -> bool {
-        self.errors.is_empty() && self.more == 0
+        self.errors.is_empty() && self.omitted_errors == 0
     }
 
     pub(super) fn from_error(error: FieldError) -> Self {
@@ -29,25 +32,39 @@ impl Verdict {
     }
 
     pub(super) fn error(&mut self, error: FieldError) {
-        if self.errors.len() < MOST {
+        if self.errors.len() < MAX_MESSAGES {
             self.errors.push(error);
         } else {
-            self.more += 1;
+            self.omitted_errors += 1;
         }
     }
 
+    /// Returns the value of `result`, or records its error and returns `None`.
+    pub(super) fn record<T>(&mut self, result: Result<T, FieldError>) -> Option<T> {
+        match result {
+            Ok(value) => Some(value),
+            Err(error) => {
+                self.error(error);
+                None
+            }
+        }
+    }
+
+    /// Adds a warning. A warning may quote user input, so seeds are redacted and the length is limited.
     pub(super) fn warn(&mut self, warning: impl Into<String>) {
-        if self.warnings.len() < MOST {
+        if self.warnings.len() < MAX_MESSAGES {
             self.warnings
                 .push(truncate(without_seeds(warning.into()), MAX_MESSAGE_CHARS));
         }
     }
 }
 
-/// A path or message in a form that compares equal after an item moved within its list.
+/// Strips list indices such as `[3]` from a path or message, so that it compares equal after an item has moved.
+///
+/// The result is only for comparison, not for display.
 pub(super) fn without_indices(text: &str) -> String {
     let parts = text.split('[').map(|part| match part.split_once(']') {
-        Some((place, rest)) if place.bytes().all(|byte| byte.is_ascii_digit()) => rest.to_owned(),
+        Some((index, rest)) if index.bytes().all(|byte| byte.is_ascii_digit()) => rest.to_owned(),
         _ => format!("[{part}"),
     });
     parts.collect()

@@ -1,68 +1,72 @@
-//! stellar-core's syntax of a peer address: `PeerBareAddress::resolve` (`src/overlay/PeerBareAddress.cpp`).
+//! Validates and normalises peer addresses, following stellar-core's `PeerBareAddress::resolve`.
 //!
-//! Its regular expression is `^(?:(\d{1,3}\.\d{1,3}\.\d{1,3}\.\d{1,3})|([[:alnum:].-]+))(?:\:(\d{1,5}))?$`: a host name
+//! stellar-core matches `^(?:(\d{1,3}\.\d{1,3}\.\d{1,3}\.\d{1,3})|([[:alnum:].-]+))(?:\:(\d{1,5}))?$`: a host name
 //! or an IPv4 address, and an optional port. It does not accept IPv6 literals.
 
 use crate::crd::default_peer_port;
 
-/// The problem of an address, or `None` if stellar-core can dial it.
+/// Returns an error message if stellar-core cannot dial the address.
 pub(super) fn problem(address: &str) -> Option<String> {
-    let (host, port) = match address.split_once(':') {
-        Some((_, rest)) if rest.contains(':') => {
-            return Some(format!(
-                "{address:?} is an IPv6 address, which stellar-core cannot read: write host:port with a host name or an IPv4 address"
-            ));
-        }
-        Some((host, port)) => (host, Some(port)),
-        None => (address, None),
-    };
-    let host_is_plain = !host.is_empty()
+    let (host, port) = split_host_port(address);
+    if port.is_some_and(|port| port.contains(':')) {
+        return Some(format!(
+            "{address:?} is an IPv6 address, which stellar-core cannot read: write host:port with a host name or an IPv4 address"
+        ));
+    }
+
+    let is_valid_host = !host.is_empty()
         && host
             .bytes()
             .all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'-'));
-    if !host_is_plain {
+    if !is_valid_host {
         return Some(format!(
             "{address:?} is not an address: write host or host:port, the host made of letters, digits, '.' and '-'"
         ));
     }
+
     let looks_like_ipv4 = host.bytes().all(|byte| byte.is_ascii_digit() || byte == b'.');
     if looks_like_ipv4 && host.parse::<std::net::Ipv4Addr>().is_err() {
         return Some(format!(
             "{address:?} is not an IPv4 address: write four numbers from 0 to 255, as 10.0.0.7"
         ));
     }
-    match port.map(read_port) {
-        Some(None) => Some(format!(
+
+    if port.is_some_and(|port| parse_port(port).is_none()) {
+        return Some(format!(
             "the port in {address:?} is not a port: write a number from 1 to 65535"
-        )),
-        Some(Some(_)) | None => None,
+        ));
+    }
+
+    None
+}
+
+fn split_host_port(address: &str) -> (&str, Option<&str>) {
+    match address.split_once(':') {
+        Some((host, port)) => (host, Some(port)),
+        None => (address, None),
     }
 }
 
-fn read_port(text: &str) -> Option<u16> {
-    let digits = (1..=5).contains(&text.len()) && text.bytes().all(|byte| byte.is_ascii_digit());
-    if digits {
-        text.parse().ok().filter(|port| *port != 0)
-    } else {
-        None
+fn parse_port(text: &str) -> Option<u16> {
+    if text.len() > 5 || !text.bytes().all(|byte| byte.is_ascii_digit()) {
+        return None;
     }
+    text.parse().ok().filter(|port| *port != 0)
 }
 
-/// The normal form of an address: host in lower case, and port.
+/// Returns the host and port in a form for comparison: lower case, no trailing dot, and the default port filled in.
 pub(super) fn normal_form(address: &str) -> (String, u16) {
     let (host, port) = address.split_once(':').unwrap_or((address, ""));
     (
         host.trim_end_matches('.').to_ascii_lowercase(),
-        read_port(port).unwrap_or_else(default_peer_port),
+        parse_port(port).unwrap_or_else(default_peer_port),
     )
 }
 
 /// Appends a dot to a host name to make it absolute. For a relative name, a pod's resolver also tries each search
 /// domain, and stellar-core waits for that.
 pub(super) fn to_absolute(address: &str) -> String {
-    let (host, port) = address
-        .split_once(':')
-        .map_or((address, None), |(host, port)| (host, Some(port)));
+    let (host, port) = split_host_port(address);
     let is_name = host.parse::<std::net::Ipv4Addr>().is_err() && !host.ends_with('.');
     let dot = if is_name { "." } else { "" };
     match port {

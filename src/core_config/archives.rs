@@ -1,16 +1,20 @@
-//! The history archives of a validator's config: which ones it reads, where it publishes, and whether stellar-core
-//! starts with them.
+//! Builds and checks the history archives in a validator's config.
 //!
-//! stellar-core does not start without a readable archive (`HistoryArchiveManager::checkSensibleConfig`), and a
-//! validator catches up after a long absence only through an archive that is really written. SDF's networks have public
-//! archives. A validator of a private network that names none publishes to its own volume and reads from the other
-//! members of its group.
+//! An archive is a `[HISTORY.name]` table with a `get` command and, if the validator publishes to it, `put` and `mkdir`
+//! commands. A `[[VALIDATORS]]` entry can also define a read-only archive. In a command, `{0}` and `{1}` stand for the
+//! source and destination files.
+//!
+//! stellar-core does not start without a readable archive (`HistoryArchiveManager::checkSensibleConfig`), and needs an
+//! up-to-date archive to catch up after a long absence. On public networks, the default is to read SDF's archives. On a
+//! private network, the default is to publish to the validator's own volume and read from the other members of its
+//! group.
 
 use std::collections::BTreeSet;
 
 use toml::{Table, Value};
 
 use super::captive::history_archives;
+use super::document::{get_non_empty_str, get_str, is_enabled};
 use super::pod_paths::PEERS_ARCHIVE_PATH;
 use super::problems::Problems;
 use super::{Keys, document, pitfalls, pod_paths};
@@ -26,25 +30,32 @@ const HISTORY: &str = "HISTORY";
 pub const VOLUME: &str = "volume";
 /// Name of the archive that `history.commands` writes.
 pub(crate) const COMMANDS: &str = "commands";
-/// Name of the archive that stands for those of all other members.
+/// Name of the archive through which the `history` sidecar serves the archives of all other members.
 const PEERS: &str = "peers";
 
-/// Most archives of single members in a config.
-const MOST_MEMBERS: usize = 16;
-/// `MAX_SLOTS_TO_REMEMBER` of a private network. Peers resend as many ledgers to a validator that was away, at most
-/// 100.
-const SLOTS: i64 = 120;
+/// The maximum number of per-member archives in a config.
+const MAX_MEMBER_ARCHIVES: usize = 16;
+
+/// `MAX_SLOTS_TO_REMEMBER` on a private network. Peers resend up to 100 remembered ledgers to a validator that was
+/// away.
+const REMEMBERED_LEDGERS: i64 = 120;
+
 /// The keys of parallel ledger apply, newest name first: a later version may accept and ignore an older name.
 pub(super) const PARALLEL_APPLY: [&str; 2] = ["PARALLEL_LEDGER_APPLY", "EXPERIMENTAL_PARALLEL_LEDGER_APPLY"];
 
-/// Options of curl that end a download after a minute without progress. A limit on the whole time would fail a large
-/// bucket at every attempt: stellar-core deletes a partial file (`GetRemoteFileWork`).
-const WHILE_IT_PROGRESSES: &str = "--speed-limit 1024 --speed-time 60";
-/// Copies file `$0` to `$1` so that a reader, and a power cut, find all of it or nothing. stellar-core splits a command
-/// at blanks and knows no quotes (`ProcessManagerImpl.cpp`, `split`), so `$IFS` stands for each blank of the script.
+/// curl options that abort a download after a minute without progress.
+///
+/// A limit on the total time would fail a large bucket at every attempt, because stellar-core deletes a partial file
+/// (`GetRemoteFileWork`).
+const CURL_STALL_TIMEOUT: &str = "--speed-limit 1024 --speed-time 60";
+
+/// Copies file `$0` to `$1` atomically, so that neither a reader nor a power cut can encounter a partial file.
+///
+/// stellar-core splits a command at spaces and ignores quotes (`split` in `ProcessManagerImpl.cpp`), so the script uses
+/// `$IFS` in place of each space.
 const COPY_ATOMICALLY: &str = r#"sh -c cp$IFS"$0"$IFS"$1.part"&&sync$IFS"$1.part"&&mv$IFS"$1.part"$IFS"$1""#;
 
-/// A validator's part in the archives of its group.
+/// The settings of a validator that publishes to its own volume and reads the archives of its group.
 #[derive(Clone, Copy, Debug)]
 pub struct GroupArchives<'a> {
     /// Directory of the archive on the validator's own volume.
@@ -53,288 +64,332 @@ pub struct GroupArchives<'a> {
     pub cluster_domain: &'a str,
 }
 
-/// Where a validator publishes history, by its settings or by default.
+/// The [`GroupArchives`] of a typical pod, for checks that run outside the pod.
+pub(super) const IN_POD: GroupArchives<'static> = GroupArchives {
+    dir: pod_paths::HISTORY_DIR,
+    cluster_domain: "cluster.local",
+};
+
+/// Returns where a validator publishes its history.
 ///
-/// The default is its own volume on a private network if it names no archive to read from, otherwise nowhere.
+/// Without a `history` field, a validator on a private network publishes to its volume unless the user has configured a
+/// readable archive. Any other validator publishes nowhere.
 pub fn publishes(config: &ValidatorConfig, network: &Network) -> Publish {
-    publishes_if(config, network, || has_readable_archive(&texts(config)))
+    publish_mode(config, network, || has_readable_archive(&user_archive_settings(config)))
 }
 
-/// The same, and the warnings about the archives in its `quorumSet`. A large set is parsed once for both.
+/// Returns the result of [`publishes`] and the warnings about archives in `quorumSet`, parsing a large set only once.
 pub(crate) fn examine_archives(config: &ValidatorConfig, network: &Network) -> (Publish, Vec<String>) {
-    let texts = texts(config);
-    let warnings: Problems = pitfalls::validator_archive_warnings(&texts).collect();
-    (
-        publishes_if(config, network, || has_readable_archive(&texts)),
-        warnings.into_vec(),
-    )
+    let settings = user_archive_settings(config);
+    let warnings: Problems = pitfalls::validator_archive_warnings(&settings).collect();
+    let publish = publish_mode(config, network, || has_readable_archive(&settings));
+    (publish, warnings.into_vec())
 }
 
-fn publishes_if(config: &ValidatorConfig, network: &Network, names_an_archive: impl Fn() -> bool) -> Publish {
+fn publish_mode(config: &ValidatorConfig, network: &Network, has_user_archive: impl Fn() -> bool) -> Publish {
     match &config.history {
         Some(history) => history.publish,
-        None if network.is_private() && !names_an_archive() => Publish::Volume,
+        None if network.is_private() && !has_user_archive() => Publish::Volume,
         None => Publish::None,
     }
 }
 
-/// Names of the archives that a validator writes; each must be initialised once (`stellar-core new-hist`).
+/// Returns the names of the archives that a validator publishes to. Each needs `stellar-core new-hist` once.
 pub fn published(config: &ValidatorConfig, network: &Network) -> Vec<String> {
-    let own = match publishes(config, network) {
-        Publish::Volume => Some(VOLUME.to_owned()),
-        Publish::Commands => Some(COMMANDS.to_owned()),
-        Publish::None => None,
+    let mut names = match publishes(config, network) {
+        Publish::Volume => vec![VOLUME.to_owned()],
+        Publish::Commands => vec![COMMANDS.to_owned()],
+        Publish::None => Vec::new(),
     };
-    let texts = texts(config);
-    let given = tables(&texts).filter(|(_, archive)| archive.contains_key("put"));
-    own.into_iter().chain(given.map(|(name, _)| name.clone())).collect()
+
+    for (name, archive) in archive_tables(&user_archive_settings(config)) {
+        if archive.contains_key("put") {
+            names.push(name.clone());
+        }
+    }
+
+    names
 }
 
-/// The archives that a validator writes by the user's commands in `history` and `coreConfig`, each with its name.
+/// Returns the name and commands of each archive that the user has set up for publishing, in `history` or `coreConfig`.
 pub(crate) fn writable_archives(
     history: Option<&HistoryConfig>,
     core_config: Option<&str>,
 ) -> Vec<(String, HistoryCommands)> {
-    let history = history
-        .into_iter()
-        .filter(|history| history.publish == Publish::Commands);
-    let own = history.filter_map(|history| Some((COMMANDS.to_owned(), history.commands.clone()?)));
-    let text = core_config.filter(|text| text.contains("put"));
-    let given = text
-        .and_then(|text| document::parse_untrusted("coreConfig", text).ok())
-        .unwrap_or_default();
-    own.chain(external_archives(&given)).collect()
+    let mut archives = Vec::new();
+
+    if let Some(history) = history
+        && history.publish == Publish::Commands
+        && let Some(commands) = &history.commands
+    {
+        archives.push((COMMANDS.to_owned(), commands.clone()));
+    }
+
+    if let Some(text) = core_config
+        && text.contains("put")
+        && let Ok(config) = document::parse_untrusted("coreConfig", text)
+    {
+        archives.extend(external_archives(&config));
+    }
+
+    archives
 }
 
-/// Whether a rendered config has the archive on the volume.
+/// Returns `true` if a rendered config publishes to the operator's archive on the volume.
 pub(super) fn has_volume_archive(config: &Table) -> bool {
-    config.get(HISTORY).and_then(|archives| archives.get(VOLUME)) == Some(&on_volume(IN_POD.dir))
+    config.get(HISTORY).and_then(|archives| archives.get(VOLUME)) == Some(&volume_archive(IN_POD.dir))
 }
 
-/// The other archives that a config writes.
+/// Returns the name and commands of each archive that a config publishes to, except for the archive on the volume.
 pub(super) fn external_archives(config: &Table) -> impl Iterator<Item = (String, HistoryCommands)> {
-    let others = tables(config).filter(|(name, _)| *name != VOLUME || !has_volume_archive(config));
+    let others = archive_tables(config).filter(|(name, _)| *name != VOLUME || !has_volume_archive(config));
     others.filter_map(|(name, archive)| {
-        let command = |key: &str| archive.get(key)?.as_str().map(str::to_owned);
         let commands = HistoryCommands {
-            get: command("get")?,
-            put: command("put").filter(|put| !put.is_empty())?,
-            mkdir: command("mkdir").filter(|mkdir| !mkdir.is_empty()),
+            get: get_str(archive, "get")?.to_owned(),
+            put: get_non_empty_str(archive, "put")?.to_owned(),
+            mkdir: get_non_empty_str(archive, "mkdir").map(str::to_owned),
         };
         Some((name.clone(), commands))
     })
 }
 
-/// A word of an archive's command with these files for `{0}` and `{1}`, as stellar-core formats it.
+/// Replaces `{0}` and `{1}` in one word of an archive command, and unescapes doubled braces, as stellar-core does.
 pub(crate) fn substitute_files(word: &str, [first, second]: [&str; 2]) -> String {
-    let fields = [("{0}", first), ("{1}", second), ("{{", "{"), ("}}", "}")];
-    let (mut text, mut rest) = (String::new(), word);
-    while let Some((before, from)) = rest.find(['{', '}']).map(|brace| rest.split_at(brace)) {
-        // Admission refuses any other brace.
-        let known = fields.into_iter().find(|(field, _)| from.starts_with(field));
-        let (field, value) = known.unwrap_or((&from[..1], &from[..1]));
-        text.extend([before, value]);
-        rest = &from[field.len()..];
+    let substitutions = [("{0}", first), ("{1}", second), ("{{", "{"), ("}}", "}")];
+
+    let mut output = String::new();
+    let mut rest = word;
+    while let Some(position) = rest.find(['{', '}']) {
+        output.push_str(&rest[..position]);
+        rest = &rest[position..];
+
+        // Validation refuses any other brace. Here it is copied unchanged.
+        let brace = &rest[..1];
+        let (pattern, replacement) = substitutions
+            .into_iter()
+            .find(|(pattern, _)| rest.starts_with(pattern))
+            .unwrap_or((brace, brace));
+        output.push_str(replacement);
+        rest = &rest[pattern.len()..];
     }
-    text + rest
+
+    output + rest
 }
 
-/// Whether `coreConfig` uses the name of the archive on the volume for another one.
+/// Returns `true` if `coreConfig` defines an archive with the name that the operator uses for the archive on the
+/// volume.
 pub fn takes_name_of_volume(config: &ValidatorConfig) -> bool {
-    tables(&texts(config)).any(|(name, _)| name == VOLUME)
+    archive_tables(&user_archive_settings(config)).any(|(name, _)| name == VOLUME)
 }
 
-/// The archives of the settings and the network, as a table `HISTORY`, without those of the pod.
+/// Returns a config with the archives from `historyArchiveUrls`, the network's defaults and `history.commands`.
+///
+/// The archives of the group are added later, in the pod.
 pub(super) fn from_settings(config: &ValidatorConfig, network: &Network) -> Table {
     let mut archives = Table::new();
     if config.enable_history_archive {
         for (number, url) in config.history_archive_urls.iter().enumerate() {
-            archives.insert(format!("h{}", number + 1), fetched_from(url));
+            archives.insert(format!("h{}", number + 1), url_archive(url));
         }
     }
-    if archives.is_empty() && !is_readable_alone(&texts(config)) {
+    if archives.is_empty() && !has_read_only_archive(&user_archive_settings(config)) {
         for (number, url) in history_archives(network).iter().enumerate() {
-            archives.insert(format!("sdf{}", number + 1), fetched_from(url));
+            archives.insert(format!("sdf{}", number + 1), url_archive(url));
         }
     }
+
     let commands = config.history.as_ref().and_then(|history| history.commands.as_ref());
     if let (Some(commands), Publish::Commands) = (commands, publishes(config, network)) {
-        archives.insert(COMMANDS.to_owned(), by_commands(commands));
+        archives.insert(COMMANDS.to_owned(), commands_archive(commands));
     }
-    match archives.is_empty() {
-        true => Table::new(),
-        false => Table::from_iter([(HISTORY.to_owned(), Value::Table(archives))]),
+
+    if archives.is_empty() {
+        return Table::new();
     }
+    Table::from_iter([(HISTORY.to_owned(), Value::Table(archives))])
 }
 
 /// How a validator reads the archives of the other members of its group.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum PeerArchives<'a> {
-    /// By one archive on loopback, for which its `history` sidecar asks the present members.
+    /// Through a single archive on loopback. The `history` sidecar fetches each file from a current member.
     BySidecar,
-    /// By one archive for each member of this list. stellar-core picks one at random for each attempt
-    /// (`GetRemoteFileWork`), and never learns of later members.
+    /// Through one archive for each member of the peer list other than this node. stellar-core picks an archive at
+    /// random for each attempt (`GetRemoteFileWork`), and never learns of members that join later.
     Listed(&'a NodeId, Option<&'a PeerList>),
 }
 
-/// Adds the archive on the validator's own volume, and those of other members of its group. An archive of the config
-/// with the same name takes precedence.
+/// Adds the archive on the volume and the other members' archives. An existing archive with the same name is kept.
 pub(super) fn add_group_archives(config: &mut Table, group: GroupArchives<'_>, members: PeerArchives<'_>) {
-    let taken: Vec<String> = named_by_validators(config).map(str::to_owned).collect();
+    let reserved_names: Vec<String> = validator_archive_names(config).map(str::to_owned).collect();
     let Value::Table(archives) = config
         .entry(HISTORY.to_owned())
         .or_insert_with(|| Value::Table(Table::new()))
     else {
         return;
     };
+
     let members: Vec<(String, Value)> = match members {
         PeerArchives::BySidecar => vec![sidecar_archive()],
-        PeerArchives::Listed(node, list) => {
-            let others = list.into_iter().flat_map(|list| others(list, node));
-            others
-                .filter_map(|member| of_member(member, node, group.cluster_domain))
-                .collect()
-        }
+        PeerArchives::Listed(_, None) => Vec::new(),
+        PeerArchives::Listed(node, Some(list)) => members_to_read(list, node)
+            .into_iter()
+            .filter_map(|member| member_archive(member, node, group.cluster_domain))
+            .collect(),
     };
-    for (name, archive) in std::iter::once((VOLUME.to_owned(), on_volume(group.dir))).chain(members) {
-        if !archives.contains_key(&name) && !taken.contains(&name) {
+
+    for (name, archive) in std::iter::once((VOLUME.to_owned(), volume_archive(group.dir))).chain(members) {
+        if !archives.contains_key(&name) && !reserved_names.contains(&name) {
             archives.insert(name, archive);
         }
     }
 }
 
-/// The URL at which the `history` sidecar serves the archives of the members.
+/// Returns the URL at which the `history` sidecar serves the members' archives.
 pub(crate) fn sidecar_url() -> String {
     format!("http://127.0.0.1:{}{PEERS_ARCHIVE_PATH}", labels::HISTORY_PORT)
 }
 
-/// Name and commands of that archive.
+/// Returns the name and the table of the archive at [`sidecar_url`].
 ///
-/// The sidecar of an earlier release redirects to a member, and a captive core beside it reads this command. curl follows
-/// no second redirect: the member could send it to stellar-core's command port, where a GET bans peers or arms upgrades.
-/// The other generated commands follow none.
+/// This is the only generated command that follows a redirect. A sidecar from an earlier release redirects to a member,
+/// and a captive core next to such a sidecar gets this command too. A second redirect is refused, because the member
+/// could point it at stellar-core's command port, where a GET request can ban peers or arm upgrades.
 pub(super) fn sidecar_archive() -> (String, Value) {
     let url = format!("-L --max-redirs 1 {}", sidecar_url());
-    (PEERS.to_owned(), in_cluster(&url))
+    (PEERS.to_owned(), in_cluster_archive(&url))
 }
 
-/// Replaces the read-only archives, from which stellar-core catches up, by that of one member.
+/// Makes stellar-core catch up from the archive of one member.
 pub(super) fn catch_up_from_member(config: &mut Table, member: &NodeId, port: u16, domain: &str) {
     if let Some(host) = member_host(member, domain) {
-        read_only(config, in_cluster(&format!("http://{host}:{port}")));
+        replace_read_only_archives(config, in_cluster_archive(&format!("http://{host}:{port}")));
     }
 }
 
-/// The same by the archive on the volume.
+/// Makes stellar-core catch up from the archive on its volume.
 pub(super) fn catch_up_from_volume(config: &mut Table) {
-    read_only(
+    replace_read_only_archives(
         config,
         archive(&[("get", format!("cp {}/{{0}} {{1}}", pod_paths::HISTORY_DIR))]),
     );
 }
 
-/// The same by an archive that the config publishes to. Unless it `publishes`, it has no other archive.
-pub(super) fn catch_up_from_external(config: &mut Table, name: &str, publishes: bool) {
-    let get = |archives: &Value| Some(archives.get(name)?.get("get")?.as_str()?.to_owned());
-    let Some(get) = config.get(HISTORY).and_then(get) else {
+/// Makes stellar-core catch up from the archive `name`, to which the config normally publishes.
+///
+/// Unless `keep_publishing` is set, all writable archives are removed.
+pub(super) fn catch_up_from_external(config: &mut Table, name: &str, keep_publishing: bool) {
+    let Some(get) = config
+        .get(HISTORY)
+        .and_then(|archives| archives.get(name)?.get("get")?.as_str())
+    else {
         return;
     };
-    if !publishes {
+    let source = archive(&[("get", get.to_owned())]);
+
+    if !keep_publishing {
         config.insert(HISTORY.to_owned(), Table::new().into());
     }
-    read_only(config, archive(&[("get", get)]));
+    replace_read_only_archives(config, source);
 }
 
-fn read_only(config: &mut Table, source: Value) {
+/// Makes `source` the only read-only archive. stellar-core prefers read-only archives for catching up.
+fn replace_read_only_archives(config: &mut Table, source: Value) {
     if let Some(Value::Table(archives)) = config.get_mut(HISTORY) {
         archives.retain(|_, archive| archive.get("put").is_some());
         archives.insert("newest".to_owned(), source);
     }
 }
 
-/// Sets keys that let a validator of a private network return after minutes without an archive: it remembers more
-/// ledgers and applies them one by one, which is cheap for small ledgers. A key that the user sets stays.
+/// Adds defaults that let a validator on a private network rejoin after some minutes without needing an archive.
 ///
-/// With parallel ledger apply, a node takes only 12 ledgers at a time from its peers and then waits for an archive
-/// (`LedgerApplyManagerImpl`).
+/// The validators remember more ledgers for each other, and apply them sequentially, which is cheap for small ledgers.
+/// With parallel apply, a node accepts only 12 ledgers at a time from its peers and then waits for an archive
+/// (`LedgerApplyManagerImpl`). The user's own values take precedence.
 pub(super) fn add_rejoin_defaults(config: &mut Table, network: &Network, keys: Keys) {
     if !network.is_private() {
         return;
     }
-    let mut default = |key: &str, value: Value| {
-        if !config.contains_key(key) {
-            config.insert(key.to_owned(), value);
-        }
-    };
-    default("MAX_SLOTS_TO_REMEMBER", Value::Integer(SLOTS));
+
+    config
+        .entry("MAX_SLOTS_TO_REMEMBER")
+        .or_insert(Value::Integer(REMEMBERED_LEDGERS));
     if let Some(key) = PARALLEL_APPLY.into_iter().find(|key| keys.knows(key) == Some(true)) {
-        default(key, Value::Boolean(false));
+        config.entry(key).or_insert(Value::Boolean(false));
     }
 }
 
-/// The errors of stellar-core about the archives of a complete config.
+/// Returns the reasons for which stellar-core would refuse the config's archives.
 pub(super) fn problems(config: &Table) -> Problems {
     let mut problems = Problems::default();
-    for (name, archive) in tables(config) {
-        let has = |key: &str| {
-            archive
-                .get(key)
-                .and_then(Value::as_str)
-                .is_some_and(|text| !text.is_empty())
-        };
-        if !has("get") {
-            problems.push(match has("put") {
-                true => format!("[HISTORY.{name}] has put and no get, which stellar-core refuses: add get"),
-                false => format!(
-                    "[HISTORY.{name}] has neither get nor put, which stellar-core refuses: add get, or remove it"
-                ),
+
+    for (name, archive) in archive_tables(config) {
+        if !has_command(archive, "get") {
+            problems.push(if has_command(archive, "put") {
+                format!("[HISTORY.{name}] has put and no get, which stellar-core refuses: add get")
+            } else {
+                format!("[HISTORY.{name}] has neither get nor put, which stellar-core refuses: add get, or remove it")
             });
         }
-        for (key, files) in [("get", 2), ("put", 2), ("mkdir", 1)] {
-            if let Some(text) = archive.get(key).and_then(Value::as_str) {
-                problems.extend(command_problem(&format!("HISTORY.{name}.{key}"), text, files));
+        for (key, placeholder_count) in [("get", 2), ("put", 2), ("mkdir", 1)] {
+            if let Some(text) = get_str(archive, key) {
+                problems.extend(command_problem(
+                    &format!("HISTORY.{name}.{key}"),
+                    text,
+                    placeholder_count,
+                ));
             }
         }
     }
-    for entry in validators(config) {
-        if let Some(text) = entry.get(HISTORY).and_then(Value::as_str) {
-            let name = entry.get("NAME").and_then(Value::as_str).unwrap_or_default();
+
+    for entry in validator_entries(config) {
+        if let Some(text) = get_str(entry, HISTORY) {
+            let name = get_str(entry, "NAME").unwrap_or_default();
             problems.extend(command_problem(&format!("HISTORY of VALIDATORS {name:?}"), text, 2));
         }
     }
-    let history: BTreeSet<&str> = tables(config).map(|(name, _)| name.as_str()).collect();
-    let twice = named_by_validators(config).filter(|name| history.contains(name));
-    problems.extend(twice.map(|name| {
+
+    let history: BTreeSet<&str> = archive_tables(config).map(|(name, _)| name.as_str()).collect();
+    let duplicates = validator_archive_names(config).filter(|name| history.contains(name));
+    problems.extend(duplicates.map(|name| {
         format!("HISTORY.{name} has the name of an entry of VALIDATORS with an archive, which stellar-core refuses: give it another")
     }));
+
     problems
 }
 
-/// The message for a complete config without a readable archive; `None` if it has one.
+/// Returns an error message if a complete config needs a readable archive and has none.
 pub(super) fn no_readable_archive_problem(config: &Table) -> Option<&'static str> {
-    let standalone = config.get("RUN_STANDALONE").and_then(Value::as_bool) == Some(true);
-    (!standalone && !has_readable_archive(config)).then_some(NONE_READABLE)
+    if is_enabled(config, "RUN_STANDALONE") || has_readable_archive(config) {
+        return None;
+    }
+    Some(NONE_READABLE)
 }
 
 /// The message for a config without a readable archive.
 pub const NONE_READABLE: &str = "no history archive can be read, and stellar-core does not start without one: write \
      historyArchiveUrls with enableHistoryArchive: true, or history.publish: Volume";
 
-/// The problem of a command with the placeholders {0} and {1} for files, in the syntax of fmt (`HistoryArchive.cpp`,
-/// `formatString`).
+/// Returns an error message if stellar-core cannot format an archive command (`formatString` in `HistoryArchive.cpp`).
+///
+/// `place` names the command in the message. `files` is the number of placeholders that it may use, starting at `{0}`.
 pub fn command_problem(place: &str, text: &str, files: u8) -> Option<String> {
-    let known: Vec<String> = (0..files).map(|number| format!("{{{number}}}")).collect();
-    let wrong = |what: &str| {
-        let known = known.join(" and ");
-        Some(format!(
-            "{place}: {what}, which stellar-core refuses: write {known} for the files, and {{{{ or }}}} for a brace"
-        ))
-    };
     if text.chars().any(char::is_control) {
         return Some(format!(
             "{place}: it holds a line break or another control character: write one line"
         ));
     }
+
+    let problem = brace_problem(text, files)?;
+    let placeholders: Vec<String> = (0..files).map(|number| format!("{{{number}}}")).collect();
+    Some(format!(
+        "{place}: {problem}, which stellar-core refuses: write {} for the files, and {{{{ or }}}} for a brace",
+        placeholders.join(" and ")
+    ))
+}
+
+/// Describes the first brace that is neither escaped nor part of a valid placeholder.
+fn brace_problem(text: &str, placeholder_count: u8) -> Option<String> {
     let mut rest = text;
     while let Some(at) = rest.find(['{', '}']) {
         rest = &rest[at..];
@@ -342,79 +397,87 @@ pub fn command_problem(place: &str, text: &str, files: u8) -> Option<String> {
             rest = after;
             continue;
         }
+
         if rest.starts_with('}') {
-            return wrong("it has a } without {");
+            return Some("it has a } without {".to_owned());
         }
         let Some((field, after)) = rest[1..].split_once('}') else {
-            return wrong("it has a { without }");
+            return Some("it has a { without }".to_owned());
         };
         match field.parse::<u8>() {
-            Ok(number) if number < files && field.len() == 1 => rest = after,
-            _ => return wrong(&format!("it has {{{}}}", truncate(field.to_owned(), 20))),
+            Ok(number) if number < placeholder_count && field.len() == 1 => rest = after,
+            _ => return Some(format!("it has {{{}}}", truncate(field.to_owned(), 20))),
         }
     }
+
     None
 }
 
-/// The settings of a validator that can name archives, as one config; empty if they are not TOML.
-fn texts(config: &ValidatorConfig) -> Table {
-    let parsed = |text: &Option<String>| {
-        let text = text.as_deref().filter(|text| text.contains(HISTORY));
-        text.and_then(|text| document::parse_untrusted("the text", text).ok())
-            .unwrap_or_default()
-    };
-    let mut all = parsed(&config.quorum_set);
-    all.remove(HISTORY);
-    if let Some(history) = parsed(&config.core_config).remove(HISTORY) {
-        all.insert(HISTORY.to_owned(), history);
+/// Combines the user's settings that can define archives into one partial config. Invalid TOML counts as empty.
+fn user_archive_settings(config: &ValidatorConfig) -> Table {
+    // `quorumSet` may define archives only through its `[[VALIDATORS]]` entries.
+    let mut settings = parse_if_it_has_archives(config.quorum_set.as_deref());
+    settings.remove(HISTORY);
+
+    if let Some(history) = parse_if_it_has_archives(config.core_config.as_deref()).remove(HISTORY) {
+        settings.insert(HISTORY.to_owned(), history);
     }
-    if config.enable_history_archive && !config.history_archive_urls.is_empty() {
-        let given = all
-            .entry(HISTORY.to_owned())
-            .or_insert_with(|| Value::Table(Table::new()));
-        if let (Value::Table(given), Some(url)) = (given, config.history_archive_urls.first()) {
-            given.insert("h1".to_owned(), fetched_from(url));
-        }
+
+    // One URL is enough to show that there is a readable archive.
+    if config.enable_history_archive
+        && let Some(url) = config.history_archive_urls.first()
+        && let Value::Table(archives) = settings.entry(HISTORY).or_insert_with(|| Table::new().into())
+    {
+        archives.insert("h1".to_owned(), url_archive(url));
     }
-    all
+
+    settings
 }
 
-fn tables(config: &Table) -> impl Iterator<Item = (&String, &Table)> {
+fn parse_if_it_has_archives(text: Option<&str>) -> Table {
+    match text {
+        Some(text) if text.contains(HISTORY) => document::parse_untrusted("the text", text).unwrap_or_default(),
+        _ => Table::new(),
+    }
+}
+
+fn archive_tables(config: &Table) -> impl Iterator<Item = (&String, &Table)> {
     let archives = config.get(HISTORY).and_then(Value::as_table).into_iter().flatten();
     archives.filter_map(|(name, archive)| Some((name, archive.as_table()?)))
 }
 
-fn validators(config: &Table) -> impl Iterator<Item = &Table> {
+fn validator_entries(config: &Table) -> impl Iterator<Item = &Table> {
     let entries = config.get("VALIDATORS").and_then(Value::as_array).into_iter().flatten();
     entries.filter_map(Value::as_table)
 }
 
-/// Names of the `VALIDATORS` entries with an archive, which are also the names of these archives.
-fn named_by_validators(config: &Table) -> impl Iterator<Item = &str> {
-    let with_archive = validators(config).filter(|entry| is_text(entry.get(HISTORY)));
-    with_archive.filter_map(|entry| entry.get("NAME")?.as_str())
+/// Returns the names of the archives that `[[VALIDATORS]]` entries define. Each archive is named after its validator.
+fn validator_archive_names(config: &Table) -> impl Iterator<Item = &str> {
+    validator_entries(config)
+        .filter(|entry| has_command(entry, HISTORY))
+        .filter_map(|entry| get_str(entry, "NAME"))
 }
 
-fn is_text(value: Option<&Value>) -> bool {
-    value.and_then(Value::as_str).is_some_and(|text| !text.is_empty())
+fn has_command(table: &Table, key: &str) -> bool {
+    get_non_empty_str(table, key).is_some()
 }
 
 pub(super) fn has_readable_archive(config: &Table) -> bool {
-    tables(config).any(|(_, archive)| is_text(archive.get("get"))) || named_by_validators(config).next().is_some()
+    archive_tables(config).any(|(_, archive)| has_command(archive, "get"))
+        || validator_archive_names(config).next().is_some()
 }
 
-/// Whether the config has a read-only archive, which stellar-core prefers to those that it writes.
-fn is_readable_alone(config: &Table) -> bool {
-    let read = |archive: &Table| is_text(archive.get("get")) && !is_text(archive.get("put"));
-    tables(config).any(|(_, archive)| read(archive)) || named_by_validators(config).next().is_some()
+fn has_read_only_archive(config: &Table) -> bool {
+    archive_tables(config).any(|(_, archive)| has_command(archive, "get") && !has_command(archive, "put"))
+        || validator_archive_names(config).next().is_some()
 }
 
-fn fetched_from(url: &str) -> Value {
+fn url_archive(url: &str) -> Value {
     let url = url.trim_end_matches('/');
-    archive(&[("get", format!("curl -sf {WHILE_IT_PROGRESSES} {url}/{{0}} -o {{1}}"))])
+    archive(&[("get", format!("curl -sf {CURL_STALL_TIMEOUT} {url}/{{0}} -o {{1}}"))])
 }
 
-fn on_volume(dir: &str) -> Value {
+fn volume_archive(dir: &str) -> Value {
     archive(&[
         ("get", format!("cp {dir}/{{0}} {{1}}")),
         ("put", format!("{COPY_ATOMICALLY} {{0}} {dir}/{{1}}")),
@@ -422,59 +485,56 @@ fn on_volume(dir: &str) -> Value {
     ])
 }
 
-fn by_commands(commands: &HistoryCommands) -> Value {
-    let mut all = vec![("get", commands.get.clone()), ("put", commands.put.clone())];
-    all.extend(commands.mkdir.clone().map(|mkdir| ("mkdir", mkdir)));
-    archive(&all)
+fn commands_archive(commands: &HistoryCommands) -> Value {
+    let mut entries = vec![("get", commands.get.clone()), ("put", commands.put.clone())];
+    if let Some(mkdir) = &commands.mkdir {
+        entries.push(("mkdir", mkdir.clone()));
+    }
+    archive(&entries)
 }
 
 fn archive(commands: &[(&str, String)]) -> Value {
-    let commands = commands.iter();
-    Value::Table(
-        commands
-            .map(|(key, text)| ((*key).to_owned(), Value::String(text.clone())))
-            .collect(),
-    )
+    let mut table = Table::new();
+    for (key, command) in commands {
+        table.insert((*key).to_owned(), Value::String(command.clone()));
+    }
+    Value::Table(table)
 }
 
-/// The other members with an archive, starting with the one after this validator, so that members spread their
-/// requests.
-fn others<'a>(list: &'a PeerList, node: &'a NodeId) -> Vec<&'a PeerRecord> {
+/// Picks the members whose archives `node` reads. Each node starts after itself in the list, which spreads the load.
+fn members_to_read<'a>(list: &'a PeerList, node: &'a NodeId) -> Vec<&'a PeerRecord> {
     let (before, after): (Vec<_>, Vec<_>) = list
         .others(node)
         .filter(|member| member.history.is_some())
         .partition(|member| member.node < *node);
-    after.into_iter().chain(before).take(MOST_MEMBERS).collect()
+    after.into_iter().chain(before).take(MAX_MEMBER_ARCHIVES).collect()
 }
 
-/// The stable name of a member's pod. It is absolute, so a resolver tries no search domains.
+/// Returns the stable DNS name of a member's pod. The name is absolute, so that a resolver skips its search domains.
 pub(crate) fn member_host(NodeId { namespace, name }: &NodeId, domain: &str) -> Option<String> {
-    // Other accounts may also write the list, so only valid names become part of a command.
-    let is_valid = is_dns_label(namespace) && is_dns_label(name);
-    is_valid.then(|| format!("{}.svc.{domain}.", labels::pod_host(name, namespace)))
+    // The peer list is untrusted, so only valid names may become part of a command.
+    if !is_dns_label(namespace) || !is_dns_label(name) {
+        return None;
+    }
+    Some(format!("{}.svc.{domain}.", labels::pod_host(name, namespace)))
 }
 
-fn in_cluster(url: &str) -> Value {
-    let get = format!("curl -sf --connect-timeout 3 {WHILE_IT_PROGRESSES} {url}/{{0}} -o {{1}}");
+fn in_cluster_archive(url: &str) -> Value {
+    let get = format!("curl -sf --connect-timeout 3 {CURL_STALL_TIMEOUT} {url}/{{0}} -o {{1}}");
     archive(&[("get", get)])
 }
 
-/// The archive of another member.
-fn of_member(member: &PeerRecord, node: &NodeId, domain: &str) -> Option<(String, Value)> {
+/// Returns the name and the table of the archive through which `node` reads from `member`.
+fn member_archive(member: &PeerRecord, node: &NodeId, domain: &str) -> Option<(String, Value)> {
     let NodeId { namespace, name } = &member.node;
     let url = format!("http://{}:{}", member_host(&member.node, domain)?, member.history?);
-    let called = match *namespace == node.namespace {
-        true => format!("peer-{name}"),
-        false => format!("peer-{namespace}-{name}"),
+    let archive_name = if *namespace == node.namespace {
+        format!("peer-{name}")
+    } else {
+        format!("peer-{namespace}-{name}")
     };
-    Some((called, in_cluster(&url)))
+    Some((archive_name, in_cluster_archive(&url)))
 }
-
-/// The archive on the volume of a validator's pod, for rules that run outside of the pod.
-pub(super) const IN_POD: GroupArchives<'static> = GroupArchives {
-    dir: pod_paths::HISTORY_DIR,
-    cluster_domain: "cluster.local",
-};
 
 #[cfg(test)]
 #[path = "archives_tests.rs"]

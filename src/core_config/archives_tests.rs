@@ -37,7 +37,7 @@ fn base(network: &str, version: &str, more: &Json) -> Table {
 }
 
 fn archive_names(config: &Table) -> Vec<&String> {
-    tables(config).map(|(name, _)| name).collect()
+    archive_tables(config).map(|(name, _)| name).collect()
 }
 
 #[test]
@@ -225,13 +225,13 @@ fn a_large_group_costs_each_config_a_few_archives_and_each_archive_some_readers(
     let mut readers = std::collections::BTreeMap::new();
     for name in &names {
         let config = of_group(&NodeId::new("n", name), Some(&list), &json!({}));
-        assert_eq!(archive_names(&config).len(), 1 + MOST_MEMBERS);
+        assert_eq!(archive_names(&config).len(), 1 + MAX_MEMBER_ARCHIVES);
         for archive in archive_names(&config).into_iter().skip(1) {
             *readers.entry(archive.clone()).or_insert(0) += 1;
         }
     }
     assert!(
-        readers.len() == 100 && readers.values().all(|count| *count == MOST_MEMBERS),
+        readers.len() == 100 && readers.values().all(|count| *count == MAX_MEMBER_ARCHIVES),
         "{readers:?}"
     );
 }
@@ -264,7 +264,7 @@ fn check_keys(text: &str) -> Vec<String> {
 fn a_published_file_replaces_the_old_one_in_one_step() {
     let directory = tempfile::tempdir().unwrap();
     let path = |name: &str| directory.path().join(name);
-    let archive = super::on_volume(directory.path().to_str().unwrap());
+    let archive = super::volume_archive(directory.path().to_str().unwrap());
     // As stellar-core runs it: split at blanks, without a shell.
     let put = |from: &str| {
         let line = archive["put"]
@@ -291,7 +291,7 @@ fn a_published_file_replaces_the_old_one_in_one_step() {
 fn a_generated_command_follows_no_redirect_of_an_archive() {
     let get = |archive: toml::Value| archive["get"].as_str().unwrap().to_owned();
     assert!(get(super::sidecar_archive().1).contains(" -L --max-redirs 1 http://127.0.0.1:11629/peers/{0} "));
-    for archive in [super::fetched_from("http://a"), super::in_cluster("http://a")] {
+    for archive in [super::url_archive("http://a"), super::in_cluster_archive("http://a")] {
         let command = get(archive);
         assert!(
             command.starts_with("curl -sf --") && !command.contains("-L"),

@@ -1,11 +1,12 @@
-//! StellarNode → base config: everything in `stellar-core.cfg` except the seed and the known peers.
+//! Builds a validator's *base config*: all of `stellar-core.cfg` that can be derived from the StellarNode.
 //!
-//! It goes into a ConfigMap, so it must not contain a secret. The same spec always gives the same bytes.
+//! The base config is stored in a ConfigMap, so it must not contain a secret. The pod later adds the seed, the peers
+//! and the archives of its group. The same spec always produces the same bytes.
 
 use toml::{Table, Value};
 
 use super::check::{check_document, check_validator, set_postgres_placeholder};
-use super::problems::Problems;
+use super::problems::{Problem, Problems};
 use super::quorum::generated;
 use super::{ConfigError, Keys, archives, document, pod_paths};
 use crate::crd::{Network, NodeType, Publish, StellarNodeSpec, ValidatorConfig};
@@ -42,8 +43,10 @@ ADDRESS="core-testnet3.stellar.org"
 HISTORY="curl -sf http://history.stellar.org/prd/core-testnet/core_testnet_003/{0} -o {1}"
 "#;
 
-/// The base config of a validator, as TOML. Fails if the node is not a validator, lacks a quorum set on a network
-/// without a default, or stellar-core would refuse the settings; the error lists all problems.
+/// Returns the base config of a validator as TOML.
+///
+/// Fails if the node is not a validator, if it lacks a quorum set on a network without a default, or if stellar-core
+/// would refuse the settings. In the last case, the error lists all problems.
 pub fn base_config(spec: &StellarNodeSpec) -> Result<String, ConfigError> {
     let (Some(config), NodeType::Validator) = (&spec.validator_config, spec.node_type) else {
         return Err(ConfigError::NoValidator);
@@ -51,8 +54,7 @@ pub fn base_config(spec: &StellarNodeSpec) -> Result<String, ConfigError> {
     config_of(config, &spec.network, &spec.version)
 }
 
-/// Like [`base_config`], from a validator's settings, network and version. Fails if there is no quorum set on a network
-/// without a default, or stellar-core would refuse the settings; the error lists all problems.
+/// Like [`base_config`], but takes the relevant fields of the spec separately.
 pub fn config_of(config: &ValidatorConfig, network: &str, version: &str) -> Result<String, ConfigError> {
     let keys = Keys::of(version);
     let problems = check_validator(config, keys);
@@ -62,12 +64,39 @@ pub fn config_of(config: &ValidatorConfig, network: &str, version: &str) -> Resu
             .map(|problem| format!("{}: {}", problem.field, problem.message));
         return Err(ConfigError::Refused(messages.collect()));
     }
-    let network = Network::parse(network);
-    let mut base = settings(config, &network);
-    let made = config.quorum.as_ref().filter(|_| config.quorum_set.is_none());
-    let quorum = match (&config.quorum_set, made) {
+
+    let (mut base, problems) = merge_and_check(config, &Network::parse(network), keys)?;
+    if !problems.is_empty() {
+        return Err(ConfigError::Refused(problems.into_vec()));
+    }
+
+    // Until the operator has generated the quorum set, the pod only reports its public key. The placeholder set was
+    // needed just for checking the rest of the config.
+    let awaits_generated_set =
+        config.quorum_set.is_none() && config.quorum.as_ref().is_some_and(|quorum| quorum.made.is_none());
+    if awaits_generated_set {
+        base.remove("QUORUM_SET");
+    }
+
+    Ok(document::write(&base))
+}
+
+/// Returns the problems that appear only when a validator's settings are merged, each with the field to correct.
+///
+/// The settings must already have passed [`check_validator`]. A missing quorum set is not reported.
+pub(crate) fn merged_config_problems(config: &ValidatorConfig, network: &Network, keys: Keys) -> Vec<Problem> {
+    match merge_and_check(config, network, keys) {
+        Ok((_, problems)) => problems.with_default_field("spec.validatorConfig.coreConfig"),
+        Err(_) => Vec::new(),
+    }
+}
+
+/// Merges the operator's and the user's settings into the base config, and returns it with its problems.
+fn merge_and_check(config: &ValidatorConfig, network: &Network, keys: Keys) -> Result<(Table, Problems), ConfigError> {
+    let mut base = operator_settings(config, network);
+    let quorum = match (&config.quorum_set, &config.quorum) {
         (Some(text), _) => document::parse_untrusted("quorumSet", text)?,
-        (None, Some(made)) => generated::settings(made),
+        (None, Some(quorum)) => generated::settings(quorum),
         (None, None) if network.is_testnet() => testnet_quorum(config, &mut base)?,
         (None, None) => {
             return Err(ConfigError::NoQuorumSet {
@@ -79,71 +108,73 @@ pub fn config_of(config: &ValidatorConfig, network: &str, version: &str) -> Resu
         Some(text) => document::parse_untrusted("coreConfig", text)?,
         None => Table::new(),
     };
+
     let mut problems = Problems::default();
     merge(&mut base, core, &mut problems);
-    merge(&mut base, archives::from_settings(config, &network), &mut problems);
+    merge(&mut base, archives::from_settings(config, network), &mut problems);
     merge(&mut base, quorum, &mut problems);
-    archives::add_rejoin_defaults(&mut base, &network, keys);
-    let mut whole = base.clone();
-    if archives::publishes(config, &network) == Publish::Volume {
-        archives::add_group_archives(&mut whole, archives::IN_POD, archives::PeerArchives::BySidecar);
+    archives::add_rejoin_defaults(&mut base, network, keys);
+
+    // Check the config as stellar-core will see it, with stand-ins for what the pod adds.
+    let mut pod_config = base.clone();
+    if archives::publishes(config, network) == Publish::Volume {
+        archives::add_group_archives(&mut pod_config, archives::IN_POD, archives::PeerArchives::BySidecar);
     }
-    problems.extend(archives::no_readable_archive_problem(&whole).map(str::to_owned));
     if config.database.is_some() {
-        set_postgres_placeholder(&mut whole);
+        set_postgres_placeholder(&mut pod_config);
     }
-    problems.extend(check_document(&whole, None, keys).into_vec());
-    if made.is_some_and(|wish| wish.made.is_none()) {
-        // Its pod reports its public key, and starts with the next config.
-        base.remove("QUORUM_SET");
+    if let Some(message) = archives::no_readable_archive_problem(&pod_config) {
+        problems.push_for_field("spec.validatorConfig.history", message);
     }
-    if problems.is_empty() {
-        Ok(document::write(&base))
-    } else {
-        Err(ConfigError::Refused(problems.into_vec()))
-    }
+    problems.append(check_document(&pod_config, None, keys));
+
+    Ok((base, problems))
 }
 
-/// The keys that the operator owns.
-fn settings(config: &ValidatorConfig, network: &Network) -> Table {
-    let text = |text: &str| Value::String(text.to_owned());
+/// Returns the keys that the operator sets, and that `coreConfig` may not override.
+fn operator_settings(config: &ValidatorConfig, network: &Network) -> Table {
     let mut base: Table = [
-        ("NETWORK_PASSPHRASE", text(network.passphrase())),
+        ("NETWORK_PASSPHRASE", Value::from(network.passphrase())),
         ("PEER_PORT", Value::Integer(config.peer_port().into())),
         ("HTTP_PORT", Value::Integer(labels::HTTP_PORT.into())),
         ("PUBLIC_HTTP_PORT", Value::Boolean(false)),
-        ("LOG_FILE_PATH", text("")),
-        ("DATABASE", text(pod_paths::DATABASE)),
-        ("BUCKET_DIR_PATH", text(pod_paths::BUCKET_DIR)),
+        ("LOG_FILE_PATH", Value::from("")),
+        ("DATABASE", Value::from(pod_paths::DATABASE)),
+        ("BUCKET_DIR_PATH", Value::from(pod_paths::BUCKET_DIR)),
         ("NODE_IS_VALIDATOR", Value::Boolean(true)),
         ("CATCHUP_COMPLETE", Value::Boolean(config.catchup_complete)),
     ]
     .into_iter()
     .map(|(key, value)| (key.to_owned(), value))
     .collect();
+
     if let Some(domain) = &config.home_domain {
-        base.insert("NODE_HOME_DOMAIN".to_owned(), text(domain));
+        base.insert("NODE_HOME_DOMAIN".to_owned(), Value::String(domain.clone()));
     }
     base
 }
 
-/// The default quorum set of testnet, with the validator as an organisation of its own. Without a home domain, it gets
-/// a unique one, which stellar-core uses only for grouping.
+/// Returns testnet's default quorum set, with the validator as a separate organisation, and sets its home domain in
+/// `base`.
+///
+/// A validator without a home domain gets a placeholder, which stellar-core uses only for grouping.
 fn testnet_quorum(config: &ValidatorConfig, base: &mut Table) -> Result<Table, ConfigError> {
     let mut quorum = document::parse("the default quorum set", TESTNET_QUORUM)?;
     let domain = config.home_domain.clone().unwrap_or_else(|| "self".to_owned());
     base.insert("NODE_HOME_DOMAIN".to_owned(), Value::String(domain.clone()));
+
     if let Some(Value::Array(domains)) = quorum.get_mut("HOME_DOMAINS") {
-        let listed = domains
+        let is_listed = domains
             .iter()
             .any(|entry| entry.get("HOME_DOMAIN").and_then(Value::as_str) == Some(domain.as_str()));
-        if !listed {
-            let mut own = Table::new();
-            own.insert("HOME_DOMAIN".to_owned(), Value::String(domain));
-            own.insert("QUALITY".to_owned(), Value::String("MEDIUM".to_owned()));
-            domains.push(Value::Table(own));
+        if !is_listed {
+            let mut entry = Table::new();
+            entry.insert("HOME_DOMAIN".to_owned(), Value::String(domain));
+            entry.insert("QUALITY".to_owned(), Value::String("MEDIUM".to_owned()));
+            domains.push(Value::Table(entry));
         }
     }
+
     Ok(quorum)
 }
 
@@ -151,8 +182,8 @@ fn testnet_quorum(config: &ValidatorConfig, base: &mut Table) -> Result<Table, C
 fn merge(base: &mut Table, from: Table, problems: &mut Problems) {
     for (key, value) in from {
         match (base.get_mut(&key), value) {
-            (Some(Value::Table(archives)), Value::Table(more)) if key == "HISTORY" => {
-                for (name, archive) in more {
+            (Some(Value::Table(archives)), Value::Table(new_archives)) if key == "HISTORY" => {
+                for (name, archive) in new_archives {
                     if archives.contains_key(&name) {
                         problems.push(format!(
                             "HISTORY.{name} in coreConfig has the name of an archive that the operator adds: give it another"
@@ -171,26 +202,25 @@ fn merge(base: &mut Table, from: Table, problems: &mut Problems) {
     }
 }
 
-/// The problem of a history archive's URL, or `None`. stellar-core runs it as part of a command line. `instead` ends
-/// the message about another kind of address.
-pub(super) fn url_problem(url: &str, instead: &str) -> Option<String> {
-    let rest = url.strip_prefix("https://").or_else(|| url.strip_prefix("http://"));
-    let plain = |text: &str| {
-        text.bytes()
-            .all(|byte| byte.is_ascii_alphanumeric() || b"-._~:/?#[]@!$&()*+,;=%".contains(&byte))
+/// Returns an error message unless `url` is an HTTP URL that is safe to put into an archive command.
+///
+/// `alternative` is appended to the message for a URL with another scheme.
+pub(super) fn url_problem(url: &str, alternative: &str) -> Option<String> {
+    let Some(rest) = url.strip_prefix("https://").or_else(|| url.strip_prefix("http://")) else {
+        return Some(format!(
+            "{url:?} is not an http:// or https:// URL: write one{alternative}"
+        ));
     };
-    match rest {
-        Some(rest)
-            if !rest.is_empty()
-                && plain(rest)
-                && !rest.contains(['$', '&', ';', '(', ')', '*', '!', '#', '?', '[', ']']) =>
-        {
-            None
-        }
-        Some(_) => Some(format!(
-            "{url:?} holds blanks, quotes or signs that a command line gives a meaning to (stellar-core would run them): write \
-             http://host/path with letters, digits and -._~:/@+,=% only"
-        )),
-        None => Some(format!("{url:?} is not an http:// or https:// URL: write one{instead}")),
+
+    let is_safe = rest
+        .bytes()
+        .all(|byte| byte.is_ascii_alphanumeric() || b"-._~:/@+,=%".contains(&byte));
+    if is_safe && !rest.is_empty() {
+        return None;
     }
+
+    Some(format!(
+        "{url:?} holds blanks, quotes or signs that a command line gives a meaning to (stellar-core would run them): write \
+             http://host/path with letters, digits and -._~:/@+,=% only"
+    ))
 }

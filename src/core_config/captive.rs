@@ -1,12 +1,15 @@
-//! The config of a captive core, the stellar-core that Horizon and Stellar RPC run in their own pod.
+//! Checks and completes the config of a *captive core*, the stellar-core process that Horizon and RPC run in their
+//! pods.
 //!
-//! Those programs read the text, add their own keys and start stellar-core. This module checks the text, and completes it
-//! for a node that follows the validators of its namespace. It goes into a ConfigMap, so it must not contain a secret. The network passphrase and the archives are passed separately.
+//! Horizon or RPC reads the user's `captiveCoreConfig`, adds its own keys and starts stellar-core. It gets the network
+//! passphrase and the archive URLs separately. On a private network, the operator fills in missing settings from the
+//! validators in the namespace. The result is stored in a ConfigMap, so it must not contain a secret.
 
 use std::path::Path;
 
 use toml::{Table, Value};
 
+use super::document::get_non_empty_str;
 use super::problems::Problems;
 use super::quorum::{generated, tables, watcher_problems};
 use super::{ConfigError, Keys, TestingKeys, archives, base, document, keys, pod_paths};
@@ -30,8 +33,11 @@ const FUTURENET_ARCHIVES: [&str; 3] = [
     "http://history.stellar.org/dev/core-futurenet/core_futurenet_003",
 ];
 
-/// Keys of `captiveCoreTomlValues` in `ingest/ledgerbackend/toml.go` of go-stellar-sdk 0.6.0, and its tables.
-const LISTED: [&str; 37] = [
+const SQLITE_SCHEME: &str = "sqlite3://";
+
+/// The keys that Horizon and RPC accept: `captiveCoreTomlValues` in `ingest/ledgerbackend/toml.go` of go-stellar-sdk
+/// 0.6.0.
+const SDK_KEYS: [&str; 37] = [
     "ARTIFICIALLY_ACCELERATE_TIME_FOR_TESTING",
     "BACKFILL_RESTORE_META",
     "BACKFILL_STELLAR_ASSET_EVENTS",
@@ -71,48 +77,56 @@ const LISTED: [&str; 37] = [
     "VALIDATORS",
 ];
 
-/// The config of a captive core on a network: the given text, or the network's default. Fails if the text is invalid,
-/// or there is none and the network has no default.
+/// Returns the config of a captive core, which is the user's `text` or the network's default.
+///
+/// Fails if the text is invalid, or if there is neither a text nor a default.
 pub fn captive_core_config(text: Option<&str>, network: &Network) -> Result<String, ConfigError> {
-    match text {
-        None if network.is_testnet() => Ok(base::TESTNET_QUORUM.trim_start().to_owned()),
-        None => Err(ConfigError::NoCaptiveCoreConfig {
-            network: network.display_name(),
-        }),
-        Some(text) => {
-            let problems = check_captive_core(text, network);
-            if !problems.is_empty() {
-                return Err(ConfigError::Refused(problems));
-            }
-            let given = document::parse_untrusted("captiveCoreConfig", text)?;
-            Ok(with_default(&given, network).map_or_else(|| text.to_owned(), |whole| document::write(&whole)))
+    let Some(text) = text else {
+        if network.is_testnet() {
+            return Ok(base::TESTNET_QUORUM.trim_start().to_owned());
         }
+        return Err(ConfigError::NoCaptiveCoreConfig {
+            network: network.display_name(),
+        });
+    };
+
+    let problems = check_captive_core(text, network);
+    if !problems.is_empty() {
+        return Err(ConfigError::Refused(problems));
+    }
+
+    let user_config = document::parse_untrusted("captiveCoreConfig", text)?;
+    match with_testnet_quorum(&user_config, network) {
+        Some(merged) => Ok(document::write(&merged)),
+        None => Ok(text.to_owned()),
     }
 }
 
-/// A config of testnet that names no validator, with those of SDF.
-fn with_default(given: &Table, network: &Network) -> Option<Table> {
-    if !network.is_testnet() || has_validators(given) || given.contains_key("HOME_DOMAINS") {
+/// Adds SDF's validators to a testnet config that has no quorum settings. Returns `None` for any other config.
+fn with_testnet_quorum(user_config: &Table, network: &Network) -> Option<Table> {
+    if !network.is_testnet() || has_validators(user_config) || user_config.contains_key("HOME_DOMAINS") {
         return None;
     }
-    let mut whole = document::parse("the default quorum set", base::TESTNET_QUORUM).ok()?;
-    whole.extend(given.clone());
-    Some(whole)
+
+    let mut merged = document::parse("the default quorum set", base::TESTNET_QUORUM).ok()?;
+    merged.extend(user_config.clone());
+    Some(merged)
 }
 
-/// The problems of a captive core's config.
+/// Returns the reasons for which a `captiveCoreConfig` cannot work.
 pub fn check_captive_core(text: &str, network: &Network) -> Vec<String> {
     let table = match document::parse_untrusted("captiveCoreConfig", text) {
-        Ok(table) => with_default(&table, network).unwrap_or(table),
+        Ok(table) => with_testnet_quorum(&table, network).unwrap_or(table),
         Err(error) => return vec![error.to_string()],
     };
+
     let mut problems = Problems::default();
     for (key, value) in &table {
         match (key.as_str(), value) {
             ("NODE_SEED", _) => problems.push(
                 "NODE_SEED would be readable in a ConfigMap, and a captive core needs none: remove it".to_owned(),
             ),
-            // NewCaptiveCoreTomlFromData.
+            // The SDK refuses this key in `NewCaptiveCoreTomlFromData`.
             ("BUCKET_DIR_PATH", _) => problems.push(
                 "BUCKET_DIR_PATH is refused by Horizon and by Stellar RPC, whose storage is their own: remove it"
                     .to_owned(),
@@ -120,11 +134,11 @@ pub fn check_captive_core(text: &str, network: &Network) -> Vec<String> {
             ("NODE_IS_VALIDATOR", Value::Boolean(true)) => {
                 problems.push("a captive core is not a validator: remove NODE_IS_VALIDATOR".to_owned());
             }
-            // The text is not quoted: it may hold a password.
-            ("DATABASE", Value::String(url)) if !url.is_empty() && !url.starts_with(SQLITE) => {
+            // The message does not quote the value, which may contain a password.
+            ("DATABASE", Value::String(url)) if !url.is_empty() && !url.starts_with(SQLITE_SCHEME) => {
                 problems.push("DATABASE of a captive core must be SQLite: remove it".to_owned());
             }
-            // stellar-rpc exits if this is not its own setting of the port.
+            // RPC exits if this port differs from its own setting.
             ("HTTP_PORT", Value::Integer(port)) if *port != i64::from(labels::HTTP_PORT) => problems.push(format!(
                 "HTTP_PORT is {port}, and a captive core must listen at {}: remove it",
                 labels::HTTP_PORT
@@ -139,43 +153,42 @@ pub fn check_captive_core(text: &str, network: &Network) -> Vec<String> {
             _ => problems.extend(keys::problems(key, value, Keys::PerhapsMore)),
         }
     }
-    problems.extend(list_problems(&table));
+
+    problems.extend(validator_list_problems(&table));
     if !has_validators(&table) && !network.is_private() {
         problems.push(
             "captiveCoreConfig has neither [QUORUM_SET] nor [[VALIDATORS]]: name the validators that it trusts"
                 .to_owned(),
         );
     }
+
     problems.into_vec()
 }
-
-const SQLITE: &str = "sqlite3://";
 
 fn has_validators(config: &Table) -> bool {
     config.contains_key("QUORUM_SET") || config.contains_key("VALIDATORS")
 }
 
-/// Whether a `captiveCoreConfig` says whom it trusts. One that cannot be read has an error of its own.
+/// Returns `true` if a `captiveCoreConfig` is valid TOML and defines a quorum set.
 pub(crate) fn names_validators(text: &str) -> bool {
     document::parse_untrusted("captiveCoreConfig", text).is_ok_and(|config| has_validators(&config))
 }
 
-/// The port on which a captive core with this config accepts peers.
+/// Returns the port on which a captive core with this config accepts peers.
 pub(crate) fn captive_peer_port(text: &str) -> u16 {
     let config = document::parse_untrusted("captiveCoreConfig", text).unwrap_or_default();
-    let given = config.get("PEER_PORT").and_then(Value::as_integer);
-    given
+    config
+        .get("PEER_PORT")
+        .and_then(Value::as_integer)
         .and_then(|port| u16::try_from(port).ok())
         .unwrap_or_else(crate::crd::default_peer_port)
 }
 
-fn text_of<'a>(entry: &'a Table, key: &str) -> Option<&'a str> {
-    entry.get(key)?.as_str().filter(|text| !text.is_empty())
-}
-
-/// The problems of `VALIDATORS` and `HOME_DOMAINS`, by the rules of a validator's quorum set. Those of a `QUORUM_SET`
-/// without such a list are [warnings](captive_warnings).
-fn list_problems(config: &Table) -> Vec<String> {
+/// Returns the problems in `VALIDATORS` and `HOME_DOMAINS`.
+///
+/// The problems of a `QUORUM_SET` without `VALIDATORS` are left out, because they are only
+/// [warnings](captive_warnings).
+fn validator_list_problems(config: &Table) -> Vec<String> {
     let mut config = config.clone();
     if !config.contains_key("VALIDATORS") {
         config.remove("QUORUM_SET");
@@ -183,35 +196,42 @@ fn list_problems(config: &Table) -> Vec<String> {
     watcher_problems(&config).into_vec()
 }
 
-/// Warnings about a config with which a captive core may never be in sync. `has_peers`: the operator adds some.
-pub(crate) fn captive_warnings(text: &str, has_peers: bool) -> Vec<String> {
+/// Returns warnings about a config with which the captive core may never get in sync.
+pub(crate) fn captive_warnings(text: &str, operator_adds_peers: bool) -> Vec<String> {
     let config = document::parse_untrusted("captiveCoreConfig", text).unwrap_or_default();
     let mut warnings = Vec::new();
-    if !config.contains_key("VALIDATORS") && list_problems(&config).is_empty() {
+
+    if !config.contains_key("VALIDATORS") && validator_list_problems(&config).is_empty() {
         let problems = watcher_problems(&config).into_vec().into_iter();
         warnings.extend(problems.map(|problem| format!("the captive core will not start: {problem}")));
     }
+
     let has_address = tables(&config, "VALIDATORS")
         .iter()
-        .any(|entry| text_of(entry, "ADDRESS").is_some());
-    if has_validators(&config) && !has_peers && !has_address && !config.contains_key("PREFERRED_PEERS") {
+        .any(|entry| get_non_empty_str(entry, "ADDRESS").is_some());
+    let has_peers = operator_adds_peers || has_address || config.contains_key("PREFERRED_PEERS");
+    if has_validators(&config) && !has_peers {
         warnings.push(
             "it names no peer, so the captive core dials nobody: write PREFERRED_PEERS, or ADDRESS in VALIDATORS"
                 .to_owned(),
         );
     }
-    let file = text_of(&config, "DATABASE")
-        .and_then(|url| url.strip_prefix(SQLITE))
-        .map(Path::new);
-    if file
-        .is_some_and(|file| file.is_absolute() && !file.starts_with(pod_paths::DATA_DIR) && !file.starts_with("/tmp"))
+
+    if let Some(url) = get_non_empty_str(&config, "DATABASE")
+        && let Some(file) = url.strip_prefix(SQLITE_SCHEME)
+        && !is_writable_in_pod(Path::new(file))
     {
         warnings.push(format!(
             "DATABASE must be SQLite in a writable place, and only {} and /tmp are writable in the pod: remove it",
             pod_paths::DATA_DIR
         ));
     }
+
     warnings
+}
+
+fn is_writable_in_pod(file: &Path) -> bool {
+    file.is_relative() || file.starts_with(pod_paths::DATA_DIR) || file.starts_with("/tmp")
 }
 
 /// The settings that a captive core takes from the validators that it follows.
@@ -221,56 +241,61 @@ pub(crate) struct UpstreamSettings {
     pub(crate) threshold_percent: u8,
     pub(crate) public_keys: Vec<String>,
     pub(crate) testing: TestingKeys,
-    /// Whether it reads the archives by the `history` sidecar.
+    /// Whether the pod has a `history` sidecar, through which the captive core reads the validators' archives.
     pub(crate) has_sidecar: bool,
 }
 
-/// A `captiveCoreConfig` with the settings that it lacks.
-pub(crate) fn complete_captive_config(given: Option<&str>, following: UpstreamSettings) -> Result<String, ConfigError> {
-    let mut config = document::parse_untrusted("captiveCoreConfig", given.unwrap_or_default())?;
-    let mut defaults = following.testing.settings();
-    defaults.insert("PREFERRED_PEERS".to_owned(), following.peers.into());
+/// Fills in the settings that the user's `captiveCoreConfig` lacks from `upstream`, and returns the result as TOML.
+pub(crate) fn complete_captive_config(
+    user_config: Option<&str>,
+    upstream: UpstreamSettings,
+) -> Result<String, ConfigError> {
+    let mut config = document::parse_untrusted("captiveCoreConfig", user_config.unwrap_or_default())?;
+
+    let mut defaults = upstream.testing.settings();
+    defaults.insert("PREFERRED_PEERS".to_owned(), upstream.peers.into());
     if !has_validators(&config) {
         defaults.extend(generated::flat_settings(
-            following.public_keys,
-            following.threshold_percent,
+            upstream.public_keys,
+            upstream.threshold_percent,
         ));
     }
-    // The command that Horizon and Stellar RPC would write follows no redirect.
-    if following.has_sidecar && !archives::has_readable_archive(&config) {
+    // The default command of Horizon and RPC does not follow the redirect that an older sidecar sends.
+    if upstream.has_sidecar && !archives::has_readable_archive(&config) {
         defaults.insert(
             "HISTORY".to_owned(),
             Table::from_iter([archives::sidecar_archive()]).into(),
         );
     }
+
     for (key, value) in defaults {
         config.entry(key).or_insert(value);
     }
     Ok(document::write(&config))
 }
 
-/// Warnings about keys that stellar-core knows but Horizon or Stellar RPC may refuse at start: these programs have
-/// their own list of keys, which grows with their versions.
+/// Returns a warning for each key that Horizon or RPC may refuse at startup, even if stellar-core knows the key.
+///
+/// These programs have their own list of keys, which grows with each version.
 pub fn unlisted_keys(text: &str) -> Vec<String> {
     let table = document::parse_untrusted("captiveCoreConfig", text).unwrap_or_default();
-    let unlisted = table.keys().filter(|key| !LISTED.contains(&key.as_str()));
-    unlisted
-        .map(|key| {
-            let instead = if key == labels::KNOWN_PEERS {
-                "; write PREFERRED_PEERS"
-            } else {
-                ""
-            };
-            format!(
-                "{key} is not in the operator's list of captive core settings: Horizon or Stellar RPC exits at \
-                 start if it does not know the key{instead}"
-            )
-        })
-        .collect::<Problems>()
-        .into_vec()
+
+    let mut warnings = Problems::default();
+    for key in table.keys().filter(|key| !SDK_KEYS.contains(&key.as_str())) {
+        let advice = if key == labels::KNOWN_PEERS {
+            "; write PREFERRED_PEERS"
+        } else {
+            ""
+        };
+        warnings.push(format!(
+            "{key} is not in the operator's list of captive core settings: Horizon or Stellar RPC exits at \
+                 start if it does not know the key{advice}"
+        ));
+    }
+    warnings.into_vec()
 }
 
-/// The archives of SDF's networks; empty for others.
+/// Returns the URLs of SDF's archives for a public network, or none for a private network.
 pub fn history_archives(network: &Network) -> &'static [&'static str] {
     if network.is_public() {
         &PUBLIC_ARCHIVES
@@ -283,7 +308,7 @@ pub fn history_archives(network: &Network) -> &'static [&'static str] {
     }
 }
 
-/// The problem of an archive's URL in a comma-separated list; `None` if it is valid.
+/// Returns an error message if `url` cannot be passed to Horizon or RPC, which take a comma-separated list of archives.
 pub fn archive_problem(url: &str) -> Option<String> {
     if url.contains(',') {
         return Some(format!("{url:?} holds a comma: write one URL an entry"));

@@ -1,76 +1,81 @@
-//! Checks whether stellar-core would start with a config. Each function returns a list of problems in words: what is
-//! wrong, which value was found, and how to fix it. An empty list means valid.
+//! Checks whether stellar-core would start with a validator's settings.
+//!
+//! The user supplies two fragments of `stellar-core.cfg`, `quorumSet` and `coreConfig`. [`check_validator`] checks each
+//! field of the spec separately, so that an error can name its field. [`check_document`] checks a complete config. Each
+//! message says what is wrong and how to fix it, and an empty list means that the settings are valid.
 
 use toml::{Table, Value};
 
-use super::problems::Problems;
+use super::problems::{Problem, Problems};
 use super::quorum::{ParsedQuorum, parse_member_quorum, parse_quorum, representative_domains};
 use super::render::peers_key;
-use super::{Keys, address, archives, base, document, keys};
+use super::{Keys, QuorumSet, address, archives, base, document, keys};
 use crate::crd::{PeersAs, ValidatorConfig};
 use crate::labels;
 
-/// A problem, and the field of the StellarNode that causes it.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Problem {
-    pub field: &'static str,
-    pub message: String,
-}
-
-/// All problems of a validator's settings, checked together as one config.
+/// Returns the problems in a validator's peers, archive URLs, `coreConfig` and `quorumSet`.
 pub fn check_validator(config: &ValidatorConfig, keys: Keys) -> Vec<Problem> {
     let mut problems = Vec::new();
-    let mut add = |field, messages: Problems| {
-        problems.extend(
-            messages
-                .into_vec()
-                .into_iter()
-                .map(|message| Problem { field, message }),
-        );
-    };
-    let peers = config.known_peers.iter();
-    add(
-        "spec.validatorConfig.knownPeers",
-        peers.filter_map(|peer| address::problem(peer)).collect(),
-    );
-    let urls = config.history_archive_urls.iter();
-    let commands = ", or for another store the commands that reach it, below [HISTORY.name] in coreConfig";
-    add(
-        "spec.validatorConfig.historyArchiveUrls",
-        urls.filter_map(|url| base::url_problem(url, commands)).collect(),
-    );
+
+    let messages = config.known_peers.iter().filter_map(|peer| address::problem(peer));
+    problems.extend(in_field("spec.validatorConfig.knownPeers", messages.collect()));
+
+    let alternative = ", or for another store the commands that reach it, below [HISTORY.name] in coreConfig";
+    let messages = config
+        .history_archive_urls
+        .iter()
+        .filter_map(|url| base::url_problem(url, alternative));
+    problems.extend(in_field("spec.validatorConfig.historyArchiveUrls", messages.collect()));
+
     if let Some(text) = &config.core_config {
         let mut messages = core_config_problems(text, keys, config.database.is_some());
         let key = peers_key(config.peers_as());
-        // KNOWN_PEERS always belongs to the operator.
-        if key != labels::KNOWN_PEERS && core_table(config).contains_key(key) {
+        // `KNOWN_PEERS` is always reserved, so it has been reported already.
+        if key != labels::KNOWN_PEERS && parse_core_config(config).contains_key(key) {
             messages.push(format!(
                 "{key} is where peersAs puts the peers: list yours in spec.validatorConfig.knownPeers"
             ));
         }
-        add("spec.validatorConfig.coreConfig", messages);
+        problems.extend(in_field("spec.validatorConfig.coreConfig", messages));
     }
+
     if let Some(text) = &config.quorum_set {
-        let core = core_table(config);
-        let messages = match document::parse_untrusted("quorumSet", text) {
-            Err(error) => Problems::from_iter([format!(
-                "{error}: write the part of stellar-core.cfg that begins with [QUORUM_SET] or [[VALIDATORS]]"
-            )]),
-            Ok(quorum) => {
-                let both = quorum.keys().filter(|key| core.contains_key(*key));
-                let mut messages: Problems = both
-                    .map(|key| format!("{key} is given in quorumSet and in coreConfig: keep one"))
-                    .collect();
-                messages.extend(quorum_problems(quorum, &core, config.home_domain.as_deref()).into_vec());
-                messages
-            }
-        };
-        add("spec.validatorConfig.quorumSet", messages);
+        let messages = quorum_text_problems(text, config);
+        problems.extend(in_field("spec.validatorConfig.quorumSet", messages));
     }
+
     problems
 }
 
-/// Warnings about a valid but risky `quorumSet`; none for an invalid one.
+fn in_field(field: &'static str, messages: Problems) -> impl Iterator<Item = Problem> {
+    messages
+        .into_vec()
+        .into_iter()
+        .map(move |message| Problem { field, message })
+}
+
+fn quorum_text_problems(text: &str, config: &ValidatorConfig) -> Problems {
+    let mut problems = Problems::default();
+    let quorum = match document::parse_untrusted("quorumSet", text) {
+        Ok(quorum) => quorum,
+        Err(error) => {
+            problems.push(format!(
+                "{error}: write the part of stellar-core.cfg that begins with [QUORUM_SET] or [[VALIDATORS]]"
+            ));
+            return problems;
+        }
+    };
+
+    let core = parse_core_config(config);
+    for key in quorum.keys().filter(|key| core.contains_key(*key)) {
+        problems.push(format!("{key} is given in quorumSet and in coreConfig: keep one"));
+    }
+
+    problems.append(quorum_problems(quorum, &core, config.home_domain.as_deref()));
+    problems
+}
+
+/// Returns warnings about a `quorumSet` that is valid but risky.
 pub fn quorum_warnings(config: &ValidatorConfig) -> Vec<String> {
     match failures_tolerated(config) {
         Some(0) => vec![
@@ -82,97 +87,101 @@ pub fn quorum_warnings(config: &ValidatorConfig) -> Vec<String> {
     }
 }
 
-/// The warning about a validator that dials only preferred peers, and has none that the operator discovers.
+/// Returns a warning if the validator dials only preferred peers, but the discovered peers are not listed as preferred.
 pub fn preferred_warning(config: &ValidatorConfig) -> Option<String> {
-    let core = core_table(config);
-    let only = core.get("PREFERRED_PEERS_ONLY") == Some(&Value::Boolean(true));
-    (only && config.peers_as() == PeersAs::Known).then(|| {
+    let core = parse_core_config(config);
+    if !document::is_enabled(&core, "PREFERRED_PEERS_ONLY") || config.peers_as() != PeersAs::Known {
+        return None;
+    }
+
+    Some(
         "PREFERRED_PEERS_ONLY is true and the discovered peers go into KNOWN_PEERS, so this validator dials none of them: set \
          spec.validatorConfig.peersAs to Preferred, or remove PREFERRED_PEERS_ONLY"
             .to_owned()
-    })
+    )
 }
 
-/// Whether a `coreConfig` has no key but the one that `init` writes. The operator relies on that in any release, as on
-/// the keys that it owns.
+/// Returns `true` if `coreConfig` sets only `PREFERRED_PEER_KEYS`, as written by `stellar-operator init`.
+///
+/// The operator assumes that every release knows this key, as it does for the keys that it sets itself.
 pub(crate) fn has_only_preferred_peer_keys(text: &str) -> bool {
     document::parse_untrusted("coreConfig", text).is_ok_and(|core| core.keys().eq(["PREFERRED_PEER_KEYS"]))
 }
 
-/// Whether a validator is its own quorum, as far as `quorumSet` shows it without the key: it contains only `$self`.
+/// Returns `true` if the validator is a quorum by itself.
+///
+/// The public key is unknown here, so a written `quorumSet` counts only if it contains nothing but `$self`.
 pub fn trusts_only_itself(config: &ValidatorConfig) -> bool {
-    if let Some(made) = &config.quorum {
-        return made.is_alone;
+    if let Some(generated) = &config.quorum {
+        return generated.is_alone;
     }
-    let parsed = config
-        .quorum_set
-        .as_deref()
-        .map(|text| document::parse_untrusted("quorumSet", text));
-    let Some(Ok(mut quorum)) = parsed else {
-        return false;
-    };
-    complete(&mut quorum, &core_table(config));
-    let consensus = examine_alone(&quorum, config.home_domain.as_deref(), with_any_key);
-    consensus.problems.is_empty() && consensus.set.is_some_and(|set| set.keys() == ["$self"])
+
+    valid_quorum_set(config, parse_with_unknown_key).is_some_and(|set| set.keys() == ["$self"])
 }
 
-/// Number of validators in its `quorumSet` that can fail without stopping the validator; `None` if the set is invalid.
+/// Returns how many validators in `quorumSet` can fail without halting this validator, or `None` without a valid set.
 pub fn failures_tolerated(config: &ValidatorConfig) -> Option<usize> {
-    let mut quorum = document::parse_untrusted("quorumSet", config.quorum_set.as_deref()?).ok()?;
-    complete(&mut quorum, &core_table(config));
-    let consensus = examine_alone(&quorum, config.home_domain.as_deref(), parse_member_quorum);
-    if consensus.problems.is_empty() {
-        consensus.set.map(|set| set.min_failures_to_block().saturating_sub(1))
-    } else {
-        None
-    }
+    let set = valid_quorum_set(config, parse_member_quorum)?;
+    Some(set.min_failures_to_block().saturating_sub(1))
 }
 
-/// All problems of `coreConfig`, including keys that the operator owns.
-pub(super) fn core_config_problems(toml: &str, known: Keys, has_database: bool) -> Problems {
+/// Parses `quorumSet` with `parse`. Returns `None` if the field is absent or has a problem.
+fn valid_quorum_set(config: &ValidatorConfig, parse: fn(&Table) -> ParsedQuorum) -> Option<QuorumSet> {
+    let mut quorum = document::parse_untrusted("quorumSet", config.quorum_set.as_deref()?).ok()?;
+    inherit_quorum_keys(&mut quorum, &parse_core_config(config));
+
+    parse_standalone_quorum(&quorum, config.home_domain.as_deref(), parse).into_valid_set()
+}
+
+/// Returns the problems in `coreConfig`, including keys that are reserved for the operator.
+pub(super) fn core_config_problems(toml: &str, version: Keys, has_database: bool) -> Problems {
     let mut table = match document::parse_untrusted("coreConfig", toml) {
         Ok(table) => table,
         Err(error) => return Problems::from_iter([error.to_string()]),
     };
+
     let mut problems = Problems::default();
     for (key, value) in &table {
         match keys::reserved_key_advice(key) {
-            Some(place) => problems.push(format!("{key} belongs to the operator: {place}")),
-            None => problems.extend(keys::problems(key, value, known)),
+            Some(advice) => problems.push(format!("{key} belongs to the operator: {advice}")),
+            None => problems.extend(keys::problems(key, value, version)),
         }
     }
+
     if has_database {
         set_postgres_placeholder(&mut table);
     }
-    problems.extend(together(&table, known));
+    problems.extend(cross_key_problems(&table, version));
     problems
 }
 
-/// Warnings about accepted keys of `coreConfig` or `captiveCoreConfig`: stellar-core may not know the key, ignores it,
-/// or needs a file for it.
-pub fn key_warnings(toml: &str, known: Keys) -> Vec<String> {
+/// Returns warnings about keys in `coreConfig` or `captiveCoreConfig` that stellar-core may not know, ignores, or needs
+/// a file for.
+pub fn key_warnings(toml: &str, version: Keys) -> Vec<String> {
     let table = document::parse_untrusted("the text", toml).unwrap_or_default();
-    let warnings = table.iter().filter_map(|(key, value)| keys::warning(key, value, known));
+    let warnings = table
+        .iter()
+        .filter_map(|(key, value)| keys::warning(key, value, version));
     warnings.collect::<Problems>().into_vec()
 }
 
-/// Sets a placeholder for the connection string, which only the pod may read, so that the rules see an external
-/// database.
+/// Makes the checks see a PostgreSQL database. The real connection string is in a Secret that only the pod may read.
 pub(super) fn set_postgres_placeholder(table: &mut Table) {
     table.insert("DATABASE".to_owned(), Value::String("postgresql://".to_owned()));
 }
 
-/// All problems of a complete config; `own` is the validator's public key, if known.
-pub(super) fn check_document(table: &Table, own: Option<&str>, known: Keys) -> Problems {
+/// Returns the problems in a complete config. `own_key` is the validator's public key, if known.
+pub(super) fn check_document(table: &Table, own_key: Option<&str>, version: Keys) -> Problems {
     let mut problems: Problems = table
         .iter()
-        .flat_map(|(key, value)| keys::problems(key, value, known))
+        .flat_map(|(key, value)| keys::problems(key, value, version))
         .collect();
-    problems.extend(together(table, known));
-    problems.extend(parse_quorum(table, own).problems.into_vec());
+    problems.extend(cross_key_problems(table, version));
+    problems.append(parse_quorum(table, own_key).problems);
     problems
 }
 
+/// Returns the problems in a parsed `quorumSet`, given the parsed `coreConfig`.
 pub(super) fn quorum_problems(mut quorum: Table, core: &Table, home_domain: Option<&str>) -> Problems {
     let mut problems = Problems::default();
     for (key, value) in &quorum {
@@ -185,6 +194,7 @@ pub(super) fn quorum_problems(mut quorum: Table, core: &Table, home_domain: Opti
             ));
         }
     }
+
     if !quorum.contains_key("QUORUM_SET") && !quorum.contains_key("VALIDATORS") {
         problems.push(
             "quorumSet has neither [QUORUM_SET] nor [[VALIDATORS]]: name the validators that it trusts, as [QUORUM_SET] with \
@@ -193,72 +203,85 @@ pub(super) fn quorum_problems(mut quorum: Table, core: &Table, home_domain: Opti
         );
         return problems;
     }
-    complete(&mut quorum, core);
-    problems.extend(examine_alone(&quorum, home_domain, with_any_key).problems.into_vec());
+
+    inherit_quorum_keys(&mut quorum, core);
+    problems.append(parse_standalone_quorum(&quorum, home_domain, parse_with_unknown_key).problems);
     problems
 }
 
-/// Adds the keys of `coreConfig` that affect a quorum set.
-fn complete(quorum: &mut Table, core: &Table) {
+/// Copies the keys that affect a quorum set from `coreConfig`, unless `quorumSet` sets them itself.
+fn inherit_quorum_keys(quorum: &mut Table, core: &Table) {
     for key in ["UNSAFE_QUORUM", "FAILURE_SAFETY", "NODE_NAMES"] {
-        if let (Some(value), false) = (core.get(key), quorum.contains_key(key)) {
+        if !quorum.contains_key(key)
+            && let Some(value) = core.get(key)
+        {
             quorum.insert(key.to_owned(), value.clone());
         }
     }
 }
 
-/// `coreConfig` as a table; empty if it is absent or not TOML.
-fn core_table(config: &ValidatorConfig) -> Table {
+/// Parses `coreConfig`. Returns an empty table if the field is absent or invalid.
+fn parse_core_config(config: &ValidatorConfig) -> Table {
     let text = config.core_config.as_deref().unwrap_or_default();
     document::parse_untrusted("coreConfig", text).unwrap_or_default()
 }
 
-/// Checks `quorumSet` on its own. Without a home domain, the validator may belong to any of the listed domains: the
-/// result is that of the domain with the fewest problems. The check of the complete config refuses a missing domain if
-/// it matters.
-fn examine_alone(quorum: &Table, home_domain: Option<&str>, examine: fn(&Table) -> ParsedQuorum) -> ParsedQuorum {
-    let in_domain = |domain: &str| {
-        let mut document = quorum.clone();
-        document.insert("NODE_HOME_DOMAIN".to_owned(), Value::String(domain.to_owned()));
-        examine(&document)
-    };
+/// Parses `quorumSet` without the rest of the config.
+///
+/// A validator without a home domain is tried in each listed domain, and the result with the fewest problems wins. If
+/// the missing domain matters, the check of the complete config reports it.
+fn parse_standalone_quorum(
+    quorum: &Table,
+    home_domain: Option<&str>,
+    parse: fn(&Table) -> ParsedQuorum,
+) -> ParsedQuorum {
     if let Some(domain) = home_domain {
-        return in_domain(domain);
+        return parse(&with_home_domain(quorum, domain));
     }
+
     let mut best: Option<ParsedQuorum> = None;
     for domain in representative_domains(quorum) {
-        let consensus = in_domain(domain);
-        if consensus.problems.is_empty() {
-            return consensus;
+        let parsed = parse(&with_home_domain(quorum, domain));
+        if parsed.problems.is_empty() {
+            return parsed;
         }
         if best
             .as_ref()
-            .is_none_or(|best| consensus.problems.len() < best.problems.len())
+            .is_none_or(|best| parsed.problems.len() < best.problems.len())
         {
-            best = Some(consensus);
+            best = Some(parsed);
         }
     }
-    best.unwrap_or_else(|| examine(quorum))
+
+    best.unwrap_or_else(|| parse(quorum))
 }
 
-fn with_any_key(document: &Table) -> ParsedQuorum {
+fn with_home_domain(quorum: &Table, domain: &str) -> Table {
+    let mut document = quorum.clone();
+    document.insert("NODE_HOME_DOMAIN".to_owned(), Value::String(domain.to_owned()));
+    document
+}
+
+fn parse_with_unknown_key(document: &Table) -> ParsedQuorum {
     parse_quorum(document, None)
 }
 
-/// Problems of key combinations, and of `HISTORY`.
-fn together(table: &Table, known: Keys) -> Vec<String> {
-    let mut problems: Problems = keys::problems_together(table, known).into_iter().collect();
+/// Returns the problems that involve several keys, including those in the history archives.
+fn cross_key_problems(table: &Table, version: Keys) -> Vec<String> {
+    let mut problems: Problems = keys::problems_together(table, version).into_iter().collect();
     if let Some(history) = table.get("HISTORY") {
         problems.extend(history_problems(history));
     }
-    problems.extend(archives::problems(table).into_vec());
+    problems.append(archives::problems(table));
     problems.into_vec()
 }
 
+/// Checks that `HISTORY` is a table of archives, each of which has only the strings `get`, `put` and `mkdir`.
 pub(super) fn history_problems(history: &Value) -> Vec<String> {
     let Some(archives) = history.as_table() else {
         return vec!["HISTORY is not a table: write each archive below [HISTORY.name]".to_owned()];
     };
+
     let mut problems = Problems::default();
     for (name, archive) in archives {
         let Some(commands) = archive.as_table() else {
@@ -281,6 +304,7 @@ pub(super) fn history_problems(history: &Value) -> Vec<String> {
             }
         }
     }
+
     problems.into_vec()
 }
 

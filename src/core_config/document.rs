@@ -1,4 +1,4 @@
-//! Reads and writes TOML.
+//! Reads, queries and writes the TOML of stellar-core configs.
 //!
 //! The output uses the plain subset of TOML that stellar-core's parser (cpptoml) reads: one key per line, keys before
 //! tables on every level, basic strings only. The same document always gives the same bytes, in insertion order.
@@ -7,34 +7,64 @@ use toml::{Table, Value};
 
 use super::{ConfigError, limits};
 
-/// Parses a text that this program wrote; `what` names it in the error. A duplicate key is an error, as in cpptoml.
+/// Parses TOML that the operator wrote. `what` names the text in errors. As in cpptoml, a duplicate key is an error.
 #[allow(clippy::disallowed_methods, reason = "this is the one reader")]
 pub(super) fn parse(what: &'static str, text: &str) -> Result<Table, ConfigError> {
     toml::from_str(text).map_err(|error| ConfigError::Toml {
         what,
-        // The parser's own message quotes the line, which may contain a secret; keep only position and reason.
-        reason: match error.span() {
-            Some(span) => {
-                let line = text
-                    .get(..span.start)
-                    .map_or(1, |before| before.matches('\n').count() + 1);
-                format!("line {line}: {}", error.message())
-            }
-            None => error.message().to_owned(),
-        },
+        reason: describe_error(&error, text),
     })
 }
 
-/// Like [`parse`], for any text from a user. It refuses a text larger than any real config before parsing costs
-/// memory.
+/// Returns only the line number and the reason. The parser's full message quotes the line, which may contain a secret.
+fn describe_error(error: &toml::de::Error, text: &str) -> String {
+    let Some(span) = error.span() else {
+        return error.message().to_owned();
+    };
+
+    let line = text
+        .get(..span.start)
+        .map_or(1, |before| before.matches('\n').count() + 1);
+    format!("line {line}: {}", error.message())
+}
+
+/// Like [`parse`], but for user input. A text larger than any real config is refused before it can use much memory.
 pub(crate) fn parse_untrusted(what: &'static str, text: &str) -> Result<Table, ConfigError> {
-    let too_large = |reason: String| ConfigError::TooLarge { what, reason };
-    limits::check_text(text).map_err(too_large)?;
+    limits::check_text(text).map_err(|reason| ConfigError::TooLarge { what, reason })?;
     let table = parse(what, text)?;
-    limits::check_table(&table).map_err(too_large)?;
+    limits::check_table(&table).map_err(|reason| ConfigError::TooLarge { what, reason })?;
     Ok(table)
 }
 
+/// Returns the value of `key` if it is a string.
+pub(super) fn get_str<'a>(table: &'a Table, key: &str) -> Option<&'a str> {
+    table.get(key)?.as_str()
+}
+
+pub(super) fn get_non_empty_str<'a>(table: &'a Table, key: &str) -> Option<&'a str> {
+    get_str(table, key).filter(|text| !text.is_empty())
+}
+
+/// Returns `true` if `key` is set to the boolean `true`.
+pub(super) fn is_enabled(table: &Table, key: &str) -> bool {
+    table.get(key).and_then(Value::as_bool) == Some(true)
+}
+
+/// Returns `true` if any string value, at any depth, satisfies `predicate`.
+pub(super) fn any_string(table: &Table, predicate: &impl Fn(&str) -> bool) -> bool {
+    table.values().any(|value| any_string_in_value(value, predicate))
+}
+
+fn any_string_in_value(value: &Value, predicate: &impl Fn(&str) -> bool) -> bool {
+    match value {
+        Value::String(text) => predicate(text),
+        Value::Array(items) => items.iter().any(|item| any_string_in_value(item, predicate)),
+        Value::Table(table) => any_string(table, predicate),
+        Value::Integer(_) | Value::Float(_) | Value::Boolean(_) | Value::Datetime(_) => false,
+    }
+}
+
+/// Serialises a config in the subset of TOML that stellar-core reads.
 pub(crate) fn write(document: &Table) -> String {
     let mut out = String::new();
     write_table(&mut out, &mut Vec::new(), document);
@@ -42,16 +72,19 @@ pub(crate) fn write(document: &Table) -> String {
 }
 
 fn write_table(out: &mut String, path: &mut Vec<String>, table: &Table) {
+    // Plain keys come first, because a key after a section header would belong to that section.
     for (key, value) in table {
         if !is_section(value) {
-            out.push_str(&format!("{}={}\n", bare_or_quoted(key), inline(value)));
+            out.push_str(&format!("{}={}\n", format_key(key), format_inline(value)));
         }
     }
+
     for (key, value) in table {
         if !is_section(value) {
             continue;
         }
-        path.push(bare_or_quoted(key));
+
+        path.push(format_key(key));
         let name = path.join(".");
         match value {
             Value::Table(inner) => {
@@ -73,7 +106,7 @@ fn write_table(out: &mut String, path: &mut Vec<String>, table: &Table) {
     }
 }
 
-/// Whether a value is written under its own `[header]`.
+/// Returns `true` if the value is written under its own `[header]` or `[[header]]`.
 fn is_section(value: &Value) -> bool {
     match value {
         Value::Table(_) => true,
@@ -82,14 +115,14 @@ fn is_section(value: &Value) -> bool {
     }
 }
 
-fn inline(value: &Value) -> String {
+fn format_inline(value: &Value) -> String {
     match value {
         Value::String(text) => quoted(text),
-        Value::Array(items) => format!("[{}]", items.iter().map(inline).collect::<Vec<_>>().join(",")),
+        Value::Array(items) => format!("[{}]", items.iter().map(format_inline).collect::<Vec<_>>().join(",")),
         Value::Table(table) => {
             let pairs: Vec<String> = table
                 .iter()
-                .map(|(key, value)| format!("{}={}", bare_or_quoted(key), inline(value)))
+                .map(|(key, value)| format!("{}={}", format_key(key), format_inline(value)))
                 .collect();
             format!("{{{}}}", pairs.join(","))
         }
@@ -97,15 +130,15 @@ fn inline(value: &Value) -> String {
     }
 }
 
-fn bare_or_quoted(key: &str) -> String {
-    let bare = !key.is_empty()
+fn format_key(key: &str) -> String {
+    let is_bare = !key.is_empty()
         && key
             .bytes()
             .all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'_' | b'-'));
-    if bare { key.to_owned() } else { quoted(key) }
+    if is_bare { key.to_owned() } else { quoted(key) }
 }
 
-/// A text as a TOML basic string.
+/// Formats `text` as a TOML basic string, with quotes and escapes.
 pub(crate) fn quoted(text: &str) -> String {
     let mut out = String::with_capacity(text.len() + 2);
     out.push('"');
@@ -124,18 +157,19 @@ pub(crate) fn quoted(text: &str) -> String {
     out
 }
 
-/// Replaces every string equal to `from`.
+/// Replaces every string value that equals `from`, at any depth.
 pub(crate) fn substitute(config: &mut Table, from: &str, to: &str) {
-    fn inside(value: &mut Value, from: &str, to: &str) {
-        match value {
-            Value::String(text) if text == from => to.clone_into(text),
-            Value::Array(items) => items.iter_mut().for_each(|item| inside(item, from, to)),
-            Value::Table(table) => substitute(table, from, to),
-            Value::String(_) | Value::Integer(_) | Value::Float(_) | Value::Boolean(_) | Value::Datetime(_) => {}
-        }
-    }
     for (_, value) in config.iter_mut() {
-        inside(value, from, to);
+        substitute_in_value(value, from, to);
+    }
+}
+
+fn substitute_in_value(value: &mut Value, from: &str, to: &str) {
+    match value {
+        Value::String(text) if text == from => to.clone_into(text),
+        Value::Array(items) => items.iter_mut().for_each(|item| substitute_in_value(item, from, to)),
+        Value::Table(table) => substitute(table, from, to),
+        Value::String(_) | Value::Integer(_) | Value::Float(_) | Value::Boolean(_) | Value::Datetime(_) => {}
     }
 }
 

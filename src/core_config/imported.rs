@@ -1,4 +1,7 @@
-//! Judges a whole `stellar-core.cfg` that was written for use elsewhere, and finds the place of a problem in it.
+//! Checks a complete `stellar-core.cfg` that a user wants to import, and locates each problem in the file.
+//!
+//! The ordinary checks return only messages. The functions here also work out which key or list entry is responsible,
+//! so that `stellar-operator import` can print a line number.
 
 use toml::de::DeTable;
 use toml::{Table, Value};
@@ -7,24 +10,33 @@ use super::keys::{self, KeySupport};
 use super::quorum::{config_for_member, entry_problems, parse_quorum, parse_watcher_quorum};
 use super::{Keys, QuorumSet, check};
 
-/// A problem, with its key of the top level and the number of its entry in that list.
+/// A problem and its location in the config.
 #[derive(Debug)]
 pub(crate) struct LocatedProblem<'a> {
+    /// The top-level key.
     pub(crate) key: &'a str,
+    /// The index of the entry, if the key is a list such as `[[VALIDATORS]]`.
     pub(crate) entry: Option<usize>,
     pub(crate) message: String,
 }
 
-/// The line of a key or of its entry, from 1, in a text that has passed [`parse_given`](super::parse_given).
+/// Returns the line number, starting at 1, of a top-level key or of one of its entries.
+///
+/// This function applies no size limits, so `text` must have passed [`parse_untrusted`](super::parse_untrusted).
 pub(crate) fn find_line(text: &str, key: &str, entry: Option<usize>) -> Option<usize> {
     let table = DeTable::parse(text).ok()?.into_inner();
     let (name, value) = table.iter().find(|(name, _)| name.get_ref() == key)?;
-    let entry = entry.and_then(|entry| value.get_ref().get(entry));
-    let start = entry.map_or_else(|| name.span(), toml::Spanned::span).start;
-    Some(text.get(..start)?.matches('\n').count() + 1)
+    let span = match entry.and_then(|index| value.get_ref().get(index)) {
+        Some(entry) => entry.span(),
+        None => name.span(),
+    };
+
+    Some(text.get(..span.start)?.matches('\n').count() + 1)
 }
 
-/// Why a key has no effect in a version, or stops it. An unknown version counts as the newest listed one.
+/// Returns the reason to drop a key that this version ignores, no longer knows, or knows only in test builds.
+///
+/// An unknown version is treated as the newest release that the operator knows.
 pub(crate) fn unused_key_reason(key: &str, version: Keys) -> Option<String> {
     let version = match version {
         Keys::Of { .. } => version,
@@ -33,75 +45,95 @@ pub(crate) fn unused_key_reason(key: &str, version: Keys) -> Option<String> {
             tests: false,
         },
     };
+
     match keys::key_support(key, version) {
-        KeySupport::Known(rows) => rows.last()?.is_ignored().then(|| format!("{version} ignores it")),
+        KeySupport::Known(rows) if rows.last()?.is_ignored() => Some(format!("{version} ignores it")),
         KeySupport::RemovedIn(release) => Some(format!("it was removed in stellar-core {release}")),
         KeySupport::TestsOnly => Some("only test builds of stellar-core know it".to_owned()),
-        KeySupport::AddedIn(_) | KeySupport::Unknown => None,
+        KeySupport::Known(_) | KeySupport::AddedIn(_) | KeySupport::Unknown => None,
     }
 }
 
-/// The first problem of a single key, archive or entry.
+/// Returns the first problem in a single key, archive or list entry. Unused keys are skipped.
 pub(crate) fn first_problem(config: &Table, version: Keys) -> Option<LocatedProblem<'_>> {
-    let mut read = config
-        .iter()
-        .filter(|(key, _)| unused_key_reason(key, version).is_none());
-    let of_key = read.find_map(|(key, value)| {
-        // An unknown key may be a new one. An unknown table would take validators or archives out of the config.
+    for (key, value) in config {
+        if unused_key_reason(key, version).is_some() {
+            continue;
+        }
+
+        // An unknown key may belong to a newer release. An unknown table is always refused, because a misspelt table
+        // would silently drop validators or archives.
         let is_table = value.is_table() || value.get(0).is_some_and(Value::is_table);
         let mut problems = keys::problems(key, value, if is_table { Keys::Listed } else { version });
         if key == "HISTORY" {
             problems.extend(check::history_problems(value));
         }
-        Some(LocatedProblem {
-            key,
-            entry: None,
-            message: problems.into_iter().next()?,
-        })
-    });
-    of_key.or_else(|| first_bad_entry(config))
+
+        if let Some(message) = problems.into_iter().next() {
+            return Some(LocatedProblem {
+                key,
+                entry: None,
+                message,
+            });
+        }
+    }
+
+    first_bad_entry(config)
 }
 
-/// An entry can be wrong by those before it, so this looks for the shortest list with a problem.
+/// Finds the first invalid entry of `[[HOME_DOMAINS]]` or `[[VALIDATORS]]`.
 fn first_bad_entry(config: &Table) -> Option<LocatedProblem<'static>> {
+    // The home domains stay in this table while the validators, which refer to them, are checked.
     let mut lists = Table::new();
-    ["HOME_DOMAINS", "VALIDATORS"].into_iter().find_map(|key| {
-        let all = config.get(key)?;
-        let mut problem = |value: Value| {
-            lists.insert(key.to_owned(), value);
-            entry_problems(&lists).into_vec().into_iter().next()
+    for key in ["HOME_DOMAINS", "VALIDATORS"] {
+        let Some(list) = config.get(key) else {
+            continue;
         };
-        let message = problem(all.clone())?;
-        let entry = all.as_array().map(|entries| {
-            let places: Vec<usize> = (0..entries.len()).collect();
-            places.partition_point(|&last| problem(entries[..=last].to_vec().into()).is_none())
-        });
-        Some(LocatedProblem { key, entry, message })
+
+        lists.insert(key.to_owned(), list.clone());
+        if let Some(message) = entry_problems(&lists).into_vec().into_iter().next() {
+            let entry = list.as_array().map(|entries| bisect_entries(lists, key, entries));
+            return Some(LocatedProblem { key, entry, message });
+        }
+    }
+
+    None
+}
+
+/// Returns the index of the entry that ends the shortest invalid prefix of `entries`.
+///
+/// Entries cannot be checked one by one, because an entry may be invalid only as a duplicate of an earlier entry.
+fn bisect_entries(mut lists: Table, key: &str, entries: &[Value]) -> usize {
+    let indices: Vec<usize> = (0..entries.len()).collect();
+    indices.partition_point(|&last| {
+        lists.insert(key.to_owned(), Value::Array(entries[..=last].to_vec()));
+        entry_problems(&lists).is_empty()
     })
 }
 
-/// The quorum set and its first problem, in the pod of the validator with this key.
-pub(crate) fn validator_quorum_set(config: &Table, own: Option<&str>) -> (Option<QuorumSet>, Option<String>) {
-    let consensus = parse_quorum(&config_for_member(config, own.unwrap_or_default()), own);
-    (consensus.set, consensus.problems.into_vec().into_iter().next())
+/// Returns the quorum set that the validator with this public key would use, and the set's first problem.
+pub(crate) fn validator_quorum_set(config: &Table, own_key: Option<&str>) -> (Option<QuorumSet>, Option<String>) {
+    let parsed = parse_quorum(&config_for_member(config, own_key.unwrap_or_default()), own_key);
+    (parsed.set, parsed.problems.into_vec().into_iter().next())
 }
 
-/// The quorum set of a node that does not vote.
+/// Returns the quorum set that a watcher would use.
 pub(crate) fn watcher_quorum_set(config: &Table) -> Option<QuorumSet> {
     parse_watcher_quorum(config).set
 }
 
-/// The first problem of a validator's keys in combination, at a key without which it is gone.
+/// Returns the first problem that involves several keys, located at a key whose removal would solve it.
 pub(crate) fn first_conflict(config: &Table, version: Keys) -> Option<LocatedProblem<'_>> {
     let message = keys::problems_together(config, version).into_iter().next()?;
     let key = config
         .keys()
         .filter(|key| keys::reserved_key_advice(key).is_none())
         .find(|key| {
-            let mut others = config.clone();
-            others.remove(*key);
-            !keys::problems_together(&others, version).contains(&message)
+            let mut without_key = config.clone();
+            without_key.remove(*key);
+            !keys::problems_together(&without_key, version).contains(&message)
         })?;
+
     Some(LocatedProblem {
         key,
         entry: None,

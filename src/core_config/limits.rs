@@ -1,91 +1,106 @@
-//! What a TOML text from a user may build. Each limit is above what stellar-core takes, which has at most 1,000
-//! validators in a quorum set. `docs/security.md` states them.
+//! Limits the size of user-supplied TOML, so that a tenant cannot exhaust the operator's memory.
 //!
-//! An error is the reason, with the fix.
+//! A short text can expand to many times its size when it is parsed, and again when it is written. Each limit leaves
+//! room for the largest quorum set that stellar-core accepts, which has 1,000 validators. `docs/security.md` lists the
+//! limits.
 
 use toml::{Table, Value};
 use toml_parser::Source;
 use toml_parser::lexer::TokenKind;
 
-/// Most bytes. A thousand validators take half of that.
+/// The maximum size of the text. A thousand validators need half of it.
 pub(crate) const MAX_CONFIG_BYTES: usize = 512 << 10;
-/// Most tokens: words, signs, blanks and line ends. The parser keeps them all, at some 50 bytes each.
-const MOST_TOKENS: usize = 180_000;
-/// Most lines and values. A value takes some 200 bytes.
-const MOST_VALUES: usize = 30_000;
-/// Most tables, of about 1 KiB each. A thousand validators, each with a domain and an archive, count 4,000.
-const MOST_TABLES: usize = 5_000;
-/// Most keys of the top level. All releases of stellar-core together know some 240.
-const MOST_KEYS: usize = 500;
-/// Longest path of a key in characters, and in names. The config repeats it in the header of each table below.
-const LONGEST_PATH: usize = 512;
-const DEEPEST_PATH: usize = 12;
+/// The maximum number of tokens, including whitespace. The parser keeps them all, at about 50 bytes each.
+const MAX_TOKENS: usize = 180_000;
+/// The maximum number of lines and values together. A value takes about 200 bytes.
+const MAX_VALUES: usize = 30_000;
+/// The maximum number of tables, at about 1 KiB each. A thousand validators with domains and archives count as 4,000.
+const MAX_TABLES: usize = 5_000;
+/// The maximum number of top-level keys. All releases of stellar-core together know about 240.
+const MAX_KEYS: usize = 500;
+/// The maximum length of a key's full path. The written config repeats the path in the header of every nested table.
+const MAX_PATH_LENGTH: usize = 512;
+/// The maximum number of components in a key's full path.
+const MAX_PATH_DEPTH: usize = 12;
 
-/// Checks a text without building anything. It counts with the parser's own lexer, so no syntax hides a table.
+/// Checks a text before it is parsed. Counting with the parser's own lexer ensures that no syntax can hide a table.
 pub(super) fn check_text(text: &str) -> Result<(), String> {
     if text.len() > MAX_CONFIG_BYTES {
         return Err(format!("it has {} bytes: write at most {MAX_CONFIG_BYTES}", text.len()));
     }
-    // Everything that is counted takes a byte.
-    if text.len() <= MOST_TABLES {
+    // Everything counted below takes at least one byte, so a short text cannot exceed even the lowest limit.
+    if text.len() <= MAX_TABLES {
         return Ok(());
     }
-    let (mut tables, mut values, mut last) = (0, 0, TokenKind::Newline);
+
+    let mut tables = 0;
+    let mut values = 0;
+    let mut previous = TokenKind::Newline;
     for (tokens, token) in Source::new(text).lex().enumerate() {
         let kind = token.kind();
         // Each part of a dotted key is a table.
         let is_table = matches!(
-            (last, kind),
+            (previous, kind),
             (_, TokenKind::Dot | TokenKind::LeftCurlyBracket) | (TokenKind::Newline, TokenKind::LeftSquareBracket)
         );
         let is_value = matches!(
             kind,
             TokenKind::Equals | TokenKind::Comma | TokenKind::LeftSquareBracket | TokenKind::Newline
         );
-        (tables, values) = (tables + usize::from(is_table), values + usize::from(is_value));
-        if tables > MOST_TABLES {
+        tables += usize::from(is_table);
+        values += usize::from(is_value);
+
+        if tables > MAX_TABLES {
             return Err(format!(
-                "it has more than {MOST_TABLES} tables and parts of dotted keys: write fewer"
+                "it has more than {MAX_TABLES} tables and parts of dotted keys: write fewer"
             ));
         }
-        if values > MOST_VALUES {
-            return Err(format!("it has more than {MOST_VALUES} lines and values: write fewer"));
+        if values > MAX_VALUES {
+            return Err(format!("it has more than {MAX_VALUES} lines and values: write fewer"));
         }
-        if tokens > MOST_TOKENS {
-            return Err(format!("it has more than {MOST_TOKENS} words and signs: write fewer"));
+        if tokens > MAX_TOKENS {
+            return Err(format!("it has more than {MAX_TOKENS} words and signs: write fewer"));
         }
+
         if kind != TokenKind::Whitespace {
-            last = kind;
+            previous = kind;
         }
     }
+
     Ok(())
 }
 
-/// Checks that a parsed text does not grow beyond measure when it is written.
+/// Checks that a parsed config will not grow excessively when it is written.
 pub(super) fn check_table(table: &Table) -> Result<(), String> {
-    if table.len() > MOST_KEYS {
-        return Err(format!("it has {} keys: write at most {MOST_KEYS}", table.len()));
+    if table.len() > MAX_KEYS {
+        return Err(format!("it has {} keys: write at most {MAX_KEYS}", table.len()));
     }
-    of_paths(table, LONGEST_PATH, DEEPEST_PATH)
+    check_paths(table, MAX_PATH_LENGTH, MAX_PATH_DEPTH)
 }
 
-fn of_paths(table: &Table, characters: usize, names: usize) -> Result<(), String> {
-    table.iter().try_for_each(|(key, value)| {
-        let too_long = || {
-            format!(
-                "a key and the names of the tables around it have more than {LONGEST_PATH} characters: write shorter names"
-            )
+fn check_paths(table: &Table, length_left: usize, depth_left: usize) -> Result<(), String> {
+    for (key, value) in table {
+        let Some(length_left) = length_left.checked_sub(key.len()) else {
+            return Err(format!(
+                "a key and the names of the tables around it have more than {MAX_PATH_LENGTH} characters: write shorter names"
+            ));
         };
-        let too_deep = || format!("a key is more than {DEEPEST_PATH} tables deep: nest fewer");
-        let characters = characters.checked_sub(key.len()).ok_or_else(too_long)?;
-        inside(value, characters, names.checked_sub(1).ok_or_else(too_deep)?)
-    })
+        let Some(depth_left) = depth_left.checked_sub(1) else {
+            return Err(format!("a key is more than {MAX_PATH_DEPTH} tables deep: nest fewer"));
+        };
+
+        check_nested_paths(value, length_left, depth_left)?;
+    }
+
+    Ok(())
 }
 
-fn inside(value: &Value, characters: usize, names: usize) -> Result<(), String> {
+fn check_nested_paths(value: &Value, length_left: usize, depth_left: usize) -> Result<(), String> {
     match value {
-        Value::Table(table) => of_paths(table, characters, names),
-        Value::Array(items) => items.iter().try_for_each(|item| inside(item, characters, names)),
+        Value::Table(table) => check_paths(table, length_left, depth_left),
+        Value::Array(items) => items
+            .iter()
+            .try_for_each(|item| check_nested_paths(item, length_left, depth_left)),
         Value::String(_) | Value::Integer(_) | Value::Float(_) | Value::Boolean(_) | Value::Datetime(_) => Ok(()),
     }
 }

@@ -40,7 +40,7 @@ fn each_way_to_make_tables_is_refused_before_the_parser_runs() {
 
 #[test]
 fn a_deep_path_is_refused() {
-    let error = parse_untrusted("coreConfig", &format!("a{}=1", ".a".repeat(DEEPEST_PATH))).unwrap_err();
+    let error = parse_untrusted("coreConfig", &format!("a{}=1", ".a".repeat(MAX_PATH_DEPTH))).unwrap_err();
     assert!(error.to_string().contains("tables deep"), "{error}");
 }
 
@@ -82,7 +82,7 @@ proptest! {
         if check_text(&text).is_ok() {
             let table: Table = text.parse().unwrap();
             let written = check_table(&table).map_or(0, |()| write(&table).len());
-            prop_assert!(written <= 2 * MAX_CONFIG_BYTES && tables(&Value::Table(table)) <= MOST_TABLES + 1);
+            prop_assert!(written <= 2 * MAX_CONFIG_BYTES && tables(&Value::Table(table)) <= MAX_TABLES + 1);
         }
     }
 }

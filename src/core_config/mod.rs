@@ -1,13 +1,17 @@
 //! Builds `stellar-core.cfg`, and checks it by stellar-core's own rules.
 //!
-//! stellar-core reads one TOML file, once, and exits at the first error in it. This module applies the same rules
-//! earlier: admission and `check` to a user's settings, the controller to the base config, and `render-config`, inside
-//! the pod, to the file itself. The source is stellar-core's `src/main/Config.cpp` and `ApplicationImpl.cpp` (releases
-//! 19 to 27.1.0; comments name differences); functions named in comments are from these files.
+//! stellar-core reads one TOML file at startup and exits at the first error. This module applies the same rules
+//! earlier, at three stages. The webhook and `check` validate the user's settings. The controller builds the *base
+//! config*, which has no secrets. Inside the pod, `render-config` adds the seed and the peers to produce the final
+//! file.
+//!
+//! The rules follow stellar-core's `src/main/Config.cpp` and `ApplicationImpl.cpp` in releases 19 to 27.1.0. C++
+//! functions named in comments are from stellar-core.
 //!
 //! | module | what it is for |
 //! |---|---|
 //! | `document` | reads and writes TOML, with keys before tables |
+//! | `limits` | bounds the size of user-supplied TOML |
 //! | `keys` | the keys of each release, their valid values and combinations, and the operator's own keys |
 //! | `version` | the keys that a version knows |
 //! | `address` | stellar-core's syntax of a peer address |
@@ -17,15 +21,17 @@
 //! | `sdf` | the network of each of SDF's validators and archives |
 //! | `problems` | a bounded list of error messages |
 //! | `check` | decides whether stellar-core would start with a config |
-//! | `foreign` | the same for a whole file of the user, with the line of each problem |
+//! | `pitfalls` | warns about settings that are valid but probably unintended |
+//! | `imported` | checks a complete file for `import`, and finds the line of each problem |
+//! | `upgrades` | which releases can follow each other in a rolling upgrade |
 //! | `base` | StellarNode → base config: everything except seed and peers |
 //! | `captive` | the config of the captive core of Horizon and Stellar RPC |
 //! | `testing` | the keys that all nodes of a throwaway network must share |
 //! | `render` | base config, seed and peers → `stellar-core.cfg` |
-//! | `recovery` | that file, changed for one start of a network that recovers |
+//! | `recovery` | temporary variants of that file, for recovering a halted network |
 //! | [`pod_paths`] | paths inside a validator's pod |
 //!
-//! Only `recovery` sets a quorum set aside (rule R8), and no error contains a seed.
+//! Only `recovery` ever overrides a user's quorum set (invariant R8), and no error contains a seed.
 
 mod address;
 mod archives;
@@ -59,6 +65,7 @@ pub(crate) use archives::{
 pub use archives::{
     GroupArchives, NONE_READABLE, VOLUME as VOLUME_ARCHIVE, command_problem, published, publishes, takes_name_of_volume,
 };
+pub(crate) use base::merged_config_problems;
 pub use base::{base_config, config_of};
 pub(crate) use captive::{
     UpstreamSettings, captive_peer_port, captive_warnings, complete_captive_config, names_validators,
@@ -66,11 +73,12 @@ pub(crate) use captive::{
 pub use captive::{archive_problem, captive_core_config, check_captive_core, history_archives, unlisted_keys};
 pub(crate) use check::has_only_preferred_peer_keys;
 pub use check::{
-    Problem, check_validator, failures_tolerated, key_warnings, preferred_warning, quorum_warnings, trusts_only_itself,
+    check_validator, failures_tolerated, key_warnings, preferred_warning, quorum_warnings, trusts_only_itself,
 };
 pub(crate) use document::{parse_untrusted, quoted, substitute, write};
 pub(crate) use keys::{QUORUM_KEYS, reserved_key_advice};
 pub(crate) use limits::MAX_CONFIG_BYTES;
+pub use problems::Problem;
 pub use quorum::generated::render_config_args as made_quorum_args;
 pub use quorum::table::QuorumSet;
 pub use quorum::tolerance::Tolerance;
@@ -86,30 +94,32 @@ use crate::peers::PeerList;
 #[doc(hidden)]
 pub use crate::aliases::core_config::*;
 
-/// The network of a base config, as its passphrase.
+/// Returns the network passphrase in a base config.
 pub(crate) fn network_passphrase(base: &str) -> Option<String> {
     let base = document::parse("the base config", base).ok()?;
     Some(base.get("NETWORK_PASSPHRASE")?.as_str()?.to_owned())
 }
 
-/// Identifies the quorum set in a base config, if the operator made it.
+/// Returns a hash that identifies the generated quorum set in a base config.
 pub(crate) fn quorum_set_fingerprint(base: &str) -> Option<String> {
     quorum::generated::fingerprint(&document::parse("the base config", base).ok()?)
 }
 
-/// The reason to ignore a list of another network; `None` if the networks agree, or one of them is unknown.
+/// Returns a warning if the peer list belongs to another network, and so must be ignored.
+///
+/// The caller puts the list's name in front of the message. Returns `None` if either network is unknown.
 pub(crate) fn network_mismatch(list: &PeerList, network: Option<&str>) -> Option<String> {
-    let ours = network?;
-    let theirs = list.other_network(ours)?;
+    let own_network = network?;
+    let list_network = list.other_network(own_network)?;
     Some(format!(
         "is the list of {} and this validator is on {}, so only the user's own peers are used: give it another \
          validatorConfig.knownPeersRef.name",
-        Network::parse(theirs).display_name(),
-        Network::parse(ours).display_name(),
+        Network::parse(list_network).display_name(),
+        Network::parse(own_network).display_name(),
     ))
 }
 
-/// No config can be made. Every message says how to fix it, and none contains a seed.
+/// The reason that a config cannot be built. No message contains a seed.
 #[derive(Debug, thiserror::Error)]
 pub enum ConfigError {
     #[error("{what} is not TOML: {reason}")]

@@ -1,71 +1,88 @@
-//! Settings that stellar-core accepts, and that do something else than their author meant. They only get warnings: a
-//! validator may run with them.
+//! Warns about settings that stellar-core accepts, but that probably do not do what the user intended.
+//!
+//! None of them is an error, because a validator can run with them. In this file, `mounts` are the paths of the user's
+//! volume mounts where written files outlive the pod.
 
 use std::path::Path;
 
 use toml::{Table, Value};
 
 use super::archives::PARALLEL_APPLY;
+use super::document::{get_non_empty_str, get_str, is_enabled};
 use super::problems::Problems;
 use super::quorum::tables;
 use super::{document, pod_paths};
 use crate::crd::{Network, ValidatorConfig};
 
-/// Keys with which a validator takes no part in its network, and what each does.
-const APART: [(&str, &str); 2] = [
+/// Keys that stop a validator from taking part in its network, each with a description of its effect.
+const ISOLATING_KEYS: [(&str, &str); 2] = [
     ("RUN_STANDALONE", "connects to no peer"),
     ("MANUAL_CLOSE", "proposes a ledger only on a command"),
 ];
 
 /// Programs whose last argument is the path that they write.
-const WRITERS: [&str; 5] = ["cp", "mv", "mkdir", "install", "rsync"];
+const FILE_WRITING_PROGRAMS: [&str; 5] = ["cp", "mv", "mkdir", "install", "rsync"];
 
-/// The warnings about a `coreConfig`. `mounts` are the user's own mounts that keep what is written to them.
+/// Returns the warnings about a `coreConfig`.
 pub(crate) fn core_config_warnings(text: &str, network: &Network, mounts: &[&str]) -> Vec<String> {
-    let mut names = APART
+    // Skip the parsing if the text mentions none of the keys.
+    let mut relevant_keys = ISOLATING_KEYS
         .iter()
         .map(|(key, _)| key)
         .chain(&PARALLEL_APPLY)
         .chain(&["HISTORY"]);
-    if !names.any(|name| text.contains(name)) {
+    if !relevant_keys.any(|name| text.contains(name)) {
         return Vec::new();
     }
+
     let config = document::parse_untrusted("coreConfig", text).unwrap_or_default();
-    let is_on = |key: &str| config.get(key).and_then(Value::as_bool) == Some(true);
-    let apart = APART.into_iter().filter(|(key, _)| is_on(key)).map(|(key, effect)| {
-        format!("with {key} the validator {effect}, so it takes no part in a network: remove the key")
-    });
-    let parallel = PARALLEL_APPLY
-        .into_iter()
-        .filter(|key| network.is_private() && is_on(key));
-    let parallel = parallel.map(|key| {
-        format!("with {key} a power cut can halt a private network until `stellar-operator recover`: remove the key")
-    });
-    apart.chain(parallel).chain(of_archives(&config, mounts)).collect()
+    let mut warnings = Vec::new();
+    for (key, effect) in ISOLATING_KEYS {
+        if is_enabled(&config, key) {
+            warnings.push(format!(
+                "with {key} the validator {effect}, so it takes no part in a network: remove the key"
+            ));
+        }
+    }
+    for key in PARALLEL_APPLY {
+        if network.is_private() && is_enabled(&config, key) {
+            warnings.push(format!(
+                "with {key} a power cut can halt a private network until `stellar-operator recover`: remove the key"
+            ));
+        }
+    }
+
+    warnings.extend(archive_warnings(&config, mounts));
+    warnings
 }
 
-/// The warnings about the archives in a `captiveCoreConfig`.
+/// Returns the warnings about the archive commands in a `captiveCoreConfig`.
 pub(crate) fn captive_archive_warnings(text: &str) -> Vec<String> {
     if !text.contains("HISTORY") {
         return Vec::new();
     }
-    of_archives(&document::parse_untrusted("the text", text).unwrap_or_default(), &[])
+    archive_warnings(&document::parse_untrusted("the text", text).unwrap_or_default(), &[])
 }
 
-fn of_archives(config: &Table, mounts: &[&str]) -> Vec<String> {
+fn archive_warnings(config: &Table, mounts: &[&str]) -> Vec<String> {
     let archives = config.get("HISTORY").and_then(Value::as_table).into_iter().flatten();
-    let own = archives.flat_map(|(name, archive)| {
-        ["get", "put", "mkdir"].into_iter().filter_map(move |key| {
-            let warning = command_warning(key, archive.get(key)?.as_str()?, mounts)?;
-            Some(format!("HISTORY.{name}.{key}: {warning}"))
-        })
-    });
-    own.chain(validator_archive_warnings(config))
-        .collect::<Problems>()
-        .into_vec()
+
+    let mut warnings = Problems::default();
+    for (name, archive) in archives {
+        for key in ["get", "put", "mkdir"] {
+            if let Some(command) = archive.get(key).and_then(Value::as_str)
+                && let Some(warning) = command_warning(key, command, mounts)
+            {
+                warnings.push(format!("HISTORY.{name}.{key}: {warning}"));
+            }
+        }
+    }
+
+    warnings.extend(validator_archive_warnings(config));
+    warnings.into_vec()
 }
 
-/// The warnings about the archives of the entries of `VALIDATORS`.
+/// Returns the warnings about the `HISTORY` commands of the `[[VALIDATORS]]` entries.
 pub(super) fn validator_archive_warnings(config: &Table) -> impl Iterator<Item = String> {
     tables(config, "VALIDATORS").into_iter().filter_map(|entry| {
         let warning = command_warning("get", entry.get("HISTORY")?.as_str()?, &[])?;
@@ -73,69 +90,101 @@ pub(super) fn validator_archive_warnings(config: &Table) -> impl Iterator<Item =
     })
 }
 
-/// Whether a validator's own settings name no peer. Its colleagues count only if it trusts nobody else.
+/// Returns `true` if a validator has a written quorum set, but its settings give it no address to dial.
+///
+/// Addresses in the validator's own organisation count only if it trusts no other organisation.
 pub(crate) fn has_no_configured_peers(config: &ValidatorConfig) -> bool {
-    let parsed = |text: &Option<String>| document::parse_untrusted("the text", text.as_deref()?).ok();
-    let Some(quorum) = parsed(&config.quorum_set).filter(|_| config.known_peers.is_empty()) else {
+    if !config.known_peers.is_empty() {
+        return false;
+    }
+    let Some(quorum) = parse_field(config.quorum_set.as_deref()) else {
         return false;
     };
-    let preferred = parsed(&config.core_config).and_then(|core| Some(core.get("PREFERRED_PEERS")?.as_array()?.len()));
-    let is_own = |entry: &&Table| entry.get("HOME_DOMAIN").and_then(Value::as_str) == config.home_domain.as_deref();
-    let (own, others): (Vec<_>, Vec<_>) = tables(&quorum, "VALIDATORS").into_iter().partition(is_own);
-    let dialled = if others.is_empty() { own } else { others };
-    let mut addresses = dialled.iter().filter_map(|entry| entry.get("ADDRESS")?.as_str());
-    preferred.unwrap_or_default() == 0 && addresses.all(str::is_empty)
+
+    if let Some(core) = parse_field(config.core_config.as_deref())
+        && let Some(Value::Array(preferred_peers)) = core.get("PREFERRED_PEERS")
+        && !preferred_peers.is_empty()
+    {
+        return false;
+    }
+
+    let (org_members, outsiders): (Vec<_>, Vec<_>) = tables(&quorum, "VALIDATORS")
+        .into_iter()
+        .partition(|entry| get_str(entry, "HOME_DOMAIN") == config.home_domain.as_deref());
+    let candidates = if outsiders.is_empty() { org_members } else { outsiders };
+    candidates
+        .iter()
+        .all(|entry| get_non_empty_str(entry, "ADDRESS").is_none())
 }
 
-/// The warning about the command `get`, `put` or `mkdir` of an archive. It does not quote the command, which may hold a
-/// token.
+fn parse_field(text: Option<&str>) -> Option<Table> {
+    document::parse_untrusted("the text", text?).ok()
+}
+
+/// Returns a warning about an archive command, where `key` is `get`, `put` or `mkdir`.
+///
+/// The warning never quotes the command, which may contain a token.
 pub(crate) fn command_warning(key: &str, command: &str, mounts: &[&str]) -> Option<String> {
-    of_program(command, mounts).or_else(|| of_files(key, command))
+    program_warning(command, mounts).or_else(|| placeholder_warning(key, command))
 }
 
-fn of_files(key: &str, command: &str) -> Option<String> {
+/// Warns about a bare URL, and about a command without the `{0}` and `{1}` through which stellar-core passes file
+/// names.
+fn placeholder_warning(key: &str, command: &str) -> Option<String> {
     if command.split_ascii_whitespace().next()?.contains("://") {
         return Some("it is a URL, and stellar-core runs it as a program: write curl -sf URL/{0} -o {1}".to_owned());
     }
+
     // A store without directories can have `mkdir="true"`.
-    let files: &[&str] = match key {
+    let placeholders: &[&str] = match key {
         "mkdir" if !command.contains("mkdir") => &[],
         "mkdir" => &["{0}"],
         _ => &["{0}", "{1}"],
     };
-    let missing = files.iter().find(|file| !command.contains(*file))?;
+    let missing = placeholders
+        .iter()
+        .find(|placeholder| !command.contains(*placeholder))?;
     Some(format!(
         "it lacks {missing}, so stellar-core cannot tell it the file: write {} where the paths belong",
-        files.join(" and ")
+        placeholders.join(" and ")
     ))
 }
 
-fn of_program(command: &str, mounts: &[&str]) -> Option<String> {
-    // As stellar-core does (`split` in ProcessManagerImpl.cpp).
+/// Warns about a command that expects a shell, or that writes to a path that is read-only or lost with the pod.
+fn program_warning(command: &str, mounts: &[&str]) -> Option<String> {
+    // stellar-core splits the command in the same way (`split` in `ProcessManagerImpl.cpp`).
     let words: Vec<&str> = command.split_ascii_whitespace().collect();
     let program = words.first()?.rsplit('/').next()?;
+
+    // Starting a shell explicitly works, unless its script is quoted and so gets split apart.
     let is_script = matches!(program, "sh" | "bash") && !command.contains(" -c '") && !command.contains(" -c \"");
-    let is_operator = |word: &&str| word.starts_with(['|', '>', '<', '&']) || word.ends_with(';');
-    if !is_script && (command.contains(['"', '\'', '`', '$']) || words.iter().any(is_operator)) {
+    let has_shell_syntax = command.contains(['"', '\'', '`', '$']) || words.iter().any(|word| is_shell_operator(word));
+    if has_shell_syntax && !is_script {
         return Some(
             "stellar-core splits it at blanks and runs no shell, so quotes, $, |, > and && reach the program as they are: \
              put such a command into a script of the image"
                 .to_owned(),
         );
     }
-    let written = words
-        .last()
-        .filter(|path| WRITERS.contains(&program) && path.starts_with('/'))?;
-    let is_kept = mounts
-        .iter()
-        .chain(&[pod_paths::DATA_DIR])
-        .any(|mount| Path::new(written).starts_with(mount));
-    (!is_kept).then(|| {
-        format!(
-            "only {data} and csi volumes without readOnly are writable and outlast the pod: write a path below one of them",
-            data = pod_paths::DATA_DIR
-        )
-    })
+
+    let destination = Path::new(words.last()?);
+    if !FILE_WRITING_PROGRAMS.contains(&program) || !destination.has_root() {
+        return None;
+    }
+
+    let is_persistent =
+        destination.starts_with(pod_paths::DATA_DIR) || mounts.iter().any(|mount| destination.starts_with(mount));
+    if is_persistent {
+        return None;
+    }
+    Some(format!(
+        "only {data} and csi volumes without readOnly are writable and outlast the pod: write a path below one of them",
+        data = pod_paths::DATA_DIR
+    ))
+}
+
+fn is_shell_operator(word: &str) -> bool {
+    word.starts_with(['|', '>', '<', '&']) || word.ends_with(';')
 }
 
 #[cfg(test)]
@@ -162,7 +211,7 @@ mod tests {
             ("/bin/mkdir -p /database/{0}", disk),
             ("cp {0} /tmp/{1}", disk),
         ] {
-            let found = of_program(command, &[]);
+            let found = program_warning(command, &[]);
             assert_eq!(found.is_some(), words.is_some(), "{command}");
             assert!(
                 found.unwrap_or_default().contains(words.unwrap_or_default()),

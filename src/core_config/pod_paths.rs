@@ -1,7 +1,8 @@
-//! Paths inside a validator's pod, and the arguments of `render-config` there.
+//! The layout of a validator's pod: paths, environment variables, flags and exit codes.
 //!
-//! The controller uses these paths for mounts and for the arguments of `render-config`. `render-config` itself uses
-//! none of them; it gets every path as an argument.
+//! The controller puts these values into pod templates, and the programs in the pod rely on them. `render-config`,
+//! `new-db` and `await-ledger` are init containers, which write the config, create the database and wait for a start
+//! permit. `health` and `history` are sidecars.
 
 use std::path::Path;
 
@@ -10,37 +11,47 @@ use crate::crd::PeersAs;
 use crate::labels;
 use crate::peers::NodeId;
 
+// The inputs and outputs of `render-config`.
+
 /// Mount path of the ConfigMap `{name}-config`.
 pub const BASE_DIR: &str = "/etc/stellar/base";
 /// The base config: key [`labels::BASE_CONFIG_KEY`] of that ConfigMap.
 pub const BASE_FILE: &str = "/etc/stellar/base/stellar-core.base.cfg";
-/// The user's own peers: key [`labels::OWN_PEERS_KEY`] of that ConfigMap.
+/// The user-supplied peers: key [`labels::OWN_PEERS_KEY`] of that ConfigMap.
 pub const OWN_PEERS_FILE: &str = "/etc/stellar/base/known-peers";
-/// Mount path of the known-peers ConfigMap, `optional: true`.
+/// Mount path of the ConfigMap with the peer list. The volume is optional.
 pub const PEERS_DIR: &str = "/etc/stellar/peers";
-/// The list: key [`labels::PEERS_JSON`] of that ConfigMap.
+/// The peer list: key [`labels::PEERS_JSON`] of that ConfigMap.
 pub const PEERS_FILE: &str = "/etc/stellar/peers/peers.json";
 /// Mount path of the in-memory volume with the finished config.
 pub const CONFIG_DIR: &str = "/config";
 /// The finished config, mode 0600.
 pub const CONFIG_FILE: &str = "/config/stellar-core.cfg";
+/// The connection service file for a PostgreSQL database, which `render-config` writes next to the config for `new-db`.
+pub(crate) const POSTGRES_SERVICE: &str = "pg_service.conf";
+/// The file next to the config that contains the path of an SQLite database named by a Secret. It is for the `new-db`
+/// script in pod templates of formats 4 and 5.
+pub(crate) const SQLITE_PATH: &str = "sqlite-path";
+/// Default path of a container's termination message.
+pub const REPORT_FILE: &str = "/dev/termination-log";
+/// The operator's mounts in the `render-config` container, which a volume with the seed must not overlap.
+const RENDER_CONFIG_MOUNTS: [&str; 3] = [BASE_DIR, PEERS_DIR, CONFIG_DIR];
+
+// The data volume.
+
 /// Mount path of the validator's volume, and stellar-core's working directory.
 pub const DATA_DIR: &str = "/data";
 /// stellar-core's `DATABASE` on that volume.
 pub const DATABASE: &str = "sqlite3:///data/stellar.db";
 /// The file of the database.
 pub const DATABASE_FILE: &str = "/data/stellar.db";
-/// Files that `render-config` leaves beside the config for `new-db`, if a Secret names the database: the connection
-/// service file of a PostgreSQL database, or for the script of formats 4 and 5 the path of an SQLite one.
-pub(crate) const POSTGRES_SERVICE: &str = "pg_service.conf";
-pub(crate) const SQLITE_PATH: &str = "sqlite-path";
 /// stellar-core's `BUCKET_DIR_PATH` on that volume.
 pub const BUCKET_DIR: &str = "/data/buckets";
 /// File that `new-db` writes after it has created the database.
 pub const NEW_DB_MARKER: &str = "/data/.database-created";
-/// File that `new-db` writes before it starts: a database without the other marker may be incomplete.
+/// File that `new-db` writes before it starts. Without [`NEW_DB_MARKER`], the database may then be incomplete.
 pub const NEW_DB_BEGUN: &str = "/data/.database-begun";
-/// The archive on that volume.
+/// The history archive on the volume.
 pub const HISTORY_DIR: &str = "/data/history";
 /// The same directory, relative to the volume.
 pub const HISTORY_SUBDIR: &str = "history";
@@ -48,102 +59,128 @@ pub const HISTORY_SUBDIR: &str = "history";
 pub const HISTORY_STATE: &str = "/data/history/.well-known/stellar-history.json";
 /// File that `new-hist` writes before it starts: an archive without a state file may be incomplete.
 pub const NEW_HIST_BEGUN: &str = "/data/.history-begun";
-/// The file that says that the ledger on the volume was compared with those of its network.
+/// File that records that the ledger on the volume has been compared with the rest of the network.
 pub(crate) const LEDGER_MARKER: &str = "/data/.ledger-compared";
-/// The directory with the copy of this program, and the same relative to the pod's scratch volume.
+
+// The copy of the operator's executable, which runs in containers that use the stellar-core image.
+
+/// The directory with the executable and its libraries.
 pub(crate) const PROGRAM_DIR: &str = "/tmp/.stellar-operator";
+/// The same directory, relative to the pod's scratch volume.
 pub(crate) const PROGRAM_SUBDIR: &str = ".stellar-operator";
-/// The names of the program and of its dynamic loader there.
+/// The file name of the executable.
 pub(crate) const PROGRAM: &str = "stellar-operator";
+/// The file name of the executable's dynamic loader.
 pub(crate) const LOADER: &str = "loader";
-/// The variables of `spec.env` that would load the image's libraries into this program. The template prefixes their names,
-/// and the program gives them back to its children.
+/// Variables in `spec.env` that would load the image's libraries into the operator's executable.
 pub(crate) const LOADER_ENV: [&str; 2] = ["LD_PRELOAD", "LD_AUDIT"];
+/// The pod template hides the [`LOADER_ENV`] variables behind this prefix. They are restored for child processes.
 pub(crate) const CHILD_ENV_PREFIX: &str = "STELLAR_CORE_";
-/// The document that the containers of a pod pass on.
+/// The file in which each container passes its findings to the next.
 pub(crate) const HANDOVER: &str = "/tmp/.stellar-operator/handover.json";
-/// Mount path of the pod's annotations with its order, and the names of the two files.
+
+// The pod's metadata, mounted as files. Unlike environment variables, files cannot be overridden by `spec.env`.
+
+/// Mount path of the files that control the validator's start.
 pub(crate) const START_DIR: &str = "/etc/stellar/start";
+/// The start permit.
 pub(crate) const PERMIT_FILE: &str = "order.json";
+/// The peer list that accompanies the start permit.
 pub(crate) const PERMIT_PEERS_FILE: &str = "peers.json";
-/// Files there with the pod's uid, and its annotations [`labels::VOLUME`] and [`labels::EMPTY_DATABASE`]. The user's
-/// environment could replace a variable.
+/// The pod's UID.
 pub(crate) const UID_FILE: &str = "uid";
+/// The annotation [`labels::VOLUME`].
 pub(crate) const VOLUME_FILE: &str = "volume";
+/// The annotation [`labels::EMPTY_DATABASE`].
 pub(crate) const EMPTY_DATABASE_FILE: &str = "empty-database";
-/// Files that `await-ledger` leaves beside the config: the config of a run that replaces the saved vote, and that of
-/// `stellar-core catchup`.
-pub(crate) const FORGET_VOTE_CONFIG: &str = "forget-vote.cfg";
-pub(crate) const CATCHUP_CONFIG: &str = "catchup.cfg";
-/// Environment variables of `await-ledger`: the annotation [`labels::VOLUME`], and the pod's uid.
+/// Mount path of [`UPGRADES_FILE`].
+pub(crate) const UPGRADES_DIR: &str = "/etc/stellar/upgrades";
+/// The upgrades that the validator should vote for.
+pub(crate) const UPGRADES_FILE: &str = "upgrades.json";
+
+// The inputs and outputs of `await-ledger`.
+
+/// Environment variable with the annotation [`labels::VOLUME`].
 pub(crate) const VOLUME_ENV: &str = "STELLAR_VOLUME";
+/// Environment variable with the pod's UID.
 pub(crate) const POD_UID_ENV: &str = "POD_UID";
-/// Flag of `render-config` in a pod whose `history` sidecar serves [`PEERS_ARCHIVE_PATH`].
-pub(crate) const PEERS_ARCHIVE_FLAG: &str = "--peers-archive";
-/// Path on the `history` sidecar below which it serves the files of the members.
+/// The config for a short run that discards stellar-core's saved vote. It is written next to the main config.
+pub(crate) const FORGET_VOTE_CONFIG: &str = "forget-vote.cfg";
+/// The config for `stellar-core catchup`. It is written next to the main config.
+pub(crate) const CATCHUP_CONFIG: &str = "catchup.cfg";
+
+// The HTTP routes of the sidecars.
+
+/// Path on the `history` sidecar below which it serves the archives of the group's members.
 pub(crate) const PEERS_ARCHIVE_PATH: &str = "/peers";
 /// Path on the `history` sidecar that returns 200 once a member has published a checkpoint.
 pub(crate) const CHECKPOINT_PATH: &str = "/checkpoint";
-/// Mount path of the pod's annotation with its upgrades, and the name of the file.
-pub(crate) const UPGRADES_DIR: &str = "/etc/stellar/upgrades";
-pub(crate) const UPGRADES_FILE: &str = "upgrades.json";
 /// Path on the `health` sidecar that returns 200 while the validator votes.
 pub const VOTING_PATH: &str = "/voting";
 /// Path on the `health` sidecar that returns 200 while stellar-core accepts its peers.
 pub const LISTENING_PATH: &str = "/listening";
-/// Default path of a container's termination message.
-pub const REPORT_FILE: &str = "/dev/termination-log";
-/// Directories that are mounted in the container that reads the seed's file.
-const MOUNTED: [&str; 3] = [BASE_DIR, PEERS_DIR, CONFIG_DIR];
+
+// The environment and flags of `render-config`.
+
 /// Environment variable of `render-config` with the seed, from the pod's own Secret reference.
 pub const SEED_ENV: &str = "STELLAR_CORE_SEED";
 /// Environment variable of `render-config` with stellar-core's `DATABASE`, if external.
 pub const DATABASE_ENV: &str = "STELLAR_CORE_DATABASE";
-/// Flag of `render-config` with the path of the seed's file.
-pub const SEED_FILE_FLAG: &str = "--seed-file";
-/// Flag of `render-config` in a pod that only reports its public key: the quorum set of its group is not made yet.
-pub const ONLY_KEY_FLAG: &str = "--only-report-key";
-/// Flag of `render-config` beside [`ONLY_KEY_FLAG`], in a pod whose next container holds it.
-pub(crate) const SUCCEED_FLAG: &str = "--succeed";
-/// Flag of `render-config` with the quorum set that the base config must have.
-pub const QUORUM_FLAG: &str = "--quorum-set";
-/// The exit code of `render-config` with the flag [`ONLY_KEY_FLAG`] alone (`EX_TEMPFAIL` of `sysexits.h`).
-pub const KEY_REPORTED: u8 = 75;
-/// The exit code with which a container keeps its pod from starting (`EX_CONFIG`). Its message says why.
-pub(crate) const BLOCKED_EXIT_CODE: u8 = 78;
 /// Environment variable of `render-config` with the pod's IP (`status.podIP`), to keep the validator out of its own
 /// list of peers.
 pub const POD_IP_ENV: &str = "POD_IP";
-
 /// Environment variable of `render-config` with the pod's name (`metadata.name`): only the first pod of a StatefulSet
 /// starts.
 pub const POD_NAME_ENV: &str = "POD_NAME";
+/// Flag of `render-config` with the path of the seed's file.
+pub const SEED_FILE_FLAG: &str = "--seed-file";
+/// Flag of `render-config` in a pod whose `history` sidecar serves [`PEERS_ARCHIVE_PATH`].
+pub(crate) const PEERS_ARCHIVE_FLAG: &str = "--peers-archive";
+/// Flag that makes `render-config` only report the public key, because the group's quorum set is not generated yet.
+pub const ONLY_KEY_FLAG: &str = "--only-report-key";
+/// Flag that makes [`ONLY_KEY_FLAG`] exit successfully, in a pod whose next container waits for the quorum set.
+pub(crate) const SUCCEED_FLAG: &str = "--succeed";
+/// Flag of `render-config` with the fingerprint of the quorum set that the base config must have.
+pub const QUORUM_FLAG: &str = "--quorum-set";
 
-/// The directory of the seed's file, the mount path of its volume. Fails if no volume can be mounted there; the message
-/// says how to fix it.
+// Exit codes.
+
+/// The exit code of `render-config` with the flag [`ONLY_KEY_FLAG`] alone (`EX_TEMPFAIL` of `sysexits.h`).
+pub const KEY_REPORTED: u8 = 75;
+/// The exit code with which a container blocks its pod's start (`EX_CONFIG`). The termination message has the reason.
+pub(crate) const BLOCKED_EXIT_CODE: u8 = 78;
+
+/// Returns the directory of the seed's file, which is where the seed's volume is mounted.
+///
+/// Fails with a message for the user if no volume can be mounted there.
 pub fn seed_dir(file: &str) -> Result<&str, String> {
     let dir = file.rsplit_once('/').map_or("", |(dir, _)| dir);
-    let plain = |part: &str| !matches!(part, "" | "." | "..");
-    let whole = file.strip_prefix('/').is_some_and(|path| path.split('/').all(plain));
-    if !whole || dir.is_empty() || file.contains(':') {
+    let is_clean_absolute_path = file
+        .strip_prefix('/')
+        .is_some_and(|path| path.split('/').all(|part| !matches!(part, "" | "." | "..")));
+    if !is_clean_absolute_path || dir.is_empty() || file.contains(':') {
         return Err(format!(
             "{file:?} is not the path of a file in a directory of its own: write one without :, . and .., for example \
              /mnt/secrets/seed"
         ));
     }
-    let within = |outer: &str, inner: &str| Path::new(inner).starts_with(outer);
-    match MOUNTED.iter().find(|other| within(other, dir) || within(dir, other)) {
-        Some(other) => Err(format!(
-            "{dir} cannot hold it, for the operator mounts {other}: write another path, for example /mnt/secrets/seed"
-        )),
-        None => Ok(dir),
+
+    for other in RENDER_CONFIG_MOUNTS {
+        if Path::new(dir).starts_with(other) || Path::new(other).starts_with(dir) {
+            return Err(format!(
+                "{dir} cannot hold it, for the operator mounts {other}: write another path, for example /mnt/secrets/seed"
+            ));
+        }
     }
+
+    Ok(dir)
 }
 
-/// The arguments of `render-config` in a pod of this validator.
+/// Returns the arguments of `render-config` for a validator's pod.
 ///
-/// `seed_file` is the path of the seed, if it is not in [`SEED_ENV`] (`keySource: KMS`); `version` is that of its
-/// stellar-core. With `group`, the config contains the archives of its group, including its own.
+/// `seed_file` is set if the seed comes from a file (`keySource: KMS`) instead of [`SEED_ENV`]. `version` is
+/// stellar-core's image tag. `group` is set if the validator publishes to its volume and reads the archives of its
+/// group.
 pub fn render_config_args(
     node: &NodeId,
     seed_file: Option<&str>,
@@ -157,6 +194,7 @@ pub fn render_config_args(
     args.extend(["--base", BASE_FILE]);
     args.extend(["--own-peers", OWN_PEERS_FILE]);
     args.extend(["--peers", PEERS_FILE]);
+
     if let Some(file) = seed_file {
         args.extend([SEED_FILE_FLAG, file]);
     }
@@ -168,12 +206,13 @@ pub fn render_config_args(
     if let Some(GroupArchives { dir, cluster_domain }) = group {
         args.extend(["--history-dir", dir, "--cluster-domain", cluster_domain]);
     }
+
     args.extend(["--out", CONFIG_FILE]);
     args.extend(["--report", REPORT_FILE]);
     args.into_iter().map(str::to_owned).collect()
 }
 
-/// The arguments of the `health` sidecar in a pod of this validator. `alone`: the validator is its own quorum.
+/// Returns the arguments of the `health` sidecar. `alone` is `true` if the validator is a quorum by itself.
 pub fn health_args(node: &NodeId, peer_port: u16, cluster_domain: &str, alone: bool) -> Vec<String> {
     let mut args = vec![
         "health".to_owned(),
@@ -196,7 +235,7 @@ pub fn health_args(node: &NodeId, peer_port: u16, cluster_domain: &str, alone: b
     args
 }
 
-/// The arguments of the `history` sidecar.
+/// Returns the arguments of the `history` sidecar.
 pub fn history_args() -> Vec<String> {
     [
         "history",

@@ -1,39 +1,93 @@
-//! A bounded list of error messages about a config.
+//! Collects the error messages about a config.
+//!
+//! A short config can have a very large number of problems. To bound memory, only the first messages are kept, and the
+//! rest are counted.
 
-const MOST: usize = 200;
+const MAX_PROBLEMS: usize = 200;
 
-/// The first problems, and the number of the others. A short text can have very many, and each is a sentence.
+/// An error message, and the field of the StellarNode that causes it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Problem {
+    pub field: &'static str,
+    pub message: String,
+}
+
+/// A bounded list of error messages.
 #[derive(Debug, Default)]
 pub(crate) struct Problems {
-    first: Vec<String>,
-    more: usize,
+    entries: Vec<Entry>,
+    /// The number of problems that did not fit.
+    omitted: usize,
+}
+
+#[derive(Debug)]
+struct Entry {
+    /// The StellarNode field to correct. Most checks see only TOML, and leave the field to their caller.
+    field: Option<&'static str>,
+    message: String,
 }
 
 impl Problems {
-    pub(crate) fn push(&mut self, problem: impl Into<String>) {
-        if self.first.len() < MOST {
-            self.first.push(problem.into());
-        } else {
-            self.more += 1;
+    pub(crate) fn push(&mut self, message: impl Into<String>) {
+        self.push_entry(Entry {
+            field: None,
+            message: message.into(),
+        });
+    }
+
+    /// Adds a problem that must be corrected in a particular field of the StellarNode.
+    pub(super) fn push_for_field(&mut self, field: &'static str, message: impl Into<String>) {
+        self.push_entry(Entry {
+            field: Some(field),
+            message: message.into(),
+        });
+    }
+
+    /// Adds the problems of `other`, keeping their fields.
+    pub(super) fn append(&mut self, other: Self) {
+        for entry in other.into_entries() {
+            self.push_entry(entry);
         }
     }
 
-    /// Number of all problems, kept or not.
+    /// Returns the number of problems, including the omitted ones.
     pub(crate) fn len(&self) -> usize {
-        self.first.len() + self.more
+        self.entries.len() + self.omitted
     }
 
     pub(crate) fn is_empty(&self) -> bool {
-        self.first.is_empty()
+        self.entries.is_empty()
     }
 
-    /// The kept problems, and a last line with the number of the others.
+    /// Returns the messages, followed by a summary if any were omitted.
     pub(crate) fn into_vec(self) -> Vec<String> {
-        let Self { mut first, more } = self;
-        if more > 0 {
-            first.push(format!("and {more} more problems: fix these first"));
+        self.into_entries().map(|entry| entry.message).collect()
+    }
+
+    /// Like [`Self::into_vec`], but with each problem's field. Problems without a field are assigned to `default`.
+    pub(super) fn with_default_field(self, default: &'static str) -> Vec<Problem> {
+        self.into_entries()
+            .map(|entry| Problem {
+                field: entry.field.unwrap_or(default),
+                message: entry.message,
+            })
+            .collect()
+    }
+
+    fn push_entry(&mut self, entry: Entry) {
+        if self.entries.len() < MAX_PROBLEMS {
+            self.entries.push(entry);
+        } else {
+            self.omitted += 1;
         }
-        first
+    }
+
+    fn into_entries(mut self) -> impl Iterator<Item = Entry> {
+        if self.omitted > 0 {
+            let message = format!("and {} more problems: fix these first", self.omitted);
+            self.entries.push(Entry { field: None, message });
+        }
+        self.entries.into_iter()
     }
 }
 
@@ -62,8 +116,8 @@ mod tests {
         let problems: Problems = (0..1000).map(|number| number.to_string()).collect();
         assert_eq!(problems.len(), 1000);
         let told = problems.into_vec();
-        assert_eq!((told.len(), told[0].as_str()), (MOST + 1, "0"));
-        assert_eq!(told[MOST], "and 800 more problems: fix these first");
+        assert_eq!((told.len(), told[0].as_str()), (MAX_PROBLEMS + 1, "0"));
+        assert_eq!(told[MAX_PROBLEMS], "and 800 more problems: fix these first");
         assert_eq!(Problems::default().into_vec(), [""; 0]);
     }
 }

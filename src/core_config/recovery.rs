@@ -1,6 +1,11 @@
-//! A rendered `stellar-core.cfg`, changed for one start after the volumes of its network were compared.
+//! Derives temporary variants of a rendered `stellar-core.cfg`, for starting a validator during a recovery.
 //!
-//! Pure. The texts contain a seed; no error does.
+//! After the volumes of a private network have been compared, a start permit may tell a pod to follow one other
+//! validator, to discard its saved vote, or to run `stellar-core catchup` first. Each of these needs a modified config
+//! for one run.
+//!
+//! A *target* is the argument of `stellar-core catchup`. It has the form `LEDGER/COUNT`, where `COUNT` is the number of
+//! ledgers to replay. The configs contain the seed, but no error does.
 
 use toml::{Table, Value};
 
@@ -11,11 +16,13 @@ use crate::ledger::Ledger;
 use crate::ledger::start::{Role, Source, StartPermit};
 use crate::peers::{NodeId, PeerList};
 
-/// Ledgers of a checkpoint. The 8 of accelerated time divide it.
-const CHECKPOINT: u32 = 64;
+const LEDGERS_PER_CHECKPOINT: u32 = 64;
+/// This divides the normal length, so a normal checkpoint is also a checkpoint with accelerated time.
+const LEDGERS_PER_ACCELERATED_CHECKPOINT: u32 = 8;
 
-/// Most ledgers that a validator takes from its peers, which send at most 100 (`LEDGER_VALIDITY_BRACKET`).
-const FROM_PEERS: u32 = 90;
+/// How far a validator may lag and still catch up from its peers, which send at most 100 ledgers
+/// (`LEDGER_VALIDITY_BRACKET`).
+const MAX_LEDGERS_FROM_PEERS: u32 = 90;
 
 /// A config that `render-config` wrote.
 #[derive(Clone)]
@@ -39,7 +46,7 @@ impl RenderedConfig {
         self.0.get("NETWORK_PASSPHRASE")?.as_str()
     }
 
-    /// It may contain a password.
+    /// Returns the database's connection string, which may contain a password.
     pub(crate) fn database(&self) -> &str {
         self.0.get("DATABASE").and_then(Value::as_str).unwrap_or_default()
     }
@@ -48,32 +55,36 @@ impl RenderedConfig {
         archives::has_volume_archive(&self.0)
     }
 
-    /// The archives that it writes by the user's commands, each with its name.
+    /// Returns the name and commands of each archive that the validator publishes to with the user's commands.
     pub(crate) fn external_archives(&self) -> impl Iterator<Item = (String, HistoryCommands)> {
         archives::external_archives(&self.0)
     }
 
+    /// Splits `NODE_SEED` into the seed and its optional alias. The alias keeps its leading space.
     fn seed_and_alias(&self) -> (&str, &str) {
         let text = self.0.get("NODE_SEED").and_then(Value::as_str).unwrap_or_default();
         text.split_at(text.find(' ').unwrap_or(text.len()))
     }
 
-    /// Adds the other members of a list to the peers.
+    /// Adds the valid addresses of the peer list's members, other than `node`, to the config's peers.
     pub(crate) fn add_peers(&mut self, list: &PeerList, node: &NodeId, peers_as: PeersAs) {
-        let listed = list.others(node).filter_map(|member| member.address.as_deref());
-        let usable = listed.filter(|listed| address::problem(listed).is_none());
-        self.extend(peers_key(peers_as), usable.map(address::to_absolute));
+        let addresses = list
+            .others(node)
+            .filter_map(|member| member.address.as_deref())
+            .filter(|peer| address::problem(peer).is_none())
+            .map(address::to_absolute);
+        self.append_unique(peers_key(peers_as), addresses);
     }
 
     /// Makes the validator trust only this key. `[QUORUM_SET]` takes precedence over `[[VALIDATORS]]`.
     pub(crate) fn trust_only(&mut self, key: &str) {
-        // Other settings may use the names that the old set gave.
+        // Other settings may refer to names that the old set defined, so move those definitions to `NODE_NAMES`.
         let mut names = Vec::new();
-        self.0
-            .get("QUORUM_SET")
-            .into_iter()
-            .for_each(|set| named(set, &mut names));
-        self.extend("NODE_NAMES", names.into_iter());
+        if let Some(old_set) = self.0.get("QUORUM_SET") {
+            collect_named_keys(old_set, &mut names);
+        }
+        self.append_unique("NODE_NAMES", names.into_iter());
+
         let set = Table::from_iter([
             ("THRESHOLD_PERCENT".to_owned(), Value::Integer(100)),
             ("VALIDATORS".to_owned(), Value::Array(vec![key.into()])),
@@ -83,73 +94,90 @@ impl RenderedConfig {
         self.set("FAILURE_SAFETY", 0);
     }
 
-    /// The config of a short run that replaces the saved vote for the open ledger, and closes none.
+    /// Returns the config for a short run that overwrites the validator's saved vote without closing a ledger.
     ///
-    /// stellar-core restores its last messages at each start (`HerderImpl::restoreSCPState`) and keeps one record for
-    /// each ledger. Under the seed `stranger` it ignores them, and its first own vote overwrites that record. It has no
-    /// peers and needs the vote of `absent`.
-    pub(crate) fn for_forgetting_vote(&self, stranger: &Seed, absent: &Seed) -> Self {
+    /// stellar-core saves its consensus messages in one record per ledger, and restores them at startup
+    /// (`HerderImpl::restoreSCPState`). Under `temporary_seed` it ignores the saved messages, and its first vote
+    /// overwrites the record. No ledger can close, because the run has no peers and needs the vote of
+    /// `absent_validator`.
+    pub(crate) fn for_forgetting_vote(&self, temporary_seed: &Seed, absent_validator: &Seed) -> Self {
+        let (_, alias) = self.seed_and_alias();
+
         let mut config = self.clone();
-        config.set("NODE_SEED", format!("{}{}", stranger.expose(), self.seed_and_alias().1));
-        config.trust_only(absent.public_key());
+        config.set("NODE_SEED", format!("{}{alias}", temporary_seed.expose()));
+        config.trust_only(absent_validator.public_key());
         config.set("RUN_STANDALONE", true);
-        // Those of the user are meant for the validator.
+        // The user's startup commands are meant for the real validator.
         config.0.remove("COMMANDS");
         config
     }
 
-    /// The argument and the config of a `stellar-core catchup` before the start; `None` if the peers are enough.
+    /// Returns the target and config for a `stellar-core catchup` before the start, or `None` if none is needed.
     ///
-    /// A halted network closes no further checkpoint, for which a running stellar-core would wait. And peers send their
-    /// oldest 100 slots, so stellar-core 27 can latch onto one that is too far below the present slot to hear that. It then
-    /// advances one slot in 35 s (`HerderImpl::sendSCPStateToPeer`, `recvSCPEnvelope`, `herderOutOfSync`).
-    pub(crate) fn catchup(&self, order: &StartPermit, cluster_domain: &str) -> Option<(String, Self)> {
-        let own = order.ledger?;
-        let (newest, config) = match &order.role {
-            Role::Restore(_) => return None,
+    /// A running stellar-core cannot be relied on to close a large gap, for two reasons:
+    ///
+    /// - It waits for the next checkpoint, which a halted network never reaches.
+    /// - Peers send the oldest 100 ledgers that they remember. stellar-core 27 can start tracking one that is too far
+    ///   behind to accept messages for the current ledger, and then advances only one ledger every 35 seconds
+    ///   (`HerderImpl::sendSCPStateToPeer`, `recvSCPEnvelope`, `herderOutOfSync`).
+    pub(crate) fn catchup(&self, permit: &StartPermit, cluster_domain: &str) -> Option<(String, Self)> {
+        let local = permit.ledger?;
+        let replay_all = document::is_enabled(&self.0, "CATCHUP_COMPLETE");
+
+        match &permit.role {
+            // A restore runs its own catchup.
+            Role::Restore(_) => None,
+            // The source has restored a checkpoint, so catch up to exactly that ledger, however small the gap is.
             Role::Follow(source) if source.restored => {
-                return Some((
-                    target_at(source.ledger?, false),
-                    self.catching_up_with(source, cluster_domain),
-                ));
+                let target = format_target(source.ledger?, false);
+                Some((target, self.catching_up_with(source, cluster_domain)))
             }
             Role::Follow(
                 source @ Source {
                     ledger: Some(newest), ..
                 },
-            ) => (*newest, self.catching_up_with(source, cluster_domain)),
-            _ => (
-                order.reached.filter(|reached| is_too_far_behind(own, *reached))?,
-                self.clone(),
-            ),
-        };
-        let is_complete = self.0.get("CATCHUP_COMPLETE").and_then(Value::as_bool) == Some(true);
-        Some((catchup_target(own, newest, is_complete)?, config))
+            ) => {
+                let target = catchup_target(local, *newest, replay_all)?;
+                Some((target, self.catching_up_with(source, cluster_domain)))
+            }
+            // Without a source ledger, compare with the ledger that the network is known to have reached.
+            _ => {
+                let newest = permit.reached?;
+                if !is_too_far_behind(local, newest) {
+                    return None;
+                }
+                let target = catchup_target(local, newest, replay_all)?;
+                Some((target, self.clone()))
+            }
+        }
     }
 
-    /// The argument and the config of the `stellar-core catchup` to a checkpoint of the archive on the volume.
+    /// Returns the target and config for catching up to `checkpoint` from the archive on the volume.
     pub(crate) fn restore_from_volume(&self, checkpoint: u32) -> (String, Self) {
         let mut config = self.clone();
         archives::catch_up_from_volume(&mut config.0);
-        (target_at(checkpoint, false), config)
+        (format_target(checkpoint, false), config)
     }
 
-    /// The same for an external archive, from ledger `own`.
+    /// Returns the target and config for catching up from ledger `local` to `checkpoint`, from an external archive.
     ///
-    /// stellar-core would publish each checkpoint that it replays, and set the archive's state back meanwhile. So it may
-    /// publish only if the volume has begun that very checkpoint: its files must be completed, as in [`target_at`].
-    pub(crate) fn restore_from_external(&self, archive: &str, own: u32, checkpoint: u32) -> (String, Self) {
-        let is_accelerated = self
-            .0
-            .get("ARTIFICIALLY_ACCELERATE_TIME_FOR_TESTING")
-            .and_then(Value::as_bool);
-        let length = if is_accelerated == Some(true) { 8 } else { CHECKPOINT };
+    /// stellar-core would publish each checkpoint that it replays, and so temporarily rewind the archive's state.
+    /// Publishing therefore stays on only if the volume has already begun `checkpoint`, whose files must be completed
+    /// (see [`format_target`]).
+    pub(crate) fn restore_from_external(&self, archive: &str, local: u32, checkpoint: u32) -> (String, Self) {
+        let checkpoint_length = if document::is_enabled(&self.0, "ARTIFICIALLY_ACCELERATE_TIME_FOR_TESTING") {
+            LEDGERS_PER_ACCELERATED_CHECKPOINT
+        } else {
+            LEDGERS_PER_CHECKPOINT
+        };
+        let keep_publishing = checkpoint.saturating_sub(local) <= checkpoint_length;
+
         let mut config = self.clone();
-        archives::catch_up_from_external(&mut config.0, archive, checkpoint.saturating_sub(own) <= length);
-        (target_at(checkpoint, false), config)
+        archives::catch_up_from_external(&mut config.0, archive, keep_publishing);
+        (format_target(checkpoint, false), config)
     }
 
-    /// The same config, which reads the archive of the source alone if that has one.
+    /// Returns a copy of the config that catches up from the source's archive, if the source has an archive.
     fn catching_up_with(&self, source: &Source, cluster_domain: &str) -> Self {
         let mut config = self.clone();
         if let Some(port) = source.history {
@@ -162,46 +190,55 @@ impl RenderedConfig {
         self.0.insert(key.to_owned(), value.into());
     }
 
-    /// Adds texts to an array, each once.
-    fn extend(&mut self, key: &str, texts: impl Iterator<Item = String>) {
-        let mut all = self.0.get(key).and_then(Value::as_array).cloned().unwrap_or_default();
-        for text in texts.map(Value::String) {
-            if !all.contains(&text) {
-                all.push(text);
+    /// Appends the strings that the array at `key` does not yet contain.
+    fn append_unique(&mut self, key: &str, strings: impl Iterator<Item = String>) {
+        let mut items = self.0.get(key).and_then(Value::as_array).cloned().unwrap_or_default();
+        for text in strings.map(Value::String) {
+            if !items.contains(&text) {
+                items.push(text);
             }
         }
-        if !all.is_empty() {
-            self.set(key, all);
+        if !items.is_empty() {
+            self.set(key, items);
         }
     }
 }
 
 /// Collects the members of a quorum set that have the form `G… name`.
-fn named(set: &Value, names: &mut Vec<String>) {
+fn collect_named_keys(set: &Value, names: &mut Vec<String>) {
     match set {
         Value::String(text) if text.split_ascii_whitespace().nth(1).is_some() => names.push(text.clone()),
-        Value::Array(items) => items.iter().for_each(|item| named(item, names)),
-        Value::Table(table) => table.values().for_each(|value| named(value, names)),
+        Value::Array(items) => items.iter().for_each(|item| collect_named_keys(item, names)),
+        Value::Table(table) => table.values().for_each(|value| collect_named_keys(value, names)),
         _ => {}
     }
 }
 
-/// Whether its peers cannot bring a validator to the newest ledger.
-pub(crate) fn is_too_far_behind(own: Ledger, newest: u32) -> bool {
-    newest.saturating_sub(own.number) > FROM_PEERS
+/// Returns `true` if a validator at ledger `local` needs an archive to reach `newest`, because its peers cannot send
+/// enough.
+pub(crate) fn is_too_far_behind(local: Ledger, newest: u32) -> bool {
+    newest.saturating_sub(local.number) > MAX_LEDGERS_FROM_PEERS
 }
 
-/// The argument of `stellar-core catchup` for the last checkpoint; `None` if the peers are enough.
-fn catchup_target(own: Ledger, newest: u32, is_complete: bool) -> Option<String> {
-    let checkpoint = (newest.saturating_add(1) / CHECKPOINT * CHECKPOINT).checked_sub(1)?;
-    let is_far = own.is_genesis() || is_too_far_behind(own, newest);
-    (is_far && own.number < checkpoint).then(|| target_at(checkpoint, is_complete))
+/// Returns the target for the last checkpoint up to `newest`, or `None` if the validator can catch up from its peers.
+fn catchup_target(local: Ledger, newest: u32, replay_all: bool) -> Option<String> {
+    // Checkpoints end at ledgers 63, 127, 191 and so on.
+    let completed_checkpoints = newest.saturating_add(1) / LEDGERS_PER_CHECKPOINT;
+    let checkpoint = (completed_checkpoints * LEDGERS_PER_CHECKPOINT).checked_sub(1)?;
+
+    let needs_archive = local.is_genesis() || is_too_far_behind(local, newest);
+    if !needs_archive || local.number >= checkpoint {
+        return None;
+    }
+    Some(format_target(checkpoint, replay_all))
 }
 
-/// The first checkpoint is replayed. `new-db` has begun its files, and stellar-core does not start if those end before
-/// its last ledger (`CheckpointBuilder::cleanup`).
-fn target_at(checkpoint: u32, is_complete: bool) -> String {
-    let replayed = if is_complete || checkpoint < CHECKPOINT {
+/// Formats the target for `checkpoint`.
+///
+/// A network's first checkpoint is always replayed. `new-db` has begun that checkpoint's files, and stellar-core does
+/// not start if they end before its last ledger (`CheckpointBuilder::cleanup`).
+fn format_target(checkpoint: u32, replay_all: bool) -> String {
+    let replayed = if replay_all || checkpoint < LEDGERS_PER_CHECKPOINT {
         "max"
     } else {
         "0"

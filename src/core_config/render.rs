@@ -1,6 +1,7 @@
-//! Base config, seed and peers → `stellar-core.cfg`.
+//! Renders the final `stellar-core.cfg` by adding the seed, the peers and the database to the base config.
 //!
-//! Pure: same input, same bytes. Only the resulting text contains the seed.
+//! The base config comes from a ConfigMap and has no secrets, so this step runs inside the validator's pod. The same
+//! input always produces the same bytes. The seed appears only in the result, never in an error.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -27,7 +28,7 @@ pub enum Database<'a> {
     OnVolume,
     /// A connection string from a Secret. No message quotes it, since it may contain a password.
     Given(&'a str),
-    /// A connection string that only the pod may read.
+    /// A connection string exists, but the caller may not read it. This is for previews.
     Withheld,
 }
 
@@ -44,8 +45,10 @@ impl fmt::Debug for Database<'_> {
 /// The inputs of a config, except the seed.
 #[derive(Debug)]
 pub struct Sources<'a> {
+    /// The base config, as TOML.
     pub base: &'a str,
     pub node: &'a NodeId,
+    /// The user-supplied peers from `knownPeers`.
     pub own_peers: &'a [String],
     /// The discovered peers, if there is a list.
     pub list: Option<&'a PeerList>,
@@ -53,17 +56,16 @@ pub struct Sources<'a> {
     pub pod_ip: Option<Ipv4Addr>,
     pub peers_as: PeersAs,
     pub database: Database<'a>,
+    /// The config keys that the validator's version of stellar-core knows.
     pub keys: Keys,
-    /// The archives of its group, if it uses them.
+    /// Set if the validator publishes to its volume and reads the archives of its group.
     pub archives: Option<GroupArchives<'a>>,
 }
 
 /// Renders the complete config of a validator.
 ///
-/// The validator's own address is removed from the peers, both the user's and the discovered ones: by its record in the
-/// list, its DNS name, or its pod's IP. One base config serves a whole group, so the validator's own `[[VALIDATORS]]`
-/// entry is dropped, and `$self` becomes an alias of the seed if it is used. Fails if stellar-core would refuse the
-/// result; no error contains the seed.
+/// A whole group can share the same settings, so the validator is removed from its own peers and from `[[VALIDATORS]]`.
+/// If the config uses `$self`, the seed is given that alias. Fails if stellar-core would refuse the result.
 pub fn render(sources: &Sources<'_>, seed: &Seed) -> Result<String, ConfigError> {
     render_with(sources, PeerArchives::Listed(sources.node, sources.list), seed)
 }
@@ -74,19 +76,22 @@ pub(crate) fn render_with(
     members: PeerArchives<'_>,
     seed: &Seed,
 ) -> Result<String, ConfigError> {
-    let own = seed.public_key();
-    let mut config = compose(sources, members, Some(own))?;
+    let own_key = seed.public_key();
+    let mut config = compose(sources, members, Some(own_key))?;
+
     let alias = if contains_string(&config, "$self") { " self" } else { "" };
     config.insert(
         "NODE_SEED".to_owned(),
         Value::String(format!("{}{alias}", seed.expose())),
     );
-    checked(&config, Some(own), sources.keys)?;
+
+    validate(&config, Some(own_key), sources.keys)?;
     Ok(document::write(&config))
 }
 
-/// The same file without `NODE_SEED`, for readers without access to the seed. Without the public key, the validator's
-/// own `[[VALIDATORS]]` entry stays in it.
+/// Like [`render`], but leaves out `NODE_SEED`, for callers without access to the seed.
+///
+/// Without `public_key`, the validator's own `[[VALIDATORS]]` entry cannot be identified and stays in the result.
 pub fn preview(sources: &Sources<'_>, public_key: Option<&str>) -> Result<String, ConfigError> {
     preview_with(sources, PeerArchives::Listed(sources.node, sources.list), public_key)
 }
@@ -98,25 +103,30 @@ pub(crate) fn preview_with(
     public_key: Option<&str>,
 ) -> Result<String, ConfigError> {
     let mut config = compose(sources, members, public_key)?;
-    let withheld = matches!(sources.database, Database::Withheld);
-    if withheld {
+
+    let is_withheld = matches!(sources.database, Database::Withheld);
+    if is_withheld {
         set_postgres_placeholder(&mut config);
     }
-    checked(&config, public_key, sources.keys)?;
-    if withheld {
+    validate(&config, public_key, sources.keys)?;
+    if is_withheld {
         config.remove("DATABASE");
     }
+
     Ok(document::write(&config))
 }
 
-/// The problems in the pod of a validator that the quorum set itself names: one text often serves a whole group, and
-/// the pod leaves its own entry out. Only the entry with this NAME counts, or any of the validator's home domain. None
-/// if there is no such entry, or nothing can be rendered at all.
+/// Returns the problems that appear if the validator is listed in its own quorum set, so that its pod removes that
+/// entry.
+///
+/// The entry is assumed to be the one called `name`, or, without a name, any entry in the validator's home domain. The
+/// result is empty if there is no such entry, or if the base config cannot be built.
 pub fn problems_as_listed(config: &ValidatorConfig, network: &str, version: &str, name: Option<&str>) -> Vec<String> {
     let Ok(base) = config_of(config, network, version) else {
         return Vec::new();
     };
     let document = document::parse("the base config", &base).unwrap_or_default();
+
     let sources = Sources {
         base: &base,
         node: &NodeId::new("", ""),
@@ -124,64 +134,78 @@ pub fn problems_as_listed(config: &ValidatorConfig, network: &str, version: &str
         list: None,
         pod_ip: None,
         peers_as: config.peers_as(),
-        database: config
-            .database
-            .as_ref()
-            .map_or(Database::OnVolume, |_| Database::Withheld),
+        database: match config.database {
+            Some(_) => Database::Withheld,
+            None => Database::OnVolume,
+        },
         keys: Keys::of(version),
-        archives: (publishes(config, &Network::parse(network)) == Publish::Volume).then_some(archives::IN_POD),
+        archives: match publishes(config, &Network::parse(network)) {
+            Publish::Volume => Some(archives::IN_POD),
+            Publish::Commands | Publish::None => None,
+        },
     };
-    let refused = representative_members(&document, name).find_map(|key| match preview(&sources, Some(key)) {
-        Err(ConfigError::Refused(problems)) => Some(problems),
-        Ok(_) | Err(_) => None,
-    });
-    refused.unwrap_or_default()
+
+    for key in representative_members(&document, name) {
+        if let Err(ConfigError::Refused(problems)) = preview(&sources, Some(key)) {
+            return problems;
+        }
+    }
+    Vec::new()
 }
 
 /// Builds everything except the seed.
-fn compose(sources: &Sources<'_>, members: PeerArchives<'_>, own: Option<&str>) -> Result<Table, ConfigError> {
+fn compose(sources: &Sources<'_>, members: PeerArchives<'_>, own_key: Option<&str>) -> Result<Table, ConfigError> {
     let mut config = document::parse("the base config", sources.base)?;
-    if let Some(own) = own {
-        config = config_for_member(&config, own);
+    if let Some(own_key) = own_key {
+        config = config_for_member(&config, own_key);
     }
+
     let peers_key = peers_key(sources.peers_as);
-    let mut problems: Vec<String> = ["NODE_SEED", labels::KNOWN_PEERS, peers_key]
-        .into_iter()
-        .filter(|key| config.contains_key(*key))
-        .collect::<BTreeSet<_>>()
-        .into_iter()
-        .map(|key| format!("the base config holds {key}, which render-config adds itself: remove it there"))
-        .collect();
-    let peers = known_peers(sources);
+    let mut problems = Vec::new();
+    for key in BTreeSet::from(["NODE_SEED", labels::KNOWN_PEERS, peers_key]) {
+        if config.contains_key(key) {
+            problems.push(format!(
+                "the base config holds {key}, which render-config adds itself: remove it there"
+            ));
+        }
+    }
     problems.extend(sources.own_peers.iter().filter_map(|peer| address::problem(peer)));
-    if let Database::Given(given) = sources.database {
-        // stellar-core takes keywords alone, and hides the password in its log only in this form.
-        let keywords = postgres::keywords(given).map(|keywords| format!("postgresql://{keywords}"));
-        let database = keywords.unwrap_or_else(|| given.to_owned());
+
+    if let Database::Given(connection_string) = sources.database {
+        // stellar-core accepts only PostgreSQL's `keyword=value` form, and redacts the password in its log only in that
+        // form.
+        let database = match postgres::keywords(connection_string) {
+            Some(keywords) => format!("postgresql://{keywords}"),
+            None => connection_string.to_owned(),
+        };
         problems.extend(database_problem(&database));
         config.insert("DATABASE".to_owned(), Value::String(database));
     }
     if !problems.is_empty() {
         return Err(ConfigError::Refused(problems));
     }
+
     if let Some(group) = sources.archives {
         archives::add_group_archives(&mut config, group, members);
     }
+    let peers = known_peers(sources);
     if !peers.is_empty() {
         let peers = peers.into_iter().map(Value::String).collect();
         config.insert(peers_key.to_owned(), Value::Array(peers));
     }
+
     // stellar-core refuses two names for one key. If the text already names this key, the key itself replaces `$self`.
-    if let Some(own) = own
-        && is_named(&config, own)
+    if let Some(own_key) = own_key
+        && has_name_for_key(&config, own_key)
     {
-        substitute(&mut config, "$self", own);
+        substitute(&mut config, "$self", own_key);
     }
+
     Ok(config)
 }
 
-fn checked(config: &Table, own: Option<&str>, keys: Keys) -> Result<(), ConfigError> {
-    let mut problems = check_document(config, own, keys).into_vec();
+fn validate(config: &Table, own_key: Option<&str>, keys: Keys) -> Result<(), ConfigError> {
+    let mut problems = check_document(config, own_key, keys).into_vec();
     problems.extend(archives::no_readable_archive_problem(config).map(str::to_owned));
     if problems.is_empty() {
         Ok(())
@@ -190,7 +214,7 @@ fn checked(config: &Table, own: Option<&str>, keys: Keys) -> Result<(), ConfigEr
     }
 }
 
-/// The key that lists the peers.
+/// Returns the config key under which the peers are listed.
 pub(super) fn peers_key(peers_as: PeersAs) -> &'static str {
     match peers_as {
         PeersAs::Known => labels::KNOWN_PEERS,
@@ -198,39 +222,39 @@ pub(super) fn peers_key(peers_as: PeersAs) -> &'static str {
     }
 }
 
-/// The problem of a `DATABASE`, without a quote, since it may contain a password (`DatabaseImpl`: soci's backends are
-/// `sqlite3` and `postgresql`).
+/// Returns an error message if stellar-core cannot use the connection string (`DatabaseImpl`).
+///
+/// The message never quotes the string, which may contain a password.
 fn database_problem(database: &str) -> Option<String> {
-    let known = ["postgresql://", "sqlite3://"];
-    if !known.iter().any(|backend| database.starts_with(backend)) {
+    let backends = ["postgresql://", "sqlite3://"];
+    if !backends.iter().any(|backend| database.starts_with(backend)) {
         return Some(
             "the database's connection string names no database that stellar-core knows: write for example \
              postgresql://dbname=core host=db user=core password=… into the Secret"
                 .to_owned(),
         );
     }
-    database.contains(char::is_control).then(|| {
+
+    if database.contains(char::is_control) {
+        return Some(
         "the database's connection string holds a line break or another control character: write it on one line into the \
          Secret"
             .to_owned()
-    })
+        );
+    }
+
+    None
 }
 
-/// The user's and the discovered peers, without the validator itself, sorted and without duplicates.
+/// Returns the user-supplied and discovered peers, sorted, without duplicates and without the validator itself.
 fn known_peers(sources: &Sources<'_>) -> Vec<String> {
     let &Sources { node, list, pod_ip, .. } = sources;
-    let own_record = list
+    let own_listed_address = list
         .into_iter()
         .flat_map(|list| &list.members)
         .find(|member| member.node == *node)
         .and_then(|member| member.address.as_deref())
         .map(normal_form);
-    let is_own = |address: &str| {
-        let normal = normal_form(address);
-        Some(&normal) == own_record.as_ref()
-            || pod_ip.is_some_and(|ip| normal.0 == ip.to_string())
-            || is_own_name(&normal.0, node)
-    };
     let discovered = list
         .into_iter()
         .flat_map(|list| list.others(node))
@@ -238,13 +262,17 @@ fn known_peers(sources: &Sources<'_>) -> Vec<String> {
         // stellar-core would fail on an unreadable address.
         .filter(|address| address::problem(address).is_none())
         .map(|address| to_absolute(address));
-    let mut peers: Vec<String> = sources
-        .own_peers
-        .iter()
-        .cloned()
-        .chain(discovered)
-        .filter(|address| !is_own(address))
-        .collect();
+
+    let mut peers: Vec<String> = sources.own_peers.iter().cloned().chain(discovered).collect();
+    peers.retain(|peer| {
+        let address = normal_form(peer);
+        let (host, _) = &address;
+        let is_own_address = own_listed_address.as_ref() == Some(&address)
+            || pod_ip.is_some_and(|ip| *host == ip.to_string())
+            || is_own_name(host, node);
+        !is_own_address
+    });
+
     // IP addresses sort before names, whose lookup takes time.
     peers.sort();
     let mut seen = BTreeSet::new();
@@ -252,34 +280,21 @@ fn known_peers(sources: &Sources<'_>) -> Vec<String> {
     peers
 }
 
-/// Whether a host is the validator's own DNS name: its pod behind its headless Service, or that Service.
+/// Returns `true` if `host` is the DNS name of the validator's pod or headless Service, with or without `.svc…`.
 fn is_own_name(host: &str, node: &NodeId) -> bool {
-    let service = labels::headless_service_name(&node.name);
-    [
-        labels::pod_host(&node.name, &node.namespace),
-        format!("{service}.{}", node.namespace),
-    ]
-    .iter()
-    .any(|name| {
-        host == name
-            || host
-                .strip_prefix(name.as_str())
-                .is_some_and(|rest| rest.starts_with(".svc"))
-    })
+    let pod_host = labels::pod_host(&node.name, &node.namespace);
+    let service_host = format!("{}.{}", labels::headless_service_name(&node.name), node.namespace);
+
+    [pod_host, service_host]
+        .iter()
+        .filter_map(|name| host.strip_prefix(name.as_str()))
+        .any(|suffix| suffix.is_empty() || suffix.starts_with(".svc"))
 }
 
-/// Whether a string names this key, as in `G… name`.
-fn is_named(config: &Table, key: &str) -> bool {
-    fn inside(value: &Value, key: &str) -> bool {
-        match value {
-            Value::String(text) => {
-                let mut words = text.split_ascii_whitespace();
-                words.next() == Some(key) && words.next().is_some()
-            }
-            Value::Array(items) => items.iter().any(|item| inside(item, key)),
-            Value::Table(table) => is_named(table, key),
-            Value::Integer(_) | Value::Float(_) | Value::Boolean(_) | Value::Datetime(_) => false,
-        }
-    }
-    config.values().any(|value| inside(value, key))
+/// Returns `true` if the config gives this public key a name, in a string of the form `G… name`.
+fn has_name_for_key(config: &Table, key: &str) -> bool {
+    document::any_string(config, &|text| {
+        let mut words = text.split_ascii_whitespace();
+        words.next() == Some(key) && words.next().is_some()
+    })
 }

@@ -1,11 +1,17 @@
-//! Recognises SDF's validators and archives, each of which belongs to one network.
+//! Detects settings that were copied from the config of another network.
+//!
+//! Most example configs name validators and archives of the Stellar Development Foundation (SDF). Each of those serves
+//! exactly one public network, so finding it in the config of another network reveals a mistake.
 
 use crate::crd::Network;
 
-/// The validators' keys, and parts of their addresses and of their archives' URLs. The sources are the examples of
-/// stellar/packages and stellar-core, and `futurenet-values.yaml` in stellar/helm-charts.
+/// For each network, the strings that identify it: the keys and hosts of SDF's validators, and the path of its
+/// archives.
+///
+/// The sources are the examples in stellar/packages and stellar-core, and `futurenet-values.yaml` in
+/// stellar/helm-charts.
 #[rustfmt::skip]
-const MARKS: [(&str, [&str; 7]); 3] = [
+const MARKERS: [(&str, [&str; 7]); 3] = [
     ("mainnet", [
         "GCGB2S2KGYARPVIA37HYZXVRM2YZUEXA6S33ZU5BUDC6THSB62LZSTYH",
         "GCM6QMP3DLRPTAZW2UZPCPX2LF3SXWXKPMP3GKFZBDSF3QZGV2G5QSTK",
@@ -29,31 +35,39 @@ const MARKS: [(&str, [&str; 7]); 3] = [
     ]),
 ];
 
-/// The problem of a text that names, outside of comments, what SDF runs for another network.
+/// Returns a message if `text` names a validator or archive that SDF runs for a network other than `network`.
 pub(crate) fn wrong_network_problem(text: &str, network: &Network) -> Option<String> {
-    if !may_have_a_mark(text) {
+    if !may_contain_marker(text) {
         return None;
     }
-    let is_named = |mark: &str| {
-        let mut settings = text.lines().filter_map(|line| line.split('#').next());
-        text.contains(mark) && settings.any(|line| line.contains(mark))
-    };
-    let own = network.display_name();
-    MARKS.iter().filter(|(name, _)| *name != own).find_map(|(name, marks)| {
-        let mark = marks.iter().find(|mark| is_named(mark))?;
-        Some(format!(
-            "{mark} is SDF's on {name}, and the network is {own}: name validators and archives of that network, or correct it"
-        ))
-    })
+
+    let own_network = network.display_name();
+    for (name, markers) in &MARKERS {
+        if *name != own_network
+            && let Some(marker) = markers.iter().find(|marker| appears_outside_comments(text, marker))
+        {
+            return Some(format!(
+                "{marker} is SDF's on {name}, and the network is {own_network}: name validators and archives of that network, or correct it"
+            ));
+        }
+    }
+
+    None
 }
 
-/// Reads a text twice, where a search for each mark would read it 21 times.
-fn may_have_a_mark(text: &str) -> bool {
+fn appears_outside_comments(text: &str, marker: &str) -> bool {
+    let mut settings = text.lines().filter_map(|line| line.split('#').next());
+    text.contains(marker) && settings.any(|line| line.contains(marker))
+}
+
+/// A fast filter that scans the text twice, whereas a search for each marker would scan it 21 times.
+fn may_contain_marker(text: &str) -> bool {
     const KEY_LENGTH: usize = 56;
+
     let mut keys = text
         .match_indices('G')
         .filter_map(|(start, _)| text.get(start..start + KEY_LENGTH));
-    text.contains(".stellar.org") || keys.any(|key| MARKS.iter().any(|(_, marks)| marks.contains(&key)))
+    text.contains(".stellar.org") || keys.any(|key| MARKERS.iter().any(|(_, markers)| markers.contains(&key)))
 }
 
 #[cfg(test)]
@@ -62,7 +76,7 @@ mod tests {
 
     #[test]
     fn each_mark_is_found_on_another_network_only() {
-        for (own, marks) in MARKS {
+        for (own, marks) in MARKERS {
             for text in marks.map(|mark| format!("Größe = '{mark}'")) {
                 let is_found = |network| wrong_network_problem(&text, &Network::parse(network)).is_some();
                 assert_eq!([own, "Ours ; 2026"].map(is_found), [false, true], "{text}");

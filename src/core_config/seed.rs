@@ -19,8 +19,9 @@ pub struct Seed {
 }
 
 impl Seed {
-    /// Parses a seed from a Secret or a file; whitespace and quotes around it, and a name after it, are ignored. Fails
-    /// if the text is not a secret seed. The error does not contain the text.
+    /// Parses a seed from a Secret or a file, ignoring surrounding whitespace and quotes, and a name after the seed.
+    ///
+    /// Common mistakes get a specific error. No error contains the text.
     pub fn parse(text: &str) -> Result<Self, ConfigError> {
         let text = bare_value(text);
         if text.is_empty() {
@@ -35,13 +36,16 @@ impl Seed {
         if text.starts_with('G') {
             return Err(ConfigError::Seed("it is a public key (G…), the seed starts with S"));
         }
-        // stellar-core takes a name after the seed (`parseNodeID`). Quorum sets here call the validator `$self`.
+
+        // stellar-core allows a name after the seed (`parseNodeID`). It is dropped, because rendered configs use
+        // `$self`.
         let (text, name) = text.split_once([' ', '\t']).unwrap_or((text, ""));
         if text.contains(char::is_whitespace) || name.trim_start().contains(char::is_whitespace) || has_seed(name) {
             return Err(ConfigError::Seed(
                 "it has more than a seed and a name; write the seed alone",
             ));
         }
+
         let key = PrivateKey::from_string(text).map_err(|_| ConfigError::Seed("its form or its checksum is wrong"))?;
         let pair = Ed25519KeyPair::from_seed_unchecked(&key.0)
             .map_err(|_| ConfigError::Seed("no key pair follows from it"))?;
@@ -50,13 +54,14 @@ impl Seed {
             .as_ref()
             .try_into()
             .map_err(|_| ConfigError::Seed("no key pair follows from it"))?;
+
         Ok(Self {
             text: text.to_owned(),
             public_key: PublicKey(public).to_string().as_str().to_owned(),
         })
     }
 
-    /// The seed that consists of these bytes.
+    /// Creates a seed from a raw Ed25519 private key.
     pub(crate) fn from_bytes(bytes: [u8; 32]) -> Result<Self, ConfigError> {
         Self::parse(PrivateKey(bytes).as_unredacted().to_string().as_str())
     }
@@ -71,12 +76,12 @@ impl Seed {
         &self.public_key
     }
 
-    /// The seed of a network's root account, which follows from its passphrase (`startNewLedger` in stellar-core).
+    /// Derives the seed of a network's root account from its passphrase, as stellar-core's `startNewLedger` does.
     pub(crate) fn for_root_account(network: &Network) -> Result<Self, ConfigError> {
         Self::from_bytes(digest::sha256(network.passphrase().as_bytes()))
     }
 
-    /// The seed itself, only for a file or a pipe of its owner.
+    /// Returns the secret itself. Write it only to a file or pipe that belongs to the seed's owner, and never log it.
     pub(crate) fn expose(&self) -> &str {
         &self.text
     }

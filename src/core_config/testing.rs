@@ -1,7 +1,8 @@
-//! The keys for throwaway networks that all nodes must share, for ever.
+//! Tracks two testing settings that all nodes of a network must share for the network's whole life.
 //!
-//! With accelerated time a checkpoint has 8 ledgers, so archives of both kinds get holes. With other Soroban limits a node
-//! computes another hash for the upgrade to protocol 20, and stays behind.
+//! With accelerated time, a checkpoint has 8 ledgers instead of 64, so mixing the two leaves gaps in the archives. With
+//! different Soroban limits, a node computes a different hash for the upgrade to protocol 20 and cannot follow the
+//! network.
 
 use toml::{Table, Value};
 
@@ -12,35 +13,49 @@ const NAMES: [&str; 2] = [
     "TESTING_SOROBAN_HIGH_LIMIT_OVERRIDE",
 ];
 
-/// Which of these keys are true.
+/// Whether each of the keys in [`NAMES`] is enabled, in the same order.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct TestingKeys([bool; 2]);
 
 impl TestingKeys {
-    /// Those of a `coreConfig` or a `captiveCoreConfig`.
+    /// Reads the keys from a `coreConfig` or `captiveCoreConfig`. A missing or invalid config enables neither key.
     pub(crate) fn from_config(text: Option<&str>) -> Self {
-        let text = text.filter(|text| text.contains("TESTING"));
-        let config = text.and_then(|text| document::parse_untrusted("the text", text).ok());
-        let config = config.unwrap_or_default();
-        Self(NAMES.map(|name| config.get(name).and_then(Value::as_bool) == Some(true)))
+        // The substring search saves parsing a config that cannot have either key.
+        if let Some(text) = text
+            && text.contains("TESTING")
+            && let Ok(config) = document::parse_untrusted("the text", text)
+        {
+            return Self(NAMES.map(|name| document::is_enabled(&config, name)));
+        }
+
+        Self::default()
     }
 
     pub(crate) fn is_accelerated(self) -> bool {
-        self.0[0]
+        let [is_accelerated, _] = self.0;
+        is_accelerated
     }
 
-    /// The lines of these that differ from `other`.
+    /// Lists the keys that differ from `other`, as `KEY=value` with the values of `self`.
     pub(crate) fn describe_differences(self, other: Self) -> String {
-        let keys = NAMES.iter().zip(self.0).zip(other.0);
-        let lines = keys
-            .filter(|((_, own), other)| own != other)
-            .map(|((name, own), _)| format!("{name}={own}"));
-        lines.collect::<Vec<_>>().join(" and ")
+        let mut differences = Vec::new();
+        for (index, name) in NAMES.iter().enumerate() {
+            let value = self.0[index];
+            if value != other.0[index] {
+                differences.push(format!("{name}={value}"));
+            }
+        }
+        differences.join(" and ")
     }
 
+    /// Returns the enabled keys as a config.
     pub(super) fn settings(self) -> Table {
-        let set = NAMES.iter().zip(self.0).filter(|(_, is_set)| *is_set);
-        set.map(|(name, _)| ((*name).to_owned(), Value::Boolean(true)))
-            .collect()
+        let mut settings = Table::new();
+        for (name, is_enabled) in NAMES.into_iter().zip(self.0) {
+            if is_enabled {
+                settings.insert(name.to_owned(), Value::Boolean(true));
+            }
+        }
+        settings
     }
 }

@@ -1,19 +1,22 @@
-//! Which releases of stellar-core can follow each other, one validator at a time.
+//! Works out whether a network can move from one stellar-core release to another, one validator at a time.
 //!
-//! Two releases connect if their overlay versions overlap (`Peer::recvHello`). A release opens a database from its oldest
-//! schema on, and upgrades it for good (`Database::upgradeToCurrentSchema`).
+//! During a rollout, old and new validators must connect, so their overlay protocol versions must overlap
+//! (`Peer::recvHello`). The new release must also be able to read the old database schema, which it then upgrades
+//! irreversibly (`Database::upgradeToCurrentSchema`). If either condition fails, the upgrade needs intermediate
+//! releases.
 
 use std::ops::RangeInclusive;
 
 use super::version::{Release, supported_protocol};
 
-/// Releases with the same ranges, up to the next series.
+/// Consecutive releases that support the same overlay versions and database schemas.
 #[derive(Debug, PartialEq, Eq)]
 struct Series {
     first: Release,
+    /// The releases to recommend in messages.
     name: &'static str,
     overlay: RangeInclusive<u32>,
-    /// From the oldest schema that it reads to the one that it writes.
+    /// From the oldest schema that the series can read to the schema that it writes.
     schema: RangeInclusive<u32>,
 }
 
@@ -31,7 +34,7 @@ const fn series(
     }
 }
 
-/// From `Config.cpp` and `Database.h` of each release since 21. Those of 28 were read before its release.
+/// Taken from `Config.cpp` and `Database.h` of each release since 21. The values for 28 were read before its release.
 static SERIES: [Series; 13] = [
     series([21, 0], "21.0", 32..=33, 21..=21),
     series([21, 1], "21.2", 32..=34, 21..=21),
@@ -49,71 +52,93 @@ static SERIES: [Series; 13] = [
 ];
 
 /// The first release that is not in [`SERIES`].
-const UNKNOWN: Release = Release::new(29, 0, 0);
+const FIRST_UNKNOWN_RELEASE: Release = Release::new(29, 0, 0);
 
 impl Series {
-    fn of(version: &str) -> Option<&'static Self> {
-        let release = Release::from_tag(version).filter(|release| *release < UNKNOWN)?;
+    fn for_version(version: &str) -> Option<&'static Self> {
+        let release = Release::from_tag(version).filter(|release| *release < FIRST_UNKNOWN_RELEASE)?;
         SERIES.iter().rfind(|series| series.first <= release)
     }
 
-    /// What keeps a validator from going to a later series in one step.
-    fn obstacle(&self, next: &Self) -> Option<&'static str> {
+    /// Returns the name of the incompatibility that prevents a direct upgrade to `next`.
+    fn blocker(&self, next: &Self) -> Option<&'static str> {
         if self.schema.end() < next.schema.start() {
             Some("database schema")
+        } else if self.overlay.end() < next.overlay.start() {
+            Some("overlay")
         } else {
-            (self.overlay.end() < next.overlay.start()).then_some("overlay")
+            None
         }
     }
 
-    /// The steps on the way to a later series, each with the obstacle that it removes.
-    fn way_to(&self, goal: &Self) -> Vec<String> {
-        let Some(obstacle) = self.obstacle(goal) else {
+    /// Describes the intermediate releases needed to reach `goal`, each with the blocker that makes it necessary.
+    fn steps_to(&self, goal: &Self) -> Vec<String> {
+        let Some(blocker) = self.blocker(goal) else {
             return Vec::new();
         };
-        let later = SERIES.iter().filter(|next| next.first > self.first);
-        let reachable: Vec<&Self> = later.filter(|next| self.obstacle(next).is_none()).collect();
-        let last = reachable.iter().filter(|next| next.obstacle(goal).is_none());
-        let last: Vec<&str> = last.map(|next| next.name).collect();
-        let (name, rest) = match reachable.last().filter(|_| last.is_empty()) {
-            Some(next) => (next.name.to_owned(), next.way_to(goal)),
-            None => (last.join(" or "), Vec::new()),
-        };
-        std::iter::once(format!("{name} for the {obstacle}"))
-            .chain(rest)
-            .collect()
+
+        let reachable: Vec<&Self> = SERIES
+            .iter()
+            .filter(|next| next.first > self.first && self.blocker(next).is_none())
+            .collect();
+        let bridges: Vec<&str> = reachable
+            .iter()
+            .filter(|next| next.blocker(goal).is_none())
+            .map(|next| next.name)
+            .collect();
+
+        // If no single series bridges the gap, go as far as possible and continue from there.
+        if bridges.is_empty()
+            && let Some(furthest) = reachable.last()
+        {
+            let mut steps = vec![format!("{} for the {blocker}", furthest.name)];
+            steps.extend(furthest.steps_to(goal));
+            return steps;
+        }
+
+        vec![format!("{} for the {blocker}", bridges.join(" or "))]
     }
 }
 
-/// The warning about an upgrade that cannot roll, cannot be taken back, or cannot be judged. The arguments are image tags.
-pub(crate) fn warning(was: &str, new: &str) -> Option<String> {
-    let (before, after) = Release::from_tag(was).zip(Release::from_tag(new))?;
-    let Some(to) = Series::of(new) else {
-        // A date is no release.
-        let is_unknown = after >= UNKNOWN && after > before && supported_protocol(new).is_some();
-        return of_unknown(was, new).filter(|_| is_unknown);
-    };
-    let from = Series::of(was)?;
-    let way = from.way_to(to);
+/// Returns a warning if the upgrade between two image tags needs intermediate steps, is irreversible, or cannot be
+/// checked.
+pub(crate) fn warning(old: &str, new: &str) -> Option<String> {
+    let old_release = Release::from_tag(old)?;
+    let new_release = Release::from_tag(new)?;
+
+    // A tag that is a date parses as a very high release, but supports no protocol.
+    if new_release >= FIRST_UNKNOWN_RELEASE && new_release > old_release && supported_protocol(new).is_some() {
+        return unknown_release_warning(old, new);
+    }
+
+    let from = Series::for_version(old)?;
+    let to = Series::for_version(new)?;
     if from.first >= to.first {
-        None
-    } else if way.is_empty() {
-        (from.schema.end() < to.schema.end()).then(|| {
-            format!("{new} upgrades the database, and {was} cannot open it again: take a snapshot of the volume first")
-        })
-    } else {
-        Some(format!(
-            "a validator cannot go from {was} to {new} in one step: go through {}, with all validators of the network each time",
-            way.join(", and then ")
-        ))
+        return None;
     }
+
+    let steps = from.steps_to(to);
+    if !steps.is_empty() {
+        return Some(format!(
+            "a validator cannot go from {old} to {new} in one step: go through {}, with all validators of the network each time",
+            steps.join(", and then ")
+        ));
+    }
+
+    if from.schema.end() < to.schema.end() {
+        return Some(format!(
+            "{new} upgrades the database, and {old} cannot open it again: take a snapshot of the volume first"
+        ));
+    }
+
+    None
 }
 
-/// The warning about an upgrade to a release after those in [`SERIES`].
-fn of_unknown(was: &str, new: &str) -> Option<String> {
+/// Returns the warning for an upgrade to a release that is newer than all of [`SERIES`].
+fn unknown_release_warning(old: &str, new: &str) -> Option<String> {
     let newest = SERIES.last()?.name;
     Some(format!(
-        "this operator knows stellar-core up to release {newest}, so it cannot tell whether {new} connects to {was} and opens \
+        "this operator knows stellar-core up to release {newest}, so it cannot tell whether {new} connects to {old} and opens \
          its database: read the release notes, and take a snapshot of the volume first"
     ))
 }
@@ -159,6 +184,6 @@ mod tests {
 
     #[test]
     fn each_series_can_follow_the_one_before() {
-        assert!(SERIES.windows(2).all(|pair| pair[0].obstacle(&pair[1]).is_none()));
+        assert!(SERIES.windows(2).all(|pair| pair[0].blocker(&pair[1]).is_none()));
     }
 }

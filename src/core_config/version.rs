@@ -1,19 +1,22 @@
-//! The configuration keys that a version of stellar-core knows.
+//! Derives a stellar-core release, and the config keys that it knows, from an image tag.
+//!
+//! The operator has a table of the keys in each release up to its own time. Those releases are called *listed*. For a
+//! newer or unrecognised version the table may be incomplete, so an unknown key is not necessarily an error.
 
 use std::fmt;
 
 use super::keys;
 
-/// The keys of a version.
+/// Which config keys a version of stellar-core knows. It displays as that version's name, for use in messages.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Keys {
-    /// All keys of the listed releases: no version is given, as in a pod of an older operator, whose stellar-core
-    /// already runs.
+    /// No version is given, so the keys of all listed releases are accepted. This is the case in a pod created by an
+    /// older operator, whose stellar-core is already running.
     #[default]
     Listed,
-    /// Perhaps more than the listed keys: the version is not that of a release, such as `latest`.
+    /// The tag, such as `latest`, names no release. The version may know more than the listed keys.
     PerhapsMore,
-    /// The keys of this release, or of the listed one before it. A release newer than the list may know more.
+    /// The keys of this release, or of the closest listed release before it. An unlisted release may know more.
     Of {
         release: Release,
         /// Whether it is a test build, which knows more keys.
@@ -22,11 +25,11 @@ pub enum Keys {
 }
 
 impl Keys {
-    /// The keys of a stellar-core with this image tag.
+    /// Returns the keys of the stellar-core image with this tag.
     pub fn of(version: &str) -> Self {
         match Release::from_tag(version) {
             None => Self::PerhapsMore,
-            // The numbers of another image: no network runs a stellar-core that old.
+            // No network runs a stellar-core that old, so the tag must follow another numbering scheme.
             Some(release) if keys::releases().first().is_some_and(|first| release < *first) => Self::PerhapsMore,
             Some(release) => Self::Of {
                 release,
@@ -36,18 +39,23 @@ impl Keys {
         }
     }
 
-    /// Whether this version knows the key; `None` if unknown.
+    /// Returns whether this version knows the key, or `None` if the operator cannot tell.
     pub fn knows(self, key: &str) -> Option<bool> {
-        match (self, keys::key_support(key, self)) {
-            (Self::Listed | Self::PerhapsMore, _) => None,
-            (_, keys::KeySupport::Known(_)) => Some(true),
-            (_, keys::KeySupport::RemovedIn(_)) => Some(false),
-            (_, _) => self.is_fully_known().then_some(false),
+        if matches!(self, Self::Listed | Self::PerhapsMore) {
+            return None;
+        }
+
+        match keys::key_support(key, self) {
+            keys::KeySupport::Known(_) => Some(true),
+            keys::KeySupport::RemovedIn(_) => Some(false),
+            _ if self.is_fully_known() => Some(false),
+            _ => None,
         }
     }
 
-    /// Whether this version certainly does not know a key that is not listed for it. That is uncertain if the release
-    /// is newer than all listed releases of its series.
+    /// Returns `true` if the table has all of this version's keys.
+    ///
+    /// That is uncertain for a release that is newer than every listed release with the same major version.
     pub(super) fn is_fully_known(self) -> bool {
         match self {
             Self::Listed => true,
@@ -58,11 +66,11 @@ impl Keys {
         }
     }
 
-    /// The warning that config keys cannot be judged for certain: the release is newer than all that are listed here.
+    /// Returns a warning if the release is newer than all listed releases, so that its keys cannot be fully checked.
     pub fn newer_warning(self) -> Option<String> {
         let newest = keys::releases().last()?;
         match self {
-            Self::Of { release, .. } if release.first() > *newest => Some(format!(
+            Self::Of { release, .. } if release.earliest() > *newest => Some(format!(
                 "{release} is newer than stellar-core {newest}, the newest release whose config keys this operator knows: what \
                  has changed since is not checked"
             )),
@@ -70,7 +78,7 @@ impl Keys {
         }
     }
 
-    /// Whether the version is certainly before this release.
+    /// Returns `true` if the version is known to be older than `release`.
     pub(super) fn is_before(self, release: Release) -> bool {
         matches!(self, Self::Of { release: own, .. } if own < release)
     }
@@ -86,7 +94,10 @@ impl fmt::Display for Keys {
     }
 }
 
-/// A release of stellar-core as three numbers. A shorter version stands for the newest release with that prefix.
+/// Stands for a number that a short tag such as `26` omits. It sorts after every real number.
+const UNSPECIFIED: u32 = u32::MAX;
+
+/// The major, minor and patch numbers of a release. A short tag stands for the newest release with that prefix.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Release([u32; 3]);
 
@@ -96,19 +107,19 @@ impl Release {
     }
 
     pub(super) fn from_tag(tag: &str) -> Option<Self> {
-        let mut numbers = [u32::MAX; 3];
-        for (number, given) in numbers.iter_mut().zip(release(tag)?) {
-            *number = given;
+        let mut numbers = [UNSPECIFIED; 3];
+        for (number, specified) in numbers.iter_mut().zip(release(tag)?) {
+            *number = specified;
         }
         Some(Self(numbers))
     }
 
-    /// The first release that a shorter version can stand for.
-    fn first(self) -> Self {
-        Self(self.0.map(|number| if number == u32::MAX { 0 } else { number }))
+    /// Returns the earliest release that a short tag can stand for.
+    fn earliest(self) -> Self {
+        Self(self.0.map(|number| if number == UNSPECIFIED { 0 } else { number }))
     }
 
-    /// The newest protocol of the release.
+    /// Returns the major version, which is also the newest protocol that the release supports.
     fn major(self) -> u32 {
         let [major, ..] = self.0;
         major
@@ -117,19 +128,23 @@ impl Release {
 
 impl fmt::Display for Release {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let given = self.0.iter().filter(|number| **number != u32::MAX);
-        let given: Vec<String> = given.map(u32::to_string).collect();
-        f.write_str(&given.join("."))
+        let specified = self.0.iter().filter(|number| **number != UNSPECIFIED);
+        let specified: Vec<String> = specified.map(u32::to_string).collect();
+        f.write_str(&specified.join("."))
     }
 }
 
-/// The newest protocol of a stellar-core, Horizon or Stellar RPC with this image tag. Earlier numbers than 19, and dates,
-/// are those of something else.
+/// Returns the newest protocol that stellar-core, Horizon or RPC supports with this image tag.
+///
+/// Returns `None` if the tag follows another numbering scheme, such as a major version below 19 or a date.
 pub(crate) fn supported_protocol(tag: &str) -> Option<u32> {
-    Some(Release::from_tag(tag)?.major()).filter(|major| (19..100).contains(major))
+    match Release::from_tag(tag)?.major() {
+        protocol @ 19..100 => Some(protocol),
+        _ => None,
+    }
 }
 
-/// The version numbers at the start of an image tag such as `26.0.1-3109.e78c97ed0.jammy`, `v26.0.0rc1` or
+/// Parses the version numbers at the start of an image tag such as `26.0.1-3109.e78c97ed0.jammy`, `v26.0.0rc1` or
 /// `26.0.1@sha256:…`.
 pub fn release(tag: &str) -> Option<Vec<u32>> {
     let numbers = tag.strip_prefix('v').unwrap_or(tag).split(['-', '@', '_']).next()?;

@@ -1,6 +1,11 @@
-//! Holds a protected guest at `OnDelete`, so that only the operator replaces its pods.
+//! Stops Kubernetes from rolling the pods of a protected StatefulSet, so that the operator can replace them safely.
 //!
-//! The hold outlasts the annotation [`PROTECT`](labels::PROTECT) and the label: removing them can change the pod template.
+//! A user requests protection with the [`PROTECT`](labels::PROTECT) annotation. The webhook then places a *hold*: it
+//! forces the update strategy to `OnDelete`, and saves the user's strategy as a [`HoldRecord`] in the
+//! [`HELD`](labels::HELD) annotation.
+//!
+//! Removing the annotation or the join label does not end the hold, because that removal can itself change the pod
+//! template. The hold ends when the operator releases it and every pod has the current template.
 
 use serde::Deserialize as _;
 use serde_json::{Value, json};
@@ -18,8 +23,9 @@ use crate::util::json::Json;
 
 const ON_DELETE: &str = "OnDelete";
 const ROLLING_UPDATE: &str = "RollingUpdate";
-/// Most bytes of a strategy as JSON. The API server never validates one that admission replaces.
-const LONGEST_STRATEGY: usize = 200;
+
+/// The maximum size of a saved strategy, as JSON. The API server never validates a strategy that the webhook replaces.
+const MAX_STRATEGY_BYTES: usize = 200;
 
 pub(super) fn read_hold(object: &Json<'_>) -> Option<HoldRecord> {
     HoldRecord::parse(object["metadata"]["annotations"][labels::HELD].as_str()?)
@@ -29,89 +35,113 @@ pub(crate) fn is_protection_requested(object: &Json<'_>) -> bool {
     join_label(object).is_some() && settings::is_true(object, labels::PROTECT)
 }
 
-/// Begins, keeps or ends the hold of `set`, the copy of `object`. Returns the hold that it has then. `unchanged` is such a
-/// copy of `old`. Both lack what admission added.
+/// Places, keeps or ends the hold, and returns the hold that the StatefulSet has afterwards.
+///
+/// `set` is the working copy of `object`, and `old_set` is the same kind of copy of `old`. The webhook's additions have
+/// been removed from both. `desired` describes the additions that the request calls for, if any.
 pub(super) fn update(
     set: &mut Value,
     object: &Json<'_>,
     old: Option<&Json<'_>>,
-    unchanged: Option<&Value>,
-    wanted: Option<&AdmissionRecord>,
+    old_set: Option<&Value>,
+    desired: Option<&AdmissionRecord>,
 ) -> Result<Option<HoldRecord>, FieldError> {
-    let (stored, sent) = (old.and_then(read_hold), read_hold(object));
-    let is_released = is_operator_managed(object) || object["metadata"]["annotations"][labels::HELD] == RELEASED;
-    let lasts = stored.is_some() && !(is_released && old.is_some_and(|old| replaces_nothing(object, old)));
-    if lasts && is_operator_managed(object) {
+    let stored_hold = old.and_then(read_hold);
+    let must_keep_hold = stored_hold.is_some() && !can_release(object, old);
+    if must_keep_hold && is_operator_managed(object) {
         let message = format!(
             "the operator still replaces its pods for {}: first run `stellar-operator wait`",
             labels::PROTECT
         );
         return Err(FieldError::forbidden("spec.updateStrategy", message));
     }
-    let was_only_labelled = stored
-        .as_ref()
-        .map_or(old.is_some_and(|old| join_label(old).is_none()), |held| {
-            held.is_only_labelled
-        });
-    let is_only_labelled =
-        was_only_labelled && unchanged.is_some_and(|unchanged| users_template(unchanged) == users_template(set));
-    // A second call for one request brings the hold of the first.
-    let before = sent.or(stored);
-    let strategy = own_strategy(&set["spec"]["updateStrategy"], before.as_ref());
-    let pods = wanted.or(before.as_ref().map(|before| &before.pods));
-    let Some(pods) = pods.filter(|_| lasts || is_protection_requested(object)) else {
-        if before.is_some() {
+
+    // Track whether the user has changed anything in the template since adding the join label. If not, the operator may
+    // assume that a replacement pod has the same key as the pod that predates the label.
+    let was_only_labelled = match &stored_hold {
+        Some(hold) => hold.is_only_labelled,
+        None => old.is_some_and(|old| join_label(old).is_none()),
+    };
+    let is_only_labelled = was_only_labelled && old_set.is_some_and(|old_set| has_same_user_template(old_set, set));
+
+    // The API server may call the webhook twice for one request. The second call carries the hold from the first.
+    let previous_hold = read_hold(object).or(stored_hold);
+    let strategy = user_strategy(&set["spec"]["updateStrategy"], previous_hold.as_ref());
+
+    let held_pods = if must_keep_hold || is_protection_requested(object) {
+        desired.or(previous_hold.as_ref().map(|hold| &hold.pods))
+    } else {
+        None
+    };
+    let Some(pods) = held_pods else {
+        if previous_hold.is_some() {
             set["spec"]["updateStrategy"] = strategy;
         }
         set_metadata(set, "annotations", labels::HELD, None);
         return Ok(None);
     };
+
     let pods = AdmissionRecord {
         pull_secret: None,
         ..pods.clone()
     };
-    let ledger_volume = match (wanted, old) {
+    // The annotation that names the ledger's volume may be removed with the join label, while the old pods still run.
+    let ledger_volume = match (desired, old) {
         (None, Some(old)) => last_ledger_volume(old),
         _ => None,
     };
-    let held = HoldRecord {
+    let hold = HoldRecord {
         strategy,
         pods,
         ledger_volume,
         is_only_labelled,
     };
-    // All of it: Kubernetes refuses `OnDelete` beside the defaulted `rollingUpdate`.
+
+    // Replace the whole strategy, because Kubernetes refuses `OnDelete` alongside the defaulted `rollingUpdate`.
     set["spec"]["updateStrategy"] = json!({ "type": ON_DELETE });
-    set_metadata(set, "annotations", labels::HELD, Some(&to_text(&held)));
-    Ok(Some(held))
+    set_metadata(set, "annotations", labels::HELD, Some(&to_text(&hold)));
+    Ok(Some(hold))
 }
 
-/// The pod spec of a StatefulSet, with the labels and annotations of its template that are not the operator's.
-fn users_template(set: &Value) -> (&Value, Vec<(&String, &Value)>) {
-    let template = &set["spec"]["template"];
-    let all = ["labels", "annotations"]
+/// Returns `true` if the request asks to end the hold, and doing so would replace no pod.
+fn can_release(object: &Json<'_>, old: Option<&Json<'_>>) -> bool {
+    // Adoption by a StellarNode counts as a release too.
+    let is_released = is_operator_managed(object) || object["metadata"]["annotations"][labels::HELD] == RELEASED;
+    is_released && old.is_some_and(|old| all_pods_are_current(object, old))
+}
+
+/// Compares the pod templates of two StatefulSets, ignoring the operator's labels and annotations.
+fn has_same_user_template(old_set: &Value, new_set: &Value) -> bool {
+    let old = &old_set["spec"]["template"];
+    let new = &new_set["spec"]["template"];
+    old["spec"] == new["spec"] && user_metadata(old).eq(user_metadata(new))
+}
+
+fn user_metadata(template: &Value) -> impl Iterator<Item = (&String, &Value)> {
+    ["labels", "annotations"]
         .into_iter()
         .filter_map(|kind| template["metadata"][kind].as_object())
-        .flatten();
-    let users = all.filter(|(name, _)| name.split_once('/').is_none_or(|(prefix, _)| prefix != labels::GROUP));
-    (&template["spec"], users.collect())
+        .flatten()
+        .filter(|(name, _)| name.split_once('/').is_none_or(|(prefix, _)| prefix != labels::GROUP))
 }
 
-/// The update strategy that the user wants, given the one in a request.
-fn own_strategy(sent: &Value, before: Option<&HoldRecord>) -> Value {
-    let strategy = match before {
-        Some(before) if sent["type"] == ON_DELETE => {
+/// Returns the update strategy that the user wants. During a hold, `OnDelete` in a request is taken to be the
+/// operator's.
+fn user_strategy(requested: &Value, hold: Option<&HoldRecord>) -> Value {
+    let strategy = match hold {
+        Some(hold) if requested["type"] == ON_DELETE => {
             // A patch of the partition alone arrives with the operator's `OnDelete`.
-            let rolling = &sent["rollingUpdate"];
-            if rolling["partition"].is_number() && partition(sent) != partition(&before.strategy) {
+            let rolling = &requested["rollingUpdate"];
+            if rolling["partition"].is_number() && partition(requested) != partition(&hold.strategy) {
                 json!({ "type": ROLLING_UPDATE, "rollingUpdate": rolling })
             } else {
-                before.strategy.clone()
+                hold.strategy.clone()
             }
         }
-        _ => sent.clone(),
+        _ => requested.clone(),
     };
-    if strategy.is_object() && strategy.to_string().len() <= LONGEST_STRATEGY {
+
+    if strategy.is_object() && strategy.to_string().len() <= MAX_STRATEGY_BYTES {
         strategy
     } else {
         json!({ "type": ROLLING_UPDATE })
@@ -119,26 +149,33 @@ fn own_strategy(sent: &Value, before: Option<&HoldRecord>) -> Value {
 }
 
 fn last_ledger_volume(old: &Json<'_>) -> Option<String> {
-    let named = settings::ledger_volume(old).filter(|name| is_dns_label(name));
-    named.map(str::to_owned).or_else(|| read_hold(old)?.ledger_volume)
+    let annotated = settings::ledger_volume(old).filter(|name| is_dns_label(name));
+    annotated.map(str::to_owned).or_else(|| read_hold(old)?.ledger_volume)
 }
 
-/// Whether each pod already has the template of this request. The admission policy asks the same.
-fn replaces_nothing(object: &Json<'_>, old: &Json<'_>) -> bool {
-    let count = |name: &str| old["status"][name].as_i64().unwrap_or_default();
+/// Returns `true` if every pod already has the request's template. The ValidatingAdmissionPolicy has the same test.
+fn all_pods_are_current(object: &Json<'_>, old: &Json<'_>) -> bool {
+    let status = &old["status"];
+    let observed_generation = status["observedGeneration"].as_i64().unwrap_or_default();
+    let updated_replicas = status["updatedReplicas"].as_i64().unwrap_or_default();
+    let replicas = status["replicas"].as_i64().unwrap_or_default();
+
     object["spec"]["template"] == old["spec"]["template"]
-        && old["metadata"]["generation"].as_i64() == Some(count("observedGeneration"))
-        && count("updatedReplicas") == count("replicas")
+        && old["metadata"]["generation"].as_i64() == Some(observed_generation)
+        && updated_replicas == replicas
 }
 
-/// With `OnDelete`, a pod below the partition gets the newest template whenever it is deleted. The message has no number, so
-/// a stored partition can change.
+/// Refuses a partition on a protected StatefulSet. With `OnDelete`, any deleted pod returns with the newest template.
+///
+/// The message omits the partition's value on purpose. An error that the stored object already has is only a warning,
+/// so an existing partition can still be changed.
 pub(super) fn check_partition(object: &Json<'_>, verdict: &mut Verdict) {
     if !is_protection_requested(object) {
         return;
     }
-    let sent = Value::deserialize(&object["spec"]["updateStrategy"]).unwrap_or_default();
-    if partition(&own_strategy(&sent, read_hold(object).as_ref())) > 0 {
+
+    let requested = Value::deserialize(&object["spec"]["updateStrategy"]).unwrap_or_default();
+    if partition(&user_strategy(&requested, read_hold(object).as_ref())) > 0 {
         let message = format!(
             "with {}, an evicted pod below the partition gets the new template: write 0, which updates all pods one at a time, or \
              remove that annotation",

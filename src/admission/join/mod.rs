@@ -1,11 +1,15 @@
-//! Admits a guest: a user's own StatefulSet with the label [`JOIN`](labels::JOIN).
+//! Admits user-managed StatefulSets, which join a peer list through the [`JOIN`](labels::JOIN) label.
 //!
-//! One rule decides the pod template. If a request changes neither the user's part of it nor what the labels and
-//! annotations ask for, the stored template stays, and so does the pod. Otherwise admission takes out what it added
-//! before, and adds what is asked for now.
+//! The webhook adds a `health` sidecar, the peer list and the peer port to the pod template. It describes these
+//! *additions* in an [`AdmissionRecord`], stored as an annotation of the template, so that it can remove them again.
 //!
-//! `wish` reads and judges what is asked for, `template` adds and removes, and `hold` leaves the replacement of pods to
-//! the operator.
+//! Any change to the template restarts a validator. So the stored template is kept unless the request changes the
+//! user's part of the template, or the settings in the labels and annotations. In those cases the webhook removes its
+//! previous additions and makes new ones.
+//!
+//! - `settings` reads and validates the labels and annotations.
+//! - `template` makes and removes the additions.
+//! - `hold` forces the `OnDelete` strategy on a protected StatefulSet, so that only the operator replaces its pods.
 
 mod hold;
 #[cfg(test)]
@@ -19,8 +23,9 @@ use serde::Deserialize as _;
 use serde_json::{Value, json};
 
 use super::additions::{Mutation, replaces_pods};
+use super::raw;
+use super::stateful_set::is_operator_managed;
 pub(crate) use super::stateful_set::join_label as label;
-use super::stateful_set::{is_operator_managed, items};
 use super::verdict::Verdict;
 use crate::kubernetes::field_error::FieldError;
 use crate::kubernetes::join::{AdmissionRecord, MAX_PODS, ordinal_of_record, restart_digest};
@@ -31,146 +36,249 @@ pub(crate) use hold::is_protection_requested as asks_for_protection;
 pub(crate) use template::Sidecar;
 use template::set_metadata;
 
-/// Most JSON values in what admission copies of a guest. SDF's chart has 150.
-const MOST_VALUES: usize = 5000;
-/// The annotations of discovery on a guest, apart from those for each pod.
-const RECORDS: [&str; 3] = [labels::LAST_RESTART, labels::SLOT_GIVEN_BACK, labels::RESTART_SEEN];
-/// Those on its pod template.
-const RESTARTS: [&str; 2] = [labels::RESTART, labels::RESTARTS];
+/// The maximum number of JSON values that the webhook copies from a StatefulSet. SDF's Helm chart has 150.
+const MAX_COPIED_VALUES: usize = 5000;
 
-/// Whether this StatefulSet is a guest, or still has what admission added to one.
+/// The annotations in which the operator records restarts on the StatefulSet itself.
+const RESTART_RECORDS: [&str; 3] = [labels::LAST_RESTART, labels::SLOT_GIVEN_BACK, labels::RESTART_SEEN];
+
+/// The annotations with which the operator triggers restarts on the pod template.
+const TEMPLATE_RESTART_ANNOTATIONS: [&str; 2] = [labels::RESTART, labels::RESTARTS];
+
+/// Returns `true` for a StatefulSet that has the join label, or still has additions or a hold to clean up.
 pub(super) fn applies_to(object: &Json<'_>, old: Option<&Json<'_>>) -> bool {
-    object["kind"] == "StatefulSet"
-        && (label(object).is_some()
-            || [object]
-                .into_iter()
-                .chain(old)
-                .any(|one| added(one).is_some() || hold::read_hold(one).is_some()))
+    if object["kind"] != "StatefulSet" {
+        return false;
+    }
+
+    label(object).is_some() || was_mutated(object) || old.is_some_and(was_mutated)
 }
 
-fn added(object: &Json<'_>) -> Option<AdmissionRecord> {
+fn was_mutated(object: &Json<'_>) -> bool {
+    read_record(object).is_some() || hold::read_hold(object).is_some()
+}
+
+fn read_record(object: &Json<'_>) -> Option<AdmissionRecord> {
     AdmissionRecord::parse(object["spec"]["template"]["metadata"]["annotations"][labels::ADDED].as_str()?)
 }
 
-/// A stored object without what admission added to its pod template.
+/// Returns a stored StatefulSet without the webhook's additions to its pod template.
 pub(crate) fn without_additions(object: Value) -> Value {
-    let added = added(&Json::from(&object));
-    match added {
-        Some(added) => bare(&object, Some(&added)),
+    let record = read_record(&Json::from(&object));
+    match record {
+        Some(record) => strip_additions(&object, Some(&record)),
         None => object,
     }
 }
 
-/// The changes to such a StatefulSet. Fails where they would cost its ledger: only here is it known who replaces the pod.
+/// Computes the patch for a user-managed StatefulSet.
+///
+/// Fails if the patch would replace a pod and lose its ledger. The validating webhook cannot check that, because it
+/// cannot tell whether the user or the patch changed the template.
 pub(super) fn mutate(object: &Json<'_>, old: Option<&Json<'_>>, sidecar: &Sidecar) -> Result<Mutation, FieldError> {
-    let (sent, had) = (copy(object)?, old.and_then(added));
-    let stored = old.and_then(|old| copy(old).ok());
+    let requested = copy_relevant_fields(object)?;
+    let stored = old.and_then(|old| copy_relevant_fields(old).ok());
+    let previous = old.and_then(read_record);
     let was_held = old.and_then(hold::read_hold).is_some();
-    // A merge can drop the annotation and keep the sidecar.
-    let mut set = bare(&sent, added(object).or_else(|| had.clone()).as_ref());
-    if let Some(stored) = stored.as_ref().filter(|_| had.is_some() || was_held) {
-        keep_annotations(&mut set, stored);
+
+    // Start from the StatefulSet as the user wrote it. A merge can drop the record but keep the sidecar, in which case
+    // the stored record says what to remove.
+    let record = read_record(object).or_else(|| previous.clone());
+    let mut set = strip_additions(&requested, record.as_ref());
+    if let Some(stored) = &stored
+        && (previous.is_some() || was_held)
+    {
+        restore_operator_annotations(&mut set, stored);
     }
-    let (wanted, mut warnings) = (settings::desired_additions(&set).0, Vec::new());
-    let before = stored.as_ref().map(|stored| bare(stored, had.as_ref()));
-    let held = hold::update(&mut set, object, old, before.as_ref(), wanted.as_ref())?;
-    let is_edited = before
+
+    let (desired, _) = settings::desired_additions(&set);
+    let old_set = stored.as_ref().map(|stored| strip_additions(stored, previous.as_ref()));
+    let hold = hold::update(&mut set, object, old, old_set.as_ref(), desired.as_ref())?;
+    let change = Change {
+        object,
+        old,
+        previous: previous.as_ref(),
+        desired: desired.as_ref(),
+        was_held,
+        is_held: hold.is_some(),
+    };
+
+    let template_changed = old_set
         .as_ref()
-        .is_none_or(|before| before["spec"]["template"] != set["spec"]["template"]);
-    let has_left = label(object).is_none() && !is_operator_managed(object);
-    let corrects_port = had
-        .as_ref()
-        .zip(wanted.as_ref())
-        .is_some_and(|(had, wanted)| corrects_port(object, old, had, wanted));
-    // A StellarNode that takes it over replaces the pod in a slot.
-    let is_asked = before
-        .as_ref()
-        .is_none_or(|before| corrects_port || wish_changed(before, wanted.as_ref(), is_edited))
-        && !is_operator_managed(object);
-    let given =
-        template::find_sidecar(&sent).filter(|given| Some(*given) != stored.as_ref().and_then(template::find_sidecar));
-    if let Some(stored) = stored.as_ref().filter(|_| !is_edited && !is_asked) {
-        warnings.extend(given.map(|_| sidecar_undone()));
+        .is_none_or(|old_set| old_set["spec"]["template"] != set["spec"]["template"]);
+    let settings_changed = change.changes_settings(old_set.as_ref(), template_changed);
+    let edited_sidecar = find_edited_sidecar(&requested, stored.as_ref());
+
+    let mut warnings = Vec::new();
+    if let Some(stored) = &stored
+        && !template_changed
+        && !settings_changed
+    {
         set["spec"]["template"] = stored["spec"]["template"].clone();
+        if edited_sidecar.is_some() {
+            warnings.push(sidecar_reverted_warning());
+        }
     } else {
-        let opts_in = had.is_none() && wanted.is_some();
-        // Validation only warns of what is already stored, and the other pods would not come back.
-        if wanted.is_some() && old.is_some() && had.as_ref().is_none_or(|had| had.distinct_seeds) {
-            check_pods(object)?;
+        change.check_pod_replacement(settings_changed, &mut warnings)?;
+        change.rebuild_template(&mut set, sidecar, edited_sidecar);
+    }
+
+    if change.is_leaving() && !change.is_held {
+        remove_records(&mut set);
+    }
+
+    // After the join label is removed, a held StatefulSet stays on its peer list until the hold ends.
+    let peer_list = match label(object) {
+        Some((_, peer_list)) => Some(peer_list),
+        None => hold.as_ref().map(|hold| hold.pods.list.as_str()),
+    };
+    set_metadata(&mut set, "labels", labels::JOINED, peer_list);
+
+    let patch = json_patch::diff(&requested, &set);
+    Ok(Mutation { patch, warnings })
+}
+
+/// The state of a user-managed StatefulSet before and after a request.
+struct Change<'a> {
+    object: &'a Json<'a>,
+    /// The stored object, or `None` for a create.
+    old: Option<&'a Json<'a>>,
+    /// The additions in the stored template.
+    previous: Option<&'a AdmissionRecord>,
+    /// The additions that the request calls for. `None` if the join label is absent or the settings are invalid.
+    desired: Option<&'a AdmissionRecord>,
+    was_held: bool,
+    is_held: bool,
+}
+
+impl Change<'_> {
+    /// Returns `true` if the join label is gone, and no StellarNode has adopted the StatefulSet.
+    fn is_leaving(&self) -> bool {
+        label(self.object).is_none() && !is_operator_managed(self.object)
+    }
+
+    /// Returns `true` if the request calls for other additions than `old_set`, the stored object without additions.
+    fn changes_settings(&self, old_set: Option<&Value>, template_changed: bool) -> bool {
+        // A StellarNode that adopts the StatefulSet replaces the pod later, in a slot.
+        if is_operator_managed(self.object) {
+            return false;
         }
-        let running = old.filter(|old| old["spec"]["replicas"] != 0 && object["spec"]["replicas"] != 0);
-        let running = running.filter(|_| held.is_some() || replaces_pods(object));
-        if let Some((old, pod)) = running.zip(wanted.as_ref().or(had.as_ref())) {
-            // The pods of a held StatefulSet may be older than its template, so only the operator can judge them.
-            if (opts_in || is_asked) && !(was_held && wanted.is_some()) {
-                keeps_ledger(object, old, &pod.container)?;
-            }
-            warnings.extend(held.is_none().then(unprotected));
+        let Some(old_set) = old_set else {
+            return true;
+        };
+        if self.corrects_command_port() {
+            return true;
         }
-        if let Some(wanted) = &wanted {
-            template::add(&mut set, wanted, sidecar, given);
-            // Where the operator deletes pods, the digest would only keep a rollback from giving the earlier revision.
-            if held.is_none() && !wanted.distinct_seeds {
-                fulfil_restart(&mut set, object);
+
+        let (mut old_desired, _) = settings::desired_additions(old_set);
+        // Naming the ledger's volume changes only `has_claim`, which is no reason to replace the pod.
+        if !template_changed && let (Some(old_desired), Some(desired)) = (&mut old_desired, self.desired) {
+            old_desired.has_claim = desired.has_claim;
+        }
+        old_desired.as_ref() != self.desired
+    }
+
+    /// Returns `true` if a newly added annotation overrides the command port in the stored record.
+    ///
+    /// An earlier release of the operator may have detected another port for the same template.
+    fn corrects_command_port(&self) -> bool {
+        let (Some(previous), Some(desired)) = (self.previous, self.desired) else {
+            return false;
+        };
+
+        previous.command_port != desired.command_port
+            && has_command_port_annotation(self.object)
+            && !self.old.is_some_and(has_command_port_annotation)
+    }
+
+    /// Checks that the existing pods can safely be replaced with pods from a new template.
+    fn check_pod_replacement(&self, settings_changed: bool, warnings: &mut Vec<String>) -> Result<(), FieldError> {
+        let Some(old) = self.old else {
+            return Ok(());
+        };
+
+        // Validation only warns about a replica count that is already stored, but the extra pods would not come back.
+        let allowed_several_pods = self.previous.is_none_or(|previous| previous.distinct_seeds);
+        if self.desired.is_some() && allowed_several_pods {
+            check_replicas(self.object)?;
+        }
+
+        let has_pods = old["spec"]["replicas"] != 0 && self.object["spec"]["replicas"] != 0;
+        let will_replace_pods = has_pods && (self.is_held || replaces_pods(self.object));
+        if !will_replace_pods {
+            return Ok(());
+        }
+        let Some(record) = self.desired.or(self.previous) else {
+            return Ok(());
+        };
+
+        let is_joining = self.previous.is_none() && self.desired.is_some();
+        // The pods of a held StatefulSet may be older than its template, so only the operator can check their volumes.
+        let operator_checks_ledger = self.was_held && self.desired.is_some();
+        if (is_joining || settings_changed) && !operator_checks_ledger {
+            check_ledger_survives(self.object, old, &record.container)?;
+        }
+
+        if !self.is_held {
+            warnings.push(unprotected_warning());
+        }
+        Ok(())
+    }
+
+    /// Makes the desired additions to the template of `set`, or cleans the template up if the StatefulSet is leaving.
+    fn rebuild_template(&self, set: &mut Value, sidecar: &Sidecar, edited_sidecar: Option<&Value>) {
+        if let Some(desired) = self.desired {
+            template::add(set, desired, sidecar, edited_sidecar);
+
+            // If the operator restarts pods by deleting them, a mark in the template would only stop a rollback from
+            // reproducing the earlier revision.
+            let operator_deletes_pods = self.is_held || desired.distinct_seeds;
+            if !operator_deletes_pods {
+                mark_restart_done(set, self.object);
             }
-        } else if has_left && had.is_some() {
-            for name in RESTARTS {
+        } else if self.is_leaving() && self.previous.is_some() {
+            for name in TEMPLATE_RESTART_ANNOTATIONS {
                 set_metadata(&mut set["spec"]["template"], "annotations", name, None);
             }
         }
     }
-    if has_left && held.is_none() {
-        forget_records(&mut set);
-    }
-    let list = label(object).map(|(_, list)| list);
-    let list = list.or(held.as_ref().map(|held| &*held.pods.list));
-    set_metadata(&mut set, "labels", labels::JOINED, list);
-    let patch = json_patch::diff(&sent, &set);
-    Ok(Mutation { patch, warnings })
 }
 
-/// Whether the labels and annotations ask for another template than before. Naming the ledger's volume needs no new pod.
-fn wish_changed(before: &Value, wanted: Option<&AdmissionRecord>, is_edited: bool) -> bool {
-    let mut asked = settings::desired_additions(before).0;
-    if let (Some(asked), Some(wanted)) = (&mut asked, wanted)
-        && !is_edited
-    {
-        asked.has_claim = wanted.has_claim;
+/// Returns the request's sidecar container if it differs from the stored sidecar.
+fn find_edited_sidecar<'a>(requested: &'a Value, stored: Option<&Value>) -> Option<&'a Value> {
+    let sidecar = template::find_sidecar(requested)?;
+    if stored.and_then(template::find_sidecar) == Some(sidecar) {
+        return None;
     }
-    asked.as_ref() != wanted
+    Some(sidecar)
 }
 
-/// Records that the new pod is the restart that the user asked for.
-fn fulfil_restart(set: &mut Value, object: &Json<'_>) {
+/// Records in the template that the new pod also satisfies the user's pending restart request.
+fn mark_restart_done(set: &mut Value, object: &Json<'_>) {
     if let Some(request) = object["metadata"]["annotations"][labels::RESTART].as_str() {
         let template = &mut set["spec"]["template"];
         set_metadata(template, "annotations", labels::RESTART, Some(&restart_digest(request)));
     }
 }
 
-fn forget_records(set: &mut Value) {
-    for name in records(set).iter().map(String::as_str).chain([labels::RESTART]) {
+fn remove_records(set: &mut Value) {
+    for name in record_names(set).iter().map(String::as_str).chain([labels::RESTART]) {
         set_metadata(set, "annotations", name, None);
     }
 }
 
-/// An earlier release may have chosen another port for the same template, and a new annotation corrects that.
-fn corrects_port(object: &Json<'_>, old: Option<&Json<'_>>, had: &AdmissionRecord, wanted: &AdmissionRecord) -> bool {
-    had.command_port != wanted.command_port && names_port(object) && !old.is_some_and(names_port)
-}
-
-fn names_port(object: &Json<'_>) -> bool {
+fn has_command_port_annotation(object: &Json<'_>) -> bool {
     settings::annotation(object, labels::COMMAND_PORT).is_some()
 }
 
-fn sidecar_undone() -> String {
+fn sidecar_reverted_warning() -> String {
     format!(
         "spec.template.spec.containers: the webhook undoes changes of its sidecar: set its resources with the annotation {}",
         labels::SIDECAR_RESOURCES
     )
 }
 
-fn unprotected() -> String {
+fn unprotected_warning() -> String {
     format!(
         "{}: this change replaces the pod at once, whether or not the other validators vote. With the annotation {}: \"true\", \
          the operator replaces one pod at a time",
@@ -179,22 +287,25 @@ fn unprotected() -> String {
     )
 }
 
-/// Refuses a replacement that the operator causes, if it loses the ledger of the running pod.
-fn keeps_ledger(object: &Json<'_>, old: &Json<'_>, container: &str) -> Result<(), FieldError> {
-    // A rollback drops the acceptance together with the label.
+/// Refuses a pod replacement that would lose the running pod's ledger, unless the user has accepted the loss.
+fn check_ledger_survives(object: &Json<'_>, old: &Json<'_>, container: &str) -> Result<(), FieldError> {
+    // A rollback removes these annotations together with the join label, so the stored values count too.
     let accepted = settings::annotation(object, labels::ACCEPT_DATA_LOSS)
         .or_else(|| settings::annotation(old, labels::ACCEPT_DATA_LOSS));
     let is_accepted = accepted.is_some_and(|(_, value)| value == "true");
-    let named = settings::ledger_volume(object).or_else(|| settings::ledger_volume(old));
-    if is_accepted || MountedPvcs::from_stateful_set(old, container).persists_ledger(named) {
+    let ledger_volume = settings::ledger_volume(object).or_else(|| settings::ledger_volume(old));
+    if is_accepted || MountedPvcs::from_stateful_set(old, container).persists_ledger(ledger_volume) {
         return Ok(());
     }
-    let [now, before] = [object, old].map(|set| items(&set["spec"]["volumeClaimTemplates"]).count());
-    if now > before {
+
+    let new_pvc_count = raw::items(&object["spec"]["volumeClaimTemplates"]).count();
+    let old_pvc_count = raw::items(&old["spec"]["volumeClaimTemplates"]).count();
+    if new_pvc_count > old_pvc_count {
         let message = "its pod has no PVC, and Kubernetes adds no volumeClaimTemplates to a stored StatefulSet: \
                        copy the ledger out of its pod, delete it, and create it again";
         return Err(FieldError::forbidden("spec.template", message));
     }
+
     let message = format!(
         "this change replaces the pod, and container {container:?} has no PVC that is known to hold its ledger: name that \
          volume in the annotation {}, or accept the loss with {}: \"true\", on the StatefulSet or its pod template",
@@ -204,39 +315,49 @@ fn keeps_ledger(object: &Json<'_>, old: &Json<'_>, container: &str) -> Result<()
     Err(FieldError::forbidden("spec.template", message))
 }
 
-/// Judges a guest, whether or not admission has completed it.
+/// Validates a user-managed StatefulSet, with or without the webhook's additions.
 pub(super) fn check(object: &Json<'_>) -> Verdict {
-    let (wanted, mut verdict) = match copy(object) {
-        Ok(set) => settings::desired_additions(&bare(&set, added(object).as_ref())),
+    let (desired, mut verdict) = match copy_relevant_fields(object) {
+        Ok(set) => settings::desired_additions(&strip_additions(&set, read_record(object).as_ref())),
         Err(error) => (None, Verdict::from_error(error)),
     };
+
     settings::check_boolean_label(object, &mut verdict);
     hold::check_partition(object, &mut verdict);
-    if let Err(error) = check_pods(object) {
+    if let Err(error) = check_replicas(object) {
         verdict.error(error);
     }
-    let mut containers = items(&object["spec"]["template"]["spec"]["containers"]);
-    if wanted.as_ref().is_some_and(|wanted| wanted.is_ordered)
-        && containers.any(|one| one["readinessProbe"].is_object())
-    {
+    if let Some(desired) = &desired {
+        warn_of_ordered_start(object, desired, &mut verdict);
+        warn_of_missing_pvc(object, desired, &mut verdict);
+    }
+
+    verdict
+}
+
+fn warn_of_ordered_start(object: &Json<'_>, desired: &AdmissionRecord, verdict: &mut Verdict) {
+    let mut containers = raw::items(&object["spec"]["template"]["spec"]["containers"]);
+    if desired.is_ordered && containers.any(|container| container["readinessProbe"].is_object()) {
         verdict.warn(
             "spec.podManagementPolicy: with OrderedReady, a pod starts only once the lower ones are Ready. If their probe needs a \
              quorum, a halted network cannot start: create the StatefulSet with Parallel",
         );
     }
-    let is_accepted = settings::is_true(object, labels::ACCEPT_DATA_LOSS);
-    if let Some(AdmissionRecord { container, .. }) = wanted.filter(|wanted| !wanted.has_claim && !is_accepted) {
+}
+
+fn warn_of_missing_pvc(object: &Json<'_>, desired: &AdmissionRecord, verdict: &mut Verdict) {
+    if !desired.has_claim && !settings::is_true(object, labels::ACCEPT_DATA_LOSS) {
+        let container = &desired.container;
         verdict.warn(format!(
             "spec.volumeClaimTemplates: container {container:?} has no PVC that is known to hold its ledger, so each new pod \
              may lose it: create the StatefulSet with one, in SDF's chart with core.persistence.enabled, or name its volume in \
              the annotation {}", labels::LEDGER_VOLUME
         ));
     }
-    verdict
 }
 
-/// The admission policy refuses the same pods.
-fn check_pods(object: &Json<'_>) -> Result<(), FieldError> {
+/// Refuses a replica count or start ordinal whose pods the operator's ValidatingAdmissionPolicy would refuse.
+fn check_replicas(object: &Json<'_>) -> Result<(), FieldError> {
     let replicas = object["spec"]["replicas"].as_i64().unwrap_or(1);
     if replicas > 1 && !settings::is_true(object, labels::DISTINCT_SEEDS) {
         let message = format!(
@@ -246,11 +367,13 @@ fn check_pods(object: &Json<'_>) -> Result<(), FieldError> {
         );
         return Err(FieldError::invalid("spec.replicas", message));
     }
+
     if replicas > MAX_PODS.into() {
         let message =
             format!("{replicas} pods are too many: write at most {MAX_PODS}, and another StatefulSet for the rest");
         return Err(FieldError::invalid("spec.replicas", message));
     }
+
     if let Some(start) = object["spec"]["ordinals"]["start"].as_i64().filter(|start| *start != 0) {
         let message = format!(
             "only pod 0 may be the first, and not pod {start}: remove the label {}, or move its volume to pod 0 and write 0",
@@ -258,12 +381,13 @@ fn check_pods(object: &Json<'_>) -> Result<(), FieldError> {
         );
         return Err(FieldError::invalid("spec.ordinals.start", message));
     }
+
     Ok(())
 }
 
-/// The parts of a StatefulSet that admission reads or changes.
-fn copy(object: &Json<'_>) -> Result<Value, FieldError> {
-    const PARTS: [(&str, &str); 9] = [
+/// Returns a mutable copy of the fields that the webhook reads or changes. Fails if they are too large or incomplete.
+fn copy_relevant_fields(object: &Json<'_>) -> Result<Value, FieldError> {
+    const RELEVANT_FIELDS: [(&str, &str); 9] = [
         ("metadata", "name"),
         ("metadata", "namespace"),
         ("metadata", "labels"),
@@ -274,26 +398,28 @@ fn copy(object: &Json<'_>) -> Result<Value, FieldError> {
         ("spec", "template"),
         ("spec", "volumeClaimTemplates"),
     ];
-    if PARTS
+
+    let value_count: usize = RELEVANT_FIELDS
         .iter()
-        .map(|(block, name)| values(&object[*block][*name]))
-        .sum::<usize>()
-        > MOST_VALUES
-    {
+        .map(|(block, name)| count_values(&object[*block][*name]))
+        .sum();
+    if value_count > MAX_COPIED_VALUES {
         let message = format!(
-            "with the metadata it has more than {MOST_VALUES} values: shorten it, or remove the label {}",
+            "with the metadata it has more than {MAX_COPIED_VALUES} values: shorten it, or remove the label {}",
             labels::JOIN
         );
         return Err(FieldError::invalid("spec.template", message));
     }
+
     if !object["metadata"].is_object() || !object["spec"]["template"]["spec"].is_object() {
         return Err(FieldError::required(
             "spec.template.spec",
             "write the StatefulSet's metadata, and the pod of stellar-core",
         ));
     }
+
     let mut set = json!({ "metadata": {}, "spec": {} });
-    for (block, name) in PARTS {
+    for (block, name) in RELEVANT_FIELDS {
         if let Some(Ok(part)) = object[block].get(name).map(Value::deserialize) {
             set[block][name] = part;
         }
@@ -301,44 +427,48 @@ fn copy(object: &Json<'_>) -> Result<Value, FieldError> {
     Ok(set)
 }
 
-fn values(json: &Json<'_>) -> usize {
+fn count_values(json: &Json<'_>) -> usize {
     let items = json.as_array().into_iter().flatten();
     let fields = json.as_object().into_iter().flatten().map(|(_, value)| value);
-    1 + items.chain(fields).map(values).sum::<usize>()
+    1 + items.chain(fields).map(count_values).sum::<usize>()
 }
 
-/// The StatefulSet as its user wrote it.
-fn bare(set: &Value, added: Option<&AdmissionRecord>) -> Value {
+/// Returns the StatefulSet as the user wrote it, without the additions that `record` describes.
+fn strip_additions(set: &Value, record: Option<&AdmissionRecord>) -> Value {
     let mut set = set.clone();
-    if let Some(added) = added {
-        template::remove(&mut set["spec"]["template"], added);
+    if let Some(record) = record {
+        template::remove(&mut set["spec"]["template"], record);
     }
     set
 }
 
-/// `kubectl replace` sends none of the operator's annotations.
-fn keep_annotations(set: &mut Value, stored: &Value) {
-    let keep = |object: &mut Value, stored: &Value, names: &[&str]| {
-        for name in names {
-            if let (Value::Null, Value::String(kept)) = (
-                &object["metadata"]["annotations"][name],
-                &stored["metadata"]["annotations"][name],
-            ) {
-                set_metadata(object, "annotations", name, Some(kept));
-            }
-        }
-    };
-    let records = records(stored);
-    keep(set, stored, &records.iter().map(String::as_str).collect::<Vec<_>>());
-    keep(&mut set["spec"]["template"], &stored["spec"]["template"], &RESTARTS);
+/// Copies the operator's annotations from the stored object, because `kubectl replace` sends none of them.
+fn restore_operator_annotations(set: &mut Value, stored: &Value) {
+    for name in record_names(stored) {
+        restore_annotation(set, stored, &name);
+    }
+    for name in TEMPLATE_RESTART_ANNOTATIONS {
+        restore_annotation(&mut set["spec"]["template"], &stored["spec"]["template"], name);
+    }
 }
 
-/// The names of the annotations of discovery that this StatefulSet has.
-fn records(set: &Value) -> Vec<String> {
-    let names = set["metadata"]["annotations"]
-        .as_object()
-        .into_iter()
-        .flat_map(|all| all.keys());
-    let is_record = |name: &&String| RECORDS.contains(&name.as_str()) || ordinal_of_record(name).is_some();
-    names.filter(is_record).cloned().collect()
+fn restore_annotation(object: &mut Value, stored: &Value, name: &str) {
+    if object["metadata"]["annotations"][name].is_null()
+        && let Some(value) = stored["metadata"]["annotations"][name].as_str()
+    {
+        set_metadata(object, "annotations", name, Some(value));
+    }
+}
+
+/// Returns the names of the annotations in which the operator keeps state about this StatefulSet and its pods.
+fn record_names(set: &Value) -> Vec<String> {
+    let Some(annotations) = set["metadata"]["annotations"].as_object() else {
+        return Vec::new();
+    };
+
+    annotations
+        .keys()
+        .filter(|name| RESTART_RECORDS.contains(&name.as_str()) || ordinal_of_record(name).is_some())
+        .cloned()
+        .collect()
 }

@@ -1,6 +1,8 @@
-//! What the labels and annotations of a guest ask for, and whether that can work.
+//! Reads and validates the labels and annotations with which a user configures a user-managed StatefulSet.
 //!
-//! Each may stand on the StatefulSet or on its pod template: the values of SDF's chart reach only the latter.
+//! The result is an [`AdmissionRecord`], which describes what the webhook should add to the pod template. Each setting
+//! may be on the StatefulSet or on its pod template, because the values of SDF's Helm chart can reach only the
+//! template.
 
 use std::collections::BTreeMap;
 
@@ -8,9 +10,9 @@ use serde_json::Value;
 
 use crate::admission::additions::{known_peers_env, known_peers_override_warning};
 use crate::admission::annotations::ignored_setting_warnings;
-use crate::admission::rules;
-use crate::admission::stateful_set::{Container, ValidatorSet, items, join_label};
+use crate::admission::stateful_set::{Container, ValidatorSet, join_label};
 use crate::admission::verdict::Verdict;
+use crate::admission::{raw, rules};
 use crate::kubernetes::core_container::{self, CorePort, find_metadata_value};
 use crate::kubernetes::field_error::FieldError;
 use crate::kubernetes::join::AdmissionRecord;
@@ -20,6 +22,11 @@ use crate::kubernetes::quantity::Quantity;
 use crate::labels;
 use crate::util::json::Json;
 
+/// The resources that a user may set for the sidecar, with the smallest amount that works.
+const MIN_SIDECAR_RESOURCES: [(&str, &str); 3] = [("cpu", "10m"), ("memory", "32Mi"), ("ephemeral-storage", "32Mi")];
+const MAX_QUANTITY_LENGTH: usize = 16;
+
+/// Looks up an annotation on the StatefulSet or its pod template. Returns the field's path and the value.
 pub(super) fn annotation<'a>(object: &'a Json<'a>, name: &str) -> Option<(String, &'a str)> {
     find_metadata_value(object, "annotations", name)
 }
@@ -28,116 +35,138 @@ pub(super) fn is_true(object: &Json<'_>, name: &str) -> bool {
     annotation(object, name).is_some_and(|(_, value)| value == "true")
 }
 
+/// Returns the name of the volume that the user has declared to contain the ledger.
 pub(super) fn ledger_volume<'a>(object: &'a Json<'a>) -> Option<&'a str> {
     annotation(object, labels::LEDGER_VOLUME).map(|(_, name)| name)
 }
 
-/// What to add to a StatefulSet as its user wrote it; `None` if it is no guest, or cannot work.
+/// Returns what to add to `set`, a StatefulSet without earlier additions, and the verdict on its settings.
+///
+/// There are no additions if the StatefulSet lacks the join label, or the verdict has an error.
 pub(super) fn desired_additions(set: &Value) -> (Option<AdmissionRecord>, Verdict) {
     let mut verdict = Verdict::default();
-    let added = read(&Json::from(set), &mut verdict);
-    (added.filter(|_| verdict.passes()), verdict)
+    let additions = read_settings(&Json::from(set), &mut verdict);
+    if !verdict.passes() {
+        return (None, verdict);
+    }
+    (additions, verdict)
 }
 
-fn read(object: &Json<'_>, verdict: &mut Verdict) -> Option<AdmissionRecord> {
-    let (set, (field, list)) = (ValidatorSet::new(object)?, join_label(object)?);
-    if !is_subdomain(list) || !is_label_value(list) {
+fn read_settings(object: &Json<'_>, verdict: &mut Verdict) -> Option<AdmissionRecord> {
+    let set = ValidatorSet::new(object)?;
+    let (field, peer_list) = join_label(object)?;
+    if !is_subdomain(peer_list) || !is_label_value(peer_list) {
         let message = format!(
-            "{list:?} cannot name a list of peers: write a ConfigMap's name, such as {}",
+            "{peer_list:?} cannot name a list of peers: write a ConfigMap's name, such as {}",
             labels::DEFAULT_PEERS_CONFIG_MAP
         );
         verdict.error(FieldError::invalid(field, message));
     }
-    check_places(object, verdict);
-    check_names(&object["spec"]["template"]["spec"], verdict);
-    let core = core_container::find_in_stateful_set(object)
-        .map_err(|error| verdict.error(error))
-        .ok()?;
-    let [peer, command] =
-        core_container::ports(object, core).map(|port| port.map_err(|error| verdict.error(error)).ok());
-    let (peer, command) = peer.zip(command)?;
-    check_ports(set, core, [&peer, &command], verdict);
-    for doubt in [peer.warning, command.warning].into_iter().flatten() {
-        verdict.warn(doubt);
+
+    check_metadata(object, verdict);
+    check_reserved_names(&object["spec"]["template"]["spec"], verdict);
+
+    let core = verdict.record(core_container::find_in_stateful_set(object))?;
+    let [Some(peer), Some(command)] = core_container::ports(object, core).map(|port| verdict.record(port)) else {
+        return None;
+    };
+    check_ports(set, core, &peer, &command, verdict);
+    for warning in [peer.warning, command.warning].into_iter().flatten() {
+        verdict.warn(warning);
     }
+
     let variable = core.env(labels::KNOWN_PEERS);
-    if variable.is_some_and(|own| *own != Json::from(&known_peers_env(list))) {
-        verdict.warn(known_peers_override_warning(core, list));
+    if variable.is_some_and(|existing| *existing != Json::from(&known_peers_env(peer_list))) {
+        verdict.warn(known_peers_override_warning(core, peer_list));
     }
     rules::port::warn_if_privileged(&peer.field, peer.number.into(), &peer.number.to_string(), verdict);
-    let pull_secret = pull_secret(object).map_err(|error| verdict.error(error));
-    let resources = resources(object).map_err(|error| verdict.error(error));
+
+    let pull_secret = verdict.record(missing_pull_secret(object));
+    let resources = verdict.record(sidecar_resources(object));
     let distinct_seeds = is_true(object, labels::DISTINCT_SEEDS);
+    let declares_peer_port = core
+        .ports()
+        .any(|port| port.number == i64::from(peer.number) || port.name == labels::PEER_PORT_NAME);
+
     Some(AdmissionRecord {
         distinct_seeds,
         is_ordered: distinct_seeds && object["spec"]["podManagementPolicy"] != "Parallel",
-        pull_secret: pull_secret.ok()?,
-        resources: resources.ok()?,
-        list: list.to_owned(),
+        pull_secret: pull_secret?,
+        resources: resources?,
+        list: peer_list.to_owned(),
         container: core.name().to_owned(),
         peer_port: peer.number,
         command_port: command.number,
         has_claim: MountedPvcs::from_stateful_set(object, core.name()).persists_ledger(ledger_volume(object)),
         added_variable: variable.is_none(),
-        added_port: !core
-            .ports()
-            .any(|port| port.number == i64::from(peer.number) || port.name == labels::PEER_PORT_NAME),
+        added_port: !declares_peer_port,
     })
 }
 
-/// The pull secret that the pod lacks for its sidecar.
-fn pull_secret(object: &Json<'_>) -> Result<Option<String>, FieldError> {
+/// Returns the sidecar's image pull secret, unless the pod already lists that secret.
+fn missing_pull_secret(object: &Json<'_>) -> Result<Option<String>, FieldError> {
     let Some((field, name)) = annotation(object, labels::SIDECAR_PULL_SECRET) else {
         return Ok(None);
     };
     if !is_subdomain(name) {
         return Err(FieldError::invalid(field, not_a_name(name, "Secret")));
     }
-    let mut own = items(&object["spec"]["template"]["spec"]["imagePullSecrets"]);
-    Ok(own.all(|one| one["name"] != name).then(|| name.to_owned()))
+
+    let mut secrets = raw::items(&object["spec"]["template"]["spec"]["imagePullSecrets"]);
+    if secrets.any(|secret| secret["name"] == name) {
+        return Ok(None);
+    }
+    Ok(Some(name.to_owned()))
 }
 
-/// The amounts that replace those of the sidecar, in the form of `kubectl set resources`.
-fn resources(object: &Json<'_>) -> Result<BTreeMap<String, String>, FieldError> {
-    /// What the sidecar needs at least.
-    const LEAST: [(&str, &str); 3] = [("cpu", "10m"), ("memory", "32Mi"), ("ephemeral-storage", "32Mi")];
-    const LONGEST_AMOUNT: usize = 16;
+/// Parses the overrides of the sidecar's resources, which have the form `cpu=100m,memory=128Mi`.
+fn sidecar_resources(object: &Json<'_>) -> Result<BTreeMap<String, String>, FieldError> {
     let Some((field, text)) = annotation(object, labels::SIDECAR_RESOURCES) else {
         return Ok(BTreeMap::new());
     };
-    let amounts = text.split(',').map(|part| {
-        let (name, amount) = part
-            .split_once('=')
-            .map(|(name, amount)| (name.trim(), amount.trim()))?;
-        let (_, least) = LEAST.iter().find(|(known, _)| *known == name)?;
-        let is_enough = amount.len() <= LONGEST_AMOUNT && Quantity::parse(amount) >= Quantity::parse(least);
-        is_enough.then(|| (name.to_owned(), amount.to_owned()))
-    });
-    amounts.collect::<Option<_>>().ok_or_else(|| {
-        let least = LEAST.map(|(name, amount)| format!("{name}={amount}")).join(",");
+
+    let resources: Option<BTreeMap<_, _>> = text.split(',').map(parse_resource).collect();
+    resources.ok_or_else(|| {
+        let minimum = MIN_SIDECAR_RESOURCES
+            .map(|(name, amount)| format!("{name}={amount}"))
+            .join(",");
         let message = format!(
-            "the sidecar cannot run with {text:?}: write, for example, cpu=100m,memory=128Mi. The least is {least}"
+            "the sidecar cannot run with {text:?}: write, for example, cpu=100m,memory=128Mi. The least is {minimum}"
         );
         FieldError::invalid(field, message)
     })
 }
 
-/// The label names a list, but people also write it as a switch. A stored StatefulSet keeps such a list, so [`desired_additions`] takes it.
+/// Parses `name=amount`. Returns `None` for an unknown resource, or an amount that is invalid or too small.
+fn parse_resource(text: &str) -> Option<(String, String)> {
+    let (name, amount) = text.split_once('=')?;
+    let name = name.trim();
+    let amount = amount.trim();
+
+    let (_, minimum) = MIN_SIDECAR_RESOURCES.iter().find(|(known, _)| *known == name)?;
+    let is_enough = amount.len() <= MAX_QUANTITY_LENGTH && Quantity::parse(amount) >= Quantity::parse(minimum);
+    is_enough.then(|| (name.to_owned(), amount.to_owned()))
+}
+
+/// Catches a join label that is written as a boolean, although its value is the name of a peer list.
+///
+/// This check is not part of [`desired_additions`], so that a stored StatefulSet keeps a peer list with such a name.
 pub(super) fn check_boolean_label(object: &Json<'_>, verdict: &mut Verdict) {
-    let Some((field, list)) = join_label(object) else {
+    let Some((field, peer_list)) = join_label(object) else {
         return;
     };
-    let names = format!("{list:?} names a list of peers, and is no switch");
-    match list {
+
+    let problem = format!("{peer_list:?} names a list of peers, and is no switch");
+    match peer_list {
         "false" | "no" | "n" | "off" | "0" | "none" | "null" | "never" | "disable" | "disabled" => {
             verdict.error(FieldError::invalid(
                 field,
-                format!("{names}: to stay out, remove the label"),
+                format!("{problem}: to stay out, remove the label"),
             ));
         }
         "true" | "yes" | "y" | "on" | "1" | "enable" | "enabled" => {
             verdict.warn(format!(
-                "{field}: {names}: the usual list is {}",
+                "{field}: {problem}: the usual list is {}",
                 labels::DEFAULT_PEERS_CONFIG_MAP
             ));
         }
@@ -145,21 +174,15 @@ pub(super) fn check_boolean_label(object: &Json<'_>, verdict: &mut Verdict) {
     }
 }
 
-/// The StatefulSet and its pod template must agree.
-fn check_places(object: &Json<'_>, verdict: &mut Verdict) {
+/// Checks the values of the annotations, and whether each annotation is in the right place.
+fn check_metadata(object: &Json<'_>, verdict: &mut Verdict) {
     let template = &object["spec"]["template"];
-    let annotations = labels::JOIN_ANNOTATIONS.into_iter().chain([labels::PEER_PORT]);
-    for (kind, name) in annotations
-        .map(|name| ("annotations", name))
-        .chain([("labels", labels::JOIN)])
-    {
-        if let [Some(own), Some(of_pods)] = [object, template].map(|place| place["metadata"][kind][name].as_str())
-            && own != of_pods
-        {
-            let message = format!("{own:?} is not the {of_pods:?} of the pod template: remove one of the two");
-            verdict.error(FieldError::invalid(format!("metadata.{kind}[{name}]"), message));
-        }
+
+    for name in labels::JOIN_ANNOTATIONS.into_iter().chain([labels::PEER_PORT]) {
+        check_template_agrees(object, "annotations", name, verdict);
     }
+    check_template_agrees(object, "labels", labels::JOIN, verdict);
+
     for (field, value) in [labels::PROTECT, labels::DISTINCT_SEEDS]
         .iter()
         .filter_map(|name| annotation(object, name))
@@ -171,6 +194,7 @@ fn check_places(object: &Json<'_>, verdict: &mut Verdict) {
             ));
         }
     }
+
     for name in [labels::PAUSE_RESTARTS, labels::APPROVE_RESTART, labels::RESTART_ANYWAY] {
         if template["metadata"]["annotations"].get(name).is_some() {
             verdict.warn(format!(
@@ -178,17 +202,33 @@ fn check_places(object: &Json<'_>, verdict: &mut Verdict) {
             ));
         }
     }
-    ignored_setting_warnings(object, None).for_each(|warning| verdict.warn(warning));
-    ignored_setting_warnings(template, None).for_each(|warning| verdict.warn(format!("spec.template.{warning}")));
+
+    for warning in ignored_setting_warnings(object, None) {
+        verdict.warn(warning);
+    }
+    for warning in ignored_setting_warnings(template, None) {
+        verdict.warn(format!("spec.template.{warning}"));
+    }
 }
 
-fn check_names(pod: &Json<'_>, verdict: &mut Verdict) {
+/// Refuses a label or annotation that has different values on the StatefulSet and on its pod template.
+fn check_template_agrees(object: &Json<'_>, map: &str, name: &str, verdict: &mut Verdict) {
+    if let Some(on_set) = object["metadata"][map][name].as_str()
+        && let Some(on_template) = object["spec"]["template"]["metadata"][map][name].as_str()
+        && on_set != on_template
+    {
+        let message = format!("{on_set:?} is not the {on_template:?} of the pod template: remove one of the two");
+        verdict.error(FieldError::invalid(format!("metadata.{map}[{name}]"), message));
+    }
+}
+
+fn check_reserved_names(pod: &Json<'_>, verdict: &mut Verdict) {
     for (list, name) in [
         ("initContainers", labels::HEALTH_CONTAINER),
         ("containers", labels::HEALTH_CONTAINER),
         ("volumes", labels::JOIN_VOLUME),
     ] {
-        if let Some(index) = items(&pod[list]).position(|one| one["name"] == name) {
+        if let Some(index) = raw::items(&pod[list]).position(|item| item["name"] == name) {
             let message = format!("the operator needs the name {name:?} for its sidecar: rename yours, or remove it");
             verdict.error(FieldError::duplicate(
                 format!("spec.template.spec.{list}[{index}].name"),
@@ -198,32 +238,36 @@ fn check_names(pod: &Json<'_>, verdict: &mut Verdict) {
     }
 }
 
-fn check_ports(set: ValidatorSet<'_>, core: Container<'_>, [peer, command]: [&CorePort; 2], verdict: &mut Verdict) {
-    let mut refuse = |field: &str, number: u16, owner: &str| {
-        verdict.error(FieldError::invalid(
-            field,
-            format!("{number} is already {owner}: write another port"),
-        ));
-    };
-    let (health, of_sidecar) = (labels::HEALTH_PORT, "the port of the operator's sidecar");
+/// Refuses conflicts between stellar-core's two ports, the sidecar's port and the ports of the other containers.
+fn check_ports(set: ValidatorSet<'_>, core: Container<'_>, peer: &CorePort, command: &CorePort, verdict: &mut Verdict) {
+    const SIDECAR_PORT: &str = "the port of the operator's sidecar";
+
     if peer.number == command.number {
-        refuse(&peer.field, peer.number, "stellar-core's HTTP port");
+        verdict.error(port_in_use(&peer.field, peer.number, "stellar-core's HTTP port"));
     }
-    for CorePort { field, number, .. } in [peer, command] {
-        if *number == health {
-            refuse(field, health, of_sidecar);
-        } else if let Some(other) = set.others_with(core, *number).next() {
-            refuse(field, *number, &format!("the port of container {:?}", other.name()));
+
+    for port in [peer, command] {
+        if port.number == labels::HEALTH_PORT {
+            verdict.error(port_in_use(&port.field, port.number, SIDECAR_PORT));
+        } else if let Some(other) = set.others_with(core, port.number).next() {
+            let usage = format!("the port of container {:?}", other.name());
+            verdict.error(port_in_use(&port.field, port.number, &usage));
         }
     }
-    let mut all = set.siblings(core).chain([core]);
-    if let Some(other) = all.find(|one| one.ports().any(|port| port.number == i64::from(health)))
-        && ![peer.number, command.number].contains(&health)
-    {
-        refuse(
-            "spec.template.spec",
-            health,
-            &format!("{of_sidecar}, and container {:?} declares it", other.name()),
-        );
+
+    let already_reported = [peer.number, command.number].contains(&labels::HEALTH_PORT);
+    if !already_reported && let Some(container) = set.siblings(core).chain([core]).find(declares_sidecar_port) {
+        let usage = format!("{SIDECAR_PORT}, and container {:?} declares it", container.name());
+        verdict.error(port_in_use("spec.template.spec", labels::HEALTH_PORT, &usage));
     }
+}
+
+fn declares_sidecar_port(container: &Container<'_>) -> bool {
+    container
+        .ports()
+        .any(|port| port.number == i64::from(labels::HEALTH_PORT))
+}
+
+fn port_in_use(field: &str, number: u16, usage: &str) -> FieldError {
+    FieldError::invalid(field, format!("{number} is already {usage}: write another port"))
 }

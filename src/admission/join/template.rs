@@ -1,6 +1,8 @@
-//! Adds the operator's parts to the pod template of a guest, and removes exactly those again.
+//! Adds the `health` sidecar and the peer list to the pod template of a user-managed StatefulSet, and removes them
+//! again.
 //!
-//! The API server refuses a field of the wrong type, so such a field is left as it is.
+//! An [`AdmissionRecord`] says what is added. [`add`] stores the record in the template, so that [`remove`] can later
+//! undo exactly those additions. A field of the wrong type is left alone, because the API server refuses it anyway.
 
 use serde_json::{Value, json};
 
@@ -10,15 +12,15 @@ use crate::kubernetes::join::AdmissionRecord;
 use crate::labels;
 use crate::ledger::to_text;
 
-/// The user of the operator's image. The pod may name root for the user's containers.
-const USER: u32 = 65532;
+/// The non-root user of the operator's image. The sidecar sets it explicitly, because the pod's default may be root.
+const SIDECAR_UID: u32 = 65532;
 
-/// The settings of the operator that shape the `health` container.
+/// The operator's settings for the `health` container.
 #[derive(Clone, Debug)]
 pub(crate) struct Sidecar {
     pub(crate) image: String,
     pub(crate) cluster_domain: String,
-    /// False where the platform assigns users.
+    /// `false` on platforms that assign user IDs themselves.
     pub(crate) sets_run_as_user: bool,
 }
 
@@ -34,28 +36,30 @@ impl Default for Sidecar {
 }
 
 impl Sidecar {
-    /// A plain container without probes: no failure of it keeps stellar-core from starting, or stops it.
-    fn container(&self, node: &str, added: &AdmissionRecord) -> Value {
-        // Equal, so that a pod with guaranteed resources keeps that class.
-        let mut amount = json!({ "cpu": "50m", "memory": "64Mi" });
-        json_patch::merge(&mut amount, &json!(added.resources));
+    /// Builds the sidecar as an ordinary container without probes, so that its failure never blocks or stops
+    /// stellar-core.
+    fn container(&self, node: &str, record: &AdmissionRecord) -> Value {
+        // Requests equal limits, so that a pod in the Guaranteed QoS class stays in that class.
+        let mut resources = json!({ "cpu": "50m", "memory": "64Mi" });
+        json_patch::merge(&mut resources, &json!(record.resources));
+
         let mut container = json!({
             "name": labels::HEALTH_CONTAINER,
             "image": self.image,
             "command": ["stellar-operator"],
             "args": [
                 "health",
-                "--info-url", format!("http://127.0.0.1:{}/info", added.command_port),
-                "--peer-port", added.peer_port.to_string(),
+                "--info-url", format!("http://127.0.0.1:{}/info", record.command_port),
+                "--peer-port", record.peer_port.to_string(),
                 "--node", node,
                 "--peers", PEERS_FILE,
                 "--cluster-domain", self.cluster_domain,
-                // Its quorum set is not known here.
+                // The quorum set is unknown here, so the validator may be a quorum by itself.
                 "--alone",
             ],
             "ports": [{ "name": "stellar-health", "containerPort": labels::HEALTH_PORT, "protocol": "TCP" }],
             "volumeMounts": [{ "name": labels::JOIN_VOLUME, "mountPath": PEERS_DIR, "readOnly": true }],
-            "resources": { "requests": amount, "limits": amount },
+            "resources": { "requests": resources, "limits": resources },
             "securityContext": {
                 "allowPrivilegeEscalation": false,
                 "capabilities": { "drop": ["ALL"] },
@@ -64,13 +68,15 @@ impl Sidecar {
                 "seccompProfile": { "type": "RuntimeDefault" },
             },
         });
-        if added.distinct_seeds {
+
+        if record.distinct_seeds {
             let name = json!({ "apiVersion": "v1", "fieldPath": "metadata.name" });
             container["env"] = json!([{ "name": "POD_NAME", "valueFrom": { "fieldRef": name } }]);
         }
         if self.sets_run_as_user {
-            container["securityContext"]["runAsUser"] = json!(USER);
+            container["securityContext"]["runAsUser"] = json!(SIDECAR_UID);
         }
+
         container
     }
 }
@@ -79,7 +85,7 @@ pub(super) fn find_sidecar(set: &Value) -> Option<&Value> {
     set["spec"]["template"]["spec"]["containers"]
         .as_array()?
         .iter()
-        .find(|one| is_sidecar(one))
+        .find(|item| is_sidecar(item))
 }
 
 fn is_sidecar(container: &Value) -> bool {
@@ -87,68 +93,82 @@ fn is_sidecar(container: &Value) -> bool {
     container["name"] == labels::HEALTH_CONTAINER && mounts.any(|mount| mount["name"] == labels::JOIN_VOLUME)
 }
 
-/// `given` is a sidecar that this request brings. It stays if it has the right arguments: another webhook may have
-/// given it the image of a mirror.
-pub(super) fn add(set: &mut Value, added: &AdmissionRecord, sidecar: &Sidecar, given: Option<&Value>) {
-    // With `generateName` the name comes after admission. stellar-core drops a connection to itself.
-    let [namespace, name] = ["namespace", "name"].map(|field| set["metadata"][field].as_str().unwrap_or("unknown"));
-    let name = if added.distinct_seeds { "$(POD_NAME)" } else { name };
-    let container = sidecar.container(&format!("{namespace}/{name}"), added);
-    let container = given
-        .filter(|given| given["args"] == container["args"])
-        .cloned()
-        .unwrap_or(container);
+/// Makes the additions that `record` describes to the StatefulSet's pod template.
+///
+/// `requested_sidecar` is a sidecar container that came with the request. It is kept if its arguments are correct,
+/// because another webhook may have pointed its image at a mirror.
+pub(super) fn add(set: &mut Value, record: &AdmissionRecord, sidecar: &Sidecar, requested_sidecar: Option<&Value>) {
+    // The sidecar uses the name to skip its own entry in the peer list. With `generateName`, the name is assigned only
+    // after admission. That is harmless, because stellar-core drops a connection to itself.
+    let namespace = set["metadata"]["namespace"].as_str().unwrap_or("unknown");
+    let name = if record.distinct_seeds {
+        "$(POD_NAME)"
+    } else {
+        set["metadata"]["name"].as_str().unwrap_or("unknown")
+    };
+    let generated = sidecar.container(&format!("{namespace}/{name}"), record);
+    let container = match requested_sidecar {
+        Some(requested) if requested["args"] == generated["args"] => requested.clone(),
+        _ => generated,
+    };
+
     let template = &mut set["spec"]["template"];
-    set_metadata(template, "labels", labels::JOINED, Some(&added.list));
-    set_metadata(template, "annotations", labels::ADDED, Some(&to_text(added)));
+    set_metadata(template, "labels", labels::JOINED, Some(&record.list));
+    set_metadata(template, "annotations", labels::ADDED, Some(&to_text(record)));
+
     let pod = &mut template["spec"];
-    if let Some(core) = core(pod, added) {
-        if added.added_variable {
-            push(core, "env", known_peers_env(&added.list));
+    if let Some(core) = core_container(pod, record) {
+        if record.added_variable {
+            push_item(core, "env", known_peers_env(&record.list));
         }
-        if added.added_port {
-            push(core, "ports", peer_container_port(added.peer_port));
+        if record.added_port {
+            push_item(core, "ports", peer_container_port(record.peer_port));
         }
     }
-    push(pod, "containers", container);
-    if let Some(name) = &added.pull_secret {
-        push(pod, "imagePullSecrets", json!({ "name": name }));
+    push_item(pod, "containers", container);
+    if let Some(name) = &record.pull_secret {
+        push_item(pod, "imagePullSecrets", json!({ "name": name }));
     }
-    // The pod must start before the first list. The mode is the API server's default.
-    let list = json!({ "name": added.list, "optional": true, "defaultMode": 0o644 });
-    push(
+
+    // The volume is optional, because the pod must start before the first peer list exists. The mode is the API
+    // server's default.
+    let list = json!({ "name": record.list, "optional": true, "defaultMode": 0o644 });
+    push_item(
         pod,
         "volumes",
         json!({ "name": labels::JOIN_VOLUME, "configMap": list }),
     );
 }
 
-pub(super) fn remove(template: &mut Value, added: &AdmissionRecord) {
+/// Undoes [`add`] on a pod template.
+pub(super) fn remove(template: &mut Value, record: &AdmissionRecord) {
     set_metadata(template, "labels", labels::JOINED, None);
     set_metadata(template, "annotations", labels::ADDED, None);
+
     let pod = &mut template["spec"];
-    if let Some(core) = core(pod, added) {
-        take(core, "env", |one| {
-            added.added_variable && *one == known_peers_env(&added.list)
+    if let Some(core) = core_container(pod, record) {
+        remove_items(core, "env", |item| {
+            record.added_variable && *item == known_peers_env(&record.list)
         });
-        take(core, "ports", |one| {
-            added.added_port && *one == peer_container_port(added.peer_port)
+        remove_items(core, "ports", |item| {
+            record.added_port && *item == peer_container_port(record.peer_port)
         });
     }
-    take(pod, "containers", is_sidecar);
-    if let Some(name) = &added.pull_secret {
-        take(pod, "imagePullSecrets", |one| one["name"] == *name);
+
+    remove_items(pod, "containers", is_sidecar);
+    if let Some(name) = &record.pull_secret {
+        remove_items(pod, "imagePullSecrets", |item| item["name"] == *name);
     }
-    take(pod, "volumes", |one| one["name"] == labels::JOIN_VOLUME);
+    remove_items(pod, "volumes", |item| item["name"] == labels::JOIN_VOLUME);
 }
 
-fn core<'a>(pod: &'a mut Value, added: &AdmissionRecord) -> Option<&'a mut Value> {
+fn core_container<'a>(pod: &'a mut Value, record: &AdmissionRecord) -> Option<&'a mut Value> {
     let mut containers = pod.get_mut("containers")?.as_array_mut()?.iter_mut();
-    containers.find(|one| one["name"] == added.container)
+    containers.find(|item| item["name"] == record.container)
 }
 
-/// The field of an object, which is created from `empty` if it is absent.
-fn field<'a>(object: &'a mut Value, name: &str, empty: Value) -> Option<&'a mut Value> {
+/// Returns a field of `object`, after setting it to `empty` if it is absent or null.
+fn get_or_insert<'a>(object: &'a mut Value, name: &str, empty: Value) -> Option<&'a mut Value> {
     let field = object.as_object_mut()?.entry(name).or_insert(Value::Null);
     if field.is_null() {
         *field = empty;
@@ -156,37 +176,38 @@ fn field<'a>(object: &'a mut Value, name: &str, empty: Value) -> Option<&'a mut 
     Some(field)
 }
 
-/// The API server stores no empty list or map, so two templates compare equal only without them.
-fn prune(object: &mut Value, name: &str) {
+/// Removes an empty list or map. The API server drops them too, so they would make equal templates compare unequal.
+fn remove_if_empty(object: &mut Value, name: &str) {
     let is_empty = object[name] == json!([]) || object[name] == json!({});
-    if let Some(fields) = object.as_object_mut().filter(|_| is_empty) {
+    if is_empty && let Some(fields) = object.as_object_mut() {
         fields.remove(name);
     }
 }
 
-fn push(object: &mut Value, list: &str, item: Value) {
-    if let Some(Value::Array(items)) = field(object, list, json!([])) {
+fn push_item(object: &mut Value, list: &str, item: Value) {
+    if let Some(Value::Array(items)) = get_or_insert(object, list, json!([])) {
         items.push(item);
     }
 }
 
-fn take(object: &mut Value, list: &str, is_ours: impl Fn(&Value) -> bool) {
+fn remove_items(object: &mut Value, list: &str, should_remove: impl Fn(&Value) -> bool) {
     if let Some(Value::Array(items)) = object.get_mut(list) {
-        items.retain(|item| !is_ours(item));
+        items.retain(|item| !should_remove(item));
     }
-    prune(object, list);
+    remove_if_empty(object, list);
 }
 
-/// Sets or removes one of the `labels` or `annotations` of an object.
-pub(super) fn set_metadata(object: &mut Value, kind: &str, name: &str, value: Option<&str>) {
-    let Some(metadata) = field(object, "metadata", json!({})) else {
+/// Sets an entry in `metadata.{map}`, where `map` is `labels` or `annotations`. A value of `None` removes the entry.
+pub(super) fn set_metadata(object: &mut Value, map: &str, name: &str, value: Option<&str>) {
+    let Some(metadata) = get_or_insert(object, "metadata", json!({})) else {
         return;
     };
-    if let Some(Value::Object(all)) = field(metadata, kind, json!({})) {
+
+    if let Some(Value::Object(entries)) = get_or_insert(metadata, map, json!({})) {
         match value {
-            Some(value) => all.insert(name.to_owned(), json!(value)),
-            None => all.remove(name),
+            Some(value) => entries.insert(name.to_owned(), json!(value)),
+            None => entries.remove(name),
         };
     }
-    prune(metadata, kind);
+    remove_if_empty(metadata, map);
 }

@@ -83,7 +83,7 @@ fn stellar_core_and_its_ports_are_found_unless_annotations_name_them() {
         (OF_PODS, named, ("exporter", 7000, 7001, true, false)),
     ] {
         let stored = created(&with(chart("a"), path, &value));
-        let found = added(&(&stored).into()).unwrap();
+        let found = read_record(&(&stored).into()).unwrap();
         assert_eq!(
             (
                 &*found.container,
@@ -151,7 +151,7 @@ fn what_cannot_work_is_refused_at_its_field() {
         (&exporter, json!({ "name": "health" }), "containers[1].name"),
         (
             &exporter,
-            json!({ "args": vec![""; MOST_VALUES] }),
+            json!({ "args": vec![""; MAX_COPIED_VALUES] }),
             "more than 5000 values",
         ),
         (
@@ -200,7 +200,10 @@ fn leaving_loses_no_ledger_unasked_wherever_the_label_stood() {
     assert!(refusal.message.contains("accept-data-loss"), "{refusal}");
     let refusal = admit(
         &chart("a"),
-        Some(&unlabelled(bare(&stored, added(&(&stored).into()).as_ref()))),
+        Some(&unlabelled(strip_additions(
+            &stored,
+            read_record(&(&stored).into()).as_ref(),
+        ))),
         "",
     )
     .unwrap_err();
@@ -248,7 +251,7 @@ fn only_the_volume_of_the_ledger_counts_as_its_claim() {
         let set = with(set, POD, &json!({ "volumes": [{ "name": "other", "emptyDir": {} }] }));
         let stored = created(&with(set, OWN, &json!({ "stellar.org/ledger-volume": named })));
         assert_eq!(
-            added(&(&stored).into()).unwrap().has_claim,
+            read_record(&(&stored).into()).unwrap().has_claim,
             expected,
             "{claimed} {fleeting}"
         );
@@ -367,7 +370,7 @@ fn only_an_annotation_corrects_the_port_that_an_earlier_release_chose() {
     let stored = with(mistaken, OWN, &json!({ labels::COMMAND_PORT: null }));
     for (name, port) in [("other", 8000), (labels::COMMAND_PORT, 11626)] {
         let new = updated(&with(stored.clone(), OWN, &json!({ name: "11626" })), &stored);
-        assert_eq!(added(&(&new).into()).unwrap().command_port, port);
+        assert_eq!(read_record(&(&new).into()).unwrap().command_port, port);
     }
 }
 

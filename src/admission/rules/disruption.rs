@@ -1,13 +1,19 @@
-//! The rules for `minAvailable` and `maxUnavailable`: values that a PodDisruptionBudget accepts, and values that make
-//! sense.
+//! Validates `minAvailable` and `maxUnavailable`, which become the PodDisruptionBudget of a Horizon or RPC node.
+//!
+//! Values that Kubernetes would refuse are errors. Values that have no effect, or block every drain, get a warning.
 
 use crate::admission::verdict::Verdict;
 use crate::kubernetes::field_error::FieldError;
 use crate::util::json::Json;
 
 pub(crate) fn check(spec: &Json<'_>, verdict: &mut Verdict) {
-    let (least, most) = (&spec["minAvailable"], &spec["maxUnavailable"]);
-    for (name, value) in [("minAvailable", least), ("maxUnavailable", most)] {
+    let min_available = &spec["minAvailable"];
+    let max_unavailable = &spec["maxUnavailable"];
+    if min_available.is_null() && max_unavailable.is_null() {
+        return;
+    }
+
+    for (name, value) in [("minAvailable", min_available), ("maxUnavailable", max_unavailable)] {
         if !value.is_null() && Amount::parse(value).is_none() {
             verdict.error(FieldError::invalid(
                 format!("spec.{name}"),
@@ -17,43 +23,43 @@ pub(crate) fn check(spec: &Json<'_>, verdict: &mut Verdict) {
             ));
         }
     }
-    if !least.is_null() && !most.is_null() {
+
+    if !min_available.is_null() && !max_unavailable.is_null() {
         verdict.error(FieldError::forbidden(
             "spec.maxUnavailable",
             "given together with minAvailable, and a PodDisruptionBudget takes one of the two: remove one",
         ));
         return;
     }
-    let given = if most.is_null() {
+
+    let field = if max_unavailable.is_null() {
         "minAvailable"
     } else {
         "maxUnavailable"
     };
-    if least.is_null() && most.is_null() {
-        return;
-    }
     if spec["nodeType"] == "Validator" {
         verdict.warn(format!(
-            "spec.{given}: it concerns Horizon and SorobanRpc; a validator is one pod, so it has no effect: remove it"
+            "spec.{field}: it concerns Horizon and SorobanRpc; a validator is one pod, so it has no effect: remove it"
         ));
         return;
     }
+
     let replicas = spec["replicas"].as_i64().unwrap_or(1);
-    let none_may_go = match (Amount::parse(least), Amount::parse(most)) {
-        (Some(Amount::Pods(least)), _) => least >= replicas && replicas > 0,
-        (Some(Amount::Percent(least)), _) => least == 100,
-        (None, Some(Amount::Pods(most) | Amount::Percent(most))) => most == 0,
+    let blocks_all_evictions = match (Amount::parse(min_available), Amount::parse(max_unavailable)) {
+        (Some(Amount::Pods(min_available)), _) => min_available >= replicas && replicas > 0,
+        (Some(Amount::Percent(min_available)), _) => min_available == 100,
+        (None, Some(Amount::Pods(max_unavailable) | Amount::Percent(max_unavailable))) => max_unavailable == 0,
         (None, None) => false,
     };
-    if none_may_go {
+    if blocks_all_evictions {
         verdict.warn(format!(
-            "spec.{given}: with {replicas} replicas no pod may ever be evicted, so that the machines they are on cannot be \
+            "spec.{field}: with {replicas} replicas no pod may ever be evicted, so that the machines they are on cannot be \
              drained: allow one, or write more replicas"
         ));
     }
 }
 
-/// An IntOrString of Kubernetes.
+/// A Kubernetes `IntOrString`: a number of pods, or a percentage of the replicas.
 enum Amount {
     Pods(i64),
     Percent(i64),
@@ -61,18 +67,15 @@ enum Amount {
 
 impl Amount {
     fn parse(value: &Json<'_>) -> Option<Self> {
-        let amount = match value {
-            Json::String(text) => {
-                let number = text.strip_suffix('%')?;
-                let plain = !number.is_empty() && number.bytes().all(|byte| byte.is_ascii_digit());
-                Self::Percent(number.parse().ok().filter(|number| plain && *number <= 100)?)
-            }
-            _ => Self::Pods(
-                value
-                    .as_i64()
-                    .filter(|number| (0..=i64::from(i32::MAX)).contains(number))?,
-            ),
-        };
-        Some(amount)
+        if let Some(text) = value.as_str() {
+            let digits = text.strip_suffix('%')?;
+            let percent: i64 = digits.parse().ok()?;
+            let is_valid = digits.bytes().all(|byte| byte.is_ascii_digit()) && percent <= 100;
+            return is_valid.then_some(Self::Percent(percent));
+        }
+
+        let pods = value.as_i64()?;
+        let is_valid = (0..=i64::from(i32::MAX)).contains(&pods);
+        is_valid.then_some(Self::Pods(pods))
     }
 }

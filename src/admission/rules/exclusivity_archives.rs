@@ -1,57 +1,85 @@
-//! Two validators never publish to one archive: each overwrites the other's state, which can lose history.
+//! Stops two validators from publishing to the same history archive.
+//!
+//! Each publisher would overwrite the other's state file, which can lose history. An archive is configured only as a
+//! `put` command, such as `aws s3 cp {0} s3://bucket/{1}`, so the rule compares the words that identify the
+//! destination.
 
 use kube::ResourceExt as _;
 
 use crate::admission::context::Context;
+use crate::admission::raw;
 use crate::admission::verdict::Verdict;
 use crate::core_config::{self, pod_paths};
 use crate::crd::ValidatorConfig;
 use crate::kubernetes::field_error::FieldError;
 use crate::util::json::Json;
 
-/// Most archives of the validator that are compared, and most `coreConfig`s of others that are parsed, in one review.
+/// Bounds the cost of a review. It limits both the archives compared and the other validators' `coreConfig`s parsed.
 const MAX_COMPARED: usize = 16;
 
-/// Refuses a validator whose `put` writes where that of another one in its namespace does, unless one is suspended.
+/// An archive outside the pod to which the reviewed validator publishes.
+struct Archive<'a> {
+    name: &'a str,
+    destination: Vec<&'a str>,
+}
+
+impl Archive<'_> {
+    /// Returns `false` if `core_config` cannot have this destination, and so need not be parsed.
+    fn may_appear_in(&self, core_config: &str) -> bool {
+        self.destination.iter().all(|word| core_config.contains(word))
+    }
+}
+
+/// Refuses a validator that publishes to the same place as another in its namespace, unless either is suspended.
 pub(super) fn check(node: &Json<'_>, config: &ValidatorConfig, context: &dyn Context, verdict: &mut Verdict) {
-    let archives = core_config::writable_archives(config.history.as_ref(), config.core_config.as_deref());
-    let own = archives.iter().take(MAX_COMPARED);
-    let mut own: Vec<_> = own
-        .filter_map(|(name, commands)| Some((name, destination(&commands.put)?)))
-        .collect();
-    if own.is_empty() || node["spec"]["suspended"] == true {
+    let writable = core_config::writable_archives(config.history.as_ref(), config.core_config.as_deref());
+    let mut archives = Vec::new();
+    for (name, commands) in writable.iter().take(MAX_COMPARED) {
+        if let Some(destination) = destination(&commands.put) {
+            archives.push(Archive { name, destination });
+        }
+    }
+    if archives.is_empty() || node["spec"]["suspended"] == true {
         return;
     }
-    let (metadata, mut parsed) = (&node["metadata"], 0);
-    context.each_validator(metadata["namespace"].as_str().unwrap_or_default(), &mut |other| {
-        let is_other = other.metadata.name.as_deref() != metadata["name"].as_str();
-        let runs = !other.spec.suspended && other.metadata.deletion_timestamp.is_none();
-        let Some(theirs) = other.spec.validator_config.as_ref().filter(|_| is_other && runs) else {
+
+    let mut parsed_configs = 0;
+    context.each_validator(raw::namespace(node), &mut |other| {
+        let is_same_node = other.metadata.name.as_deref() == node["metadata"]["name"].as_str();
+        let is_active = !other.spec.suspended && other.metadata.deletion_timestamp.is_none();
+        if is_same_node || !is_active {
+            return;
+        }
+        let Some(other_config) = &other.spec.validator_config else {
             return;
         };
-        let mentions = |text: &&str| {
-            own.iter()
-                .any(|(_, words)| words.iter().all(|word| text.contains(word)))
-        };
-        let text = theirs
-            .core_config
-            .as_deref()
-            .filter(|_| parsed < MAX_COMPARED)
-            .filter(mentions);
-        parsed += usize::from(text.is_some());
-        for (_, commands) in core_config::writable_archives(theirs.history.as_ref(), text) {
-            let place = destination(&commands.put);
-            for (name, _) in own.extract_if(.., |(_, words)| Some(&*words) == place.as_ref()) {
-                verdict.error(in_use(name, config, &other.name_any()));
+
+        let mut config_to_parse = None;
+        if let Some(text) = other_config.core_config.as_deref()
+            && parsed_configs < MAX_COMPARED
+            && archives.iter().any(|archive| archive.may_appear_in(text))
+        {
+            config_to_parse = Some(text);
+            parsed_configs += 1;
+        }
+
+        for (_, commands) in core_config::writable_archives(other_config.history.as_ref(), config_to_parse) {
+            let Some(other_destination) = destination(&commands.put) else {
+                continue;
+            };
+            // Removing the archive ensures that it is reported only once.
+            for archive in archives.extract_if(.., |archive| archive.destination == other_destination) {
+                verdict.error(archive_in_use(archive.name, config, &other.name_any()));
             }
         }
     });
 }
 
-/// The words of a `put` that say where it writes; `None` for a path in the validator's own pod.
+/// Returns the words of a `put` command that identify where it writes, or `None` if it writes inside the pod.
 ///
-/// These are the word with `{1}` and the URLs, such as that of an endpoint. Where that word names no place, as in
-/// `upload {0} {1}`, any word may.
+/// stellar-core replaces `{1}` with the remote file name. If the word with `{1}` is a remote location, the result is
+/// that word and any other URLs, such as an endpoint. Otherwise, as in `upload {0} {1}`, the result is the whole
+/// command.
 pub(crate) fn destination(put: &str) -> Option<Vec<&str>> {
     let words: Vec<&str> = put.split_ascii_whitespace().collect();
     let target = words
@@ -59,27 +87,38 @@ pub(crate) fn destination(put: &str) -> Option<Vec<&str>> {
         .copied()
         .find(|word| word.contains("{1}"))
         .unwrap_or_default();
+
     if target.contains(':') {
         let urls = words.iter().filter(|word| word.contains("://") && **word != target);
         let urls = urls.filter_map(|word| word.rsplit('=').next());
         return Some(urls.chain([target]).collect());
     }
-    let is_below = |dir: &str| target.strip_prefix(dir).is_some_and(|rest| rest.starts_with('/'));
+
     let is_relative_copy =
         !target.starts_with('/') && matches!(words.first()?.rsplit('/').next()?, "cp" | "mv" | "install" | "rsync");
-    (!is_below(pod_paths::DATA_DIR) && !is_below("/tmp") && !is_relative_copy).then_some(words)
+    if is_relative_copy || is_below(target, pod_paths::DATA_DIR) || is_below(target, "/tmp") {
+        return None;
+    }
+
+    Some(words)
 }
 
-/// The message does not quote the command, which may hold a token.
-fn in_use(name: &str, config: &ValidatorConfig, other: &str) -> FieldError {
+fn is_below(path: &str, dir: &str) -> bool {
+    path.strip_prefix(dir).is_some_and(|rest| rest.starts_with('/'))
+}
+
+/// Builds the error without quoting the command, which may contain a token.
+fn archive_in_use(name: &str, config: &ValidatorConfig, other: &str) -> FieldError {
     let has_commands = config
         .history
         .as_ref()
         .is_some_and(|history| history.commands.is_some());
-    let (field, put) = match has_commands && name == core_config::COMMANDS_ARCHIVE {
-        true => ("history.commands.put", "it".to_owned()),
-        false => ("coreConfig", format!("HISTORY.{name}.put")),
+    let (field, put) = if has_commands && name == core_config::COMMANDS_ARCHIVE {
+        ("history.commands.put", "it".to_owned())
+    } else {
+        ("coreConfig", format!("HISTORY.{name}.put"))
     };
+
     FieldError::duplicate(
         format!("spec.validatorConfig.{field}"),
         format!(

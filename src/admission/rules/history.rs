@@ -1,8 +1,13 @@
-//! The rules for `history`: the archive that a validator publishes, and its use of the pod.
+//! Validates `validatorConfig.history`, which says where a validator publishes its history archive.
+//!
+//! With `publish: Commands`, stellar-core runs the user's commands. With `publish: Volume`, the archive is on the
+//! validator's volume and a `history` sidecar serves it, so the pod needs disk space, a port and container names for
+//! it.
 
 use super::pod::volumes::persistent_mounts;
 use super::stellar_node::parse_quantity;
 use super::storage;
+use crate::admission::raw;
 use crate::admission::verdict::Verdict;
 use crate::core_config::{self, VOLUME_ARCHIVE, pitfalls};
 use crate::crd::{BackupUrl, HistoryConfig, MIN_KEPT_LEDGERS, Network, Publish, ValidatorConfig};
@@ -12,12 +17,12 @@ use crate::kubernetes::quantity::Quantity;
 use crate::labels;
 use crate::util::json::Json;
 
-/// A smaller volume causes a warning if nothing prunes its archive (docs/archives.md has the measurements).
-const SMALL: &str = "10Gi";
+/// A smaller volume gets a warning unless its archive is pruned. `docs/archives.md` has the measurements.
+const MIN_UNPRUNED_VOLUME_SIZE: &str = "10Gi";
 
-/// Checks `history`, or its default.
+/// Checks the validator's archive settings, including the default that applies when `history` is absent.
 pub(crate) fn check(spec: &Json<'_>, config: &ValidatorConfig, verdict: &mut Verdict) {
-    let network = Network::parse(spec["network"].as_str().unwrap_or_default());
+    let network = raw::network(spec);
     if let Some(history) = &config.history {
         check_commands(history, &persistent_mounts(spec), verdict);
         check_credentials(history, verdict);
@@ -29,21 +34,23 @@ pub(crate) fn check(spec: &Json<'_>, config: &ValidatorConfig, verdict: &mut Ver
             verdict,
         );
     }
-    let (publishes, warnings) = core_config::examine_archives(config, &network);
+
+    let (publish, warnings) = core_config::examine_archives(config, &network);
     for warning in warnings {
         verdict.warn(format!("spec.validatorConfig.quorumSet: {warning}"));
     }
     warn_of_redirects(config, verdict);
-    if publishes == Publish::Volume {
+
+    if publish == Publish::Volume {
         if core_config::takes_name_of_volume(config) {
             verdict.error(FieldError::invalid(
                 "spec.validatorConfig.coreConfig",
                 format!("HISTORY.{VOLUME_ARCHIVE} has the name of the archive that the operator adds: give it another"),
             ));
         }
-        check_port(spec, verdict);
+        check_peer_port(spec, verdict);
         check_sidecars(spec, verdict);
-        warn_of_room(spec, verdict);
+        warn_of_unsuitable_storage(spec, verdict);
     }
 }
 
@@ -84,19 +91,19 @@ fn check_commands(history: &HistoryConfig, mounts: &[&str], verdict: &mut Verdic
         (None, _) => return,
         (Some(commands), Publish::Commands) => commands,
     };
-    let all = [
+
+    for (name, text, placeholder_count) in [
         ("get", Some(&commands.get), 2),
         ("put", Some(&commands.put), 2),
         ("mkdir", commands.mkdir.as_ref(), 1),
-    ];
-    for (name, text, files) in all
-        .into_iter()
-        .filter_map(|(name, text, files)| Some((name, text?, files)))
-    {
+    ] {
+        let Some(text) = text else {
+            continue;
+        };
         if text.trim().is_empty() {
             let message = "empty: write the command, with {0} and {1} for the files";
             verdict.error(FieldError::required(format!("{field}.{name}"), message));
-        } else if let Some(problem) = core_config::command_problem(name, text, files) {
+        } else if let Some(problem) = core_config::command_problem(name, text, placeholder_count) {
             verdict.error(FieldError::invalid(format!("{field}.{name}"), problem));
         } else if let Some(warning) = pitfalls::command_warning(name, text, mounts) {
             verdict.warn(format!("{field}.{name}: {warning}"));
@@ -104,7 +111,9 @@ fn check_commands(history: &HistoryConfig, mounts: &[&str], verdict: &mut Verdic
     }
 }
 
-/// An archive can redirect a download to stellar-core's command port, which speaks plain HTTP on loopback.
+/// Warns about download commands that follow redirects.
+///
+/// An archive could redirect a download to stellar-core's command port, which accepts plain HTTP on loopback.
 fn warn_of_redirects(config: &ValidatorConfig, verdict: &mut Verdict) {
     let commands = config.history.as_ref().and_then(|history| history.commands.as_ref());
     for (field, text) in [
@@ -122,25 +131,36 @@ fn warn_of_redirects(config: &ValidatorConfig, verdict: &mut Verdict) {
     }
 }
 
-/// The fix for a command, or a line of TOML with one, that follows any redirect.
+/// Returns advice if `line`, a command or a line of TOML, runs curl or wget with unrestricted redirects.
 fn redirect_fix(line: &str) -> Option<&'static str> {
-    let has_program = |name: &str| {
-        let mut words = line.split([' ', '"', '\'']);
-        words.any(|word| word.rsplit('/').next() == Some(name))
-    };
-    let is_location = |word: &str| {
-        let is_short = word.starts_with('-') && word[1..].bytes().all(|byte| byte.is_ascii_alphabetic());
-        word.starts_with("--location") || is_short && word.contains('L')
-    };
     if line.trim_start().starts_with('#') {
-        None
-    } else if line.split([' ', '"', '\'']).any(is_location) && has_program("curl") {
-        let is_limited = line.contains("--proto-redir") || line.contains("--max-redirs 0");
-        (!is_limited).then_some("remove curl's -L, or add --proto-redir =https")
-    } else {
-        let follows = line.contains("wget") && has_program("wget") && !line.contains("--max-redirect");
-        follows.then_some("give wget --max-redirect=0")
+        return None;
     }
+
+    if words(line).any(is_curl_location_flag) && runs_program(line, "curl") {
+        let is_limited = line.contains("--proto-redir") || line.contains("--max-redirs 0");
+        if !is_limited {
+            return Some("remove curl's -L, or add --proto-redir =https");
+        }
+    } else if line.contains("wget") && runs_program(line, "wget") && !line.contains("--max-redirect") {
+        return Some("give wget --max-redirect=0");
+    }
+
+    None
+}
+
+fn words(line: &str) -> impl Iterator<Item = &str> {
+    line.split([' ', '"', '\''])
+}
+
+fn runs_program(line: &str, program: &str) -> bool {
+    words(line).any(|word| word.rsplit('/').next() == Some(program))
+}
+
+/// Recognises `--location` and `-L`, which may be part of a group such as `-sfL`.
+fn is_curl_location_flag(word: &str) -> bool {
+    let is_short = word.starts_with('-') && word[1..].bytes().all(|byte| byte.is_ascii_alphabetic());
+    word.starts_with("--location") || (is_short && word.contains('L'))
 }
 
 fn check_credentials(history: &HistoryConfig, verdict: &mut Verdict) {
@@ -148,6 +168,7 @@ fn check_credentials(history: &HistoryConfig, verdict: &mut Verdict) {
     let Some(name) = &history.credentials_secret_ref else {
         return;
     };
+
     if history.publish != Publish::Commands {
         verdict.error(FieldError::forbidden(
             field,
@@ -160,16 +181,24 @@ fn check_credentials(history: &HistoryConfig, verdict: &mut Verdict) {
 
 fn check_pruning(config: &Json<'_>, history: &HistoryConfig, verdict: &mut Verdict) {
     let field = "spec.validatorConfig.history.keepLedgers";
-    let kept = &config["history"]["keepLedgers"];
+    let keep_ledgers = &config["history"]["keepLedgers"];
     let allowed = i64::from(MIN_KEPT_LEDGERS)..=i64::from(i32::MAX);
-    if kept.is_null() {
+    if keep_ledgers.is_null() {
         return;
     }
+
     if history.publish != Publish::Volume {
         let message = "the operator prunes only the archive of publish: Volume: write that, or remove it";
         verdict.error(FieldError::forbidden(field, message));
-    } else if !kept.as_i64().is_some_and(|kept| allowed.contains(&kept)) {
-        let message = format!("{kept} is out of range: write {} to {}", allowed.start(), allowed.end());
+    } else if !keep_ledgers
+        .as_i64()
+        .is_some_and(|keep_ledgers| allowed.contains(&keep_ledgers))
+    {
+        let message = format!(
+            "{keep_ledgers} is out of range: write {} to {}",
+            allowed.start(),
+            allowed.end()
+        );
         verdict.error(FieldError::invalid(field, message));
     } else if config["catchupComplete"] == true {
         verdict.warn(format!(
@@ -184,6 +213,7 @@ fn check_backup(backup: &Json<'_>, history: &HistoryConfig, network: &Network, v
     if backup.is_null() {
         return;
     }
+
     if !network.is_private() {
         let message = "a validator of a public network catches up from the archives of others: remove it";
         verdict.error(FieldError::forbidden(field, message));
@@ -191,12 +221,12 @@ fn check_backup(backup: &Json<'_>, history: &HistoryConfig, network: &Network, v
         let message = "it copies the archive of publish: Volume: write that, or remove it";
         verdict.error(FieldError::forbidden(field, message));
     }
+
     if let Err(error) = backup["url"].as_str().unwrap_or_default().parse::<BackupUrl>() {
         verdict.error(FieldError::invalid(format!("{field}.url"), error.to_string()));
     }
-    if let Some(name) = backup["credentialsSecretRef"]
-        .as_str()
-        .filter(|name| !is_subdomain(name))
+    if let Some(name) = backup["credentialsSecretRef"].as_str()
+        && !is_subdomain(name)
     {
         verdict.error(FieldError::invalid(
             format!("{field}.credentialsSecretRef"),
@@ -205,7 +235,7 @@ fn check_backup(backup: &Json<'_>, history: &HistoryConfig, network: &Network, v
     }
 }
 
-fn check_port(spec: &Json<'_>, verdict: &mut Verdict) {
+fn check_peer_port(spec: &Json<'_>, verdict: &mut Verdict) {
     if spec["validatorConfig"]["peerPort"] == i64::from(labels::HISTORY_PORT) {
         verdict.error(FieldError::invalid(
             "spec.validatorConfig.peerPort",
@@ -218,10 +248,10 @@ fn check_port(spec: &Json<'_>, verdict: &mut Verdict) {
     }
 }
 
+/// Refuses user sidecars that take a container name or the port that the archive on the volume needs.
 fn check_sidecars(spec: &Json<'_>, verdict: &mut Verdict) {
-    let sidecars = spec["sidecars"].as_array().into_iter().flatten().enumerate();
-    for (place, sidecar) in sidecars {
-        let field = format!("spec.sidecars[{place}]");
+    for (sidecar_index, sidecar) in raw::items(&spec["sidecars"]).enumerate() {
+        let field = format!("spec.sidecars[{sidecar_index}]");
         let name = sidecar["name"].as_str().unwrap_or_default();
         if [labels::HISTORY_CONTAINER, labels::NEW_HIST_CONTAINER].contains(&name) {
             verdict.error(FieldError::duplicate(
@@ -229,8 +259,11 @@ fn check_sidecars(spec: &Json<'_>, verdict: &mut Verdict) {
                 format!("{name:?} is the name of a container of the operator: write another"),
             ));
         }
-        let ports = sidecar["ports"].as_array().into_iter().flatten().enumerate();
-        for (index, _) in ports.filter(|(_, port)| port["containerPort"] == i64::from(labels::HISTORY_PORT)) {
+
+        for (index, port) in raw::items(&sidecar["ports"]).enumerate() {
+            if port["containerPort"] != i64::from(labels::HISTORY_PORT) {
+                continue;
+            }
             verdict.error(FieldError::duplicate(
                 format!("{field}.ports[{index}].containerPort"),
                 format!(
@@ -243,7 +276,7 @@ fn check_sidecars(spec: &Json<'_>, verdict: &mut Verdict) {
     }
 }
 
-fn warn_of_room(spec: &Json<'_>, verdict: &mut Verdict) {
+fn warn_of_unsuitable_storage(spec: &Json<'_>, verdict: &mut Verdict) {
     if storage::uses_empty_dir(spec) {
         verdict.warn(
             "spec.storage.mode: with EmptyDir the archive that this validator publishes is lost with each pod: write \
@@ -251,14 +284,15 @@ fn warn_of_room(spec: &Json<'_>, verdict: &mut Verdict) {
         );
         return;
     }
+
     let size = &spec["storage"]["size"];
-    if let (Some(given), Some(least)) = (parse_quantity(size), Quantity::parse(SMALL))
-        && given < least
+    if let (Some(requested), Some(minimum)) = (parse_quantity(size), Quantity::parse(MIN_UNPRUNED_VOLUME_SIZE))
+        && requested < minimum
         && spec["validatorConfig"]["history"]["keepLedgers"].is_null()
     {
         verdict.warn(format!(
             "spec.storage.size: {size} also holds the archive that this validator publishes, which only grows (an idle \
-             network uses the inodes of {SMALL} in three months): write more, or validatorConfig.history.keepLedgers"
+             network uses the inodes of {MIN_UNPRUNED_VOLUME_SIZE} in three months): write more, or validatorConfig.history.keepLedgers"
         ));
     }
 }

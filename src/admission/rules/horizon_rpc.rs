@@ -1,25 +1,29 @@
-//! The rules for Horizon and SorobanRpc nodes, and for the fields that only these have.
+//! Validates Horizon and RPC nodes, which are together called consumers.
 //!
-//! The input is raw JSON. [`core_config`] defines the valid settings of a captive core.
+//! A consumer normally ingests ledgers through a *captive core*, a stellar-core process in its own pod. [`core_config`]
+//! has the rules for that process's config. Throughout this file, `block` is the name of the spec field with the node's
+//! settings: `horizonConfig` or `sorobanConfig`.
 
 use axum::http::Uri;
 
 use super::stellar_node::parse_quantity;
 use super::{disruption, storage, url};
 use crate::admission::context::Context;
+use crate::admission::raw;
 use crate::admission::verdict::Verdict;
 use crate::core_config::{self, Keys};
-use crate::crd::{Network, NodeType, StorageConfig};
+use crate::crd::{NodeType, StorageConfig};
 use crate::kubernetes::field_error::FieldError;
 use crate::kubernetes::names::{is_key, is_subdomain, not_a_key, not_a_name};
 use crate::kubernetes::quantity::Quantity;
 use crate::labels;
 use crate::util::json::Json;
 
-/// Checks the disruption limits of any node, and the block of a Horizon or a SorobanRpc.
+/// Checks the disruption budget of any node, and the remaining settings if the node is a consumer.
 pub(crate) fn check(node: &Json<'_>, context: &dyn Context, verdict: &mut Verdict) {
     let spec = &node["spec"];
     disruption::check(spec, verdict);
+
     let block = match spec["nodeType"].as_str() {
         Some("Horizon") => "horizonConfig",
         Some("SorobanRpc") => "sorobanConfig",
@@ -28,13 +32,15 @@ pub(crate) fn check(node: &Json<'_>, context: &dyn Context, verdict: &mut Verdic
     if !spec[block].is_object() {
         return;
     }
+
     check_core_url(node, block, context, verdict);
     check_captive_core(spec, block, verdict);
     check_group(node, block, context, verdict);
-    if ingests(spec) {
+    if runs_captive_core(spec) {
         check_captive_port(spec, verdict);
-        check_size(spec, verdict);
+        check_mainnet_resources(spec, verdict);
     }
+
     if block == "horizonConfig" {
         check_horizon(spec, verdict);
     } else {
@@ -42,52 +48,54 @@ pub(crate) fn check(node: &Json<'_>, context: &dyn Context, verdict: &mut Verdic
     }
 }
 
-/// Whether a Horizon or a SorobanRpc runs a captive core in its pod.
-fn ingests(spec: &Json<'_>) -> bool {
+/// Returns `true` for every RPC node, and for a Horizon unless ingestion is turned off.
+fn runs_captive_core(spec: &Json<'_>) -> bool {
     spec["horizonConfig"]["enableIngest"] != false
 }
 
-/// Warns of a variable that moves the captive core's HTTP port. That works only with a probe or a URL of the user's own.
+/// Warns about an environment variable that moves the captive core's HTTP port away from where its client expects it.
 fn check_captive_port(spec: &Json<'_>, verdict: &mut Verdict) {
-    let (name, client, own) = match spec["nodeType"] == "Horizon" {
-        true => (
+    let (name, client, client_override) = if spec["nodeType"] == "Horizon" {
+        (
             "CAPTIVE_CORE_HTTP_PORT",
             "Horizon",
             &spec["horizonConfig"]["stellarCoreUrl"],
-        ),
-        false => (
+        )
+    } else {
+        (
             "STELLAR_CAPTIVE_CORE_HTTP_PORT",
             "the readiness probe",
             &spec["probes"]["readiness"],
-        ),
+        )
     };
-    let moves = |variable: &Json<'_>| {
+    // The user may have pointed the client at the new port.
+    if !client_override.is_null() {
+        return;
+    }
+
+    let index = raw::items(&spec["env"]).position(|variable| {
         let port = variable["value"].as_str().and_then(|port| port.parse().ok());
         variable["name"] == name && port != Some(labels::HTTP_PORT)
-    };
-    let place = spec["env"].as_array().into_iter().flatten().position(moves);
-    if let Some(place) = place.filter(|_| own.is_null()) {
+    });
+    if let Some(index) = index {
         verdict.warn(format!(
-            "spec.env[{place}].name: {client} asks the captive core at {}, so with another {name} the pod is never Ready: \
+            "spec.env[{index}].name: {client} asks the captive core at {}, so with another {name} the pod is never Ready: \
              remove it",
             labels::HTTP_PORT
         ));
     }
 }
 
-/// Warns of a node of mainnet that the kubelet would evict. The figures are from "Prerequisites" in SDF's guides for
-/// Horizon and RPC.
-fn check_size(spec: &Json<'_>, verdict: &mut Verdict) {
-    if !Network::parse(spec["network"].as_str().unwrap_or_default()).is_public() {
+/// Warns about a mainnet node with so little disk or memory that the kubelet may evict it.
+///
+/// The figures are from "Prerequisites" in SDF's guides for Horizon and RPC.
+fn check_mainnet_resources(spec: &Json<'_>, verdict: &mut Verdict) {
+    let is_mainnet = raw::network(spec).is_public();
+    if !is_mainnet {
         return;
     }
+
     let disk = if spec["nodeType"] == "Horizon" { "100G" } else { "350G" };
-    // A limit is also the default of its request.
-    let requests = |name: &str| {
-        ["requests", "limits"]
-            .iter()
-            .any(|kind| !spec["resources"][*kind][name].is_null())
-    };
     if spec["storage"].is_object() && !storage::uses_empty_dir(spec) {
         let size = parse_quantity(&spec["storage"]["size"]).or_else(|| Quantity::parse(&StorageConfig::default().size));
         if size < Quantity::parse(disk) {
@@ -95,18 +103,25 @@ fn check_size(spec: &Json<'_>, verdict: &mut Verdict) {
                 "spec.storage.size: SDF recommends {disk}B on mainnet: write {disk}i or more"
             ));
         }
-    } else if !requests("ephemeral-storage") {
+    } else if !requests_resource(spec, "ephemeral-storage") {
         verdict.warn(format!(
             "spec.storage: without a volume, mainnet's ledger is on the machine's own disk, and the pod is evicted when that \
              fills: write storage: {{ size: {disk}i }}, for the {disk}B that SDF recommends"
         ));
     }
-    if !requests("memory") {
+
+    if !requests_resource(spec, "memory") {
         verdict.warn(
             "spec.resources: it requests no memory, so the pod is among the first to be evicted: write requests.memory; SDF \
              recommends 16 GB on mainnet",
         );
     }
+}
+
+/// Returns `true` if the spec has a request for the resource, or a limit, to which Kubernetes defaults the request.
+fn requests_resource(spec: &Json<'_>, name: &str) -> bool {
+    let resources = &spec["resources"];
+    !resources["requests"][name].is_null() || !resources["limits"][name].is_null()
 }
 
 fn check_horizon(spec: &Json<'_>, verdict: &mut Verdict) {
@@ -128,21 +143,25 @@ fn check_horizon(spec: &Json<'_>, verdict: &mut Verdict) {
         let field = "spec.horizonConfig.databaseSecretKey";
         verdict.error(FieldError::invalid(field, not_a_key(key)));
     }
-    if !ingests(spec) && config["stellarCoreUrl"].is_null() {
+
+    if !runs_captive_core(spec) && config["stellarCoreUrl"].is_null() {
         verdict.error(FieldError::required(
             "spec.horizonConfig.stellarCoreUrl",
             "absent: a Horizon that does not ingest has no stellar-core of its own, and validators take no transactions over \
              HTTP; write the URL of another one, or enableIngest: true",
         ));
     }
-    let mut variables = spec["env"].as_array().into_iter().flatten();
-    let is_mainnet = Network::parse(spec["network"].as_str().unwrap_or_default()).is_public();
-    if is_mainnet && ingests(spec) && !variables.any(|variable| variable["name"] == "HISTORY_RETENTION_COUNT") {
+
+    let mut variables = raw::items(&spec["env"]);
+    let is_mainnet = raw::network(spec).is_public();
+    if is_mainnet && runs_captive_core(spec) && !variables.any(|variable| variable["name"] == "HISTORY_RETENTION_COUNT")
+    {
         verdict.warn(
             "spec.env: Horizon keeps all history, so its database grows without end: set HISTORY_RETENTION_COUNT to the \
              number of ledgers to keep (518400 are 30 days), or to 0 for all",
         );
     }
+
     if !config["ingestWorkers"].is_null() {
         verdict.warn(
             "spec.horizonConfig.ingestWorkers: Horizon has no such setting any more, so it has no effect: remove it",
@@ -155,10 +174,12 @@ fn check_rpc(spec: &Json<'_>, verdict: &mut Verdict) {
     if let Some(problem) = config["friendbotUrl"].as_str().and_then(url::problem) {
         verdict.error(FieldError::invalid("spec.sorobanConfig.friendbotUrl", problem));
     }
+
     if !config["enablePreflight"].is_null() {
         verdict
             .warn("spec.sorobanConfig.enablePreflight: Stellar RPC always simulates, so it has no effect: remove it");
     }
+
     let replicas = spec["replicas"].as_i64().unwrap_or(1);
     if replicas > 1 && spec["storage"].is_object() && !storage::uses_empty_dir(spec) {
         verdict.error(FieldError::invalid(
@@ -171,6 +192,7 @@ fn check_rpc(spec: &Json<'_>, verdict: &mut Verdict) {
     }
 }
 
+/// Checks `stellarCoreUrl`, and warns if it points at another StellarNode. None exposes stellar-core's HTTP port.
 fn check_core_url(node: &Json<'_>, block: &str, context: &dyn Context, verdict: &mut Verdict) {
     let spec = &node["spec"];
     let Some(text) = spec[block]["stellarCoreUrl"].as_str() else {
@@ -181,94 +203,119 @@ fn check_core_url(node: &Json<'_>, block: &str, context: &dyn Context, verdict: 
         verdict.error(FieldError::invalid(field, problem));
         return;
     }
-    let namespace = node["metadata"]["namespace"].as_str().unwrap_or_default();
-    let advice = if ingests(spec) {
+
+    let namespace = raw::namespace(node);
+    let advice = if runs_captive_core(spec) {
         "leave stellarCoreUrl out, and the captive core in the same pod is used"
     } else {
         "write the URL of a stellar-core that can be reached, or enableIngest: true"
     };
-    if let Some(validator) = validator_named_by(text, namespace, context) {
+    if let Some(validator) = validator_for_url(text, namespace, context) {
         verdict.warn(format!(
             "{field}: {text} is the HTTP port of validator {validator}, which is on localhost in its own pod and nowhere else: \
              {advice}"
         ));
-    } else if let Some(server) = server_named_by(text, namespace, context) {
+    } else if let Some(consumer) = consumer_for_url(text, namespace, context) {
         verdict.warn(format!(
-            "{field}: the Service {server} has only the API at port {}, and no port {} for its captive core: {advice}",
+            "{field}: the Service {consumer} has only the API at port {}, and no port {} for its captive core: {advice}",
             labels::API_PORT,
             labels::HTTP_PORT
         ));
     }
 }
 
-/// The Horizon or SorobanRpc whose Service a URL names.
-fn server_named_by(url: &str, namespace: &str, context: &dyn Context) -> Option<String> {
+/// Returns the name of the Horizon or RPC node whose Service the URL points at.
+fn consumer_for_url(url: &str, namespace: &str, context: &dyn Context) -> Option<String> {
     let url: Uri = url.parse().ok()?;
-    let node = match url.host()?.split('.').collect::<Vec<_>>()[..] {
-        [name] => context.node(namespace, name),
-        // A manifest without a namespace can go to any.
-        [name, other] | [name, other, "svc", ..] => context.node(other, name).or_else(|| context.node("", name)),
-        _ => None,
+    let host_labels: Vec<&str> = url.host()?.split('.').collect();
+    let node = match host_labels[..] {
+        [name] => context.node(namespace, name)?,
+        // A manifest without a namespace could be applied to any namespace.
+        [name, namespace] | [name, namespace, "svc", ..] => {
+            context.node(namespace, name).or_else(|| context.node("", name))?
+        }
+        _ => return None,
     };
-    node.filter(|node| node.spec.node_type != NodeType::Validator)?
-        .metadata
-        .name
+
+    if node.spec.node_type == NodeType::Validator {
+        return None;
+    }
+    node.metadata.name
 }
 
-/// The validator whose HTTP port a URL names, by its Services, its pod or its name.
-fn validator_named_by(url: &str, namespace: &str, context: &dyn Context) -> Option<String> {
+/// Returns the name of the validator whose HTTP port the URL points at.
+fn validator_for_url(url: &str, namespace: &str, context: &dyn Context) -> Option<String> {
     let url: Uri = url.parse().ok()?;
     if url.port_u16() != Some(labels::HTTP_PORT) {
         return None;
     }
-    let parts: Vec<&str> = url.host()?.split('.').collect();
-    let find = |place: usize, is_it: &dyn Fn(&str) -> bool| {
-        let mut found = None;
-        context.each_validator(parts.get(place).unwrap_or(&namespace), &mut |node| {
-            if let (None, Some(name)) = (&found, &node.metadata.name)
-                && is_it(name)
-            {
-                found = Some(name.clone());
-            }
-        });
-        found
-    };
-    let first = *parts.first()?;
-    let behind_its_service = |name: &str| {
-        first == labels::pod_name(name) && parts.get(1) == Some(&labels::headless_service_name(name).as_str())
-    };
-    let by_itself =
-        |name: &str| first == name || first == labels::pod_name(name) || first == labels::headless_service_name(name);
-    find(2, &behind_its_service).or_else(|| find(1, &by_itself))
+
+    let mut host_labels = url.host()?.split('.');
+    let first = host_labels.next()?;
+    let second = host_labels.next();
+    let third = host_labels.next();
+
+    // The host may be POD.SERVICE[.NAMESPACE].
+    let by_pod_host = find_validator(context, third.unwrap_or(namespace), |name| {
+        first == labels::pod_name(name) && second == Some(labels::headless_service_name(name).as_str())
+    });
+    if by_pod_host.is_some() {
+        return by_pod_host;
+    }
+
+    // Otherwise it may be NAME[.NAMESPACE], with the name of the StellarNode, its pod or its Service.
+    find_validator(context, second.unwrap_or(namespace), |name| {
+        first == name || first == labels::pod_name(name) || first == labels::headless_service_name(name)
+    })
 }
 
-/// Whether a node leaves its validators or its archives to the operator.
+/// Returns the first validator name in the namespace that satisfies `predicate`.
+fn find_validator(context: &dyn Context, namespace: &str, predicate: impl Fn(&str) -> bool) -> Option<String> {
+    let mut found = None;
+    context.each_validator(namespace, &mut |node| {
+        if found.is_none()
+            && let Some(name) = &node.metadata.name
+            && predicate(name)
+        {
+            found = Some(name.clone());
+        }
+    });
+    found
+}
+
+/// Returns `true` if the operator fills in the node's quorum set or archives from the validators in its namespace.
 fn follows_group(spec: &Json<'_>, block: &str) -> bool {
+    if !runs_captive_core(spec) || !raw::network(spec).is_private() {
+        return false;
+    }
+
     let config = &spec[block];
-    ingests(spec)
-        && Network::parse(spec["network"].as_str().unwrap_or_default()).is_private()
-        && (config["historyArchiveUrls"].as_array().is_none_or(Vec::is_empty)
-            || !config["captiveCoreConfig"]
-                .as_str()
-                .is_some_and(core_config::names_validators))
+    let lacks_archives = config["historyArchiveUrls"].as_array().is_none_or(Vec::is_empty);
+    lacks_archives
+        || !config["captiveCoreConfig"]
+            .as_str()
+            .is_some_and(core_config::names_validators)
 }
 
-/// Warns of a node whose namespace has validators, and none of its network. Without any, they may still come. So do
-/// those of a directory of `init`, which kubectl applies after this node.
+/// Warns if the node needs validators from its namespace, but all of them are on another network.
+///
+/// There is no warning if the validators may still be created. That is the case in a namespace without validators, and
+/// for manifests from `stellar-operator init`, whose validators kubectl applies after this node.
 fn check_group(node: &Json<'_>, block: &str, context: &dyn Context, verdict: &mut Verdict) {
-    if !follows_group(&node["spec"], block) || !node["spec"]["podAnnotations"][labels::NETWORK_ID].is_null() {
+    let is_from_init = !node["spec"]["podAnnotations"][labels::NETWORK_ID].is_null();
+    if !follows_group(&node["spec"], block) || is_from_init {
         return;
     }
-    let network = Network::parse(node["spec"]["network"].as_str().unwrap_or_default());
-    let (mut has_any, mut has_own) = (false, false);
-    context.each_validator(
-        node["metadata"]["namespace"].as_str().unwrap_or_default(),
-        &mut |other| {
-            has_any = true;
-            has_own |= other.spec.network == network.passphrase();
-        },
-    );
-    if has_any && !has_own {
+
+    let network = raw::network(&node["spec"]);
+    let mut has_validators = false;
+    let mut has_same_network = false;
+    context.each_validator(raw::namespace(node), &mut |other| {
+        has_validators = true;
+        has_same_network |= other.spec.network == network.passphrase();
+    });
+
+    if has_validators && !has_same_network {
         verdict.warn(format!(
             "spec.network: no validator of this namespace is on {}, so this node will not start: write the passphrase of \
              theirs, or {block}.captiveCoreConfig and historyArchiveUrls",
@@ -279,40 +326,39 @@ fn check_group(node: &Json<'_>, block: &str, context: &dyn Context, verdict: &mu
 
 fn check_captive_core(spec: &Json<'_>, block: &str, verdict: &mut Verdict) {
     let config = &spec[block];
-    let network = Network::parse(spec["network"].as_str().unwrap_or_default());
-    let field = |name: &str| format!("spec.{block}.{name}");
-    for (index, url) in config["historyArchiveUrls"]
-        .as_array()
-        .into_iter()
-        .flatten()
-        .enumerate()
-    {
+    let network = raw::network(spec);
+
+    for (index, url) in raw::items(&config["historyArchiveUrls"]).enumerate() {
         if let Some(problem) = url.as_str().and_then(core_config::archive_problem) {
-            let field = format!("{}[{index}]", field("historyArchiveUrls"));
+            let field = format!("spec.{block}.historyArchiveUrls[{index}]");
             verdict.error(FieldError::invalid(field, problem));
         }
     }
-    match config["captiveCoreConfig"].as_str() {
-        Some(text) => {
-            for problem in core_config::check_captive_core(text, &network) {
-                verdict.error(FieldError::invalid(field("captiveCoreConfig"), problem));
-            }
-            // The image tag does not show the version of its stellar-core, nor which settings the program passes to it.
-            for warning in core_config::key_warnings(text, Keys::PerhapsMore)
-                .into_iter()
-                .chain(core_config::unlisted_keys(text))
-                .chain(core_config::pitfalls::captive_archive_warnings(text))
-                .chain(core_config::captive_warnings(text, follows_group(spec, block)))
-            {
-                verdict.warn(format!("{}: {warning}", field("captiveCoreConfig")));
-            }
+
+    let Some(text) = config["captiveCoreConfig"].as_str() else {
+        let has_default = network.is_testnet() || network.is_private();
+        if runs_captive_core(spec) && !has_default {
+            verdict.warn(format!(
+                "spec.{block}.captiveCoreConfig: absent, and {} has no default, so this node will not start: name the \
+                 validators that its captive core trusts",
+                network.display_name()
+            ));
         }
-        None if ingests(spec) && !network.is_testnet() && !network.is_private() => verdict.warn(format!(
-            "{}: absent, and {} has no default, so this node will not start: name the validators that its captive core trusts",
-            field("captiveCoreConfig"),
-            network.display_name()
-        )),
-        None => {}
+        return;
+    };
+
+    for problem in core_config::check_captive_core(text, &network) {
+        verdict.error(FieldError::invalid(format!("spec.{block}.captiveCoreConfig"), problem));
+    }
+
+    // The image tag reveals neither the version of the bundled stellar-core nor which keys Horizon or RPC accepts, so
+    // unknown keys get only a warning.
+    let mut warnings = core_config::key_warnings(text, Keys::PerhapsMore);
+    warnings.extend(core_config::unlisted_keys(text));
+    warnings.extend(core_config::pitfalls::captive_archive_warnings(text));
+    warnings.extend(core_config::captive_warnings(text, follows_group(spec, block)));
+    for warning in warnings {
+        verdict.warn(format!("spec.{block}.captiveCoreConfig: {warning}"));
     }
 }
 

@@ -1,5 +1,8 @@
-//! The rules for images and versions. Kubernetes accepts a pod with any image name, and replaces a running pod by it.
+//! Validates image names and version changes.
+//!
+//! Kubernetes accepts a pod with a malformed image name, and would replace a running pod with one that can never start.
 
+use crate::admission::raw;
 use crate::admission::verdict::Verdict;
 use crate::core_config::{self, upgrades};
 use crate::kubernetes::field_error::FieldError;
@@ -7,15 +10,18 @@ use crate::kubernetes::names::is_image;
 use crate::util::json::Json;
 
 pub(super) fn check(spec: &Json<'_>, verdict: &mut Verdict) {
-    let given = |field: &str| spec[field].as_str().filter(|text| !text.is_empty());
-    // The default images are valid names.
-    if let Some(version) = given("version").filter(|version| !is_image(&format!("stellar/image:{version}"))) {
+    // The tag and the repository are each checked with a valid stand-in for the other, so the error names the right
+    // field.
+    let version = raw::text(&spec["version"]);
+    if !version.is_empty() && !is_image(&format!("stellar/image:{version}")) {
         verdict.error(FieldError::invalid(
             "spec.version",
             format!("{version:?} is not the tag of an image: write for example 27.1.0, or 27.1.0@sha256:DIGEST"),
         ));
     }
-    if let Some(image) = given("image").filter(|image| !is_image(&format!("{image}:tag"))) {
+
+    let image = raw::text(&spec["image"]);
+    if !image.is_empty() && !is_image(&format!("{image}:tag")) {
         verdict.error(FieldError::invalid(
             "spec.image",
             format!(
@@ -24,39 +30,44 @@ pub(super) fn check(spec: &Json<'_>, verdict: &mut Verdict) {
             ),
         ));
     }
-    for (place, sidecar) in spec["sidecars"].as_array().into_iter().flatten().enumerate() {
-        if let Some(image) = sidecar["image"]
-            .as_str()
-            .filter(|image| !image.is_empty() && !is_image(image))
-        {
+
+    for (index, sidecar) in raw::items(&spec["sidecars"]).enumerate() {
+        let image = raw::text(&sidecar["image"]);
+        if !image.is_empty() && !is_image(image) {
             verdict.error(FieldError::invalid(
-                format!("spec.sidecars[{place}].image"),
+                format!("spec.sidecars[{index}].image"),
                 format!("{image:?} is not the name of an image: write for example example.org/name:tag"),
             ));
         }
     }
 }
 
-/// Warns of a change of the version that cannot roll, or cannot be taken back.
-pub(super) fn check_change(spec: &Json<'_>, before: &Json<'_>, verdict: &mut Verdict) {
-    let versions = spec["version"].as_str().zip(before["version"].as_str());
-    let Some((new, was)) = versions.filter(|(new, was)| new != was) else {
+/// Warns about a downgrade, and about an upgrade that is irreversible or cannot be rolled out one validator at a time.
+pub(super) fn check_change(spec: &Json<'_>, old_spec: &Json<'_>, verdict: &mut Verdict) {
+    let (Some(old), Some(new)) = (old_spec["version"].as_str(), spec["version"].as_str()) else {
         return;
     };
-    let releases = core_config::release(new).zip(core_config::release(was));
-    let is_downgrade = releases.is_some_and(|(now, then)| now < then);
+    if old == new {
+        return;
+    }
+
+    let is_downgrade = match (core_config::release(old), core_config::release(new)) {
+        (Some(old_release), Some(new_release)) => new_release < old_release,
+        _ => false,
+    };
     let warning = match (spec["nodeType"].as_str(), is_downgrade) {
-        (Some("Validator"), false) => upgrades::warning(was, new),
+        (Some("Validator"), false) => upgrades::warning(old, new),
         (Some("Validator"), true) => Some(format!(
-            "{new} is older than {was}, and an older stellar-core does not start with a database that a newer one has \
-             upgraded: go on only if {was} has never run, or with a new volume"
+            "{new} is older than {old}, and an older stellar-core does not start with a database that a newer one has \
+             upgraded: go on only if {old} has never run, or with a new volume"
         )),
         (Some("Horizon"), true) => Some(format!(
-            "{new} is older than {was}, and an older Horizon does not start with a database that a newer one has migrated: \
-             first undo those migrations with `db migrate down` of {was}, or restore the database"
+            "{new} is older than {old}, and an older Horizon does not start with a database that a newer one has migrated: \
+             first undo those migrations with `db migrate down` of {old}, or restore the database"
         )),
         _ => None,
     };
+
     if let Some(warning) = warning {
         verdict.warn(format!("spec.version: {warning}"));
     }

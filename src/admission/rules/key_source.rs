@@ -1,4 +1,6 @@
-//! The rules for a seed in a file: keySource KMS requires a path.
+//! Validates `keySource: KMS`, with which a validator reads its seed from a file instead of a Secret.
+//!
+//! `kmsConfig.seedPath` names the file. With `kmsConfig.csi`, the operator mounts a CSI volume at the file's directory.
 
 use crate::admission::verdict::Verdict;
 use crate::core_config::pod_paths;
@@ -6,13 +8,16 @@ use crate::kubernetes::field_error::FieldError;
 use crate::kubernetes::names::{is_subdomain, not_a_name};
 use crate::util::json::Json;
 
-/// Longest name of a CSI driver (`storage/v1`, `CSIDriver`).
-const DRIVER_LIMIT: usize = 63;
+const CSI_FIELD: &str = "spec.validatorConfig.kmsConfig.csi";
+
+/// Kubernetes' limit on the name of a `CSIDriver`.
+const MAX_DRIVER_NAME_LENGTH: usize = 63;
 
 pub(crate) fn check(config: &Json<'_>, verdict: &mut Verdict) {
     if config["keySource"] != "KMS" {
         return;
     }
+
     let field = "spec.validatorConfig.kmsConfig.seedPath";
     let example = "for example /mnt/secrets/seed";
     let csi = &config["kmsConfig"]["csi"];
@@ -32,30 +37,31 @@ pub(crate) fn check(config: &Json<'_>, verdict: &mut Verdict) {
         }
         Some(_) => {}
     }
+
     if !csi.is_null() {
         check_driver(csi, verdict);
     }
 }
 
 fn check_driver(csi: &Json<'_>, verdict: &mut Verdict) {
-    let field = |name: &str| format!("spec.validatorConfig.kmsConfig.csi.{name}");
     let driver = csi["driver"].as_str().unwrap_or_default();
     if driver.is_empty() {
         verdict.error(FieldError::required(
-            field("driver"),
+            format!("{CSI_FIELD}.driver"),
             "absent: write the name of the CSI driver, for example secrets-store.csi.k8s.io",
         ));
-    } else if !is_subdomain(&driver.to_ascii_lowercase()) || driver.len() > DRIVER_LIMIT {
+    } else if !is_subdomain(&driver.to_ascii_lowercase()) || driver.len() > MAX_DRIVER_NAME_LENGTH {
         verdict.error(FieldError::invalid(
-            field("driver"),
-            format!("{driver:?} cannot be the name of a CSI driver: write at most {DRIVER_LIMIT} of letters, digits, - and ."),
+            format!("{CSI_FIELD}.driver"),
+            format!("{driver:?} cannot be the name of a CSI driver: write at most {MAX_DRIVER_NAME_LENGTH} of letters, digits, - and ."),
         ));
     }
+
     let secret = &csi["nodePublishSecretRef"];
     let name = secret["name"].as_str().unwrap_or_default();
     if !secret.is_null() && !is_subdomain(name) {
         verdict.error(FieldError::invalid(
-            field("nodePublishSecretRef.name"),
+            format!("{CSI_FIELD}.nodePublishSecretRef.name"),
             not_a_name(name, "Secret"),
         ));
     }

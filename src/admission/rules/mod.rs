@@ -1,7 +1,7 @@
-//! The rules for StellarNodes and StatefulSets, one file per subject. Pure.
+//! The validation rules, with one file per subject. Each rule reads raw JSON and adds errors and warnings to a verdict.
 //!
-//! `stellar_node`, `horizon_rpc` and `workload` hold the rules for each kind of object. `readable` is the last rule: it
-//! refuses a node that the controller could not parse.
+//! The entry points are `stellar_node` for a StellarNode and `workload` for a validator's StatefulSet. By convention, a
+//! module's `check` runs for every object, `check_new` only for a create, and `check_change` only for an update.
 
 pub(crate) mod disruption;
 pub(crate) mod exclusivity;

@@ -1,5 +1,9 @@
-//! A warning for a network whose name looks like a mistake: any text is the passphrase of some private network.
+//! Catches mistakes in `spec.network`.
+//!
+//! Any string that does not name a public network is the passphrase of a private network. A typo such as `tesnet` is
+//! therefore valid, and would silently start a new network. These rules warn about values that look unintended.
 
+use crate::admission::raw;
 use crate::admission::verdict::Verdict;
 use crate::core_config::sdf;
 use crate::crd::Network;
@@ -7,10 +11,11 @@ use crate::kubernetes::field_error::FieldError;
 use crate::kubernetes::names::edit_distance;
 use crate::util::json::{Fields, Json};
 
-/// Most edits between a name and a misspelt form of it.
-const MOST_EDITS: usize = 2;
-/// The names of SDF's networks, and how their passphrases begin.
-const KNOWN: [(&str, &str); 5] = [
+/// The maximum edit distance at which a name still counts as a typo.
+const MAX_TYPO_DISTANCE: usize = 2;
+
+/// The names of the public networks, each with the start of its passphrase in lower case.
+const PUBLIC_NETWORKS: [(&str, &str); 5] = [
     ("mainnet", "public"),
     ("public", "public"),
     ("pubnet", "public"),
@@ -18,32 +23,38 @@ const KNOWN: [(&str, &str); 5] = [
     ("futurenet", "test sdf future"),
 ];
 
-/// Warns of a misspelt name, and of a single word as a passphrase.
 pub(crate) fn check(spec: &Json<'_>, verdict: &mut Verdict) {
     if let Some(fields) = spec["network"].as_object() {
-        verdict.error(FieldError::invalid("spec.network", of_map(fields, spec)));
+        let passphrase = passphrase_from_map(fields, spec).unwrap_or("My Network ; 2026");
+        let message =
+            format!("a map of fields is not the name of a network, nor a passphrase: write network: {passphrase:?}");
+        verdict.error(FieldError::invalid("spec.network", message));
         return;
     }
     let Some(text) = spec["network"].as_str().filter(|text| !text.is_empty()) else {
         return;
     };
+
     let network = Network::parse(text);
     warn_of_other_network(spec, &network, verdict);
-    if !network.is_private() {
-        return;
+    if network.is_private() {
+        warn_of_unintended_passphrase(text, spec, verdict);
     }
-    let is_named_custom = text.eq_ignore_ascii_case("custom");
-    let passphrase = spec["customNetworkPassphrase"].as_str();
-    if let Some(passphrase) = passphrase.filter(|_| is_named_custom) {
+}
+
+fn warn_of_unintended_passphrase(text: &str, spec: &Json<'_>, verdict: &mut Verdict) {
+    if text.eq_ignore_ascii_case("custom")
+        && let Some(passphrase) = spec["customNetworkPassphrase"].as_str()
+    {
         verdict.warn(format!(
             "spec.network: {text:?} would be the passphrase, and customNetworkPassphrase is not read: write network: \
              {passphrase:?}"
         ));
-    } else if let Some(stray) = stray(text) {
+    } else if let Some(stray) = describe_stray_characters(text) {
         verdict.warn(format!(
             "spec.network: {stray} part of the passphrase {text:?}, and every client would need the same: write the text alone"
         ));
-    } else if let Some(name) = meant(text) {
+    } else if let Some(name) = similar_public_network(text) {
         verdict.warn(format!(
             "spec.network: {text:?} becomes the passphrase of a private network: write {name} if you mean that"
         ));
@@ -55,6 +66,7 @@ pub(crate) fn check(spec: &Json<'_>, verdict: &mut Verdict) {
     }
 }
 
+/// Warns about settings that name a validator or archive which SDF runs for a different network.
 fn warn_of_other_network(spec: &Json<'_>, network: &Network, verdict: &mut Verdict) {
     const FIELDS: [&str; 5] = [
         "quorumSet",
@@ -63,10 +75,12 @@ fn warn_of_other_network(spec: &Json<'_>, network: &Network, verdict: &mut Verdi
         "knownPeers",
         "historyArchiveUrls",
     ];
+
     for block in ["validatorConfig", "horizonConfig", "sorobanConfig"] {
         let fields = spec[block].as_object().into_iter().flatten();
         for (field, value) in fields.filter(|(field, _)| FIELDS.contains(&&**field)) {
-            let mut texts = value.as_array().into_iter().flatten().chain([value]);
+            // The value is either a list of strings or a single string.
+            let mut texts = raw::items(value).chain([value]);
             if let Some(problem) = texts.find_map(|text| sdf::wrong_network_problem(text.as_str()?, network)) {
                 verdict.warn(format!("spec.{block}.{field}: {problem}"));
             }
@@ -74,51 +88,64 @@ fn warn_of_other_network(spec: &Json<'_>, network: &Network, verdict: &mut Verdi
     }
 }
 
-/// What to write in place of a map: other programs have the passphrase of a private network in one, or beside it. The
-/// API server refuses it before the webhook sees it.
-fn of_map(fields: &Fields<'_>, spec: &Json<'_>) -> String {
-    let beside = spec["customNetworkPassphrase"].as_str();
-    // { custom: { passphrase: … } }
+/// Guesses the intended value of a `spec.network` that is written as a map, as some other tools expect.
+///
+/// Only the `check` command gets here. In a cluster, the CRD's schema refuses a map before the webhook sees it.
+fn passphrase_from_map<'a>(fields: &'a Fields<'a>, spec: &'a Json<'a>) -> Option<&'a str> {
+    if let Some(passphrase) = spec["customNetworkPassphrase"].as_str() {
+        return Some(passphrase);
+    }
+
+    // For example, `{ custom: { passphrase: … } }`.
     let inner = fields.values().filter_map(Json::as_object);
     let maps: Vec<_> = std::iter::once(fields).chain(inner).collect();
-    let named = || maps.iter().find_map(|map| map.get("passphrase")?.as_str());
-    // { testnet: {} }
-    let known = || {
-        fields
-            .iter()
-            .map(|(name, _)| &**name)
-            .find(|name| !Network::parse(name).is_private())
-    };
-    let any = || maps.iter().flat_map(|map| map.values()).find_map(Json::as_str);
-    let passphrase = beside.or_else(named).or_else(known).or_else(any);
-    let passphrase = passphrase.unwrap_or("My Network ; 2026");
-    format!("a map of fields is not the name of a network, nor a passphrase: write network: {passphrase:?}")
+    if let Some(passphrase) = maps.iter().find_map(|map| map.get("passphrase")?.as_str()) {
+        return Some(passphrase);
+    }
+
+    // For example, `{ testnet: {} }`.
+    if let Some((name, _)) = fields.iter().find(|(name, _)| !Network::parse(name).is_private()) {
+        return Some(name);
+    }
+
+    maps.into_iter().flat_map(Fields::values).find_map(Json::as_str)
 }
 
-/// What YAML, a shell or an editor has added to a passphrase, as the beginning of a sentence.
-fn stray(text: &str) -> Option<&'static str> {
-    let is_quote = |sign: char| "\"'“”‘’".contains(sign);
-    let is_unseen = |sign: char| (sign.is_whitespace() && sign != ' ') || matches!(sign, '\u{200b}' | '\u{feff}');
+/// Describes characters that YAML, a shell or an editor probably added to a passphrase, as the start of a sentence.
+fn describe_stray_characters(text: &str) -> Option<&'static str> {
     if text.contains(['\n', '\r']) {
         Some("the line end becomes")
     } else if text.starts_with(is_quote) && text.ends_with(is_quote) {
         Some("the quotes become")
-    } else if text.trim() != text || text.contains(is_unseen) {
+    } else if text.trim() != text || text.contains(is_invisible) {
         Some("a blank that is hard to see becomes")
+    } else if text.contains(char::REPLACEMENT_CHARACTER) {
+        Some("a character that was not saved as UTF-8 becomes")
     } else {
-        text.contains(char::REPLACEMENT_CHARACTER)
-            .then_some("a character that was not saved as UTF-8 becomes")
+        None
     }
 }
 
-/// The known network whose name or passphrase this text is close to.
-fn meant(text: &str) -> Option<&'static str> {
+fn is_quote(character: char) -> bool {
+    "\"'“”‘’".contains(character)
+}
+
+/// Matches unusual whitespace, the zero-width space and the byte order mark.
+fn is_invisible(character: char) -> bool {
+    (character.is_whitespace() && character != ' ') || matches!(character, '\u{200b}' | '\u{feff}')
+}
+
+/// Returns the public network whose name or passphrase `text` resembles.
+fn similar_public_network(text: &str) -> Option<&'static str> {
     let text = text.trim().to_lowercase();
-    let is_close = |name: &str| edit_distance(&text, name, MOST_EDITS).is_some();
-    let is_begun = |passphrase: &str| text.contains(' ') && text.starts_with(passphrase);
-    let mut known = KNOWN.iter();
-    let found = known.find(|(name, passphrase)| is_close(name) || is_begun(passphrase));
-    found.map(|(name, _)| *name)
+    for (name, passphrase_start) in PUBLIC_NETWORKS {
+        let resembles_name = edit_distance(&text, name, MAX_TYPO_DISTANCE).is_some();
+        let resembles_passphrase = text.contains(' ') && text.starts_with(passphrase_start);
+        if resembles_name || resembles_passphrase {
+            return Some(name);
+        }
+    }
+    None
 }
 
 #[cfg(test)]

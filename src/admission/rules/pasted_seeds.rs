@@ -1,6 +1,7 @@
-//! No new or changed text of a StellarNode may hold a secret seed: the role `view` reads it, and Git often has it.
+//! Keeps secret seeds out of StellarNodes, which anyone with the `view` role can read and which often end up in Git.
 //!
-//! A text is any string or map key of its metadata or spec. The rule parses none of them, so a comment counts too.
+//! The rule searches every string and map key in the metadata and the spec. It does not parse embedded configs, so a
+//! seed in a comment is found too.
 
 use std::collections::{BTreeSet, HashSet};
 
@@ -14,67 +15,82 @@ use crate::util::text::truncate;
 const LAST_APPLIED: &str = "metadata.annotations.kubectl.kubernetes.io/last-applied-configuration";
 const PROBLEM: &str = "it holds a secret seed, which every viewer of the StellarNode can read";
 
-/// A text with a seed. It has no `Debug`, so that no log can show it.
-struct Pasted<'a> {
+/// A string that contains a seed, and the field where it was found. It omits `Debug` so that it cannot be logged.
+struct Occurrence<'a> {
     field: String,
     text: &'a str,
 }
 
-/// Refuses each text with a seed, or warns of it if the stored node has the same text in the same field.
+impl<'a> Occurrence<'a> {
+    fn new(field: &str, text: &'a str) -> Self {
+        Self {
+            field: field.to_owned(),
+            text,
+        }
+    }
+
+    /// Returns a key for comparison that stays the same when an item moves within its list.
+    fn identity(&self) -> (String, &'a str) {
+        (without_indices(&self.field), self.text)
+    }
+}
+
+/// Refuses each new or changed string that contains a seed. A string that is already stored gets only a warning.
 pub(crate) fn check(node: &Json<'_>, old: Option<&Json<'_>>, verdict: &mut Verdict) {
-    if !is_in(node) {
+    if !contains_seed(node) {
         return;
     }
-    let stored = old.map(pasted).unwrap_or_default();
-    let stored: HashSet<_> = stored.iter().map(Pasted::identity).collect();
-    let (mut kept, mut new) = (BTreeSet::new(), BTreeSet::new());
-    for one in without_copies(pasted(node)) {
-        let fields = if stored.contains(&one.identity()) {
-            &mut kept
+
+    let stored = old.map(find_occurrences).unwrap_or_default();
+    let stored: HashSet<_> = stored.iter().map(Occurrence::identity).collect();
+    let mut existing_fields = BTreeSet::new();
+    let mut new_fields = BTreeSet::new();
+    for occurrence in without_kubectl_copies(find_occurrences(node)) {
+        if stored.contains(&occurrence.identity()) {
+            existing_fields.insert(occurrence.field);
         } else {
-            &mut new
-        };
-        fields.insert(one.field);
+            new_fields.insert(occurrence.field);
+        }
     }
-    for field in kept {
+
+    for field in existing_fields {
         verdict.warn(format!("{field}: {PROBLEM}: remove it, and replace the key"));
     }
-    for field in new {
+    for field in new_fields {
         let fix = "remove it, also from a comment, and keep it in a Secret, as with validatorConfig.seedSecretRef";
         verdict.error(FieldError::forbidden(field, format!("{PROBLEM}: {fix}")));
     }
 }
 
-/// The warning for the first field of a stored node that has a seed.
+/// Returns the warning for the first field of a stored node that contains a seed.
 pub(crate) fn first_warning(node: &Json<'_>) -> Option<String> {
     let mut verdict = Verdict::default();
     check(node, Some(node), &mut verdict);
     verdict.warnings.into_iter().next()
 }
 
-impl<'a> Pasted<'a> {
-    /// An item that moved within its list is the same text.
-    fn identity(&self) -> (String, &'a str) {
-        (without_indices(&self.field), self.text)
-    }
-}
-
-/// Whether any text has a seed. Every review asks this, so it builds no paths.
-fn is_in(value: &Json<'_>) -> bool {
-    // Most values are leaves, and a call for each would cost more than the search.
-    let holds = |value: &Json<'_>| match value {
-        Json::String(text) => has_seed(text),
-        Json::Array(_) | Json::Object(_) => is_in(value),
-        Json::Null | Json::Bool(_) | Json::Number(_) => false,
-    };
+/// Returns `true` if any string or map key contains a seed. This runs for every review, so it builds no field paths.
+fn contains_seed(value: &Json<'_>) -> bool {
     match value {
-        Json::Array(items) => items.iter().any(holds),
-        Json::Object(fields) => fields.iter().any(|(name, value)| has_seed(name) || holds(value)),
-        leaf => holds(leaf),
+        Json::Array(items) => items.iter().any(child_contains_seed),
+        Json::Object(fields) => fields
+            .iter()
+            .any(|(name, value)| has_seed(name) || child_contains_seed(value)),
+        leaf => child_contains_seed(leaf),
     }
 }
 
-fn pasted<'a>(node: &'a Json<'_>) -> Vec<Pasted<'a>> {
+/// Handles leaves inline. Most values are leaves, and a recursive call for each would cost more than the search.
+#[inline]
+fn child_contains_seed(value: &Json<'_>) -> bool {
+    match value {
+        Json::String(text) => has_seed(text),
+        Json::Array(_) | Json::Object(_) => contains_seed(value),
+        Json::Null | Json::Bool(_) | Json::Number(_) => false,
+    }
+}
+
+fn find_occurrences<'a>(node: &'a Json<'_>) -> Vec<Occurrence<'a>> {
     let mut found = Vec::new();
     for part in ["metadata", "spec"] {
         collect(part, &node[part], &mut found);
@@ -82,22 +98,22 @@ fn pasted<'a>(node: &'a Json<'_>) -> Vec<Pasted<'a>> {
     found
 }
 
-fn collect<'a>(field: &str, value: &'a Json<'_>, found: &mut Vec<Pasted<'a>>) {
-    let here = |text| Pasted {
-        field: field.to_owned(),
-        text,
-    };
+fn collect<'a>(field: &str, value: &'a Json<'_>, found: &mut Vec<Occurrence<'a>>) {
     match value {
-        // Only its seeds are compared, or a stored seed would block every `kubectl apply`.
-        Json::String(text) if field == LAST_APPLIED => found.extend(words(text).map(here)),
-        Json::String(text) if has_seed(text) => found.push(here(text)),
+        // Record only the seeds in kubectl's copy. Otherwise a stored seed would look new at every `kubectl apply`.
+        Json::String(text) if field == LAST_APPLIED => {
+            found.extend(seeds_in(text).map(|seed| Occurrence::new(field, seed)));
+        }
+        Json::String(text) if has_seed(text) => found.push(Occurrence::new(field, text)),
         Json::Array(items) => {
             for (index, item) in items.iter().enumerate() {
                 collect(&truncate(format!("{field}[{index}]"), MAX_FIELD_CHARS), item, found);
             }
         }
         Json::Object(fields) => {
-            found.extend(value.names().filter(|name| has_seed(name)).map(here));
+            for name in value.names().filter(|name| has_seed(name)) {
+                found.push(Occurrence::new(field, name));
+            }
             for (name, value) in fields {
                 collect(&truncate(format!("{field}.{name}"), MAX_FIELD_CHARS), value, found);
             }
@@ -106,16 +122,16 @@ fn collect<'a>(field: &str, value: &'a Json<'_>, found: &mut Vec<Pasted<'a>>) {
     }
 }
 
-/// Drops the seeds that kubectl copied from another field. The author removes them there.
-fn without_copies(mut found: Vec<Pasted<'_>>) -> Vec<Pasted<'_>> {
-    let written = found.iter().filter(|one| one.field != LAST_APPLIED);
-    let written: HashSet<&str> = written.flat_map(|one| words(one.text)).collect();
-    found.retain(|one| one.field != LAST_APPLIED || !written.contains(one.text));
+/// Drops the seeds that kubectl copied into its annotation, so that only the field that the user must edit is reported.
+fn without_kubectl_copies(mut found: Vec<Occurrence<'_>>) -> Vec<Occurrence<'_>> {
+    let originals = found.iter().filter(|occurrence| occurrence.field != LAST_APPLIED);
+    let originals: HashSet<&str> = originals.flat_map(|occurrence| seeds_in(occurrence.text)).collect();
+    found.retain(|occurrence| occurrence.field != LAST_APPLIED || !originals.contains(occurrence.text));
     found
 }
 
-fn words(text: &str) -> impl Iterator<Item = &str> {
-    seeds(text).map(|place| &text[place])
+fn seeds_in(text: &str) -> impl Iterator<Item = &str> {
+    seeds(text).map(|range| &text[range])
 }
 
 #[cfg(test)]

@@ -1,28 +1,29 @@
-//! The rule for a validator's peer port.
+//! Validates a peer port, which can be set in a StellarNode, in an annotation or as a container port.
 
 use crate::admission::verdict::Verdict;
 use crate::kubernetes::field_error::FieldError;
 use crate::labels;
 
-/// Checks the peer port in `field`; `found` is its text there.
-pub(crate) fn check(field: &str, number: Option<i64>, found: &str, verdict: &mut Verdict) {
+/// Checks the peer port in `field`. `text` is the value as messages quote it, and `number` is `None` if it did not
+/// parse.
+pub(crate) fn check(field: &str, number: Option<i64>, text: &str, verdict: &mut Verdict) {
     match number {
         Some(number) if number == i64::from(labels::HTTP_PORT) => verdict.error(FieldError::invalid(
             field,
-            format!("{found} is stellar-core's HTTP port: write another peer port, for example 11625"),
+            format!("{text} is stellar-core's HTTP port: write another peer port, for example 11625"),
         )),
-        Some(number @ 1..=65535) => warn_if_privileged(field, number, found, verdict),
+        Some(number @ 1..=65535) => warn_if_privileged(field, number, text, verdict),
         _ => verdict.error(FieldError::invalid(
             field,
-            format!("{found} is not a port: write a whole number from 1 to 65535, for example 11625"),
+            format!("{text} is not a port: write a whole number from 1 to 65535, for example 11625"),
         )),
     }
 }
 
-pub(crate) fn warn_if_privileged(field: &str, number: i64, found: &str, verdict: &mut Verdict) {
+pub(crate) fn warn_if_privileged(field: &str, number: i64, text: &str, verdict: &mut Verdict) {
     if number < 1024 {
         verdict.warn(format!(
-            "{field}: {found} is below 1024; whether a non-root process can bind it depends on the node: 11625 is safe"
+            "{field}: {text} is below 1024; whether a non-root process can bind it depends on the node: 11625 is safe"
         ));
     }
 }

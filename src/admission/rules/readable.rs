@@ -1,7 +1,8 @@
-//! The last rule for a StellarNode: the controller must be able to parse it.
+//! Refuses a StellarNode that the controller could not deserialise.
 //!
-//! The API server checks the schema, and the other rules check raw JSON, but the controller parses a type. A node that
-//! passes both and fails to parse would have no controller.
+//! The API server checks the schema and the other rules check raw JSON, but the controller needs a [`StellarNodeSpec`].
+//! A node that passed both checks and then failed to deserialise would never be reconciled. This rule runs last,
+//! because the other rules have better messages.
 
 use k8s_openapi::api::core::v1::ResourceRequirements;
 use serde::Deserialize;
@@ -11,46 +12,67 @@ use crate::crd::{PodSettings, StellarNodeSpec};
 use crate::kubernetes::field_error::FieldError;
 use crate::util::json::Json;
 
-/// How the messages of this rule begin. The reason behind it is the parser's.
+/// The prefix of every message that quotes a serde error. The `check` command recognises such messages by this prefix.
 pub(crate) const CANNOT_BE_READ: &str = "cannot be read";
 
-/// Refuses a spec that cannot be parsed and names the first bad field. If another rule already reports that field, its
-/// error stays alone.
+/// A field that failed to deserialise.
+pub(super) struct ParseError {
+    /// The field's path within the deserialised value, or `.` for the value itself.
+    pub(super) path: String,
+    pub(super) message: String,
+}
+
+/// Reports the first field that fails to deserialise, unless another rule has already reported that field.
 pub(crate) fn check(spec: &Json<'_>, verdict: &mut Verdict) {
-    let found = match StellarNodeSpec::deserialize(spec) {
-        Ok(_) => problem_of_helpers(spec),
+    let error = match StellarNodeSpec::deserialize(spec) {
+        Ok(_) => helper_resources_error(spec),
         // serde gives no path inside a flattened struct, so `PodSettings` is parsed separately.
         Err(_) => parse_error::<PodSettings>(spec).or_else(|| parse_error::<StellarNodeSpec>(spec)),
     };
-    let Some((path, reason)) = found else {
+    let Some(ParseError { path, message }) = error else {
         return;
     };
+
     let field = match path.as_str() {
         "." => "spec".to_owned(),
         path => format!("spec.{path}"),
     };
-    let is_reported = |error: &FieldError| {
-        let rest = error.field.strip_prefix(&field);
-        rest.is_some_and(|rest| rest.is_empty() || rest.starts_with(['.', '[']))
-    };
-    if field == "spec" || !verdict.errors.iter().any(is_reported) {
-        let message = format!("{reason}; see kubectl explain stellarnode.spec");
+    let is_reported = field != "spec" && verdict.errors.iter().any(|error| is_within(&error.field, &field));
+    if !is_reported {
+        let message = format!("{message}; see kubectl explain stellarnode.spec");
         verdict.error(FieldError::invalid(field, message));
     }
 }
 
-/// The `helperResources` of a server are no part of [`StellarNodeSpec`].
-fn problem_of_helpers(spec: &Json<'_>) -> Option<(String, String)> {
-    ["horizonConfig", "sorobanConfig"].into_iter().find_map(|block| {
-        let given = Some(&spec[block]["helperResources"]).filter(|given| !given.is_null())?;
-        let (path, reason) = parse_error::<ResourceRequirements>(given)?;
-        let field = format!("{block}.helperResources.{path}");
-        Some((field.trim_end_matches('.').to_owned(), reason))
-    })
+/// Returns `true` if `field` is `parent` or is nested inside it.
+fn is_within(field: &str, parent: &str) -> bool {
+    field
+        .strip_prefix(parent)
+        .is_some_and(|rest| rest.is_empty() || rest.starts_with(['.', '[']))
 }
 
-/// The first field of a spec that does not parse as `T`, with the reason.
-pub(super) fn parse_error<'a, T: Deserialize<'a>>(spec: &'a Json<'a>) -> Option<(String, String)> {
-    let error = serde_path_to_error::deserialize::<_, T>(spec).err()?;
-    Some((error.path().to_string(), format!("{CANNOT_BE_READ}: {}", error.inner())))
+/// Checks the `helperResources` of a Horizon or RPC node, which are not part of [`StellarNodeSpec`].
+fn helper_resources_error(spec: &Json<'_>) -> Option<ParseError> {
+    for block in ["horizonConfig", "sorobanConfig"] {
+        let resources = &spec[block]["helperResources"];
+        if !resources.is_null()
+            && let Some(error) = parse_error::<ResourceRequirements>(resources)
+        {
+            let path = format!("{block}.helperResources.{}", error.path);
+            return Some(ParseError {
+                path: path.trim_end_matches('.').to_owned(),
+                message: error.message,
+            });
+        }
+    }
+    None
+}
+
+/// Deserialises `value` as `T`, and returns the first error.
+pub(super) fn parse_error<'a, T: Deserialize<'a>>(value: &'a Json<'a>) -> Option<ParseError> {
+    let error = serde_path_to_error::deserialize::<_, T>(value).err()?;
+    Some(ParseError {
+        path: error.path().to_string(),
+        message: format!("{CANNOT_BE_READ}: {}", error.inner()),
+    })
 }

@@ -1,7 +1,7 @@
-//! The rules for a StellarNode.
+//! The entry point for validating a StellarNode. It checks the general fields and calls the rules for each subject.
 //!
-//! The input is raw JSON, so a field of the wrong type is one error among others and hides none. The rules of
-//! stellar-core itself are in [`core_config`].
+//! The input is raw JSON, so that a field of the wrong type does not hide the errors in other fields. The rules that
+//! mirror stellar-core's own validation are in [`core_config`].
 
 use serde::Deserialize as _;
 
@@ -11,8 +11,9 @@ use super::{
     second_network, storage, testing_keys, upgrades,
 };
 use crate::admission::context::Context;
+use crate::admission::raw;
 use crate::admission::verdict::Verdict;
-use crate::core_config::{self, ConfigError, Keys, pitfalls};
+use crate::core_config::{self, Keys, pitfalls};
 use crate::crd::{Network, ValidatorConfig};
 use crate::kubernetes::field_error::FieldError;
 use crate::kubernetes::names::{is_dns_label, is_key, is_qualified, is_subdomain, not_a_key, not_a_name};
@@ -20,43 +21,68 @@ use crate::kubernetes::quantity::Quantity;
 use crate::labels;
 use crate::util::json::{Fields, Json};
 
-/// Longest name of a StatefulSet with pods: the revision label of a longer one would exceed 63 characters.
+/// The longest name with which a StatefulSet can create pods. Their revision label is limited to 63 characters.
 pub(crate) const MAX_NODE_NAME_LENGTH: usize = 52;
-/// The block of each `nodeType`, and the least that it holds.
-const BLOCKS: [(&str, &str, &str); 3] = [
-    ("Validator", "validatorConfig", "{seedSecretRef: NAME}"),
-    ("Horizon", "horizonConfig", "{databaseSecretRef: NAME}"),
-    ("SorobanRpc", "sorobanConfig", "{}"),
+
+/// The spec field that contains the settings for one node type.
+struct ConfigBlock {
+    node_type: &'static str,
+    field: &'static str,
+    /// The smallest valid content, for error messages.
+    example: &'static str,
+}
+
+const CONFIG_BLOCKS: [ConfigBlock; 3] = [
+    ConfigBlock {
+        node_type: "Validator",
+        field: "validatorConfig",
+        example: "{seedSecretRef: NAME}",
+    },
+    ConfigBlock {
+        node_type: "Horizon",
+        field: "horizonConfig",
+        example: "{databaseSecretRef: NAME}",
+    },
+    ConfigBlock {
+        node_type: "SorobanRpc",
+        field: "sorobanConfig",
+        example: "{}",
+    },
 ];
 
-/// Checks a StellarNode without its stored version.
+/// Applies the rules that do not compare the StellarNode with its stored version.
 pub(crate) fn check(node: &Json<'_>, context: &dyn Context, verdict: &mut Verdict) {
     let spec = &node["spec"];
     check_name(node, verdict);
-    check_blocks(spec, verdict);
+    check_config_blocks(spec, verdict);
+    check_validator_replicas(spec, verdict);
+
     check_resources(&spec["resources"], "spec.resources", verdict);
-    for (_, block, _) in BLOCKS {
-        let helpers = &spec[block]["helperResources"];
-        if !helpers.is_null() {
-            check_resources(helpers, &format!("spec.{block}.helperResources"), verdict);
+    for ConfigBlock { field, .. } in CONFIG_BLOCKS {
+        let resources = &spec[field]["helperResources"];
+        if !resources.is_null() {
+            check_resources(resources, &format!("spec.{field}.helperResources"), verdict);
         }
     }
+
     image::check(spec, verdict);
     upgrades::check_release(node, context, verdict);
     network::check(spec, verdict);
     storage::check(spec, verdict);
     pod::check(spec, verdict);
     sidecars::check(spec, verdict);
+
     horizon_rpc::check(node, context, verdict);
     if spec["nodeType"] == "Validator" && spec["validatorConfig"].is_object() {
         check_validator(node, context, verdict);
     } else {
         exclusivity::check_name(node, context, verdict);
     }
+
     readable::check(spec, verdict);
 }
 
-/// The rules for a create alone. A group can change one validator at a time only if these do not apply to updates.
+/// Applies the rules for a create only. On updates, they would stop a group from changing one validator at a time.
 pub(crate) fn check_new(node: &Json<'_>, context: &dyn Context, verdict: &mut Verdict) {
     if node["spec"]["nodeType"] == "Validator" {
         second_network::check_new(node, context, verdict);
@@ -64,19 +90,22 @@ pub(crate) fn check_new(node: &Json<'_>, context: &dyn Context, verdict: &mut Ve
     }
 }
 
+/// Applies the rules that compare an updated StellarNode with its stored version.
 pub(crate) fn check_change(node: &Json<'_>, old: &Json<'_>, context: &dyn Context, verdict: &mut Verdict) {
-    let (spec, before) = (&node["spec"], &old["spec"]);
-    if spec["nodeType"] != before["nodeType"] {
+    let spec = &node["spec"];
+    let old_spec = &old["spec"];
+    if spec["nodeType"] != old_spec["nodeType"] {
         verdict.error(FieldError::forbidden(
             "spec.nodeType",
             format!(
                 "{} cannot become {}: keep it, and create another StellarNode",
-                before["nodeType"], spec["nodeType"]
+                old_spec["nodeType"], spec["nodeType"]
             ),
         ));
     }
-    second_network::check_change(spec, before, verdict);
-    image::check_change(spec, before, verdict);
+
+    second_network::check_change(spec, old_spec, verdict);
+    image::check_change(spec, old_spec, verdict);
     storage::check_change(spec, old, verdict);
     upgrades::check_change(spec, old, context, verdict);
 }
@@ -85,6 +114,7 @@ fn check_name(node: &Json<'_>, verdict: &mut Verdict) {
     let Some(name) = node["metadata"]["name"].as_str() else {
         return;
     };
+
     let starts_with_letter = name.starts_with(|first: char| first.is_ascii_lowercase());
     if name.len() > MAX_NODE_NAME_LENGTH || !is_dns_label(name) || !starts_with_letter {
         verdict.error(FieldError::invalid(
@@ -98,52 +128,57 @@ fn check_name(node: &Json<'_>, verdict: &mut Verdict) {
     }
 }
 
-fn check_blocks(spec: &Json<'_>, verdict: &mut Verdict) {
-    let found = spec["nodeType"].as_str().unwrap_or_default();
-    let Some((_, wanted, _)) = BLOCKS.iter().find(|(node_type, ..)| *node_type == found) else {
+/// Checks that the spec has the config block for its node type, and no other.
+fn check_config_blocks(spec: &Json<'_>, verdict: &mut Verdict) {
+    let node_type = raw::text(&spec["nodeType"]);
+    let Some(block) = CONFIG_BLOCKS.iter().find(|block| block.node_type == node_type) else {
         let field = "spec.nodeType";
-        let known = "write Validator, Horizon or SorobanRpc";
-        verdict.error(if found.is_empty() {
-            FieldError::required(field, format!("absent: {known}"))
+        let advice = "write Validator, Horizon or SorobanRpc";
+        verdict.error(if node_type.is_empty() {
+            FieldError::required(field, format!("absent: {advice}"))
         } else {
-            FieldError::invalid(field, format!("{found:?} is not a type of node: {known}"))
+            FieldError::invalid(field, format!("{node_type:?} is not a type of node: {advice}"))
         });
         return;
     };
-    for (_, block, least) in BLOCKS {
-        let given = !spec[block].is_null();
-        if block == *wanted && !given {
-            verdict.error(FieldError::required(
-                format!("spec.{block}"),
-                format!("absent: a node of type {found} needs it: write at least {block}: {least}"),
-            ));
-        } else if block != *wanted && given {
-            verdict.error(FieldError::forbidden(
-                format!("spec.{block}"),
-                format!("a node of type {found} has no such block: remove it, or write the settings in spec.{wanted}"),
-            ));
+
+    let expected = block.field;
+    for ConfigBlock { field, example, .. } in CONFIG_BLOCKS {
+        let is_present = !spec[field].is_null();
+        if field == expected && !is_present {
+            let message = format!("absent: a node of type {node_type} needs it: write at least {field}: {example}");
+            verdict.error(FieldError::required(format!("spec.{field}"), message));
+        } else if field != expected && is_present {
+            let message = format!(
+                "a node of type {node_type} has no such block: remove it, or write the settings in spec.{expected}"
+            );
+            verdict.error(FieldError::forbidden(format!("spec.{field}"), message));
         }
     }
+}
+
+fn check_validator_replicas(spec: &Json<'_>, verdict: &mut Verdict) {
     let replicas = spec["replicas"].as_i64().unwrap_or(1);
-    if found == "Validator" && replicas != 1 {
-        verdict.error(FieldError::invalid(
-            "spec.replicas",
-            if replicas == 0 {
-                "0 is not how a validator is stopped: write 1, and suspended: true".to_owned()
-            } else {
-                format!("{replicas} pods would run with one seed, which harms consensus: write 1")
-            },
-        ));
+    if spec["nodeType"] != "Validator" || replicas == 1 {
+        return;
     }
+
+    let message = if replicas == 0 {
+        "0 is not how a validator is stopped: write 1, and suspended: true".to_owned()
+    } else {
+        format!("{replicas} pods would run with one seed, which harms consensus: write 1")
+    };
+    verdict.error(FieldError::invalid("spec.replicas", message));
 }
 
 fn check_resources(resources: &Json<'_>, field: &str, verdict: &mut Verdict) {
     let empty = Fields::default();
-    let part = |name: &str| resources[name].as_object().unwrap_or(&empty);
-    let (requests, limits) = (part("requests"), part("limits"));
+    let requests = resources["requests"].as_object().unwrap_or(&empty);
+    let limits = resources["limits"].as_object().unwrap_or(&empty);
+
     for (part, amounts) in [("requests", requests), ("limits", limits)] {
         for (name, amount) in amounts {
-            if !is_resource(name) {
+            if !is_resource_name(name) {
                 verdict.error(FieldError::invalid(
                     format!("{field}.{part}.{name}"),
                     "no container has that: write cpu, memory, ephemeral-storage, hugepages-SIZE, or domain/name of a device",
@@ -159,23 +194,21 @@ fn check_resources(resources: &Json<'_>, field: &str, verdict: &mut Verdict) {
             }
         }
     }
+
     for (name, request) in requests {
-        let limit = limits.get(name);
-        if let (Some(asked), Some(most)) = (parse_quantity(request), limit.and_then(parse_quantity))
-            && asked > most
+        if let Some(limit) = limits.get(name)
+            && let (Some(requested), Some(allowed)) = (parse_quantity(request), parse_quantity(limit))
+            && requested > allowed
         {
             verdict.error(FieldError::invalid(
                 format!("{field}.requests.{name}"),
-                format!(
-                    "{request} is more than the limit {}: ask for no more than the limit",
-                    limit.unwrap_or(&Json::Null)
-                ),
+                format!("{request} is more than the limit {limit}: ask for no more than the limit"),
             ));
         }
     }
 }
 
-/// Warns of a number of bytes without a sensible unit.
+/// Warns about a size so small that its unit is probably missing or wrong, such as `512m` for `512Mi`.
 pub(super) fn check_unit(amount: &Json<'_>, field: impl Fn() -> String, verdict: &mut Verdict) {
     if parse_quantity(amount).is_some_and(Quantity::is_tiny) {
         verdict.warn(format!(
@@ -185,10 +218,10 @@ pub(super) fn check_unit(amount: &Json<'_>, field: impl Fn() -> String, verdict:
     }
 }
 
-/// Whether a container can request this resource (`ValidateContainerResourceName` in `pkg/apis/core/validation`).
-fn is_resource(name: &str) -> bool {
-    let standard = ["cpu", "memory", "ephemeral-storage"].contains(&name) || name.starts_with("hugepages-");
-    is_qualified(name) && (standard || name.contains('/'))
+/// Returns `true` if a container can request this resource. Mirrors Kubernetes' `ValidateContainerResourceName`.
+fn is_resource_name(name: &str) -> bool {
+    let is_standard = ["cpu", "memory", "ephemeral-storage"].contains(&name) || name.starts_with("hugepages-");
+    is_qualified(name) && (is_standard || name.contains('/'))
 }
 
 /// Parses a quantity: a string or, in YAML without quotes, a number.
@@ -202,37 +235,8 @@ pub(crate) fn parse_quantity(value: &Json<'_>) -> Option<Quantity> {
 
 fn check_validator(node: &Json<'_>, context: &dyn Context, verdict: &mut Verdict) {
     let config = &node["spec"]["validatorConfig"];
-    let field = |name: &str| format!("spec.validatorConfig.{name}");
-    if !config["peerPort"].is_null() {
-        let written = &config["peerPort"];
-        port::check(&field("peerPort"), written.as_i64(), &written.to_string(), verdict);
-        if *written == i64::from(labels::HEALTH_PORT) {
-            verdict.error(FieldError::invalid(
-                field("peerPort"),
-                format!(
-                    "{written} is the port of the container {:?} in the same pod: write another, for example 11625",
-                    labels::HEALTH_CONTAINER
-                ),
-            ));
-        }
-    }
-    let seed = config["seedSecretRef"].as_str().unwrap_or_default();
-    if config["keySource"] == "KMS" {
-        // The operator ignores seedSecretRef then.
-    } else if seed.is_empty() {
-        verdict.error(FieldError::required(
-            field("seedSecretRef"),
-            format!(
-                "absent: write the name of the Secret whose key {} holds the seed",
-                config["seedSecretKey"].as_str().unwrap_or(labels::SEED_KEY)
-            ),
-        ));
-    } else if !is_subdomain(seed) {
-        verdict.error(FieldError::invalid(field("seedSecretRef"), not_a_name(seed, "Secret")));
-    }
-    if let Some(key) = config["seedSecretKey"].as_str().filter(|key| !is_key(key)) {
-        verdict.error(FieldError::invalid(field("seedSecretKey"), not_a_key(key)));
-    }
+    check_peer_port(&config["peerPort"], verdict);
+    check_seed_secret(config, verdict);
     key_source::check(config, verdict);
     check_known_peers_ref(node, verdict);
     check_peer_group(node, verdict);
@@ -243,6 +247,52 @@ fn check_validator(node: &Json<'_>, context: &dyn Context, verdict: &mut Verdict
     check_core_settings(node, context, verdict);
 }
 
+fn check_peer_port(peer_port: &Json<'_>, verdict: &mut Verdict) {
+    if peer_port.is_null() {
+        return;
+    }
+
+    let field = "spec.validatorConfig.peerPort";
+    port::check(field, peer_port.as_i64(), &peer_port.to_string(), verdict);
+    if *peer_port == i64::from(labels::HEALTH_PORT) {
+        verdict.error(FieldError::invalid(
+            field,
+            format!(
+                "{peer_port} is the port of the container {:?} in the same pod: write another, for example 11625",
+                labels::HEALTH_CONTAINER
+            ),
+        ));
+    }
+}
+
+fn check_seed_secret(config: &Json<'_>, verdict: &mut Verdict) {
+    // With KMS, the seed comes from a file and the operator ignores `seedSecretRef`.
+    if config["keySource"] != "KMS" {
+        let field = "spec.validatorConfig.seedSecretRef";
+        let secret = raw::text(&config["seedSecretRef"]);
+        if secret.is_empty() {
+            verdict.error(FieldError::required(
+                field,
+                format!(
+                    "absent: write the name of the Secret whose key {} holds the seed",
+                    config["seedSecretKey"].as_str().unwrap_or(labels::SEED_KEY)
+                ),
+            ));
+        } else if !is_subdomain(secret) {
+            verdict.error(FieldError::invalid(field, not_a_name(secret, "Secret")));
+        }
+    }
+
+    if let Some(key) = config["seedSecretKey"].as_str()
+        && !is_key(key)
+    {
+        verdict.error(FieldError::invalid(
+            "spec.validatorConfig.seedSecretKey",
+            not_a_key(key),
+        ));
+    }
+}
+
 fn check_known_peers_ref(node: &Json<'_>, verdict: &mut Verdict) {
     let reference = &node["spec"]["validatorConfig"]["knownPeersRef"];
     if let Some(key) = reference["key"].as_str().filter(|key| *key != labels::KNOWN_PEERS) {
@@ -251,15 +301,15 @@ fn check_known_peers_ref(node: &Json<'_>, verdict: &mut Verdict) {
             format!("{key:?} is not written by the operator: write {}", labels::KNOWN_PEERS),
         ));
     }
+
     let Some(name) = reference["name"].as_str() else {
         return;
     };
     let field = "spec.validatorConfig.knownPeersRef.name";
     if !is_subdomain(name) {
         verdict.error(FieldError::invalid(field, not_a_name(name, "ConfigMap")));
-    } else if node["metadata"]["name"]
-        .as_str()
-        .is_some_and(|node| labels::config_map_name(node) == name)
+    } else if let Some(node_name) = node["metadata"]["name"].as_str()
+        && labels::config_map_name(node_name) == name
     {
         verdict.error(FieldError::invalid(
             field,
@@ -276,9 +326,10 @@ fn check_peer_group(node: &Json<'_>, verdict: &mut Verdict) {
     let Some(namespaces) = node["spec"]["validatorConfig"]["peerGroup"]["namespaces"].as_array() else {
         return;
     };
-    for (place, namespace) in namespaces.iter().enumerate() {
+
+    for (index, namespace) in namespaces.iter().enumerate() {
         let Some(name) = namespace.as_str() else { continue };
-        let field = format!("spec.validatorConfig.peerGroup.namespaces[{place}]");
+        let field = format!("spec.validatorConfig.peerGroup.namespaces[{index}]");
         if !is_dns_label(name) {
             verdict.error(FieldError::invalid(
                 field,
@@ -292,12 +343,13 @@ fn check_peer_group(node: &Json<'_>, verdict: &mut Verdict) {
     }
 }
 
-/// Checks the settings by the rules of stellar-core.
+/// Checks the settings that end up in `stellar-core.cfg`.
 fn check_core_settings(node: &Json<'_>, context: &dyn Context, verdict: &mut Verdict) {
     let spec = &node["spec"];
-    let network = Network::parse(spec["network"].as_str().unwrap_or_default());
+    let network = raw::network(spec);
     quorum::check(spec, verdict);
     quorum::check_size(node, context, verdict);
+
     let has_quorum = ["quorumSet", "quorum"]
         .iter()
         .any(|field| !spec["validatorConfig"][field].is_null());
@@ -308,98 +360,109 @@ fn check_core_settings(node: &Json<'_>, context: &dyn Context, verdict: &mut Ver
             network.display_name()
         ));
     }
-    // Other rules check these fields. Invalid here, they would hide all further errors.
+
+    // `readable` reports a config that fails to deserialise.
+    let Some(config) = parse_validator_config(spec) else {
+        return;
+    };
+
+    let keys = Keys::of(raw::text(&spec["version"]));
+    let problems = core_config::check_validator(&config, keys);
+    // Without TOML from the user, the whole config is the operator's. A malformed network has an error of its own.
+    let has_user_toml = config.quorum_set.is_some() || config.core_config.is_some();
+    if problems.is_empty() && has_user_toml && spec["network"].is_string() {
+        for problem in core_config::merged_config_problems(&config, &network, keys) {
+            verdict.error(FieldError::invalid(problem.field, problem.message));
+        }
+        check_without_own_entry(node, &config, context, verdict);
+    }
+    for problem in problems {
+        verdict.error(FieldError::invalid(problem.field, problem.message));
+    }
+
+    warn_of_core_config(spec, &config, keys, &network, verdict);
+    history::check(spec, &config, verdict);
+    exclusivity_archives::check(node, &config, context, verdict);
+    for warning in core_config::quorum_warnings(&config) {
+        verdict.warn(format!("spec.validatorConfig.quorumSet: {warning}"));
+    }
+}
+
+/// Deserialises `validatorConfig` without two fields that have their own rules, so that an error in them hides no
+/// others.
+fn parse_validator_config(spec: &Json<'_>) -> Option<ValidatorConfig> {
     let mut config = spec["validatorConfig"].clone();
     if let Json::Object(fields) = &mut config {
         fields.remove("peerPort");
         fields.remove("knownPeersRef");
     }
-    // `readable` reports a field that does not parse.
-    if let Ok(config) = ValidatorConfig::deserialize(&config) {
-        let keys = Keys::of(spec["version"].as_str().unwrap_or_default());
-        let problems = core_config::check_validator(&config, keys);
-        // Without a text from the author, the config is entirely the operator's own.
-        let has_text = config.quorum_set.is_some() || config.core_config.is_some();
-        // A network that is no text has an error of its own.
-        if problems.is_empty() && has_text && spec["network"].is_string() {
-            check_whole_config(spec, &config, verdict);
-            check_as_listed(node, &config, context, verdict);
-        }
-        for problem in problems {
-            verdict.error(FieldError::invalid(problem.field, problem.message));
-        }
-        if let Some(text) = &config.core_config {
-            let warnings = core_config::key_warnings(text, keys).into_iter();
-            for warning in
-                warnings
-                    .chain(core_config::preferred_warning(&config))
-                    .chain(pitfalls::core_config_warnings(
-                        text,
-                        &network,
-                        &pod::volumes::persistent_mounts(spec),
-                    ))
-            {
-                verdict.warn(format!("spec.validatorConfig.coreConfig: {warning}"));
-            }
-            if let Some(warning) = keys
-                .newer_warning()
-                .filter(|_| !core_config::has_only_preferred_peer_keys(text))
-            {
-                verdict.warn(format!("spec.version: {warning}"));
-            }
-        }
-        history::check(spec, &config, verdict);
-        exclusivity_archives::check(node, &config, context, verdict);
-        for warning in core_config::quorum_warnings(&config) {
-            verdict.warn(format!("spec.validatorConfig.quorumSet: {warning}"));
-        }
+    ValidatorConfig::deserialize(&config).ok()
+}
+
+fn warn_of_core_config(
+    spec: &Json<'_>,
+    config: &ValidatorConfig,
+    keys: Keys,
+    network: &Network,
+    verdict: &mut Verdict,
+) {
+    let Some(text) = &config.core_config else {
+        return;
+    };
+
+    let mounts = pod::volumes::persistent_mounts(spec);
+    let mut warnings = core_config::key_warnings(text, keys);
+    warnings.extend(core_config::preferred_warning(config));
+    warnings.extend(pitfalls::core_config_warnings(text, network, &mounts));
+    for warning in warnings {
+        verdict.warn(format!("spec.validatorConfig.coreConfig: {warning}"));
+    }
+
+    if let Some(warning) = keys.newer_warning()
+        && !core_config::has_only_preferred_peer_keys(text)
+    {
+        verdict.warn(format!("spec.version: {warning}"));
     }
 }
 
-/// Checks the config as the pod of a validator has it that its own quorum set names. The validator's key is unknown
-/// here. An entry with its name shows that the set names it. If another validator has the same text, it probably does.
-fn check_as_listed(node: &Json<'_>, config: &ValidatorConfig, context: &dyn Context, verdict: &mut Verdict) {
+/// Checks that the quorum set is still valid after the pod has removed the validator's own `[[VALIDATORS]]` entry.
+///
+/// The validator's public key is unknown here, so its entry has to be guessed. An entry with the node's name is taken
+/// as certain, and its problems are errors. If another validator has the same quorum set, the set probably lists both
+/// of them, so the problems of other entries in the home domain are warnings.
+fn check_without_own_entry(node: &Json<'_>, config: &ValidatorConfig, context: &dyn Context, verdict: &mut Verdict) {
+    const FIELD: &str = "spec.validatorConfig.quorumSet";
+    const EXPLANATION: &str =
+        "the pod of a validator that this text lists removes its own entry, and stellar-core refuses the rest";
+
     if config.quorum_set.is_none() {
         return;
     }
-    let text = |value: &Json<'_>| value.as_str().unwrap_or_default().to_owned();
-    let (namespace, name) = (text(&node["metadata"]["namespace"]), text(&node["metadata"]["name"]));
-    let mut shares = false;
-    context.each_validator(&namespace, &mut |other| {
-        let theirs = other.spec.validator_config.as_ref();
-        shares |= other.metadata.name.as_deref() != Some(name.as_str())
-            && theirs.is_some_and(|theirs| {
-                (&theirs.quorum_set, &theirs.home_domain) == (&config.quorum_set, &config.home_domain)
-            });
-    });
-    let (network, version) = (text(&node["spec"]["network"]), text(&node["spec"]["version"]));
-    let problems = |entry| core_config::problems_as_listed(config, &network, &version, entry).into_iter();
-    let field = "spec.validatorConfig.quorumSet";
-    let message = |problem| {
-        format!(
-            "the pod of a validator that this text lists removes its own entry, and stellar-core refuses the rest: {problem}"
-        )
-    };
-    let mut own = problems(Some(name.as_str())).map(message).peekable();
-    if own.peek().is_none() && shares {
-        problems(None).for_each(|problem| verdict.warn(format!("{field}: {}", message(problem))));
+
+    let network = raw::text(&node["spec"]["network"]);
+    let version = raw::text(&node["spec"]["version"]);
+    let certain_problems = core_config::problems_as_listed(config, network, version, Some(raw::name(node)));
+    for problem in &certain_problems {
+        verdict.error(FieldError::invalid(FIELD, format!("{EXPLANATION}: {problem}")));
     }
-    own.for_each(|message| verdict.error(FieldError::invalid(field, message)));
+
+    if certain_problems.is_empty() && shares_quorum_set(node, config, context) {
+        for problem in core_config::problems_as_listed(config, network, version, None) {
+            verdict.warn(format!("{FIELD}: {EXPLANATION}: {problem}"));
+        }
+    }
 }
 
-/// Checks the complete config; each setting in it is valid on its own.
-fn check_whole_config(spec: &Json<'_>, config: &ValidatorConfig, verdict: &mut Verdict) {
-    let text = |field: &str| spec[field].as_str().unwrap_or_default();
-    let Err(ConfigError::Refused(problems)) = core_config::config_of(config, text("network"), text("version")) else {
-        // A missing quorum set is reported above.
-        return;
-    };
-    for problem in problems {
-        let field = match &problem {
-            problem if problem == core_config::NONE_READABLE => "history",
-            problem if problem.contains("homeDomain") => "homeDomain",
-            _ => "coreConfig",
-        };
-        verdict.error(FieldError::invalid(format!("spec.validatorConfig.{field}"), problem));
-    }
+/// Returns `true` if another validator in the namespace has the same `quorumSet` and home domain.
+fn shares_quorum_set(node: &Json<'_>, config: &ValidatorConfig, context: &dyn Context) -> bool {
+    let name = raw::name(node);
+    let mut is_shared = false;
+    context.each_validator(raw::namespace(node), &mut |other| {
+        if other.metadata.name.as_deref() != Some(name)
+            && let Some(other_config) = &other.spec.validator_config
+        {
+            is_shared |= other_config.quorum_set == config.quorum_set && other_config.home_domain == config.home_domain;
+        }
+    });
+    is_shared
 }

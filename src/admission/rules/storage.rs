@@ -1,6 +1,9 @@
-//! The rules for data: on a volume or in the pod, in SQLite or in an external database.
+//! Validates where a node keeps its data: on a PVC or in an `emptyDir`, and in SQLite or an external database.
+//!
+//! The operator never moves data, so most of these settings cannot change after the node is created.
 
 use super::stellar_node::{check_unit, parse_quantity};
+use crate::admission::raw;
 use crate::admission::verdict::Verdict;
 use crate::kubernetes::field_error::FieldError;
 use crate::kubernetes::names::{is_key, is_subdomain, not_a_key, not_a_name};
@@ -15,8 +18,9 @@ pub(crate) fn check(spec: &Json<'_>, verdict: &mut Verdict) {
     check_database(&spec["validatorConfig"]["database"], verdict);
 }
 
-/// Checks a create: Kubernetes would refuse the PVC, and no update may correct the class. A stored node may run on a PVC
-/// that a person has made.
+/// Refuses an invalid StorageClass name, because Kubernetes would refuse the PVC and no update may correct the class.
+///
+/// The rule applies only to a create, because a stored node may be running on a PVC that the user created.
 pub(crate) fn check_new(spec: &Json<'_>, verdict: &mut Verdict) {
     let class = spec["storage"]["storageClass"].as_str().unwrap_or_default();
     if !class.is_empty() && !is_subdomain(class) && !uses_empty_dir(spec) {
@@ -27,35 +31,45 @@ pub(crate) fn check_new(spec: &Json<'_>, verdict: &mut Verdict) {
     }
 }
 
-/// Checks an update: the operator never moves a database.
+/// Refuses an update that would require moving or shrinking the node's data.
 pub(crate) fn check_change(spec: &Json<'_>, old: &Json<'_>, verdict: &mut Verdict) {
-    let before = &old["spec"];
-    check_volume(spec, old, verdict);
+    let old_spec = &old["spec"];
+    check_volume_change(spec, old, verdict);
     if spec["nodeType"] != "Validator" {
         return;
     }
-    if uses_empty_dir(spec) != uses_empty_dir(before) {
-        let keep = if uses_empty_dir(before) {
+
+    if uses_empty_dir(spec) != uses_empty_dir(old_spec) {
+        let advice = if uses_empty_dir(old_spec) {
             "EmptyDir"
         } else {
             "PersistentVolume"
         };
         verdict.error(FieldError::forbidden(
             "spec.storage.mode",
-            format!("where a validator keeps its data never changes: write {keep}, or create another StellarNode"),
+            format!("where a validator keeps its data never changes: write {advice}, or create another StellarNode"),
         ));
     }
-    let given = |spec: &Json<'_>| spec["validatorConfig"]["database"].is_object();
-    if spec["validatorConfig"].is_object() && before["validatorConfig"].is_object() && given(spec) != given(before) {
-        let keep = if given(before) { "keep it" } else { "leave it out" };
+
+    let both_have_config = spec["validatorConfig"].is_object() && old_spec["validatorConfig"].is_object();
+    if both_have_config && has_external_database(spec) != has_external_database(old_spec) {
+        let advice = if has_external_database(old_spec) {
+            "keep it"
+        } else {
+            "leave it out"
+        };
         verdict.error(FieldError::forbidden(
             "spec.validatorConfig.database",
-            format!("a validator's database is not moved: {keep}, or create another StellarNode"),
+            format!("a validator's database is not moved: {advice}, or create another StellarNode"),
         ));
     }
 }
 
-/// Whether the data is in the pod and lost with it, even with `storage` given.
+fn has_external_database(spec: &Json<'_>) -> bool {
+    spec["validatorConfig"]["database"].is_object()
+}
+
+/// Returns `true` if the node keeps its data in an `emptyDir`, which is lost with the pod.
 pub(crate) fn uses_empty_dir(spec: &Json<'_>) -> bool {
     spec["storage"]["mode"] == "EmptyDir"
 }
@@ -67,29 +81,34 @@ fn check_empty_dir(spec: &Json<'_>, verdict: &mut Verdict) {
              and does not vote meanwhile: write PersistentVolume if that matters",
         );
     }
+
     let storage = &spec["storage"];
-    let mut without_effect = Vec::new();
+    let mut ignored_fields = Vec::new();
     for field in ["storageClass", "annotations"] {
         if !storage[field].is_null() {
-            without_effect.push(field);
+            ignored_fields.push(field);
         }
     }
-    if !without_effect.is_empty() {
+    if !ignored_fields.is_empty() {
         verdict.warn(format!(
             "spec.storage: with mode EmptyDir there is no volume claim, so {} has no effect: remove it",
-            without_effect.join(", ")
+            ignored_fields.join(", ")
         ));
     }
 }
 
 fn check_database(database: &Json<'_>, verdict: &mut Verdict) {
     let reference = &database["secretKeyRef"];
-    let field = |name: &str| format!("spec.validatorConfig.database.secretKeyRef.{name}");
-    if let Some(name) = reference["name"].as_str().filter(|name| !is_subdomain(name)) {
-        verdict.error(FieldError::invalid(field("name"), not_a_name(name, "Secret")));
+    let field = "spec.validatorConfig.database.secretKeyRef";
+    if let Some(name) = reference["name"].as_str()
+        && !is_subdomain(name)
+    {
+        verdict.error(FieldError::invalid(format!("{field}.name"), not_a_name(name, "Secret")));
     }
-    if let Some(key) = reference["key"].as_str().filter(|key| !is_key(key)) {
-        verdict.error(FieldError::invalid(field("key"), not_a_key(key)));
+    if let Some(key) = reference["key"].as_str()
+        && !is_key(key)
+    {
+        verdict.error(FieldError::invalid(format!("{field}.key"), not_a_key(key)));
     }
 }
 
@@ -97,6 +116,7 @@ fn check_size(storage: &Json<'_>, verdict: &mut Verdict) {
     let Some(size) = storage.get("size") else {
         return;
     };
+
     if parse_quantity(size).is_none_or(Quantity::is_zero) {
         verdict.error(FieldError::invalid(
             "spec.storage.size",
@@ -106,44 +126,55 @@ fn check_size(storage: &Json<'_>, verdict: &mut Verdict) {
     check_unit(size, || "spec.storage.size".to_owned(), verdict);
 }
 
-/// Whether the status of a node has a condition with this reason. It is a claim, and only lets a spec through: no write
-/// of the operator shrinks or replaces a volume.
-fn has_reason(node: &Json<'_>, reasons: &[&str]) -> bool {
-    let mut conditions = node["status"]["conditions"].as_array().into_iter().flatten();
-    conditions.any(|one| one["reason"].as_str().is_some_and(|reason| reasons.contains(&reason)))
+/// Returns `true` if the node's status has a condition with this reason.
+///
+/// The status is untrusted, but here it can only let a spec through. The operator never shrinks or replaces a volume.
+fn has_condition_reason(node: &Json<'_>, reason: &str) -> bool {
+    raw::items(&node["status"]["conditions"]).any(|condition| condition["reason"] == reason)
 }
 
-fn check_volume(spec: &Json<'_>, old: &Json<'_>, verdict: &mut Verdict) {
-    let before = &old["spec"];
+fn check_volume_change(spec: &Json<'_>, old: &Json<'_>, verdict: &mut Verdict) {
     // Without `storage`, a validator has a volume of the default size and other nodes have none.
-    let has_volume = spec["nodeType"] == "Validator" || before["storage"].is_object() && spec["storage"].is_object();
-    if !has_volume {
+    let keeps_storage = old["spec"]["storage"].is_object() && spec["storage"].is_object();
+    if spec["nodeType"] == "Validator" || keeps_storage {
+        check_size_change(spec, old, verdict);
+        check_class_change(spec, old, verdict);
+    }
+}
+
+/// Refuses a smaller size, unless the update reverts an expansion that failed.
+fn check_size_change(spec: &Json<'_>, old: &Json<'_>, verdict: &mut Verdict) {
+    const DEFAULT_SIZE: &str = "100Gi";
+
+    let new_size = spec["storage"]["size"].as_str().unwrap_or(DEFAULT_SIZE);
+    let old_size = old["spec"]["storage"]["size"].as_str().unwrap_or(DEFAULT_SIZE);
+    if let (Some(new_quantity), Some(old_quantity)) = (Quantity::parse(new_size), Quantity::parse(old_size))
+        && new_quantity < old_quantity
+        && !has_condition_reason(old, "VolumeNotEnlarged")
+    {
+        let message = format!("a volume cannot shrink to {new_size}: write {old_size} or more");
+        verdict.error(FieldError::forbidden("spec.storage.size", message));
+    }
+}
+
+/// Refuses another StorageClass, unless the node is unschedulable and has never reported a key.
+fn check_class_change(spec: &Json<'_>, old: &Json<'_>, verdict: &mut Verdict) {
+    let old_class = &old["spec"]["storage"]["storageClass"];
+    if spec["storage"]["storageClass"] == *old_class {
         return;
     }
-    let size = |spec: &Json<'_>| Quantity::parse(spec["storage"]["size"].as_str().unwrap_or("100Gi"));
-    if let (Some(new), Some(was)) = (size(spec), size(before))
-        && new < was
-        && !has_reason(old, &["VolumeNotEnlarged"])
-    {
-        verdict.error(FieldError::forbidden(
-            "spec.storage.size",
-            format!(
-                "a volume cannot shrink to {}: write {} or more",
-                spec["storage"]["size"].as_str().unwrap_or("100Gi"),
-                before["storage"]["size"].as_str().unwrap_or("100Gi")
-            ),
-        ));
-    }
-    let (class, was) = (&spec["storage"]["storageClass"], &before["storage"]["storageClass"]);
-    let has_no_data = old["status"]["peers"]["publicKey"].is_null() && has_reason(old, &["Unschedulable"]);
-    if class != was && has_no_data {
+
+    let has_no_data = old["status"]["peers"]["publicKey"].is_null() && has_condition_reason(old, "Unschedulable");
+    if has_no_data {
         verdict
             .warn("spec.storage.storageClass: a claim keeps its class; the condition Degraded says how to replace it");
-    } else if class != was {
-        let (field, keep) = ("spec.storage.storageClass", "the class of a volume never changes");
-        verdict.error(match was.as_str() {
-            Some(was) => FieldError::forbidden(field, format!("{keep}: write {was:?}")),
-            None => FieldError::forbidden(field, format!("{keep}: leave it out, as before")),
-        });
+        return;
     }
+
+    let advice = match old_class.as_str() {
+        Some(old_class) => format!("write {old_class:?}"),
+        None => "leave it out, as before".to_owned(),
+    };
+    let message = format!("the class of a volume never changes: {advice}");
+    verdict.error(FieldError::forbidden("spec.storage.storageClass", message));
 }

@@ -1,5 +1,8 @@
-//! The rules for accelerated time and high Soroban limits: all validators of a network have the same, from its first
-//! ledger on.
+//! Keeps two of stellar-core's testing settings consistent across a private network.
+//!
+//! Accelerated time and high Soroban limits (the [`TestingKeys`]) change a network's checkpoints and ledger hashes. All
+//! validators must therefore use the same values from the first ledger on. The validators that have already started
+//! define the correct values. A validator counts as started once its status has a public key.
 
 use super::group;
 use crate::admission::context::Context;
@@ -9,69 +12,85 @@ use crate::kubernetes::field_error::FieldError;
 use crate::util::json::Json;
 
 const FIELD: &str = "spec.validatorConfig.coreConfig";
-/// Most other validators whose settings are parsed for one review.
+
+/// The maximum number of other validators whose `coreConfig` is parsed for one comparison.
 const MAX_COMPARED: usize = 3;
 
-fn keys(node: &Json<'_>) -> TestingKeys {
-    TestingKeys::from_config(node["spec"]["validatorConfig"]["coreConfig"].as_str())
+/// Which of the group's other validators to compare with.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum State {
+    Started,
+    NeverStarted,
 }
 
-/// Refuses a validator that differs from those of its group that have run.
+fn core_config<'a>(node: &'a Json<'_>) -> Option<&'a str> {
+    node["spec"]["validatorConfig"]["coreConfig"].as_str()
+}
+
+/// Refuses a validator that matches none of the started validators in its group.
 pub(super) fn check(node: &Json<'_>, context: &dyn Context, verdict: &mut Verdict) {
-    let others = of_others(node, context, true);
-    if let Some(theirs) = others.first().filter(|_| !others.contains(&keys(node))) {
-        refuse(*theirs, keys(node), verdict);
+    let started = keys_of_others(node, context, State::Started);
+    let Some(&expected) = started.first() else {
+        return;
+    };
+
+    let actual = TestingKeys::from_config(core_config(node));
+    if !started.contains(&actual) {
+        refuse(expected, actual, verdict);
     }
 }
 
-/// Refuses a new validator that differs from another of a group in which none has run.
+/// Refuses a new validator that differs from another validator, in a group where none has started yet.
 pub(super) fn check_new(node: &Json<'_>, context: &dyn Context, verdict: &mut Verdict) {
-    let own = keys(node);
-    if let Some(theirs) = of_others(node, context, false)
-        .into_iter()
-        .find(|theirs| *theirs != own)
-        && of_others(node, context, true).is_empty()
+    let actual = TestingKeys::from_config(core_config(node));
+    let others = keys_of_others(node, context, State::NeverStarted);
+    if let Some(expected) = others.into_iter().find(|keys| *keys != actual)
+        && keys_of_others(node, context, State::Started).is_empty()
     {
-        refuse(theirs, own, verdict);
+        refuse(expected, actual, verdict);
     }
 }
 
-fn refuse(theirs: TestingKeys, own: TestingKeys, verdict: &mut Verdict) {
-    let lines = theirs.describe_differences(own);
-    let message = format!("other validators of its network have {lines}, and all must agree: write the same");
+fn refuse(expected: TestingKeys, actual: TestingKeys, verdict: &mut Verdict) {
+    let differences = expected.describe_differences(actual);
+    let message = format!("other validators of its network have {differences}, and all must agree: write the same");
     verdict.error(FieldError::invalid(FIELD, message));
 }
 
-/// Refuses a change once the validator has run, unless it ends a difference.
+/// Refuses a change to the only started validator of a group.
+///
+/// If others have started too, [`check`] decides, and so allows a change that brings the validator into line with them.
 pub(in crate::admission) fn check_change(
     node: &Json<'_>,
     old: &Json<'_>,
     context: &dyn Context,
     verdict: &mut Verdict,
 ) {
-    let config = |node: &Json<'_>| {
-        node["spec"]["validatorConfig"]["coreConfig"]
-            .as_str()
-            .map(str::to_owned)
-    };
-    if old["status"]["peers"]["publicKey"].is_null() || config(node) == config(old) {
+    let has_started = !old["status"]["peers"]["publicKey"].is_null();
+    if !has_started || core_config(node) == core_config(old) {
         return;
     }
-    let (new, was) = (keys(node), keys(old));
-    if new != was && of_others(node, context, true).is_empty() {
-        let lines = was.describe_differences(new);
+
+    let new_keys = TestingKeys::from_config(core_config(node));
+    let old_keys = TestingKeys::from_config(core_config(old));
+    if new_keys != old_keys && keys_of_others(node, context, State::Started).is_empty() {
+        let differences = old_keys.describe_differences(new_keys);
         let message =
-            format!("its network has begun with {lines}, which never changes: keep that, or make a new network");
+            format!("its network has begun with {differences}, which never changes: keep that, or make a new network");
         verdict.error(FieldError::forbidden(FIELD, message));
     }
 }
 
-/// The keys of some other validators of its group: of those that have run, or of those that have not.
-fn of_others(node: &Json<'_>, context: &dyn Context, have_run: bool) -> Vec<TestingKeys> {
+/// Returns the testing keys of up to [`MAX_COMPARED`] other validators in the group that are in `state`.
+fn keys_of_others(node: &Json<'_>, context: &dyn Context, state: State) -> Vec<TestingKeys> {
     let mut found = Vec::new();
     group::each_in_private_group(node, context, |other, config| {
         let peers = other.status.as_ref().and_then(|status| status.peers.as_ref());
-        if found.len() < MAX_COMPARED && peers.is_some_and(|peers| peers.public_key.is_some()) == have_run {
+        let other_state = match peers {
+            Some(peers) if peers.public_key.is_some() => State::Started,
+            _ => State::NeverStarted,
+        };
+        if other_state == state && found.len() < MAX_COMPARED {
             found.push(TestingKeys::from_config(config.core_config.as_deref()));
         }
     });

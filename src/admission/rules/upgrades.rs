@@ -1,62 +1,76 @@
-//! The rules for `validatorConfig.upgrades`, and for a release that its network has left.
+//! Checks that a node's release, its upgrade vote and the protocol of its network fit together.
+//!
+//! Validators vote for a new protocol or new network parameters through `validatorConfig.upgrades`. Release N of
+//! stellar-core, Horizon or RPC supports protocols up to N, and cannot follow a network that has moved past N.
 
 use serde::Deserialize as _;
 
 use super::readable;
 use crate::admission::context::Context;
+use crate::admission::raw;
 use crate::admission::verdict::Verdict;
 use crate::core_config::supported_protocol;
-use crate::crd::Network;
 use crate::crd::upgrades::{Protocol, Upgrades};
 use crate::kubernetes::field_error::FieldError;
 use crate::ledger::upgrade::EXPIRED_MESSAGE;
 use crate::util::json::Json;
 
 const FIELD: &str = "spec.validatorConfig.upgrades";
-/// The protocol of `public.core` in `manifests/images.toml`. That of mainnet never falls. SDF's other networks are reset.
-const MAINNET_AT_LEAST: u32 = 30;
 
+/// A lower bound for mainnet's protocol, taken from `public.core` in `manifests/images.toml`.
+///
+/// Testnet and futurenet have no such bound, because SDF resets them.
+const MIN_MAINNET_PROTOCOL: u32 = 30;
+
+/// Checks the vote in `validatorConfig.upgrades`.
 pub(super) fn check(spec: &Json<'_>, context: &dyn Context, verdict: &mut Verdict) {
-    let given = &spec["validatorConfig"]["upgrades"];
-    if given.is_null() {
+    let value = &spec["validatorConfig"]["upgrades"];
+    if value.is_null() {
         return;
     }
-    let network = Network::parse(spec["network"].as_str().unwrap_or_default());
-    if let Ok(upgrades) = Upgrades::deserialize(given) {
+
+    let network = raw::network(spec);
+    if let Ok(upgrades) = Upgrades::deserialize(value) {
         for (field, message) in upgrades.problems(&network) {
             verdict.error(FieldError::invalid(format!("{FIELD}.{field}"), message));
         }
         if upgrades.has_expired(&network, context.review_time()) {
             verdict.warn(format!("{FIELD}.time: it has passed, and {EXPIRED_MESSAGE}"));
         }
-        warn_of_protocol(spec["version"].as_str().unwrap_or_default(), &upgrades, verdict);
+        warn_of_unsupported_vote(spec["version"].as_str().unwrap_or_default(), &upgrades, verdict);
     }
-    if let Some((field, reason)) = readable::parse_error::<Upgrades>(given) {
-        let field = format!("{FIELD}.{field}");
-        verdict.error(FieldError::invalid(field.trim_end_matches('.'), reason));
+
+    if let Some(error) = readable::parse_error::<Upgrades>(value) {
+        let field = format!("{FIELD}.{}", error.path);
+        verdict.error(FieldError::invalid(field.trim_end_matches('.'), error.message));
     }
 }
 
-fn warn_of_protocol(version: &str, upgrades: &Upgrades, verdict: &mut Verdict) {
-    if let (Some(Protocol::Number(wanted)), Some(supported)) = (upgrades.protocol_version, supported_protocol(version))
-        && wanted > supported
+fn warn_of_unsupported_vote(version: &str, upgrades: &Upgrades, verdict: &mut Verdict) {
+    if let (Some(Protocol::Number(desired)), Some(supported)) = (upgrades.protocol_version, supported_protocol(version))
+        && desired > supported
     {
         verdict.warn(format!(
             "{FIELD}.protocolVersion: stellar-core {version} supports protocol {supported} and cannot vote for protocol \
-             {wanted}: raise spec.version before the vote"
+             {desired}: raise spec.version before the vote"
         ));
     }
 }
 
-/// Warns of a node of any type whose release cannot apply the ledgers of its network.
+/// Warns about a node of any type whose release is too old for the protocol of its network.
 pub(super) fn check_release(node: &Json<'_>, context: &dyn Context, verdict: &mut Verdict) {
-    let version = node["spec"]["version"].as_str().unwrap_or_default();
-    let namespace = node["metadata"]["namespace"].as_str().unwrap_or_default();
-    let network = Network::parse(node["spec"]["network"].as_str().unwrap_or_default());
-    // A validator that is too old never gets a current ledger, so its namespace cannot tell.
-    let least = network.is_public().then_some(MAINNET_AT_LEAST);
-    if let Some(ledger) = context.ledger_protocol(namespace, &network).max(least)
-        && let Some(supported) = supported_protocol(version).filter(|supported| *supported < ledger)
+    let version = raw::text(&node["spec"]["version"]);
+    let network = raw::network(&node["spec"]);
+
+    let mut ledger_protocol = context.ledger_protocol(raw::namespace(node), &network);
+    // A validator that is too old never reaches a current ledger, so it cannot report mainnet's real protocol.
+    if network.is_public() {
+        ledger_protocol = ledger_protocol.max(Some(MIN_MAINNET_PROTOCOL));
+    }
+
+    if let Some(ledger) = ledger_protocol
+        && let Some(supported) = supported_protocol(version)
+        && supported < ledger
     {
         verdict.warn(format!(
             "spec.version: {version} supports protocol {supported}, and the ledger of its network has protocol {ledger} \
@@ -81,13 +95,13 @@ fn check_version_change(spec: &Json<'_>, old: &Json<'_>, context: &dyn Context, 
     // A suspended node has no pod to break, and its volume may be restored or wiped before it resumes.
     let is_suspended = spec["suspended"] == true || old_spec["suspended"] == true;
     // Another repository may number its tags differently.
-    let image_changed = spec["image"].as_str().unwrap_or_default() != old_spec["image"].as_str().unwrap_or_default();
+    let image_changed = raw::text(&spec["image"]) != raw::text(&old_spec["image"]);
     if is_suspended || image_changed {
         return;
     }
 
-    let old_version = old_spec["version"].as_str().unwrap_or_default();
-    let new_version = spec["version"].as_str().unwrap_or_default();
+    let old_version = raw::text(&old_spec["version"]);
+    let new_version = raw::text(&spec["version"]);
     let (Some(old_protocol), Some(new_protocol)) = (supported_protocol(old_version), supported_protocol(new_version))
     else {
         return;
@@ -132,8 +146,8 @@ fn protocol_vote(spec: &Json<'_>) -> Option<Protocol> {
 
 /// Returns the newest ledger protocol reported by the stored node, or by a validator of its namespace and network.
 fn reported_protocol(node: &Json<'_>, context: &dyn Context) -> Option<u32> {
-    let namespace = node["metadata"]["namespace"].as_str().unwrap_or_default();
-    let network = Network::parse(node["spec"]["network"].as_str().unwrap_or_default());
+    let namespace = raw::namespace(node);
+    let network = raw::network(&node["spec"]);
 
     // The node's own status is available even while the caches are still loading.
     context.ledger_protocol(namespace, &network).max(status_protocol(node))

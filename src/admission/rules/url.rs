@@ -1,25 +1,32 @@
-//! The rule for the URL of an HTTP server.
+//! Validates the URLs that Horizon and RPC nodes connect to, such as `stellarCoreUrl`.
 
 use axum::http::Uri;
 
-/// The problem of a URL and how to fix it; `None` if it is valid.
+/// Returns an error message unless `text` is a valid `http` or `https` URL.
 pub(crate) fn problem(text: &str) -> Option<String> {
-    let printable = !text.contains(|c: char| c.is_whitespace() || c.is_control() || "\"'<>`".contains(c));
-    let url = text.parse::<Uri>().ok().filter(|_| printable);
-    (!url.is_some_and(|url| serves_http(&url)))
-        .then(|| format!("{text:?} is not the URL of an HTTP server: write for example http://core.stellar.svc:11626"))
+    let has_stray_characters = text.contains(|c: char| c.is_whitespace() || c.is_control() || "\"'<>`".contains(c));
+    if !has_stray_characters && text.parse::<Uri>().is_ok_and(|url| is_http_url(&url)) {
+        return None;
+    }
+
+    Some(format!(
+        "{text:?} is not the URL of an HTTP server: write for example http://core.stellar.svc:11626"
+    ))
 }
 
-fn serves_http(url: &Uri) -> bool {
-    let scheme = matches!(url.scheme_str(), Some("http" | "https"));
-    let Some(authority) = url.authority().filter(|_| scheme) else {
+fn is_http_url(url: &Uri) -> bool {
+    if !matches!(url.scheme_str(), Some("http" | "https")) {
+        return false;
+    }
+    let Some(authority) = url.authority() else {
         return false;
     };
+
     let host = authority.host();
     // `port_u16` is also `None` for an invalid port, as in `core:` or `core:99999`.
     let after_host = authority.as_str().rsplit_once(host).map_or("", |(_, rest)| rest);
-    let port_is_right = after_host.is_empty() || authority.port_u16().is_some_and(|port| port > 0);
-    !host.is_empty() && port_is_right
+    let has_valid_port = after_host.is_empty() || authority.port_u16().is_some_and(|port| port > 0);
+    !host.is_empty() && has_valid_port
 }
 
 #[cfg(test)]

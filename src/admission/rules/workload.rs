@@ -1,57 +1,83 @@
-//! The rules for a validator's StatefulSet: its ports must agree with each other.
+//! Validates a validator's StatefulSet: it must declare one consistent peer port, and run only one pod per seed.
 //!
-//! A difference between a StellarNode and its StatefulSet is allowed; otherwise the port could never change.
+//! The port is not compared with the StellarNode's. The two objects are updated one after the other, so such a rule
+//! would make the port impossible to change.
 
 use super::port;
-use crate::admission::stateful_set::{ValidatorSet, parse_port};
+use crate::admission::stateful_set::{Container, ValidatorSet, parse_port};
 use crate::admission::verdict::Verdict;
 use crate::kubernetes::field_error::FieldError;
 use crate::labels;
 use crate::util::json::Json;
 
 pub(crate) fn check(object: &Json<'_>, set: ValidatorSet<'_>, verdict: &mut Verdict) {
-    let annotation_field = format!("metadata.annotations[{}]", labels::PEER_PORT);
-    let annotated = set.port_annotation();
-    if let Some(text) = annotated {
+    if let Some(text) = set.port_annotation() {
         let number = parse_port(text).map(i64::from);
-        port::check(&annotation_field, number, &format!("{text:?}"), verdict);
+        port::check(&annotation_field(), number, &format!("{text:?}"), verdict);
     }
-    let core = set.core();
-    let declared = core.and_then(|core| core.peer_port().map(|port| (core, port)));
-    if let Some((core, declared)) = declared {
-        let field = format!(
-            "spec.template.spec.containers[{}].ports[{}].containerPort",
-            core.index, declared.index
-        );
-        port::check(&field, Some(declared.number), &declared.number.to_string(), verdict);
-        let differs = |port: &u16| i64::from(*port) != declared.number;
-        if let Some(port) = annotated.and_then(parse_port).filter(differs) {
-            verdict.error(FieldError::invalid(
-                field,
-                format!(
-                    "{} is not the {port} of the annotation {}: write the same port in both",
-                    declared.number,
-                    labels::PEER_PORT
-                ),
-            ));
-        }
+
+    if let Some(core) = set.core() {
+        check_container_port(set, core, verdict);
+        check_port_conflicts(set, core, verdict);
     }
-    if let (Some(core), Some(wanted)) = (core, set.port(core)) {
-        let field = if annotated.is_some() {
-            annotation_field
+
+    check_replicas(object, set, verdict);
+}
+
+fn annotation_field() -> String {
+    format!("metadata.annotations[{}]", labels::PEER_PORT)
+}
+
+/// Checks that the peer port of the stellar-core container is valid and matches the annotation.
+fn check_container_port(set: ValidatorSet<'_>, core: Container<'_>, verdict: &mut Verdict) {
+    let Some(declared) = core.peer_port() else {
+        return;
+    };
+
+    let field = format!(
+        "spec.template.spec.containers[{}].ports[{}].containerPort",
+        core.index, declared.index
+    );
+    port::check(&field, Some(declared.number), &declared.number.to_string(), verdict);
+
+    if let Some(port) = set.port_annotation().and_then(parse_port)
+        && i64::from(port) != declared.number
+    {
+        verdict.error(FieldError::invalid(
+            field,
+            format!(
+                "{} is not the {port} of the annotation {}: write the same port in both",
+                declared.number,
+                labels::PEER_PORT
+            ),
+        ));
+    }
+}
+
+/// Refuses a peer port that another container in the pod also declares.
+fn check_port_conflicts(set: ValidatorSet<'_>, core: Container<'_>, verdict: &mut Verdict) {
+    let Some(peer_port) = set.port(Some(core)) else {
+        return;
+    };
+
+    for other in set.others_with(core, peer_port) {
+        let field = if set.port_annotation().is_some() {
+            annotation_field()
         } else {
             format!("spec.template.spec.containers[{}].ports", core.index)
         };
-        for other in set.others_with(core, wanted) {
-            verdict.error(FieldError::invalid(
-                field.as_str(),
-                format!(
-                    "{wanted} is already the port of container {:?}: write a peer port that no other container has",
-                    other.name()
-                ),
-            ));
-        }
+        verdict.error(FieldError::invalid(
+            field,
+            format!(
+                "{peer_port} is already the port of container {:?}: write a peer port that no other container has",
+                other.name()
+            ),
+        ));
     }
+}
+
+/// Refuses several replicas if they certainly share a seed, and otherwise warns about them.
+fn check_replicas(object: &Json<'_>, set: ValidatorSet<'_>, verdict: &mut Verdict) {
     if let Some(replicas) = object["spec"]["replicas"].as_i64().filter(|count| *count > 1) {
         let message = format!("{replicas} pods of one validator run with one seed, which harms consensus: write 1");
         if set.has_one_seed() {

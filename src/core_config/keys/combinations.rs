@@ -1,5 +1,7 @@
-//! Rules about several keys of a validator's config: `processConfig` after its loop, `validateAndLogConfig` of
-//! `ApplicationImpl.cpp`, and the checks of its components at start.
+//! Checks the rules that involve several keys of a validator's config.
+//!
+//! The rules mirror the end of stellar-core's `Config::processConfig`, `validateAndLogConfig` in `ApplicationImpl.cpp`,
+//! and the checks that its components run at startup.
 
 use toml::{Table, Value};
 
@@ -9,10 +11,10 @@ use crate::core_config::version::Release;
 use crate::labels;
 
 /// `MAX_CLASSIC_TX_SIZE_BYTES`, the minimum that `HerderImpl` requires; the network settings may require more.
-const LARGEST_TRANSACTION: i64 = 100 * 1024;
+const MAX_TRANSACTION_BYTES: i64 = 100 * 1024;
 
-/// Lists of values that each have a list of weights.
-const LOAD: [&str; 7] = [
+/// Each prefix names a list of values, `{prefix}_FOR_TESTING`, and their weights, `{prefix}_DISTRIBUTION_FOR_TESTING`.
+const LOADGEN_PREFIXES: [&str; 7] = [
     "LOADGEN_BYTE_COUNT",
     "LOADGEN_INSTRUCTIONS",
     "LOADGEN_IO_KILOBYTES",
@@ -22,6 +24,7 @@ const LOAD: [&str; 7] = [
     "LOADGEN_WASM_BYTES",
 ];
 
+/// Typed access to a config. A value of the wrong type counts as absent, because the per-key checks report it.
 struct Settings<'a>(&'a Table);
 
 impl<'a> Settings<'a> {
@@ -29,7 +32,7 @@ impl<'a> Settings<'a> {
         self.0.get(key).and_then(Value::as_integer).unwrap_or(default)
     }
 
-    fn on(&self, key: &str) -> bool {
+    fn is_enabled(&self, key: &str) -> bool {
         self.0.get(key).and_then(Value::as_bool).unwrap_or(false)
     }
 
@@ -45,99 +48,101 @@ impl<'a> Settings<'a> {
             .unwrap_or_default()
     }
 
-    fn texts(&self, key: &str) -> Vec<&'a str> {
+    fn strings(&self, key: &str) -> Vec<&'a str> {
         self.items(key).iter().filter_map(Value::as_str).collect()
     }
 }
 
-/// The problems of all key combinations.
+/// Returns the problems in the combinations of keys, for a stellar-core version that knows `keys`.
 pub(in super::super) fn problems(table: &Table, keys: Keys) -> Vec<String> {
     let settings = Settings(table);
     let mut problems = Vec::new();
-    capacities(&settings, keys, &mut problems);
-    if settings.on("RUN_STANDALONE") {
-        problems.extend(port_problem(&settings));
+
+    check_flow_control(&settings, keys, &mut problems);
+    if settings.is_enabled("RUN_STANDALONE") {
+        check_query_port(&settings, &mut problems);
     } else {
-        networked(&settings, &mut problems);
+        check_networked_validator(&settings, &mut problems);
     }
-    load(&settings, &mut problems);
-    let mut refuse = |when: bool, message: &str| {
-        if when {
-            problems.push(message.to_owned());
-        }
-    };
-    refuse(
-        table.get("NETWORK_PASSPHRASE").and_then(Value::as_str) == Some(""),
-        "NETWORK_PASSPHRASE is empty: write the network's passphrase in spec.network",
-    );
-    refuse(
-        settings.on("INVARIANT_EXTRA_CHECKS"),
-        "INVARIANT_EXTRA_CHECKS cannot be on in a validator: remove it",
-    );
-    let events = settings.on("EMIT_CLASSIC_EVENTS");
-    let backfill = settings.on("BACKFILL_STELLAR_ASSET_EVENTS");
-    refuse(
-        backfill && !events,
-        "BACKFILL_STELLAR_ASSET_EVENTS needs EMIT_CLASSIC_EVENTS=true",
-    );
-    // enableInvariantsFromConfig; a validator on a network cannot have a stream.
-    let streams = settings.on("RUN_STANDALONE") && !settings.text("METADATA_OUTPUT_STREAM").is_empty();
-    refuse(
-        !(streams && events && backfill)
-            && invariants::enables(&settings.texts("INVARIANT_CHECKS"), invariants::EVENTS, keys),
-        "INVARIANT_CHECKS: the invariant EventsAreConsistentWithEntryDiffs needs METADATA_OUTPUT_STREAM, which no \
-         validator can have: leave it out, as in \"(?!BucketList|Events).*\"",
-    );
-    // Without a DATABASE, stellar-core uses SQLite in memory. Only some releases read this key; others ignore it.
-    let is_read = matches!(keys, Keys::Of { .. }) && keys.is_before(Release::new(25, 1, 0));
-    let database = table.get("DATABASE").and_then(Value::as_str);
-    let is_sqlite = database.is_none_or(|database| database.starts_with("sqlite3:"));
-    refuse(
-        is_read && settings.on("EXPERIMENTAL_PARALLEL_LEDGER_APPLY") && is_sqlite,
-        "EXPERIMENTAL_PARALLEL_LEDGER_APPLY does not work with SQLite before 25.1: remove it, or name a database of \
-         PostgreSQL in spec.validatorConfig.database",
-    );
+    check_load_generation(&settings, &mut problems);
+
+    if table.get("NETWORK_PASSPHRASE").and_then(Value::as_str) == Some("") {
+        problems.push("NETWORK_PASSPHRASE is empty: write the network's passphrase in spec.network".to_owned());
+    }
+    if settings.is_enabled("INVARIANT_EXTRA_CHECKS") {
+        problems.push("INVARIANT_EXTRA_CHECKS cannot be on in a validator: remove it".to_owned());
+    }
+    check_events(&settings, keys, &mut problems);
+    check_parallel_apply(&settings, keys, &mut problems);
+
     problems
 }
 
-fn capacities(settings: &Settings<'_>, keys: Keys, problems: &mut Vec<String>) {
-    let mut refuse = |when: bool, message: String| {
-        if when {
-            problems.push(message);
-        }
-    };
-    let flood = settings.int("PEER_FLOOD_READING_CAPACITY", 200);
-    let batch = settings.int("FLOW_CONTROL_SEND_MORE_BATCH_SIZE", 40);
-    refuse(
-        batch > flood,
-        format!(
-            "FLOW_CONTROL_SEND_MORE_BATCH_SIZE is {batch} and PEER_FLOOD_READING_CAPACITY is {flood}: make the former \
-             no greater than the latter"
-        ),
-    );
-    let reading = settings.int("PEER_READING_CAPACITY", 201);
-    refuse(
-        reading <= flood && !keys.is_before(Release::new(22, 3, 0)),
-        format!(
-            "PEER_READING_CAPACITY is {reading} and PEER_FLOOD_READING_CAPACITY is {flood}: make the former greater \
-             than the latter"
-        ),
-    );
-    // If both are 0, stellar-core computes its own values.
-    let flood = settings.int("PEER_FLOOD_READING_CAPACITY_BYTES", 0);
-    let batch = settings.int("FLOW_CONTROL_SEND_MORE_BATCH_SIZE_BYTES", 0);
-    refuse(
-        (flood, batch) != (0, 0) && flood.saturating_sub(batch) < LARGEST_TRANSACTION,
-        format!(
-            "PEER_FLOOD_READING_CAPACITY_BYTES is {flood} and FLOW_CONTROL_SEND_MORE_BATCH_SIZE_BYTES is {batch}: make \
-             the former greater by {LARGEST_TRANSACTION} at least (and by the largest transaction of the network, if \
-             that is larger), or remove both"
-        ),
-    );
+fn check_events(settings: &Settings<'_>, keys: Keys, problems: &mut Vec<String>) {
+    let emits_events = settings.is_enabled("EMIT_CLASSIC_EVENTS");
+    let backfills_events = settings.is_enabled("BACKFILL_STELLAR_ASSET_EVENTS");
+    if backfills_events && !emits_events {
+        problems.push("BACKFILL_STELLAR_ASSET_EVENTS needs EMIT_CLASSIC_EVENTS=true".to_owned());
+    }
+
+    // This mirrors `enableInvariantsFromConfig`. Only a standalone validator can have a metadata stream.
+    let has_stream = settings.is_enabled("RUN_STANDALONE") && !settings.text("METADATA_OUTPUT_STREAM").is_empty();
+    let can_check_events = has_stream && emits_events && backfills_events;
+    if !can_check_events && invariants::enables(&settings.strings("INVARIANT_CHECKS"), invariants::EVENTS, keys) {
+        problems.push(
+            "INVARIANT_CHECKS: the invariant EventsAreConsistentWithEntryDiffs needs METADATA_OUTPUT_STREAM, which no \
+             validator can have: leave it out, as in \"(?!BucketList|Events).*\""
+                .to_owned(),
+        );
+    }
 }
 
-/// Keys that a validator on a network may not use (`isNetworkedValidator` in `validateAndLogConfig`).
-fn networked(settings: &Settings<'_>, problems: &mut Vec<String>) {
+fn check_parallel_apply(settings: &Settings<'_>, keys: Keys, problems: &mut Vec<String>) {
+    // Without a `DATABASE`, stellar-core uses SQLite in memory.
+    let database = settings.0.get("DATABASE").and_then(Value::as_str);
+    let is_sqlite = database.is_none_or(|database| database.starts_with("sqlite3:"));
+
+    if is_sqlite && keys.is_before(Release::new(25, 1, 0)) && settings.is_enabled("EXPERIMENTAL_PARALLEL_LEDGER_APPLY")
+    {
+        problems.push(
+        "EXPERIMENTAL_PARALLEL_LEDGER_APPLY does not work with SQLite before 25.1: remove it, or name a database of \
+             PostgreSQL in spec.validatorConfig.database".to_owned());
+    }
+}
+
+/// Checks that the overlay's capacities and batch sizes fit together. The fallback values are stellar-core's defaults.
+fn check_flow_control(settings: &Settings<'_>, keys: Keys, problems: &mut Vec<String>) {
+    let flood = settings.int("PEER_FLOOD_READING_CAPACITY", 200);
+    let batch = settings.int("FLOW_CONTROL_SEND_MORE_BATCH_SIZE", 40);
+    if batch > flood {
+        problems.push(format!(
+            "FLOW_CONTROL_SEND_MORE_BATCH_SIZE is {batch} and PEER_FLOOD_READING_CAPACITY is {flood}: make the former \
+             no greater than the latter"
+        ));
+    }
+
+    let reading = settings.int("PEER_READING_CAPACITY", 201);
+    if reading <= flood && !keys.is_before(Release::new(22, 3, 0)) {
+        problems.push(format!(
+            "PEER_READING_CAPACITY is {reading} and PEER_FLOOD_READING_CAPACITY is {flood}: make the former greater \
+             than the latter"
+        ));
+    }
+
+    let flood = settings.int("PEER_FLOOD_READING_CAPACITY_BYTES", 0);
+    let batch = settings.int("FLOW_CONTROL_SEND_MORE_BATCH_SIZE_BYTES", 0);
+    let uses_automatic_sizes = flood == 0 && batch == 0;
+    if !uses_automatic_sizes && flood.saturating_sub(batch) < MAX_TRANSACTION_BYTES {
+        problems.push(format!(
+            "PEER_FLOOD_READING_CAPACITY_BYTES is {flood} and FLOW_CONTROL_SEND_MORE_BATCH_SIZE_BYTES is {batch}: make \
+             the former greater by {MAX_TRANSACTION_BYTES} at least (and by the largest transaction of the network, if \
+             that is larger), or remove both"
+        ));
+    }
+}
+
+/// Refuses keys that only a standalone validator may use (`isNetworkedValidator` in `validateAndLogConfig`).
+fn check_networked_validator(settings: &Settings<'_>, problems: &mut Vec<String>) {
     if !settings.text("METADATA_OUTPUT_STREAM").is_empty() {
         problems.push(
             "METADATA_OUTPUT_STREAM is set, and stellar-core streams from no validator: remove it, and take the stream \
@@ -145,13 +150,15 @@ fn networked(settings: &Settings<'_>, problems: &mut Vec<String>) {
                 .to_owned(),
         );
     }
-    if settings.on("ENABLE_SOROBAN_DIAGNOSTIC_EVENTS") {
+
+    if settings.is_enabled("ENABLE_SOROBAN_DIAGNOSTIC_EVENTS") {
         problems.push(
             "ENABLE_SOROBAN_DIAGNOSTIC_EVENTS is true, and a validator cannot have it: remove it, and set it for the \
              captive core of Horizon or Stellar RPC"
                 .to_owned(),
         );
     }
+
     let port = settings.int("HTTP_QUERY_PORT", 0);
     if port != 0 {
         problems.push(format!(
@@ -161,51 +168,63 @@ fn networked(settings: &Settings<'_>, problems: &mut Vec<String>) {
     }
 }
 
-/// The problem of a port that the pod already uses.
-fn port_problem(settings: &Settings<'_>) -> Option<String> {
+/// Refuses a query port that the pod already uses.
+fn check_query_port(settings: &Settings<'_>, problems: &mut Vec<String>) {
     let port = settings.int("HTTP_QUERY_PORT", 0);
     let taken = [labels::HTTP_PORT, labels::HEALTH_PORT].map(i64::from);
-    taken.contains(&port).then(|| {
+    if taken.contains(&port) {
+        problems.push(
         "HTTP_QUERY_PORT is taken, 11626 by stellar-core's HTTP port and 11628 by the health sidecar: write another"
             .to_owned()
-    })
+        );
+    }
 }
 
-/// `verifyLoadGenDistribution` and `processOpApplySleepTimeForTestingConfigs`.
-fn load(settings: &Settings<'_>, problems: &mut Vec<String>) {
-    let mut pair = |values: &str, weights: &str| {
-        let counts = (settings.items(values).len(), settings.items(weights).len());
-        if counts.0 != counts.1 {
-            problems.push(format!(
-                "{values} has {} elements and {weights} has {}: give both, of the same length, or neither",
-                counts.0, counts.1
-            ));
-        } else if settings
-            .items(weights)
-            .iter()
-            .any(|weight| weight.as_integer() == Some(0))
-        {
-            problems.push(format!("{weights} holds 0: write whole numbers above 0"));
-        }
-        counts.0 > 0
-    };
-    pair(
+/// Checks the keys for load tests, as `verifyLoadGenDistribution` and `processOpApplySleepTimeForTestingConfigs` do.
+fn check_load_generation(settings: &Settings<'_>, problems: &mut Vec<String>) {
+    check_distribution(
+        settings,
         "OP_APPLY_SLEEP_TIME_DURATION_FOR_TESTING",
         "OP_APPLY_SLEEP_TIME_WEIGHT_FOR_TESTING",
+        problems,
     );
-    let mut given = Vec::new();
-    // Hardly any config has one, so a quick check comes first.
-    if settings.0.keys().any(|key| key.starts_with("LOADGEN_")) {
-        for name in LOAD {
-            let values = format!("{name}_FOR_TESTING");
-            if pair(&values, &format!("{name}_DISTRIBUTION_FOR_TESTING")) {
-                given.push(values);
-            }
+
+    // Hardly any config has these keys, so avoid building their names.
+    if !settings.0.keys().any(|key| key.starts_with("LOADGEN_")) {
+        return;
+    }
+
+    let mut used_keys = Vec::new();
+    for prefix in LOADGEN_PREFIXES {
+        let values_key = format!("{prefix}_FOR_TESTING");
+        let weights_key = format!("{prefix}_DISTRIBUTION_FOR_TESTING");
+        check_distribution(settings, &values_key, &weights_key, problems);
+        if !settings.items(&values_key).is_empty() {
+            used_keys.push(values_key);
         }
     }
-    if !settings.on("ARTIFICIALLY_GENERATE_LOAD_FOR_TESTING") {
-        problems.extend(given.iter().map(|values| {
-            format!("{values} needs ARTIFICIALLY_GENERATE_LOAD_FOR_TESTING=true: set it, or remove {values}")
-        }));
+
+    if !settings.is_enabled("ARTIFICIALLY_GENERATE_LOAD_FOR_TESTING") {
+        for key in used_keys {
+            problems.push(format!(
+                "{key} needs ARTIFICIALLY_GENERATE_LOAD_FOR_TESTING=true: set it, or remove {key}"
+            ));
+        }
+    }
+}
+
+/// Checks that a list of values has one non-zero weight for each value.
+fn check_distribution(settings: &Settings<'_>, values_key: &str, weights_key: &str, problems: &mut Vec<String>) {
+    let values = settings.items(values_key);
+    let weights = settings.items(weights_key);
+
+    if values.len() != weights.len() {
+        problems.push(format!(
+            "{values_key} has {} elements and {weights_key} has {}: give both, of the same length, or neither",
+            values.len(),
+            weights.len()
+        ));
+    } else if weights.iter().any(|weight| weight.as_integer() == Some(0)) {
+        problems.push(format!("{weights_key} holds 0: write whole numbers above 0"));
     }
 }

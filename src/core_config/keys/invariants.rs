@@ -1,5 +1,10 @@
-//! INVARIANT_CHECKS: each entry is a regular expression that must enable a further invariant
-//! (`InvariantManagerImpl::enableInvariant`).
+//! Checks `INVARIANT_CHECKS`, the list of self-checks that stellar-core runs.
+//!
+//! Each entry is a regular expression over the invariants' names. stellar-core exits if an entry matches no invariant,
+//! or matches one that is already enabled (`InvariantManagerImpl::enableInvariant`).
+//!
+//! stellar-core uses ECMAScript syntax, which the `regex` crate supports only in part. An entry that cannot be
+//! evaluated here with certainty, or would be too expensive, is accepted unchecked.
 
 use regex::{Regex, RegexBuilder};
 
@@ -23,88 +28,101 @@ const INVARIANTS: [(&str, Release); 10] = [
 /// The invariant that needs a stream of metadata.
 pub(super) const EVENTS: &str = "EventsAreConsistentWithEntryDiffs";
 
-/// Largest compiled pattern; a larger one is not checked.
-const SIZE_LIMIT: usize = 1 << 16;
-/// Most entries: each must enable an invariant of its own, and there are ten.
-const MOST: usize = 32;
-/// Longest entry in bytes that is checked.
-const LONGEST: usize = 256;
-/// Most excluded prefixes of an entry that is checked.
-const MOST_EXCLUDED: usize = 4;
-/// Most expressions that are checked, since each costs some tenths of a millisecond. Apart from names, a config has one
-/// or two.
-const MOST_EXPRESSIONS: usize = 4;
+/// A longer list is refused. Each entry must enable another invariant, and there are only ten.
+const MAX_ENTRIES: usize = 32;
+
+// An entry that exceeds one of these limits is accepted unchecked.
+const MAX_COMPILED_BYTES: usize = 1 << 16;
+const MAX_ENTRY_BYTES: usize = 256;
+const MAX_EXCLUSIONS: usize = 4;
+/// Each regular expression takes a fraction of a millisecond to compile. Real configs have one or two.
+const MAX_EXPRESSIONS: usize = 4;
+
+/// Syntax that the `regex` crate lacks, or may interpret differently from ECMAScript.
+const UNSUPPORTED_SYNTAX: [&str; 9] = ["(?=", "(?!", "\\", "[]", "[^]", "[[", "&&", "--", "~~"];
 
 /// A parsed entry of INVARIANT_CHECKS.
 enum Pattern<'a> {
     /// A name, the most common form.
     Name(&'a str),
-    /// Excluded prefixes, as in `(?!BucketList).*`, and the expression that the whole name must match.
-    Expression(Vec<Regex>, Regex),
+    /// A regular expression that must match the whole name.
+    Expression {
+        /// Leading negative lookaheads, as in `(?!BucketList).*`, which the `regex` crate cannot express directly.
+        excluded_prefixes: Vec<Regex>,
+        regex: Regex,
+    },
     /// Invalid in ECMAScript, the syntax that stellar-core reads.
-    Broken,
+    Invalid,
     /// Possibly valid ECMAScript that this parser does not support.
-    Foreign,
+    Unchecked,
 }
 
 impl<'a> Pattern<'a> {
-    fn read(text: &'a str) -> Self {
+    fn parse(text: &'a str) -> Self {
         if is_name(text) {
             return Self::Name(text);
         }
-        if text.len() > LONGEST {
-            return Self::Foreign;
+        if text.len() > MAX_ENTRY_BYTES {
+            return Self::Unchecked;
         }
-        let mut excluded = Vec::new();
+
+        let mut excluded_prefixes = Vec::new();
         let mut rest = text;
-        while let Some((inner, behind)) = split_exclusion(rest) {
-            match compile(&format!("^(?:{inner})")) {
-                _ if excluded.len() == MOST_EXCLUDED => return Self::Foreign,
-                Some(beginning) => excluded.push(beginning),
-                None => return Self::Foreign,
+        while let Some((prefix, remainder)) = split_exclusion(rest) {
+            match compile(&format!("^(?:{prefix})")) {
+                Ok(regex) if excluded_prefixes.len() < MAX_EXCLUSIONS => excluded_prefixes.push(regex),
+                _ => return Self::Unchecked,
             }
-            rest = behind;
+            rest = remainder;
         }
-        let is_foreign = ["(?=", "(?!", "\\", "[]", "[^]", "[[", "&&", "--", "~~"]
-            .iter()
-            .any(|part| rest.contains(part));
-        if is_foreign {
-            return Self::Foreign;
+
+        if UNSUPPORTED_SYNTAX.iter().any(|syntax| rest.contains(syntax)) {
+            return Self::Unchecked;
         }
+        // The `regex` crate accepts inline flags and named groups, but stellar-core does not.
         if rest.replace("(?:", "(").contains("(?") {
-            return Self::Broken;
+            return Self::Invalid;
         }
-        match regex_of(rest).map(|_| compile(&format!("^(?:{rest})$"))) {
-            Ok(Some(whole)) => Self::Expression(excluded, whole),
-            Ok(None) | Err(regex::Error::CompiledTooBig(_)) => Self::Foreign,
-            Err(_) => Self::Broken,
+
+        // Compile the bare expression first, because wrapping it in a group could balance stray parentheses.
+        match compile(rest) {
+            Ok(_) => {}
+            Err(regex::Error::CompiledTooBig(_)) => return Self::Unchecked,
+            Err(_) => return Self::Invalid,
+        }
+        match compile(&format!("^(?:{rest})$")) {
+            Ok(regex) => Self::Expression {
+                excluded_prefixes,
+                regex,
+            },
+            Err(_) => Self::Unchecked,
         }
     }
 
-    /// Whether it enables an invariant; `None` if unknown.
-    fn matches(&self, name: &str) -> Option<bool> {
+    /// Returns `true` if the pattern is known to enable the invariant.
+    fn matches(&self, name: &str) -> bool {
         match self {
-            Self::Name(given) => Some(given.eq_ignore_ascii_case(name)),
-            Self::Expression(excluded, whole) => {
-                Some(whole.is_match(name) && !excluded.iter().any(|beginning| beginning.is_match(name)))
-            }
-            Self::Broken => Some(false),
-            Self::Foreign => None,
+            Self::Name(entry) => entry.eq_ignore_ascii_case(name),
+            Self::Expression {
+                excluded_prefixes,
+                regex,
+            } => regex.is_match(name) && !excluded_prefixes.iter().any(|prefix| prefix.is_match(name)),
+            Self::Invalid | Self::Unchecked => false,
         }
     }
 }
 
-/// Each entry with its pattern. Expressions beyond [`MOST_EXPRESSIONS`] are not checked.
-fn read_all<'a>(texts: &[&'a str]) -> impl Iterator<Item = (&'a str, Pattern<'a>)> {
+/// Pairs each entry with its pattern. Expressions beyond [`MAX_EXPRESSIONS`] are left unchecked.
+fn parse_entries<'a>(entries: &[&'a str]) -> impl Iterator<Item = (&'a str, Pattern<'a>)> {
     let mut expressions = 0;
-    texts.iter().take(MOST).map(move |text| {
-        expressions += usize::from(!is_name(text));
-        let pattern = if is_name(text) || expressions <= MOST_EXPRESSIONS {
-            Pattern::read(text)
-        } else {
-            Pattern::Foreign
-        };
-        (*text, pattern)
+    entries.iter().take(MAX_ENTRIES).map(move |text| {
+        if !is_name(text) {
+            expressions += 1;
+            if expressions > MAX_EXPRESSIONS {
+                return (*text, Pattern::Unchecked);
+            }
+        }
+        (*text, Pattern::parse(text))
     })
 }
 
@@ -112,74 +130,78 @@ fn is_name(text: &str) -> bool {
     text.bytes().all(|byte| byte.is_ascii_alphanumeric())
 }
 
-/// `(?!inner)rest` if `inner` has no parentheses.
+/// Splits `(?!inner)rest` into its two parts, provided that `inner` is simple enough to end at the first `)`.
 fn split_exclusion(text: &str) -> Option<(&str, &str)> {
     let (inner, rest) = text.strip_prefix("(?!")?.split_once(')')?;
-    (!inner.contains(['(', '\\', '['])).then_some((inner, rest))
+    if inner.contains(['(', '\\', '[']) {
+        return None;
+    }
+    Some((inner, rest))
 }
 
-fn compile(pattern: &str) -> Option<Regex> {
-    regex_of(pattern).ok()
-}
-
-fn regex_of(pattern: &str) -> Result<Regex, regex::Error> {
+fn compile(pattern: &str) -> Result<Regex, regex::Error> {
     let mut builder = RegexBuilder::new(pattern);
-    builder.case_insensitive(true).size_limit(SIZE_LIMIT).build()
+    builder.case_insensitive(true).size_limit(MAX_COMPILED_BYTES).build()
 }
 
-/// The invariants of a version.
-fn known(keys: Keys) -> impl Iterator<Item = &'static str> {
-    let known = INVARIANTS.iter().filter(move |(_, since)| !keys.is_before(*since));
-    known.map(|(name, _)| *name)
+/// Returns the names of the invariants that this version may have.
+fn known_invariants(keys: Keys) -> impl Iterator<Item = &'static str> {
+    INVARIANTS
+        .iter()
+        .filter(move |(_, since)| !keys.is_before(*since))
+        .map(|(name, _)| *name)
 }
 
-/// The problems of the entries.
-pub(super) fn problems(texts: &[&str], keys: Keys) -> Vec<String> {
-    if texts.len() > MOST {
+/// Returns the reasons for which stellar-core would refuse these entries.
+pub(super) fn problems(entries: &[&str], keys: Keys) -> Vec<String> {
+    if entries.len() > MAX_ENTRIES {
         return vec![format!(
-            "it has {} entries, each of which must enable an invariant of its own: write at most {MOST}",
-            texts.len()
+            "it has {} entries, each of which must enable an invariant of its own: write at most {MAX_ENTRIES}",
+            entries.len()
         )];
     }
+
     let mut problems = Vec::new();
     let mut enabled: Vec<&str> = Vec::new();
-    for (text, pattern) in read_all(texts) {
+    for (text, pattern) in parse_entries(entries) {
         if text.is_empty() {
             problems.push("an entry is empty: remove it".to_owned());
             continue;
         }
-        if matches!(pattern, Pattern::Broken) {
+        if matches!(pattern, Pattern::Invalid) {
             problems.push(format!(
                 "{text:?} is not a regular expression that stellar-core reads: write the name of an invariant, such as {}",
                 "ConservationOfLumens"
             ));
             continue;
         }
-        if matches!(pattern, Pattern::Foreign) {
+        if matches!(pattern, Pattern::Unchecked) {
             continue;
         }
-        let matched: Vec<&str> = known(keys).filter(|name| pattern.matches(name) == Some(true)).collect();
+
+        let matched: Vec<&str> = known_invariants(keys).filter(|name| pattern.matches(name)).collect();
         if matched.is_empty() && keys.is_fully_known() {
-            let names: Vec<&str> = known(keys).collect();
+            let names: Vec<&str> = known_invariants(keys).collect();
             problems.push(format!(
                 "{text:?} matches none of the invariants of {keys}: write {}",
                 names.join(", ")
             ));
         }
-        if let Some(twice) = matched.iter().find(|name| enabled.contains(name)) {
+        if let Some(duplicate) = matched.iter().find(|name| enabled.contains(name)) {
             problems.push(format!(
-                "{text:?} enables {twice}, which an earlier entry already enables: remove one"
+                "{text:?} enables {duplicate}, which an earlier entry already enables: remove one"
             ));
         }
         enabled.extend(matched);
     }
+
     problems
 }
 
-/// Whether an entry certainly enables this invariant in this version.
-pub(super) fn enables(texts: &[&str], name: &str, keys: Keys) -> bool {
-    let exists = keys != Keys::Listed && known(keys).any(|known| known == name);
-    exists && read_all(texts).any(|(_, pattern)| pattern.matches(name) == Some(true))
+/// Returns `true` if one of the entries is known to enable the invariant `name` in this version.
+pub(super) fn enables(entries: &[&str], name: &str, keys: Keys) -> bool {
+    let exists = keys != Keys::Listed && known_invariants(keys).any(|invariant| invariant == name);
+    exists && parse_entries(entries).any(|(_, pattern)| pattern.matches(name))
 }
 
 #[cfg(test)]

@@ -1,7 +1,8 @@
-//! stellar-core's configuration keys, their valid values, and the keys that the operator owns.
+//! Checks the top-level keys of a config against the keys that a version of stellar-core accepts.
 //!
 //! `keys.tsv` lists each key with its releases and its type, extracted from `Config::processConfig` of each release
-//! since 19. An unknown key is fatal in stellar-core: «Unknown configuration entry».
+//! since 19. stellar-core exits on a key that it does not know, so such a key is an error. If the table does not fully
+//! cover the version ([`Keys`] says which version that is), a plausible key gets only a warning.
 //!
 //! | module | what it is for |
 //! |---|---|
@@ -25,9 +26,9 @@ use table::Row;
 pub(super) use combinations::problems as problems_together;
 pub(super) use table::{KeySupport, key_support, releases};
 
-/// Keys that `coreConfig` may not contain, each with the place to set it instead.
+/// The keys that the operator sets and `coreConfig` may not contain, each with advice for the user.
 #[rustfmt::skip]
-const OWNED: &[(&str, &str)] = &[
+const RESERVED_KEYS: &[(&str, &str)] = &[
     ("BUCKET_DIR_PATH", "the operator puts the buckets on the validator's volume"),
     ("CATCHUP_COMPLETE", "set spec.validatorConfig.catchupComplete"),
     ("DATABASE", "the operator puts the database on the validator's volume"),
@@ -45,8 +46,8 @@ const OWNED: &[(&str, &str)] = &[
     ("VALIDATORS", "write it in spec.validatorConfig.quorumSet"),
 ];
 
-/// Longest key in characters that is looked up; the longest known key has 56.
-const LONGEST: usize = 128;
+/// A longer key is neither plausible nor quoted in messages. The longest known key has 56 characters.
+const MAX_KEY_LENGTH: usize = 128;
 
 /// Keys that `quorumSet` may contain.
 pub(crate) const QUORUM_KEYS: [&str; 6] = [
@@ -58,112 +59,131 @@ pub(crate) const QUORUM_KEYS: [&str; 6] = [
     "FAILURE_SAFETY",
 ];
 
-/// The place to set an owned key, or `None` if the operator does not own it.
+/// Returns advice if the key is reserved for the operator, or `None` if the user may set it.
 pub(crate) fn reserved_key_advice(key: &str) -> Option<&'static str> {
-    OWNED.iter().find(|(owned, _)| *owned == key).map(|(_, place)| *place)
+    RESERVED_KEYS
+        .iter()
+        .find(|(reserved, _)| *reserved == key)
+        .map(|(_, advice)| *advice)
 }
 
-/// Whether any release of stellar-core knows this key.
+/// Returns `true` if any release of stellar-core knows this key.
 pub(super) fn is_known(key: &str) -> bool {
     !table::rows(key).is_empty()
 }
 
-/// Whether an unlisted key may belong to a newer stellar-core: it has the form of a key and resembles no listed one.
+/// Returns `true` if an unknown key could belong to a newer release, because it is well formed and is no obvious typo.
 fn may_be_new(key: &str) -> bool {
-    !is_known(key) && reads_like_a_name(key) && key.len() <= LONGEST && table::similar_keys(key).next().is_none()
+    !is_known(key)
+        && is_upper_snake_case(key)
+        && key.len() <= MAX_KEY_LENGTH
+        && table::similar_keys(key).next().is_none()
 }
 
-/// Whether a text has the form of stellar-core's keys and of XDR enumerators.
-fn reads_like_a_name(text: &str) -> bool {
-    let plain = |byte: u8| byte.is_ascii_uppercase() || byte.is_ascii_digit() || byte == b'_';
-    !text.is_empty() && text.bytes().all(plain)
+/// Returns `true` if `text` is spelt like stellar-core's keys and XDR enumerators.
+fn is_upper_snake_case(text: &str) -> bool {
+    !text.is_empty()
+        && text
+            .bytes()
+            .all(|byte| byte.is_ascii_uppercase() || byte.is_ascii_digit() || byte == b'_')
 }
 
-/// The problems of a single top-level key and its value.
+/// Returns the problems of one top-level key and its value.
 pub(super) fn problems(key: &str, value: &Value, keys: Keys) -> Vec<String> {
     let problem = match key_support(key, keys) {
         KeySupport::Known(rows) => return values::problems(rows, value, keys),
         KeySupport::Unknown if !keys.is_fully_known() && may_be_new(key) => return Vec::new(),
         KeySupport::TestsOnly | KeySupport::AddedIn(_) if !keys.is_fully_known() => return Vec::new(),
-        KeySupport::Unknown => unknown(key, keys),
+        KeySupport::Unknown => unknown_key_message(key, keys),
         KeySupport::TestsOnly => {
             format!("{keys} knows {key} only in test builds, and would not start: remove it")
         }
         KeySupport::AddedIn(since) => format!(
             "{keys} does not know {key}, added in {since}, and would not start: {}",
-            other_name(key, keys)
+            replacement_advice(key, keys)
         ),
-        KeySupport::RemovedIn(gone) => format!(
-            "{keys} does not know {key}, removed in {gone}, and would not start: {}",
-            other_name(key, keys)
+        KeySupport::RemovedIn(release) => format!(
+            "{keys} does not know {key}, removed in {release}, and would not start: {}",
+            replacement_advice(key, keys)
         ),
     };
     vec![problem]
 }
 
-/// The advice for a key that a version does not know: its name with or without EXPERIMENTAL_, if known.
-fn other_name(key: &str, keys: Keys) -> String {
+/// Advises on an unusable key. Keys often gain or lose the `EXPERIMENTAL_` prefix, so the other spelling may work.
+fn replacement_advice(key: &str, keys: Keys) -> String {
     const PREFIX: &str = "EXPERIMENTAL_";
-    let other = key
-        .strip_prefix(PREFIX)
-        .map_or_else(|| format!("{PREFIX}{key}"), str::to_owned);
-    let has_effect = |rows: &[Row]| rows.last().is_some_and(|row| !row.is_ignored());
-    if matches!(key_support(&other, keys), KeySupport::Known(rows) if has_effect(rows)) {
+
+    let other = match key.strip_prefix(PREFIX) {
+        Some(stable_name) => stable_name.to_owned(),
+        None => format!("{PREFIX}{key}"),
+    };
+    if let KeySupport::Known(rows) = key_support(&other, keys)
+        && rows.last().is_some_and(|row| !row.is_ignored())
+    {
         format!("write {other}")
     } else {
         "remove it".to_owned()
     }
 }
 
-/// The warning about an accepted key; `None` if this version is known to read it.
+/// Returns a warning about a key that is not refused, but may be unknown, ignored or dependent on a file.
 pub(super) fn warning(key: &str, value: &Value, keys: Keys) -> Option<String> {
-    let look_it_up = "check it, since stellar-core does not start with an unknown key";
+    let advice = "check it, since stellar-core does not start with an unknown key";
     match key_support(key, keys) {
         KeySupport::Unknown if !keys.is_fully_known() && may_be_new(key) => {
             let newest = releases().last().map(ToString::to_string).unwrap_or_default();
             Some(format!(
-                "{key} is not a key of stellar-core {newest} or older, and a newer one may know it: {look_it_up}"
+                "{key} is not a key of stellar-core {newest} or older, and a newer one may know it: {advice}"
             ))
         }
         KeySupport::AddedIn(since) if !keys.is_fully_known() => Some(format!(
-            "{key} was added in stellar-core {since}, and this version may not know it: {look_it_up}"
+            "{key} was added in stellar-core {since}, and this version may not know it: {advice}"
         )),
         KeySupport::TestsOnly if !keys.is_fully_known() => Some(format!(
-            "{key} is known only to builds of stellar-core for tests: {look_it_up}"
+            "{key} is known only to builds of stellar-core for tests: {advice}"
         )),
-        KeySupport::Known(rows) => match (rows.last(), values::required_file(key, value)) {
-            (Some(row), _) if keys == Keys::PerhapsMore && row.gone().is_some() => row.gone().map(|gone| {
-                format!(
-                    "{key} was removed in stellar-core {gone}: {}, unless this version is older",
-                    other_name(key, keys)
-                )
-            }),
-            (Some(row), _) if row.is_ignored() => Some(format!("{keys} ignores {key}: {}", other_name(key, keys))),
-            (_, Some(path)) => Some(format!(
-                "{key} names the file {path:?}: a pod has only the files of its image, of the volume below /data and of \
-                 spec.volumeMounts, and without that file stellar-core does not start"
-            )),
-            (_, None) => None,
-        },
+        KeySupport::Known(rows) => known_key_warning(key, value, rows.last()?, keys),
         KeySupport::Unknown | KeySupport::TestsOnly | KeySupport::AddedIn(_) | KeySupport::RemovedIn(_) => None,
     }
 }
 
-fn unknown(key: &str, keys: Keys) -> String {
-    let known = |name: &&str| matches!(key_support(name, keys), KeySupport::Known(_));
-    let near = table::similar_keys(key).find(known);
-    let advice = match near {
-        Some(name) => format!("did you mean {name}?"),
-        None => "remove it (stellar-core's example config lists the known keys)".to_owned(),
-    };
-    if key.len() > LONGEST {
+fn known_key_warning(key: &str, value: &Value, newest_row: &Row, keys: Keys) -> Option<String> {
+    if keys == Keys::PerhapsMore
+        && let Some(release) = newest_row.until()
+    {
+        return Some(format!(
+            "{key} was removed in stellar-core {release}: {}, unless this version is older",
+            replacement_advice(key, keys)
+        ));
+    }
+
+    if newest_row.is_ignored() {
+        return Some(format!("{keys} ignores {key}: {}", replacement_advice(key, keys)));
+    }
+
+    let path = values::required_file(key, value)?;
+    Some(format!(
+        "{key} names the file {path:?}: a pod has only the files of its image, of the volume below /data and of \
+                 spec.volumeMounts, and without that file stellar-core does not start"
+    ))
+}
+
+fn unknown_key_message(key: &str, keys: Keys) -> String {
+    if key.len() > MAX_KEY_LENGTH {
         let length = key.len();
         return format!("{keys} knows no key of {length} characters and would not start: remove it");
     }
+
+    let suggestion = table::similar_keys(key).find(|name| matches!(key_support(name, keys), KeySupport::Known(_)));
+    let advice = match suggestion {
+        Some(name) => format!("did you mean {name}?"),
+        None => "remove it (stellar-core's example config lists the known keys)".to_owned(),
+    };
     format!("{keys} knows no key {key:?} and would not start: {advice}")
 }
 
-/// A value as quoted in messages: scalars literally, strings not at all (one may be a password).
+/// Describes a value for an error message. A string is never quoted, because it may be a password.
 pub(super) fn describe_value(value: &Value) -> String {
     match value {
         Value::Integer(_) | Value::Float(_) | Value::Boolean(_) | Value::Datetime(_) => value.to_string(),
@@ -183,7 +203,7 @@ mod tests {
 
     #[test]
     fn the_table_holds_what_we_name() {
-        for (key, _) in OWNED {
+        for (key, _) in RESERVED_KEYS {
             assert!(is_known(key), "{key}");
         }
         for key in QUORUM_KEYS {

@@ -1,16 +1,19 @@
-//! Valid values of a single key: its type, and stellar-core's further rules about the value.
+//! Checks the value of a single config key.
+//!
+//! A [`Row`] of the key table gives the expected type and range. Some keys have further rules, which mirror the
+//! stellar-core functions named in the comments.
 
 use stellar_strkey::ed25519::PublicKey;
 use toml::Value;
 
 use super::table::{Kind, Row};
-use super::{describe_value, invariants, reads_like_a_name};
+use super::{describe_value, invariants, is_upper_snake_case};
 use crate::core_config::problems::Problems;
 use crate::core_config::version::Release;
 use crate::core_config::{Keys, address};
 use crate::kubernetes::names::edit_distance;
 
-/// `OperationType` of the network's XDR, and the protocol that added the last three.
+/// The values of `OperationType` in Stellar's XDR.
 const OPERATIONS: [&str; 27] = [
     "CREATE_ACCOUNT",
     "PAYMENT",
@@ -41,13 +44,18 @@ const OPERATIONS: [&str; 27] = [
     "RESTORE_FOOTPRINT",
 ];
 const SOROBAN_OPERATIONS: [&str; 3] = ["INVOKE_HOST_FUNCTION", "EXTEND_FOOTPRINT_TTL", "RESTORE_FOOTPRINT"];
-const SOROBAN: Release = Release::new(20, 0, 0);
+const FIRST_SOROBAN_RELEASE: Release = Release::new(20, 0, 0);
 
-/// The problems of a value; none if one of the rows accepts it.
+/// The largest flood rate. Multiplied by a ledger's operations, it must fit in 64 bits
+/// (`getMaxResourcesToFloodThisPeriod`).
+const MAX_RATE: f64 = 9.2e18;
+
+/// Returns no problems if any of the key's definitions accepts the value, and otherwise those under the last
+/// definition.
 pub(super) fn problems(rows: &[Row], value: &Value, keys: Keys) -> Vec<String> {
     let mut problems = Vec::new();
     for row in rows {
-        problems = problems_of(row, value, keys);
+        problems = problems_for_row(row, value, keys);
         if problems.is_empty() {
             break;
         }
@@ -55,68 +63,80 @@ pub(super) fn problems(rows: &[Row], value: &Value, keys: Keys) -> Vec<String> {
     problems
 }
 
-fn problems_of(row: &Row, value: &Value, keys: Keys) -> Vec<String> {
+fn problems_for_row(row: &Row, value: &Value, keys: Keys) -> Vec<String> {
     let key = row.name;
     if matches!(value, Value::Float(number) if !is_readable(*number)) {
         return vec![format!(
             "{key} is {value}, which a floating-point number of 64 bits does not reach: write a number that it does"
         )];
     }
-    let (min, max) = (row.min.unwrap_or(i64::MIN), row.max.unwrap_or(i64::MAX));
-    let wanted = match (row.kind, value) {
+
+    let min = row.min.unwrap_or(i64::MIN);
+    let max = row.max.unwrap_or(i64::MAX);
+    let expected = match (row.kind, value) {
+        // The value has the right type and range.
         (Kind::Bool, Value::Boolean(_)) | (Kind::Text, Value::String(_)) | (Kind::Ignored | Kind::Tables, _) => {
             return Vec::new();
         }
-        (Kind::Int, Value::Integer(number)) if (min..=max).contains(number) => return of_number(key, *number),
-        (Kind::Double, number) if ratio(number).is_some_and(|number| within(number, row)) => return Vec::new(),
-        (Kind::Texts | Kind::Operations, Value::Array(items)) if items.iter().all(Value::is_str) => {
-            return of_strings(row, items, keys);
+        (Kind::Int, Value::Integer(number)) if (min..=max).contains(number) => return integer_problems(key, *number),
+        (Kind::Double, number) if as_double(number).is_some_and(|number| is_double_in_range(number, row)) => {
+            return Vec::new();
         }
-        (Kind::Ints, Value::Array(items)) if items.iter().all(|item| is_within(item, min, max)) => return Vec::new(),
+        (Kind::Texts | Kind::Operations, Value::Array(items)) if items.iter().all(Value::is_str) => {
+            return string_list_problems(row, items, keys);
+        }
+        (Kind::Ints, Value::Array(items)) if items.iter().all(|item| is_integer_in_range(item, min, max)) => {
+            return Vec::new();
+        }
+
+        // Otherwise, describe what stellar-core expects.
         (Kind::Bool, _) => "true or false".to_owned(),
         (Kind::Int, _) => format!("a whole number from {min} to {max}"),
         (Kind::Double, _) => match row.max {
             Some(max) => format!("a number above {min} and at most {max}"),
-            None => format!("a number above {min} and at most {LARGEST_RATE:e}"),
+            None => format!("a number above {min} and at most {MAX_RATE:e}"),
         },
         (Kind::Text, _) => "a string in double quotes".to_owned(),
         (Kind::Texts | Kind::Operations, _) => "an array of strings, as [\"…\", \"…\"]".to_owned(),
         (Kind::Ints, _) => format!("an array of whole numbers from {min} to {max}"),
     };
-    vec![format!("{key} is {}: write {wanted}", describe_value(value))]
+
+    vec![format!("{key} is {}: write {expected}", describe_value(value))]
 }
 
-/// Whether cpptoml can read it: `std::stod` throws for numbers that are too large, and for subnormal ones.
+/// Returns `true` if stellar-core's TOML parser can read the number. Its `std::stod` throws on overflow and on
+/// subnormals.
 fn is_readable(number: f64) -> bool {
     number.is_normal() || number == 0.0
 }
 
-/// Largest rate: multiplied by the operations of a ledger, it must fit in a whole number of 64 bits
-/// (`getMaxResourcesToFloodThisPeriod`).
-const LARGEST_RATE: f64 = 9.2e18;
-
-/// cpptoml also accepts a whole number for a double.
-fn ratio(value: &Value) -> Option<f64> {
+/// Converts a value as stellar-core's TOML parser does, which accepts an integer where it expects a double.
+fn as_double(value: &Value) -> Option<f64> {
     match value {
         Value::Float(number) => Some(*number),
-        Value::Integer(number) => i32::try_from(*number).ok().map(f64::from),
+        Value::Integer(number) => integer_to_double(*number),
         _ => None,
     }
 }
 
-fn within(number: f64, row: &Row) -> bool {
-    let bound = |bound: Option<i64>| bound.and_then(|bound| i32::try_from(bound).ok()).map(f64::from);
-    bound(row.min).is_none_or(|min| number > min) && number <= bound(row.max).unwrap_or(LARGEST_RATE)
+fn integer_to_double(number: i64) -> Option<f64> {
+    i32::try_from(number).ok().map(f64::from)
 }
 
-fn is_within(value: &Value, min: i64, max: i64) -> bool {
+fn is_double_in_range(number: f64, row: &Row) -> bool {
+    let exclusive_min = row.min.and_then(integer_to_double);
+    let max = row.max.and_then(integer_to_double).unwrap_or(MAX_RATE);
+    exclusive_min.is_none_or(|min| number > min) && number <= max
+}
+
+fn is_integer_in_range(value: &Value, min: i64, max: i64) -> bool {
     value.as_integer().is_some_and(|number| (min..=max).contains(&number))
 }
 
-/// Further rules about whole numbers.
-fn of_number(key: &str, number: i64) -> Vec<String> {
-    let wanted = match key {
-        // validateAndLogConfig.
+/// Applies the rules for particular integer keys that go beyond a range.
+fn integer_problems(key: &str, number: i64) -> Vec<String> {
+    let expected = match key {
+        // See `validateAndLogConfig`.
         "BUCKETLIST_DB_INDEX_PAGE_SIZE_EXPONENT" if number != 0 && !(8..=31).contains(&number) => "0, or from 8 to 31",
         "HISTOGRAM_WINDOW_SIZE" if 300 % number.max(1) != 0 => {
             "a number that divides 300 evenly, such as 30, 60, 100 or 300"
@@ -125,22 +145,23 @@ fn of_number(key: &str, number: i64) -> Vec<String> {
         "MAX_DEX_TX_OPERATIONS_IN_TX_SET" if (1..=101).contains(&number) => "0, or at least 102",
         _ => return Vec::new(),
     };
-    vec![format!("{key} is {number}: write {wanted}")]
+    vec![format!("{key} is {number}: write {expected}")]
 }
 
-/// Further rules about the strings of an array.
-fn of_strings(row: &Row, items: &[Value], keys: Keys) -> Vec<String> {
+/// Checks the strings in a list of addresses, invariants, accounts or operation types.
+fn string_list_problems(row: &Row, items: &[Value], keys: Keys) -> Vec<String> {
     let key = row.name;
-    let texts = || items.iter().filter_map(Value::as_str);
+    let strings = items.iter().filter_map(Value::as_str);
     let problems: Problems = match key {
-        "KNOWN_PEERS" | "PREFERRED_PEERS" => texts().filter_map(address::problem).collect(),
-        "INVARIANT_CHECKS" => invariants::problems(&texts().collect::<Vec<_>>(), keys)
+        "KNOWN_PEERS" | "PREFERRED_PEERS" => strings.filter_map(address::problem).collect(),
+        "INVARIANT_CHECKS" => invariants::problems(&strings.collect::<Vec<_>>(), keys)
             .into_iter()
             .collect(),
-        "FILTERED_G_ADDRESSES" => texts().filter_map(account_problem).collect(),
-        _ if row.kind == Kind::Operations => texts().filter_map(|text| operation_problem(text, keys)).collect(),
+        "FILTERED_G_ADDRESSES" => strings.filter_map(account_problem).collect(),
+        _ if row.kind == Kind::Operations => strings.filter_map(|name| operation_problem(name, keys)).collect(),
         _ => Problems::default(),
     };
+
     problems
         .into_vec()
         .into_iter()
@@ -148,19 +169,20 @@ fn of_strings(row: &Row, items: &[Value], keys: Keys) -> Vec<String> {
         .collect()
 }
 
-/// `readXdrEnumArray`.
+/// Checks the name of an operation type, as `readXdrEnumArray` does. A newer version may know more names.
 fn operation_problem(name: &str, keys: Keys) -> Option<String> {
-    let too_new = keys.is_before(SOROBAN) && SOROBAN_OPERATIONS.contains(&name);
-    let is_known = OPERATIONS.contains(&name) && !too_new;
-    if is_known || (!keys.is_fully_known() && reads_like_a_name(name)) {
+    let is_too_new = keys.is_before(FIRST_SOROBAN_RELEASE) && SOROBAN_OPERATIONS.contains(&name);
+    let is_known = OPERATIONS.contains(&name) && !is_too_new;
+    if is_known || (!keys.is_fully_known() && is_upper_snake_case(name)) {
         return None;
     }
+
     let upper = name.to_ascii_uppercase();
-    let near = OPERATIONS
+    let suggestion = OPERATIONS
         .iter()
         .find(|known| edit_distance(known, &upper, 2).is_some());
-    let advice = match near {
-        Some(near) if !too_new => format!("did you mean {near}?"),
+    let advice = match suggestion {
+        Some(suggestion) if !is_too_new => format!("did you mean {suggestion}?"),
         _ => "write one of its OperationType, such as PAYMENT".to_owned(),
     };
     Some(format!(
@@ -168,7 +190,7 @@ fn operation_problem(name: &str, keys: Keys) -> Option<String> {
     ))
 }
 
-/// `KeyUtils::fromStrKey<PublicKey>`.
+/// Checks an account ID, as `KeyUtils::fromStrKey<PublicKey>` does.
 fn account_problem(text: &str) -> Option<String> {
     let error = PublicKey::from_string(text).err()?;
     Some(format!(
@@ -176,10 +198,12 @@ fn account_problem(text: &str) -> Option<String> {
     ))
 }
 
-/// The file that this key makes stellar-core read at start (`ApplicationImpl::initialize`).
+/// Returns the file that this key makes stellar-core read at startup (`ApplicationImpl::initialize`).
 pub(super) fn required_file<'a>(key: &str, value: &'a Value) -> Option<&'a str> {
-    let path = value.as_str().filter(|path| !path.is_empty())?;
-    (key == "PATH_TO_PROTOCOL_23_CORRUPTION_FILE").then_some(path)
+    if key != "PATH_TO_PROTOCOL_23_CORRUPTION_FILE" {
+        return None;
+    }
+    value.as_str().filter(|path| !path.is_empty())
 }
 
 #[cfg(test)]

@@ -1,4 +1,7 @@
-//! The quorum set that the operator makes, as stellar-core's TOML.
+//! Writes a generated quorum set as stellar-core settings.
+//!
+//! A generated set is flat: it lists the public keys of a group's validators, with one threshold. The operator learns
+//! those keys from the pods, so `GroupQuorum::made`, which contains the set, is `None` while a new group is starting.
 
 use toml::{Table, Value};
 
@@ -8,20 +11,21 @@ use crate::core_config::pod_paths;
 use crate::crd::GroupQuorum;
 use crate::util::digest;
 
-/// Most validators of a generated set. The status of each StellarNode has all their keys.
+/// The maximum size of a generated set. The status of every StellarNode in the group lists all of the keys.
 pub(crate) const MAX_GENERATED_VALIDATORS: usize = 100;
 
-/// The settings of a quorum set of these validators. While there are none yet, that of a validator which trusts only
-/// itself: the rest of its config is checked with it.
+/// Returns the settings for the group's generated set.
+///
+/// Until the set exists, the result is a placeholder in which the validator trusts only itself, so that the rest of the
+/// config can be checked.
 pub(crate) fn settings(quorum: &GroupQuorum) -> Table {
-    let (keys, percent) = match &quorum.made {
-        Some(made) => (made.validators.clone(), made.threshold_percent),
-        None => (vec![SELF.to_owned()], quorum.percent()),
-    };
-    flat_settings(keys, percent)
+    match &quorum.made {
+        Some(generated) => flat_settings(generated.validators.clone(), generated.threshold_percent),
+        None => flat_settings(vec![SELF.to_owned()], quorum.percent()),
+    }
 }
 
-/// The settings of a quorum set without inner sets.
+/// Returns a flat `QUORUM_SET`, with the `FAILURE_SAFETY` and `UNSAFE_QUORUM` that make stellar-core accept it.
 pub(crate) fn flat_settings(keys: Vec<String>, percent: u8) -> Table {
     let percent = usize::from(percent);
     let set = QuorumSet {
@@ -29,34 +33,41 @@ pub(crate) fn flat_settings(keys: Vec<String>, percent: u8) -> Table {
         validators: keys,
         inner: Vec::new(),
     };
-    let tolerated = set.entry_count().saturating_sub(set.threshold);
-    let is_unsafe = tolerated == 0 || set.threshold < set.safe_threshold(ThresholdLevel::Byzantine);
-    let number = |number: usize| Value::Integer(i64::try_from(number).unwrap_or(i64::MAX));
-    let mut table = Table::from_iter([
-        ("THRESHOLD_PERCENT".to_owned(), number(percent)),
-        (
-            "VALIDATORS".to_owned(),
-            Value::Array(set.validators.into_iter().map(Value::String).collect()),
-        ),
-    ]);
-    table = Table::from_iter([("QUORUM_SET".to_owned(), Value::Table(table))]);
-    table.insert("FAILURE_SAFETY".to_owned(), number(tolerated));
+    let tolerated_failures = set.entry_count().saturating_sub(set.threshold);
+    let is_unsafe = tolerated_failures == 0 || set.threshold < set.safe_threshold(ThresholdLevel::Byzantine);
+
+    let mut quorum_set = Table::new();
+    quorum_set.insert("THRESHOLD_PERCENT".to_owned(), integer(percent));
+    quorum_set.insert("VALIDATORS".to_owned(), Value::from(set.validators));
+
+    let mut table = Table::new();
+    table.insert("QUORUM_SET".to_owned(), Value::Table(quorum_set));
+    table.insert("FAILURE_SAFETY".to_owned(), integer(tolerated_failures));
     if is_unsafe {
         table.insert("UNSAFE_QUORUM".to_owned(), Value::Boolean(true));
     }
     table
 }
 
-/// The arguments of `render-config` in the pod of a validator whose quorum set the operator makes.
-pub fn render_config_args(quorum: &GroupQuorum) -> Vec<String> {
-    let made = quorum.made.as_ref().and_then(|_| fingerprint(&settings(quorum)));
-    match made {
-        Some(made) => vec![pod_paths::QUORUM_FLAG.to_owned(), made],
-        None => vec![pod_paths::ONLY_KEY_FLAG.to_owned()],
-    }
+fn integer(number: usize) -> Value {
+    Value::Integer(i64::try_from(number).unwrap_or(i64::MAX))
 }
 
-/// Identifies the quorum set in a config, by its percentage and its validators; `None` if it has none of this form.
+/// Returns the extra arguments of `render-config` for a validator with a generated quorum set.
+///
+/// They name the set that the pod must find in its base config. Until the set exists, the pod only reports its public
+/// key.
+pub fn render_config_args(quorum: &GroupQuorum) -> Vec<String> {
+    if quorum.made.is_some()
+        && let Some(fingerprint) = fingerprint(&settings(quorum))
+    {
+        return vec![pod_paths::QUORUM_FLAG.to_owned(), fingerprint];
+    }
+
+    vec![pod_paths::ONLY_KEY_FLAG.to_owned()]
+}
+
+/// Hashes the percentage and the validators of a config's `QUORUM_SET`. Returns `None` if either is missing.
 pub(crate) fn fingerprint(config: &Table) -> Option<String> {
     let set = config.get("QUORUM_SET")?;
     let percent = set.get("THRESHOLD_PERCENT")?.as_integer()?;

@@ -1,7 +1,11 @@
-//! Parses the quorum set of a config as `Config::processConfig` does.
+//! Parses the quorum set of a config as stellar-core's `Config::processConfig` does.
 //!
-//! Parsing continues after an error where possible, so a user sees all errors at once; stellar-core stops at the first.
-//! This file has the parts that both forms share; each form has a file of its own.
+//! A quorum set is written either as an explicit `[QUORUM_SET]` (see `set`), or as `[[VALIDATORS]]` and
+//! `[[HOME_DOMAINS]]` from which stellar-core derives the set (see `validators`). Unlike stellar-core, the parser
+//! continues after an error, so that the user sees all problems at once.
+//!
+//! A whole group usually shares one text, from which each pod removes its own `[[VALIDATORS]]` entry. Outside the pod,
+//! the validator's public key is often unknown, so the parser tries the entries that could be the validator's own.
 
 pub(crate) mod generated;
 pub(crate) mod organisation;
@@ -18,12 +22,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use stellar_strkey::ed25519::PublicKey;
 use toml::{Table, Value};
 
-use super::document::substitute;
+use super::document::{get_non_empty_str, get_str, substitute};
 use super::keys::describe_value;
 use super::problems::Problems;
 use super::{base, document};
 use crate::crd::StellarNodeSpec;
-use table::{Quality, QuorumSet, ThresholdLevel};
+use table::{Quality, QuorumSet, ThresholdLevel, ValidatorEntry};
 
 /// Placeholder for the public key of a validator whose seed is not known here.
 const SELF: &str = "$self";
@@ -33,125 +37,143 @@ const SELF: &str = "$self";
 pub(crate) struct ParsedQuorum {
     pub(crate) set: Option<QuorumSet>,
     pub(crate) problems: Problems,
-    /// Whether every entry was parsed. Problems are then about the set as a whole.
-    legible: bool,
+    /// Whether each individual entry is valid. If so, any problems concern the set as a whole.
+    entries_are_valid: bool,
 }
 
-/// Parses a document as the config of the validator with this public key, or of a validator with an unknown key.
-pub(crate) fn parse_quorum(document: &Table, own: Option<&str>) -> ParsedQuorum {
-    let first = Reader::new(document, own.unwrap_or(SELF)).read();
-    if own.is_some() || first.problems.is_empty() || !first.legible {
-        return first;
+impl ParsedQuorum {
+    /// Returns the quorum set, unless it has a problem.
+    pub(super) fn into_valid_set(self) -> Option<QuorumSet> {
+        if self.problems.is_empty() { self.set } else { None }
     }
-    as_members(document).next().unwrap_or(first)
 }
 
-/// The problems of a document as the config of a node that does not vote, such as a captive core. It may lack a quorum set.
+/// Parses the quorum set of a validator. `own_key` is the validator's public key, if known.
+pub(crate) fn parse_quorum(document: &Table, own_key: Option<&str>) -> ParsedQuorum {
+    let parsed = Parser::new(document, own_key.unwrap_or(SELF)).parse();
+    if own_key.is_some() || parsed.problems.is_empty() || !parsed.entries_are_valid {
+        return parsed;
+    }
+
+    // The set fails with the validator as an extra member. It may still work if the validator is one of the entries.
+    valid_member_quorums(document).next().unwrap_or(parsed)
+}
+
+/// Returns the quorum problems in the config of a watcher, such as a captive core. A missing quorum set is not
+/// reported.
 pub(crate) fn watcher_problems(document: &Table) -> Problems {
     parse_watcher_quorum(document).problems
 }
 
 pub(super) fn parse_watcher_quorum(document: &Table) -> ParsedQuorum {
-    let mut reader = Reader::new(document, SELF);
-    reader.is_validator = false;
-    reader.read()
+    let mut parser = Parser::new(document, SELF);
+    parser.is_validator = false;
+    parser.parse()
 }
 
-/// The problems of the entries of `HOME_DOMAINS` and `VALIDATORS`, whatever set they make.
+/// Returns the problems in individual `HOME_DOMAINS` and `VALIDATORS` entries, without checking the resulting set.
 pub(super) fn entry_problems(document: &Table) -> Problems {
-    let mut reader = Reader::new(document, SELF);
-    let domains = reader.domains();
-    reader.validators(&domains);
-    reader.problems
+    let mut parser = Parser::new(document, SELF);
+    let domains = parser.parse_domains();
+    parser.parse_validators(&domains);
+    parser.problems
 }
 
 impl QuorumSet {
-    /// The quorum set that the spec gives to the validator with this public key: its own, the default of its network,
-    /// or the one that stellar-core generates. `None` if it is not a validator, or stellar-core would refuse its
-    /// config.
-    pub fn of_validator(spec: &StellarNodeSpec, own: &str) -> Option<Self> {
+    /// Returns the quorum set that the validator with this spec and public key uses, with its entries sorted.
+    ///
+    /// Returns `None` if the node is not a validator, or if stellar-core would refuse its config.
+    pub fn of_validator(spec: &StellarNodeSpec, own_key: &str) -> Option<Self> {
         let base = document::parse("the base config", &base::base_config(spec).ok()?).ok()?;
-        let ParsedQuorum { set, problems, .. } = parse_quorum(&config_for_member(&base, own), Some(own));
-        let mut set = set.filter(|_| problems.is_empty())?;
+        let mut set = parse_quorum(&config_for_member(&base, own_key), Some(own_key)).into_valid_set()?;
         set.sort();
         Some(set)
     }
 }
 
-/// Like [`parse_quorum`], for a validator with an unknown key that is probably among the listed ones, because one text
-/// serves its whole group. Of several kinds of members it is the one that tolerates the fewest failures.
+/// Like [`parse_quorum`], for a validator whose key is unknown but probably has a `[[VALIDATORS]]` entry.
+///
+/// If several entries could be the validator's, this assumes the entry whose set tolerates the fewest failures.
 pub(crate) fn parse_member_quorum(document: &Table) -> ParsedQuorum {
-    let tolerated = |consensus: &ParsedQuorum| consensus.set.as_ref().map(QuorumSet::min_failures_to_block);
-    let member = as_members(document).min_by_key(tolerated);
-    member.unwrap_or_else(|| parse_quorum(document, None))
+    valid_member_quorums(document)
+        .min_by_key(|parsed| parsed.set.as_ref().map(QuorumSet::min_failures_to_block))
+        .unwrap_or_else(|| parse_quorum(document, None))
 }
 
-/// The document as each kind of listed validator reads it, where stellar-core accepts that.
-fn as_members(document: &Table) -> impl Iterator<Item = ParsedQuorum> {
-    let as_member = move |key| Reader::new(&config_for_member(document, key), key).read();
-    let members = representative_members(document, None).map(as_member);
-    members.filter(|consensus| consensus.problems.is_empty())
+/// Parses the config as each representative member would, and returns the results that have no problems.
+fn valid_member_quorums(document: &Table) -> impl Iterator<Item = ParsedQuorum> {
+    representative_members(document, None)
+        .map(move |key| Parser::new(&config_for_member(document, key), key).parse())
+        .filter(|parsed| parsed.problems.is_empty())
 }
 
-/// One representative of each kind of listed validators in the validator's home domain; with `name`, of those with this
-/// NAME. Two validators are of one kind if only their key differs: both with or without an archive, both with or
-/// without a reference to their name.
+/// Returns the public keys of the `[[VALIDATORS]]` entries that could be the validator's own.
+///
+/// The candidates are the entries in the validator's home domain, restricted to `name` if that is given. Only two
+/// things about an entry affect the checks: whether it has an archive, and whether the config refers to it by name. To
+/// bound the work, only the first entry with each combination is returned.
 pub(crate) fn representative_members<'a>(document: &'a Table, name: Option<&'a str>) -> impl Iterator<Item = &'a str> {
-    let home = document.get("NODE_HOME_DOMAIN");
-    let mut named = BTreeSet::new();
+    let home_domain = document.get("NODE_HOME_DOMAIN");
+    let mut referenced_names = BTreeSet::new();
     for value in document.values() {
-        names_in(value, &mut named);
+        collect_name_references(value, &mut referenced_names);
     }
+
     let mut seen = BTreeSet::new();
     tables(document, "VALIDATORS")
         .into_iter()
-        .filter(move |entry| entry.get("HOME_DOMAIN") == home)
-        .filter(move |entry| name.is_none() || entry.get("NAME").and_then(Value::as_str) == name)
+        .filter(move |entry| entry.get("HOME_DOMAIN") == home_domain)
+        .filter(move |entry| name.is_none() || get_str(entry, "NAME") == name)
         .filter_map(move |entry| {
-            let text = |key: &str| entry.get(key).and_then(Value::as_str);
-            let has_archive = text("HISTORY").is_some_and(|text| !text.is_empty());
-            let is_named = text("NAME").is_some_and(|name| named.contains(name));
-            text("PUBLIC_KEY").filter(|_| seen.insert((has_archive, is_named)))
+            let key = get_str(entry, "PUBLIC_KEY")?;
+            let has_archive = get_non_empty_str(entry, "HISTORY").is_some();
+            let is_referenced = get_str(entry, "NAME").is_some_and(|name| referenced_names.contains(name));
+            let is_first_of_its_kind = seen.insert((has_archive, is_referenced));
+            is_first_of_its_kind.then_some(key)
         })
 }
 
-/// One representative of each kind of listed home domains. The kind is the quality and the number of validators, up to
-/// the three that a high quality needs.
+/// Returns the home domains to try for a validator that has none: the first with each combination of quality and size.
+///
+/// Sizes above three count as three, which is the most that any quality requires.
 pub(crate) fn representative_domains(document: &Table) -> impl Iterator<Item = &str> {
     let mut sizes: BTreeMap<&str, usize> = BTreeMap::new();
     for entry in tables(document, "VALIDATORS") {
-        if let Some(home) = entry.get("HOME_DOMAIN").and_then(Value::as_str) {
-            *sizes.entry(home).or_default() += 1;
+        if let Some(home_domain) = entry.get("HOME_DOMAIN").and_then(Value::as_str) {
+            *sizes.entry(home_domain).or_default() += 1;
         }
     }
+
     let mut seen = BTreeSet::new();
     tables(document, "HOME_DOMAINS").into_iter().filter_map(move |entry| {
         let domain = entry.get("HOME_DOMAIN")?.as_str()?;
         let quality = entry.get("QUALITY").and_then(Value::as_str).and_then(Quality::parse);
         let size = sizes.get(domain).copied().unwrap_or_default().min(3);
-        seen.insert((quality, size)).then_some(domain)
+        let is_first_of_its_kind = seen.insert((quality, size));
+        is_first_of_its_kind.then_some(domain)
     })
 }
 
-/// The names in strings of the form `$name`.
-fn names_in<'a>(value: &'a Value, names: &mut BTreeSet<&'a str>) {
+/// Collects the names in strings of the form `$name`.
+fn collect_name_references<'a>(value: &'a Value, names: &mut BTreeSet<&'a str>) {
     match value {
         Value::String(text) => names.extend(text.strip_prefix('$')),
-        Value::Array(items) => items.iter().for_each(|item| names_in(item, names)),
-        Value::Table(table) => table.values().for_each(|value| names_in(value, names)),
+        Value::Array(items) => items.iter().for_each(|item| collect_name_references(item, names)),
+        Value::Table(table) => table.values().for_each(|value| collect_name_references(value, names)),
         Value::Integer(_) | Value::Float(_) | Value::Boolean(_) | Value::Datetime(_) => {}
     }
 }
 
-/// The document in the pod of the validator with this key: without its own `[[VALIDATORS]]` entry, which stellar-core
-/// adds itself and refuses as a duplicate (stellar-core issue 5176), and with the key in place of the name in that
-/// entry.
-pub(crate) fn config_for_member(document: &Table, own: &str) -> Table {
+/// Adapts a shared config to the validator with this public key.
+///
+/// The validator's own `[[VALIDATORS]]` entry is removed, because stellar-core adds the validator itself and would
+/// refuse the duplicate (stellar-core issue 5176). References to that entry's `$name` are replaced with the key.
+pub(crate) fn config_for_member(document: &Table, own_key: &str) -> Table {
     let mut document = document.clone();
     let mut name = None;
     if let Some(Value::Array(entries)) = document.get_mut("VALIDATORS") {
         entries.retain(|entry| {
-            let is_own = entry.get("PUBLIC_KEY").and_then(Value::as_str) == Some(own);
+            let is_own = entry.get("PUBLIC_KEY").and_then(Value::as_str) == Some(own_key);
             if is_own {
                 name = entry.get("NAME").and_then(Value::as_str).map(str::to_owned);
             }
@@ -161,32 +183,25 @@ pub(crate) fn config_for_member(document: &Table, own: &str) -> Table {
             document.remove("VALIDATORS");
         }
     }
+
     if let Some(name) = name {
-        substitute(&mut document, &format!("${name}"), own);
+        substitute(&mut document, &format!("${name}"), own_key);
     }
     document
 }
 
-/// Whether any string of the document equals `text`.
-pub(crate) fn contains_string(document: &Table, text: &str) -> bool {
-    fn inside(value: &Value, text: &str) -> bool {
-        match value {
-            Value::String(string) => string == text,
-            Value::Array(items) => items.iter().any(|item| inside(item, text)),
-            Value::Table(table) => contains_string(table, text),
-            Value::Integer(_) | Value::Float(_) | Value::Boolean(_) | Value::Datetime(_) => false,
-        }
-    }
-    document.values().any(|value| inside(value, text))
+/// Returns `true` if any string value in the config equals `text`.
+pub(crate) fn contains_string(config: &Table, text: &str) -> bool {
+    document::any_string(config, &|string| string == text)
 }
 
-/// The tables of an array of tables; none if the key is absent or of another type.
+/// Returns the entries of the array of tables `[[key]]`, or none if the key is absent or has another type.
 pub(super) fn tables<'a>(document: &'a Table, key: &str) -> Vec<&'a Table> {
     let items = document.get(key).and_then(Value::as_array);
     items.into_iter().flatten().filter_map(Value::as_table).collect()
 }
 
-/// Names of public keys (`VALIDATOR_NAMES`).
+/// The names that the config has given to public keys, like stellar-core's `VALIDATOR_NAMES`.
 #[derive(Clone, Debug, Default)]
 struct Names {
     by_key: BTreeMap<String, String>,
@@ -200,7 +215,7 @@ impl Names {
         self.by_name.get(name).map(String::as_str)
     }
 
-    /// `addValidatorName`.
+    /// Names a key, as `addValidatorName` does. Fails if the name or the key is already in use.
     fn add(&mut self, key: &str, name: &str) -> Result<(), String> {
         if self.key_of(name).is_some() {
             return Err(format!(
@@ -210,6 +225,7 @@ impl Names {
         if let Some(other) = self.by_key.get(key) {
             return Err(format!("{key} is named twice, {other:?} and {name:?}: keep one"));
         }
+
         self.by_key.insert(key.to_owned(), name.to_owned());
         self.by_name.insert(name.to_owned(), key.to_owned());
         self.order.push(key.to_owned());
@@ -226,64 +242,78 @@ impl Names {
     }
 }
 
-struct Reader<'a> {
+/// Parses the quorum settings of one config and collects their problems.
+///
+/// A `location` argument is the part of the config that an error message should name.
+struct Parser<'a> {
     document: &'a Table,
-    own: &'a str,
+    own_key: &'a str,
     is_validator: bool,
     names: Names,
     problems: Problems,
 }
 
-impl<'a> Reader<'a> {
-    fn new(document: &'a Table, own: &'a str) -> Self {
+impl<'a> Parser<'a> {
+    fn new(document: &'a Table, own_key: &'a str) -> Self {
         Self {
             document,
-            own,
+            own_key,
             is_validator: true,
             names: Names::default(),
             problems: Problems::default(),
         }
     }
 
-    fn read(mut self) -> ParsedQuorum {
+    fn parse(mut self) -> ParsedQuorum {
         for text in self.strings("NODE_NAMES") {
-            self.node_id("NODE_NAMES", text);
+            self.parse_node_id("NODE_NAMES", text);
         }
-        if contains_string(self.document, "$self") && !self.names.by_key.contains_key(self.own) {
-            // The alias that `render` adds after the seed.
-            let named = self.names.add(self.own, "self");
-            self.note(named);
+        // `render` defines the name "self" after the seed if the config uses it.
+        if contains_string(self.document, SELF)
+            && !self.names.by_key.contains_key(self.own_key)
+            && let Err(problem) = self.names.add(self.own_key, "self")
+        {
+            self.problems.push(problem);
         }
-        let domains = self.domains();
-        let mut entries = self.validators(&domains);
-        let has_set = self.document.contains_key("QUORUM_SET");
-        if self.is_validator && !(entries.is_empty() && has_set) {
+
+        let domains = self.parse_domains();
+        let mut entries = self.parse_validators(&domains);
+        let has_explicit_set = self.document.contains_key("QUORUM_SET");
+        let has_only_explicit_set = has_explicit_set && entries.is_empty();
+        if self.is_validator && !has_only_explicit_set {
             self.add_self(&mut entries, &domains);
         }
+
         for key in ["PREFERRED_PEER_KEYS", "SURVEYOR_KEYS"] {
             for text in self.strings(key) {
-                self.node_id(key, text);
+                self.parse_node_id(key, text);
             }
         }
-        let legible = self.problems.is_empty();
-        let listed = !entries.is_empty();
-        if !self.is_validator && (!legible || !(listed || has_set)) {
-            return ParsedQuorum {
-                set: None,
-                problems: self.problems,
-                legible,
-            };
-        }
-        let generated = if listed {
-            QuorumSet::generate(&entries)
+
+        let entries_are_valid = self.problems.is_empty();
+        let has_quorum_settings = has_explicit_set || !entries.is_empty();
+        let set = if self.is_validator || (entries_are_valid && has_quorum_settings) {
+            self.build_set(&entries)
         } else {
-            Ok(QuorumSet::default())
+            None
         };
-        let generated = generated.map_err(|problem| self.problems.push(problem)).ok();
+
+        ParsedQuorum {
+            set,
+            problems: self.problems,
+            entries_are_valid,
+        }
+    }
+
+    /// Builds and validates the quorum set. An explicit `[QUORUM_SET]` takes precedence over the set derived from
+    /// `entries`.
+    fn build_set(&mut self, entries: &[ValidatorEntry]) -> Option<QuorumSet> {
+        let derived = self.derive_set(entries);
+
         let (set, level) = match self.document.get("QUORUM_SET") {
             Some(table) => {
-                let set = self.quorum_set("QUORUM_SET", table, 0);
-                if listed && !self.is_unsafe() && set != generated {
+                let set = self.parse_explicit_set("QUORUM_SET", table, 0);
+                if !entries.is_empty() && !self.allows_unsafe_quorum() && set != derived {
                     self.problems.push(
                         "QUORUM_SET and VALIDATORS are both given and differ: keep one of them, or set \
                          UNSAFE_QUORUM=true"
@@ -293,91 +323,103 @@ impl<'a> Reader<'a> {
                 (set, ThresholdLevel::Byzantine)
             }
             None => {
-                self.check_generated(&entries, generated.as_ref());
-                let homes: BTreeSet<&str> = entries.iter().map(|entry| entry.home_domain.as_str()).collect();
-                let level = if homes.len() > 1 {
+                self.check_derived_set(entries, derived.as_ref());
+                let home_domains: BTreeSet<&str> = entries.iter().map(|entry| entry.home_domain.as_str()).collect();
+                let level = if home_domains.len() > 1 {
                     ThresholdLevel::Byzantine
                 } else {
                     ThresholdLevel::SimpleMajority
                 };
-                (generated, level)
+                (derived, level)
             }
         };
+
         if self.problems.is_empty()
             && let Some(set) = &set
         {
             self.validate(set, level);
         }
-        ParsedQuorum {
-            set,
-            problems: self.problems,
-            legible,
+        set
+    }
+
+    fn derive_set(&mut self, entries: &[ValidatorEntry]) -> Option<QuorumSet> {
+        if entries.is_empty() {
+            return Some(QuorumSet::default());
+        }
+
+        match QuorumSet::generate(entries) {
+            Ok(set) => Some(set),
+            Err(problem) => {
+                self.problems.push(problem);
+                None
+            }
         }
     }
 
-    fn note(&mut self, result: Result<(), String>) {
-        if let Err(problem) = result {
-            self.problems.push(problem);
+    fn define_name(&mut self, location: &str, key: &str, name: &str) {
+        if let Err(problem) = self.names.add(key, name) {
+            self.problems.push(format!("{location}: {problem}"));
         }
     }
 
-    fn is_unsafe(&self) -> bool {
-        self.document
-            .get("UNSAFE_QUORUM")
-            .and_then(Value::as_bool)
-            .unwrap_or(false)
+    fn allows_unsafe_quorum(&self) -> bool {
+        document::is_enabled(self.document, "UNSAFE_QUORUM")
     }
 
-    /// The strings of an array. The check of types reports other elements.
+    /// Returns the strings in an array. Other elements are skipped, because the per-key checks report them.
     fn strings(&self, key: &str) -> Vec<&'a str> {
         let items = self.document.get(key).and_then(Value::as_array);
         items.into_iter().flatten().filter_map(Value::as_str).collect()
     }
 
-    /// `parseNodeID`: `G…`, `G… name` or `$name`.
-    fn node_id(&mut self, place: &str, text: &str) -> Option<String> {
+    /// Resolves `G…`, `G… name` or `$name` to a public key, as `parseNodeID` does. The second form also defines the
+    /// name.
+    fn parse_node_id(&mut self, location: &str, text: &str) -> Option<String> {
         if let Some(name) = text.strip_prefix('$') {
             if name == "self" {
-                return Some(self.own.to_owned());
+                return Some(self.own_key.to_owned());
             }
             let key = self.names.key_of(name).map(str::to_owned);
             if key.is_none() {
                 self.problems.push(format!(
-                    "{place}: no validator has the name {name:?}: define it before, as \"G… {name}\" in NODE_NAMES, or write \
+                    "{location}: no validator has the name {name:?}: define it before, as \"G… {name}\" in NODE_NAMES, or write \
                      the public key"
                 ));
             }
             return key;
         }
+
         let mut words = text.split_ascii_whitespace();
         let key = words.next().unwrap_or_default();
         if let Some(problem) = key_problem(key) {
-            self.problems.push(format!("{place}: {problem}"));
+            self.problems.push(format!("{location}: {problem}"));
             return None;
         }
         if let Some(name) = words.next() {
-            let named = self.names.add(key, name);
-            self.note(named.map_err(|problem| format!("{place}: {problem}")));
+            self.define_name(location, key, name);
         }
         Some(key.to_owned())
     }
 
-    fn wrong_type(&mut self, place: &str, key: &str, value: &Value) {
+    fn report_wrong_type(&mut self, location: &str, key: &str, value: &Value) {
         self.problems.push(format!(
-            "{place}: {key} is {}: write a string in double quotes",
+            "{location}: {key} is {}: write a string in double quotes",
             describe_value(value)
         ));
     }
 
-    /// Reports a key in the wrong place; usually a top-level key after a table.
-    fn unknown_key(&mut self, place: &str, key: &str, known: &str) {
+    /// Reports a key that does not belong in a table. Usually it is a top-level key that was written below the table.
+    fn report_unknown_key(&mut self, location: &str, key: &str, allowed: &str) {
         self.problems.push(if super::keys::is_known(key) {
-            format!("{key} comes after {place} and so belongs to it: move it above the first line that starts with '['")
+            format!(
+                "{key} comes after {location} and so belongs to it: move it above the first line that starts with '['"
+            )
         } else {
-            format!("{place} has no key {key:?}: it takes {known}")
+            format!("{location} has no key {key:?}: it takes {allowed}")
         });
     }
 
+    /// Returns the entries of `[[key]]`, and reports a value of any other type.
     fn table_array(&mut self, key: &str) -> Vec<&'a Table> {
         match self.document.get(key) {
             None => Vec::new(),
@@ -395,7 +437,7 @@ impl<'a> Reader<'a> {
     }
 }
 
-/// The problem of a public key, or `None`.
+/// Returns an error message unless `key` is a valid public key. A secret seed is not quoted.
 fn key_problem(key: &str) -> Option<String> {
     if key.starts_with('S') && key.len() == 56 {
         return Some("this is a secret seed and not a public key (G…): remove it, and create a new seed".to_owned());

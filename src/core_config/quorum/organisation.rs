@@ -1,28 +1,32 @@
-//! The validators that a spec counts as its own organisation: the `[[VALIDATORS]]` of its home domain.
+//! Finds the members of a validator's organisation: the `[[VALIDATORS]]` in its quorum set that share its home domain.
 
 use std::collections::BTreeMap;
 
-use toml::Value;
-
 use super::{key_problem, tables};
-use crate::core_config::document;
+use crate::core_config::document::{self, get_str};
 use crate::crd::ValidatorConfig;
 
-/// The `NAME` of each validator of an organisation, by its public key. The validator itself may be among them.
+/// Maps the public key of each organisation member to its `NAME`. The validator itself may be included.
 pub(crate) type Members = BTreeMap<String, String>;
 
-/// Empty for a validator without a home domain, and for a quorum set that cannot be parsed.
+/// Returns the organisation's members. The result is empty without a home domain or a readable `quorumSet`.
 pub(crate) fn members(config: &ValidatorConfig) -> Members {
-    let (Some(home), Some(text)) = (&config.home_domain, &config.quorum_set) else {
+    let (Some(home_domain), Some(text)) = (&config.home_domain, &config.quorum_set) else {
         return Members::new();
     };
     let document = document::parse_untrusted("quorumSet", text).unwrap_or_default();
-    let entries = tables(&document, "VALIDATORS").into_iter().filter_map(|entry| {
-        let text = |field: &str| entry.get(field).and_then(Value::as_str);
-        let key = text("PUBLIC_KEY").filter(|key| text("HOME_DOMAIN") == Some(home) && key_problem(key).is_none())?;
-        Some((key.to_owned(), text("NAME").unwrap_or_default().to_owned()))
-    });
-    entries.collect()
+
+    let mut members = Members::new();
+    for entry in tables(&document, "VALIDATORS") {
+        if get_str(entry, "HOME_DOMAIN") == Some(home_domain)
+            && let Some(key) = get_str(entry, "PUBLIC_KEY")
+            && key_problem(key).is_none()
+        {
+            let name = get_str(entry, "NAME").unwrap_or_default();
+            members.insert(key.to_owned(), name.to_owned());
+        }
+    }
+    members
 }
 
 #[cfg(test)]

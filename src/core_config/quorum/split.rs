@@ -1,49 +1,60 @@
-//! Finds out whether a network can split: whether two sets of its validators, without a common one, could each go on
-//! without the other, with different ledgers.
+//! Checks quorum intersection by brute force.
+//!
+//! If a network has two quorums with no validator in common, each can close ledgers without the other, and the network
+//! can fork. This module tries every way to divide the validators into two sides, and looks for a quorum on each side.
 
 use std::collections::BTreeSet;
 
 use super::table::QuorumSet;
 
-/// Most validators that are judged: the time doubles with each.
-const MOST: usize = 12;
+/// The largest network to check. Each further validator doubles the time.
+const MAX_VALIDATORS: usize = 12;
 
-/// Two quorums without a common validator, by public key; `None` if there are none, or too many validators to judge.
+/// Returns the public keys of two disjoint quorums, or `None` if there are none or the network is too large to check.
 ///
-/// A quorum satisfies the quorum set of each of its members. A validator without an entry in `sets` is in none.
+/// `sets` pairs each validator's public key with its quorum set. A quorum must satisfy the set of each of its members,
+/// so a validator that is missing from `sets` belongs to no quorum.
 pub(crate) fn find_disjoint_quorums<'a>(
     sets: &[(&'a str, &QuorumSet)],
 ) -> Option<(BTreeSet<&'a str>, BTreeSet<&'a str>)> {
-    if sets.len() > MOST {
+    if sets.len() > MAX_VALIDATORS {
         return None;
     }
-    let others = sets.len().saturating_sub(1);
-    // The last validator is never on the first side: the other half of the choices swaps the two sides.
-    (1..1_usize << others).find_map(|choice| {
-        let is_chosen = |index: usize| choice >> index & 1 == 1;
-        let side = |first: bool| largest_quorum(sets, |index| is_chosen(index) == first);
-        Some((side(true)?, side(false)?))
+
+    // Each bit of the mask puts one validator on the first side. The last validator always stays on the second side,
+    // because the remaining masks would only swap the sides.
+    let mask_count = 1_usize << sets.len().saturating_sub(1);
+    (1..mask_count).find_map(|mask| {
+        let first = largest_quorum(sets, mask)?;
+        let second = largest_quorum(sets, !mask)?;
+        Some((first, second))
     })
 }
 
-/// The largest quorum among some of the validators.
-fn largest_quorum<'a>(sets: &[(&'a str, &QuorumSet)], among: impl Fn(usize) -> bool) -> Option<BTreeSet<&'a str>> {
-    let mut inside: Vec<bool> = (0..sets.len()).map(among).collect();
-    loop {
-        let outside: BTreeSet<&str> = sets
+/// Returns the largest quorum among the validators whose bits are set in `mask`.
+fn largest_quorum<'a>(sets: &[(&'a str, &QuorumSet)], mask: usize) -> Option<BTreeSet<&'a str>> {
+    let mut candidates = Vec::with_capacity(sets.len());
+    for (index, validator) in sets.iter().enumerate() {
+        if mask & (1 << index) != 0 {
+            candidates.push(*validator);
+        }
+    }
+
+    // Drop the candidates whose quorum set the others cannot satisfy, until only a quorum is left.
+    while !candidates.is_empty() {
+        let absent: BTreeSet<&str> = sets
             .iter()
             .flat_map(|(_, set)| set.keys())
-            .filter(|key| !sets.iter().zip(&inside).any(|((own, _), inside)| *inside && own == key))
+            .filter(|key| !candidates.iter().any(|(candidate, _)| candidate == key))
             .collect();
-        let fails = |index: &usize| inside[*index] && sets[*index].1.is_blocked_by(&outside);
-        let Some(failed) = (0..sets.len()).find(fails) else {
-            break;
+
+        let Some(unsatisfied) = candidates.iter().position(|(_, set)| set.is_blocked_by(&absent)) else {
+            return Some(candidates.iter().map(|(key, _)| *key).collect());
         };
-        inside[failed] = false;
+        candidates.remove(unsatisfied);
     }
-    let members = sets.iter().zip(&inside).filter(|(_, inside)| **inside);
-    let quorum: BTreeSet<&str> = members.map(|((key, _), _)| *key).collect();
-    (!quorum.is_empty()).then_some(quorum)
+
+    None
 }
 
 #[cfg(test)]

@@ -1,25 +1,28 @@
-//! Quorum sets: thresholds, the failures that they tolerate, and their generation from a list of validators.
+//! The arithmetic of quorum sets: thresholds, tolerated failures, and deriving a set from a list of validators.
 //!
-//! Independent of TOML. Sources: `Config.cpp`, `src/scp/LocalNode.cpp`, `src/scp/QuorumSetUtils.cpp`.
+//! The *entries* of a set are its validators and its inner sets. A set is *blocked* when so many entries have failed
+//! that the rest cannot reach the threshold. The C++ names in comments are from stellar-core's `Config.cpp`,
+//! `LocalNode.cpp` and `QuorumSetUtils.cpp`.
 
 use std::collections::BTreeSet;
 
-/// Deepest nesting; 0 is a flat set (`QuorumSetUtils.cpp`, `MAXIMUM_QUORUM_NESTING_LEVEL`).
+/// stellar-core's `MAXIMUM_QUORUM_NESTING_LEVEL`. A flat set has depth 0.
 pub(crate) const MAX_NESTING_DEPTH: usize = 4;
-/// Most validators in one quorum set (`QuorumSetSanityChecker`).
-const MOST: usize = 1000;
+/// The maximum number of validators in a quorum set (`QuorumSetSanityChecker`).
+const MAX_VALIDATORS: usize = 1000;
 
 /// A quorum set: `threshold` of its validators and inner sets must agree.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct QuorumSet {
     /// Number of entries that must agree.
     pub(crate) threshold: usize,
+    /// The validators' public keys.
     pub(crate) validators: Vec<String>,
     /// Inner sets, which count as one entry each.
     pub(crate) inner: Vec<Self>,
 }
 
-/// The failures that a set must tolerate (`ValidationThresholdLevels`).
+/// How many of a set's n entries must agree for the set to be safe (`ValidationThresholdLevels`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ThresholdLevel {
     /// More than half, for a set without inner sets.
@@ -29,16 +32,16 @@ pub(crate) enum ThresholdLevel {
     All,
 }
 
-/// Trust in a validator (`kQualities`).
+/// How much a validator is trusted (`kQualities`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Quality {
-    /// No weight in leader election.
+    /// Has no weight in leader election.
     Low,
-    /// One entry of its level.
+    /// Has no special requirements.
     Medium,
-    /// At least three validators per home domain, each with an archive.
+    /// Requires at least three validators in the home domain, each with an archive.
     High,
-    /// As high, and the quorum needs every such home domain.
+    /// Like `High`, but every such home domain must agree.
     Critical,
 }
 
@@ -54,13 +57,13 @@ impl Quality {
         }
     }
 
-    /// Whether its home domain needs three validators, each with an archive.
+    /// Returns `true` for the qualities that require three validators in the home domain, each with an archive.
     pub(crate) fn is_high(self) -> bool {
         self >= Self::High
     }
 }
 
-/// One validator of the list that a set is generated from.
+/// A parsed `[[VALIDATORS]]` entry.
 #[derive(Clone, Debug)]
 pub(crate) struct ValidatorEntry {
     pub(crate) name: String,
@@ -71,22 +74,22 @@ pub(crate) struct ValidatorEntry {
 }
 
 impl QuorumSet {
-    /// Number of validators and inner sets of the top level.
+    /// Returns the number of validators and inner sets at the top level.
     pub(crate) fn entry_count(&self) -> usize {
         self.validators.len() + self.inner.len()
     }
 
-    /// The threshold of so many entries, at least one, with this `THRESHOLD_PERCENT` (`loadQset`).
+    /// Converts a `THRESHOLD_PERCENT` into a number of entries, rounded up and at least one (`loadQset`).
     pub(crate) fn threshold(entries: usize, percent: usize) -> usize {
         1 + (entries * percent).saturating_sub(1) / 100
     }
 
-    /// Whether so many entries are a quorum without one of them.
+    /// Returns `true` if a set of this size and percentage still reaches its threshold with one entry down.
     pub(crate) fn can_spare_one(entries: usize, percent: u8) -> bool {
         Self::threshold(entries, percent.into()) < entries
     }
 
-    /// The smallest safe threshold (`computeDefaultThreshold`).
+    /// Returns the smallest safe threshold (`computeDefaultThreshold`).
     pub(crate) fn safe_threshold(&self, level: ThresholdLevel) -> usize {
         let entries = self.entry_count();
         match level {
@@ -97,52 +100,59 @@ impl QuorumSet {
         }
     }
 
-    /// The smallest number of validators whose failure stops this set (`LocalNode::findClosestVBlocking`).
+    /// Returns how many entries must fail to block this set.
+    fn entries_to_block(&self) -> usize {
+        (self.entry_count() + 1).saturating_sub(self.threshold)
+    }
+
+    /// Returns the smallest number of validators whose failure blocks this set (`LocalNode::findClosestVBlocking`).
     pub(crate) fn min_failures_to_block(&self) -> usize {
         self.min_further_failures_to_block(&BTreeSet::new())
     }
 
-    /// The smallest number of further failures that stops this set, after these; 0 if it has stopped.
+    /// Returns how many validators must fail in addition to `failed` to block this set. Zero means it is already
+    /// blocked.
     pub(crate) fn min_further_failures_to_block(&self, failed: &BTreeSet<&str>) -> usize {
-        let needed = (self.entry_count() + 1).saturating_sub(self.threshold);
-        let inner = self.inner.iter().map(|set| set.min_further_failures_to_block(failed));
-        let mut costs: Vec<usize> = inner.collect();
-        costs.extend(
-            self.validators
-                .iter()
-                .map(|key| usize::from(!failed.contains(key.as_str()))),
-        );
+        // The cost of an entry is the number of further failures that take it down. The cheapest entries decide.
+        let inner_costs = self.inner.iter().map(|set| set.min_further_failures_to_block(failed));
+        let validator_costs = self
+            .validators
+            .iter()
+            .map(|key| usize::from(!failed.contains(key.as_str())));
+        let mut costs: Vec<usize> = inner_costs.chain(validator_costs).collect();
+
         costs.sort_unstable();
-        costs.iter().take(needed).sum()
+        costs.iter().take(self.entries_to_block()).sum()
     }
 
-    /// The number of entries of the top level that can still agree after these failures.
+    /// Returns the number of top-level entries that can still agree without the `failed` validators.
     pub(crate) fn remaining_entries(&self, failed: &BTreeSet<&str>) -> usize {
         let validators = self.validators.iter().filter(|key| !failed.contains(key.as_str()));
         validators.count() + self.inner.iter().filter(|set| !set.is_blocked_by(failed)).count()
     }
 
-    /// Whether these validators together can stop this set (`LocalNode::isVBlocking`).
+    /// Returns `true` if the failure of these validators blocks this set (`LocalNode::isVBlocking`).
     pub fn is_blocked_by(&self, keys: &BTreeSet<&str>) -> bool {
         if self.threshold == 0 {
             return false;
         }
-        let needed = (self.entry_count() + 1).saturating_sub(self.threshold);
-        let blocked = self.validators.iter().filter(|key| keys.contains(key.as_str())).count()
-            + self.inner.iter().filter(|set| set.is_blocked_by(keys)).count();
-        blocked >= needed
+
+        let failed_validators = self.validators.iter().filter(|key| keys.contains(key.as_str())).count();
+        let blocked_inner_sets = self.inner.iter().filter(|set| set.is_blocked_by(keys)).count();
+        failed_validators + blocked_inner_sets >= self.entries_to_block()
     }
 
-    /// The validators that this set cannot lose after these failures: without any one of them it stops. All that are
-    /// left, if it has stopped.
+    /// Returns each validator whose failure, in addition to `failed`, would block this set.
+    ///
+    /// If the set is already blocked, all of its remaining validators are critical.
     pub(crate) fn critical_validators(&self, failed: &BTreeSet<&str>) -> BTreeSet<&str> {
-        let mut found = BTreeSet::new();
-        self.add_critical(failed, self.is_blocked_by(failed), &mut found);
-        found
+        let mut critical = BTreeSet::new();
+        self.collect_critical(failed, self.is_blocked_by(failed), &mut critical);
+        critical
     }
 
-    fn add_critical<'a>(&'a self, failed: &BTreeSet<&str>, has_stopped: bool, found: &mut BTreeSet<&'a str>) {
-        let left: Vec<&String> = self
+    fn collect_critical<'a>(&'a self, failed: &BTreeSet<&str>, is_blocked: bool, critical: &mut BTreeSet<&'a str>) {
+        let validators: Vec<&String> = self
             .validators
             .iter()
             .filter(|key| !failed.contains(key.as_str()))
@@ -150,13 +160,17 @@ impl QuorumSet {
         let inner: Vec<&Self> = self
             .inner
             .iter()
-            .filter(|set| has_stopped || !set.is_blocked_by(failed))
+            .filter(|set| is_blocked || !set.is_blocked_by(failed))
             .collect();
-        if has_stopped || left.len() + inner.len() <= self.threshold {
-            found.extend(left.into_iter().map(String::as_str));
-            inner
-                .into_iter()
-                .for_each(|set| set.add_critical(failed, has_stopped, found));
+
+        let can_spare_an_entry = !is_blocked && validators.len() + inner.len() > self.threshold;
+        if can_spare_an_entry {
+            return;
+        }
+
+        critical.extend(validators.into_iter().map(String::as_str));
+        for set in inner {
+            set.collect_critical(failed, is_blocked, critical);
         }
     }
 
@@ -167,29 +181,34 @@ impl QuorumSet {
         self.inner.sort();
     }
 
-    /// All public keys, with repetitions.
+    /// Returns the public keys at all depths, including duplicates.
     pub(crate) fn keys(&self) -> Vec<&str> {
         let mut keys: Vec<&str> = self.validators.iter().map(String::as_str).collect();
         keys.extend(self.inner.iter().flat_map(Self::keys));
         keys
     }
 
-    /// The reason why the set is not sane (`QuorumSetSanityChecker::checkSanity`), or `None`.
-    pub(crate) fn sanity_problem(&self, safe: bool) -> Option<String> {
+    /// Returns the first structural problem, as `QuorumSetSanityChecker::checkSanity` does.
+    ///
+    /// With `require_majority`, each inner set must need more than half of its entries.
+    pub(crate) fn sanity_problem(&self, require_majority: bool) -> Option<String> {
         let mut seen = BTreeSet::new();
-        if let Some(twice) = self.keys().into_iter().find(|key| !seen.insert(*key)) {
-            return Some(format!("{twice} is in the quorum set twice: name each validator once"));
-        }
-        if seen.len() > MOST {
+        if let Some(duplicate) = self.keys().into_iter().find(|key| !seen.insert(*key)) {
             return Some(format!(
-                "the quorum set has {} validators: stellar-core takes at most {MOST}",
+                "{duplicate} is in the quorum set twice: name each validator once"
+            ));
+        }
+        if seen.len() > MAX_VALIDATORS {
+            return Some(format!(
+                "the quorum set has {} validators: stellar-core takes at most {MAX_VALIDATORS}",
                 seen.len()
             ));
         }
-        self.insane_level(safe, 0)
+
+        self.threshold_problem(require_majority, 0)
     }
 
-    fn insane_level(&self, safe: bool, depth: usize) -> Option<String> {
+    fn threshold_problem(&self, require_majority: bool, depth: usize) -> Option<String> {
         let entries = self.entry_count();
         if depth > MAX_NESTING_DEPTH {
             return Some(format!(
@@ -200,17 +219,20 @@ impl QuorumSet {
             return Some(format!("a threshold is {} of {entries}", self.threshold));
         }
         // The threshold of the outer set has a stricter rule with its own message (`validateConfig`).
-        if safe && depth > 0 && 2 * self.threshold < entries + 1 {
+        if require_majority && depth > 0 && 2 * self.threshold < entries + 1 {
             return Some(format!(
                 "an inner quorum set needs only {} of its {entries} entries: raise its THRESHOLD_PERCENT to 51 or more, or \
                  set UNSAFE_QUORUM=true",
                 self.threshold
             ));
         }
-        self.inner.iter().find_map(|set| set.insane_level(safe, depth + 1))
+
+        self.inner
+            .iter()
+            .find_map(|set| set.threshold_problem(require_majority, depth + 1))
     }
 
-    /// The set that stellar-core generates from a list of validators (`generateQuorumSet`), or the problem of the list.
+    /// Derives a quorum set from `[[VALIDATORS]]` entries, as `generateQuorumSet` does.
     pub(crate) fn generate(entries: &[ValidatorEntry]) -> Result<Self, String> {
         let mut sorted: Vec<&ValidatorEntry> = entries.iter().collect();
         sorted.sort_by(|a, b| {
@@ -218,13 +240,16 @@ impl QuorumSet {
                 .cmp(&a.quality)
                 .then_with(|| a.home_domain.cmp(&b.home_domain))
         });
+
         let mut set = Self::generate_level(&sorted, Quality::Critical)?;
         set.normalize();
         Ok(set)
     }
 
-    /// `generateQuorumSetHelper`: the home domains of one quality as entries, and all lower ones together as one more
-    /// entry.
+    /// Builds the set for one quality from `entries`, which are sorted by descending quality and then by home domain.
+    ///
+    /// Each home domain of that quality becomes an inner set. All lower qualities together form one more inner set
+    /// (`generateQuorumSetHelper`).
     fn generate_level(mut entries: &[&ValidatorEntry], quality: Quality) -> Result<Self, String> {
         let mut set = Self::default();
         while let Some(first) = entries.first().filter(|entry| entry.quality == quality) {
@@ -233,6 +258,7 @@ impl QuorumSet {
                 .take_while(|entry| entry.home_domain == first.home_domain)
                 .count();
             let (domain, rest) = entries.split_at(count);
+
             if let Some(other) = domain.iter().find(|entry| entry.quality != quality) {
                 return Err(format!(
                     "VALIDATORS {:?} and {:?} are of one home domain and must have the same QUALITY",
@@ -246,6 +272,7 @@ impl QuorumSet {
                     first.home_domain
                 ));
             }
+
             let mut inner = Self {
                 validators: domain.iter().map(|entry| entry.key.clone()).collect(),
                 ..Self::default()
@@ -254,9 +281,11 @@ impl QuorumSet {
             set.inner.push(inner);
             entries = rest;
         }
+
         if let Some(next) = entries.first() {
             set.inner.push(Self::generate_level(entries, next.quality)?);
         }
+
         let level = if quality == Quality::Critical {
             ThresholdLevel::All
         } else {
@@ -266,8 +295,7 @@ impl QuorumSet {
         Ok(set)
     }
 
-    /// `normalizeQSet`: replaces an inner set of one validator by that validator, and a set of one inner set by that
-    /// set.
+    /// Removes needless nesting, as `normalizeQSet` does. A set with a single entry is replaced with that entry.
     fn normalize(&mut self) {
         for mut inner in std::mem::take(&mut self.inner) {
             inner.normalize();
@@ -276,6 +304,7 @@ impl QuorumSet {
                 _ => self.inner.push(inner),
             }
         }
+
         if self.threshold == 1
             && self.validators.is_empty()
             && self.inner.len() == 1

@@ -1,4 +1,4 @@
-//! The failures that a validator's quorum set tolerates, in total and while one member is down.
+//! Tells the user how many failures a quorum set tolerates, both normally and while one of its validators restarts.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -16,24 +16,28 @@ use crate::crd::StellarNodeSpec;
 pub struct Tolerance {
     /// Number of validators in the set.
     pub validators: usize,
-    /// Number of validators that can be down, for any choice of them.
+    /// Number of validators that can be down at once, whichever they are.
     pub failures: usize,
-    /// For each member, the number of further validators that can be down while it is; `None` if its failure alone
-    /// stops the validator.
+    /// Maps each public key to the number of further failures tolerated while that validator is down. `None` means that
+    /// its failure alone blocks the set.
     pub while_down: BTreeMap<String, Option<usize>>,
 }
 
 impl Tolerance {
-    /// The tolerance of a validator; `None` if it is not a validator, or stellar-core would refuse its config.
+    /// Returns the tolerance of a validator, or `None` for another node type or a config that stellar-core would
+    /// refuse.
     ///
     /// A validator whose key is not known appears as `$self`.
     pub fn of(spec: &StellarNodeSpec) -> Option<Self> {
         let base = document::parse("the base config", &base::base_config(spec).ok()?).ok()?;
-        let set = parse_member_quorum(&base).set.filter(|set| !set.keys().is_empty());
-        set.map(|set| Self::for_set(&set))
+        let set = parse_member_quorum(&base).set?;
+        if set.keys().is_empty() {
+            return None;
+        }
+        Some(Self::for_set(&set))
     }
 
-    /// The tolerance of a generated set of these validators.
+    /// Returns the tolerance of a set without inner sets, such as a generated set.
     pub(crate) fn for_flat_set(validators: Vec<String>, percent: u8) -> Self {
         Self::for_set(&QuorumSet {
             threshold: QuorumSet::threshold(validators.len(), percent.into()),
@@ -44,14 +48,17 @@ impl Tolerance {
 
     pub(crate) fn for_set(set: &QuorumSet) -> Self {
         let keys = set.keys();
-        let more = |down: &BTreeSet<&str>| set.min_further_failures_to_block(down).checked_sub(1);
+
+        let mut while_down = BTreeMap::new();
+        for &key in &keys {
+            let failures_to_block = set.min_further_failures_to_block(&BTreeSet::from([key]));
+            while_down.insert(key.to_owned(), failures_to_block.checked_sub(1));
+        }
+
         Self {
             validators: keys.len(),
-            failures: more(&BTreeSet::new()).unwrap_or_default(),
-            while_down: keys
-                .iter()
-                .map(|key| ((*key).to_owned(), more(&BTreeSet::from([*key]))))
-                .collect(),
+            failures: set.min_failures_to_block().saturating_sub(1),
+            while_down,
         }
     }
 }
@@ -61,36 +68,43 @@ impl fmt::Display for Tolerance {
         let Self {
             validators, failures, ..
         } = self;
-        write!(f, "the quorum set of {validators} tolerates {}", counted(*failures))?;
-        let mut alike: BTreeMap<Option<usize>, Vec<&str>> = BTreeMap::new();
-        for (key, more) in &self.while_down {
+        write!(
+            f,
+            "the quorum set of {validators} tolerates {}",
+            describe_failures(*failures)
+        )?;
+
+        let mut validators_by_tolerance: BTreeMap<Option<usize>, Vec<&str>> = BTreeMap::new();
+        for (key, further_failures) in &self.while_down {
             let name = if key == SELF { "this validator" } else { key };
-            alike.entry(*more).or_default().push(name);
+            validators_by_tolerance.entry(*further_failures).or_default().push(name);
         }
-        let are_alike = alike.len() == 1;
-        for (more, keys) in alike {
-            let who = if are_alike {
+
+        let all_are_equal = validators_by_tolerance.len() == 1;
+        for (further_failures, keys) in validators_by_tolerance {
+            let subject = if all_are_equal {
                 "a validator".to_owned()
             } else {
                 keys.join(" or ")
             };
-            match more {
+            match further_failures {
                 // It would only repeat that the set tolerates no failure.
                 Some(0) if *failures == 0 => {}
-                None => write!(f, ", and halts while {who} restarts")?,
-                Some(0) => write!(f, ", and none while {who} restarts")?,
-                Some(more) => write!(f, ", and {more} while {who} restarts")?,
+                None => write!(f, ", and halts while {subject} restarts")?,
+                Some(0) => write!(f, ", and none while {subject} restarts")?,
+                Some(further_failures) => write!(f, ", and {further_failures} while {subject} restarts")?,
             }
         }
+
         Ok(())
     }
 }
 
-fn counted(failures: usize) -> String {
+fn describe_failures(failures: usize) -> String {
     match failures {
         0 => "no failure".to_owned(),
         1 => "1 failure".to_owned(),
-        more => format!("{more} failures"),
+        count => format!("{count} failures"),
     }
 }
 

@@ -1,5 +1,7 @@
-//! The rules for pod settings: the operator's own settings are reserved, and settings that the API server would refuse
-//! in a pod are refused here, where their author sees the reason.
+//! Validates the parts of a StellarNode's spec that are copied into its pods, such as labels, variables and probes.
+//!
+//! Users may not override the settings that the operator relies on. Settings that the API server would refuse in a pod
+//! are refused here as well, so that the author sees the error when applying the StellarNode.
 
 #[cfg(test)]
 mod refused_settings_tests;
@@ -16,6 +18,8 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
+use super::readable::CANNOT_BE_READ;
+use crate::admission::raw;
 use crate::admission::verdict::Verdict;
 use crate::kubernetes::field_error::FieldError;
 use crate::kubernetes::names::{is_label_value, is_qualified, is_subdomain, not_a_name, not_qualified};
@@ -23,11 +27,13 @@ use crate::labels::{self, LABEL_LIMIT};
 use crate::util::json::Json;
 
 /// Labels by which the operator selects its pods.
-const OWN_LABELS: [&str; 4] = [labels::NAME, labels::INSTANCE, labels::COMPONENT, labels::MANAGED_BY];
+const SELECTOR_LABELS: [&str; 4] = [labels::NAME, labels::INSTANCE, labels::COMPONENT, labels::MANAGED_BY];
 
-/// Environment variables that the operator sets for Horizon and Stellar RPC, with the field to use instead.
+/// Variables that the operator sets for both Horizon and RPC, each with advice for a user who tries to set it.
+///
+/// In the advice, `{block}` stands for `horizonConfig` or `sorobanConfig`.
 #[rustfmt::skip]
-const SERVERS_ENV: [(&str, &str); 5] = [
+const CONSUMER_ENV: [(&str, &str); 5] = [
     ("NETWORK_PASSPHRASE", "write spec.network"),
     ("HISTORY_ARCHIVE_URLS", "write spec.{block}.historyArchiveUrls"),
     ("CAPTIVE_CORE_CONFIG_PATH", "write spec.{block}.captiveCoreConfig"),
@@ -58,7 +64,7 @@ const RPC_ENV: [(&str, &str); 7] = [
 pub(crate) fn check(spec: &Json<'_>, verdict: &mut Verdict) {
     check_pod_labels(&spec["podLabels"], verdict);
     check_annotations(&spec["podAnnotations"], verdict);
-    check_names(spec, verdict);
+    check_references(spec, verdict);
     scheduling::check(spec, verdict);
     check_environment(spec, verdict);
     volumes::check(spec, verdict);
@@ -67,23 +73,24 @@ pub(crate) fn check(spec: &Json<'_>, verdict: &mut Verdict) {
     }
 }
 
-fn check_pod_labels(given: &Json<'_>, verdict: &mut Verdict) {
-    let ours = format!("{}/", labels::GROUP);
-    for name in given
+fn check_pod_labels(object: &Json<'_>, verdict: &mut Verdict) {
+    let operator_prefix = format!("{}/", labels::GROUP);
+    for name in object
         .names()
-        .filter(|name| OWN_LABELS.contains(name) || name.starts_with(&ours))
+        .filter(|name| SELECTOR_LABELS.contains(name) || name.starts_with(&operator_prefix))
     {
         verdict.error(FieldError::forbidden(
             format!("spec.podLabels[{name}]"),
             "the operator finds its pods by this label: write another",
         ));
     }
-    check_labels(given, "spec.podLabels", verdict);
+
+    check_labels(object, "spec.podLabels", verdict);
 }
 
-/// Checks names of annotations by the rules of the API server, which accepts capital letters here.
-fn check_annotations(given: &Json<'_>, verdict: &mut Verdict) {
-    for name in given.names().filter(|name| !is_qualified(&name.to_ascii_lowercase())) {
+/// Checks annotation names as the API server does. Unlike label names, they may have capital letters in the prefix.
+fn check_annotations(object: &Json<'_>, verdict: &mut Verdict) {
+    for name in object.names().filter(|name| !is_qualified(&name.to_ascii_lowercase())) {
         verdict.error(FieldError::invalid(
             format!("spec.podAnnotations[{name}]"),
             not_qualified(name, "an annotation"),
@@ -91,9 +98,9 @@ fn check_annotations(given: &Json<'_>, verdict: &mut Verdict) {
     }
 }
 
-/// Checks names and values of labels by the rules of the API server.
-pub(crate) fn check_labels(given: &Json<'_>, field: &str, verdict: &mut Verdict) {
-    for (name, value) in given.as_object().into_iter().flatten() {
+/// Checks label names and values as the API server does.
+pub(crate) fn check_labels(object: &Json<'_>, field: &str, verdict: &mut Verdict) {
+    for (name, value) in object.as_object().into_iter().flatten() {
         if !is_qualified(name) {
             verdict.error(FieldError::invalid(
                 format!("{field}[{name}]"),
@@ -111,22 +118,25 @@ pub(crate) fn check_labels(given: &Json<'_>, field: &str, verdict: &mut Verdict)
     }
 }
 
-fn check_names(spec: &Json<'_>, verdict: &mut Verdict) {
-    let mut judge = |field: String, name: &Json<'_>, kind: &str| {
-        if let Some(name) = name.as_str().filter(|name| !is_subdomain(name)) {
-            verdict.error(FieldError::invalid(field, not_a_name(name, kind)));
-        }
-    };
-    let (account, class) = (&spec["serviceAccountName"], &spec["priorityClassName"]);
-    judge("spec.serviceAccountName".to_owned(), account, "ServiceAccount");
-    judge("spec.priorityClassName".to_owned(), class, "PriorityClass");
+/// Checks the names of the other objects that the pod refers to.
+fn check_references(spec: &Json<'_>, verdict: &mut Verdict) {
+    check_reference(
+        &spec["serviceAccountName"],
+        "spec.serviceAccountName",
+        "ServiceAccount",
+        verdict,
+    );
+    check_reference(
+        &spec["priorityClassName"],
+        "spec.priorityClassName",
+        "PriorityClass",
+        verdict,
+    );
+
     let secrets = &spec["imagePullSecrets"];
-    for (place, secret) in secrets.as_array().into_iter().flatten().enumerate() {
-        judge(
-            format!("spec.imagePullSecrets[{place}].name"),
-            &secret["name"],
-            "Secret",
-        );
+    for (index, secret) in raw::items(secrets).enumerate() {
+        let field = format!("spec.imagePullSecrets[{index}].name");
+        check_reference(&secret["name"], &field, "Secret", verdict);
     }
     if let Some(name) = first_duplicate(secrets, |secret| secret["name"].as_str()) {
         verdict.error(FieldError::duplicate(
@@ -136,28 +146,38 @@ fn check_names(spec: &Json<'_>, verdict: &mut Verdict) {
     }
 }
 
+fn check_reference(name: &Json<'_>, field: &str, kind: &str, verdict: &mut Verdict) {
+    if let Some(name) = name.as_str()
+        && !is_subdomain(name)
+    {
+        verdict.error(FieldError::invalid(field, not_a_name(name, kind)));
+    }
+}
+
 fn check_environment(spec: &Json<'_>, verdict: &mut Verdict) {
     let env = &spec["env"];
-    let (own, block): (Vec<_>, _) = match spec["nodeType"].as_str() {
-        Some("Horizon") => (HORIZON_ENV.iter().chain(&SERVERS_ENV).collect(), "horizonConfig"),
-        Some("SorobanRpc") => (RPC_ENV.iter().chain(&SERVERS_ENV).collect(), "sorobanConfig"),
+    let (reserved, block): (Vec<_>, _) = match spec["nodeType"].as_str() {
+        Some("Horizon") => (HORIZON_ENV.iter().chain(&CONSUMER_ENV).collect(), "horizonConfig"),
+        Some("SorobanRpc") => (RPC_ENV.iter().chain(&CONSUMER_ENV).collect(), "sorobanConfig"),
         _ => (Vec::new(), ""),
     };
-    for (place, variable) in env.as_array().into_iter().flatten().enumerate() {
-        let field = format!("spec.env[{place}].name");
+    let is_consumer = !block.is_empty();
+
+    for (index, variable) in raw::items(env).enumerate() {
+        let field = format!("spec.env[{index}].name");
         let name = variable["name"].as_str().unwrap_or_default();
         if name.is_empty() || name.contains('=') {
             verdict.error(FieldError::invalid(
                 field,
                 format!("{name:?} cannot name a variable: write for example LOG_LEVEL"),
             ));
-        } else if let Some((_, instead)) = own.iter().find(|(taken, _)| *taken == name) {
-            let instead = instead.replace("{block}", block);
+        } else if let Some((_, advice)) = reserved.iter().find(|(reserved_name, _)| *reserved_name == name) {
+            let advice = advice.replace("{block}", block);
             verdict.error(FieldError::forbidden(
                 field,
-                format!("{name} is set by the operator: remove it here; {instead}"),
+                format!("{name} is set by the operator: remove it here; {advice}"),
             ));
-        } else if name == "NETWORK" && !block.is_empty() {
+        } else if name == "NETWORK" && is_consumer {
             verdict.error(FieldError::forbidden(
                 field,
                 "NETWORK conflicts with the NETWORK_PASSPHRASE that the operator sets, and the program exits: remove it \
@@ -169,13 +189,15 @@ fn check_environment(spec: &Json<'_>, verdict: &mut Verdict) {
                  spec.validatorConfig.knownPeers"
             ));
         }
+
         if !variable["value"].is_null() && !variable["valueFrom"].is_null() {
             verdict.error(FieldError::invalid(
-                format!("spec.env[{place}].valueFrom"),
+                format!("spec.env[{index}].valueFrom"),
                 "value is given too: keep one of the two",
             ));
         }
     }
+
     if let Some(name) = first_duplicate(env, |variable| variable["name"].as_str()) {
         verdict.error(FieldError::duplicate(
             "spec.env",
@@ -186,12 +208,16 @@ fn check_environment(spec: &Json<'_>, verdict: &mut Verdict) {
 
 fn check_probe(spec: &Json<'_>, name: &str, verdict: &mut Verdict) {
     let probe = &spec["probes"][name];
-    let Some(given) = probe.as_object() else {
+    let Some(object) = probe.as_object() else {
         return;
     };
+
     let field = format!("spec.probes.{name}");
     let handlers = ["exec", "httpGet", "tcpSocket", "grpc"];
-    let handlers: Vec<&str> = handlers.into_iter().filter(|one| !probe[*one].is_null()).collect();
+    let handlers: Vec<&str> = handlers
+        .into_iter()
+        .filter(|handler| !probe[*handler].is_null())
+        .collect();
     let [handler] = handlers[..] else {
         verdict.error(FieldError::invalid(
             field,
@@ -202,15 +228,21 @@ fn check_probe(spec: &Json<'_>, name: &str, verdict: &mut Verdict) {
         ));
         return;
     };
-    if name != "readiness" && given.get("successThreshold").is_some_and(|times| *times != 1) {
+
+    if name != "readiness" && object.get("successThreshold").is_some_and(|threshold| *threshold != 1) {
         verdict.error(FieldError::invalid(
             format!("{field}.successThreshold"),
             "it is 1 for a probe of liveness or of the start: leave it out",
         ));
     }
-    if spec["nodeType"] != "Validator" {
-        return;
+
+    if spec["nodeType"] == "Validator" {
+        warn_of_validator_probe(probe, name, handler, &field, verdict);
     }
+}
+
+/// Warns about a probe that is valid, but would fail or disturb consensus on a validator.
+fn warn_of_validator_probe(probe: &Json<'_>, name: &str, handler: &str, field: &str, verdict: &mut Verdict) {
     if probe[handler]["port"] == i64::from(labels::HTTP_PORT) {
         verdict.warn(format!(
             "{field}.{handler}.port: stellar-core's HTTP port is on localhost in its pod, so this probe always fails: write \
@@ -232,32 +264,32 @@ fn check_probe(spec: &Json<'_>, name: &str, verdict: &mut Verdict) {
     }
 }
 
-/// The first key that two entries of a list share.
+/// Returns the first key that two items of the list share.
 pub(crate) fn first_duplicate<'a, K: Clone + Eq + Hash>(
     list: &'a Json<'a>,
     key: impl Fn(&'a Json<'a>) -> Option<K>,
 ) -> Option<K> {
     let mut seen = HashSet::new();
-    let mut keys = list.as_array().into_iter().flatten().filter_map(key);
+    let mut keys = raw::items(list).filter_map(key);
     keys.find(|key| !seen.insert(key.clone()))
 }
 
-/// Checks an object without a schema in the CRD against the type of Kubernetes. An unknown field is only a warning: a
-/// newer API server may know it.
+/// Checks a field that has no schema in the CRD, by deserialising it as the Kubernetes type `T`.
+///
+/// A field that `T` lacks gets only a warning, because a newer API server may know it.
 pub(crate) fn check_shape<T: DeserializeOwned + Serialize>(
-    given: &Json<'_>,
+    object: &Json<'_>,
     field: &str,
-    what: &str,
+    type_name: &str,
     verdict: &mut Verdict,
 ) {
-    let read = T::deserialize(given);
-    match read.and_then(|read| serde_json::to_value(read)) {
+    match T::deserialize(object).and_then(serde_json::to_value) {
         Err(error) => verdict.error(FieldError::invalid(
             field,
-            format!("cannot be read as a {what}: {error}; see kubectl explain pod.spec"),
+            format!("{CANNOT_BE_READ} as a {type_name}: {error}; see kubectl explain pod.spec"),
         )),
-        Ok(known) => {
-            if let Some(unknown) = lost(given, &known, field) {
+        Ok(round_tripped) => {
+            if let Some(unknown) = first_dropped_field(object, &round_tripped, field) {
                 verdict.warn(format!(
                     "{unknown}: not known to this version of the operator: where the API server does not know it either, it \
                      refuses the pods; check its spelling"
@@ -267,24 +299,24 @@ pub(crate) fn check_shape<T: DeserializeOwned + Serialize>(
     }
 }
 
-/// The path of the first field that `known` lacks.
-fn lost(given: &Json<'_>, known: &Value, path: &str) -> Option<String> {
-    match (given, known) {
-        (Json::Object(given), known) => given
+/// Returns the path of the first field in `original` that did not survive deserialising and serialising.
+fn first_dropped_field(original: &Json<'_>, round_tripped: &Value, path: &str) -> Option<String> {
+    match (original, round_tripped) {
+        (Json::Object(fields), _) => fields
             .iter()
             .filter(|(_, value)| !value.is_null())
             .find_map(|(name, value)| {
                 let path = format!("{path}.{name}");
-                match known.get(&**name) {
-                    Some(known) => lost(value, known, &path),
+                match round_tripped.get(&**name) {
+                    Some(kept) => first_dropped_field(value, kept, &path),
                     None => Some(path),
                 }
             }),
-        (Json::Array(given), Value::Array(known)) => given
+        (Json::Array(items), Value::Array(kept_items)) => items
             .iter()
-            .zip(known)
+            .zip(kept_items)
             .enumerate()
-            .find_map(|(place, (given, known))| lost(given, known, &format!("{path}[{place}]"))),
+            .find_map(|(index, (item, kept))| first_dropped_field(item, kept, &format!("{path}[{index}]"))),
         _ => None,
     }
 }

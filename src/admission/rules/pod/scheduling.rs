@@ -1,10 +1,12 @@
-//! The rules for scheduling: settings that the API server would refuse in a pod (`pkg/apis/core/validation`) are
-//! refused here, where their author sees the reason. The API server does not validate them in the template of a
-//! StatefulSet; it would refuse the new pod after the old one is gone.
+//! Validates node selectors, affinity, tolerations and topology spread constraints.
+//!
+//! The API server does not validate these in a StatefulSet's template, so it would refuse the new pod only after the
+//! old pod is gone. These rules mirror Kubernetes' `pkg/apis/core/validation` to catch such errors in advance.
 
 use k8s_openapi::api::core::v1::Affinity;
 
 use super::{check_labels, check_shape, first_duplicate};
+use crate::admission::raw;
 use crate::admission::verdict::Verdict;
 use crate::kubernetes::field_error::FieldError;
 use crate::kubernetes::names::{is_label_value, is_qualified, not_qualified};
@@ -21,37 +23,35 @@ pub(crate) fn check(spec: &Json<'_>, verdict: &mut Verdict) {
     if spec["affinity"].is_object() {
         check_shape::<Affinity>(&spec["affinity"], "spec.affinity", "affinity", verdict);
     }
-    for (place, toleration) in spec["tolerations"].as_array().into_iter().flatten().enumerate() {
-        check_toleration(toleration, &format!("spec.tolerations[{place}]"), verdict);
+    for (index, toleration) in raw::items(&spec["tolerations"]).enumerate() {
+        check_toleration(toleration, &format!("spec.tolerations[{index}]"), verdict);
     }
 }
 
+/// Mirrors Kubernetes' `ValidateTopologySpreadConstraints`, and warns about a constraint that selects no pods.
 fn check_spread(constraints: &Json<'_>, verdict: &mut Verdict) {
-    let key = |constraint: &Json<'_>| {
-        let (key, when) = (&constraint["topologyKey"], &constraint["whenUnsatisfiable"]);
-        Some(format!("{} with {}", key.as_str()?, when.as_str()?))
-    };
-    if let Some(both) = first_duplicate(constraints, key) {
+    if let Some(duplicate) = first_duplicate(constraints, spread_identity) {
         verdict.error(FieldError::duplicate(
             "spec.topologySpreadConstraints",
-            format!("there are two for {both}: keep one"),
+            format!("there are two for {duplicate}: keep one"),
         ));
     }
-    for (place, constraint) in constraints.as_array().into_iter().flatten().enumerate() {
-        let field = |name: &str| format!("spec.topologySpreadConstraints[{place}].{name}");
-        // ValidateTopologySpreadConstraints in pkg/apis/core/validation; otherwise the API server would refuse the pod
-        // template during its slot.
+
+    for (index, constraint) in raw::items(constraints).enumerate() {
         if constraint["maxSkew"].as_i64().is_some_and(|skew| skew < 1) {
-            verdict.error(FieldError::invalid(field("maxSkew"), "must be 1 or more"));
+            let field = format!("spec.topologySpreadConstraints[{index}].maxSkew");
+            verdict.error(FieldError::invalid(field, "must be 1 or more"));
         }
-        let when = constraint["whenUnsatisfiable"].as_str();
-        if when.is_some_and(|when| !["DoNotSchedule", "ScheduleAnyway"].contains(&when)) {
-            let message = "must be DoNotSchedule or ScheduleAnyway";
-            verdict.error(FieldError::invalid(field("whenUnsatisfiable"), message));
+
+        let action = constraint["whenUnsatisfiable"].as_str();
+        if action.is_some_and(|action| !["DoNotSchedule", "ScheduleAnyway"].contains(&action)) {
+            let field = format!("spec.topologySpreadConstraints[{index}].whenUnsatisfiable");
+            verdict.error(FieldError::invalid(field, "must be DoNotSchedule or ScheduleAnyway"));
         }
+
         if constraint["labelSelector"].is_null() {
             verdict.warn(format!(
-                "spec.topologySpreadConstraints[{place}].labelSelector: absent, so it counts no pods and spreads nothing: write \
+                "spec.topologySpreadConstraints[{index}].labelSelector: absent, so it counts no pods and spreads nothing: write \
                  for example matchLabels with {}: {}",
                 labels::NAME,
                 labels::STELLAR_NODE
@@ -60,43 +60,47 @@ fn check_spread(constraints: &Json<'_>, verdict: &mut Verdict) {
     }
 }
 
+/// Describes the pair of fields that must be unique among a pod's spread constraints.
+fn spread_identity(constraint: &Json<'_>) -> Option<String> {
+    let key = constraint["topologyKey"].as_str()?;
+    let action = constraint["whenUnsatisfiable"].as_str()?;
+    Some(format!("{key} with {action}"))
+}
+
 fn check_toleration(toleration: &Json<'_>, field: &str, verdict: &mut Verdict) {
-    let text = |name: &str| toleration[name].as_str().unwrap_or_default();
-    let (key, operator, value, effect) = (text("key"), text("operator"), text("value"), text("effect"));
-    let mut refuse = |name: &str, message: String| {
-        verdict.error(FieldError::invalid(format!("{field}.{name}"), message));
-    };
+    let key = raw::text(&toleration["key"]);
+    let operator = raw::text(&toleration["operator"]);
+    let value = raw::text(&toleration["value"]);
+    let effect = raw::text(&toleration["effect"]);
+
     if !operator.is_empty() && !OPERATORS.contains(&operator) {
-        refuse(
-            "operator",
-            format!("unsupported value {operator:?}: use Equal or Exists"),
-        );
+        let message = format!("unsupported value {operator:?}: use Equal or Exists");
+        verdict.error(FieldError::invalid(format!("{field}.operator"), message));
     } else if key.is_empty() && operator != "Exists" {
-        refuse(
-            "operator",
-            "a toleration without a key needs operator: Exists: use that, or write a key".to_owned(),
-        );
+        let message = "a toleration without a key needs operator: Exists: use that, or write a key";
+        verdict.error(FieldError::invalid(format!("{field}.operator"), message));
     }
+
     if !key.is_empty() && !is_qualified(key) {
-        refuse("key", not_qualified(key, "a taint"));
+        verdict.error(FieldError::invalid(
+            format!("{field}.key"),
+            not_qualified(key, "a taint"),
+        ));
     }
+
     if operator == "Exists" && !value.is_empty() {
-        refuse(
-            "value",
-            "operator Exists takes no value: omit it, or use operator: Equal".to_owned(),
-        );
+        let message = "operator Exists takes no value: omit it, or use operator: Equal";
+        verdict.error(FieldError::invalid(format!("{field}.value"), message));
     } else if !is_label_value(value) {
-        refuse("value", format!("{value:?} cannot be the value of a taint"));
+        let message = format!("{value:?} cannot be the value of a taint");
+        verdict.error(FieldError::invalid(format!("{field}.value"), message));
     }
+
     if !effect.is_empty() && !EFFECTS.contains(&effect) {
-        refuse(
-            "effect",
-            format!("unsupported value {effect:?}: use {}, or omit it", EFFECTS.join(", ")),
-        );
+        let message = format!("unsupported value {effect:?}: use {}, or omit it", EFFECTS.join(", "));
+        verdict.error(FieldError::invalid(format!("{field}.effect"), message));
     } else if !toleration["tolerationSeconds"].is_null() && effect != "NoExecute" {
-        refuse(
-            "effect",
-            "tolerationSeconds needs effect NoExecute: use that, or omit tolerationSeconds".to_owned(),
-        );
+        let message = "tolerationSeconds needs effect NoExecute: use that, or omit tolerationSeconds";
+        verdict.error(FieldError::invalid(format!("{field}.effect"), message));
     }
 }

@@ -1,10 +1,13 @@
-//! The rules for a user's sidecars: they must not use the operator's names, ports or volumes.
+//! Validates the extra containers in `spec.sidecars`.
+//!
+//! They share the pod with the operator's containers, so names and ports must be unique and mounted volumes must exist.
 
 use std::collections::HashMap;
 
 use k8s_openapi::api::core::v1::Container;
 
 use super::{check_shape, first_duplicate, volumes};
+use crate::admission::raw;
 use crate::admission::verdict::Verdict;
 use crate::kubernetes::field_error::FieldError;
 use crate::kubernetes::names::is_dns_label;
@@ -16,15 +19,16 @@ use crate::util::text::truncate;
 const SEED_VOLUMES: [&str; 2] = [labels::CONFIG_VOLUME, labels::SEED_VOLUME];
 
 pub(crate) fn check(spec: &Json<'_>, verdict: &mut Verdict) {
-    let mut names = own_names(spec);
-    let mut ports = own_ports(spec);
-    let sidecars = spec["sidecars"].as_array();
-    for (place, sidecar) in sidecars.into_iter().flatten().enumerate() {
-        let field = format!("spec.sidecars[{place}]");
+    let mut names = reserved_names(spec);
+    let mut ports = reserved_ports(spec);
+
+    for (index, sidecar) in raw::items(&spec["sidecars"]).enumerate() {
+        let field = format!("spec.sidecars[{index}]");
         check_shape::<Container>(sidecar, &field, "container", verdict);
         check_name(sidecar, &field, &mut names, verdict);
         check_ports(sidecar, &field, &mut ports, verdict);
         check_mounts(spec, sidecar, &field, verdict);
+
         if sidecar["image"].as_str().is_none_or(str::is_empty) {
             verdict.error(FieldError::required(
                 format!("{field}.image"),
@@ -37,6 +41,7 @@ pub(crate) fn check(spec: &Json<'_>, verdict: &mut Verdict) {
                 format!("{name} is given twice: keep one"),
             ));
         }
+
         if !is_restricted(sidecar) {
             verdict.warn(format!(
                 "{field}.securityContext: a namespace that enforces the Pod Security Standard restricted refuses the whole pod: \
@@ -44,13 +49,13 @@ pub(crate) fn check(spec: &Json<'_>, verdict: &mut Verdict) {
             ));
         }
         if spec["nodeType"] == "Validator" {
-            warn_of(sidecar, &field, verdict);
+            warn_of_validator_risks(sidecar, &field, verdict);
         }
     }
 }
 
-/// Names of the operator's containers, each with its owner.
-fn own_names(spec: &Json<'_>) -> HashMap<String, String> {
+/// Maps the names of the operator's containers to a description of their owner, for use in error messages.
+fn reserved_names(spec: &Json<'_>) -> HashMap<String, String> {
     let names: &[&str] = match spec["nodeType"].as_str() {
         Some("Validator") => &[
             labels::RENDER_CONTAINER,
@@ -67,12 +72,15 @@ fn own_names(spec: &Json<'_>) -> HashMap<String, String> {
         Some("Horizon") => &[labels::HORIZON_CONTAINER],
         _ => &[labels::RPC_CONTAINER],
     };
-    let ours = names.iter().map(|name| ((*name).to_owned(), "the operator".to_owned()));
-    ours.collect()
+
+    names
+        .iter()
+        .map(|name| ((*name).to_owned(), "the operator".to_owned()))
+        .collect()
 }
 
-/// Ports of the operator's containers, each with its use.
-fn own_ports(spec: &Json<'_>) -> HashMap<i64, String> {
+/// Maps the ports of the operator's containers to a description of their purpose, for use in error messages.
+fn reserved_ports(spec: &Json<'_>) -> HashMap<i64, String> {
     let core = (i64::from(labels::HTTP_PORT), "stellar-core's HTTP port".to_owned());
     if spec["nodeType"] == "Validator" {
         let peer = spec["validatorConfig"]["peerPort"].as_i64();
@@ -85,6 +93,7 @@ fn own_ports(spec: &Json<'_>) -> HashMap<i64, String> {
             (peer, "the peer port".to_owned()),
         ]);
     }
+
     HashMap::from([
         (i64::from(labels::API_PORT), "the port of the API".to_owned()),
         (i64::from(labels::ADMIN_PORT), "the admin port".to_owned()),
@@ -92,8 +101,7 @@ fn own_ports(spec: &Json<'_>) -> HashMap<i64, String> {
     ])
 }
 
-/// The volumes that a sidecar can mount.
-fn mountable<'a>(spec: &'a Json<'a>) -> Vec<&'a str> {
+fn mountable_volumes<'a>(spec: &'a Json<'a>) -> Vec<&'a str> {
     let mut volumes = vec![labels::DATA_VOLUME, labels::TMP_VOLUME, labels::CONFIG_VOLUME];
     if spec["nodeType"] == "Validator" {
         volumes.extend([labels::BASE_VOLUME, labels::PEERS_VOLUME]);
@@ -105,14 +113,22 @@ fn mountable<'a>(spec: &'a Json<'a>) -> Vec<&'a str> {
     volumes
 }
 
-/// Checks the volume mounts. The API server validates the pod template of a Deployment but not that of a StatefulSet,
-/// whose pods may get further volumes from another webhook, such as a secrets agent's.
+/// Checks that each mounted volume exists.
+///
+/// The API server refuses a Deployment with an unknown volume, so that is an error for Horizon and RPC. It does not
+/// check a validator's StatefulSet, whose pods may get the volume from another webhook, such as that of a secrets
+/// agent.
 fn check_mounts(spec: &Json<'_>, sidecar: &Json<'_>, field: &str, verdict: &mut Verdict) {
-    let volumes = mountable(spec);
-    let mounts = sidecar["volumeMounts"].as_array().into_iter().flatten().enumerate();
-    let names = mounts.filter_map(|(place, mount)| Some((place, mount["name"].as_str()?)));
-    for (place, name) in names.filter(|(_, name)| !volumes.contains(name)) {
-        let field = format!("{field}.volumeMounts[{place}].name");
+    let volumes = mountable_volumes(spec);
+    for (index, mount) in raw::items(&sidecar["volumeMounts"]).enumerate() {
+        let Some(name) = mount["name"].as_str() else {
+            continue;
+        };
+        if volumes.contains(&name) {
+            continue;
+        }
+
+        let field = format!("{field}.volumeMounts[{index}].name");
         let message = format!("the pod has no volume {name:?}: mount one of {}", volumes.join(", "));
         if spec["nodeType"] == "Validator" {
             verdict.warn(format!("{field}: {message}, unless a webhook for pods adds it"));
@@ -122,12 +138,14 @@ fn check_mounts(spec: &Json<'_>, sidecar: &Json<'_>, field: &str, verdict: &mut 
     }
 }
 
+/// Checks that the sidecar's name is valid and unused, and adds it to `names`.
 fn check_name(sidecar: &Json<'_>, field: &str, names: &mut HashMap<String, String>, verdict: &mut Verdict) {
     let field = format!("{field}.name");
     let Some(name) = sidecar["name"].as_str().filter(|name| !name.is_empty()) else {
         verdict.error(FieldError::required(field, "absent: write a name for the container"));
         return;
     };
+
     if !is_dns_label(name) {
         verdict.error(FieldError::invalid(
             field,
@@ -135,27 +153,31 @@ fn check_name(sidecar: &Json<'_>, field: &str, names: &mut HashMap<String, Strin
                 "{name:?} cannot be the name of a container: write at most {LABEL_LIMIT} of a-z, 0-9 and -, first and last no -"
             ),
         ));
-    } else if let Some(whose) = names.get(name) {
+    } else if let Some(owner) = names.get(name) {
         verdict.error(FieldError::duplicate(
             field,
-            format!("{name:?} is the name of a container of {whose}: write another"),
+            format!("{name:?} is the name of a container of {owner}: write another"),
         ));
     } else {
         names.insert(name.to_owned(), "this list".to_owned());
     }
 }
 
+/// Checks that the sidecar's TCP ports are unused, and adds them to `ports`.
 fn check_ports(sidecar: &Json<'_>, field: &str, ports: &mut HashMap<i64, String>, verdict: &mut Verdict) {
-    let declared = sidecar["ports"].as_array().into_iter().flatten().enumerate();
-    for (place, port) in declared {
-        let tcp = port["protocol"].as_str().is_none_or(|protocol| protocol == "TCP");
-        let Some(number) = port["containerPort"].as_i64().filter(|_| tcp) else {
+    for (index, port) in raw::items(&sidecar["ports"]).enumerate() {
+        let is_tcp = port["protocol"].as_str().is_none_or(|protocol| protocol == "TCP");
+        if !is_tcp {
+            continue;
+        }
+        let Some(number) = port["containerPort"].as_i64() else {
             continue;
         };
-        if let Some(whose) = ports.get(&number) {
+
+        if let Some(owner) = ports.get(&number) {
             verdict.error(FieldError::duplicate(
-                format!("{field}.ports[{place}].containerPort"),
-                format!("{number} is {whose}, and the containers of a pod share their ports: write another"),
+                format!("{field}.ports[{index}].containerPort"),
+                format!("{number} is {owner}, and the containers of a pod share their ports: write another"),
             ));
         } else {
             let name = sidecar["name"].as_str().unwrap_or_default();
@@ -165,23 +187,21 @@ fn check_ports(sidecar: &Json<'_>, field: &str, ports: &mut HashMap<i64, String>
     }
 }
 
-/// Whether a container is restricted as the Pod Security Standard requires. The pod sets the rest of that standard.
+/// Returns `true` if the container meets the `restricted` Pod Security Standard, given what the pod already sets.
 fn is_restricted(sidecar: &Json<'_>) -> bool {
     let context = &sidecar["securityContext"];
-    let dropped = context["capabilities"]["drop"].as_array();
-    let drops_all = dropped.is_some_and(|dropped| dropped.iter().any(|capability| capability == "ALL"));
+    let drops_all = raw::items(&context["capabilities"]["drop"]).any(|capability| capability == "ALL");
     context["allowPrivilegeEscalation"] == false && drops_all && context["runAsNonRoot"] != false
 }
 
-/// Warns of risks next to a validator.
-fn warn_of(sidecar: &Json<'_>, field: &str, verdict: &mut Verdict) {
+fn warn_of_validator_risks(sidecar: &Json<'_>, field: &str, verdict: &mut Verdict) {
     if sidecar["readinessProbe"].is_object() {
         verdict.warn(format!(
             "{field}.readinessProbe: while it fails, the pod is not Ready, and its validator counts as one that does not vote"
         ));
     }
-    let mounts = sidecar["volumeMounts"].as_array().into_iter().flatten();
-    let names = mounts.filter_map(|mount| mount["name"].as_str());
+
+    let names = raw::items(&sidecar["volumeMounts"]).filter_map(|mount| mount["name"].as_str());
     for name in names.filter(|name| SEED_VOLUMES.contains(name)) {
         verdict.warn(format!(
             "{field}.volumeMounts: volume {name:?} holds the validator's seed: mount another"

@@ -1,14 +1,17 @@
-//! The rules for `volumes` and `volumeMounts`.
+//! Validates `spec.volumes` and `spec.volumeMounts`.
 //!
-//! The operator creates the pods with its own rights, so a volume must give the author of a StellarNode nothing that
-//! `env` and `kmsConfig.csi` do not: no file of a machine, no claim, and no token for the API server. The API server does
-//! not validate the volumes of a StatefulSet; it would refuse the new pod after the old one is gone.
+//! The operator creates pods with its own permissions, so a volume must not give the author of a StellarNode more
+//! access than `env` and `kmsConfig.csi` already do. That rules out host paths, PVCs and tokens for the API server.
+//!
+//! Malformed volumes are refused here too. The API server does not validate the volumes of a StatefulSet, so it would
+//! refuse the new pod only after the old pod is gone.
 
 use std::path::Path;
 
 use k8s_openapi::api::core::v1::Volume;
 
 use super::{check_shape, first_duplicate};
+use crate::admission::raw;
 use crate::admission::rules::readable;
 use crate::admission::verdict::Verdict;
 use crate::core_config::pod_paths;
@@ -19,12 +22,22 @@ use crate::labels::{self, LABEL_LIMIT};
 use crate::util::json::Json;
 
 pub(crate) const ALLOWED_SOURCES: [&str; 6] = ["secret", "configMap", "projected", "downwardAPI", "emptyDir", "csi"];
-const PROJECTIONS: [&str; 5] = ["secret", "configMap", "downwardAPI", "clusterTrustBundle", TOKEN];
-const TOKEN: &str = "serviceAccountToken";
-/// The audience of a token for a role of AWS. The audiences of the API server are unknown here, so no other is allowed:
-/// `serviceAccountName` can name any account of the namespace, the operator's too.
-const AUDIENCE: &str = "sts.amazonaws.com";
-/// The volumes of the operator, in a pod of any type.
+const ALLOWED_PROJECTIONS: [&str; 5] = [
+    "secret",
+    "configMap",
+    "downwardAPI",
+    "clusterTrustBundle",
+    TOKEN_PROJECTION,
+];
+const TOKEN_PROJECTION: &str = "serviceAccountToken";
+
+/// The only allowed audience for a ServiceAccount token, which serves to assume an AWS role.
+///
+/// Any other audience might be one that the API server accepts, and `serviceAccountName` can name any account in the
+/// namespace, including the operator's.
+const AWS_AUDIENCE: &str = "sts.amazonaws.com";
+
+/// The names of the volumes that the operator adds, across all node types.
 pub(crate) const RESERVED_NAMES: [&str; 8] = [
     labels::DATA_VOLUME,
     labels::TMP_VOLUME,
@@ -35,64 +48,74 @@ pub(crate) const RESERVED_NAMES: [&str; 8] = [
     labels::START_VOLUME,
     labels::UPGRADES_VOLUME,
 ];
-/// The operator's mounts in a main container of any type.
-const OWN_PATHS: [&str; 4] = [pod_paths::DATA_DIR, pod_paths::CONFIG_DIR, "/etc/stellar", "/tmp"];
+
+/// The paths that the operator mounts in the main container, across all node types.
+const OPERATOR_MOUNTS: [&str; 4] = [pod_paths::DATA_DIR, pod_paths::CONFIG_DIR, "/etc/stellar", "/tmp"];
 
 pub(super) fn check(spec: &Json<'_>, verdict: &mut Verdict) {
-    for (field, volume) in entries(spec, "volumes", "name", verdict) {
+    for (field, volume) in check_list(spec, "volumes", "name", verdict) {
         check_shape::<Volume>(volume, &field, "volume", verdict);
         check_name(volume["name"].as_str().unwrap_or_default(), &field, verdict);
         check_source(volume, &ALLOWED_SOURCES, &field, verdict);
-        let projections = volume["projected"]["sources"].as_array().into_iter().flatten();
-        for (place, projection) in projections.enumerate() {
-            let field = format!("{field}.projected.sources[{place}]");
-            check_source(projection, &PROJECTIONS, &field, verdict);
+        for (index, projection) in raw::items(&volume["projected"]["sources"]).enumerate() {
+            let field = format!("{field}.projected.sources[{index}]");
+            check_source(projection, &ALLOWED_PROJECTIONS, &field, verdict);
         }
     }
-    for (field, mount) in entries(spec, "volumeMounts", "mountPath", verdict) {
+
+    for (field, mount) in check_list(spec, "volumeMounts", "mountPath", verdict) {
         match readable::parse_error::<Mount>(mount) {
-            Some((_, reason)) => verdict.error(FieldError::invalid(field, reason)),
+            Some(error) => verdict.error(FieldError::invalid(field, error.message)),
             None => check_mount(spec, mount, &field, verdict),
         }
     }
 }
 
-/// The valid names in `spec.volumes`.
+/// Returns the valid names in `spec.volumes`.
 pub(super) fn names<'a>(spec: &'a Json<'a>) -> impl Iterator<Item = &'a str> {
-    let volumes = spec["volumes"].as_array().into_iter().flatten().take(MAX_VOLUMES);
+    let volumes = raw::items(&spec["volumes"]).take(MAX_VOLUMES);
     volumes.filter_map(|volume| volume["name"].as_str().filter(|name| is_dns_label(name)))
 }
 
-/// The paths of the mounts that keep what a validator writes.
+/// Returns the user's mount paths where written files can outlive the pod: the writable mounts of CSI volumes.
 pub(crate) fn persistent_mounts<'a>(spec: &'a Json<'a>) -> Vec<&'a str> {
-    let all = |list: &str| spec[list].as_array().into_iter().flatten().take(MAX_VOLUMES);
-    let lasts = |name: &Json<'_>| {
-        all("volumes").any(|volume| {
-            volume["name"].as_str() == name.as_str() && volume["csi"].is_object() && volume["csi"]["readOnly"] != true
-        })
-    };
-    let mounts = all("volumeMounts").filter(|mount| mount["readOnly"] != true && lasts(&mount["name"]));
-    mounts.filter_map(|mount| mount["mountPath"].as_str()).collect()
+    raw::items(&spec["volumeMounts"])
+        .take(MAX_VOLUMES)
+        .filter(|mount| mount["readOnly"] != true && is_writable_csi_volume(spec, mount["name"].as_str()))
+        .filter_map(|mount| mount["mountPath"].as_str())
+        .collect()
 }
 
-/// Checks the length of a list, and that its entries differ in `key`. Returns them with their paths.
-fn entries<'a>(spec: &'a Json<'a>, list: &str, key: &str, verdict: &mut Verdict) -> Vec<(String, &'a Json<'a>)> {
-    let given = &spec[list];
-    if given.is_null() {
+fn is_writable_csi_volume(spec: &Json<'_>, name: Option<&str>) -> bool {
+    raw::items(&spec["volumes"])
+        .take(MAX_VOLUMES)
+        .any(|volume| volume["name"].as_str() == name && volume["csi"].is_object() && volume["csi"]["readOnly"] != true)
+}
+
+/// Checks that `spec.{list}` is not too long, and that `key` is unique in it. Returns each item with its field path.
+fn check_list<'a>(spec: &'a Json<'a>, list: &str, key: &str, verdict: &mut Verdict) -> Vec<(String, &'a Json<'a>)> {
+    let value = &spec[list];
+    if value.is_null() {
         return Vec::new();
     }
+
     let field = format!("spec.{list}");
-    let Some(all) = given.as_array().filter(|all| all.len() <= MAX_VOLUMES) else {
+    let Some(items) = value.as_array().filter(|items| items.len() <= MAX_VOLUMES) else {
         let message = format!("write a list of at most {MAX_VOLUMES} entries");
         verdict.error(FieldError::invalid(field, message));
         return Vec::new();
     };
-    if let Some(twice) = first_duplicate(given, |entry| entry[key].as_str()) {
-        let message = format!("the {key} {twice:?} is given twice: keep one");
+
+    if let Some(duplicate) = first_duplicate(value, |entry| entry[key].as_str()) {
+        let message = format!("the {key} {duplicate:?} is given twice: keep one");
         verdict.error(FieldError::duplicate(field.clone(), message));
     }
-    let with_path = |(place, entry)| (format!("{field}[{place}]"), entry);
-    all.iter().enumerate().map(with_path).collect()
+
+    items
+        .iter()
+        .enumerate()
+        .map(|(index, item)| (format!("{field}[{index}]"), item))
+        .collect()
 }
 
 fn check_name(name: &str, field: &str, verdict: &mut Verdict) {
@@ -108,7 +131,7 @@ fn check_name(name: &str, field: &str, verdict: &mut Verdict) {
     }
 }
 
-/// Checks a volume, or an entry of a projected one: it has exactly one source, of an allowed kind.
+/// Checks that a volume, or an entry of a projected volume, has exactly one source, which is allowed and valid.
 fn check_source(parent: &Json<'_>, allowed: &[&str], field: &str, verdict: &mut Verdict) {
     let mut kinds = parent
         .names()
@@ -117,38 +140,45 @@ fn check_source(parent: &Json<'_>, allowed: &[&str], field: &str, verdict: &mut 
         let message = format!("it needs exactly one source: write one of {}", allowed.join(", "));
         return verdict.error(FieldError::invalid(field, message));
     };
-    let (source, field) = (&parent[kind], format!("{field}.{kind}"));
+
+    let source = &parent[kind];
+    let field = format!("{field}.{kind}");
     if !allowed.contains(&kind) {
         let message = format!("a StellarNode may not mount this: write one of {}", allowed.join(", "));
         return verdict.error(FieldError::forbidden(field, message));
     }
-    let mut check_reference = |key: &str, what: &str| {
-        let name = source[key].as_str().unwrap_or_default();
-        if !is_subdomain(name) {
-            verdict.error(FieldError::invalid(format!("{field}.{key}"), not_a_name(name, what)));
-        }
-    };
+
     match kind {
-        "secret" if allowed == ALLOWED_SOURCES => check_reference("secretName", "Secret"),
-        "secret" => check_reference("name", "Secret"),
-        "configMap" => check_reference("name", "ConfigMap"),
-        "csi" => check_reference("driver", "CSI driver"),
-        TOKEN => check_token(source, &field, verdict),
+        // A volume calls the field `secretName`, whereas a projection calls it `name`.
+        "secret" if allowed == ALLOWED_SOURCES => check_reference(source, "secretName", "Secret", &field, verdict),
+        "secret" => check_reference(source, "name", "Secret", &field, verdict),
+        "configMap" => check_reference(source, "name", "ConfigMap", &field, verdict),
+        "csi" => check_reference(source, "driver", "CSI driver", &field, verdict),
+        TOKEN_PROJECTION => check_token(source, &field, verdict),
         _ => {}
     }
-    for (place, item) in source["items"].as_array().into_iter().flatten().enumerate() {
-        let field = format!("{field}.items[{place}]");
-        check_relative(&item["path"], &format!("{field}.path"), verdict);
+
+    for (index, item) in raw::items(&source["items"]).enumerate() {
+        let field = format!("{field}.items[{index}]");
+        check_relative_path(&item["path"], &format!("{field}.path"), verdict);
         if let Some(key) = item["key"].as_str().filter(|key| !is_key(key)) {
             verdict.error(FieldError::invalid(format!("{field}.key"), not_a_key(key)));
         }
     }
 }
 
+/// Checks that `source[key]` is a valid name for an object of this kind.
+fn check_reference(source: &Json<'_>, key: &str, kind: &str, field: &str, verdict: &mut Verdict) {
+    let name = source[key].as_str().unwrap_or_default();
+    if !is_subdomain(name) {
+        verdict.error(FieldError::invalid(format!("{field}.{key}"), not_a_name(name, kind)));
+    }
+}
+
 fn check_token(token: &Json<'_>, field: &str, verdict: &mut Verdict) {
-    check_relative(&token["path"], &format!("{field}.path"), verdict);
-    if token["audience"] != AUDIENCE {
-        let message = format!("the API server may accept a token for another audience: write {AUDIENCE}");
+    check_relative_path(&token["path"], &format!("{field}.path"), verdict);
+    if token["audience"] != AWS_AUDIENCE {
+        let message = format!("the API server may accept a token for another audience: write {AWS_AUDIENCE}");
         verdict.error(FieldError::forbidden(format!("{field}.audience"), message));
     }
     if token["expirationSeconds"].as_i64().is_some_and(|seconds| seconds < 600) {
@@ -159,45 +189,49 @@ fn check_token(token: &Json<'_>, field: &str, verdict: &mut Verdict) {
 
 fn check_mount(spec: &Json<'_>, mount: &Json<'_>, field: &str, verdict: &mut Verdict) {
     let name = mount["name"].as_str().unwrap_or_default();
-    if !names(spec).any(|given| given == name) {
+    if !names(spec).any(|value| value == name) {
         let message = format!("spec.volumes has no volume {name:?}: add it there");
         verdict.error(FieldError::invalid(format!("{field}.name"), message));
     }
-    if let Some(problem) = mount["mountPath"].as_str().and_then(path_problem) {
+
+    if let Some(problem) = mount["mountPath"].as_str().and_then(mount_path_problem) {
         let message = format!("{problem}: write for example /etc/aws");
         verdict.error(FieldError::invalid(format!("{field}.mountPath"), message));
     }
+
     if !mount["subPath"].is_null() && mount["subPath"] != "" {
-        check_relative(&mount["subPath"], &format!("{field}.subPath"), verdict);
+        check_relative_path(&mount["subPath"], &format!("{field}.subPath"), verdict);
     }
 }
 
-fn path_problem(path: &str) -> Option<String> {
-    let inner = path.strip_prefix('/').map(|inner| inner.trim_end_matches('/'));
-    if !inner.is_some_and(is_plain) || path.contains(':') {
+fn mount_path_problem(path: &str) -> Option<String> {
+    let relative = path.strip_prefix('/').map(|relative| relative.trim_end_matches('/'));
+    if !relative.is_some_and(is_clean_relative_path) || path.contains(':') {
         return Some(format!("{path:?} is no absolute path below / without :, . and .."));
     }
-    let own = overlapping_operator_mount(path)?;
-    Some(format!("{path:?} overlaps {own}, which the operator mounts"))
+
+    let operator_mount = overlapping_operator_mount(path)?;
+    Some(format!("{path:?} overlaps {operator_mount}, which the operator mounts"))
 }
 
-/// The operator's mount that this path overlaps.
+/// Returns the operator's mount that contains `path`, or that `path` contains.
 pub(crate) fn overlapping_operator_mount(path: &str) -> Option<&'static str> {
-    let overlaps = |own: &&str| Path::new(path).starts_with(own) || Path::new(own).starts_with(path);
-    OWN_PATHS.into_iter().find(overlaps)
+    OPERATOR_MOUNTS
+        .into_iter()
+        .find(|mount| Path::new(path).starts_with(mount) || Path::new(mount).starts_with(path))
 }
 
-fn check_relative(path: &Json<'_>, field: &str, verdict: &mut Verdict) {
-    if !path.as_str().is_some_and(is_plain) {
+fn check_relative_path(path: &Json<'_>, field: &str, verdict: &mut Verdict) {
+    if !path.as_str().is_some_and(is_clean_relative_path) {
         let message = format!("{path} is no path inside the volume: write a relative one without . and ..");
         verdict.error(FieldError::invalid(field, message));
     }
 }
 
-/// The kubelet reserves names that begin with two dots.
-fn is_plain(relative: &str) -> bool {
-    let mut parts = relative.split('/');
-    parts.all(|part| !matches!(part, "" | ".") && !part.starts_with(".."))
+/// Returns `true` if no component is empty, is `.`, or starts with `..`. The kubelet reserves names of the last form.
+fn is_clean_relative_path(path: &str) -> bool {
+    path.split('/')
+        .all(|part| !matches!(part, "" | ".") && !part.starts_with(".."))
 }
 
 #[cfg(test)]

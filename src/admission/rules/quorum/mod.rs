@@ -1,46 +1,55 @@
-//! Quorum sets: where the operator may make one, and whether those of the others can spare a validator.
+//! Validates `validatorConfig.quorum`, with which a user asks the operator to generate the quorum set.
+//!
+//! A generated set lists the validators of one group, so it works only for a private network within one namespace. The
+//! alternative is `quorumSet`, a set written by the user, whose content `core_config` checks.
 
 pub(crate) mod suspension;
 
 use super::group;
 use crate::admission::context::Context;
+use crate::admission::raw;
 use crate::admission::verdict::Verdict;
 use crate::core_config::quorum::generated::MAX_GENERATED_VALIDATORS;
-use crate::crd::Network;
 use crate::kubernetes::field_error::FieldError;
 use crate::util::json::Json;
 
-/// Checks `quorum` of a validator's settings.
+const FIELD: &str = "spec.validatorConfig.quorum";
+
+/// Checks that the validator's kind of quorum set suits its network and its other settings.
 pub(crate) fn check(spec: &Json<'_>, verdict: &mut Verdict) {
     let config = &spec["validatorConfig"];
     if config["quorum"].is_null() {
         warn_of_no_home_domains(spec, verdict);
         return;
     }
-    let mut refuse = |message: String| verdict.error(FieldError::invalid("spec.validatorConfig.quorum", message));
+
     if !config["quorumSet"].is_null() {
-        refuse("quorumSet is given as well: keep one of the two".to_owned());
+        verdict.error(FieldError::invalid(
+            FIELD,
+            "quorumSet is given as well: keep one of the two",
+        ));
     }
     if !config["peerGroup"].is_null() {
-        refuse(
-            "the set would lack the validators of the other namespaces of peerGroup: write quorumSet, with all of them"
-                .to_owned(),
-        );
+        let message =
+            "the set would lack the validators of the other namespaces of peerGroup: write quorumSet, with all of them";
+        verdict.error(FieldError::invalid(FIELD, message));
     }
-    let network = Network::parse(spec["network"].as_str().unwrap_or_default());
+
+    let network = raw::network(spec);
     if !network.is_private() {
-        refuse(format!(
+        let message = format!(
             "it is for private networks: on {} write quorumSet, with the validators that you trust",
             network.display_name()
-        ));
+        );
+        verdict.error(FieldError::invalid(FIELD, message));
     }
 }
 
+/// Warns about a written quorum set on mainnet that does not group its validators into organisations.
 fn warn_of_no_home_domains(spec: &Json<'_>, verdict: &mut Verdict) {
-    let names_one = |line: &str| line.split('#').next().is_some_and(|line| line.contains("HOME_DOMAIN"));
     if let Some(set) = spec["validatorConfig"]["quorumSet"].as_str()
-        && Network::parse(spec["network"].as_str().unwrap_or_default()).is_public()
-        && !set.lines().any(names_one)
+        && raw::network(spec).is_public()
+        && !set.lines().any(mentions_home_domain)
     {
         verdict.warn(
             "spec.validatorConfig.quorumSet: it names no home domains, so it does not say which validators belong to one \
@@ -49,19 +58,30 @@ fn warn_of_no_home_domains(spec: &Json<'_>, verdict: &mut Verdict) {
     }
 }
 
-/// Refuses a generated set for a group that is too large for one.
+fn mentions_home_domain(line: &str) -> bool {
+    let before_comment = line.split('#').next().unwrap_or_default();
+    before_comment.contains("HOME_DOMAIN")
+}
+
+/// Refuses a generated set if the group has too many active validators.
 pub(super) fn check_size(node: &Json<'_>, context: &dyn Context, verdict: &mut Verdict) {
     if node["spec"]["validatorConfig"]["quorum"].is_null() || node["spec"]["suspended"] == true {
         return;
     }
-    let mut count = 1;
-    group::each_in_private_group(node, context, |other, _| count += usize::from(!other.spec.suspended));
-    if count > MAX_GENERATED_VALIDATORS {
+
+    let mut active_count = 1;
+    group::each_in_private_group(node, context, |other, _| {
+        if !other.spec.suspended {
+            active_count += 1;
+        }
+    });
+
+    if active_count > MAX_GENERATED_VALIDATORS {
         let message = format!(
             "its group has more than {MAX_GENERATED_VALIDATORS} validators, and the operator generates no larger set: run fewer, or \
              write quorumSet"
         );
-        verdict.error(FieldError::invalid("spec.validatorConfig.quorum", message));
+        verdict.error(FieldError::invalid(FIELD, message));
     }
 }
 

@@ -1,4 +1,7 @@
-//! Warns where somebody suspends or deletes a validator that the quorum sets of the others cannot spare.
+//! Warns when a user suspends or deletes a validator that the other validators cannot spare.
+//!
+//! The rule evaluates the quorum sets of the remaining validators in the namespace. It warns if the removal halts one
+//! of them, or leaves it unable to tolerate a single restart. The request itself is always allowed.
 
 #[cfg(test)]
 #[path = "suspension_tests.rs"]
@@ -7,17 +10,17 @@ mod tests;
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::admission::context::Context;
+use crate::admission::raw;
 use crate::admission::verdict::Verdict;
 use crate::core_config::QuorumSet;
-use crate::crd::{GroupQuorum, Network, StellarNode, ValidatorConfig};
+use crate::crd::{Network, StellarNode, ValidatorConfig};
 use crate::util::json::Json;
 
-/// Most different quorum sets to parse for one review. Usually one text serves a whole group.
-const MOST_SETS: usize = 4;
+/// The maximum number of distinct quorum sets to parse in one review. A whole group usually shares one set.
+const MAX_PARSED_SETS: usize = 4;
 
-/// How a validator ends.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum End {
+enum Removal {
     Suspension,
     Deletion,
 }
@@ -27,110 +30,165 @@ pub(crate) fn check(node: &Json<'_>, old: &Json<'_>, context: &dyn Context, verd
     if node["spec"]["suspended"] != true {
         return;
     }
-    if let Some(harm) = harm(old, End::Suspension, context) {
-        verdict.warn(format!("spec.suspended: {harm}"));
+
+    if let Some(impact) = worst_impact(old, Removal::Suspension, context) {
+        verdict.warn(format!("spec.suspended: {}", impact.message));
     }
 }
 
-/// The warning for the deletion of a StellarNode; `None` if the others can spare it.
+/// Returns the warning for deleting a StellarNode, or `None` if the other validators can spare it.
 pub(crate) fn deletion_warning(old: &Json<'_>, context: &dyn Context) -> Option<String> {
-    let name = old["metadata"]["name"].as_str().unwrap_or_default();
-    Some(format!(
-        "{name} is being deleted: {}",
-        harm(old, End::Deletion, context)?
-    ))
+    let impact = worst_impact(old, Removal::Deletion, context)?;
+    Some(format!("{} is being deleted: {}", raw::name(old), impact.message))
 }
 
-/// What the end of a running validator does to those that go on in its namespace, by their quorum sets; `None` if they
-/// can spare it.
-fn harm(old: &Json<'_>, end: End, context: &dyn Context) -> Option<String> {
-    let spec = &old["spec"];
-    let is_running = spec["suspended"] != true && old["metadata"]["deletionTimestamp"].is_null();
+/// The validator that is being suspended or deleted.
+struct Departing<'a> {
+    name: &'a str,
+    public_key: &'a str,
+    network: Network,
+    removal: Removal,
+}
+
+impl Departing<'_> {
+    /// Returns `true` if `other` is a different validator on the same network.
+    fn is_peer(&self, other: &StellarNode) -> bool {
+        other.metadata.name.as_deref() != Some(self.name) && Network::parse(&other.spec.network) == self.network
+    }
+}
+
+/// How the removal harms one of the remaining validators.
+struct Impact {
+    /// How many more failures would halt that validator. Zero means that the removal itself halts it.
+    failures_to_halt: usize,
+    message: String,
+}
+
+/// Returns the worst impact of removing `node`, or `None` if every remaining validator can spare it.
+fn worst_impact(node: &Json<'_>, removal: Removal, context: &dyn Context) -> Option<Impact> {
+    let spec = &node["spec"];
+    let is_running = spec["suspended"] != true && node["metadata"]["deletionTimestamp"].is_null();
     if spec["nodeType"] != "Validator" || !is_running {
         return None;
     }
-    let text = |value: &Json<'_>| value.as_str().unwrap_or_default().to_owned();
-    let (namespace, name) = (text(&old["metadata"]["namespace"]), text(&old["metadata"]["name"]));
-    let own = text(&old["status"]["peers"]["publicKey"]);
-    let network = Network::parse(&text(&spec["network"]));
-    let is_other = |other: &StellarNode| {
-        other.metadata.name.as_deref() != Some(&name) && Network::parse(&other.spec.network) == network
+
+    let namespace = raw::namespace(node);
+    let departing = Departing {
+        name: raw::name(node),
+        public_key: raw::text(&node["status"]["peers"]["publicKey"]),
+        network: raw::network(spec),
+        removal,
     };
-    // Whether the validator with each key runs.
-    let mut known = BTreeMap::from([(own.clone(), true)]);
-    context.each_validator(&namespace, &mut |other| {
-        if let Some(key) = public_key(other).filter(|_| is_other(other)) {
-            *known.entry(key.to_owned()).or_default() |= runs(other);
+
+    let mut active_by_key = BTreeMap::from([(departing.public_key.to_owned(), true)]);
+    context.each_validator(namespace, &mut |other| {
+        if let Some(key) = public_key(other)
+            && departing.is_peer(other)
+        {
+            *active_by_key.entry(key.to_owned()).or_default() |= is_active(other);
         }
     });
-    let mut judged: Vec<ValidatorConfig> = Vec::new();
-    let mut worst: Option<(usize, String)> = None;
-    context.each_validator(&namespace, &mut |other| {
-        let (Some(key), Some(config)) = (public_key(other), &other.spec.validator_config) else {
+
+    let mut checked: Vec<ValidatorConfig> = Vec::new();
+    let mut impacts = Vec::new();
+    context.each_validator(namespace, &mut |other| {
+        let Some(config) = &other.spec.validator_config else {
             return;
         };
-        let same = |one: &ValidatorConfig| {
-            (&one.quorum_set, &one.core_config, &one.home_domain)
-                == (&config.quorum_set, &config.core_config, &config.home_domain)
-        };
-        if !is_other(other) || !runs(other) || judged.len() == MOST_SETS || judged.iter().any(same) {
+        if public_key(other).is_none() || !departing.is_peer(other) || !is_active(other) {
             return;
         }
-        judged.push(config.clone());
-        let Some(set) = QuorumSet::of_validator(&other.spec, key) else {
+        if checked.len() == MAX_PARSED_SETS || checked.iter().any(|seen| has_same_quorum_settings(seen, config)) {
             return;
-        };
-        // A key without a StellarNode was deleted. Only in a written set may it run elsewhere.
-        let is_made = config.quorum.is_some();
-        let is_away = |key: &&str| known.get(*key).map_or(is_made, |runs| !runs);
-        let before: BTreeSet<&str> = set.keys().into_iter().filter(is_away).collect();
-        let mut after = before.clone();
-        after.insert(&own);
-        let left = set.min_further_failures_to_block(&after);
-        // If the next generated set can spare one, a suspended validator runs until all have restarted with it.
-        let heals = |quorum: &GroupQuorum| {
-            end == End::Suspension && QuorumSet::can_spare_one(set.remaining_entries(&after), quorum.percent())
-        };
-        let is_spared = left == 1 && config.quorum.as_ref().is_some_and(heals);
-        let is_harmed = left < 2 && left < set.min_further_failures_to_block(&before) && !is_spared;
-        if is_harmed && worst.as_ref().is_none_or(|(least, _)| left < *least) {
-            let name = other.metadata.name.as_deref().unwrap_or_default();
-            let is_exact = is_made || set.keys().into_iter().all(|key| known.contains_key(key));
-            let remaining = format!(
-                "{}{}",
-                if is_exact { "" } else { "at most " },
-                set.remaining_entries(&after)
-            );
-            worst = Some((left, warning(name, &set, &remaining, left, is_made.then_some(end))));
         }
+
+        checked.push(config.clone());
+        impacts.extend(impact_on(other, &departing, &active_by_key));
     });
-    worst.map(|(_, warning)| warning)
+
+    impacts.into_iter().min_by_key(|impact| impact.failures_to_halt)
 }
 
-/// `generated` is how the validator ends if the operator generates the set.
-fn warning(name: &str, set: &QuorumSet, remaining: &str, left: usize, generated: Option<End>) -> String {
-    let effect = match (left, generated) {
-        (0, Some(End::Suspension)) => "the network halts during each of their restarts",
+fn has_same_quorum_settings(a: &ValidatorConfig, b: &ValidatorConfig) -> bool {
+    a.quorum_set == b.quorum_set && a.core_config == b.core_config && a.home_domain == b.home_domain
+}
+
+/// Evaluates the quorum set of `validator` without the departing validator. Returns `None` if no warning is needed.
+fn impact_on(
+    validator: &StellarNode,
+    departing: &Departing<'_>,
+    active_by_key: &BTreeMap<String, bool>,
+) -> Option<Impact> {
+    let config = validator.spec.validator_config.as_ref()?;
+    let set = QuorumSet::of_validator(&validator.spec, public_key(validator)?)?;
+    let is_generated = config.quorum.is_some();
+
+    let down_before: BTreeSet<&str> = set
+        .keys()
+        .into_iter()
+        .filter(|key| match active_by_key.get(*key) {
+            Some(is_active) => !is_active,
+            // In a generated set, a key without a StellarNode was deleted. In a written set, it may run elsewhere.
+            None => is_generated,
+        })
+        .collect();
+    let mut down_after = down_before.clone();
+    down_after.insert(departing.public_key);
+
+    let failures_to_halt = set.min_further_failures_to_block(&down_after);
+    let tolerates_restart = failures_to_halt >= 2;
+    if tolerates_restart || failures_to_halt >= set.min_further_failures_to_block(&down_before) {
+        return None;
+    }
+
+    // A suspended validator keeps running until the others have restarted with a smaller generated set. No harm is done
+    // if that set can spare a validator.
+    let remaining = set.remaining_entries(&down_after);
+    if failures_to_halt == 1
+        && departing.removal == Removal::Suspension
+        && let Some(quorum) = &config.quorum
+        && QuorumSet::can_spare_one(remaining, quorum.percent())
+    {
+        return None;
+    }
+
+    let name = validator.metadata.name.as_deref().unwrap_or_default();
+    let is_exact = is_generated || set.keys().into_iter().all(|key| active_by_key.contains_key(key));
+    let qualifier = if is_exact { "" } else { "at most " };
+    let consequence = describe_consequence(failures_to_halt, is_generated, departing.removal);
+    let message = format!(
+        "the quorum set of {name} needs {} of its {}, and {qualifier}{remaining} remain: {consequence}",
+        set.threshold,
+        set.entry_count(),
+    );
+    Some(Impact {
+        failures_to_halt,
+        message,
+    })
+}
+
+fn describe_consequence(failures_to_halt: usize, is_generated: bool, removal: Removal) -> String {
+    let effect = match (failures_to_halt, removal) {
+        (0, Removal::Suspension) if is_generated => "the network halts during each of their restarts",
         (0, _) => "the network halts until one of those that were taken away is back",
         _ => "none of these can be spared, and the network halts whenever one restarts",
     };
-    let advice = match (left, generated) {
-        (0, Some(End::Suspension)) => "this validator runs until they vote with a set without it",
-        (0, Some(End::Deletion)) => "create it again, and suspend it before you delete it",
-        (_, Some(_)) => "the operator then takes this validator out of the quorum sets",
-        (_, None) => {
-            "to go on without this validator, first replace it in the quorum sets of the others, or remove it if five or more \
-             remain in them"
+
+    let advice = if is_generated {
+        match (failures_to_halt, removal) {
+            (0, Removal::Suspension) => "this validator runs until they vote with a set without it",
+            (0, Removal::Deletion) => "create it again, and suspend it before you delete it",
+            _ => "the operator then takes this validator out of the quorum sets",
         }
+    } else {
+        "to go on without this validator, first replace it in the quorum sets of the others, or remove it if five or \
+         more remain in them"
     };
-    format!(
-        "the quorum set of {name} needs {} of its {}, and {remaining} remain: {effect}; {advice}",
-        set.threshold,
-        set.entry_count(),
-    )
+
+    format!("{effect}; {advice}")
 }
 
-fn runs(node: &StellarNode) -> bool {
+fn is_active(node: &StellarNode) -> bool {
     !node.spec.suspended && node.metadata.deletion_timestamp.is_none()
 }
 
