@@ -1,5 +1,7 @@
-//! The waits between rounds of certificate upkeep. After a success they last until something changes. They grow after
-//! errors; each error is logged once.
+//! Paces the loops that maintain the webhook's certificate.
+//!
+//! After a successful round, a loop sleeps until there is more work. After a failure, it retries with exponential
+//! backoff. An error that repeats is logged only the first time.
 
 use std::error::Error;
 use std::sync::Arc;
@@ -10,15 +12,16 @@ use tracing::{error, info};
 use crate::metrics::Metrics;
 use crate::util::error_chain;
 
-/// Longest wait after errors.
+/// The maximum delay after a failure, unless the configured interval is longer.
 const MAX_DELAY: Duration = Duration::from_secs(30);
 
 pub(super) struct Backoff {
-    /// The shortest wait.
+    /// The minimum delay between rounds.
     pub(super) interval: Duration,
     metrics: Arc<Metrics>,
+    /// The number of consecutive failed rounds.
     failures: u32,
-    last: Option<String>,
+    last_error: Option<String>,
 }
 
 impl Backoff {
@@ -27,32 +30,36 @@ impl Backoff {
             interval,
             metrics,
             failures: 0,
-            last: None,
+            last_error: None,
         }
     }
 
-    /// Waits for the next round; after a success until `rest` completes.
+    /// Logs the `result` of a round of `activity`, and waits until the next round should begin.
+    ///
+    /// After a success, this also waits for `next_change` to complete.
     pub(super) async fn wait<T, E: Error>(
         &mut self,
-        doing: &str,
+        activity: &str,
         result: Result<T, E>,
-        rest: impl Future<Output = ()>,
+        next_change: impl Future<Output = ()>,
     ) {
         match result {
             Ok(_) => {
-                if self.last.take().is_some() {
-                    info!("{doing}: works again");
+                if self.last_error.take().is_some() {
+                    info!("{activity}: works again");
                 }
                 self.failures = 0;
-                tokio::join!(tokio::time::sleep(self.interval), rest);
+
+                tokio::join!(tokio::time::sleep(self.interval), next_change);
             }
             Err(error) => {
                 let text = error_chain::on_one_line(&error);
-                if self.last.as_ref() != Some(&text) {
-                    error!("{doing}: {text}");
+                if self.last_error.as_ref() != Some(&text) {
+                    error!("{activity}: {text}");
                 }
-                self.last = Some(text);
+                self.last_error = Some(text);
                 self.metrics.certificate_failed();
+
                 self.failures = self.failures.saturating_add(1);
                 let factor = 2_u32.saturating_pow(self.failures.min(10));
                 let wait = self.interval.saturating_mul(factor);

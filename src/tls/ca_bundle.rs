@@ -1,7 +1,8 @@
-//! Keeps `caBundle` in the MutatingWebhookConfiguration and the ValidatingWebhookConfiguration of one name.
+//! Updates `caBundle` in the operator's mutating and validating webhook configurations, so that the API server trusts
+//! the webhook's certificate.
 //!
-//! Only `caBundle` is written, and only in configurations of this name. A missing configuration is reported and never
-//! created: deleting it is an administrator's emergency brake.
+//! No other field or object is written. A missing configuration is reported but never created, because deleting it is
+//! how an administrator disables the webhook in an emergency.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -18,28 +19,30 @@ use crate::labels;
 #[doc(hidden)]
 pub use crate::aliases::tls_ca_bundle::*;
 
-/// State of both configurations.
+/// The result of comparing both webhook configurations with a CA bundle.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct BundleState {
+    /// The kinds of configuration that do not exist.
     pub missing: Vec<&'static str>,
+    /// The kinds of configuration that have a different `caBundle`.
     pub different: Vec<&'static str>,
 }
 
 impl BundleState {
-    /// Whether every existing configuration has the bundle, so that no call of the API server fails for lack of trust.
+    /// Returns `true` if every existing configuration has the bundle, so that the API server trusts the webhook.
     pub fn is_in_force(&self) -> bool {
         self.different.is_empty()
     }
 }
 
 /// State of one configuration before a write.
-enum Before {
+enum PreviousState {
     Missing,
     Different,
     Same,
 }
 
-/// The two webhook configurations of one name.
+/// A handle to the mutating and the validating webhook configuration, which share a name.
 #[derive(Clone, Debug)]
 pub struct Configurations {
     name: String,
@@ -47,7 +50,7 @@ pub struct Configurations {
 }
 
 impl Configurations {
-    /// The configurations called `name`; this reads nothing yet.
+    /// Creates a handle to the configurations called `name`, without reading them.
     pub fn new(client: &kube::Client, name: &str) -> Self {
         let mutating = ApiResource::erase::<MutatingWebhookConfiguration>(&());
         let validating = ApiResource::erase::<ValidatingWebhookConfiguration>(&());
@@ -67,64 +70,66 @@ impl Configurations {
         &self.name
     }
 
-    /// Adds the changes of both.
+    /// Makes `changes` watch both configurations.
     pub fn watch(&self, changes: &mut Changes) {
         for (_, api) in &self.apis {
             changes.add(api.clone(), &self.name);
         }
     }
 
-    /// Checks whether both contain `bundle`.
+    /// Compares both configurations with `bundle`, without writing.
     pub async fn look(&self, bundle: &str) -> Result<BundleState, ApiError> {
         let mut found = BundleState::default();
         for (kind, api) in &self.apis {
             match deadline(api.get_opt(&self.name)).await? {
                 None => found.missing.push(kind),
-                Some(object) if repair(&object, bundle).is_some() => found.different.push(kind),
+                Some(object) if bundle_patch(&object, bundle).is_some() => found.different.push(kind),
                 Some(_) => {}
             }
         }
         Ok(found)
     }
 
-    /// Writes `bundle` into both where it is missing, and returns the state before the write.
+    /// Writes `bundle` into each configuration that lacks it, and returns the state before the write.
     ///
-    /// A conflict on one configuration is left for the next round. A failed write of one does not prevent that of the
-    /// other.
+    /// A conflict is left for the next round. If one write fails, the other is still attempted.
     pub async fn put(&self, bundle: &str) -> Result<BundleState, ApiError> {
         let mut found = BundleState::default();
         let mut failure = None;
         for (kind, api) in &self.apis {
             match self.put_into(kind, api, bundle).await {
-                Ok(Before::Missing) => found.missing.push(kind),
-                Ok(Before::Different) => found.different.push(kind),
-                Ok(Before::Same) => {}
+                Ok(PreviousState::Missing) => found.missing.push(kind),
+                Ok(PreviousState::Different) => found.different.push(kind),
+                Ok(PreviousState::Same) => {}
                 Err(error) => failure = Some(error),
             }
         }
+
         failure.map_or(Ok(found), Err)
     }
 
-    async fn put_into(&self, kind: &str, api: &Api<DynamicObject>, bundle: &str) -> Result<Before, ApiError> {
+    async fn put_into(&self, kind: &str, api: &Api<DynamicObject>, bundle: &str) -> Result<PreviousState, ApiError> {
         let Some(object) = deadline(api.get_opt(&self.name)).await? else {
-            return Ok(Before::Missing);
+            return Ok(PreviousState::Missing);
         };
-        let Some(patch) = repair(&object, bundle) else {
-            return Ok(Before::Same);
+        let Some(patch) = bundle_patch(&object, bundle) else {
+            return Ok(PreviousState::Same);
         };
+
         match deadline(api.patch(&self.name, &patch_params(labels::MANAGER), &Patch::<()>::Json(patch))).await {
             Ok(_) => info!(kind, name = self.name, "wrote caBundle"),
-            Err(error) if self.is_overtaken(&error, &object, api).await? => {
+            Err(error) if self.is_conflict(&error, &object, api).await? => {
                 info!(kind, name = self.name, %error, "caBundle not written, the configuration was changed meanwhile");
             }
             Err(error) => return Err(error),
         }
-        Ok(Before::Different)
+        Ok(PreviousState::Different)
     }
 
-    /// Whether a write failed because the object changed since it was read. Status 422 is either the failed test of the
-    /// resourceVersion or a policy that refuses the change.
-    async fn is_overtaken(
+    /// Returns `true` if a write failed because the object has changed since it was read.
+    ///
+    /// Status 422 can mean a failed `resourceVersion` test or a policy's refusal, so the object is read again to tell.
+    async fn is_conflict(
         &self,
         error: &ApiError,
         read: &DynamicObject,
@@ -142,24 +147,25 @@ impl Configurations {
     }
 }
 
-/// The patch that sets the bundle on every webhook of a configuration and changes nothing else; `None` if all have it.
+/// Builds a patch that sets the bundle on every webhook of a configuration. Returns `None` if they all have it.
 ///
-/// It first tests the resourceVersion: list indices are only valid for the object that was read.
-fn repair(configuration: &DynamicObject, bundle: &str) -> Option<JsonPatch> {
-    let wanted = STANDARD.encode(bundle);
+/// The patch first tests the `resourceVersion`, because its array indices are valid only for the object that was read.
+fn bundle_patch(configuration: &DynamicObject, bundle: &str) -> Option<JsonPatch> {
+    let desired = STANDARD.encode(bundle);
     let webhooks = configuration.data.get("webhooks").and_then(Value::as_array)?;
-    let wrong = webhooks.iter().enumerate().filter(|(_, webhook)| {
-        let present = webhook.pointer("/clientConfig/caBundle").and_then(Value::as_str);
-        present != Some(wanted.as_str())
-    });
-    let writes: Vec<Value> = wrong
-        .map(|(place, _)| {
-            json!({ "op": "add", "path": format!("/webhooks/{place}/clientConfig/caBundle"), "value": wanted })
-        })
-        .collect();
+
+    let mut writes = Vec::new();
+    for (index, webhook) in webhooks.iter().enumerate() {
+        let current = webhook.pointer("/clientConfig/caBundle").and_then(Value::as_str);
+        if current != Some(desired.as_str()) {
+            let path = format!("/webhooks/{index}/clientConfig/caBundle");
+            writes.push(json!({ "op": "add", "path": path, "value": desired }));
+        }
+    }
     if writes.is_empty() {
         return None;
     }
+
     let version = configuration.metadata.resource_version.as_deref().unwrap_or_default();
     let test = json!({ "op": "test", "path": "/metadata/resourceVersion", "value": version });
     let operations = std::iter::once(test).chain(writes).collect();
@@ -197,7 +203,7 @@ mod tests {
         ] {
             let object = configuration(&bundles);
             let mut after = serde_json::to_value(&object).unwrap();
-            let patch = repair(&object, "new");
+            let patch = bundle_patch(&object, "new");
             let paths = patch
                 .iter()
                 .flat_map(|patch| patch.0.iter().skip(1))
@@ -220,7 +226,7 @@ mod tests {
 
     #[test]
     fn a_configuration_that_changed_meanwhile_is_not_patched() {
-        let patch = repair(&configuration(&[None]), "new").unwrap();
+        let patch = bundle_patch(&configuration(&[None]), "new").unwrap();
         let mut newer = serde_json::to_value(configuration(&[None])).unwrap();
         newer["metadata"]["resourceVersion"] = "8".into();
         assert!(json_patch::patch(&mut newer, &patch).is_err());

@@ -1,4 +1,4 @@
-//! Certificates in PEM, with the fields that decisions need.
+//! Parses PEM certificates and keys, and extracts the validity period and names that rotation depends on.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -9,7 +9,7 @@ use rcgen::PublicKeyData as _;
 use x509_parser::extensions::GeneralName;
 use x509_parser::prelude::{FromDer as _, Pem, X509Certificate};
 
-/// Time that `notBefore` lies before the creation of a certificate, as tolerance for clock skew.
+/// How far `notBefore` is set before a certificate's creation, to tolerate clock skew.
 pub const BACKDATE: SignedDuration = SignedDuration::from_hours(1);
 
 #[derive(Debug, thiserror::Error, PartialEq, Eq)]
@@ -29,7 +29,7 @@ pub enum CertificateError {
 pub struct Certificate {
     /// The certificate as one PEM block.
     pub pem: String,
-    /// Creation time: `notBefore` without [`BACKDATE`].
+    /// The creation time, which is `notBefore` plus [`BACKDATE`].
     pub issued: Timestamp,
     /// The first second at which the certificate is no longer valid.
     pub expires: Timestamp,
@@ -43,7 +43,7 @@ impl Certificate {
         let blocks = Pem::iter_from_buffer(pem.as_bytes());
         blocks
             .map(|block| {
-                let block = block.map_err(|error| CertificateError::Unreadable(error.to_string()))?;
+                let block = block.map_err(unreadable)?;
                 Self::from_der(&block.contents)
             })
             .collect()
@@ -55,56 +55,57 @@ impl Certificate {
     }
 
     fn from_der(der: &[u8]) -> Result<Self, CertificateError> {
-        let unreadable = |error: &dyn fmt::Display| CertificateError::Unreadable(error.to_string());
-        let (_, x509) = X509Certificate::from_der(der).map_err(|error| unreadable(&error))?;
-        let seconds = |time: x509_parser::time::ASN1Time| {
-            Timestamp::from_second(time.timestamp()).map_err(|error| unreadable(&error))
-        };
-        let names = x509.subject_alternative_name().map_err(|error| unreadable(&error))?;
+        let (_, x509) = X509Certificate::from_der(der).map_err(unreadable)?;
+        let names = x509.subject_alternative_name().map_err(unreadable)?;
         let names = names.into_iter().flat_map(|extension| &extension.value.general_names);
+
+        let validity = x509.validity();
+        let not_before = Timestamp::from_second(validity.not_before.timestamp()).map_err(unreadable)?;
+        let issued = not_before.checked_add(BACKDATE).map_err(unreadable)?;
+        // `notAfter` itself is still valid (RFC 5280, 4.1.2.5).
+        let not_after = Timestamp::from_second(validity.not_after.timestamp()).map_err(unreadable)?;
+        let expires = not_after
+            .checked_add(SignedDuration::from_secs(1))
+            .map_err(unreadable)?;
+
         Ok(Self {
             pem: encode(der),
-            issued: seconds(x509.validity().not_before)?
-                .checked_add(BACKDATE)
-                .map_err(|error| unreadable(&error))?,
-            // `notAfter` itself is still valid (RFC 5280, 4.1.2.5).
-            expires: seconds(x509.validity().not_after)?
-                .checked_add(SignedDuration::from_secs(1))
-                .map_err(|error| unreadable(&error))?,
-            names: names.filter_map(name).collect(),
+            issued,
+            expires,
+            names: names.filter_map(host_name_or_ip).collect(),
         })
     }
 
-    /// Whether `authority` signed this certificate.
+    /// Returns `true` if `authority` signed this certificate.
     pub fn is_signed_by(&self, authority: &Self) -> bool {
-        let (Ok(own), Ok(other)) = (self.block(), authority.block()) else {
+        let (Ok(subject), Ok(issuer)) = (self.block(), authority.block()) else {
             return false;
         };
-        let (Ok(own), Ok(other)) = (own.parse_x509(), other.parse_x509()) else {
+        let (Ok(subject), Ok(issuer)) = (subject.parse_x509(), issuer.parse_x509()) else {
             return false;
         };
-        own.verify_signature(Some(other.public_key())).is_ok()
+        subject.verify_signature(Some(issuer.public_key())).is_ok()
     }
 
-    /// Whether the certificate has not expired at `now`.
+    /// Returns `true` if the certificate has not expired at `now`.
     pub fn is_good_at(&self, now: Timestamp) -> bool {
         now < self.expires
     }
 
-    /// Whether the certificate is not yet valid at `now`, because the clock that issued it was more than [`BACKDATE`]
+    /// Returns `true` if the certificate is not yet valid at `now`, because the issuer's clock was more than [`BACKDATE`]
     /// ahead.
     pub fn is_early_at(&self, now: Timestamp) -> bool {
         self.issued.duration_since(now) > BACKDATE
     }
 
-    /// Whether two thirds of its lifetime have passed at `now`.
+    /// Returns `true` if two thirds of the certificate's lifetime have passed at `now`.
     pub fn is_old_at(&self, now: Timestamp) -> bool {
         let life = self.expires.duration_since(self.issued);
         now.duration_since(self.issued) >= life / 3 * 2
     }
 
-    /// The times from `now` until [`Self::is_early_at`], [`Self::is_old_at`] and [`Self::is_good_at`] change; negative
-    /// if they have.
+    /// Returns the time from `now` until each of [`Self::is_early_at`], [`Self::is_old_at`] and [`Self::is_good_at`]
+    /// changes its result. A duration is negative if that change has already happened.
     pub fn until_changes(&self, now: Timestamp) -> [SignedDuration; 3] {
         let age = now.duration_since(self.issued);
         let life = self.expires.duration_since(self.issued);
@@ -114,7 +115,7 @@ impl Certificate {
     fn block(&self) -> Result<Pem, CertificateError> {
         let mut blocks = Pem::iter_from_buffer(self.pem.as_bytes());
         let block = blocks.next().ok_or(CertificateError::Empty)?;
-        block.map_err(|error| CertificateError::Unreadable(error.to_string()))
+        block.map_err(unreadable)
     }
 }
 
@@ -131,13 +132,13 @@ impl Pair {
     pub fn parse(certificate: &str, key: &str) -> Result<Self, CertificateError> {
         let certificate = Certificate::parse(certificate)?;
         let pair = rcgen::KeyPair::from_pem(key).map_err(|error| CertificateError::Key(error.to_string()))?;
+
         let block = certificate.block()?;
-        let x509 = block
-            .parse_x509()
-            .map_err(|error| CertificateError::Unreadable(error.to_string()))?;
+        let x509 = block.parse_x509().map_err(unreadable)?;
         if x509.public_key().raw != pair.subject_public_key_info() {
             return Err(CertificateError::Mismatch);
         }
+
         Ok(Self {
             certificate,
             key: key.to_owned(),
@@ -154,7 +155,11 @@ impl fmt::Debug for Pair {
     }
 }
 
-fn name(name: &GeneralName<'_>) -> Option<String> {
+fn unreadable(error: impl fmt::Display) -> CertificateError {
+    CertificateError::Unreadable(error.to_string())
+}
+
+fn host_name_or_ip(name: &GeneralName<'_>) -> Option<String> {
     match name {
         GeneralName::DNSName(name) => Some((*name).to_owned()),
         GeneralName::IPAddress(octets) => {

@@ -1,4 +1,4 @@
-//! When the next step of certificate rotation may be due, so that nothing is read before. Neither client nor clock.
+//! Computes when the next certificate rotation step may be due, so that the operator can sleep instead of polling.
 
 use std::time::Duration;
 
@@ -7,15 +7,24 @@ use jiff::Timestamp;
 use super::material::Material;
 use super::plan::Policy;
 
-/// How long [`plan`](super::plan::plan) decides the same as at `now`, if only time passes.
+/// Returns how long the result of [`plan`](super::plan::plan) will stay the same if only time passes.
+///
+/// `trusted_since` is the time at which the current CA bundle was first seen in the webhook configurations.
 pub fn until_due(material: &Material, policy: &Policy, trusted_since: Option<Timestamp>, now: Timestamp) -> Duration {
     let certificates = material.authorities().chain([&material.leaf.certificate]);
-    let ages = certificates.flat_map(|certificate| certificate.until_changes(now));
-    let settled = trusted_since
-        .filter(|_| material.next.is_some())
-        .map(|since| policy.settle - now.duration_since(since));
-    let times = ages.chain(settled).filter_map(|time| Duration::try_from(time).ok());
-    times.filter(|time| !time.is_zero()).min().unwrap_or(Duration::MAX)
+    let until_certificate_changes = certificates.flat_map(|certificate| certificate.until_changes(now));
+    let until_next_ca_may_sign = match (&material.next, trusted_since) {
+        (Some(_), Some(since)) => Some(policy.settle - now.duration_since(since)),
+        _ => None,
+    };
+
+    // Changes that have already happened are negative or zero, and are ignored.
+    until_certificate_changes
+        .chain(until_next_ca_may_sign)
+        .filter_map(|delay| Duration::try_from(delay).ok())
+        .filter(|delay| !delay.is_zero())
+        .min()
+        .unwrap_or(Duration::MAX)
 }
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! Issues CAs and leaf certificates. The time is a parameter; randomness is the only hidden input.
+//! Issues the webhook's self-signed CA and its serving (leaf) certificate, each with a newly generated key.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -14,7 +14,7 @@ use crate::util::digest;
 
 #[derive(Debug, thiserror::Error)]
 pub enum IssueError {
-    /// The library refused: a name that no certificate can hold, or no randomness.
+    /// `rcgen` failed, for example because of an invalid name or a lack of randomness.
     #[error("cannot make a certificate: {0}")]
     Make(#[from] rcgen::Error),
     #[error("made a certificate that cannot be read")]
@@ -27,6 +27,7 @@ pub enum IssueError {
 /// Issues a CA that is valid from `now` for `lifetime`.
 pub fn authority(now: Timestamp, lifetime: SignedDuration) -> Result<Pair, IssueError> {
     let key = KeyPair::generate()?;
+
     let mut params = CertificateParams::new(Vec::new())?;
     // A unique name for each CA: clients select the CA by name before they try its key.
     let id = digest::short_hex(&key.subject_public_key_info(), 12);
@@ -36,6 +37,7 @@ pub fn authority(now: Timestamp, lifetime: SignedDuration) -> Result<Pair, Issue
     params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
     params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
     set_validity(&mut params, now, end(now, lifetime)?)?;
+
     let certificate = params.self_signed(&key)?;
     Ok(Pair::parse(&certificate.pem(), &key.serialize_pem())?)
 }
@@ -49,6 +51,7 @@ pub fn leaf(
 ) -> Result<Pair, IssueError> {
     let issuer = Issuer::from_ca_cert_pem(&authority.certificate.pem, KeyPair::from_pem(&authority.key)?)?;
     let key = KeyPair::generate()?;
+
     let mut params = CertificateParams::new(names.iter().cloned().collect::<Vec<_>>())?;
     params
         .distinguished_name
@@ -57,6 +60,7 @@ pub fn leaf(
     params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
     params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
     set_validity(&mut params, now, end(now, lifetime)?.min(authority.certificate.expires))?;
+
     let certificate = params.signed_by(&key, &issuer)?;
     Ok(Pair::parse(&certificate.pem(), &key.serialize_pem())?)
 }
@@ -65,18 +69,20 @@ fn end(now: Timestamp, lifetime: SignedDuration) -> Result<Timestamp, IssueError
     now.checked_add(lifetime).map_err(|_| IssueError::Range)
 }
 
+/// Makes the certificate valid from [`BACKDATE`] before `now` until just before `expires`.
 fn set_validity(params: &mut CertificateParams, now: Timestamp, expires: Timestamp) -> Result<(), IssueError> {
-    let epoch = rcgen::date_time_ymd(1970, 1, 1);
-    let at = |time: Timestamp| {
-        let seconds = u64::try_from(time.as_second()).map_err(|_| IssueError::Range)?;
-        epoch
-            .checked_add(Duration::from_secs(seconds).try_into().map_err(|_| IssueError::Range)?)
-            .ok_or(IssueError::Range)
-    };
-    params.not_before = at(now.checked_sub(BACKDATE).map_err(|_| IssueError::Range)?)?;
+    let not_before = now.checked_sub(BACKDATE).map_err(|_| IssueError::Range)?;
     // `notAfter` itself is still valid (RFC 5280, 4.1.2.5); `expires` is the second after it.
-    params.not_after = at(expires
+    let not_after = expires
         .checked_sub(SignedDuration::from_secs(1))
-        .map_err(|_| IssueError::Range)?)?;
+        .map_err(|_| IssueError::Range)?;
+
+    // Convert to `rcgen`'s date type by way of the Unix epoch.
+    let epoch = rcgen::date_time_ymd(1970, 1, 1);
+    for (field, time) in [(&mut params.not_before, not_before), (&mut params.not_after, not_after)] {
+        let seconds = u64::try_from(time.as_second()).map_err(|_| IssueError::Range)?;
+        let since_epoch = Duration::from_secs(seconds).try_into().map_err(|_| IssueError::Range)?;
+        *field = epoch.checked_add(since_epoch).ok_or(IssueError::Range)?;
+    }
     Ok(())
 }

@@ -9,9 +9,9 @@
 //! | [`store`] | the Secret: created once, updated with preconditions |
 //! | [`serving`] | the served certificate; replaced without dropping a connection |
 //! | [`ca_bundle`] | `caBundle` in both webhook configurations |
-//! | [`upkeep`] | the loops that join these |
+//! | [`upkeep`] | the loops that run the rotation and reload the certificate |
 //!
-//! # CA rotation without a failed call
+//! # Rotating the CA without downtime
 //!
 //! A replica may serve a leaf until it expires, however late it reads the Secret. So a CA is trusted *before* it signs
 //! and *until* it expires. At two thirds of the current CA's lifetime, the next one is issued and added to the bundle.

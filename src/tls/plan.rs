@@ -1,4 +1,7 @@
-//! The next step of certificate rotation, and its result. Neither client nor clock.
+//! Decides the next step in rotating the webhook's certificates, and computes its result. No I/O is done here.
+//!
+//! A CA is replaced in stages, so that no webhook call fails. The next CA is first added to `caBundle`, and signs only
+//! once every API server trusts it. The former CA stays in the bundle until it expires.
 
 use std::collections::BTreeSet;
 
@@ -8,15 +11,14 @@ use super::certificate::Pair;
 use super::issue::{self, IssueError};
 use super::material::Material;
 
-/// Requirements on the material.
+/// The requirements that the certificates must meet.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Policy {
     /// DNS names and IP addresses that the leaf must have.
     pub names: BTreeSet<String>,
     pub leaf_lifetime: SignedDuration,
     pub ca_lifetime: SignedDuration,
-    /// Time that a bundle must be in place before its new CA signs: every API server sees a changed webhook
-    /// configuration within it.
+    /// How long a new CA must have been in `caBundle` before it signs. This gives every API server time to see it.
     pub settle: SignedDuration,
 }
 
@@ -37,7 +39,7 @@ pub enum Step {
 
 /// Decides the next step.
 ///
-/// `trusted_since`: since when the current bundle is known to be in both webhook configurations.
+/// `trusted_since` is the time at which the current bundle was first seen in both webhook configurations.
 pub fn plan(material: Option<&Material>, policy: &Policy, trusted_since: Option<Timestamp>, now: Timestamp) -> Step {
     let Some(material) = material else {
         return Step::CreateAll;
@@ -48,22 +50,24 @@ pub fn plan(material: Option<&Material>, policy: &Policy, trusted_since: Option<
         next,
         previous,
     } = material;
-    let is_usable = |pair: &Pair| pair.certificate.is_good_at(now) && !pair.certificate.is_early_at(now);
-    let next = next.as_ref().filter(|next| is_usable(next));
-    if !is_usable(ca) {
+    let next = next.as_ref().filter(|next| is_usable(next, now));
+
+    if !is_usable(ca, now) {
         return if next.is_some() {
             Step::PromoteNextCa
         } else {
             Step::CreateAll
         };
     }
-    match next {
-        Some(_) if trusted_since.is_some_and(|since| now.duration_since(since) >= policy.settle) => {
-            return Step::PromoteNextCa;
-        }
-        None if ca.certificate.is_old_at(now) => return Step::AddNextCa,
-        Some(_) | None => {}
+
+    let has_settled = trusted_since.is_some_and(|since| now.duration_since(since) >= policy.settle);
+    if next.is_some() && has_settled {
+        return Step::PromoteNextCa;
     }
+    if next.is_none() && ca.certificate.is_old_at(now) {
+        return Step::AddNextCa;
+    }
+
     if needs_renewal(leaf, ca, policy, now) {
         return Step::RenewLeaf;
     }
@@ -73,7 +77,11 @@ pub fn plan(material: Option<&Material>, policy: &Policy, trusted_since: Option<
     Step::Keep
 }
 
-/// The material after `step`; unchanged for [`Step::Keep`].
+fn is_usable(pair: &Pair, now: Timestamp) -> bool {
+    pair.certificate.is_good_at(now) && !pair.certificate.is_early_at(now)
+}
+
+/// Performs `step` and returns the resulting certificates. Every step except [`Step::Keep`] also drops expired CAs.
 pub fn after(
     step: Step,
     material: Option<&Material>,
@@ -87,6 +95,7 @@ pub fn after(
             Ok(None)
         };
     };
+
     let mut after = material.clone();
     match step {
         Step::CreateAll => {
@@ -104,6 +113,7 @@ pub fn after(
         Step::RenewLeaf => after.leaf = issue::leaf(&after.ca, &policy.names, now, policy.leaf_lifetime)?,
         Step::Keep | Step::ForgetExpired => {}
     }
+
     if step != Step::Keep {
         after.previous.retain(|certificate| certificate.is_good_at(now));
     }
@@ -125,6 +135,7 @@ fn needs_renewal(leaf: &Pair, ca: &Pair, policy: &Policy, now: Timestamp) -> boo
     if !policy.names.is_subset(&leaf.certificate.names) || leaf.certificate.is_early_at(now) {
         return true;
     }
+
     // A leaf that expires with its CA is not renewed: the new leaf would expire at the same time, and be renewed in
     // each round.
     leaf.certificate.is_old_at(now) && leaf.certificate.expires < ca.certificate.expires

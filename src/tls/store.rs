@@ -1,10 +1,11 @@
-//! The certificate Secret, in the operator's namespace. Several replicas that start at once create it only once.
+//! Reads and writes the Secret in which all replicas share the webhook's certificates.
 //!
-//! The store uses only GET, PATCH and a watch. RBAC for a single Secret cannot allow a `create` by POST, whose path has
-//! no name, so the store creates by server-side apply. Each keeper applies without force and under its own field
-//! manager, so the second of two concurrent creations gets a conflict. Later writes carry the resourceVersion that was
-//! read. The rights, for this one name, are `get`, `list`, `watch`, `patch`, and `create`, which the API server checks
-//! when an apply creates.
+//! RBAC limits the operator to this one Secret by name. That rules out creating it with a POST, whose path has no name,
+//! so the store uses server-side apply. It needs the verbs `get`, `list`, `watch`, `patch` and `create`; the API server
+//! checks the last when an apply creates the object.
+//!
+//! Replicas that start together must not overwrite each other. Each store applies without force and under its own field
+//! manager, so the second creation gets a conflict. Later writes carry the `resourceVersion` that was read.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -41,6 +42,7 @@ pub enum StoreError {
     Conflict { name: String },
 }
 
+/// The result of reading the Secret.
 #[derive(Debug)]
 pub struct Stored {
     /// resourceVersion for the precondition of the next write; `None` if the Secret does not exist.
@@ -49,14 +51,15 @@ pub struct Stored {
     pub material: Result<Option<Material>, MaterialError>,
 }
 
+/// A handle to the certificate Secret. Each clone writes under a different field manager.
 #[derive(Debug)]
 pub struct Store {
     api: Api<Secret>,
-    /// Without the content, for the watch.
+    /// Used for the watch, which does not need the Secret's data.
     metadata: Api<PartialObjectMeta<Secret>>,
     name: String,
-    /// Field manager for creation, unique for each replica, process and keeper. An apply by the same manager would
-    /// replace the first one's content instead of causing a conflict.
+    /// A field manager that is unique to this store. If two stores shared one, the second apply would replace the
+    /// Secret's content instead of causing a conflict.
     manager: String,
 }
 
@@ -81,7 +84,7 @@ fn new_manager() -> String {
 }
 
 impl Store {
-    /// The Secret `name` in `namespace`; this reads nothing yet.
+    /// Creates a handle to the Secret `name` in `namespace`, without reading it.
     pub fn new(client: kube::Client, namespace: &str, name: &str) -> Self {
         Self {
             api: Api::namespaced(client.clone(), namespace),
@@ -91,7 +94,7 @@ impl Store {
         }
     }
 
-    /// Adds the changes of the Secret.
+    /// Makes `changes` watch the Secret.
     pub fn watch(&self, changes: &mut Changes) {
         changes.add(self.metadata.clone(), &self.name);
     }
@@ -107,12 +110,14 @@ impl Store {
                 material: Ok(None),
             });
         };
+
         let labels = secret.metadata.labels.unwrap_or_default();
         if labels.get(labels::MANAGED_BY).map(String::as_str) != Some(labels::OPERATOR) {
             return Err(StoreError::NotOurs {
                 name: self.name.clone(),
             });
         }
+
         let entries = secret.data.unwrap_or_default().into_iter();
         let entries = entries.map(|(key, value)| (key, String::from_utf8_lossy(&value.0).into_owned()));
         let entries: BTreeMap<String, String> = entries.collect();
@@ -122,8 +127,7 @@ impl Store {
         })
     }
 
-    /// Replaces the content that was read by `material`. Fails with [`StoreError::Conflict`] if another replica
-    /// wrote since.
+    /// Stores `material`. Fails with [`StoreError::Conflict`] if another replica has written since `read` was read.
     pub async fn write(&self, read: &Stored, material: &Material) -> Result<(), StoreError> {
         match &read.version {
             None => self.create(material).await,
@@ -147,6 +151,7 @@ impl Store {
             "type": "Opaque",
             "data": encoded(entries),
         });
+
         let params = PatchParams::apply(&self.manager);
         deadline(self.api.patch(&self.name, &params, &Patch::Apply(&secret)))
             .await
@@ -157,13 +162,12 @@ impl Store {
     async fn update(&self, version: &str, material: &Material) -> Result<(), StoreError> {
         let data = encoded(material.to_entries());
         let patch = json!({ "metadata": { "resourceVersion": version }, "data": data });
-        deadline(
-            self.api
-                .patch(&self.name, &patch_params(&self.manager), &Patch::Merge(&patch)),
-        )
-        .await
-        .map(drop)
-        .map_err(|error| self.error(error))
+
+        let params = patch_params(&self.manager);
+        deadline(self.api.patch(&self.name, &params, &Patch::Merge(&patch)))
+            .await
+            .map(drop)
+            .map_err(|error| self.error(error))
     }
 
     fn error(&self, source: ApiError) -> StoreError {
@@ -176,7 +180,7 @@ impl Store {
     }
 }
 
-/// Values in the form of a Secret's `data`: base64; `null` stays.
+/// Encodes entries in base64 for a Secret's `data`. `None` becomes `null`, which removes the entry in a merge patch.
 fn encoded(entries: impl IntoIterator<Item = (&'static str, impl Into<Option<String>>)>) -> serde_json::Value {
     use base64::Engine as _;
     let engine = base64::engine::general_purpose::STANDARD;

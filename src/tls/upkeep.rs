@@ -1,12 +1,13 @@
-//! The loops that keep the certificate up to date: [`Follower`] on every replica, [`Keeper`] on one of them.
+//! Runs the two loops that keep the webhook's certificate up to date.
 //!
-//! The follower serves the certificate of the Secret or the files, and sets readiness. The keeper creates and rotates
-//! the content of the Secret and keeps `caBundle` up to date. Until a replica is trusted, it also runs a keeper of its
-//! own: the leader may run with older settings, such as another webhook configuration or certificate source, and leads
-//! until this replica is ready. Two keepers at once are safe: every write has a precondition, and the loser reads
-//! again.
+//! - [`Follower`] runs on every replica. It serves the certificate from the Secret or from files, and sets readiness.
+//! - [`Keeper`] runs on the leader. It creates and rotates the certificates in the Secret, and updates `caBundle`.
 //!
-//! Both rest until an object or a file changes, or a step of rotation is due.
+//! A replica also runs its own keeper until the API server trusts its certificate. During an upgrade, the old leader may
+//! use a different webhook configuration or certificate source, and it keeps leading until the new replica is ready.
+//! Concurrent keepers are safe, because every write has a precondition and the loser reads again.
+//!
+//! Both loops sleep until an object or a file changes, or the next rotation step is due.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -34,9 +35,10 @@ use crate::util::{clock, error_chain};
 pub const CERTIFICATE: &str = "certificate";
 /// Readiness condition: the API server trusts the certificate.
 pub const CA_BUNDLE: &str = "caBundle";
-/// Longest interval between rounds until this replica is ready.
-const FIRST_INTERVAL: Duration = Duration::from_millis(250);
+/// The maximum interval between rounds while this replica is not ready.
+const STARTUP_INTERVAL: Duration = Duration::from_millis(250);
 
+/// Where the certificate comes from.
 #[derive(Clone, Debug)]
 pub enum Source {
     /// A Secret, written by the keeper and shared by all replicas.
@@ -85,18 +87,18 @@ pub enum UpkeepError {
 }
 
 /// The certificate to serve, and the bundle to trust.
-struct Wanted {
+struct SourceContent {
     chain: String,
     key: String,
     bundle: Option<String>,
 }
 
 impl Source {
-    /// The current content of the source; `None` if it has none yet.
-    async fn read(&self) -> Result<Option<Wanted>, UpkeepError> {
+    /// Reads the current certificate. Returns `None` if the Secret has not been populated yet.
+    async fn read(&self) -> Result<Option<SourceContent>, UpkeepError> {
         match self {
             Self::Secret(store) => match store.read().await?.material {
-                Ok(Some(material)) => Ok(Some(Wanted {
+                Ok(Some(material)) => Ok(Some(SourceContent {
                     bundle: Some(material.bundle()),
                     chain: material.leaf.certificate.pem,
                     key: material.leaf.key,
@@ -104,7 +106,7 @@ impl Source {
                 Ok(None) => Ok(None),
                 Err(error) => Err(UpkeepError::Unusable(error)),
             },
-            Self::Files { cert, key, ca } => Ok(Some(Wanted {
+            Self::Files { cert, key, ca } => Ok(Some(SourceContent {
                 chain: read_file(cert).await?,
                 key: read_file(key).await?,
                 bundle: match ca {
@@ -115,12 +117,14 @@ impl Source {
         }
     }
 
-    /// Waits until the content of a file is not the `known` one, for which it is read this often. A Secret is watched
-    /// instead.
-    async fn file_changes(&self, known: &mut Vec<Option<Vec<u8>>>, interval: Duration) {
+    /// Polls the files every `interval` until their content differs from `known`, then updates `known`.
+    ///
+    /// Never completes for a Secret, which is watched instead.
+    async fn wait_for_file_change(&self, known: &mut Vec<Option<Vec<u8>>>, interval: Duration) {
         let Self::Files { cert, key, ca } = self else {
             return std::future::pending().await;
         };
+
         loop {
             let mut content = Vec::new();
             for path in [Some(cert), Some(key), ca.as_ref()].into_iter().flatten() {
@@ -135,90 +139,102 @@ impl Source {
     }
 }
 
-/// What ends the rest of a loop.
+/// The watched objects and files whose changes wake a loop.
 #[derive(Default)]
-struct News {
+struct Triggers {
     changes: Changes,
     /// The content of the files before the last round.
     files: Vec<Option<Vec<u8>>>,
 }
 
-/// Serves the certificate of the source; runs on every replica.
+/// Loads the certificate into this replica's TLS server. It is unrelated to a follower in a network recovery.
 #[derive(Debug)]
 pub struct Follower {
-    /// Source, webhook configurations and interval. It also runs here until this replica is trusted.
+    /// Provides the settings, and also runs as part of this loop until the replica's certificate is trusted.
     pub keeper: Keeper,
     pub serving: Serving,
     pub readiness: Readiness,
 }
 
 impl Follower {
-    /// Never returns.
+    /// Runs the loop. Never returns.
     pub async fn run(self) {
         let mut trusted = false;
-        let mut memory = Memory::default();
-        let mut pace = Backoff::new(self.keeper.interval, Arc::clone(&self.keeper.metrics));
-        let mut news = News::default();
+        let mut state = KeeperState::default();
+        let mut backoff = Backoff::new(self.keeper.interval, Arc::clone(&self.keeper.metrics));
+        let mut triggers = Triggers::default();
         if let Source::Secret(store) = &self.keeper.source {
-            store.watch(&mut news.changes);
+            store.watch(&mut triggers.changes);
         }
+
         loop {
             let mut result = Ok(());
             if !trusted {
-                result = self.keeper.round(&mut memory).await.map(drop);
+                result = self.keeper.round(&mut state).await.map(drop);
             }
-            // Follow even after a failed write: the bundle may already be in place.
+
+            // Load the certificate even after a failed write, because the bundle may already be in place.
             result = self.round(&mut trusted).await.and(result);
             if let Err(error) = &result
                 && !trusted
             {
-                let what = if self.serving.is_ready() {
+                let condition = if self.serving.is_ready() {
                     CA_BUNDLE
                 } else {
                     CERTIFICATE
                 };
-                self.readiness.unmet(what, error_chain::on_one_line(error));
+                self.readiness.unmet(condition, error_chain::on_one_line(error));
             }
-            // A rollout waits for this replica until it is ready.
-            let rest;
-            (pace.interval, rest) = if trusted {
-                (self.keeper.interval, LONGEST_REST)
+
+            // Retry quickly until this replica is ready, because the operator's own rollout is waiting for it.
+            let max_wait = if trusted {
+                backoff.interval = self.keeper.interval;
+                LONGEST_REST
             } else {
-                (self.keeper.interval.min(FIRST_INTERVAL), Duration::ZERO)
+                backoff.interval = self.keeper.interval.min(STARTUP_INTERVAL);
+                Duration::ZERO
             };
-            let rest = self.keeper.rest(&mut news, rest);
-            pace.wait("following the webhook's certificate", result, rest).await;
+            let next_change = self.keeper.wait_for_change(&mut triggers, max_wait);
+            backoff
+                .wait("following the webhook's certificate", result, next_change)
+                .await;
         }
     }
 
-    /// `trusted`: whether `caBundle` has been in place once. It only affects the first readiness: if readiness were
-    /// withdrawn during each change of the bundle, every replica would leave the Service at once.
+    /// Loads the current certificate and updates readiness.
+    ///
+    /// `trusted` is set once `caBundle` is in place, and never cleared. If readiness were withdrawn whenever the bundle
+    /// changed, every replica would leave the Service at once.
     async fn round(&self, trusted: &mut bool) -> Result<(), UpkeepError> {
-        let Some(wanted) = self.keeper.source.read().await? else {
+        let Some(content) = self.keeper.source.read().await? else {
             if !self.serving.is_ready() {
                 self.readiness
                     .unmet(CERTIFICATE, "the certificate Secret is not written yet");
             }
             return Ok(());
         };
-        if self.serving.offer(&wanted.chain, &wanted.key)? {
-            let leaf = Certificate::parse(&wanted.chain).ok();
+
+        if self.serving.offer(&content.chain, &content.key)? {
+            let leaf = Certificate::parse(&content.chain).ok();
             let expires = leaf.as_ref().map(|leaf| leaf.expires.to_string()).unwrap_or_default();
             info!(expires, "serving a new certificate");
-            let ca = leaf.as_ref().and_then(|leaf| signer(leaf, wanted.bundle.as_deref()?));
-            for (which, certificate) in [("leaf", &leaf), ("ca", &ca)] {
+
+            let ca = leaf.as_ref().and_then(|leaf| signer(leaf, content.bundle.as_deref()?));
+            for (role, certificate) in [("leaf", &leaf), ("ca", &ca)] {
                 if let Some(certificate) = certificate {
-                    self.keeper.metrics.certificate_expires(which, certificate.expires);
+                    self.keeper.metrics.certificate_expires(role, certificate.expires);
                 }
             }
         }
         self.readiness.met(CERTIFICATE);
+
         if !*trusted {
-            *trusted = self.is_trusted(wanted.bundle.as_deref()).await?;
+            *trusted = self.is_trusted(content.bundle.as_deref()).await?;
         }
         Ok(())
     }
 
+    /// Returns `true` if the webhook configurations contain `bundle`, or another program manages `caBundle`.
     async fn is_trusted(&self, bundle: Option<&str>) -> Result<bool, UpkeepError> {
         let configurations = &self.keeper.configurations;
         let name = configurations.name();
@@ -235,13 +251,15 @@ impl Follower {
                 return Ok(false);
             }
         }
+
         self.readiness.met(CA_BUNDLE);
         Ok(true)
     }
 }
 
-/// Issues and rotates the certificate, and writes `caBundle`; runs on the leader, and on each replica that is not
-/// trusted yet.
+/// Issues and rotates the certificate, and writes `caBundle`.
+///
+/// A keeper runs on the leader, and on each replica whose certificate is not trusted yet.
 #[derive(Clone, Debug)]
 pub struct Keeper {
     pub source: Source,
@@ -249,88 +267,97 @@ pub struct Keeper {
     pub policy: Policy,
     /// The shortest time between two rounds.
     pub interval: Duration,
-    /// Counts failures, and has the times of expiry.
+    /// Records failures and expiry times.
     pub metrics: Arc<Metrics>,
 }
 
-/// State of a keeper between two rounds. A new keeper starts without it.
+/// The state that a keeper carries from one round to the next.
 #[derive(Default)]
-struct Memory {
-    /// The bundle in both configurations, and since when it is known to be there.
+struct KeeperState {
+    /// The bundle that is in both webhook configurations, and when it was first seen there.
     trusted: Option<(String, Timestamp)>,
-    /// The missing configurations of the last round, to log each once.
+    /// The kinds of configuration that were missing in the last round, so that the warning is not repeated.
     missing: Vec<&'static str>,
 }
 
 impl Keeper {
-    /// Never returns.
+    /// Runs the loop. Never returns.
     pub async fn run(self) {
-        let mut memory = Memory::default();
-        let mut pace = Backoff::new(self.interval, Arc::clone(&self.metrics));
-        let mut news = News::default();
+        let mut state = KeeperState::default();
+        let mut backoff = Backoff::new(self.interval, Arc::clone(&self.metrics));
+        let mut triggers = Triggers::default();
         if let Source::Secret(store) = &self.source {
-            store.watch(&mut news.changes);
+            store.watch(&mut triggers.changes);
         }
         if !matches!(self.source, Source::Files { ca: None, .. }) {
-            self.configurations.watch(&mut news.changes);
+            self.configurations.watch(&mut triggers.changes);
         }
+
         loop {
-            let result = self.round(&mut memory).await;
-            let rest = *result.as_ref().unwrap_or(&Duration::ZERO);
-            let rest = self.rest(&mut news, rest);
-            pace.wait("keeping the webhook's certificate", result, rest).await;
+            let result = self.round(&mut state).await;
+            let max_wait = *result.as_ref().unwrap_or(&Duration::ZERO);
+            let next_change = self.wait_for_change(&mut triggers, max_wait);
+            backoff
+                .wait("keeping the webhook's certificate", result, next_change)
+                .await;
         }
     }
 
-    /// Rests until there is news, at most `longest`.
-    async fn rest(&self, news: &mut News, longest: Duration) {
+    /// Waits until a watched object or a file changes, for at most `max_wait`.
+    async fn wait_for_change(&self, triggers: &mut Triggers, max_wait: Duration) {
         tokio::select! {
-            () = news.changes.wait(Duration::ZERO, longest.min(LONGEST_REST)) => {}
-            () = self.source.file_changes(&mut news.files, self.interval) => {}
+            () = triggers.changes.wait(Duration::ZERO, max_wait.min(LONGEST_REST)) => {}
+            () = self.source.wait_for_file_change(&mut triggers.files, self.interval) => {}
         }
     }
 
-    /// Returns how long there is nothing to do, if nothing changes.
-    async fn round(&self, memory: &mut Memory) -> Result<Duration, UpkeepError> {
-        let begin = clock::now();
+    /// Performs the next rotation step and updates `caBundle`. Returns how long the loop may sleep if nothing changes.
+    async fn round(&self, state: &mut KeeperState) -> Result<Duration, UpkeepError> {
+        let started_at = clock::now();
         let (bundle, material) = match &self.source {
-            Source::Secret(store) => match self.advance(store, memory).await? {
+            Source::Secret(store) => match self.advance(store, state).await? {
                 Some(material) => (material.bundle(), Some(material)),
                 None => return Ok(Duration::ZERO),
             },
             Source::Files { ca: Some(path), .. } => (read_bundle(path).await?, None),
             Source::Files { ca: None, .. } => return Ok(LONGEST_REST),
         };
+
         let found = self.configurations.put(&bundle).await;
         let found = found.map_err(|source| UpkeepError::Configuration {
             name: self.configurations.name().to_owned(),
             source,
         })?;
-        memory.remember(self.configurations.name(), bundle, &found);
-        let Some((_, since)) = &memory.trusted else {
+        state.remember(self.configurations.name(), bundle, &found);
+
+        let Some((_, since)) = &state.trusted else {
             return Ok(Duration::ZERO);
         };
-        let until_due = |material| until_due(&material, &self.policy, Some(*since), begin);
-        Ok(material.map_or(LONGEST_REST, until_due))
+        match material {
+            Some(material) => Ok(until_due(&material, &self.policy, Some(*since), started_at)),
+            None => Ok(LONGEST_REST),
+        }
     }
 
-    /// Executes the next step of the plan, if any. Returns the resulting content; `None` if another replica wrote.
-    async fn advance(&self, store: &Store, memory: &Memory) -> Result<Option<Material>, UpkeepError> {
+    /// Performs the next rotation step, if any. Returns the Secret's content, or `None` if another replica wrote first.
+    async fn advance(&self, store: &Store, state: &KeeperState) -> Result<Option<Material>, UpkeepError> {
         let read = store.read().await?;
         let material = read.material.as_ref().unwrap_or_else(|error| {
             warn!(%error, "the certificate Secret cannot be used; making a new certificate");
             &None
         });
         let material = material.as_ref();
+
         let now = clock::now();
         let bundle = material.map(Material::bundle);
-        let step = plan::plan(material, &self.policy, memory.trusted_since(bundle.as_deref()), now);
+        let step = plan::plan(material, &self.policy, state.trusted_since(bundle.as_deref()), now);
         if step == Step::Keep {
             return Ok(material.cloned());
         }
         let Some(after) = plan::after(step, material, &self.policy, now)? else {
             return Ok(material.cloned());
         };
+
         match store.write(&read, &after).await {
             Ok(()) => {
                 info!(?step, expires = %after.leaf.certificate.expires, "wrote the certificate Secret");
@@ -345,12 +372,16 @@ impl Keeper {
     }
 }
 
-impl Memory {
+impl KeeperState {
+    /// Returns when `bundle` was first seen in the webhook configurations, if it is the bundle that they contain.
     fn trusted_since(&self, bundle: Option<&str>) -> Option<Timestamp> {
-        let (trusted, since) = self.trusted.as_ref()?;
-        (Some(trusted.as_str()) == bundle).then_some(*since)
+        match &self.trusted {
+            Some((trusted, since)) if Some(trusted.as_str()) == bundle => Some(*since),
+            _ => None,
+        }
     }
 
+    /// Records the state in which this round found the configurations called `name`.
     fn remember(&mut self, name: &str, bundle: String, found: &BundleState) {
         if found.missing != self.missing {
             for kind in &found.missing {
@@ -361,7 +392,8 @@ impl Memory {
             }
             self.missing.clone_from(&found.missing);
         }
-        // A write in this round counts only from the next one on: it may have been overtaken.
+
+        // A bundle written in this round counts only once it has been read back, as the write may have lost a race.
         if !found.is_in_force() {
             self.trusted = None;
         } else if self.trusted.as_ref().is_none_or(|(trusted, _)| *trusted != bundle) {
@@ -370,7 +402,7 @@ impl Memory {
     }
 }
 
-/// The CA in the bundle that signed `leaf`. During a rotation the bundle has several.
+/// Returns the CA in the bundle that signed `leaf`. During a rotation, the bundle contains several CAs.
 fn signer(leaf: &Certificate, bundle: &str) -> Option<Certificate> {
     let authorities = Certificate::parse_all(bundle).ok()?;
     authorities.into_iter().find(|authority| leaf.is_signed_by(authority))
