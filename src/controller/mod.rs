@@ -1,31 +1,32 @@
-//! Discovery, rollout and the StellarNode controller.
+//! The operator's two control loops.
 //!
-//! Two loops run independently, and neither blocks the other: [`discovery`], for all validators at once, and
-//! `reconciler`, for one StellarNode at a time. In both, data flows one way: *observe* → *decide* (pure, without a
-//! client) → *apply* → *report*.
+//! [`discovery`] looks at all validators at once, to maintain their peer lists and coordinate their restarts. The
+//! StellarNode controller (`reconciler`) manages the Kubernetes objects of one node at a time. [`run_controller`] starts
+//! both, and neither blocks the other.
 //!
-//! `run` starts both.
+//! Both loops *observe* the cluster, *decide* in a pure function without API access, *apply* the resulting writes, and
+//! *report* the status.
 //!
-//! | module | what it is for |
+//! | module | purpose |
 //! |---|---|
-//! | `simulator` | a simulated cluster, on which tests run both loops |
-//! | [`discovery`] | the loop: what one cycle decides, and how it is carried out |
-//! | `reconciler`, [`node`] | one StellarNode → its objects: a validator's, and those of Horizon and Stellar RPC |
-//! | [`peer_discovery`] | single questions to peer discovery, for other programs |
-//! | `guests` | what users' own StatefulSets need beyond any validator. Pure |
-//! | [`status`] | conditions, status and Events of a StellarNode |
-//! | `upgrades` | which upgrades each validator votes for. Pure |
-//! | `recovery` | which validator of a private network may start, and from which ledger. Pure |
-//! | [`rollout`] | who needs a restart, and who may go down now. Pure |
-//! | `organisation` | what the other validators of a home domain need, wherever they run. Pure |
-//! | [`peering`] | who belongs together, and what their list says. Pure |
-//! | [`apply`] | writes that any part makes, each with a deadline and a precondition |
-//! | [`observe`] | the reflector caches, and how objects become a snapshot |
-//! | [`exclusivity`] | which one of those with the same seed or database runs |
-//! | [`resources`] | what a StellarNode owns, built from its spec. Pure |
-//! | [`model`] | the data that decisions are made from |
+//! | `simulator` | Runs both loops against a simulated cluster in tests. |
+//! | [`discovery`] | Plans and executes each discovery cycle. |
+//! | `reconciler`, [`node`] | Reconciles the objects of one validator, Horizon or RPC node. |
+//! | [`peer_discovery`] | Offers single discovery steps as a library API. |
+//! | `user_managed` | Decides what the nodes in users' own StatefulSets additionally need. |
+//! | [`status`] | Builds and writes the conditions, status and Events of a StellarNode. |
+//! | `upgrades` | Decides which network upgrades each validator votes for. |
+//! | `recovery` | Decides which validators of a private network may start, and from which ledger. |
+//! | [`rollout`] | Decides which validators need a restart, and which may restart now. |
+//! | `organisation` | Decides whether the other validators of a home domain can tolerate a restart. |
+//! | [`peering`] | Decides which validators form a group, and what their peer list contains. |
+//! | [`apply`] | Makes the API writes that both loops share. |
+//! | [`observe`] | Maintains the reflector caches, and turns their objects into a snapshot. |
+//! | [`exclusivity`] | Ensures that only one validator uses each seed and each database. |
+//! | [`resources`] | Builds the Kubernetes objects for a StellarNode's spec. |
+//! | [`model`] | Defines the data that decisions are based on. |
 //!
-//! A module uses only those below it in this table.
+//! A module may depend only on the modules below it in this table.
 
 #[doc(hidden)]
 pub mod apply;
@@ -78,15 +79,15 @@ use crate::metrics::Metrics;
 #[doc(hidden)]
 pub use crate::aliases::controller::*;
 
-/// Image of the init container and the sidecar, unless another is named.
+/// The default image for the operator's init containers and sidecars.
 pub const DEFAULT_OPERATOR_IMAGE: &str = crate::labels::OPERATOR_IMAGE;
 
 /// Configuration of discovery and the StellarNode controller.
 #[derive(Clone, Debug)]
 pub struct ControllerConfig {
-    /// The watched namespaces, those of the caches.
+    /// The watched namespaces. This must match the scope of the caches.
     pub scope: Scope,
-    /// The operator's own namespace, which has the Leases of the slots.
+    /// The namespace that the operator runs in, which contains the Leases of the restart slots.
     pub own_namespace: String,
     pub options: Options,
     pub settings: BuildSettings,

@@ -1,6 +1,7 @@
-//! Single steps of peer discovery for other programs.
+//! A library API that lets other programs run single steps of peer discovery.
 //!
-//! Each reads one namespace and calls the pure decisions. The loop is in `discovery`.
+//! Each step reads one namespace from the API server, and uses the same planning code as the operator's discovery loop.
+//! [`watch_peers`] runs that whole loop for one namespace.
 
 use std::sync::Arc;
 
@@ -34,45 +35,48 @@ use crate::util::clock;
 /// The members found in one namespace.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct PeerDiscoveryResult {
-    /// The addresses of all members, sorted: `IP:PORT`.
+    /// The sorted addresses of the members, as `IP:PORT`.
     pub peers: Vec<String>,
-    /// Number of members.
+    /// The number of members, including those that currently have no address.
     pub active_validator_count: usize,
-    /// Whether the ConfigMap holds another list, or none.
+    /// Whether the peer list ConfigMap is missing or out of date.
     pub changed: bool,
 }
 
 impl PeerDiscoveryResult {
-    /// The list as a value for stellar-core's config.
+    /// Formats the peers for stellar-core's config.
     pub fn to_stellar_config(&self) -> String {
         known_peers(&self.peers)
     }
 }
 
-/// The address at which other validators reach this one. `None` while it has no running pod with an IPv4 address.
+/// Returns the address at which peers reach the validator, or `None` if it has no running pod with an IPv4 address.
 pub fn get_peer_address(validator: &Validator) -> Option<String> {
-    Some(validator.pod.as_ref()?.address(validator.spec_port)?.0)
+    let (address, _port) = validator.pod.as_ref()?.address(validator.spec_port)?;
+    Some(address)
 }
 
-/// Finds the validators of a namespace whose list is the ConfigMap `stellar-peers`, without the one named `exclude`.
+/// Finds the members of a namespace's default group (`stellar-peers`), except for the validator named `exclude`.
 ///
 /// # Errors
-/// When the API server does not answer. An empty result means that no validator exists.
+/// Fails if the API server does not respond. An empty result therefore means that there are no members.
 pub async fn discover_peers(
     client: &Client,
     namespace: &str,
     exclude: Option<&str>,
 ) -> Result<PeerDiscoveryResult, ApiError> {
-    let snapshot = read(client, namespace).await?.snapshot;
+    let snapshot = read_namespace(client, namespace).await?.snapshot;
     let groups = groups::form(&snapshot, &Options::default());
     let mut groups = groups.iter();
     let Some(group) = groups.find(|group| group.id.name == labels::DEFAULT_PEERS_CONFIG_MAP) else {
         return Ok(PeerDiscoveryResult::default());
     };
+
     let members = group.list.members.iter();
     let members = members.filter(|member| Some(member.node.name.as_str()) != exclude);
     let mut peers: Vec<String> = members.clone().filter_map(|member| member.address.clone()).collect();
     peers.sort();
+
     Ok(PeerDiscoveryResult {
         peers,
         active_validator_count: members.count(),
@@ -80,12 +84,12 @@ pub async fn discover_peers(
     })
 }
 
-/// Writes the ConfigMap `stellar-peers` if it does not hold what was found. Returns whether it was written.
+/// Updates the `stellar-peers` ConfigMap if it is out of date. Returns `true` if it was written.
 ///
 /// `result` only decides whether to write. The data is read again, so an old result never overwrites a newer list.
 ///
 /// # Errors
-/// When the API server does not answer or refuses.
+/// Fails if the API server does not respond or rejects the write.
 pub async fn ensure_peers_config_map(
     client: &Client,
     namespace: &str,
@@ -94,7 +98,8 @@ pub async fn ensure_peers_config_map(
     if !result.changed {
         return Ok(false);
     }
-    let observed = read(client, namespace).await?;
+
+    let observed = read_namespace(client, namespace).await?;
     let plan = make_plan(&observed, &Options::default());
     let Some(write) = plan
         .lists
@@ -103,42 +108,41 @@ pub async fn ensure_peers_config_map(
     else {
         return Ok(false);
     };
+
     apply::list(client, write, observed.snapshot.list(&write.id), None).await?;
     Ok(true)
 }
 
-/// Restarts the validators of a namespace that hold a slot: at most one, and only if its peers changed and the others
-/// can spare it. Returns their names.
+/// Advances the rolling restart of a namespace by one step, and returns the names of the restarted validators.
 ///
-/// It obeys `stellar.org/pause-restarts` on the Namespace only if the client has the right to get that Namespace.
+/// At most one validator is restarted, and only if its peers changed and the others can spare it. Spec changes are not
+/// rolled out, because that takes an operator that builds the pods. The `stellar.org/pause-restarts` annotation on the
+/// Namespace is honoured only if the client is allowed to get that Namespace.
 ///
-/// It gives no slot for a changed spec, because only an operator that builds the pods can use it. Its slots are in
-/// Leases in `namespace`. Never run it together with an operator in another namespace: the operator has its slots
-/// there, and each of the two would take a validator down.
+/// The restart slots are stored in Leases in `namespace`. Never use this function together with an operator that runs in
+/// another namespace: the two would have separate slots, and each could take a validator down.
 ///
 /// # Errors
-/// When the API server does not answer or refuses.
+/// Fails if the API server does not respond or rejects a write.
 pub async fn trigger_rolling_update(client: &Client, namespace: &str) -> Result<Vec<String>, ApplyError> {
     let options = Options {
         no_node_controller: true,
-        // It writes none, so no restart may wait for one.
+        // This function writes no budgets, so a restart must not wait for one.
         no_disruption_budgets: true,
         ..Options::default()
     };
-    let observed = read_with_pause(client, namespace).await?;
+
+    // A slot must be stored before it is used, so the first pass only updates the Leases.
+    let observed = read_for_restarts(client, namespace).await?;
     for (network, slots) in make_plan(&observed, &options).slots {
         if let Some(write) = slots.write {
-            apply::slots(
-                client,
-                namespace,
-                &network,
-                observed.snapshot.slots.get(&network),
-                &write,
-            )
-            .await?;
+            let lease = observed.snapshot.slots.get(&network);
+            apply::slots(client, namespace, &network, lease, &write).await?;
         }
     }
-    let observed = read_with_pause(client, namespace).await?;
+
+    // The second pass acts on the stored slots.
+    let observed = read_for_restarts(client, namespace).await?;
     let plan = make_plan(&observed, &options);
     let mut restarted = Vec::new();
     for step in plan.slots.values().flat_map(|slots| &slots.steps) {
@@ -159,24 +163,26 @@ pub async fn trigger_rolling_update(client: &Client, namespace: &str) -> Result<
             Step::ApplyTemplate(_) => {}
         }
     }
+
     Ok(restarted)
 }
 
-/// Like [`read`], with the annotation of the Namespace that pauses restarts.
-async fn read_with_pause(client: &Client, namespace: &str) -> Result<Observed, ApiError> {
-    let mut observed = read(client, namespace).await?;
+/// Like [`read_namespace`], but also marks the validators whose restarts are paused.
+async fn read_for_restarts(client: &Client, namespace: &str) -> Result<Observed, ApiError> {
+    let mut observed = read_namespace(client, namespace).await?;
+
     let namespaces: Api<Namespace> = Api::all(client.clone());
     let is_paused = match deadline(namespaces.get_metadata(namespace)).await {
         Ok(found) => pauses_restarts(found.annotations().get(labels::PAUSE_RESTARTS)),
-        // A program of an earlier release lacks this right, and must keep working.
+        // Callers written for older releases lack this permission, and must keep working.
         Err(error) if error.code() == Some(403) => false,
         Err(error) => return Err(error),
     };
-    observed
-        .snapshot
-        .paused_namespaces
-        .extend(is_paused.then(|| namespace.to_owned()));
-    // Only the operator asks their sidecars before a restart.
+    if is_paused {
+        observed.snapshot.paused_namespaces.insert(namespace.to_owned());
+    }
+
+    // Restarting a user-managed node safely requires polling its sidecar, which only the operator does.
     for validator in &mut observed.snapshot.validators {
         if observed.roster.is_user_managed(validator) {
             validator.paused = true;
@@ -185,45 +191,49 @@ async fn read_with_pause(client: &Client, namespace: &str) -> Result<Observed, A
     for record in &mut observed.roster.unlisted {
         record.validator.paused = true;
     }
+
     Ok(observed)
 }
 
-/// Reads one namespace from the API server, with eight lists. It reads no claims: a program may lack that right.
-async fn read(client: &Client, namespace: &str) -> Result<Observed, ApiError> {
+/// Reads one namespace with eight list requests. PVCs are left out, because the caller may not be allowed to list them.
+async fn read_namespace(client: &Client, namespace: &str) -> Result<Observed, ApiError> {
     let all = ListParams::default();
-    let [of_nodes, of_guests] = labels::PODS.map(|selector| ListParams::default().labels(selector));
-    let ours = ListParams::default().labels(labels::LISTS_AND_SLOTS);
-    let of_groups = ListParams::default().labels(labels::BUDGETS);
+    let [stellar_node_pods, user_managed_pods] = labels::PODS.map(|selector| ListParams::default().labels(selector));
+    let lists_and_slots = ListParams::default().labels(labels::LISTS_AND_SLOTS);
+    let group_budgets = ListParams::default().labels(labels::BUDGETS);
+
     let nodes: Api<CachedNode> = Api::namespaced(client.clone(), namespace);
     let stateful_sets: Api<StatefulSet> = Api::namespaced(client.clone(), namespace);
     let pods: Api<Pod> = Api::namespaced(client.clone(), namespace);
     let config_maps: Api<ConfigMap> = Api::namespaced(client.clone(), namespace);
     let budgets: Api<PodDisruptionBudget> = Api::namespaced(client.clone(), namespace);
     let leases: Api<Lease> = Api::namespaced(client.clone(), namespace);
-    let nodes = shared(deadline(nodes.list(&all)).await?);
+
+    let nodes = into_arcs(deadline(nodes.list(&all)).await?);
     let objects = Objects {
         nodes: base_nodes(&nodes),
-        stateful_sets: shared(deadline(stateful_sets.list(&all)).await?),
+        stateful_sets: into_arcs(deadline(stateful_sets.list(&all)).await?),
         pods: [
-            deadline(pods.list(&of_nodes)).await?,
-            deadline(pods.list(&of_guests)).await?,
+            deadline(pods.list(&stellar_node_pods)).await?,
+            deadline(pods.list(&user_managed_pods)).await?,
         ]
-        .map(shared)
+        .map(into_arcs)
         .concat(),
-        lists: shared(deadline(config_maps.list(&ours)).await?),
-        foreign: shared(deadline(config_maps.list_metadata(&all)).await?),
-        budgets: shared(deadline(budgets.list(&of_groups)).await?),
-        leases: shared(deadline(leases.list(&ours)).await?),
+        lists: into_arcs(deadline(config_maps.list(&lists_and_slots)).await?),
+        foreign: into_arcs(deadline(config_maps.list_metadata(&all)).await?),
+        budgets: into_arcs(deadline(budgets.list(&group_budgets)).await?),
+        leases: into_arcs(deadline(leases.list(&lists_and_slots)).await?),
         ..Objects::default()
     };
+
     Ok(Observed::from_objects(&objects, &nodes, clock::now()))
 }
 
-fn shared<K: Clone>(list: kube::api::ObjectList<K>) -> Vec<Arc<K>> {
+fn into_arcs<K: Clone>(list: kube::api::ObjectList<K>) -> Vec<Arc<K>> {
     list.items.into_iter().map(Arc::new).collect()
 }
 
-/// Runs discovery of one namespace with the default options. Returns only after a defect.
+/// Runs the discovery loop for one namespace with the default options. Returns only after an internal failure.
 pub async fn watch_peers(client: Client, namespace: String) {
     let options = Options::default();
     let config = ControllerConfig {
@@ -237,6 +247,7 @@ pub async fn watch_peers(client: Client, namespace: String) {
         options,
         metrics: Arc::default(),
     };
+
     let caches = Arc::new(Caches::start(&client, &config.scope, &config.own_namespace));
     let executor = Executor::new(client, Arc::clone(&caches), config);
     tokio::select! {

@@ -1,7 +1,9 @@
-//! Reconciles one StellarNode: *read* what is stored → *decide* (pure) → *apply* the writes → *report* the status.
+//! The reconcile function and the error policy of the StellarNode controller.
 //!
-//! This file only runs these steps; [`node`](super::node) holds them.
+//! A reconcile reads the node's objects, decides what to change, applies the writes and reports the status. The steps
+//! are implemented in [`node`](super::node), and this module connects them.
 
+use std::borrow::Cow;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -31,15 +33,17 @@ use crate::peers::NodeId;
 use crate::util::clock;
 use crate::util::survive::survive;
 
-/// How soon a StellarNode is reconciled again whose reconcile panicked. The log names it each time.
-const AFTER_PANIC: Duration = Duration::from_secs(60);
-/// How often one reconcile reads and decides: a second time after an adoption, a released volume or a changed
-/// Deployment. After the last time it is left to the next reconcile.
-const ROUNDS: usize = 3;
-/// The reason of an Event. The released `EventReason` gains no variant.
+/// The delay before retrying a reconcile that panicked. Every attempt is logged.
+const PANIC_RETRY_DELAY: Duration = Duration::from_secs(60);
+
+/// How many times one reconcile may read, decide and write. Another pass is needed after adopting a StatefulSet,
+/// releasing a PVC or changing a Deployment. Any remaining work is left to the next reconcile.
+const MAX_PASSES: usize = 3;
+
+/// An Event reason that is not in the public `EventReason` enum, because a new variant would be a breaking change.
 const SEED_EXPOSED: &str = "SeedExposed";
 
-/// What every reconcile needs.
+/// The state that all reconciles share.
 pub(crate) struct Context {
     pub(crate) build: BuildSettings,
     pub(crate) settings: Settings,
@@ -47,88 +51,122 @@ pub(crate) struct Context {
     pub(crate) writer: Writer,
     pub(crate) patcher: StatusPatcher,
     pub(crate) events: Events,
-    /// The validators that this process started.
+    /// The seeds and databases of the validators that this process has started.
     pub(crate) claims: Claims,
-    /// The statuses that were written and that the cache may not have yet.
+    /// Recently written statuses, which the watch may not have delivered yet.
     pub(crate) statuses: StatusCache,
     pub(crate) memos: Memos,
 }
 
-/// Reconciles one StellarNode. A panic concerns this node alone: the others go on. Fails when the API server does not
-/// answer, or an object changed after it was read. [`on_error`] decides when it is repeated.
+/// Reconciles one StellarNode. A panic is caught, so that it does not affect other nodes.
+///
+/// Fails if the API server does not respond, or an object changed after it was read. [`on_error`] schedules the retry.
 pub(crate) async fn reconcile(node: Arc<CachedNode>, context: Arc<Context>) -> Result<Action, ApplyError> {
-    let (name, namespace) = (node.meta().name.clone(), node.meta().namespace.clone());
-    let work = Box::pin(async {
-        match node.as_node() {
-            Ok(whole) => {
-                if context.memos.has_new_spec(&node) {
-                    warn_of_seeds(whole, &context.events)?;
-                }
-                // A held server gets the objects of a suspended one.
-                let mut held =
-                    (node.is_stopped_by_recovery() && !whole.base.spec.suspended).then(|| whole.base.clone());
-                held.iter_mut().for_each(|held| held.spec.suspended = true);
-                let base = held.as_ref().unwrap_or(whole.base);
-                Box::pin(reconcile_one(Node { base, ..whole }, held.is_some(), &context)).await
-            }
-            Err(invalid) => reconcile_unreadable(invalid, &context).await,
+    let action = match survive(Box::pin(reconcile_cached(&node, &context))).await {
+        Some(result) => result?,
+        None => {
+            let name = node.meta().name.as_deref().unwrap_or_default();
+            let namespace = node.meta().namespace.as_deref().unwrap_or_default();
+            tracing::error!(
+                node = name,
+                namespace,
+                "the reconcile of a StellarNode panicked; tried again"
+            );
+            Action::requeue(PANIC_RETRY_DELAY)
         }
-    });
-    let result = survive(work).await.unwrap_or_else(|| {
-        let (node, namespace) = (name.unwrap_or_default(), namespace.unwrap_or_default());
-        tracing::error!(node, namespace, "the reconcile of a StellarNode panicked; tried again");
-        Ok(Action::requeue(AFTER_PANIC))
-    });
-    result.inspect(|_| context.memos.record_success(&node))
+    };
+
+    context.memos.record_success(&node);
+    Ok(action)
 }
 
-async fn reconcile_one(whole: Node<'_>, is_held: bool, context: &Context) -> Result<Action, ApplyError> {
-    let node = whole.base;
+async fn reconcile_cached(cached: &CachedNode, context: &Context) -> Result<Action, ApplyError> {
+    let node = match cached.as_node() {
+        Ok(node) => node,
+        Err(invalid) => return reconcile_unreadable(invalid, context).await,
+    };
+
+    if context.memos.has_new_spec(cached) {
+        warn_of_exposed_seed(node, &context.events)?;
+    }
+
+    // A recovery stops a Horizon or RPC node by having it reconciled as if it were suspended.
+    let is_stopped_by_recovery = cached.is_stopped_by_recovery() && !node.base.spec.suspended;
+    let mut base = Cow::Borrowed(node.base);
+    if is_stopped_by_recovery {
+        base.to_mut().spec.suspended = true;
+    }
+
+    let node = Node {
+        base: &base,
+        added: node.added,
+    };
+    Box::pin(reconcile_node(node, is_stopped_by_recovery, context)).await
+}
+
+async fn reconcile_node(
+    complete: Node<'_>,
+    is_stopped_by_recovery: bool,
+    context: &Context,
+) -> Result<Action, ApplyError> {
+    let node = complete.base;
     let id = NodeId::new(node.namespace().unwrap_or_default(), node.name_any());
+
     let upstream = context.reader.upstream(node);
     let built = match &upstream {
         Some(Ok(upstream)) => {
             let deployment = context.reader.deployment(node).await?;
-            Built::for_consumer(whole, upstream, deployment.as_ref(), &context.build)
+            Built::for_consumer(complete, upstream, deployment.as_ref(), &context.build)
         }
-        Some(Err(_)) | None => Built::new(whole, &context.build),
+        Some(Err(_)) | None => Built::new(complete, &context.build),
     };
-    for round in 1.. {
-        let (stored, start) = context.reader.read(node, &built, &context.claims).await?;
+
+    let mut pass = 1;
+    loop {
+        let (stored, start_guard) = context.reader.read(node, &built, &context.claims).await?;
+
         let mut decision = decide(node, &built, &stored, &context.settings);
-        if let (Some(Err(why)), Some(report)) = (&upstream, &mut decision.report) {
-            report_missing_upstream(whole, why, &stored, report);
+        if let Some(report) = &mut decision.report {
+            if let Some(Err(cause)) = &upstream {
+                report_missing_upstream(complete, cause, &stored, report);
+            }
+            if is_stopped_by_recovery {
+                report_recovery_hold(report);
+            }
         }
-        decision
-            .report
-            .iter_mut()
-            .filter(|_| is_held)
-            .for_each(report_recovery_hold);
-        if let Some(start) = start.as_ref().filter(|_| decision.starts) {
-            start.claim(node);
+
+        // The guard is held during the writes, so that no other validator starts with the same seed meanwhile.
+        if decision.starts
+            && let Some(guard) = &start_guard
+        {
+            guard.claim(node);
         }
-        let answer = context.writer.apply(&id, &decision.writes).await?;
-        // Until here: another validator with the same seed is not started meanwhile.
-        drop(start);
-        if decision.again && answer.refused.is_none() && round < ROUNDS {
+        let outcome = context.writer.apply(&id, &decision.writes).await?;
+        drop(start_guard);
+
+        if decision.again && outcome.refused.is_none() && pass < MAX_PASSES {
+            pass += 1;
             continue;
         }
-        let (report, next) = conclude(node, decision, &answer, &stored, &context.settings);
-        let next = until_stalled(node)
-            .filter(|_| next == Action::await_change())
-            .unwrap_or(next);
+
+        let (report, mut action) = conclude(node, decision, &outcome, &stored, &context.settings);
+        if let Some(delay) = time_until_stalled(node)
+            && action == Action::await_change()
+        {
+            action = Action::requeue(delay);
+        }
         if let Some(report) = report {
             write_status(node, &report, context).await?;
         }
-        return Ok(next);
+        return Ok(action);
     }
-    Ok(Action::requeue(RETRY))
 }
 
-/// The webhook warns only on an update, and a node with a pasted seed may never get one.
-fn warn_of_seeds(node: Node<'_>, events: &Events) -> Result<(), ApplyError> {
+/// Warns if a secret seed was pasted into the node. The webhook warns too, but only on an update, which may never come.
+fn warn_of_exposed_seed(node: Node<'_>, events: &Events) -> Result<(), ApplyError> {
     let id = NodeId::new(node.base.namespace().unwrap_or_default(), node.base.name_any());
     let object = node.to_json()?;
+
     if let Some(warning) = pasted_seeds::first_warning(&(&object).into()) {
         tracing::warn!(
             node = id.name,
@@ -141,25 +179,27 @@ fn warn_of_seeds(node: Node<'_>, events: &Events) -> Result<(), ApplyError> {
     Ok(())
 }
 
-/// No event tells when a server becomes `Stalled`.
-fn until_stalled(node: &StellarNode) -> Option<Action> {
-    let (_, from) = status::readiness::consumer_stall(node)?;
-    let left = Duration::try_from(from.duration_since(clock::now())).ok()?;
-    Some(Action::requeue(left))
+/// Returns the time until a blocked Horizon or RPC node counts as `Stalled`. No watch event marks that moment.
+fn time_until_stalled(node: &StellarNode) -> Option<Duration> {
+    let (_, stalled_at) = status::readiness::consumer_stall(node)?;
+    Duration::try_from(stalled_at.duration_since(clock::now())).ok()
 }
 
+/// Writes the controller's part of the status if it changed, and emits Events for new warnings.
 async fn write_status(node: &StellarNode, report: &NodeReport, context: &Context) -> Result<(), ApplyError> {
-    let known = context.statuses.freshest(node);
-    let Some(part) = status::node_part(&known, report, clock::now()) else {
+    let latest = context.statuses.freshest(node);
+    let Some(part) = status::node_part(&latest, report, clock::now()) else {
         return Ok(());
     };
-    let answer = context.patcher.controllers_part(&node.metadata, &part).await?;
-    context.statuses.wrote(answer);
-    context.events.warn_of(&known, &report.conditions);
+
+    let response = context.patcher.controllers_part(&node.metadata, &part).await?;
+    context.statuses.wrote(response);
+    context.events.warn_of(&latest, &report.conditions);
     Ok(())
 }
 
-/// A StellarNode that cannot be parsed: its volume is retained, its status says so, and its objects stay.
+/// Handles a node that cannot be parsed. The error is reported in its status, and its objects are left alone, except
+/// that a `Retain` policy for its PVC is still enforced.
 async fn reconcile_unreadable(invalid: &InvalidObject, context: &Context) -> Result<Action, ApplyError> {
     let metadata = &invalid.metadata;
     let id = NodeId::new(
@@ -172,22 +212,27 @@ async fn reconcile_unreadable(invalid: &InvalidObject, context: &Context) -> Res
         error = invalid.error,
         "StellarNode cannot be parsed; its objects stay as they are"
     );
+
     let Some(stored) = context.reader.untyped_node(&id.namespace, &id.name).await? else {
         return Ok(Action::await_change());
     };
-    let storage = retain(&id, metadata.uid.as_deref(), &stored.data["spec"], context).await?;
-    let mut before = stored.data["status"].clone();
-    if let (Some(storage), true) = (storage, before.is_object()) {
-        before["storage"] = serde_json::to_value(storage)?;
+    let storage = retain_pvc(&id, metadata.uid.as_deref(), &stored.data["spec"], context).await?;
+
+    let mut stored_status = stored.data["status"].clone();
+    if let Some(storage) = storage
+        && stored_status.is_object()
+    {
+        stored_status["storage"] = serde_json::to_value(storage)?;
     }
-    if let Some(part) = status::unreadable_part(invalid, &before, clock::now()) {
+    if let Some(part) = status::unreadable_part(invalid, &stored_status, clock::now()) {
         context.patcher.controllers_part(metadata, &part).await?;
     }
+
     Ok(Action::await_change())
 }
 
-/// Ends the ownership of a node whose volume is to stay. Returns what is in force for the volume then.
-async fn retain(
+/// Removes the node's owner reference from its PVC if the PVC must be retained. Returns the resulting `status.storage`.
+async fn retain_pvc(
     id: &NodeId,
     uid: Option<&str>,
     spec: &Value,
@@ -196,23 +241,26 @@ async fn retain(
     let (Some(uid), Some(retention)) = (uid, Retention::asked(&id.name, spec)) else {
         return Ok(None);
     };
-    let claim = context.reader.pvc(&id.namespace, &retention).await?;
-    let Some(release) = retention.release(claim.as_ref(), uid) else {
-        return Ok(retention.effective_status(claim.as_ref(), uid));
+
+    let pvc = context.reader.pvc(&id.namespace, &retention).await?;
+    let Some(release) = retention.release(pvc.as_ref(), uid) else {
+        return Ok(retention.effective_status(pvc.as_ref(), uid));
     };
+
     context.writer.apply(id, &[release]).await?;
-    let claim = context.reader.pvc(&id.namespace, &retention).await?;
-    Ok(retention.effective_status(claim.as_ref(), uid))
+    let pvc = context.reader.pvc(&id.namespace, &retention).await?;
+    Ok(retention.effective_status(pvc.as_ref(), uid))
 }
 
-/// When a reconcile that failed is repeated. A conflict is usual and passes, so only other failures back off.
+/// Schedules the retry of a failed reconcile. Conflicts are routine and short-lived, so only other errors back off.
 #[allow(clippy::needless_pass_by_value, reason = "the signature is kube's")]
 pub(crate) fn on_error(node: Arc<CachedNode>, error: &ApplyError, context: Arc<Context>) -> Action {
     let name = node.meta().name.clone().unwrap_or_default();
     let namespace = node.meta().namespace.clone().unwrap_or_default();
-    let conflict = error.is_conflict();
+    let is_conflict = error.is_conflict();
     let error = error as &dyn std::error::Error;
-    if conflict {
+
+    if is_conflict {
         tracing::debug!(
             node = name,
             namespace,

@@ -1,4 +1,4 @@
-//! Starts discovery and the StellarNode controller: the watches that trigger a reconcile, and the clients of each part.
+//! Starts the discovery loop and the StellarNode controller, and sets up the watches that trigger a reconcile.
 
 use std::sync::Arc;
 
@@ -36,21 +36,23 @@ use super::{ControllerConfig, reconciler};
 use crate::kubernetes::api::watch_config;
 use crate::labels;
 
-/// The most StellarNodes that are reconciled at once. Each holds its objects in memory, and one whose API calls hang
-/// must not delay the others.
-const RECONCILES_AT_ONCE: u16 = 64;
+/// Bounds the memory that reconciles use, while leaving enough room that hanging API calls do not delay other nodes.
+const MAX_CONCURRENT_RECONCILES: u16 = 64;
 
-/// Runs discovery and the StellarNode controller. Returns only after one of them panicked; the caller then restarts
-/// both. Every replica fills the caches, because its webhook reads them. The work on a namespace waits for its own.
+/// Runs discovery and the StellarNode controller. Returns only if one of them panics; the caller then restarts both.
+///
+/// The caller starts `caches`, because the webhook needs them on every replica and not only on the leader. Work on a
+/// namespace begins once its caches are in sync.
 pub async fn run_controller(client: Client, config: ControllerConfig, caches: Arc<Caches>) {
     run_with_spacing(client, config, Spacing::default(), caches).await;
 }
 
-/// The same, with the setting that the released [`ControllerConfig`] lacks.
+/// Like [`run_controller`], but also takes the rollout spacing, which the public [`ControllerConfig`] lacks.
 pub(crate) async fn run_with_spacing(client: Client, config: ControllerConfig, spacing: Spacing, caches: Arc<Caches>) {
     let executor = Executor::with_spacing(client.clone(), Arc::clone(&caches), config.clone(), spacing);
-    // A task of its own, so that neither of the two blocks the other.
-    let discovery = task(discovery::run(executor));
+    // Discovery gets its own task, so that neither loop can block the other.
+    let discovery = spawn_scoped(discovery::run(executor));
+
     let ControllerConfig {
         scope,
         options,
@@ -63,36 +65,40 @@ pub(crate) async fn run_with_spacing(client: Client, config: ControllerConfig, s
             tracing::info!("StellarNodes are left to another operator");
             future::pending::<()>().await;
         } else {
-            let all = parts.iter().zip(caches.node_stores());
-            let all = all.map(|(part, nodes)| reconcile_nodes(&client, part, nodes, &caches, &settings, &options));
-            all.collect::<FuturesUnordered<_>>().next().await;
+            let mut controllers: FuturesUnordered<_> = parts
+                .iter()
+                .zip(caches.node_stores())
+                .map(|(part, nodes)| reconcile_nodes(&client, part, nodes, &caches, &settings, &options))
+                .collect();
+            controllers.next().await;
         }
     };
-    first_to_end(nodes, discovery).await;
+
+    run_until_either_ends(nodes, discovery).await;
 }
 
-/// A task of its own, which ends with what it is in.
-fn task(work: impl Future<Output = ()> + Send + 'static) -> JoinSet<()> {
-    let mut alone = JoinSet::new();
-    alone.spawn(work);
-    alone
+/// Spawns a task that is aborted when the returned set is dropped.
+fn spawn_scoped(work: impl Future<Output = ()> + Send + 'static) -> JoinSet<()> {
+    let mut task = JoinSet::new();
+    task.spawn(work);
+    task
 }
 
-/// Waits until one of the two ends, and ends the other.
-async fn first_to_end(nodes: impl Future<Output = ()>, mut discovery: JoinSet<()>) {
+/// Waits until one of the two loops ends, and then cancels the other.
+async fn run_until_either_ends(nodes: impl Future<Output = ()>, mut discovery: JoinSet<()>) {
     tokio::select! {
         () = nodes => tracing::error!("the StellarNode controller ended"),
         ended = discovery.join_next() => tracing::error!(?ended, "discovery ended"),
     }
 }
 
-/// The node that an object belongs to by its label: a claim that is retained has no owner.
-fn node_of(object: &PartialObjectMeta<PersistentVolumeClaim>) -> Option<ObjectRef<CachedNode>> {
-    let node = object.labels().get(labels::INSTANCE)?;
-    Some(ObjectRef::new(node).within(&object.namespace()?))
+/// Maps a PVC to its node by label, because a retained PVC has no owner reference.
+fn node_for_pvc(pvc: &PartialObjectMeta<PersistentVolumeClaim>) -> Option<ObjectRef<CachedNode>> {
+    let node = pvc.labels().get(labels::INSTANCE)?;
+    Some(ObjectRef::new(node).within(&pvc.namespace()?))
 }
 
-/// The StellarNode controller of the whole cluster, or of one namespace.
+/// Runs the StellarNode controller for the whole cluster or for one namespace.
 async fn reconcile_nodes(
     client: &Client,
     part: &ScopePart,
@@ -103,8 +109,9 @@ async fn reconcile_nodes(
 ) {
     wait_for_stores(std::slice::from_ref(nodes)).await;
     Cache::new(nodes, part).catch_up(client, IfForbidden::Wait).await;
+
     let (events, reporting) = Events::new(recorder(client.clone()), Arc::clone(caches));
-    let _reporting = task(reporting.run());
+    let _reporting = spawn_scoped(reporting.run());
     let context = Arc::new(reconciler::Context {
         build: settings.clone(),
         settings: Settings {
@@ -119,25 +126,26 @@ async fn reconcile_nodes(
         memos: Memos::new(nodes.clone()),
         statuses: StatusCache::from_cached_nodes(vec![nodes.clone()]),
     });
+
     let owned = watch_config().labels(labels::OURS);
-    let claims = watcher(
-        api_of::<PartialObjectMeta<PersistentVolumeClaim>>(part, client),
-        owned.clone(),
-    );
-    let claims = claims.default_backoff().touched_objects();
-    // Several objects of a node often change within moments: one reconcile for all of them.
-    let together = controller::Config::default()
+    let pvcs = api_of::<PartialObjectMeta<PersistentVolumeClaim>>(part, client);
+    let pvc_changes = watcher(pvcs, owned.clone()).default_backoff().touched_objects();
+
+    // Several objects of a node often change at once. Debouncing handles them in a single reconcile.
+    let config = controller::Config::default()
         .debounce(options.settle)
-        .concurrency(RECONCILES_AT_ONCE);
+        .concurrency(MAX_CONCURRENT_RECONCILES);
+
     // The caches watch StellarNodes and StatefulSets. The other kinds are watched here, by their metadata alone.
     let controller = Controller::for_stream(stream::pending(), nodes.clone())
-        .with_config(together)
+        .with_config(config)
         .reconcile_on(caches.triggers(nodes.clone()))
         .owns(api_of::<Deployment>(part, client), owned.clone())
         .owns(api_of::<Service>(part, client), owned.clone())
         .owns(api_of::<ConfigMap>(part, client), owned.clone())
         .owns(api_of::<PodDisruptionBudget>(part, client), owned)
-        .watches_stream(claims, |claim| node_of(&claim));
+        .watches_stream(pvc_changes, |pvc| node_for_pvc(&pvc));
+
     controller
         .run(reconciler::reconcile, reconciler::on_error, context)
         .for_each(|result| {
@@ -157,8 +165,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn the_work_ends_with_discovery() {
-        let ended = task(async { panic!("a defect outside of a cycle") });
-        let work = first_to_end(std::future::pending(), ended);
+        let ended = spawn_scoped(async { panic!("a defect outside of a cycle") });
+        let work = run_until_either_ends(std::future::pending(), ended);
         let soon = Duration::from_secs(60);
         assert!(tokio::time::timeout(soon, work).await.is_ok());
     }

@@ -14,7 +14,7 @@ use crate::labels;
 use crate::peers::{NodeId, PeerList, PeerRecord};
 use crate::util::shared::Shared;
 
-/// So many seconds after an arbitrary moment.
+/// Returns the time `second` seconds after a fixed, arbitrary start.
 pub(crate) fn at(second: i64) -> Timestamp {
     Timestamp::from_second(1_780_000_000 + second).unwrap()
 }
@@ -26,7 +26,7 @@ pub(crate) fn list_id(namespace: &str) -> ListId {
     }
 }
 
-/// A validator that is ready at this address, and was not a member yet.
+/// Returns a validator that serves its peer port at `ip`, but is not yet recorded as a member.
 pub(super) fn new_validator(name: &str, ip: &str) -> Validator {
     let pod = Pod {
         resource_version: "1".to_owned(),
@@ -50,6 +50,7 @@ pub(super) fn new_validator(name: &str, ip: &str) -> Validator {
         report: None,
         blocked: None,
     };
+
     let workload = Workload {
         name: name.to_owned(),
         resource_version: "1".to_owned(),
@@ -69,6 +70,7 @@ pub(super) fn new_validator(name: &str, ip: &str) -> Validator {
         assumed: None,
         refused: None,
     };
+
     Validator {
         id: NodeId::new("stellar", name),
         uid: name.to_owned(),
@@ -94,7 +96,7 @@ pub(super) fn new_validator(name: &str, ip: &str) -> Validator {
     }
 }
 
-/// The same, a member since second 0.
+/// Like [`new_validator`], but a member of its group since `at(0)`.
 pub(crate) fn member(name: &str, ip: &str) -> Validator {
     let mut validator = new_validator(name, ip);
     workload(&mut validator).member = Some(record(ip));
@@ -120,7 +122,7 @@ pub(crate) fn pod(validator: &mut Validator) -> &mut Pod {
     validator.pod.as_mut().unwrap()
 }
 
-/// The slot of a voting validator, for its changed spec.
+/// Returns a slot in which a voting validator rolls out a spec change.
 pub(crate) fn slot(holder: &Validator) -> Slot {
     Slot {
         node: holder.id.clone(),
@@ -148,7 +150,7 @@ pub(crate) fn snapshot(validators: Vec<Validator>) -> Snapshot {
     }
 }
 
-/// The list of these, as it was published.
+/// Returns the peer list ConfigMap for the given pairs of validator name and IP address.
 pub(crate) fn published(members: &[(&str, &str)]) -> PublishedList {
     let network = Network::parse("testnet");
     let records = members.iter().map(|(name, ip)| PeerRecord {
@@ -165,7 +167,7 @@ pub(crate) fn published(members: &[(&str, &str)]) -> PublishedList {
     })
 }
 
-/// A list as it was published.
+/// Returns the ConfigMap that the operator would write for `list`.
 pub(super) fn published_as(list: PeerList) -> PublishedList {
     let network = Network::parse("testnet");
     PublishedList {
@@ -184,7 +186,7 @@ pub(super) fn with_list(mut snapshot: Snapshot, list: PublishedList) -> Snapshot
     snapshot
 }
 
-/// A public key for each number.
+/// Returns a valid public key that is unique to `number`.
 pub(crate) fn key(number: u8) -> String {
     format!("{}", stellar_strkey::ed25519::PublicKey([number; 32]))
 }

@@ -1,7 +1,7 @@
-//! Writes that any part of the controller makes, each with a deadline and a precondition.
+//! The API writes and the error type that discovery and the StellarNode controller share.
 //!
-//! Nothing is decided here. The writes of lists and slots are in `discovery`. A conflict means that the object changed,
-//! came or went after it was read.
+//! Every write has a deadline and a precondition. A conflict means that the object was changed, created or deleted after
+//! it was read, so the caller should read it and decide again. Peer lists and slots are written in `discovery::apply`.
 
 mod objects;
 mod status;
@@ -15,27 +15,27 @@ pub use status::{StatusPatcher, WrittenStatus, recorder};
 #[doc(hidden)]
 pub use crate::aliases::controller_apply::*;
 
-/// Why something was not written.
+/// The reason why a write failed.
 #[derive(Debug, thiserror::Error)]
 pub enum ApplyError {
-    /// The API server refused, or did not answer.
+    /// The API server rejected the request or did not respond.
     #[error(transparent)]
     Api(#[from] ApiError),
     #[error("the objects of the StellarNode cannot be built")]
     Build(#[from] BuildError),
-    /// What was built is not what the API takes: a defect of this program.
+    /// The JSON that the operator built does not match the Kubernetes type. This indicates a bug.
     #[error("the object does not have the shape of its kind")]
     Shape(#[from] serde_json::Error),
-    /// An object of another owner has the name of one of ours.
+    /// An object with the same name belongs to somebody else.
     #[error(transparent)]
     InTheWay(#[from] Obstacle),
-    /// The spec or the object changed after the decision was made: it is made again.
+    /// The spec or the object changed after the decision was made.
     #[error("the decision is out of date")]
     Outdated,
 }
 
 impl ApplyError {
-    /// Whether another writer was first: decide again, and log it at DEBUG.
+    /// Returns `true` if another writer got there first. This is routine, so callers retry and log it at debug level.
     pub fn is_conflict(&self) -> bool {
         match self {
             Self::Api(error) => error.is_conflict() || error.code() == Some(404),

@@ -1,4 +1,7 @@
-//! Writes of whole objects, each onto the object that was read. Nothing is decided here.
+//! Applies and annotates Kubernetes objects without overwriting concurrent changes.
+//!
+//! A plain server-side apply creates or updates whichever object has the given name. These functions add preconditions,
+//! so that a write affects only the object that the caller has read.
 
 use std::fmt::Debug;
 
@@ -14,52 +17,56 @@ use crate::kubernetes::api::{apply_params, deadline, patch_params, preconditions
 use crate::kubernetes::watched;
 use crate::labels;
 
-/// No object has this resourceVersion, because etcd's first write is its second revision. An apply with it creates an
-/// object, and conflicts with one that exists. A create would record our fields as those of an update, which no later
-/// apply removes.
-const NOT_THERE: &str = "1";
+/// A resource version that no object has, because etcd's first write is revision 2.
+///
+/// An apply with this version creates a missing object, and conflicts with an existing one. A real create would record
+/// the fields under an `Update` operation, and later applies could then never remove them.
+const CREATE_ONLY_VERSION: &str = "1";
 
-/// Server-side apply of one built object onto the one that was read, or onto none. An object that another program
-/// created meanwhile is not touched, and one that it deleted does not come back.
+/// Applies `object` server-side. `existing` identifies the object as it was read, or is `None` if it did not exist.
+///
+/// Fails with a conflict if another program has created, changed or deleted the object since.
 pub(crate) async fn apply_object<K>(
     api: &Api<K>,
     object: &Value,
     manager: &str,
-    read: Option<&Preconditions>,
+    existing: Option<&Preconditions>,
 ) -> Result<(), ApplyError>
 where
     K: Clone + Debug + DeserializeOwned,
 {
-    apply_object_with(api, object, &apply_params(manager), read).await
+    apply_object_with(api, object, &apply_params(manager), existing).await
 }
 
-/// As [`apply_object`], with these parameters: a dry run asks whether the API server would accept the object.
+/// Like [`apply_object`], but with custom parameters, for example for a dry run.
 pub(crate) async fn apply_object_with<K>(
     api: &Api<K>,
     object: &Value,
     params: &PatchParams,
-    read: Option<&Preconditions>,
+    existing: Option<&Preconditions>,
 ) -> Result<(), ApplyError>
 where
     K: Clone + Debug + DeserializeOwned,
 {
     let mut object = object.clone();
-    let version = read.and_then(|read| read.resource_version.as_deref());
-    object["metadata"]["resourceVersion"] = json!(version.unwrap_or(NOT_THERE));
-    // An apply creates a missing object whatever version it names. Only a uid makes that a conflict.
-    if let Some(uid) = read.and_then(|read| read.uid.as_deref()) {
+    let version = existing.and_then(|existing| existing.resource_version.as_deref());
+    object["metadata"]["resourceVersion"] = json!(version.unwrap_or(CREATE_ONLY_VERSION));
+
+    // An apply recreates a deleted object regardless of the resource version. Only a UID turns that into a conflict.
+    if let Some(uid) = existing.and_then(|existing| existing.uid.as_deref()) {
         object["metadata"]["uid"] = json!(uid);
     }
+
     let name = object["metadata"]["name"].as_str().unwrap_or_default();
     deadline(api.patch(name, params, &Patch::Apply(&object))).await?;
     Ok(())
 }
 
-/// A merge patch of the annotations of a StatefulSet.
+/// Merge-patches the annotations of a StatefulSet.
 ///
-/// It goes to the subresource `status`, which takes metadata and never a spec (`statefulSetStatusStrategy`). On the
-/// object itself, a foreign webhook could change the pod template with it, and so restart a validator outside of its
-/// slot. The roles of an earlier release lack that right.
+/// The patch goes to the `status` subresource, which accepts metadata but ignores the spec (`statefulSetStatusStrategy`).
+/// A patch of the main resource would let a third-party webhook mutate the pod template, which would restart the
+/// validator outside its slot.
 pub(crate) async fn annotate_stateful_set(
     client: &Client,
     namespace: &str,
@@ -68,8 +75,11 @@ pub(crate) async fn annotate_stateful_set(
     patch: &Value,
 ) -> Result<(), ApplyError> {
     let api: Api<watched::StatefulSet> = Api::namespaced(client.clone(), namespace);
-    let (params, patch) = (patch_params(manager), Patch::Merge(patch));
+    let params = patch_params(manager);
+    let patch = Patch::Merge(patch);
+
     match deadline(api.patch_status(name, &params, &patch)).await.map(drop) {
+        // The RBAC roles of older releases do not cover the subresource.
         Err(error) if error.code() == Some(403) => {
             deadline(api.patch_metadata(name, &params, &patch)).await?;
         }
@@ -78,19 +88,16 @@ pub(crate) async fn annotate_stateful_set(
     Ok(())
 }
 
-/// Creates a ConfigMap of ours, or repairs it where it lacks what we set; writes nothing where it lacks nothing. Fails
-/// when a ConfigMap of this name is not ours, or the API server refuses.
+/// Creates a ConfigMap or restores the operator's fields in it. Writes nothing if it is up to date.
+///
+/// Fails if the existing ConfigMap belongs to somebody else, or if the API server rejects the write.
 pub(crate) async fn ensure_config_map(api: &Api<ConfigMap>, desired: &Value) -> Result<(), ApplyError> {
     let name = desired["metadata"]["name"].as_str().unwrap_or_default();
-    let read = deadline(api.get_opt(name)).await?;
-    if resources::lacks(read.as_ref(), desired)? {
-        apply_object(
-            api,
-            desired,
-            labels::MANAGER,
-            read.as_ref().map(preconditions_for).as_ref(),
-        )
-        .await?;
+    let existing = deadline(api.get_opt(name)).await?;
+    if !resources::lacks(existing.as_ref(), desired)? {
+        return Ok(());
     }
-    Ok(())
+
+    let preconditions = existing.as_ref().map(preconditions_for);
+    apply_object(api, desired, labels::MANAGER, preconditions.as_ref()).await
 }

@@ -1,5 +1,7 @@
-//! The status of a StellarNode, in parts by their managers, and its Events. It also writes the status of a StellarNode
-//! that cannot be parsed.
+//! Writes the status of a StellarNode, and creates the recorder for its Events.
+//!
+//! The StellarNode controller and discovery each own a part of the status. They apply their parts with different field
+//! managers, so that neither overwrites the other.
 
 use std::fmt;
 
@@ -18,7 +20,7 @@ use crate::kubernetes::api::{apply_params, deadline};
 use crate::kubernetes::watched;
 use crate::labels;
 
-/// The answer to a status write. It omits the spec, which may not parse.
+/// The response to a status write. It omits the spec, so that it also works for a node whose spec cannot be parsed.
 #[derive(Clone, Debug, Deserialize, Resource)]
 #[resource(inherit = "StellarNode")]
 pub struct WrittenStatus {
@@ -27,10 +29,10 @@ pub struct WrittenStatus {
     pub status: Option<StellarNodeStatus>,
 }
 
-/// The same with every field of the status.
+/// Like [`WrittenStatus`], but includes the newer status fields that the public type lacks.
 #[derive(Clone, Debug, Deserialize, Resource)]
 #[resource(inherit = "StellarNode")]
-struct CompleteAnswer {
+struct CompleteResponse {
     #[serde(deserialize_with = "watched::metadata")]
     metadata: ObjectMeta,
     status: Option<CompleteStatus>,
@@ -58,53 +60,61 @@ impl StatusPatcher {
         Self(client)
     }
 
-    /// Writes the part of the StellarNode controller.
+    /// Applies the part of the status that the StellarNode controller owns.
     pub async fn controllers_part(&self, node: &ObjectMeta, part: &Value) -> Result<WrittenStatus, ApplyError> {
         self.patch(node, labels::MANAGER_NODE_STATUS, Some(part), None).await
     }
 
-    /// Writes the part of peer discovery. With `seen` it fails with a conflict if the node has another resourceVersion
-    /// by now.
+    /// Applies the part of the status that discovery owns.
+    ///
+    /// Fails with a conflict if `expected_version` is given and the node has a different resource version.
     pub async fn discoverys_part(
         &self,
         node: &ObjectMeta,
         part: &Value,
-        seen: Option<&str>,
+        expected_version: Option<&str>,
     ) -> Result<WrittenStatus, ApplyError> {
-        self.patch(node, labels::MANAGER_PEERS_STATUS, Some(part), seen).await
+        self.patch(node, labels::MANAGER_PEERS_STATUS, Some(part), expected_version)
+            .await
     }
 
-    /// The same, and the answer has every field of the status.
+    /// Like [`Self::discoverys_part`], but also returns the newer status fields.
     pub(crate) async fn patch_discovery_status(
         &self,
         node: &ObjectMeta,
         part: &Value,
-        seen: Option<&str>,
+        expected_version: Option<&str>,
     ) -> Result<(WrittenStatus, AddedStatus), ApplyError> {
-        let CompleteAnswer { metadata, status } =
-            self.patch(node, labels::MANAGER_PEERS_STATUS, Some(part), seen).await?;
-        let (status, added) = status.map(|status| (status.base, status.added)).unzip();
-        Ok((WrittenStatus { metadata, status }, added.unwrap_or_default()))
+        let CompleteResponse { metadata, status } = self
+            .patch(node, labels::MANAGER_PEERS_STATUS, Some(part), expected_version)
+            .await?;
+
+        let (status, added) = match status {
+            Some(CompleteStatus { base, added }) => (Some(base), added),
+            None => (None, AddedStatus::default()),
+        };
+        Ok((WrittenStatus { metadata, status }, added))
     }
 
-    /// Gives up all fields of a manager. The API server removes those that no other manager has.
+    /// Gives up all status fields of `manager`. The API server removes those that no other manager owns.
     pub(crate) async fn release_fields(&self, node: &ObjectMeta, manager: &str) -> Result<WrittenStatus, ApplyError> {
         self.patch(node, manager, None, None).await
     }
 
-    async fn patch<Answer>(
+    async fn patch<Response>(
         &self,
         node: &ObjectMeta,
         manager: &str,
         part: Option<&Value>,
-        seen: Option<&str>,
-    ) -> Result<Answer, ApplyError>
+        expected_version: Option<&str>,
+    ) -> Result<Response, ApplyError>
     where
-        Answer: Resource<DynamicType = (), Scope = NamespaceResourceScope> + Clone + fmt::Debug + DeserializeOwned,
+        Response: Resource<DynamicType = (), Scope = NamespaceResourceScope> + Clone + fmt::Debug + DeserializeOwned,
     {
         let name = node.name.as_deref().unwrap_or_default();
         let namespace = node.namespace.as_deref().unwrap_or_default();
-        let api: Api<Answer> = Api::namespaced(self.0.clone(), namespace);
+        let api: Api<Response> = Api::namespaced(self.0.clone(), namespace);
+
         let mut body = json!({
             "apiVersion": labels::API_VERSION,
             "kind": labels::KIND,
@@ -113,15 +123,16 @@ impl StatusPatcher {
         if let Some(part) = part {
             body["status"] = part.clone();
         }
-        if let Some(seen) = seen {
-            body["metadata"]["resourceVersion"] = json!(seen);
+        if let Some(expected_version) = expected_version {
+            body["metadata"]["resourceVersion"] = json!(expected_version);
         }
-        let answer = deadline(api.patch_status(name, &apply_params(manager), &Patch::Apply(&body))).await?;
-        Ok(answer)
+
+        let response = deadline(api.patch_status(name, &apply_params(manager), &Patch::Apply(&body))).await?;
+        Ok(response)
     }
 }
 
-/// Reports Events under the name of this program.
+/// Creates a recorder that publishes Events under the operator's name.
 pub fn recorder(client: Client) -> Recorder {
     let reporter = Reporter {
         controller: labels::REPORTER.to_owned(),

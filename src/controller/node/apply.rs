@@ -1,5 +1,7 @@
-//! Makes the writes of a decision, one after the other, each with a deadline and onto what was read. Nothing is decided
-//! here.
+//! Sends the writes of a StellarNode reconcile to the API server, one at a time and in order.
+//!
+//! Each write has a deadline, and a precondition that ties it to the object as it was read. A permanent rejection, such
+//! as an exceeded quota, is returned as data instead of an error, so that it can be shown in the node's status.
 
 use kube::api::{DynamicObject, Patch, Preconditions};
 use kube::runtime::events::EventType;
@@ -22,19 +24,23 @@ impl Writer {
         Self { client, events }
     }
 
-    /// Makes these writes for a node, up to the first that the API server refuses for good. Fails when the API server
-    /// does not answer, or an object changed after it was read: the node is read again.
+    /// Applies `writes`, stopping at the first permanent rejection of a write that is not marked `may_fail`.
+    ///
+    /// Returns an error if the API server is unavailable or an object changed after it was read. The reconcile is then
+    /// retried.
     pub(crate) async fn apply(&self, node: &NodeId, writes: &[Write]) -> Result<Answer, ApplyError> {
-        let mut answer = Answer::default();
+        let mut outcome = Answer::default();
+
         for write in writes {
             match self.write(&node.namespace, write).await {
-                Ok(()) => self.log(node, write),
-                Err(ApplyError::Api(ApiError::Refused(status)))
-                    if ApiError::is_final(status.code) && write.may_fail =>
-                {
-                    answer.volume_refused = Some(status.message);
-                }
+                Ok(()) => self.report_success(node, write),
                 Err(ApplyError::Api(ApiError::Refused(status))) if ApiError::is_final(status.code) => {
+                    // Only a volume expansion is allowed to fail.
+                    if write.may_fail {
+                        outcome.volume_refused = Some(status.message);
+                        continue;
+                    }
+
                     tracing::warn!(
                         node = node.name,
                         namespace = node.namespace,
@@ -43,26 +49,29 @@ impl Writer {
                         error = status.message,
                         "the API server refuses an object; it is tried again later"
                     );
-                    answer.refused = Some(status.message);
-                    return Ok(answer);
+                    outcome.refused = Some(status.message);
+                    break;
                 }
                 Err(error) => return Err(error),
             }
         }
-        Ok(answer)
+
+        Ok(outcome)
     }
 
     async fn write(&self, namespace: &str, write: &Write) -> Result<(), ApplyError> {
         let api: Api<DynamicObject> = Api::namespaced_with(self.client.clone(), namespace, &write.resource);
+
         match &write.change {
             Change::Apply(object, manager, version) => {
-                let read = Preconditions {
+                let preconditions = Preconditions {
                     uid: object["metadata"]["uid"].as_str().map(str::to_owned),
                     resource_version: version.clone(),
                 };
-                apply_object(&api, object, manager, Some(&read)).await?;
+                apply_object(&api, object, manager, Some(&preconditions)).await?;
             }
-            // An adoption changes labels and owners, which admission must see.
+            // StatefulSet annotations go through the status subresource, where webhooks cannot alter the pod template.
+            // An adoption also changes labels and owners, which admission must see, so it takes the next arm.
             Change::Metadata(patch, manager)
                 if write.resource.kind == "StatefulSet" && patch["metadata"]["labels"].is_null() =>
             {
@@ -78,22 +87,23 @@ impl Writer {
         Ok(())
     }
 
-    fn log(&self, node: &NodeId, write: &Write) {
+    fn report_success(&self, node: &NodeId, write: &Write) {
         if !write.log.is_empty() {
-            let (kind, object) = (&write.resource.kind, &write.name);
+            let object = &write.name;
             tracing::info!(
                 node = node.name,
                 namespace = node.namespace,
-                %kind,
+                kind = %write.resource.kind,
                 object,
                 "{}",
                 write.log
             );
         }
-        if let Some(note) = &write.second_pods {
-            tracing::warn!(node = node.name, namespace = node.namespace, "{note}");
+
+        if let Some(warning) = &write.second_pods {
+            tracing::warn!(node = node.name, namespace = node.namespace, "{warning}");
             let reason = EventReason::SecondPod.as_str();
-            self.events.report(node, EventType::Warning, reason, "Scaled", note);
+            self.events.report(node, EventType::Warning, reason, "Scaled", warning);
         }
     }
 }

@@ -1,8 +1,11 @@
-//! What one reconcile writes, and what it reports. Pure: the objects that a StellarNode should have and those that are
-//! stored in, [`Decision`] out.
+//! Decides what the reconcile of one StellarNode writes and reports.
 //!
-//! It creates what is missing, repairs what another program changed, and scales. It never changes the pod template of a
-//! validator that runs: that waits for the validator's slot, which `rollout` gives.
+//! [`decide`] is a pure function. It compares the objects that the node should have ([`Built`]) with those that exist
+//! ([`Stored`]), and returns the writes that create missing objects, revert outside changes and scale the workload.
+//! After the writes, [`conclude`] adjusts the status for anything that the API server rejected.
+//!
+//! A reconcile never changes the pod template of a running validator, because that would restart it. Discovery applies
+//! such a change once the validator has a restart slot.
 
 use std::time::Duration;
 
@@ -12,7 +15,7 @@ use kube::runtime::controller::Action;
 use serde_json::Value;
 
 use super::stored::{Orphan, Stored};
-use super::volume::{self, PvcCreator, Retention};
+use super::volume::{self, PvcCreator, Retention, UnboundPvc};
 use super::workload::{DesiredWorkload, Part, WorkloadStep, extra_pods_warning};
 use super::write::{Write, ensure};
 use super::{drift, horizon_rpc, ledger};
@@ -26,26 +29,28 @@ use crate::controller::resources::{self, BuildError, BuildSettings, Obstacle, Va
 use crate::controller::status::node::{NodeReport, in_use, invalid, name_conflict, not_ours, refused};
 use crate::controller::status::validator::{Running, endpoint, ready_replicas};
 use crate::crd::{Network, NodeType, StellarNode};
-use crate::kubernetes::stored::{is_ours, runs};
+use crate::kubernetes::stored::runs;
 use crate::labels;
 
-/// How soon a reconcile that failed, or met another start, is repeated.
+/// The delay before retrying a reconcile that failed, or that overlapped with the start of another validator.
 pub const RETRY: Duration = Duration::from_secs(2);
-/// How soon a validator is looked at again that waits for another one to stop.
-const WAITING: Duration = Duration::from_secs(5);
+
+/// The delay before checking again whether another validator has stopped using this validator's seed or database.
+const IN_USE_RETRY_DELAY: Duration = Duration::from_secs(5);
 
 /// The objects that a StellarNode should have.
 #[derive(Debug)]
 pub enum Built {
     Validator(Box<ValidatorObjects>),
+    /// The objects of a Horizon or RPC node.
     Server(Box<HorizonRpcObjects>),
-    /// None: they cannot be built from the spec.
+    /// No objects can be built from the spec.
     Invalid(BuildError),
 }
 
 impl Built {
     pub(crate) fn new(node: Node<'_>, settings: &BuildSettings) -> Self {
-        match node.base.spec.node_type {
+        let result = match node.base.spec.node_type {
             NodeType::Validator => {
                 resources::build_validator(node, settings).map(|objects| Self::Validator(Box::new(objects)))
             }
@@ -53,47 +58,49 @@ impl Built {
                 resources::horizon_rpc::build_objects(node, settings.pod_security)
                     .map(|objects| Self::Server(Box::new(objects)))
             }
-        }
-        .unwrap_or_else(Self::Invalid)
+        };
+        result.unwrap_or_else(Self::Invalid)
     }
 
-    /// The objects of a Horizon or SorobanRpc that follows these validators.
+    /// Builds the objects of a Horizon or RPC node that follows the validators in `upstream`.
     pub(crate) fn for_consumer(
         node: Node<'_>,
         upstream: &Upstream,
         stored: Option<&Deployment>,
         settings: &BuildSettings,
     ) -> Self {
-        let objects = resources::horizon_rpc::consumer::build(node, upstream, stored, settings);
-        objects.map_or_else(Self::Invalid, |objects| Self::Server(Box::new(objects)))
+        match resources::horizon_rpc::consumer::build(node, upstream, stored, settings) {
+            Ok(objects) => Self::Server(Box::new(objects)),
+            Err(error) => Self::Invalid(error),
+        }
     }
 }
 
-/// What a decision knows of the operator's own settings.
+/// The operator settings that affect a decision.
 #[derive(Clone, Debug)]
 pub struct Settings {
-    /// Image of the program in the validators' pods.
+    /// The image of the operator's init containers and sidecars in validator pods.
     pub operator_image: String,
-    /// How soon a node is looked at again that waits for a change which no watch shows, such as a quota.
+    /// The retry interval for a node that is blocked by an unwatched resource, such as a quota.
     pub look_again: Duration,
 }
 
-/// What one reconcile does.
+/// The writes and the status that result from one reconcile.
 #[derive(Debug)]
 pub struct Decision {
     pub writes: Vec<Write>,
-    /// Whether they take a seed or a database into use.
+    /// Whether the writes start using a seed or a database, which must be exclusive to one validator.
     pub starts: bool,
-    /// Whether the next step depends on what the API server answers: then everything is read and decided once more.
+    /// Whether to read and decide again after the writes, because the next step depends on their result.
     pub again: bool,
-    /// What the status says after the writes; `None` where it stays as it is.
+    /// The status to report after the writes. `None` leaves the status unchanged.
     pub report: Option<NodeReport>,
-    /// When the node is looked at again.
+    /// When to reconcile the node again.
     pub next: Action,
 }
 
 impl Decision {
-    /// Writes nothing, reports nothing, and waits for the next change.
+    /// Returns a decision that writes nothing, reports nothing and waits for the next change.
     fn nothing() -> Self {
         Self {
             writes: Vec::new(),
@@ -111,50 +118,54 @@ impl Decision {
         }
     }
 
-    /// The same decision, where another object stands in the way of its next write. It starts nothing then.
-    pub(super) fn blocked(self, report: NodeReport, next: Duration) -> Self {
+    /// Marks the decision as blocked by another object. The writes collected so far are kept, but nothing is started.
+    pub(super) fn blocked(self, report: NodeReport, retry_delay: Duration) -> Self {
         Self {
             starts: false,
             report: Some(report),
-            next: Action::requeue(next),
+            next: Action::requeue(retry_delay),
             ..self
         }
     }
 }
 
-/// What the API server said to the writes of a decision.
+/// The permanent rejections that the API server returned for the writes of a decision.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Answer {
-    /// Why it refused a write for good; the writes after that one were not made.
+    /// The error message for a rejected write. The remaining writes were skipped.
     pub refused: Option<String>,
-    /// Why it refused to enlarge the volume.
+    /// The error message for a rejected volume expansion.
     pub volume_refused: Option<String>,
 }
 
-/// Decides what one reconcile does.
+/// Decides which writes bring the node's objects in line with its spec, and which status to report.
 pub fn decide(node: &StellarNode, built: &Built, stored: &Stored, settings: &Settings) -> Decision {
     let uid = node.uid().unwrap_or_default();
     let spec = serde_json::to_value(&node.spec).unwrap_or_default();
-    let foreign = stored.claim.as_ref();
-    let foreign = foreign.and_then(|claim| ledger::describe_network_mismatch(node, claim));
-    let retention = Retention::asked(&node.name_any(), &spec);
-    let retention = retention.map(|asked| if foreign.is_some() { asked.retained() } else { asked });
-    let release = retention
-        .as_ref()
-        .and_then(|asked| asked.release(stored.claim.as_ref(), &uid));
-    let is_leaving = node.metadata.deletion_timestamp.is_some();
-    // First of all, and of a node that is being deleted as well: a volume is lost once.
-    if release.is_some() || is_leaving {
+    let pvc = stored.claim.as_ref();
+
+    // A PVC with the ledger of another network is always retained, whatever the spec says.
+    let network_mismatch = pvc.and_then(|pvc| ledger::describe_network_mismatch(node, pvc));
+    let mut retention = Retention::asked(&node.name_any(), &spec);
+    if network_mismatch.is_some() {
+        retention = retention.map(Retention::retained);
+    }
+
+    // Losing a volume cannot be undone, so a retained PVC is released first, even if the node is being deleted.
+    let release = retention.as_ref().and_then(|retention| retention.release(pvc, &uid));
+    let is_deleting = node.metadata.deletion_timestamp.is_some();
+    if release.is_some() || is_deleting {
         return Decision {
-            again: !is_leaving,
+            again: !is_deleting,
             writes: release.into_iter().collect(),
             ..Decision::nothing()
         };
     }
+
     let mut decision = match built {
-        Built::Validator(objects) => match foreign {
-            Some(message) => without_claim(node, stored, message, settings),
-            None => validator(node, objects, stored, settings),
+        Built::Validator(objects) => match network_mismatch {
+            Some(message) => decide_with_foreign_pvc(node, stored, message, settings),
+            None => decide_validator(node, objects, stored, settings),
         },
         Built::Server(objects) => horizon_rpc::decide(node, objects, stored, settings),
         Built::Invalid(error) => match node.spec.node_type {
@@ -162,19 +173,21 @@ pub fn decide(node: &StellarNode, built: &Built, stored: &Stored, settings: &Set
             NodeType::Horizon | NodeType::SorobanRpc => horizon_rpc::leave_running(node, error, stored),
         },
     };
+
     if let Some(report) = &mut decision.report {
         if node.spec.node_type == NodeType::Validator {
             report.endpoint = endpoint(node);
         }
-        report.storage = retention.and_then(|asked| asked.effective_status(stored.claim.as_ref(), &uid));
-        if let Some((message, is_wrong)) = stored.claim.as_ref().and_then(|claim| volume::unbound(node, claim)) {
-            name_claim(report, message, is_wrong);
+        report.storage = retention.and_then(|retention| retention.effective_status(pvc, &uid));
+        if let Some(unbound) = pvc.and_then(|pvc| volume::check_unbound(node, pvc)) {
+            report_unbound_pvc(report, unbound);
         }
     }
+
     decision
 }
 
-/// What the status says once the API server has answered, and when the node is looked at again.
+/// Returns the final status and the next action, taking rejected writes into account.
 pub fn conclude(
     node: &StellarNode,
     decision: Decision,
@@ -183,253 +196,329 @@ pub fn conclude(
     settings: &Settings,
 ) -> (Option<NodeReport>, Action) {
     let Decision { report, next, .. } = decision;
-    let look_again = Action::requeue(settings.look_again);
-    if let Some(message) = &answer.refused {
-        let stopped = |before: NodeReport| NodeReport {
-            endpoint: before.endpoint,
-            storage: before.storage,
-            ..match node.spec.node_type {
-                NodeType::Validator => refused(before.replicas, ready(stored), message),
-                NodeType::Horizon | NodeType::SorobanRpc => horizon_rpc::with_rollout_stopped(refused(
-                    before.replicas,
-                    horizon_rpc::ready_replicas(stored),
-                    message,
-                )),
-            }
-        };
-        (report.map(stopped), look_again)
-    } else if let Some(message) = &answer.volume_refused {
-        (report.map(|report| not_enlarged(report, message)), look_again)
-    } else {
-        (report, next)
+    let retry_later = Action::requeue(settings.look_again);
+
+    if let Some(error) = &answer.refused {
+        let report = report.map(|planned| rejected_write_report(node, stored, planned, error));
+        return (report, retry_later);
+    }
+
+    if let Some(error) = &answer.volume_refused {
+        let report = report.map(|planned| with_rejected_expansion(planned, error));
+        return (report, retry_later);
+    }
+
+    (report, next)
+}
+
+fn rejected_write_report(node: &StellarNode, stored: &Stored, planned: NodeReport, error: &str) -> NodeReport {
+    let report = match node.spec.node_type {
+        NodeType::Validator => {
+            let ready = stored.stateful_set.as_ref().map_or(0, ready_replicas);
+            refused(planned.replicas, ready, error)
+        }
+        NodeType::Horizon | NodeType::SorobanRpc => {
+            let ready = horizon_rpc::ready_replicas(stored);
+            horizon_rpc::with_rollout_stopped(refused(planned.replicas, ready, error))
+        }
+    };
+
+    NodeReport {
+        endpoint: planned.endpoint,
+        storage: planned.storage,
+        ..report
     }
 }
 
-/// Number of pods of its StatefulSet that are Ready.
-fn ready(stored: &Stored) -> i32 {
-    stored.stateful_set.as_ref().map_or(0, ready_replicas)
-}
-
-/// Adds that the pod waits for its claim.
-fn name_claim(report: &mut NodeReport, message: String, is_wrong: bool) {
-    let waits = |one: &&mut Finding| matches!(one.reason, Reason::Ready(Ready::PodNotReady | Ready::PodsNotReady));
-    let Some(ready) = report.conditions.iter_mut().find(waits) else {
+/// Explains in the `Ready` condition that the pod is waiting for its PVC.
+fn report_unbound_pvc(report: &mut NodeReport, unbound: UnboundPvc) {
+    let not_ready = report
+        .conditions
+        .iter_mut()
+        .find(|finding| matches!(finding.reason, Reason::Ready(Ready::PodNotReady | Ready::PodsNotReady)));
+    let Some(not_ready) = not_ready else {
         return;
     };
-    *ready = Finding::new(ready.reason, false, format!("{}: {message}", ready.message));
-    if is_wrong {
-        report
-            .conditions
-            .retain(|one| one.condition() != ConditionType::Degraded);
-        report
-            .conditions
-            .push(Finding::new(Degraded::Refused, true, message).warning());
+
+    let message = unbound.message;
+    *not_ready = Finding::new(not_ready.reason, false, format!("{}: {message}", not_ready.message));
+    if unbound.must_be_replaced {
+        set_degraded(report, Finding::new(Degraded::Refused, true, message).warning());
     }
 }
 
-/// Adds that the volume cannot grow.
-fn not_enlarged(mut report: NodeReport, refused: &str) -> NodeReport {
-    let is_other = |finding: &Finding| finding.condition() != ConditionType::Degraded;
-    report.conditions.retain(is_other);
-    let message = format!("its volume cannot grow: {refused}; write the earlier storage.size to take that back");
-    report
-        .conditions
-        .push(Finding::new(Degraded::VolumeNotEnlarged, true, message));
+fn with_rejected_expansion(mut report: NodeReport, error: &str) -> NodeReport {
+    let message = format!("its volume cannot grow: {error}; write the earlier storage.size to take that back");
+    set_degraded(&mut report, Finding::new(Degraded::VolumeNotEnlarged, true, message));
     report
 }
 
-fn validator(node: &StellarNode, objects: &ValidatorObjects, stored: &Stored, settings: &Settings) -> Decision {
-    let set = stored.stateful_set.as_ref();
+fn set_degraded(report: &mut NodeReport, degraded: Finding) {
+    let conditions = &mut report.conditions;
+    conditions.retain(|finding| finding.condition() != ConditionType::Degraded);
+    conditions.push(degraded);
+}
+
+fn decide_validator(node: &StellarNode, objects: &ValidatorObjects, stored: &Stored, settings: &Settings) -> Decision {
     let running = Running {
         node,
         replicas: objects.replicas,
         spec_hash: &objects.spec_hash,
-        stored: set.filter(|set| is_ours(set.labels())),
+        stored: stored.managed_stateful_set(),
     };
     let mut decision = Decision::report(running.report());
-    match write_validator(node, objects, stored, settings, &mut decision) {
+
+    match add_validator_writes(node, objects, stored, settings, &mut decision) {
         Ok(()) => decision,
-        Err(obstacle) => decision.blocked(name_conflict(objects.replicas, &obstacle), settings.look_again),
+        Err(conflict) => decision.blocked(name_conflict(objects.replicas, &conflict), settings.look_again),
     }
 }
 
-/// Starts no pod on a claim that is not this validator's. One that runs goes on, unless a person suspends it.
-fn without_claim(node: &StellarNode, stored: &Stored, message: String, settings: &Settings) -> Decision {
-    let set = stored.stateful_set.as_ref().filter(|set| is_ours(set.labels()));
+/// Refuses to start a pod on the PVC of another network. A running pod is left alone, unless the node is suspended.
+fn decide_with_foreign_pvc(node: &StellarNode, stored: &Stored, message: String, settings: &Settings) -> Decision {
+    let stateful_set = stored.managed_stateful_set();
+
     let mut decision = Decision::nothing();
-    let stop = set.filter(|_| node.spec.suspended).and_then(|set| scale(set, 0));
-    decision.writes.extend(stop);
-    let replicas = set.and_then(|set| set.spec.as_ref()?.replicas).unwrap_or_default();
+    if node.spec.suspended
+        && let Some(stateful_set) = stateful_set
+    {
+        decision.writes.extend(scale(stateful_set, 0));
+    }
+
+    let replicas = stateful_set.and_then(spec_replicas).unwrap_or_default();
     decision.blocked(not_ours(replicas, message), settings.look_again)
 }
 
-/// Adds the writes for a validator to a decision, up to the first that another object stands in the way of.
-fn write_validator(
+/// Adds a validator's writes to `decision`. Stops with an error at the first object that belongs to somebody else.
+fn add_validator_writes(
     node: &StellarNode,
     objects: &ValidatorObjects,
     stored: &Stored,
     settings: &Settings,
     decision: &mut Decision,
 ) -> Result<(), Obstacle> {
-    let set = stored.stateful_set.as_ref();
-    if let Some(set) = set.filter(|set| is_ours(set.labels())) {
-        if let Some(adoption) = adoption(node, set)? {
+    if let Some(stateful_set) = stored.managed_stateful_set() {
+        if let Some(adoption) = adoption(node, stateful_set)? {
             decision.writes.push(adoption);
             decision.again = true;
             return Ok(());
         }
         if objects.replicas == 0 && !awaits_release(node) {
-            // Before everything that can fail: a person must be able to stop a validator.
-            decision.writes.extend(scale(set, 0));
+            // Scale down before any write that can fail, so that the user can always stop a validator.
+            decision.writes.extend(scale(stateful_set, 0));
         }
     }
+
     decision
         .writes
         .extend(ensure(stored.service.as_ref(), &objects.service)?);
+
+    // Two validators must never run with the same seed or database. Wait while another is starting or using them.
+    let stateful_set = stored.stateful_set.as_ref();
     if stored.contest.is_under_way {
         decision.report = None;
         decision.next = Action::requeue(RETRY);
         return Ok(());
     }
-    if let Some(found) = stored.contest.in_use(node, set) {
+    if let Some(found) = stored.contest.in_use(node, stateful_set) {
         decision.report = Some(in_use(&found));
-        decision.next = Action::requeue(WAITING);
+        decision.next = Action::requeue(IN_USE_RETRY_DELAY);
         return Ok(());
     }
-    if set.is_none() && declared_key(node).is_some() {
-        // Its first pod is to have the quorum set. The status that brings it triggers a reconcile.
+
+    if stateful_set.is_none() && declared_key(node).is_some() {
+        // The key is known without a pod, so wait for the generated quorum set. Its status update triggers a reconcile.
         return Ok(());
     }
+
     decision.starts = !stored.contest.kinds.is_empty();
-    let Some(set) = set else {
-        return create(node, objects, stored, decision);
+    let Some(stateful_set) = stateful_set else {
+        return create_stateful_set(node, objects, stored, decision);
     };
-    resources::check_ours(set)?;
-    let step = WorkloadStep::new(
-        set,
-        DesiredWorkload {
-            replicas: objects.replicas,
-            spec_hash: &objects.spec_hash,
-            template: &template::of_node(node, &objects.spec_hash),
-            operator_image: &settings.operator_image,
-        },
-    );
+    resources::check_ours(stateful_set)?;
+
+    let desired = DesiredWorkload {
+        replicas: objects.replicas,
+        spec_hash: &objects.spec_hash,
+        template: &template::of_node(node, &objects.spec_hash),
+        operator_image: &settings.operator_image,
+    };
+    let step = WorkloadStep::new(stateful_set, desired);
+    let writes = &mut decision.writes;
     if step.may_update_config {
-        let config = ensure(stored.config_map.as_ref(), &objects.config_map)?;
-        decision.writes.extend(config);
+        writes.extend(ensure(stored.config_map.as_ref(), &objects.config_map)?);
     }
-    let resumes = objects.replicas > 0 && !runs(set) && resources::awaits_ledger(&objects.stateful_set);
-    let volume = resumes.then(|| ledger::next_volume_name(node, stored.claim.as_ref(), Some(set)));
-    let renamed = volume.filter(|volume| resources::stored_volume_name(set) != Some(volume));
-    match if renamed.is_some() { Part::Whole } else { step.part } {
-        Part::Whole => {
-            let mut desired = objects.stateful_set.clone();
-            resources::keep_what_never_changes(&mut desired, set);
-            if let Some(volume) = renamed {
-                resources::set_volume_name(&mut desired, &volume);
-            }
-            decision.writes.push(Write::apply(desired, labels::MANAGER, Some(set)));
-        }
-        Part::Replicas(replicas) => {
-            let write = scale(set, replicas);
-            let record = || drift::record(set, &objects.stateful_set, &settings.operator_image);
-            decision.writes.extend(write.or_else(record));
-        }
-        Part::Nothing => {}
-    }
-    if let Some(claim) = &objects.claim {
-        let owner = node.uid().unwrap_or_default();
-        let write = volume::ensure(stored.claim.as_ref(), claim, &owner, PvcCreator::StatefulSet)?;
-        // One write at a time: each names the version of the claim that was read.
-        let record = || ledger::record(node, &objects.spec_hash, set, stored.claim.as_ref()?);
-        decision.writes.extend(match write {
-            // The storage class may refuse a growth for good, and the record would then never be written.
-            Some(growth) if growth.may_fail => record().or(Some(growth)),
-            write => write.or_else(record),
-        });
-    }
+    writes.extend(update_stateful_set(
+        node,
+        objects,
+        stored,
+        stateful_set,
+        step.part,
+        settings,
+    ));
+    writes.extend(update_pvc(node, objects, stored, stateful_set)?);
+
     Ok(())
 }
 
-/// Creates the StatefulSet. Where its pod runs already, it gets the template of that pod, so that the pod stays.
-fn create(
+fn update_stateful_set(
+    node: &StellarNode,
+    objects: &ValidatorObjects,
+    stored: &Stored,
+    stateful_set: &StatefulSet,
+    part: Part,
+    settings: &Settings,
+) -> Option<Write> {
+    // The volume may have been replaced while the validator was stopped. A new volume name in the template makes the
+    // next pod report its ledger before it starts.
+    let is_resuming = objects.replicas > 0 && !runs(stateful_set);
+    if is_resuming && resources::awaits_ledger(&objects.stateful_set) {
+        let volume_name = ledger::next_volume_name(node, stored.claim.as_ref(), Some(stateful_set));
+        if resources::stored_volume_name(stateful_set) != Some(&volume_name) {
+            return Some(reapply_stateful_set(objects, stateful_set, Some(&volume_name)));
+        }
+    }
+
+    match part {
+        Part::Whole => Some(reapply_stateful_set(objects, stateful_set, None)),
+        Part::Replicas(replicas) => scale(stateful_set, replicas)
+            .or_else(|| drift::record(stateful_set, &objects.stateful_set, &settings.operator_image)),
+        Part::Nothing => None,
+    }
+}
+
+fn reapply_stateful_set(objects: &ValidatorObjects, existing: &StatefulSet, volume_name: Option<&str>) -> Write {
+    let mut desired = objects.stateful_set.clone();
+    resources::keep_what_never_changes(&mut desired, existing);
+    if let Some(volume_name) = volume_name {
+        resources::set_volume_name(&mut desired, volume_name);
+    }
+
+    Write::apply(desired, labels::MANAGER, Some(existing))
+}
+
+/// Returns at most one write for the PVC, because a second write would carry a stale resource version.
+fn update_pvc(
+    node: &StellarNode,
+    objects: &ValidatorObjects,
+    stored: &Stored,
+    stateful_set: &StatefulSet,
+) -> Result<Option<Write>, Obstacle> {
+    let Some(desired) = &objects.claim else {
+        return Ok(None);
+    };
+    let pvc = stored.claim.as_ref();
+    let node_uid = node.uid().unwrap_or_default();
+
+    let update = volume::ensure(pvc, desired, &node_uid, PvcCreator::StatefulSet)?;
+    if update.as_ref().is_some_and(|write| !write.may_fail) {
+        return Ok(update);
+    }
+
+    // The ledger record goes before an expansion, which the storage class may reject forever.
+    let ledger_record = pvc.and_then(|pvc| ledger::record(node, &objects.spec_hash, stateful_set, pvc));
+    Ok(ledger_record.or(update))
+}
+
+/// Creates the StatefulSet. If an orphaned pod is still running, its template is reused so that it is not restarted.
+fn create_stateful_set(
     node: &StellarNode,
     objects: &ValidatorObjects,
     stored: &Stored,
     decision: &mut Decision,
 ) -> Result<(), Obstacle> {
     let mut desired = objects.stateful_set.clone();
-    // One with a volume has run before, maybe on a machine that is too small for the default requests.
+    // A validator with a PVC has run before, perhaps on a machine that is too small for the default requests.
     if stored.claim.is_none() {
         resources::request_defaults(&mut desired, &Network::parse(&node.spec.network));
     }
-    resources::set_volume_name(
-        &mut desired,
-        &ledger::next_volume_name(node, stored.claim.as_ref(), None),
-    );
-    let mut log = "StatefulSet created";
-    match &stored.orphan {
+    let volume_name = ledger::next_volume_name(node, stored.claim.as_ref(), None);
+    resources::set_volume_name(&mut desired, &volume_name);
+
+    let log = match &stored.orphan {
         Some(Orphan::Template(template)) => {
             desired["spec"]["template"] = template.clone();
-            log = "StatefulSet created with the template of its running pod";
+            "StatefulSet created with the template of its running pod"
         }
         Some(Orphan::Unknown) => {
-            log =
-                "StatefulSet created; the template of its running pod is not known, so Kubernetes may replace the pod";
+            "StatefulSet created; the template of its running pod is not known, so Kubernetes may replace the pod"
         }
-        None => {}
-    }
-    let template_of = |set: &Value| resources::built_from(&set["spec"]["template"]).map(str::to_owned);
-    if template_of(&desired) == template_of(&objects.stateful_set) {
-        // The base config belongs to the template: it changes with it, in the validator's slot.
+        None => "StatefulSet created",
+    };
+
+    // The base config must match the template. If an older template is reused, both change in the validator's slot.
+    if template_spec_hash(&desired) == template_spec_hash(&objects.stateful_set) {
         let config = ensure(stored.config_map.as_ref(), &objects.config_map)?;
         decision.writes.extend(config);
     }
-    let created = Write::apply::<StatefulSet>(desired, labels::MANAGER, None);
-    decision.writes.push(created.with_log(log));
+
+    let write = Write::apply::<StatefulSet>(desired, labels::MANAGER, None);
+    decision.writes.push(write.with_log(log));
     Ok(())
 }
 
-/// Nothing can be built from the spec: what runs goes on. A suspension is obeyed all the same, because a person must be
-/// able to stop a validator whatever rules a later version has.
+fn template_spec_hash(stateful_set: &Value) -> Option<&str> {
+    resources::built_from(&stateful_set["spec"]["template"])
+}
+
+fn spec_replicas(stateful_set: &StatefulSet) -> Option<i32> {
+    stateful_set.spec.as_ref()?.replicas
+}
+
+/// Handles an invalid spec by leaving the validator as it is.
+///
+/// A suspension is still honoured, so that the user can stop a validator whose spec a newer operator rejects.
 fn leave_running(node: &StellarNode, error: &BuildError, stored: &Stored) -> Decision {
-    let set = stored.stateful_set.as_ref().filter(|set| is_ours(set.labels()));
-    let Some((set, Ok(adoption))) = set.map(|set| (set, adoption(node, set))) else {
+    let Some(stateful_set) = stored.managed_stateful_set() else {
         return Decision::report(invalid(error, 0, 0));
     };
-    let wanted = set.spec.as_ref().and_then(|spec| spec.replicas).unwrap_or(1);
-    let wanted = if node.spec.suspended { 0 } else { wanted };
-    let mut decision = Decision::report(invalid(error, wanted, ready_replicas(set)));
-    decision.again = adoption.is_some();
-    if adoption.is_none() && node.spec.suspended {
-        decision.writes.extend(scale(set, 0));
+    let Ok(adoption) = adoption(node, stateful_set) else {
+        return Decision::report(invalid(error, 0, 0));
+    };
+
+    let replicas = if node.spec.suspended {
+        0
+    } else {
+        spec_replicas(stateful_set).unwrap_or(1)
+    };
+    let mut decision = Decision::report(invalid(error, replicas, ready_replicas(stateful_set)));
+
+    if let Some(adoption) = adoption {
+        decision.writes.push(adoption);
+        decision.again = true;
+    } else if node.spec.suspended {
+        decision.writes.extend(scale(stateful_set, 0));
     }
-    decision.writes.extend(adoption);
+
     decision
 }
 
-/// Makes a StatefulSet of ours belong to its node, so that it is deleted with it; `None` where it belongs to it.
-fn adoption(node: &StellarNode, set: &StatefulSet) -> Result<Option<Write>, Obstacle> {
-    let metadata = resources::belonging(set, node).map_err(|owner| Obstacle::Owned {
-        object: format!("StatefulSet {}", set.name_any()),
+/// Returns the write that makes the node own its StatefulSet, so that both are deleted together.
+///
+/// Returns `None` if the node is already the owner, and an error if something else is.
+fn adoption(node: &StellarNode, stateful_set: &StatefulSet) -> Result<Option<Write>, Obstacle> {
+    let metadata = resources::belonging(stateful_set, node).map_err(|owner| Obstacle::Owned {
+        object: format!("StatefulSet {}", stateful_set.name_any()),
         owner,
     })?;
+
     Ok(metadata.map(|metadata| {
-        Write::metadata(metadata, labels::MANAGER_REPLICAS, set)
+        Write::metadata(metadata, labels::MANAGER_REPLICAS, stateful_set)
             .with_log("StatefulSet adopted; its template stays until its slot")
     }))
 }
 
-/// Scales a StatefulSet of ours that has another number of replicas.
-fn scale(set: &StatefulSet, replicas: i32) -> Option<Write> {
-    if set.spec.as_ref().and_then(|spec| spec.replicas) == Some(replicas) {
+/// Returns the write that scales the StatefulSet, or `None` if it already has that many replicas.
+fn scale(stateful_set: &StatefulSet, replicas: i32) -> Option<Write> {
+    if spec_replicas(stateful_set) == Some(replicas) {
         return None;
     }
-    let namespace = set.namespace().unwrap_or_default();
-    let object = resources::scale(&set.name_any(), &namespace, replicas);
-    let write = Write::apply(object, labels::MANAGER_REPLICAS, Some(set));
+
+    let namespace = stateful_set.namespace().unwrap_or_default();
+    let object = resources::scale(&stateful_set.name_any(), &namespace, replicas);
+    let write = Write::apply(object, labels::MANAGER_REPLICAS, Some(stateful_set));
     Some(Write {
-        second_pods: extra_pods_warning(set, replicas),
+        second_pods: extra_pods_warning(stateful_set, replicas),
         ..write.with_log(format!("StatefulSet scaled to {replicas}"))
     })
 }

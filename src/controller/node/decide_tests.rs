@@ -25,7 +25,7 @@ fn each_state_of_a_validator_has_its_writes_and_its_reasons() {
     let as_it_is = || -> Change { Box::new(|_| {}) };
     let set = |changes: &Value| -> Change {
         let changes = changes.clone();
-        Box::new(move |stored| changed(&mut stored.stateful_set, &changes))
+        Box::new(move |stored| patch_stored(&mut stored.stateful_set, &changes))
     };
     let both = |one: Change, other: Change| -> Change {
         Box::new(move |stored| {
@@ -35,7 +35,7 @@ fn each_state_of_a_validator_has_its_writes_and_its_reasons() {
     };
     let service = |changes: &Value| -> Change {
         let changes = changes.clone();
-        Box::new(move |stored| changed(&mut stored.service, &changes))
+        Box::new(move |stored| patch_stored(&mut stored.service, &changes))
     };
     let nothing = || -> Change { Box::new(|stored| *stored = Stored::default()) };
     let none = json!({});
@@ -151,7 +151,7 @@ fn each_state_of_a_validator_has_its_writes_and_its_reasons() {
         (
             "its config is not ours",
             &none,
-            Box::new(move |stored: &mut Stored| changed(&mut stored.config_map, &not_ours.clone())),
+            Box::new(move |stored: &mut Stored| patch_stored(&mut stored.config_map, &not_ours.clone())),
             &[],
             in_the_way,
         ),
@@ -159,11 +159,14 @@ fn each_state_of_a_validator_has_its_writes_and_its_reasons() {
         let mut state = at_rest(&node(&json!({})));
         stored(&mut state);
         let decision = decided(&node(spec), &state);
-        let (wrote, said) = told(&decision);
+        let (wrote, said) = summarise(&decision);
         assert_eq!(
             (&wrote[..], &said[..]),
             (
-                &writes.iter().map(|word| (*word).to_owned()).collect::<Vec<_>>()[..],
+                &writes
+                    .iter()
+                    .map(|describe_write| (*describe_write).to_owned())
+                    .collect::<Vec<_>>()[..],
                 reasons
             ),
             "{what}"
@@ -177,7 +180,11 @@ fn a_changed_spec_of_a_running_validator_changes_neither_template_nor_config() {
     let state = at_rest(&node(&json!({})));
     let mut spec = node(&json!({ "spec": { "version": "26.1.0", "suspended": true } }));
     let suspended = decided(&spec, &state);
-    assert_eq!(told(&suspended).0, ["StatefulSet to 0"], "also while it is stopped");
+    assert_eq!(
+        summarise(&suspended).0,
+        ["StatefulSet to 0"],
+        "also while it is stopped"
+    );
     spec.spec.suspended = false;
     assert!(decided(&spec, &state).writes.is_empty());
 }
@@ -198,7 +205,7 @@ fn a_new_stateful_set_gets_the_template_of_its_running_pod() {
         let Change::Apply(set, ..) = &decision.writes.last().unwrap().change else {
             panic!("{decision:?}");
         };
-        (told(&decision).0, set["spec"]["template"] == template)
+        (summarise(&decision).0, set["spec"]["template"] == template)
     };
     let without_config = vec!["Service".to_owned(), "StatefulSet".to_owned()];
     let with_config = ["Service", "ConfigMap", "StatefulSet"].map(str::to_owned).to_vec();
@@ -227,22 +234,22 @@ fn a_validator_is_not_started_with_what_another_uses() {
         ..Stored::default()
     };
     let free = decided(&mine, &contest(false, &nodes[..1]));
-    assert!(free.starts && told(&free).0.contains(&"StatefulSet".to_owned()));
+    assert!(free.starts && summarise(&free).0.contains(&"StatefulSet".to_owned()));
     let used = decided(&mine, &contest(false, &nodes));
-    assert_eq!(told(&used), (vec!["Service".to_owned()], vec!["SeedInUse"]));
+    assert_eq!(summarise(&used), (vec!["Service".to_owned()], vec!["SeedInUse"]));
     assert!(!used.starts);
     let mut blocked = contest(false, &nodes[..1]);
     let foreign = json!({ "metadata": { "labels": { labels::MANAGED_BY: "another" } } });
     blocked.config_map = read(&json!({ "metadata": { "name": "a-config" } }), &foreign);
     let blocked = decided(&mine, &blocked);
     assert_eq!(
-        told(&blocked),
+        summarise(&blocked),
         (vec!["Service".to_owned()], vec!["Degraded", "NotOurs"])
     );
     assert!(!blocked.starts, "it claims nothing that it is not started with");
     let under_way = decided(&mine, &contest(true, &nodes[..1]));
     assert_eq!(
-        told(&under_way),
+        summarise(&under_way),
         (vec!["Service".to_owned()], vec![]),
         "the status stays as it is"
     );
@@ -264,15 +271,21 @@ fn a_volume_that_is_to_stay_is_released_before_everything_else() {
         ),
     ] {
         let mut state = at_rest(&node(&json!({})));
-        changed(&mut state.claim, &json!({ "metadata": { "ownerReferences": [owner] } }));
+        patch_stored(&mut state.claim, &json!({ "metadata": { "ownerReferences": [owner] } }));
         let node = node(&spec);
         let decision = decided(&node, &state);
         assert_eq!(
-            told(&decision),
-            (writes.iter().map(|word| (*word).to_owned()).collect(), vec![])
+            summarise(&decision),
+            (
+                writes
+                    .iter()
+                    .map(|describe_write| (*describe_write).to_owned())
+                    .collect(),
+                vec![]
+            )
         );
         assert_eq!(decision.again, node.metadata.deletion_timestamp.is_none());
-        changed(&mut state.claim, &json!({ "metadata": { "ownerReferences": null } }));
+        patch_stored(&mut state.claim, &json!({ "metadata": { "ownerReferences": null } }));
         assert!(decided(&node, &state).writes.is_empty());
     }
 }

@@ -1,10 +1,12 @@
-//! Finds the fields of a validator's pod template that another program changed after the operator had set them. Pure.
+//! Detects drift: fields of a validator's pod template that another program changed after the operator set them.
 //!
-//! `managedFields` name the program that set a field last (Kubernetes docs, "Server-Side Apply"). So no drift are the
-//! template of an earlier version, the API server's defaults, and fields that others added. A field that somebody
-//! removed is not found: it looks like one that an earlier version did not set.
+//! Comparing the stored template with a freshly built one is not enough. They also differ because of API server
+//! defaults, fields that others added, and templates built by an older operator. So a field has drifted only if its
+//! value differs *and* `managedFields` shows that another field manager took it over (see "Server-Side Apply" in the
+//! Kubernetes documentation). A removed field goes unnoticed, because an older operator may never have set it.
 //!
-//! The result is an annotation of the StatefulSet. Discovery then applies the template again, in the validator's slot.
+//! Reverting drift restarts the pod, so this module only records it in an annotation on the StatefulSet. Discovery then
+//! reapplies the template in the validator's restart slot.
 
 use jiff::Timestamp;
 use k8s_openapi::api::apps::v1::StatefulSet;
@@ -19,104 +21,170 @@ use crate::kubernetes::stored::{self, program_of};
 use crate::labels;
 use crate::util::text::truncate;
 
-/// The field managers of the operator that write StatefulSets.
-const OURS: [&str; 3] = [labels::MANAGER, labels::MANAGER_REPLICAS, labels::MANAGER_ROLLOUT];
-/// The fields that every version of the operator set in its containers. Another field of an older template may have
-/// been another program's before a newer version began to set it.
-const ALWAYS_SET: [&str; 3] = ["image", "command", "args"];
-/// Most fields that are named, and most characters of each.
-const MOST: (usize, usize) = (5, 120);
+/// The field managers that the operator uses for StatefulSets.
+const OPERATOR_MANAGERS: [&str; 3] = [labels::MANAGER, labels::MANAGER_REPLICAS, labels::MANAGER_ROLLOUT];
 
-/// The write that records the drift of a StatefulSet, or its end; `None` if the record is right. `program` is the image
-/// of the operator in the validators' pods.
-pub(super) fn record(read: &StatefulSet, built: &Value, program: &str) -> Option<Write> {
-    let record = drift(read, &built["spec"]["template"], program).map(|drift| drift.record(&read.metadata));
-    if read.annotations().get(labels::DRIFTED) == record.as_ref() {
-        return None;
-    }
-    let annotations = json!({ "annotations": { labels::DRIFTED: record } });
-    Some(Write::metadata(annotations, labels::MANAGER_REPLICAS, read))
+/// The container fields that every operator version has set. Only these are checked in a template from another version,
+/// because any other field may have belonged to another program before the operator began to set it.
+const ALWAYS_SET_FIELDS: [&str; 3] = ["image", "command", "args"];
+
+const MAX_LISTED_FIELDS: usize = 5;
+const MAX_DESCRIPTION_LENGTH: usize = 120;
+
+struct DriftedField<'a> {
+    /// A path within the pod template, such as `spec.containers[stellar-core].image`.
+    path: String,
+    manager: &'a str,
 }
 
-fn drift(read: &StatefulSet, built: &Value, program: &str) -> Option<Drift> {
-    // A template of another spec is applied anyway.
-    if stored::built_from(read) != built_from(built) {
+impl DriftedField<'_> {
+    fn is_always_set(&self) -> bool {
+        ALWAYS_SET_FIELDS
+            .iter()
+            .any(|name| self.path.ends_with(&format!("].{name}")))
+    }
+}
+
+/// Returns the write that sets or clears the drift annotation, or `None` if the annotation is up to date.
+pub(super) fn record(existing: &StatefulSet, built: &Value, operator_image: &str) -> Option<Write> {
+    let drift = find_drift(existing, &built["spec"]["template"], operator_image);
+    let annotation = drift.map(|drift| drift.record(&existing.metadata));
+    if existing.annotations().get(labels::DRIFTED) == annotation.as_ref() {
         return None;
     }
-    let entries = read.metadata.managed_fields.iter().flatten();
-    let of_spec = entries.filter(|entry| entry.subresource.as_deref().unwrap_or_default().is_empty());
-    let (ours, theirs): (Vec<_>, Vec<_>) =
-        of_spec.partition(|entry| entry.manager.as_deref().is_some_and(|manager| OURS.contains(&manager)));
-    let stored = json!(read.spec.as_ref().map(|spec| &spec.template));
-    let owned: Vec<&Value> = ours.iter().filter_map(|entry| template_of(entry)).collect();
-    let mut found = Vec::new();
-    for entry in theirs {
-        let mut changed = Vec::new();
-        if let Some(fields) = template_of(entry) {
-            compare(fields, &owned, built, &stored, "", &mut changed);
+
+    let metadata = json!({ "annotations": { labels::DRIFTED: annotation } });
+    Some(Write::metadata(metadata, labels::MANAGER_REPLICAS, existing))
+}
+
+fn find_drift(existing: &StatefulSet, built_template: &Value, operator_image: &str) -> Option<Drift> {
+    // A template from an older spec is going to be replaced anyway.
+    if stored::built_from(existing) != built_from(built_template) {
+        return None;
+    }
+
+    let entries = existing.metadata.managed_fields.iter().flatten();
+    let (our_entries, their_entries): (Vec<_>, Vec<_>) = entries
+        .filter(|entry| entry.subresource.as_deref().unwrap_or_default().is_empty())
+        .partition(|entry| is_from_operator(entry));
+    let our_fields: Vec<&Value> = our_entries.iter().filter_map(|entry| template_fields(entry)).collect();
+    let stored_template = json!(existing.spec.as_ref().map(|spec| &spec.template));
+    let root = Cursor {
+        path: String::new(),
+        built: built_template,
+        stored: &stored_template,
+    };
+
+    let mut drifted = Vec::new();
+    for entry in their_entries {
+        let mut paths = Vec::new();
+        if let Some(their_fields) = template_fields(entry) {
+            collect_changed_paths(&root, their_fields, &our_fields, &mut paths);
         }
-        let by = entry.manager.as_deref().unwrap_or("an unknown program");
-        found.extend(changed.into_iter().map(|field| (field, by)));
+        let manager = entry.manager.as_deref().unwrap_or("an unknown program");
+        drifted.extend(paths.into_iter().map(|path| DriftedField { path, manager }));
     }
-    if program_of(read) != Some(program) {
-        found.retain(|(field, _)| ALWAYS_SET.iter().any(|name| field.ends_with(&format!("].{name}"))));
+
+    let is_from_other_version = program_of(existing) != Some(operator_image);
+    if is_from_other_version {
+        drifted.retain(DriftedField::is_always_set);
     }
-    // Only the builders apply templates.
-    let builders = ours
+    if drifted.is_empty() {
+        return None;
+    }
+
+    // Only the main field manager applies whole templates.
+    let last_applied = our_entries
         .iter()
-        .filter(|entry| entry.manager.as_deref() == Some(labels::MANAGER));
-    let applied = builders.filter_map(|entry| Some(entry.time.as_ref()?.0)).max();
-    (!found.is_empty()).then(|| Drift {
-        applied: applied.unwrap_or(Timestamp::UNIX_EPOCH),
-        fields: named(&found),
+        .filter(|entry| entry.manager.as_deref() == Some(labels::MANAGER))
+        .filter_map(|entry| Some(entry.time.as_ref()?.0))
+        .max();
+    Some(Drift {
+        applied: last_applied.unwrap_or(Timestamp::UNIX_EPOCH),
+        fields: describe(&drifted),
     })
 }
 
-fn named(found: &[(String, &str)]) -> String {
-    let shown = found.iter().take(MOST.0);
-    let shown = shown.map(|(field, by)| truncate(format!("{field} by {by}"), MOST.1));
-    let more = found.len().saturating_sub(MOST.0);
-    let more = (more > 0).then(|| format!("{more} more"));
-    shown.chain(more).collect::<Vec<_>>().join(", ")
+fn describe(drifted: &[DriftedField<'_>]) -> String {
+    let mut descriptions = Vec::new();
+    for DriftedField { path, manager } in drifted.iter().take(MAX_LISTED_FIELDS) {
+        descriptions.push(truncate(format!("{path} by {manager}"), MAX_DESCRIPTION_LENGTH));
+    }
+
+    let omitted = drifted.len().saturating_sub(MAX_LISTED_FIELDS);
+    if omitted > 0 {
+        descriptions.push(format!("{omitted} more"));
+    }
+
+    descriptions.join(", ")
 }
 
-/// The fields of the pod template in an entry of `managedFields`.
-fn template_of(entry: &ManagedFieldsEntry) -> Option<&Value> {
+fn is_from_operator(entry: &ManagedFieldsEntry) -> bool {
+    entry
+        .manager
+        .as_deref()
+        .is_some_and(|manager| OPERATOR_MANAGERS.contains(&manager))
+}
+
+/// Returns the tree of pod template fields that an entry of `managedFields` owns.
+fn template_fields(entry: &ManagedFieldsEntry) -> Option<&Value> {
     entry.fields_v1.as_ref()?.0.get("f:spec")?.get("f:template")
 }
 
-/// Adds the fields that are in `theirs` and not in `ours`, and whose stored value is not the one that we build.
-fn compare(theirs: &Value, ours: &[&Value], built: &Value, stored: &Value, path: &str, found: &mut Vec<String>) {
-    for (key, inner) in theirs.as_object().into_iter().flatten() {
-        let Some((place, built, stored)) = step(key, built, stored) else {
+/// Walks the field tree `theirs`, and collects each leaf that is in none of `ours` and differs from the built value.
+fn collect_changed_paths(cursor: &Cursor<'_>, theirs: &Value, ours: &[&Value], paths: &mut Vec<String>) {
+    for (key, their_subtree) in theirs.as_object().into_iter().flatten() {
+        let Some(child) = cursor.descend(key) else {
             continue;
         };
-        let ours: Vec<&Value> = ours.iter().filter_map(|fields| fields.get(key)).collect();
-        let path = format!("{path}{place}");
-        if inner.as_object().is_some_and(|inner| !inner.is_empty()) {
-            compare(inner, &ours, built, stored, &path, found);
-        } else if ours.is_empty() && !holds(stored, built) {
-            found.push(path.trim_start_matches('.').to_owned());
+        let our_subtrees: Vec<&Value> = ours.iter().filter_map(|fields| fields.get(key)).collect();
+
+        let has_children = their_subtree.as_object().is_some_and(|fields| !fields.is_empty());
+        if has_children {
+            collect_changed_paths(&child, their_subtree, &our_subtrees, paths);
+        } else if our_subtrees.is_empty() && !holds(child.stored, child.built) {
+            paths.push(child.path.trim_start_matches('.').to_owned());
         }
     }
 }
 
-/// Follows a key of `managedFields` into both values: `f:` names a field, `k:` the keys of an item in a list. `None`
-/// where nothing is built there.
-fn step<'a>(key: &str, built: &'a Value, stored: &'a Value) -> Option<(String, &'a Value, &'a Value)> {
-    if let Some(field) = key.strip_prefix("f:") {
-        return Some((format!(".{field}"), built.get(field)?, &stored[field]));
+/// The same position in the built and the stored template.
+struct Cursor<'a> {
+    path: String,
+    built: &'a Value,
+    stored: &'a Value,
+}
+
+impl Cursor<'_> {
+    /// Follows a `managedFields` key: `f:` names a field, and `k:` selects a list item by its key fields.
+    ///
+    /// Returns `None` if the built template has nothing at that position.
+    fn descend(&self, key: &str) -> Option<Self> {
+        if let Some(field) = key.strip_prefix("f:") {
+            return Some(Self {
+                path: format!("{}.{field}", self.path),
+                built: self.built.get(field)?,
+                stored: &self.stored[field],
+            });
+        }
+
+        let selector: Map<String, Value> = serde_json::from_str(key.strip_prefix("k:")?).ok()?;
+        let key_values: Vec<String> = selector
+            .values()
+            .map(|value| value.as_str().map_or_else(|| value.to_string(), str::to_owned))
+            .collect();
+        Some(Self {
+            path: format!("{}[{}]", self.path, key_values.join(" ")),
+            built: find_item(self.built, &selector)?,
+            stored: find_item(self.stored, &selector).unwrap_or(&Value::Null),
+        })
     }
-    let keys: Map<String, Value> = serde_json::from_str(key.strip_prefix("k:")?).ok()?;
-    let item = |list: &'a Value| {
-        let mut items = list.as_array()?.iter();
-        items.find(|item| keys.iter().all(|(name, value)| item[name] == *value))
-    };
-    let names = keys
-        .values()
-        .map(|value| value.as_str().map_or_else(|| value.to_string(), str::to_owned));
-    let place = format!("[{}]", names.collect::<Vec<_>>().join(" "));
-    Some((place, item(built)?, item(stored).unwrap_or(&Value::Null)))
+}
+
+fn find_item<'a>(list: &'a Value, selector: &Map<String, Value>) -> Option<&'a Value> {
+    list.as_array()?
+        .iter()
+        .find(|item| selector.iter().all(|(name, value)| item[name] == *value))
 }
 
 #[cfg(test)]
@@ -126,7 +194,7 @@ mod tests {
     const OPERATOR: &str = "stellar-operator:2";
 
     /// A StatefulSet as the API server stores it after `by` changed `image`, `cpu` and `extra` of its container.
-    fn stored(hash: &str, program: &str, owned: &Value, by: &str) -> StatefulSet {
+    fn stored(hash: &str, operator_image: &str, owned: &Value, by: &str) -> StatefulSet {
         let theirs = json!({ "f:image": {}, "f:resources": { "f:limits": { "f:cpu": {} } }, "f:extra": {} });
         let entry = |manager: &str, time: &str, fields: &Value| {
             let fields = json!({ "f:spec": { "f:template": { "f:spec": { "f:containers": { "k:{\"name\":\"stellar-core\"}": fields } } } } });
@@ -144,7 +212,7 @@ mod tests {
                         { "name": "exporter", "image": "e" },
                         { "name": "stellar-core", "image": "core:by-hand", "resources": { "limits": { "cpu": "9" } } },
                     ],
-                    "initContainers": [{ "name": labels::RENDER_CONTAINER, "image": program }],
+                    "initContainers": [{ "name": labels::RENDER_CONTAINER, "image": operator_image }],
                 },
             } },
         }))
@@ -156,7 +224,7 @@ mod tests {
             "metadata": { "annotations": { labels::SPEC_HASH: "1" } },
             "spec": { "containers": [{ "name": "stellar-core", "image": "core:1", "resources": { "limits": { "cpu": "1" } } }] },
         });
-        drift(stored, &built, OPERATOR).map(|drift| drift.fields)
+        find_drift(stored, &built, OPERATOR).map(|drift| drift.fields)
     }
 
     #[test]

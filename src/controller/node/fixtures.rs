@@ -1,4 +1,4 @@
-//! StellarNodes and what is stored of them, for unit tests.
+//! Test fixtures for the StellarNode controller. Every `changes` parameter is a JSON merge patch.
 
 #![allow(clippy::unwrap_used, clippy::panic)]
 
@@ -28,7 +28,7 @@ pub(super) fn settings() -> (BuildSettings, Settings) {
     )
 }
 
-/// A StellarNode whose object has these changes.
+/// Returns a testnet validator with `changes` applied.
 pub(super) fn node(changes: &Value) -> StellarNode {
     let mut node = json!({
         "apiVersion": labels::API_VERSION, "kind": labels::KIND,
@@ -42,6 +42,7 @@ pub(super) fn node(changes: &Value) -> StellarNode {
     serde_json::from_value(node).unwrap()
 }
 
+/// Returns a Horizon node with `changes` applied.
 pub(super) fn server(changes: &Value) -> StellarNode {
     let mut all = json!({ "spec": {
         "nodeType": "Horizon", "validatorConfig": null, "replicas": 2,
@@ -51,7 +52,7 @@ pub(super) fn server(changes: &Value) -> StellarNode {
     node(&all)
 }
 
-/// An object as the API server stores it.
+/// Returns `object` as if it had been read from the API server, with `changes` applied.
 pub(super) fn read<K: serde::de::DeserializeOwned>(object: &Value, changes: &Value) -> Option<K> {
     let mut object = object.clone();
     json_patch::merge(
@@ -62,7 +63,7 @@ pub(super) fn read<K: serde::de::DeserializeOwned>(object: &Value, changes: &Val
     Some(serde_json::from_value(object).unwrap())
 }
 
-/// What is stored of this node once all is written and its pods are Ready.
+/// Returns the node's stored objects after a complete reconcile, with all pods Ready.
 pub(super) fn at_rest(node: &StellarNode) -> Stored {
     match Built::of(node, &settings().0) {
         Built::Validator(objects) => {
@@ -96,7 +97,7 @@ pub(super) fn at_rest(node: &StellarNode) -> Stored {
     }
 }
 
-pub(super) fn changed<K: serde::Serialize + serde::de::DeserializeOwned>(stored: &mut Option<K>, changes: &Value) {
+pub(super) fn patch_stored<K: serde::Serialize + serde::de::DeserializeOwned>(stored: &mut Option<K>, changes: &Value) {
     let mut object = serde_json::to_value(stored.take().unwrap()).unwrap();
     json_patch::merge(&mut object, changes);
     *stored = Some(serde_json::from_value(object).unwrap());
@@ -107,8 +108,8 @@ pub(super) fn decided(node: &StellarNode, stored: &Stored) -> Decision {
     decide(node, &Built::of(node, &build), stored, &settings)
 }
 
-/// One write in a word: its kind, and the part that it writes.
-pub(super) fn word(write: &Write) -> String {
+/// Describes a write for assertions: `Kind` (apply), `Kind to 1` (scale), `Kind owner` (metadata) or `Kind away` (delete).
+pub(super) fn describe_write(write: &Write) -> String {
     let part = match &write.change {
         Change::Apply(object, ..) => match (object.pointer("/spec/template"), object.pointer("/spec/replicas")) {
             (None, Some(count)) => format!(" to {count}"),
@@ -120,19 +121,17 @@ pub(super) fn word(write: &Write) -> String {
     format!("{}{part}", write.resource.kind)
 }
 
-/// Its writes in words, and its reasons.
-pub(super) fn told(decision: &Decision) -> (Vec<String>, Vec<&'static str>) {
+/// Returns the descriptions of a decision's writes, and the reasons of its conditions.
+pub(super) fn summarise(decision: &Decision) -> (Vec<String>, Vec<&'static str>) {
     let report = decision.report.iter().flat_map(|report| &report.conditions);
     let reasons = report.map(|finding| finding.reason.as_str()).collect();
-    (decision.writes.iter().map(word).collect(), reasons)
+    (decision.writes.iter().map(describe_write).collect(), reasons)
 }
 
-pub(super) const OWNER: [&str; 2] = ["1", "another"];
-
+/// Returns a patch that gives an object a different controlling owner.
 pub(super) fn owned_by_another() -> Value {
-    let [version, uid] = OWNER;
     let owner = json!({
-        "apiVersion": version, "kind": "StellarNode", "name": "another", "uid": uid, "controller": true,
+        "apiVersion": "1", "kind": "StellarNode", "name": "another", "uid": "another", "controller": true,
     });
     json!({ "metadata": { "ownerReferences": [owner] } })
 }

@@ -1,7 +1,8 @@
-//! What a reconcile of a Horizon or SorobanRpc writes: Deployment, Service, captive-core config, volume claim and
-//! PodDisruptionBudget. Pure.
+//! Decides the writes and the status for a Horizon or RPC node.
 //!
-//! There are no slots here: these take no part in consensus, and their Deployment replaces its pods itself.
+//! Such a node has a Deployment and a Service, and may have a captive core config, a PVC and a PodDisruptionBudget. It
+//! takes no part in consensus, so it needs no restart slot: a spec change is applied at once, and the Deployment
+//! controller replaces the pods.
 
 use k8s_openapi::api::apps::v1::Deployment;
 use kube::ResourceExt as _;
@@ -19,10 +20,10 @@ use crate::controller::resources::{self, BuildError, Obstacle};
 use crate::controller::status::horizon_rpc::Serving;
 use crate::controller::status::node::{NodeReport, invalid, name_conflict};
 use crate::crd::StellarNode;
-use crate::kubernetes::stored::{self, is_ours};
+use crate::kubernetes::stored;
 use crate::labels;
 
-/// Decides for a node whose objects can be built.
+/// Decides the reconcile of a node with a valid spec.
 pub(super) fn decide(
     node: &StellarNode,
     objects: &HorizonRpcObjects,
@@ -36,44 +37,53 @@ pub(super) fn decide(
         deployment: stored.deployment.as_ref(),
     };
     let mut decision = Decision::report(serving.report());
-    match write(node, objects, stored, &mut decision) {
+
+    match add_writes(node, objects, stored, &mut decision) {
         Ok(()) => decision,
-        Err(obstacle) => {
-            let mut report = with_rollout_stopped(name_conflict(objects.replicas, &obstacle));
+        Err(conflict) => {
+            let mut report = with_rollout_stopped(name_conflict(objects.replicas, &conflict));
             report.endpoint = Some(objects.endpoint.clone());
             decision.blocked(report, settings.look_again)
         }
     }
 }
 
-/// Decides for a node whose objects cannot be built: what runs goes on. A suspension is obeyed all the same.
+/// Handles an invalid spec by leaving the node as it is. A suspension is still honoured.
 pub(super) fn leave_running(node: &StellarNode, error: &BuildError, stored: &Stored) -> Decision {
-    let (name, namespace) = (node.name_any(), node.namespace().unwrap_or_default());
-    let deployment = stored.deployment.as_ref().filter(|stored| is_ours(stored.labels()));
-    let replicas = |deployment: &Deployment| deployment.spec.as_ref().and_then(|spec| spec.replicas).unwrap_or(1);
-    let mut report = with_rollout_stopped(invalid(error, deployment.map_or(0, replicas), ready_replicas(stored)));
-    report.endpoint = Some(horizon_rpc::endpoint(&name, &namespace));
+    let deployment = stored.managed_deployment();
+    let replicas = deployment.map_or(0, |deployment| spec_replicas(deployment).unwrap_or(1));
+    let namespace = node.namespace().unwrap_or_default();
+
+    let mut report = with_rollout_stopped(invalid(error, replicas, ready_replicas(stored)));
+    report.endpoint = Some(horizon_rpc::endpoint(&node.name_any(), &namespace));
     let mut decision = Decision::report(report);
+
     if node.spec.suspended
-        && let (Some(deployment), Ok(kept)) = (deployment, horizon_rpc::kept(node))
+        && let Some(deployment) = deployment
+        && let Ok(without_template) = horizon_rpc::kept(node)
     {
-        decision.writes.extend(keep(deployment, &kept));
+        decision.writes.extend(repair_deployment(deployment, &without_template));
         decision.again = !decision.writes.is_empty();
     }
+
     decision
 }
 
-/// Corrects the report on a consumer that has no validators to follow. While they are on their way, or all suspended, its
-/// spec is not at fault.
-pub(crate) fn report_missing_upstream(node: Node<'_>, why: &NoUpstream, stored: &Stored, report: &mut NodeReport) {
-    if *why != NoUpstream::NotYet || resources::check_node(node).is_err() {
-        let is_about_spec = |one: &&mut Finding| one.condition() != ConditionType::Progressing;
-        for finding in report.conditions.iter_mut().filter(is_about_spec) {
-            finding.message = format!("{}; it cannot follow a group, because {why}", finding.message).into();
+/// Adjusts the status of a node whose objects cannot be built because it has no validators to follow.
+///
+/// `report` blames the spec at first. That is withdrawn if the validators are only still starting, or all suspended.
+pub(crate) fn report_missing_upstream(node: Node<'_>, cause: &NoUpstream, stored: &Stored, report: &mut NodeReport) {
+    let is_spec_at_fault = *cause != NoUpstream::NotYet || resources::check_node(node).is_err();
+    if is_spec_at_fault {
+        for finding in &mut report.conditions {
+            if finding.condition() != ConditionType::Progressing {
+                finding.message = format!("{}; it cannot follow a group, because {cause}", finding.message).into();
+            }
         }
         return;
     }
-    let deployment = stored.deployment.as_ref().filter(|stored| is_ours(stored.labels()));
+
+    let deployment = stored.managed_deployment();
     let serving = Serving {
         suspended: node.base.spec.suspended,
         replicas: report.replicas,
@@ -83,35 +93,35 @@ pub(crate) fn report_missing_upstream(node: Node<'_>, why: &NoUpstream, stored: 
     report.conditions = match deployment {
         Some(_) => serving.report().conditions,
         None => vec![
-            Finding::new(Ready::PodsNotReady, false, why.to_string()),
-            Finding::new(Progressing::Creating, true, why.to_string()),
+            Finding::new(Ready::PodsNotReady, false, cause.to_string()),
+            Finding::new(Progressing::Creating, true, cause.to_string()),
         ],
     };
 }
 
-/// Corrects the report on a server that a recovery has stopped: its spec asks for pods.
+/// Adjusts the status of a node that a recovery has stopped. It is reconciled as if suspended, but must not say so.
 pub(crate) fn report_recovery_hold(report: &mut NodeReport) {
-    for finding in report
-        .conditions
-        .iter_mut()
-        .filter(|one| one.reason == Ready::Suspended.into())
-    {
-        *finding = Finding::new(
-            Ready::PodsNotReady,
-            false,
-            "a recovery has stopped it: see the condition Ledger",
-        );
+    for finding in &mut report.conditions {
+        if finding.reason == Ready::Suspended.into() {
+            let message = "a recovery has stopped it: see the condition Ledger";
+            *finding = Finding::new(Ready::PodsNotReady, false, message);
+        }
     }
 }
 
-/// Number of pods of its Deployment that are Ready, where the Deployment is ours.
+/// Returns the number of Ready pods, or 0 if the operator does not manage the Deployment.
 pub(super) fn ready_replicas(stored: &Stored) -> i32 {
-    let ours = stored.deployment.as_ref().filter(|stored| is_ours(stored.labels()));
-    let status = ours.and_then(|deployment| deployment.status.as_ref());
-    status.and_then(|status| status.ready_replicas).unwrap_or(0)
+    stored
+        .managed_deployment()
+        .and_then(|deployment| deployment.status.as_ref()?.ready_replicas)
+        .unwrap_or(0)
 }
 
-/// Adds that no rollout is under way.
+fn spec_replicas(deployment: &Deployment) -> Option<i32> {
+    deployment.spec.as_ref()?.replicas
+}
+
+/// Adds a `Progressing=False` condition, for a node that cannot be rolled out.
 pub(super) fn with_rollout_stopped(mut report: NodeReport) -> NodeReport {
     let message = "nothing is rolled out while it is in this state";
     report
@@ -120,14 +130,14 @@ pub(super) fn with_rollout_stopped(mut report: NodeReport) -> NodeReport {
     report
 }
 
-/// Adds the writes to a decision, up to the first that another object stands in the way of.
-fn write(
+/// Adds the node's writes to `decision`. Stops with an error at the first object that belongs to somebody else.
+fn add_writes(
     node: &StellarNode,
     objects: &HorizonRpcObjects,
     stored: &Stored,
     decision: &mut Decision,
 ) -> Result<(), Obstacle> {
-    // Without a rest pattern: an object that is built and never written does not compile.
+    // The pattern lists every field, so that adding an object fails to compile until it is written here.
     let HorizonRpcObjects {
         config_map,
         claim,
@@ -139,6 +149,7 @@ fn write(
         endpoint: _,
     } = objects;
     let uid = node.uid().unwrap_or_default();
+
     let writes = &mut decision.writes;
     writes.extend(ensure(stored.service.as_ref(), service)?);
     if let Some(config_map) = config_map {
@@ -156,61 +167,80 @@ fn write(
         Some(budget) => ensure(stored.disruption_budget.as_ref(), budget)?,
         None => delete_owned(stored.disruption_budget.as_ref(), &uid),
     });
-    let (mut deployment, mut deployment_kept) = (deployment.clone(), deployment_kept.clone());
-    if migrates_first(node, stored) {
-        for object in [&mut deployment, &mut deployment_kept] {
+
+    let mut deployment = deployment.clone();
+    let mut without_template = deployment_kept.clone();
+    if must_start_with_one_pod(node, stored) {
+        for object in [&mut deployment, &mut without_template] {
             object["spec"]["replicas"] = objects.replicas.min(1).into();
         }
     }
-    let (deployment, deployment_kept) = (&deployment, &deployment_kept);
-    let change = match &stored.deployment {
-        None => Some(whole(deployment, None, "Deployment created")),
-        Some(stored) => {
-            resources::check_ours(stored)?;
-            if is_current(stored, deployment) {
-                keep(stored, deployment_kept)
-            } else {
-                resources::check_owner(stored, deployment)?;
-                Some(whole(deployment, Some(stored), "Deployment changed with its spec"))
-            }
-        }
-    };
-    // What the status says follows from the Deployment that the API server answers with.
-    decision.again = change.is_some();
-    writes.extend(change);
+
+    // The status is derived from the Deployment, so it has to be read again after a write.
+    let write = deployment_write(stored.deployment.as_ref(), deployment, &without_template)?;
+    decision.again = write.is_some();
+    writes.extend(write);
+
+    // An unused ConfigMap is deleted last, because the pods mount it until the Deployment has changed.
     if config_map.is_none() {
-        // Last: until the Deployment is changed, its pods mount it.
         writes.extend(delete_owned(stored.config_map.as_ref(), &uid));
     }
+
     Ok(())
 }
 
-/// Whether a Horizon starts with one pod. Its migrations have no lock on an empty database, so of two pods that start
-/// together one exits. A Deployment that has several keeps them.
-fn migrates_first(node: &StellarNode, stored: &Stored) -> bool {
+/// Returns `true` if Horizon must run a single pod until that pod is Ready.
+///
+/// Horizon's migrations take no lock on an empty database, so one of two pods that start together would exit. A
+/// Deployment that already has several replicas keeps them.
+fn must_start_with_one_pod(node: &StellarNode, stored: &Stored) -> bool {
     let config = node.spec.horizon_config.as_ref();
-    let replicas = stored.deployment.as_ref().and_then(|one| one.spec.as_ref()?.replicas);
-    config.is_some_and(|config| config.enable_ingest && config.auto_migration)
-        && replicas <= Some(1)
-        && ready_replicas(stored) == 0
+    let runs_migrations = config.is_some_and(|config| config.enable_ingest && config.auto_migration);
+    let replicas = stored.deployment.as_ref().and_then(spec_replicas).unwrap_or(0);
+
+    runs_migrations && replicas <= 1 && ready_replicas(stored) == 0
 }
 
-/// The whole Deployment, for a new one and where the spec changed.
-fn whole(deployment: &Value, read: Option<&Deployment>, log: &str) -> Write {
-    Write::apply(deployment.clone(), labels::MANAGER, read).with_log(log)
+/// Applies the whole Deployment if it is missing or outdated. Otherwise, leaves the pod template alone.
+fn deployment_write(
+    existing: Option<&Deployment>,
+    desired: Value,
+    without_template: &Value,
+) -> Result<Option<Write>, Obstacle> {
+    let Some(existing) = existing else {
+        let write = Write::apply::<Deployment>(desired, labels::MANAGER, None);
+        return Ok(Some(write.with_log("Deployment created")));
+    };
+
+    resources::check_ours(existing)?;
+    if is_up_to_date(existing, &desired) {
+        return Ok(repair_deployment(existing, without_template));
+    }
+
+    resources::check_owner(existing, &desired)?;
+    let write = Write::apply(desired, labels::MANAGER, Some(existing));
+    Ok(Some(write.with_log("Deployment changed with its spec")))
 }
 
-/// Repairs what can be repaired without a change of the pod template.
-fn keep(read: &Deployment, kept: &Value) -> Option<Write> {
-    let lacks = !serde_json::to_value(read).is_ok_and(|read| resources::holds(&read, &resources::without_type(kept)));
-    lacks.then(|| Write::apply(kept.clone(), labels::MANAGER_REPLICAS, Some(read)).with_log("Deployment repaired"))
+/// Returns the write that corrects the fields outside the pod template, such as `replicas`, if any of them differ.
+fn repair_deployment(existing: &Deployment, without_template: &Value) -> Option<Write> {
+    let has_all_fields = serde_json::to_value(existing)
+        .is_ok_and(|existing| resources::holds(&existing, &resources::without_type(without_template)));
+    if has_all_fields {
+        return None;
+    }
+
+    let write = Write::apply(without_template.clone(), labels::MANAGER_REPLICAS, Some(existing));
+    Some(write.with_log("Deployment repaired"))
 }
 
-/// Whether a stored Deployment was built from the same spec and validators as this one.
-fn is_current(read: &Deployment, built: &Value) -> bool {
-    let template = read.spec.as_ref().and_then(|spec| spec.template.metadata.as_ref());
-    let upstream = template.and_then(|template| template.annotations.as_ref()?.get(labels::UPSTREAM));
-    let built = &built["spec"]["template"];
-    template.and_then(stored::template_from) == resources::built_from(built)
-        && upstream.map(String::as_str) == built["metadata"]["annotations"][labels::UPSTREAM].as_str()
+/// Returns `true` if both Deployments were built from the same spec and follow the same validators.
+fn is_up_to_date(existing: &Deployment, desired: &Value) -> bool {
+    let metadata = existing.spec.as_ref().and_then(|spec| spec.template.metadata.as_ref());
+    let upstream = metadata.and_then(|metadata| metadata.annotations.as_ref()?.get(labels::UPSTREAM));
+    let desired_template = &desired["spec"]["template"];
+    let desired_upstream = desired_template["metadata"]["annotations"][labels::UPSTREAM].as_str();
+
+    metadata.and_then(stored::template_from) == resources::built_from(desired_template)
+        && upstream.map(String::as_str) == desired_upstream
 }

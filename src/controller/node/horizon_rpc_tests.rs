@@ -12,7 +12,7 @@ use crate::labels;
 fn each_state_of_a_server_has_its_writes() {
     let state = at_rest(&server(&json!({})));
     assert_eq!(
-        told(&decided(&server(&json!({})), &Stored::default())).0,
+        summarise(&decided(&server(&json!({})), &Stored::default())).0,
         ["Service", "ConfigMap", "Deployment"]
     );
     let rest = decided(&server(&json!({})), &state);
@@ -24,22 +24,22 @@ fn each_state_of_a_server_has_its_writes() {
             !decision.writes.is_empty(),
             "the status follows from the answer"
         );
-        told(&decision).0
+        summarise(&decision).0
     };
     assert_eq!(words(json!({ "spec": { "replicas": 3 } })), ["Deployment to 3"]);
     assert_eq!(words(json!({ "spec": { "suspended": true } })), ["Deployment to 0"]);
     assert_eq!(words(json!({ "spec": { "version": "2.33.0" } })), ["Deployment"]);
     let mut foreign = at_rest(&server(&json!({})));
-    changed(
+    patch_stored(
         &mut foreign.deployment,
         &json!({ "metadata": { "labels": { labels::MANAGED_BY: "another" } } }),
     );
     let decision = decided(&server(&json!({ "spec": { "replicas": 3 } })), &foreign);
-    assert_eq!(told(&decision), (vec![], vec!["Degraded", "NotOurs", "Stopped"]));
+    assert_eq!(summarise(&decision), (vec![], vec!["Degraded", "NotOurs", "Stopped"]));
     let mut owned = at_rest(&server(&json!({})));
-    changed(&mut owned.service, &owned_by_another());
+    patch_stored(&mut owned.service, &owned_by_another());
     assert_eq!(
-        told(&decided(&server(&json!({})), &owned)).1,
+        summarise(&decided(&server(&json!({})), &owned)).1,
         ["Degraded", "NotOurs", "Stopped"]
     );
 }

@@ -1,4 +1,11 @@
-//! Records on a validator's volume claim that it has voted, and names that volume in its pod template. Pure.
+//! Keeps track of which ledger is on a validator's PVC.
+//!
+//! Starting a private network from an empty or outdated volume could fork it. Two mechanisms here help to prevent that:
+//!
+//! - Once the validator has voted, a [`LedgerRecord`] on its PVC stores the network, public key and quorum set. The
+//!   record survives the deletion of the StellarNode.
+//! - The pod template gives the volume a *name*, which a pod saves in a marker file on the volume. If the two differ,
+//!   the volume is unverified, and the pod reports its ledger and waits for a start permit.
 
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
@@ -14,74 +21,92 @@ use crate::crd::{Network, StellarNode};
 use crate::kubernetes::stored::{built_from, is_ours};
 use crate::labels;
 
-/// The write that brings the record up to date; `None` if it is, or while the validator does not vote with its present
-/// spec. Only the volumes of private networks are compared, so only they have one.
+/// Returns the write that updates the PVC's ledger record, or `None` if no update is due.
+///
+/// The record is written only while the validator votes with its current spec. Public networks need no record, because
+/// the operator never compares their ledgers.
 pub(super) fn record(
     node: &StellarNode,
     spec_hash: &str,
-    set: &StatefulSet,
-    claim: &PersistentVolumeClaim,
+    stateful_set: &StatefulSet,
+    pvc: &PersistentVolumeClaim,
 ) -> Option<Write> {
-    // The reconcile restores what `storage.annotations` sets: the two writes would undo each other without end.
-    let given = node
-        .spec
-        .storage
-        .as_ref()
-        .and_then(|storage| storage.annotations.as_ref());
-    let is_given = given.is_some_and(|given| given.contains_key(labels::LEDGER));
-    if is_given || !is_ours(claim.labels()) || !votes_with(set, spec_hash) {
+    if spec_sets_annotation(node) || !is_ours(pvc.labels()) || !is_voting_with_spec(stateful_set, spec_hash) {
         return None;
     }
-    let network = Some(Network::parse(&node.spec.network)).filter(Network::is_private)?;
+    let network = Network::parse(&node.spec.network);
+    if !network.is_private() {
+        return None;
+    }
+
     let public_key = node.status.as_ref()?.peers.as_ref()?.public_key.clone()?;
-    let (quorum, written) = match MadeQuorum::of(node) {
-        Some(made) => (Some(made.present?), None),
+    let (generated_set, written_set) = match MadeQuorum::of(node) {
+        Some(generated) => (Some(generated.present?), None),
         None => (None, QuorumSet::of_validator(&node.spec, &public_key)),
     };
     let record = LedgerRecord {
         network: network.short_hash().to_owned(),
         list: node.spec.validator_config.as_ref()?.known_peers_config_map().to_owned(),
         public_key,
-        quorum,
-        written: written.as_ref().map(quorum_set_digest),
-        claim: claim.uid(),
+        quorum: generated_set,
+        written: written_set.as_ref().map(quorum_set_digest),
+        claim: pvc.uid(),
     };
-    let text = json!(record).to_string();
-    (claim.annotations().get(labels::LEDGER) != Some(&text)).then(|| {
-        let metadata = json!({ "annotations": { labels::LEDGER: text } });
-        Write::metadata(metadata, labels::MANAGER_ROLLOUT, claim)
-    })
+
+    let annotation = json!(record).to_string();
+    if pvc.annotations().get(labels::LEDGER) == Some(&annotation) {
+        return None;
+    }
+
+    let metadata = json!({ "annotations": { labels::LEDGER: annotation } });
+    Some(Write::metadata(metadata, labels::MANAGER_ROLLOUT, pvc))
 }
 
-/// The name of the volume for the next pod of a validator that does not run. No marker has it: while the validator was
-/// stopped, a person may have replaced its claim, or rolled its volume back.
+/// Returns `true` if `spec.storage.annotations` sets the ledger annotation itself. Every reconcile restores that value,
+/// so writing a record as well would cause an endless loop of writes.
+fn spec_sets_annotation(node: &StellarNode) -> bool {
+    node.spec
+        .storage
+        .as_ref()
+        .and_then(|storage| storage.annotations.as_ref())
+        .is_some_and(|annotations| annotations.contains_key(labels::LEDGER))
+}
+
+/// Returns the volume name for the next pod of a validator that is not running.
+///
+/// The name differs after every stop, because the user may have replaced the PVC or rolled the volume back meanwhile.
 pub(super) fn next_volume_name(
     node: &StellarNode,
-    claim: Option<&PersistentVolumeClaim>,
-    set: Option<&StatefulSet>,
+    pvc: Option<&PersistentVolumeClaim>,
+    stateful_set: Option<&StatefulSet>,
 ) -> String {
-    let claim = claim.filter(|claim| claim.metadata.deletion_timestamp.is_none());
-    let stop = set.map(|set| (set.uid(), set.metadata.generation));
-    volume_name(&json!([node.uid(), claim.and_then(PersistentVolumeClaim::uid), stop]).to_string())
+    let pvc_uid = pvc
+        .filter(|pvc| pvc.metadata.deletion_timestamp.is_none())
+        .and_then(PersistentVolumeClaim::uid);
+    let stateful_set_version = stateful_set.map(|set| (set.uid(), set.metadata.generation));
+
+    volume_name(&json!([node.uid(), pvc_uid, stateful_set_version]).to_string())
 }
 
-/// The message for a claim whose record names another network than that of its validator; `None` for any other.
-pub(super) fn describe_network_mismatch(node: &StellarNode, claim: &PersistentVolumeClaim) -> Option<String> {
-    let record = LedgerRecord::from_pvc(&claim.metadata)?;
-    (record.network != Network::parse(&node.spec.network).short_hash()).then(|| {
-        format!(
-            "the claim {} holds the ledger of another network, so it is not used and never deleted: give this \
-             StellarNode another name or that network's passphrase, or delete the claim",
-            claim.name_any()
-        )
-    })
+/// Returns a status message if the PVC's ledger record is for a different network than the node's spec.
+pub(super) fn describe_network_mismatch(node: &StellarNode, pvc: &PersistentVolumeClaim) -> Option<String> {
+    let record = LedgerRecord::from_pvc(&pvc.metadata)?;
+    if record.network == Network::parse(&node.spec.network).short_hash() {
+        return None;
+    }
+
+    Some(format!(
+        "the claim {} holds the ledger of another network, so it is not used and never deleted: give this \
+         StellarNode another name or that network's passphrase, or delete the claim",
+        pvc.name_any()
+    ))
 }
 
-/// Whether the pod of a StatefulSet is Ready, and was built from this spec.
-fn votes_with(set: &StatefulSet, spec_hash: &str) -> bool {
-    let status = set.status.clone().unwrap_or_default();
-    built_from(set) == Some(spec_hash)
-        && status.observed_generation >= set.metadata.generation
+/// Returns `true` if the StatefulSet's pod is Ready and was built from the given spec.
+fn is_voting_with_spec(stateful_set: &StatefulSet, spec_hash: &str) -> bool {
+    let status = stateful_set.status.clone().unwrap_or_default();
+    built_from(stateful_set) == Some(spec_hash)
+        && status.observed_generation >= stateful_set.metadata.generation
         && status.updated_replicas == Some(status.replicas)
         && status.ready_replicas.is_some_and(|ready| ready > 0)
 }
@@ -90,7 +115,7 @@ fn votes_with(set: &StatefulSet, spec_hash: &str) -> bool {
 mod tests {
     use serde_json::{Value, json};
 
-    use crate::controller::node::fixtures::{at_rest, changed, decided, node, told};
+    use crate::controller::node::fixtures::{at_rest, decided, node, patch_stored, summarise};
     use crate::controller::node::stored::Stored;
     use crate::controller::node::write::Change;
     use crate::crd::StellarNode;
@@ -112,7 +137,7 @@ mod tests {
 
     fn voting(node: &StellarNode) -> Stored {
         let mut stored = at_rest(node);
-        changed(&mut stored.stateful_set, &json!({ "status": { "updatedReplicas": 1 } }));
+        patch_stored(&mut stored.stateful_set, &json!({ "status": { "updatedReplicas": 1 } }));
         stored
     }
 
@@ -134,7 +159,7 @@ mod tests {
         let record = recorded(&validator, &stored).unwrap();
         assert!(record.as_str().unwrap().contains(KEY), "{record}");
         let annotated = json!({ "metadata": { "annotations": { labels::LEDGER: record } } });
-        changed(&mut stored.claim, &annotated);
+        patch_stored(&mut stored.claim, &annotated);
         assert_eq!(recorded(&validator, &stored), None);
 
         let set = format!("[QUORUM_SET]\nVALIDATORS=[\"{KEY}\"]");
@@ -142,7 +167,7 @@ mod tests {
         let written = generated(&json!({ "spec": { "validatorConfig": config } }));
         let mut stored = voting(&written);
         assert!(recorded(&written, &stored).is_some());
-        changed(&mut stored.claim, &annotated);
+        patch_stored(&mut stored.claim, &annotated);
         let record = recorded(&written, &stored).unwrap();
         let text = record.as_str().unwrap();
         assert!(!text.contains("quorum") && text.contains("written"), "{text}");
@@ -153,10 +178,10 @@ mod tests {
         let validator = generated(&json!({}));
         let mut stored = voting(&validator);
         let small = json!({ "spec": { "resources": { "requests": { "storage": "1Mi" } } } });
-        changed(&mut stored.claim, &small);
+        patch_stored(&mut stored.claim, &small);
         let record = recorded(&validator, &stored).expect("the record comes first");
         let annotated = json!({ "metadata": { "annotations": { labels::LEDGER: record } } });
-        changed(&mut stored.claim, &annotated);
+        patch_stored(&mut stored.claim, &annotated);
         assert!(decided(&validator, &stored).writes.iter().any(|write| write.may_fail));
     }
 
@@ -170,8 +195,8 @@ mod tests {
                 "spec": { "replicas": 0 },
                 "status": { "replicas": 0, "readyReplicas": 0 },
             });
-            changed(&mut stored.stateful_set, &stopped);
-            changed(&mut stored.claim, &json!({ "metadata": { "uid": claim } }));
+            patch_stored(&mut stored.stateful_set, &stopped);
+            patch_stored(&mut stored.claim, &json!({ "metadata": { "uid": claim } }));
             let mut writes = decided(&node, &stored).writes.into_iter();
             let name = writes.find_map(|write| match write.change {
                 Change::Apply(set, ..) => {
@@ -194,13 +219,13 @@ mod tests {
         let with_claim = |owners: Value| {
             let mut stored = at_rest(&node);
             let metadata = json!({ "annotations": { labels::LEDGER: record }, "ownerReferences": owners });
-            changed(&mut stored.claim, &json!({ "metadata": metadata }));
+            patch_stored(&mut stored.claim, &json!({ "metadata": metadata }));
             stored
         };
         let mut new = with_claim(Value::Null);
         new.stateful_set = None;
         let decision = decided(&node, &new);
-        assert_eq!(told(&decision).0, [] as [&str; 0]);
+        assert_eq!(summarise(&decision).0, [] as [&str; 0]);
         let message = &decision.report.unwrap().conditions[0].message;
         assert!(message.contains("holds the ledger of another network"), "{message}");
 
@@ -217,7 +242,7 @@ mod tests {
     fn an_annotation_that_the_spec_sets_is_not_overwritten() {
         let storage = json!({ "spec": { "storage": { "annotations": { labels::LEDGER: "mine" } } } });
         for validator in [generated(&storage), node(&storage)] {
-            assert_eq!(told(&decided(&validator, &voting(&validator))).0, [] as [&str; 0]);
+            assert_eq!(summarise(&decided(&validator, &voting(&validator))).0, [] as [&str; 0]);
         }
     }
 
@@ -231,7 +256,7 @@ mod tests {
             json!({ "spec": { "template": { "metadata": { "annotations": { labels::SPEC_HASH: "older" } } } } }),
         ] {
             let mut stored = voting(&validator);
-            changed(&mut stored.stateful_set, &change);
+            patch_stored(&mut stored.stateful_set, &change);
             assert_eq!(recorded(&validator, &stored), None, "{change}");
         }
     }
@@ -243,7 +268,7 @@ mod tests {
             let conditions = json!([{ "type": "Joined", "status": joined }]);
             let suspended =
                 generated(&json!({ "spec": { "suspended": true }, "status": { "conditions": conditions } }));
-            assert_eq!(told(&decided(&suspended, &stored)).0, writes, "Joined is {joined}");
+            assert_eq!(summarise(&decided(&suspended, &stored)).0, writes, "Joined is {joined}");
         }
     }
 }

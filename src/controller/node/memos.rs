@@ -1,4 +1,6 @@
-//! What one reconcile of a node leaves for the next. It only paces retries and warnings, so it may be lost.
+//! Per-node state that is kept in memory between reconciles.
+//!
+//! It only serves to back off retries and to avoid repeated warnings, so losing it in a restart is harmless.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::{Mutex, PoisonError};
@@ -11,14 +13,16 @@ use crate::controller::observe::cached_node::CachedNode;
 use crate::util::retry::retry_after;
 
 pub(crate) struct Memos {
+    /// Used to drop the memos of deleted nodes.
     nodes: Store<CachedNode>,
     by_uid: Mutex<HashMap<String, Memo>>,
 }
 
 #[derive(Default)]
 struct Memo {
-    /// Reconciles that failed in a row.
+    /// The number of consecutive failed reconciles.
     failures: u32,
+    /// The generation that [`Memos::has_new_spec`] last saw.
     generation: Option<i64>,
 }
 
@@ -30,7 +34,7 @@ impl Memos {
         }
     }
 
-    /// Records a failure, and returns the wait before the next attempt.
+    /// Records a failed reconcile, and returns the delay before the next attempt.
     pub(crate) fn record_failure(&self, node: &CachedNode) -> Duration {
         self.update(node, |memo| {
             memo.failures = memo.failures.saturating_add(1);
@@ -42,7 +46,7 @@ impl Memos {
         self.update(node, |memo| memo.failures = 0);
     }
 
-    /// Returns true once for each generation of a node.
+    /// Returns `true` the first time that it is called for each generation of a node.
     pub(crate) fn has_new_spec(&self, node: &CachedNode) -> bool {
         let generation = node.meta().generation.unwrap_or_default();
         self.update(node, |memo| memo.generation.replace(generation) != Some(generation))
@@ -50,11 +54,14 @@ impl Memos {
 
     fn update<T>(&self, node: &CachedNode, change: impl FnOnce(&mut Memo) -> T) -> T {
         let mut by_uid = self.by_uid.lock().unwrap_or_else(PoisonError::into_inner);
-        // A deleted node gets no last reconcile. Waiting until half are gone keeps the sweeps rare.
+
+        // A deleted node gets no final reconcile, so its memo is swept here. Waiting until half of the memos are
+        // obsolete keeps the sweeps rare.
         if by_uid.len() > 2 * self.nodes.len() {
-            let present: HashSet<String> = self.nodes.state().iter().filter_map(|node| node.uid()).collect();
-            by_uid.retain(|uid, _| present.contains(uid));
+            let existing: HashSet<String> = self.nodes.state().iter().filter_map(|node| node.uid()).collect();
+            by_uid.retain(|uid, _| existing.contains(uid));
         }
+
         change(by_uid.entry(node.uid().unwrap_or_default()).or_default())
     }
 }

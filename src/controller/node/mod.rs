@@ -1,8 +1,18 @@
-//! One StellarNode: `read` what is stored → [`decide`] (pure) → `apply` the writes.
+//! The steps that reconcile a single StellarNode.
 //!
-//! `stored` and `write` are the data between these steps. `horizon_rpc` decides for a Horizon or SorobanRpc, `workload`
-//! for the StatefulSet of a validator, `drift` finds what others changed in it, `volume` for a volume claim, `ledger`
-//! for what that claim records, `orphan` for a pod whose StatefulSet was deleted. `memos` outlast a reconcile.
+//! 1. `read` fetches the node's existing objects into a [`stored::Stored`].
+//! 2. [`decide`] is a pure function that compares them with the spec, and returns a list of [`write::Write`]s.
+//! 3. `apply` sends those writes to the API server.
+//!
+//! The second step delegates to these modules:
+//!
+//! - `workload` decides how much of a validator's StatefulSet can be updated without a restart.
+//! - `drift` detects outside changes to a validator's pod template.
+//! - `orphan` keeps a pod running when its StatefulSet is recreated.
+//! - [`volume`] manages the PVC's owner and size, and `ledger` records which ledger is on it.
+//! - `horizon_rpc` handles Horizon and RPC nodes.
+//!
+//! `memos` holds the retry state between reconciles.
 
 pub(crate) mod apply;
 pub mod decide;

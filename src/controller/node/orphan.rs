@@ -1,9 +1,9 @@
-//! A pod that runs on after its StatefulSet was deleted (`kubectl delete --cascade=orphan`). Pure.
+//! Keeps a validator's pod running when its StatefulSet is recreated after `kubectl delete --cascade=orphan`.
 //!
-//! A new StatefulSet adopts such a pod. It replaces the pod at once if its template differs from the one that the pod
-//! was made from: after a spec change, an upgrade of this program, or a restart for peers. So the new StatefulSet gets
-//! the old template, which Kubernetes keeps as a ControllerRevision. What changed goes out in the validator's slot
-//! (rule R3).
+//! A new StatefulSet adopts the orphaned pod, and replaces it at once if the pod templates differ. They do differ after
+//! a spec change, an operator upgrade or a restart for new peers. To avoid this uncoordinated restart, the new
+//! StatefulSet gets the pod's original template, which Kubernetes keeps in a ControllerRevision. Any pending change is
+//! then rolled out in the validator's restart slot (rule R3).
 
 use k8s_openapi::api::apps::v1::ControllerRevision;
 use k8s_openapi::api::core::v1::Pod;
@@ -13,34 +13,38 @@ use serde_json::Value;
 use super::stored::Orphan;
 use crate::labels;
 
-/// The name of the ControllerRevision of a pod that a new StatefulSet `name` would adopt. A pod that still has an owner
-/// goes with that owner.
+/// Returns the name of the pod's ControllerRevision, if a new StatefulSet called `name` would adopt the pod.
 pub(super) fn revision_name<'a>(pod: &'a Pod, name: &str) -> Option<&'a str> {
     let labels = pod.labels();
-    let selected = labels.get(labels::NAME).map(String::as_str) == Some(labels::STELLAR_NODE)
+    let matches_selector = labels.get(labels::NAME).map(String::as_str) == Some(labels::STELLAR_NODE)
         && labels.get(labels::INSTANCE).map(String::as_str) == Some(name);
-    let owned = pod
+    // A pod that still has an owner is deleted along with that owner.
+    let has_owner = pod
         .owner_references()
         .iter()
         .any(|owner| owner.controller == Some(true));
-    let orphaned = selected && !owned && pod.metadata.deletion_timestamp.is_none();
-    labels.get(labels::REVISION).filter(|_| orphaned).map(String::as_str)
+    if !matches_selector || has_owner || pod.metadata.deletion_timestamp.is_some() {
+        return None;
+    }
+
+    labels.get(labels::REVISION).map(String::as_str)
 }
 
-/// The orphan whose revision this is.
+/// Recovers an orphaned pod's template from its ControllerRevision, which may no longer exist.
 pub(super) fn from_revision(revision: Option<ControllerRevision>) -> Orphan {
-    let template = revision.and_then(|revision| template_of(revision.data?.0));
+    let template = revision.and_then(|revision| extract_template(revision.data?.0));
     template.map_or(Orphan::Unknown, Orphan::Template)
 }
 
-/// The template in the data of a ControllerRevision, which is a patch of a StatefulSet.
-fn template_of(mut data: Value) -> Option<Value> {
+/// Extracts the pod template from the data of a ControllerRevision, which has the form of a StatefulSet patch.
+fn extract_template(mut data: Value) -> Option<Value> {
     let mut template = data.pointer_mut("/spec/template")?.take();
     template.as_object_mut()?.remove("$patch");
     if let Some(metadata) = template.get_mut("metadata").and_then(Value::as_object_mut) {
-        // Such as creationTimestamp.
+        // Drop placeholders such as `creationTimestamp: null`.
         metadata.retain(|_, value| !value.is_null());
     }
+
     template["spec"].is_object().then_some(template)
 }
 

@@ -1,7 +1,7 @@
-//! Reads what the API server holds of one StellarNode. It asks the API server and not a cache, because a cache may lag
-//! behind, and a decision from an old object could start a seed twice.
+//! Reads the objects that the reconcile of one StellarNode depends on.
 //!
-//! Nothing is decided here: each object is read that a decision about this node can need.
+//! They come straight from the API server. A cache may lag, and a decision based on a stale object could start two
+//! validators with the same seed.
 
 use std::collections::HashMap;
 use std::fmt::Debug;
@@ -10,7 +10,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use k8s_openapi::api::apps::v1::{ControllerRevision, Deployment, StatefulSet};
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
 use kube::api::{ApiResource, DynamicObject, ListParams};
-use kube::core::{NamespaceResourceScope, ObjectMeta, Status};
+use kube::core::{NamespaceResourceScope, Status};
 use kube::runtime::reflector::{ObjectRef, Store};
 use kube::{Api, Client, Resource, ResourceExt as _};
 use serde::de::DeserializeOwned;
@@ -32,89 +32,102 @@ use crate::util::single_flight::SingleFlight;
 
 pub(crate) struct Reader {
     client: Client,
-    /// The StellarNodes, as the stream that triggers the reconciles knows them: an older rival is always among them.
+    /// The cache that triggers the reconciles. It therefore contains every node older than the one being reconciled.
     nodes: Store<CachedNode>,
-    /// The readings of [`present`](Self::present), by namespace.
-    readings: Mutex<HashMap<String, Arc<SingleFlight<Present>>>>,
+    /// The ongoing calls of [`Self::list_workloads`], keyed by namespace.
+    listings: Mutex<HashMap<String, Arc<SingleFlight<Present>>>>,
 }
 
 impl Reader {
     pub(crate) fn new(client: Client, nodes: Store<CachedNode>) -> Self {
-        let readings = Mutex::default();
         Self {
             client,
             nodes,
-            readings,
+            listings: Mutex::default(),
         }
     }
 
-    /// Reads the objects of a node. Where it is about to take a seed or a database into use, the start begins here; it
-    /// lasts as long as what is returned.
+    /// Reads the objects of a node.
+    ///
+    /// If a validator is about to start using a seed or a database, this also returns a [`Start`] guard. Until the guard
+    /// is dropped, no other reconcile starts a validator with the same seed or database.
     pub(crate) async fn read<'a>(
         &self,
         node: &StellarNode,
         built: &Built,
         claims: &'a Claims,
     ) -> Result<(Stored, Option<Start<'a>>), ApiError> {
-        let (name, namespace) = (node.name_any(), node.namespace().unwrap_or_default());
+        let name = node.name_any();
+        let namespace = node.namespace().unwrap_or_default();
         let spec = serde_json::to_value(&node.spec).unwrap_or_default();
         let mut stored = Stored::default();
+
+        // For a node that is being deleted, only the PVC matters.
         if let Some(retention) = Retention::asked(&name, &spec) {
             stored.claim = self.pvc(&namespace, &retention).await?;
         }
         if node.metadata.deletion_timestamp.is_some() {
             return Ok((stored, None));
         }
+
         match node.spec.node_type {
             NodeType::Validator => stored.stateful_set = self.get(&namespace, &name).await?,
             NodeType::Horizon | NodeType::SorobanRpc => stored.deployment = self.deployment(node).await?,
         }
+
         let service = match built {
             Built::Validator(objects) => &objects.service,
             Built::Server(objects) => &objects.service,
             Built::Invalid(_) => return Ok((stored, None)),
         };
-        let service = service["metadata"]["name"].as_str().unwrap_or_default();
-        stored.service = self.get(&namespace, service).await?;
+        let service_name = service["metadata"]["name"].as_str().unwrap_or_default();
+        stored.service = self.get(&namespace, service_name).await?;
         stored.config_map = self.get(&namespace, &labels::config_map_name(&name)).await?;
+
         let Built::Validator(objects) = built else {
             stored.disruption_budget = self.get(&namespace, &name).await?;
             return Ok((stored, None));
         };
-        let kinds = exclusivity::taken_into_use(objects.replicas > 0, stored.stateful_set.as_ref());
         if stored.stateful_set.is_none() {
             stored.orphan = self.orphan(&namespace, &name).await?;
         }
-        if kinds.is_empty() {
+
+        let exclusive_resources = exclusivity::taken_into_use(objects.replicas > 0, stored.stateful_set.as_ref());
+        if exclusive_resources.is_empty() {
             return Ok((stored, None));
         }
-        let start = claims.start(node, &kinds);
+
+        let start = claims.start(node, &exclusive_resources);
         stored.contest = match &start {
             Some(start) => self.contest(node, &namespace, start).await?,
+            // Another reconcile holds the guard.
             None => Contest {
                 is_under_way: true,
                 ..Contest::default()
             },
         };
-        stored.contest.kinds = kinds;
+        stored.contest.kinds = exclusive_resources;
+
         Ok((stored, start))
     }
 
-    /// The validators that a node follows; `None` if it is no consumer.
+    /// Returns the validators that a Horizon or RPC node follows, or `None` if the operator does not choose them.
     pub(crate) fn upstream(&self, node: &StellarNode) -> Option<Result<Upstream, NoUpstream>> {
-        let nodes = is_consumer(&node.spec).then(|| self.nodes.state())?;
-        Some(Upstream::for_consumer(
-            node,
-            nodes.iter().filter_map(|node| node.base.0.as_ref().ok()),
-        ))
+        if !is_consumer(&node.spec) {
+            return None;
+        }
+
+        let cached = self.nodes.state();
+        let parsed = cached.iter().filter_map(|node| node.base.0.as_ref().ok());
+        Some(Upstream::for_consumer(node, parsed))
     }
 
-    /// The Deployment of a Horizon or SorobanRpc.
+    /// Reads the Deployment of a Horizon or RPC node.
     pub(crate) async fn deployment(&self, node: &StellarNode) -> Result<Option<Deployment>, ApiError> {
         self.get(&node.namespace().unwrap_or_default(), &node.name_any()).await
     }
 
-    /// The volume claim of a node.
+    /// Reads the PVC that `retention` applies to.
     pub(crate) async fn pvc(
         &self,
         namespace: &str,
@@ -123,13 +136,14 @@ impl Reader {
         self.get(namespace, retention.claim()).await
     }
 
-    /// A StellarNode, whether it can be parsed or not; `None` if it is gone.
+    /// Reads a StellarNode without parsing its spec. Returns `None` if the node no longer exists.
     pub(crate) async fn untyped_node(&self, namespace: &str, name: &str) -> Result<Option<DynamicObject>, ApiError> {
         let kind = ApiResource::erase::<StellarNode>(&());
         let api: Api<DynamicObject> = Api::namespaced_with(self.client.clone(), namespace, &kind);
-        // By a list: the operator has the right to list and watch StellarNodes, and no other to read one.
-        let only = ListParams::default().fields(&format!("metadata.name={name}"));
-        Ok(deadline(api.list(&only)).await?.items.pop())
+
+        // The operator's role allows `list` and `watch` on StellarNodes, but not `get`.
+        let by_name = ListParams::default().fields(&format!("metadata.name={name}"));
+        Ok(deadline(api.list(&by_name)).await?.items.pop())
     }
 
     async fn get<K>(&self, namespace: &str, name: &str) -> Result<Option<K>, ApiError>
@@ -140,19 +154,23 @@ impl Reader {
         deadline(api.get_opt(name)).await
     }
 
+    /// Looks for a pod that is still running although its StatefulSet was deleted.
     async fn orphan(&self, namespace: &str, name: &str) -> Result<Option<Orphan>, ApiError> {
         let pod: Option<Pod> = self.get(namespace, &labels::pod_name(name)).await?;
         let Some(revision) = pod.as_ref().and_then(|pod| orphan::revision_name(pod, name)) else {
             return Ok(None);
         };
+
         let revision: Option<ControllerRevision> = self.get(namespace, revision).await?;
         Ok(Some(orphan::from_revision(revision)))
     }
 
+    /// Reads everything that may compete with `node` for its seed or database.
     async fn contest(&self, node: &StellarNode, namespace: &str, start: &Start<'_>) -> Result<Contest, ApiError> {
-        // This may take a while: read the rest afterwards.
-        let present = self.present(namespace).await?;
-        self.refuse_if_changed(node, namespace)?;
+        // Listing can be slow, so everything else is read afterwards.
+        let present = self.list_workloads(namespace).await?;
+        self.check_spec_unchanged(node, namespace)?;
+
         let mut contest = Contest {
             nodes: base_nodes(&self.nodes.state()),
             claimed: start.claimed(),
@@ -160,42 +178,49 @@ impl Reader {
             ..Contest::default()
         };
         for rival in exclusivity::all_rivals(node, &contest.nodes) {
-            let set: Option<StatefulSet> = self.get(namespace, &rival).await?;
-            contest.stateful_sets.extend(set.map(|set| (rival, set)));
+            if let Some(stateful_set) = self.get::<StatefulSet>(namespace, &rival).await? {
+                contest.stateful_sets.insert(rival, stateful_set);
+            }
         }
+
         Ok(contest)
     }
 
-    /// Fails with a conflict if the spec of a StellarNode is not the newest any more: it may be suspended by now.
-    fn refuse_if_changed(&self, node: &StellarNode, namespace: &str) -> Result<(), ApiError> {
-        let newest = self.nodes.get(&ObjectRef::new(&node.name_any()).within(namespace));
-        let version = |metadata: &ObjectMeta| (metadata.uid.clone(), metadata.generation);
-        if newest.is_some_and(|newest| version(newest.meta()) == version(&node.metadata)) {
+    /// Fails with a conflict if the node has changed during this reconcile. It may have been suspended, for example.
+    fn check_spec_unchanged(&self, node: &StellarNode, namespace: &str) -> Result<(), ApiError> {
+        if let Some(latest) = self.nodes.get(&ObjectRef::new(&node.name_any()).within(namespace))
+            && latest.meta().uid == node.metadata.uid
+            && latest.meta().generation == node.metadata.generation
+        {
             return Ok(());
         }
+
         let changed = Status::failure("the StellarNode changed meanwhile", "Conflict").with_code(409);
         Err(ApiError::Refused(Box::new(changed)))
     }
 
-    /// The StatefulSets and pods of a namespace that use a seed or a database. Validators that start at once share one
-    /// reading, which begins after each of them has claimed what it uses.
-    async fn present(&self, namespace: &str) -> Result<Arc<Present>, ApiError> {
-        let reading = {
-            let mut readings = self.readings.lock().unwrap_or_else(PoisonError::into_inner);
-            readings.retain(|_, reading| Arc::strong_count(reading) > 1);
-            Arc::clone(readings.entry(namespace.to_owned()).or_default())
+    /// Lists the StatefulSets and pods of a namespace that use a seed or a database.
+    ///
+    /// Validators that start at the same time share one listing, which begins after each has taken its [`Start`] guard.
+    async fn list_workloads(&self, namespace: &str) -> Result<Arc<Present>, ApiError> {
+        let listing = {
+            let mut listings = self.listings.lock().unwrap_or_else(PoisonError::into_inner);
+            // Drop the entries that no reconcile is waiting on.
+            listings.retain(|_, listing| Arc::strong_count(listing) > 1);
+            Arc::clone(listings.entry(namespace.to_owned()).or_default())
         };
+
         let read = async {
             let mut present = Present::default();
-            let of_nodes = ListParams::default().labels(labels::INSTANCE);
+            let params = ListParams::default().labels(labels::INSTANCE);
             let stateful_sets: Api<watched::StatefulSet> = Api::namespaced(self.client.clone(), namespace);
-            let take = |found| present.add_stateful_sets(found);
-            list_in_parts(&stateful_sets, of_nodes.clone(), take).await?;
+            list_in_parts(&stateful_sets, params.clone(), |page| present.add_stateful_sets(page)).await?;
             let pods: Api<watched::Pod> = Api::namespaced(self.client.clone(), namespace);
-            list_in_parts(&pods, of_nodes, |found| present.add_pods(found)).await?;
+            list_in_parts(&pods, params, |page| present.add_pods(page)).await?;
             Ok(present)
         };
-        let present = Box::pin(reading.read(read)).await;
+
+        let present = Box::pin(listing.read(read)).await;
         present.map_err(|error| error.unwrap_or(ApiError::List))
     }
 }

@@ -1,34 +1,50 @@
-//! What the API server holds of one StellarNode. Plain data: `read` fills it, [`decide`](super::decide)
-//! decides from it.
+//! The existing objects of one StellarNode, as read from the API server at the start of a reconcile.
+//!
+//! This is plain data, so that [`decide`](super::decide) can be a pure function.
 
 use k8s_openapi::api::apps::v1::{Deployment, StatefulSet};
 use k8s_openapi::api::core::v1::{ConfigMap, PersistentVolumeClaim, Service};
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
+use kube::ResourceExt as _;
 use serde_json::Value;
 
 use crate::controller::exclusivity::Contest;
+use crate::kubernetes::stored::is_ours;
 
-/// The objects that belong to one StellarNode by their names. `None` is an object that does not exist, or that no
-/// decision about this node needs.
+/// The objects that have the names of a node's objects. They may belong to somebody else.
+///
+/// A field is `None` if the object does not exist, or if this reconcile does not need it.
 #[derive(Debug, Default)]
 pub struct Stored {
     pub claim: Option<PersistentVolumeClaim>,
     /// The StatefulSet of a validator.
     pub stateful_set: Option<StatefulSet>,
-    /// The Deployment of a Horizon or SorobanRpc.
+    /// The Deployment of a Horizon or RPC node.
     pub deployment: Option<Deployment>,
     pub service: Option<Service>,
-    /// Its config, `{name}-config`.
+    /// The ConfigMap `{name}-config`.
     pub config_map: Option<ConfigMap>,
-    /// The PodDisruptionBudget of a Horizon or SorobanRpc.
+    /// The PodDisruptionBudget of a Horizon or RPC node.
     pub disruption_budget: Option<PodDisruptionBudget>,
     /// The pod of a validator whose StatefulSet was deleted.
     pub orphan: Option<Orphan>,
-    /// Which others have the seed and the database that it would take into use.
+    /// The other users of the seed and the database that this validator is about to use.
     pub contest: Contest,
 }
 
-/// A pod that still runs although its StatefulSet was deleted.
+impl Stored {
+    /// Returns the StatefulSet if it has the operator's `managed-by` label.
+    pub(super) fn managed_stateful_set(&self) -> Option<&StatefulSet> {
+        self.stateful_set.as_ref().filter(|object| is_ours(object.labels()))
+    }
+
+    /// Returns the Deployment if it has the operator's `managed-by` label.
+    pub(super) fn managed_deployment(&self) -> Option<&Deployment> {
+        self.deployment.as_ref().filter(|object| is_ours(object.labels()))
+    }
+}
+
+/// A pod that is still running although its StatefulSet was deleted.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Orphan {
     /// The template that the pod was made from.

@@ -1,6 +1,7 @@
-//! Keeps the volume claim of a node: which owner it has, and that it grows when its spec asks for it. Pure.
+//! Manages a node's PVC: its creation, its expansion, and whether it is deleted together with the node.
 //!
-//! [`ClaimStep`] compares a claim with its spec. No write here deletes a claim.
+//! The operator never deletes a PVC itself. With `retentionPolicy: Delete` the StellarNode owns the PVC, and Kubernetes
+//! garbage-collects it. With `Retain`, the default, the operator removes that owner reference.
 
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use kube::ResourceExt as _;
@@ -12,16 +13,16 @@ use crate::crd::{NodeType, RetentionPolicy, StellarNode, StorageStatus};
 use crate::kubernetes::stored::is_ours;
 use crate::labels;
 
-/// What creates a claim that does not exist.
+/// Who creates a missing PVC.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum PvcCreator {
     Operator,
-    /// Kubernetes, from the StatefulSet. A claim without our label was made from another program's StatefulSet and is
+    /// The StatefulSet controller. A PVC without the operator's label came from another program's StatefulSet, and is
     /// left alone.
     StatefulSet,
 }
 
-/// What becomes of the volume claim of a node.
+/// The name of a node's PVC and the retention policy that the spec requests for it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Retention {
     claim: String,
@@ -29,8 +30,9 @@ pub struct Retention {
 }
 
 impl Retention {
-    /// What the spec asks for; `None` for a node without a claim of its own. It reads the spec as it is stored, so that
-    /// a node that cannot be parsed keeps its volume as well.
+    /// Reads the requested retention from the spec of the node `name`. Returns `None` for node types without a PVC.
+    ///
+    /// The spec is raw JSON, so that the volume is protected even if the node cannot be parsed.
     pub fn asked(name: &str, spec: &Value) -> Option<Self> {
         let storage = &spec["storage"];
         let claim = match spec["nodeType"].as_str()? {
@@ -42,106 +44,134 @@ impl Retention {
             Some("Delete") => RetentionPolicy::Delete,
             _ => RetentionPolicy::Retain,
         };
+
         Some(Self { claim, policy })
     }
 
-    /// The same claim, which stays whatever the spec asks for.
+    /// Overrides the requested policy with `Retain`.
     pub(super) fn retained(self) -> Self {
         let policy = RetentionPolicy::Retain;
         Self { policy, ..self }
     }
 
+    /// Returns the name of the PVC.
     pub(super) fn claim(&self) -> &str {
         &self.claim
     }
 
-    /// What is in force for the claim that was read.
-    pub(crate) fn effective_status(&self, claim: Option<&PersistentVolumeClaim>, owner: &str) -> Option<StorageStatus> {
-        let owned = owned_by(claim?, owner);
+    /// Returns `status.storage`. Its policy reflects the PVC's actual owner, which may not match the spec yet.
+    pub(crate) fn effective_status(
+        &self,
+        pvc: Option<&PersistentVolumeClaim>,
+        node_uid: &str,
+    ) -> Option<StorageStatus> {
+        let retention_policy = if is_owned_by(pvc?, node_uid) {
+            RetentionPolicy::Delete
+        } else {
+            RetentionPolicy::Retain
+        };
+
         Some(StorageStatus {
             claim: self.claim.clone(),
-            retention_policy: if owned {
-                RetentionPolicy::Delete
-            } else {
-                RetentionPolicy::Retain
-            },
+            retention_policy,
         })
     }
 
-    /// The write that ends the ownership of a node whose claim is to stay; `None` where it does not own the claim, or
-    /// the claim is not ours.
-    pub(crate) fn release(&self, claim: Option<&PersistentVolumeClaim>, owner: &str) -> Option<Write> {
-        let claim = claim?;
-        let is_due = self.policy == RetentionPolicy::Retain && is_ours(claim.labels()) && owned_by(claim, owner);
-        is_due.then(|| {
-            let owners = claim.owner_references().iter();
-            let others: Vec<_> = owners.filter(|reference| reference.uid != owner).collect();
-            let metadata = json!({ "ownerReferences": others });
-            Write::metadata(metadata, labels::MANAGER, claim)
-                .with_log("volume claim retained: its StellarNode does not own it any more")
-        })
+    /// Returns the write that removes the node's owner reference from a PVC that must be retained, if one is needed.
+    pub(crate) fn release(&self, pvc: Option<&PersistentVolumeClaim>, node_uid: &str) -> Option<Write> {
+        let pvc = pvc?;
+        if self.policy != RetentionPolicy::Retain || !is_ours(pvc.labels()) || !is_owned_by(pvc, node_uid) {
+            return None;
+        }
+
+        let other_owners: Vec<_> = pvc
+            .owner_references()
+            .iter()
+            .filter(|owner| owner.uid != node_uid)
+            .collect();
+        let write = Write::metadata(json!({ "ownerReferences": other_owners }), labels::MANAGER, pvc);
+        Some(write.with_log("volume claim retained: its StellarNode does not own it any more"))
     }
 }
 
-fn owned_by(claim: &PersistentVolumeClaim, owner: &str) -> bool {
-    claim.owner_references().iter().any(|reference| reference.uid == owner)
+fn is_owned_by(pvc: &PersistentVolumeClaim, node_uid: &str) -> bool {
+    pvc.owner_references().iter().any(|owner| owner.uid == node_uid)
 }
 
-/// Names a claim that no volume is bound to, and its class. Returns whether a person has to replace it: its class is
-/// not that of the spec, and Kubernetes never changes one.
-pub(super) fn unbound(node: &StellarNode, claim: &PersistentVolumeClaim) -> Option<(String, bool)> {
-    let spec = claim
-        .spec
-        .as_ref()
-        .filter(|spec| spec.volume_name.as_deref().is_none_or(str::is_empty))?;
-    let (name, class) = (claim.name_any(), spec.storage_class_name.as_ref());
-    let shown = class.map_or_else(|| "no class".to_owned(), |class| format!("class {class:?}"));
-    let state = format!("claim {name} with {shown} has no volume yet");
-    let wanted = node
+/// A PVC that is not bound to a volume.
+pub(super) struct UnboundPvc {
+    pub(super) message: String,
+    /// Whether the spec requests a different storage class. The class is immutable, so the user must delete the PVC.
+    pub(super) must_be_replaced: bool,
+}
+
+/// Returns `None` if the PVC is bound.
+pub(super) fn check_unbound(node: &StellarNode, pvc: &PersistentVolumeClaim) -> Option<UnboundPvc> {
+    let spec = pvc.spec.as_ref()?;
+    if spec.volume_name.as_ref().is_some_and(|volume| !volume.is_empty()) {
+        return None;
+    }
+
+    let name = pvc.name_any();
+    let class = spec.storage_class_name.as_ref();
+    let class_description = match class {
+        Some(class) => format!("class {class:?}"),
+        None => "no class".to_owned(),
+    };
+    let message = format!("claim {name} with {class_description} has no volume yet");
+
+    let desired_class = node
         .spec
         .storage
         .as_ref()
         .and_then(|storage| storage.storage_class.as_ref());
-    if wanted.is_none_or(|wanted| Some(wanted) == class) {
-        return Some((state, false));
+    if desired_class.is_none() || desired_class == class {
+        return Some(UnboundPvc {
+            message,
+            must_be_replaced: false,
+        });
     }
-    // The StatefulSet would make the claim again from its template, which never changes either.
+
+    // The StatefulSet must be deleted too, or it would recreate the PVC from its immutable template.
     let workload = match node.spec.node_type {
         NodeType::Validator => format!("statefulset/{} ", node.name_any()),
         NodeType::Horizon | NodeType::SorobanRpc => String::new(),
     };
     let namespace = node.namespace().unwrap_or_default();
-    let fix = format!("kubectl delete {workload}pvc/{name} --namespace {namespace}");
-    Some((
-        format!("{state}, and the spec has another class. It holds no data, so replace it: {fix}"),
-        true,
-    ))
+    let command = format!("kubectl delete {workload}pvc/{name} --namespace {namespace}");
+    Some(UnboundPvc {
+        message: format!("{message}, and the spec has another class. It holds no data, so replace it: {command}"),
+        must_be_replaced: true,
+    })
 }
 
-/// Creates the claim, or changes what may be changed of it. `owner` is the uid of its node. Fails where a claim that
-/// this program has to create is not ours.
+/// Returns the write that creates the PVC or updates its mutable fields, if one is needed.
+///
+/// Fails if the operator should create the PVC, but somebody else's PVC has its name.
 pub(super) fn ensure(
-    read: Option<&PersistentVolumeClaim>,
+    existing: Option<&PersistentVolumeClaim>,
     desired: &Value,
-    owner: &str,
-    maker: PvcCreator,
+    node_uid: &str,
+    creator: PvcCreator,
 ) -> Result<Option<Write>, Obstacle> {
-    let name = || desired["metadata"]["name"].as_str().unwrap_or_default();
-    let (claim, may_fail) = match (read, maker) {
-        (None, PvcCreator::Operator) => (desired.clone(), false),
-        (Some(stored), PvcCreator::Operator) if !is_ours(stored.labels()) => {
-            return Err(Obstacle::NotOurs(format!("PersistentVolumeClaim {}", name())));
-        }
-        (None, PvcCreator::StatefulSet) => return Ok(None),
-        (Some(stored), PvcCreator::StatefulSet) if !is_ours(stored.labels()) => return Ok(None),
-        (Some(stored), _) => match ClaimStep::of(stored, desired, owner) {
+    let (pvc, is_expansion) = match (existing, creator) {
+        (Some(existing), _) if is_ours(existing.labels()) => match ClaimStep::of(existing, desired, node_uid) {
             ClaimStep::None => return Ok(None),
-            ClaimStep::Update(claim) => (claim, false),
-            ClaimStep::Grow(claim) => (claim, true),
+            ClaimStep::Update(pvc) => (pvc, false),
+            ClaimStep::Grow(pvc) => (pvc, true),
         },
+        (_, PvcCreator::StatefulSet) => return Ok(None),
+        (None, PvcCreator::Operator) => (desired.clone(), false),
+        (Some(_), PvcCreator::Operator) => {
+            let name = desired["metadata"]["name"].as_str().unwrap_or_default();
+            return Err(Obstacle::NotOurs(format!("PersistentVolumeClaim {name}")));
+        }
     };
-    let write = Write::apply(claim, labels::MANAGER, read).with_log("volume claim written");
-    Ok(Some(Write { may_fail, ..write }))
+
+    // The storage class may not allow expansion, and that must not block the node's other writes.
+    let mut write = Write::apply(pvc, labels::MANAGER, existing).with_log("volume claim written");
+    write.may_fail = is_expansion;
+    Ok(Some(write))
 }
 
 #[cfg(test)]

@@ -1,6 +1,7 @@
-//! What a reconcile writes of a validator's StatefulSet that exists and is ours. Pure.
+//! Decides how much of a validator's existing StatefulSet a reconcile may update.
 //!
-//! A change that takes down a running validator is never decided here: it waits for a slot (`rollout`).
+//! Changing the pod template restarts the pod. While stellar-core is running, the reconcile therefore only sets the
+//! replica count, and the template waits for a restart slot. A stopped validator gets the new template at once.
 
 use k8s_openapi::api::apps::v1::StatefulSet;
 use kube::ResourceExt as _;
@@ -10,57 +11,58 @@ use crate::core_config::pod_paths::ONLY_KEY_FLAG;
 use crate::kubernetes::stored::{built_from, program_of, runs};
 use crate::labels;
 
-/// What a StatefulSet is compared with.
+/// The warning about extra pods lists the PVCs of ordinals below this limit.
+const MAX_LISTED_ORDINALS: i32 = 8;
+
+/// The desired state that a StatefulSet is compared with.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct DesiredWorkload<'a> {
     pub(crate) replicas: i32,
-    /// Hash of the spec that its template is to be built from.
     pub(crate) spec_hash: &'a str,
-    /// Identity of the template that is built now.
+    /// The identity of the pod template: the spec hash combined with any requested restart.
     pub(crate) template: &'a str,
-    /// Image of the program in its pods.
     pub(crate) operator_image: &'a str,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct WorkloadStep {
-    /// Whether the base config may be that of the present spec. It belongs to the template and changes with it, in the
-    /// validator's slot.
+    /// Whether the base config may be updated now. It must match the pod template, so otherwise it also waits for a slot.
     pub(crate) may_update_config: bool,
     pub(crate) part: Part,
 }
 
-/// The part of a StatefulSet that is written.
+/// The part of a StatefulSet to write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Part {
-    /// All of it, template and replicas: it has no stellar-core that would go down. A wrong image is replaced in this
-    /// way too.
+    /// The pod template and the replica count. This also replaces an outdated operator image.
     Whole,
     Replicas(i32),
     Nothing,
 }
 
 impl WorkloadStep {
-    /// The step for a StatefulSet as it is stored.
-    pub(crate) fn new(stored: &StatefulSet, wanted: DesiredWorkload<'_>) -> Self {
-        let stopped = !runs(stored) || only_reports_key(stored);
-        let current = built_from(stored) == Some(wanted.spec_hash);
-        let is_as_built = template::of_stored(stored).as_deref() == Some(wanted.template);
-        let part = if stopped && !(is_as_built && program_of(stored) == Some(wanted.operator_image)) {
+    pub(crate) fn new(stored: &StatefulSet, desired: DesiredWorkload<'_>) -> Self {
+        let is_stopped = !runs(stored) || only_reports_key(stored);
+        let has_current_spec = built_from(stored) == Some(desired.spec_hash);
+        let has_current_template = template::of_stored(stored).as_deref() == Some(desired.template);
+
+        let part = if is_stopped && (!has_current_template || program_of(stored) != Some(desired.operator_image)) {
             Part::Whole
-        } else if wanted.replicas > 0 {
-            Part::Replicas(wanted.replicas)
+        } else if desired.replicas > 0 {
+            Part::Replicas(desired.replicas)
         } else {
+            // The caller handles scaling to zero.
             Part::Nothing
         };
+
         Self {
-            may_update_config: current || stopped,
+            may_update_config: has_current_spec || is_stopped,
             part,
         }
     }
 }
 
-/// Whether the pods of a StatefulSet only report their public key: no stellar-core starts in them.
+/// Returns `true` if the pod only reports its public key for a generated quorum set, and never starts stellar-core.
 fn only_reports_key(stored: &StatefulSet) -> bool {
     let pod = stored.spec.as_ref().and_then(|spec| spec.template.spec.as_ref());
     let mut containers = pod.into_iter().flat_map(|pod| pod.init_containers.iter().flatten());
@@ -68,39 +70,38 @@ fn only_reports_key(stored: &StatefulSet) -> bool {
     render.is_some_and(|render| render.args.iter().flatten().any(|arg| arg == ONLY_KEY_FLAG))
 }
 
-/// The warning about a StatefulSet that is scaled from several pods with one seed to `replicas`; `None` for any other.
+/// Returns a warning if somebody scaled the StatefulSet to several pods, which would all use the same seed.
 ///
-/// It names the volume claims that Kubernetes made for the other pods and never deletes.
+/// `replicas` is the count that it is being scaled back to. The warning lists the PVCs of the extra pods, because
+/// Kubernetes does not delete them.
 pub(crate) fn extra_pods_warning(stored: &StatefulSet, replicas: i32) -> Option<String> {
     let spec = stored.spec.as_ref()?;
-    let wanted = spec.replicas.unwrap_or(1);
-    let count = wanted.max(stored.status.as_ref().map_or(0, |status| status.replicas));
-    let ordinals = 1..count.min(MOST_NAMED);
-    let names = spec
-        .volume_claim_templates
-        .iter()
-        .flatten()
-        .filter_map(|claim| claim.metadata.name.as_deref());
-    let claims: Vec<String> = names
-        .flat_map(|name| ordinals.clone().map(move |ordinal| (name, ordinal)))
-        .map(|(name, ordinal)| format!("{name}-{}-{ordinal}", stored.name_any()))
-        .collect();
-    let others = if claims.is_empty() {
-        String::new()
-    } else {
-        let more = if count > MOST_NAMED { " and so on" } else { "" };
-        format!(
-            "; volume claims that were made for others stay, delete them: {}{more}",
-            claims.join(", ")
-        )
-    };
-    (wanted > 1).then(|| {
-        format!("its StatefulSet was to have {wanted} pods, all with one seed, and is scaled to {replicas}{others}")
-    })
-}
+    let requested = spec.replicas.unwrap_or(1);
+    if requested <= 1 {
+        return None;
+    }
 
-/// How many pods' claims are named.
-const MOST_NAMED: i32 = 8;
+    let pod_count = requested.max(stored.status.as_ref().map_or(0, |status| status.replicas));
+    let mut extra_pvcs = Vec::new();
+    for template in spec.volume_claim_templates.iter().flatten() {
+        let Some(name) = &template.metadata.name else { continue };
+        for ordinal in 1..pod_count.min(MAX_LISTED_ORDINALS) {
+            extra_pvcs.push(format!("{name}-{}-{ordinal}", stored.name_any()));
+        }
+    }
+
+    let mut warning =
+        format!("its StatefulSet was to have {requested} pods, all with one seed, and is scaled to {replicas}");
+    if !extra_pvcs.is_empty() {
+        warning.push_str("; volume claims that were made for others stay, delete them: ");
+        warning.push_str(&extra_pvcs.join(", "));
+        if pod_count > MAX_LISTED_ORDINALS {
+            warning.push_str(" and so on");
+        }
+    }
+
+    Some(warning)
+}
 
 #[cfg(test)]
 mod tests {
@@ -108,12 +109,12 @@ mod tests {
 
     use super::*;
 
-    fn stored(replicas: i32, present: i32, spec_hash: &str, program: &str) -> StatefulSet {
+    fn stored(replicas: i32, present: i32, spec_hash: &str, operator_image: &str) -> StatefulSet {
         let template = json!({
             "metadata": { "annotations": { labels::SPEC_HASH: spec_hash } },
             "spec": {
                 "containers": [],
-                "initContainers": [{ "name": labels::RENDER_CONTAINER, "image": program }],
+                "initContainers": [{ "name": labels::RENDER_CONTAINER, "image": operator_image }],
             },
         });
         let spec = json!({ "replicas": replicas, "selector": {}, "serviceName": "a", "template": template });
@@ -183,13 +184,13 @@ mod tests {
                 step(true, Part::Nothing),
             ),
         ] {
-            let wanted = DesiredWorkload {
+            let desired = DesiredWorkload {
                 replicas,
                 spec_hash: "new",
                 template: "new",
                 operator_image: "p:2",
             };
-            assert_eq!(WorkloadStep::new(&stored, wanted), expected, "{what}");
+            assert_eq!(WorkloadStep::new(&stored, desired), expected, "{what}");
         }
     }
 
@@ -198,13 +199,13 @@ mod tests {
         let mut waits = stored(1, 1, "old", "p:2");
         let pod = waits.spec.as_mut().unwrap().template.spec.as_mut().unwrap();
         pod.init_containers.as_mut().unwrap()[0].args = Some(vec![ONLY_KEY_FLAG.to_owned()]);
-        let wanted = DesiredWorkload {
+        let desired = DesiredWorkload {
             replicas: 1,
             spec_hash: "new",
             template: "new",
             operator_image: "p:2",
         };
-        assert_eq!(WorkloadStep::new(&waits, wanted).part, Part::Whole);
+        assert_eq!(WorkloadStep::new(&waits, desired).part, Part::Whole);
     }
 
     #[test]

@@ -1,4 +1,7 @@
-//! The writes that a reconcile can make, as data, and what each needs to have seen. Pure: `apply` makes them.
+//! Describes the API writes of a reconcile as plain data, so that decisions can be made and tested without a client.
+//!
+//! Each write carries the resource version or the UID of the object on which the decision was based. It fails with a
+//! conflict if that precondition no longer holds.
 
 use kube::api::ApiResource;
 use kube::{Resource, ResourceExt as _};
@@ -9,31 +12,29 @@ use crate::controller::resources::{self, Obstacle};
 use crate::kubernetes::stored::is_ours;
 use crate::labels;
 
-/// One write, onto the object that was read.
+/// A write to one object in the node's namespace.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Write {
     /// The kind of the object.
     pub resource: ApiResource,
     pub name: String,
-    /// What is written.
     pub change: Change,
-    /// What the log says once it is written; empty for what needs no line.
+    /// The message to log after the write. Nothing is logged if it is empty.
     pub log: String,
-    /// A warning, for the log and as an Event, once it is written.
+    /// A warning that the validator had more than one pod. It is logged and emitted as an Event after the write.
     pub second_pods: Option<String>,
-    /// Whether the writes after it are made although the API server refuses it: a volume that cannot grow.
+    /// Whether the remaining writes go ahead if the API server rejects this one. It is set for a volume expansion.
     pub may_fail: bool,
 }
 
-/// What is written.
+/// The operation that a [`Write`] performs.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Change {
-    /// A server-side apply of this object by this field manager, onto the resourceVersion that was read; `None` where
-    /// the object did not exist.
+    /// A server-side apply: the object, the field manager, and the expected resource version (`None` for a new object).
     Apply(Value, &'static str, Option<String>),
-    /// A merge patch of the metadata by this field manager. It names the resourceVersion that was read.
+    /// A merge patch of the metadata, including the expected resource version, and the field manager.
     Metadata(Value, &'static str),
-    /// Deletes the object with this uid.
+    /// Deletes the object with this UID.
     Delete(String),
 }
 
@@ -49,32 +50,32 @@ impl Write {
         }
     }
 
-    /// An apply of this object onto what was read. It names the uid, so that a deleted object does not come back.
+    /// Builds a server-side apply. It includes the UID of `existing`, so that a deleted object is not recreated.
     pub(super) fn apply<K: Resource<DynamicType = ()>>(
         mut object: Value,
         manager: &'static str,
-        read: Option<&K>,
+        existing: Option<&K>,
     ) -> Self {
         let name = object["metadata"]["name"].as_str().unwrap_or_default().to_owned();
-        if let Some(uid) = read.and_then(K::uid) {
+        if let Some(uid) = existing.and_then(K::uid) {
             object["metadata"]["uid"] = uid.into();
         }
-        let version = read.and_then(|read| read.meta().resource_version.clone());
+
+        let version = existing.and_then(|existing| existing.meta().resource_version.clone());
         Self::new::<K>(&name, Change::Apply(object, manager, version))
     }
 
-    /// A merge patch of the metadata of what was read; `metadata` gets its resourceVersion.
+    /// Builds a merge patch of the metadata of `existing`.
     pub(super) fn metadata<K: Resource<DynamicType = ()>>(
         mut metadata: Value,
         manager: &'static str,
-        read: &K,
+        existing: &K,
     ) -> Self {
-        metadata["resourceVersion"] = read.meta().resource_version.clone().into();
+        metadata["resourceVersion"] = existing.meta().resource_version.clone().into();
         let patch = serde_json::json!({ "metadata": metadata });
-        Self::new::<K>(&read.name_any(), Change::Metadata(patch, manager))
+        Self::new::<K>(&existing.name_any(), Change::Metadata(patch, manager))
     }
 
-    /// The same, with a line for the log.
     pub(super) fn with_log(self, log: impl Into<String>) -> Self {
         Self {
             log: log.into(),
@@ -83,22 +84,29 @@ impl Write {
     }
 }
 
-/// Creates an object of ours, or repairs it where it lacks what we set; `None` where it lacks nothing. Fails where an
-/// object of this name is not ours.
+/// Returns the write that creates an object or restores the operator's fields in it, if one is needed.
+///
+/// Fails if the existing object belongs to somebody else.
 pub(super) fn ensure<K: Resource<DynamicType = ()> + Serialize>(
-    read: Option<&K>,
+    existing: Option<&K>,
     desired: &Value,
 ) -> Result<Option<Write>, Obstacle> {
-    let lacks = resources::lacks(read, desired)?;
-    Ok(lacks.then(|| Write::apply::<K>(desired.clone(), labels::MANAGER, read)))
+    if !resources::lacks(existing, desired)? {
+        return Ok(None);
+    }
+
+    Ok(Some(Write::apply::<K>(desired.clone(), labels::MANAGER, existing)))
 }
 
-/// Deletes an object of ours that its node does not use any more; `None` for an object of another owner.
-pub(super) fn delete_owned<K: Resource<DynamicType = ()>>(read: Option<&K>, owner: &str) -> Option<Write> {
-    let object = read?;
-    let is_owned = object.owner_references().iter().any(|reference| reference.uid == owner);
-    let is_due = is_owned && is_ours(object.labels()) && object.meta().deletion_timestamp.is_none();
-    let change = Change::Delete(object.uid().filter(|_| is_due)?);
+/// Returns the write that deletes an unused object, provided that the operator manages it and the node owns it.
+pub(super) fn delete_owned<K: Resource<DynamicType = ()>>(existing: Option<&K>, node_uid: &str) -> Option<Write> {
+    let object = existing?;
+    let is_owned = object.owner_references().iter().any(|owner| owner.uid == node_uid);
+    if !is_owned || !is_ours(object.labels()) || object.meta().deletion_timestamp.is_some() {
+        return None;
+    }
+
+    let change = Change::Delete(object.uid()?);
     Some(Write::new::<K>(&object.name_any(), change).with_log("deleted: its node does not use it any more"))
 }
 
